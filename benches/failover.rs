@@ -47,7 +47,10 @@ fn main() -> ExitCode {
     let times = arguments.iter().find_map(|text| text.parse().ok()).unwrap_or(TIMES);
     let how = if rolling { Disruption::Restarted } else { Disruption::Killed };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    match runtime.map_err(Into::into).and_then(|runtime| runtime.block_on(measure(how, times))) {
+    match runtime
+        .map_err(Into::into)
+        .and_then(|runtime| runtime.block_on(measure_failover(how, times)))
+    {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("{error}");
@@ -73,14 +76,14 @@ struct ClientStats {
     failed: usize,
 }
 
-async fn measure(how: Disruption, times: usize) -> Result<()> {
+async fn measure_failover(how: Disruption, times: usize) -> Result<()> {
     let logs = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("failover");
     std::fs::create_dir_all(&logs)?;
     let mut cluster = Cluster::start(&logs).await?;
     let seen = Rc::new(RefCell::new(ClientStats::default()));
     let clients = LocalSet::new();
     for client in 0..CLIENTS {
-        clients.spawn_local(run_client(cluster.address(), client, seen.clone()));
+        clients.spawn_local(run_client(cluster.balancer_address(), client, seen.clone()));
     }
     let gaps = clients.run_until(measure_disruptions(&mut cluster, how, times, &seen)).await?;
     let by_leaders = gaps.iter().filter(|(led, _)| *led).map(|(_, gap)| *gap);

@@ -35,7 +35,7 @@ fn main() -> ExitCode {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let measured = runtime
         .map_err(Into::into)
-        .and_then(|runtime| LocalSet::new().block_on(&runtime, measure(players)));
+        .and_then(|runtime| LocalSet::new().block_on(&runtime, measure_snapshot_latency(players)));
     match measured {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -53,7 +53,7 @@ fn encode_vote(player: u64) -> Bytes {
         .encode()
 }
 
-async fn measure(players: u64) -> Result<()> {
+async fn measure_snapshot_latency(players: u64) -> Result<()> {
     eprintln!("making {players} players");
     let mut start = Leaderboard::default();
     for player in 0..players {

@@ -44,9 +44,9 @@ fn main() -> ExitCode {
     let at_one_node = arguments.iter().any(|word| word == "one-node");
     let count = arguments.iter().find_map(|text| text.parse().ok()).unwrap_or(FOLLOWERS);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let measured = runtime
-        .map_err(Into::into)
-        .and_then(|runtime| LocalSet::new().block_on(&runtime, measure(count, at_one_node)));
+    let measured = runtime.map_err(Into::into).and_then(|runtime| {
+        LocalSet::new().block_on(&runtime, measure_fan_out(count, at_one_node))
+    });
     match measured {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -85,11 +85,11 @@ impl ReceivedEvents {
     }
 }
 
-async fn measure(count: usize, at_one_node: bool) -> Result<()> {
+async fn measure_fan_out(count: usize, at_one_node: bool) -> Result<()> {
     let logs = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("stream");
     std::fs::create_dir_all(&logs)?;
     let cluster = Cluster::start(&logs).await?;
-    let (http, balancer) = (Client::new(), cluster.address());
+    let (http, balancer) = (Client::new(), cluster.balancer_address());
     for number in 0..200 {
         add_score(&http, balancer, &format!("player {number}"), number).await?;
     }

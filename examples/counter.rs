@@ -37,7 +37,7 @@ impl StateMachine for Counter {
     }
 }
 
-fn add(step: u64) -> Bytes {
+fn add_command(step: u64) -> Bytes {
     Bytes::copy_from_slice(&step.to_be_bytes())
 }
 
@@ -51,13 +51,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     // Any node takes commands: followers forward them.
     for node in cluster.nodes() {
-        let applied = node.propose(add(10)).await?;
+        let applied = node.propose(add_command(10)).await?;
         println!("{} added 10 at {}", node.status().raft.id, applied.position);
     }
 
     cluster.stop(leader).await?;
     let [other, ..] = &cluster.nodes()[..] else { return Err("two are left".into()) };
-    let applied = other.propose(add(12)).await?;
+    let applied = other.propose(add_command(12)).await?;
     println!("{leader} is stopped; 12 added at {}", applied.position);
 
     // The restarted node has caught up, and its linearizable reads are as fresh as those of the

@@ -68,7 +68,7 @@ struct Append {
 }
 
 /// Any slices of the leader's log, in any order, some of them repeatedly.
-fn appends() -> impl Strategy<Value = Vec<Append>> {
+fn arb_appends() -> impl Strategy<Value = Vec<Append>> {
     let append =
         (0..20usize, 0..6usize, 0..20u64, 0..4u64).prop_map(|(from, count, commit, round)| {
             Append { entries: from..from + count, commit, round }
@@ -160,7 +160,7 @@ impl Follower {
 
 /// Entries after the hint cannot match, so that the leader skips no match; and the hint is before
 /// `prev`.
-fn check_hint(fork: &ForkedLogs, mine: &[Entry], prev: LogPosition, hint: LogPosition) {
+fn check_conflict_hint(fork: &ForkedLogs, mine: &[Entry], prev: LogPosition, hint: LogPosition) {
     assert!(hint.index <= prev.index && hint.term <= prev.term, "{hint} is not before {prev}");
     let slot = |index: LogIndex| usize::try_from(index.0).expect("a small log");
     let known =
@@ -176,7 +176,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
     #[test]
-    fn follower_log_matches_figure_2_model(fork in forked_logs(), appends in appends()) {
+    fn follower_log_matches_raft_paper_model(fork in forked_logs(), appends in arb_appends()) {
         let mut follower = Follower::new(fork.follower.clone());
         let mut twin = ModelFollower { log: fork.follower.clone(), agreed: 0, commit: 0 };
         for append in appends {
@@ -204,7 +204,7 @@ proptest! {
                     panic!("{outcomes:?} is not one refusal");
                 };
                 prop_assert_eq!(asked, prev.index);
-                check_hint(&fork, &mine, prev, hint);
+                check_conflict_hint(&fork, &mine, prev, hint);
             }
             prop_assert_eq!(&follower.log(), &twin.log);
             prop_assert_eq!(&follower.disk, &twin.log);
@@ -232,11 +232,11 @@ proptest! {
         cluster.step(leader, Input::Timer);
         let mut network = poll_until_idle(&mut cluster, leader);
         while cluster.node(leader).role().0 != RoleKind::Leader {
-            network = exchange(&mut cluster, network, [leader, other]);
+            network = deliver_between(&mut cluster, network, [leader, other]);
         }
         let mut refusals = 0;
         while !network.is_empty() {
-            network = exchange(&mut cluster, network, [leader, follower]);
+            network = deliver_between(&mut cluster, network, [leader, follower]);
             refusals += network.iter().filter(|envelope| is_refusal(envelope)).count();
         }
         let opened = cluster.node(leader).status().last.index;
@@ -253,7 +253,11 @@ proptest! {
 }
 
 /// Delivers the messages between these two nodes, drops the others, and returns the answers.
-fn exchange(cluster: &mut Cluster, network: Vec<Envelope>, pair: [NodeId; 2]) -> Vec<Envelope> {
+fn deliver_between(
+    cluster: &mut Cluster,
+    network: Vec<Envelope>,
+    pair: [NodeId; 2],
+) -> Vec<Envelope> {
     let mut answers = Vec::new();
     for envelope in network {
         let to = envelope.to;

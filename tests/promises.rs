@@ -22,7 +22,7 @@ fn start(id: u64, members: Membership) -> Node {
     Node::new(config, Restored::empty(members), Instant::default()).expect("a new node")
 }
 
-fn at(index: u64, term: u64) -> LogPosition {
+fn log_position(index: u64, term: u64) -> LogPosition {
     LogPosition::new(Term(term), LogIndex(index))
 }
 
@@ -65,7 +65,7 @@ fn entry_timestamps_never_decrease() {
 /// A driver may poll again before it has taken everything. A snapshot replaces earlier entries that
 /// it has not taken, and later entries come with the snapshot, not before it.
 #[test]
-fn snapshot_supersedes_undrained_output_entries() {
+fn installed_snapshot_drops_entries_queued_for_apply() {
     let mut node = start(2, members(&[1, 2, 3]));
     let (now, mut output) = (Instant::default(), Output::default());
     let hear = |node: &mut Node, message| {
@@ -88,7 +88,7 @@ fn snapshot_supersedes_undrained_output_entries() {
         "both are to be applied, and stay where they are"
     );
 
-    let base = LogBase { position: at(9, 1), ..LogBase::initial(members(&[1, 2, 3])) };
+    let base = LogBase { position: log_position(9, 1), ..LogBase::initial(members(&[1, 2, 3])) };
     let snapshot = Snapshot { base, length: 4, digest: 1 };
     let id = snapshot.id();
     hear(&mut node, Message::InstallSnapshot { snapshot: snapshot.clone() });
@@ -99,7 +99,7 @@ fn snapshot_supersedes_undrained_output_entries() {
     hear(&mut node, Message::SnapshotChunk { snapshot: id, offset: 0, bytes });
     node.poll(&mut output);
     node.step(now, Input::SnapshotHeld { snapshot: id, bytes: 4 });
-    hear(&mut node, append(at(9, 1), vec![entry(10)], 10));
+    hear(&mut node, append(log_position(9, 1), vec![entry(10)], 10));
     node.poll(&mut output);
     assert_eq!(output.restore, None, "its write waits behind the one that nobody took");
     let last = output.committed.last().map(|entry| entry.index);

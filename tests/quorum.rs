@@ -8,7 +8,7 @@ fn node(id: u64) -> NodeId {
     NodeId::new(id).expect("the strategies start at 1")
 }
 
-fn ids(max: usize) -> impl Strategy<Value = Vec<NodeId>> {
+fn arb_node_ids(max: usize) -> impl Strategy<Value = Vec<NodeId>> {
     proptest::collection::vec((1..=12u64).prop_map(node), 0..=max)
 }
 
@@ -22,7 +22,7 @@ fn has_majority(half: &[NodeId], has: &dyn Fn(NodeId) -> bool) -> bool {
 proptest! {
     #[test]
     fn quorum_matches_naive_majority_count(
-        voters in ids(9), outgoing in ids(9), has in proptest::collection::vec(any::<bool>(), 13),
+        voters in arb_node_ids(9), outgoing in arb_node_ids(9), has in proptest::collection::vec(any::<bool>(), 13),
     ) {
         prop_assume!(!voters.is_empty());
         let membership = Membership::from_parts(voters, outgoing, []).unwrap();
@@ -34,7 +34,7 @@ proptest! {
 
     #[test]
     fn quorum_value_is_highest_reached_by_quorum(
-        voters in ids(9), outgoing in ids(9), value in proptest::collection::vec(0..6u64, 13),
+        voters in arb_node_ids(9), outgoing in arb_node_ids(9), value in proptest::collection::vec(0..6u64, 13),
     ) {
         prop_assume!(!voters.is_empty());
         let membership = Membership::from_parts(voters, outgoing, []).unwrap();
@@ -48,7 +48,7 @@ proptest! {
 
     #[test]
     fn quorums_of_same_configuration_intersect(
-        voters in ids(9), outgoing in ids(9),
+        voters in arb_node_ids(9), outgoing in arb_node_ids(9),
         a in proptest::collection::vec(any::<bool>(), 13),
         b in proptest::collection::vec(any::<bool>(), 13),
     ) {

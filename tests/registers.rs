@@ -13,7 +13,7 @@ use leaderboard_app::types::{BoardId, Player, Score};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use raft_core::{LogIndex, LogPosition, Term, Timestamp};
-use registers::{Answer, Asked, Observed, check};
+use registers::{Answer, Asked, Observed, check_linearizable};
 
 fn add_op(player: &str, call: u64, delta: i64, answered: Option<(u64, Answer)>) -> Observed {
     Observed { client: 1, player: player.into(), call, asked: Asked::Add(delta), answered }
@@ -37,41 +37,43 @@ fn checker_checks_each_player_separately() {
         read_op("b", 5, 6, Some(7)),
         read_op("a", 5, 6, Some(5)),
     ];
-    assert_eq!(check(&history), Ok(()));
+    assert_eq!(check_linearizable(&history), Ok(()));
     history.push(read_op("a", 7, 8, Some(12)));
-    let why = check(&history).unwrap_err();
+    let why = check_linearizable(&history).unwrap_err();
     assert!(why.starts_with("player \"a\": not linearizable"), "{why}");
 }
 
 #[test]
 fn checker_counts_retried_add_once() {
     let retried = add_op("a", 1, 5, added_response(9, 5));
-    assert_eq!(check(&[retried.clone(), read_op("a", 10, 11, Some(5))]), Ok(()));
-    assert!(check(&[retried, read_op("a", 10, 11, Some(10))]).is_err());
+    assert_eq!(check_linearizable(&[retried.clone(), read_op("a", 10, 11, Some(5))]), Ok(()));
+    assert!(check_linearizable(&[retried, read_op("a", 10, 11, Some(10))]).is_err());
 }
 
 #[test]
 fn checker_requires_rejected_add_to_have_no_effect() {
     let refused = |answer| add_op("a", 1, 5, Some((2, answer)));
     let history = |answer| [refused(answer), read_op("a", 3, 4, None)];
-    assert_eq!(check(&history(Answer::NotApplied)), Ok(()));
-    assert!(check(&history(Answer::Added(5))).is_err());
-    assert!(check(&[refused(Answer::NotApplied), read_op("a", 3, 4, Some(5))]).is_err());
+    assert_eq!(check_linearizable(&history(Answer::NotApplied)), Ok(()));
+    assert!(check_linearizable(&history(Answer::Added(5))).is_err());
+    assert!(
+        check_linearizable(&[refused(Answer::NotApplied), read_op("a", 3, 4, Some(5))]).is_err()
+    );
     let max = Score::MAX.get();
     let full = [
         add_op("a", 1, max, added_response(2, max)),
         add_op("a", 3, 1, Some((4, Answer::OutOfBounds(max)))),
         read_op("a", 5, 6, Some(max)),
     ];
-    assert_eq!(check(&full), Ok(()));
-    assert!(check(&[refused(Answer::OutOfBounds(0))]).is_err());
+    assert_eq!(check_linearizable(&full), Ok(()));
+    assert!(check_linearizable(&[refused(Answer::OutOfBounds(0))]).is_err());
 }
 
 #[test]
 fn checker_detects_lost_acknowledged_add() {
     let history =
         [add_op("a", 1, 5, added_response(2, 5)), add_op("a", 3, 2, added_response(4, 2))];
-    let why = check(&history).unwrap_err();
+    let why = check_linearizable(&history).unwrap_err();
     assert!(why.contains("Add(2) -> Added(2)"), "{why}");
 }
 
@@ -123,7 +125,7 @@ fn apply_add(leaderboard: &mut Leaderboard, index: u64, player: &str, delta: i64
     }
 }
 
-fn op_specs() -> impl Strategy<Value = Vec<OpSpec>> {
+fn arb_op_specs() -> impl Strategy<Value = Vec<OpSpec>> {
     let delta = prop_oneof![12 => 1..5_i64, 1 => Just(Score::MAX.get())];
     let times = (0..3_u64, 0..8_u64, 0..8_u64);
     let part =
@@ -135,13 +137,13 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn checker_accepts_real_leaderboard_histories(parts in op_specs()) {
-        prop_assert_eq!(check(&simulate_history(parts)), Ok(()));
+    fn checker_accepts_real_leaderboard_histories(parts in arb_op_specs()) {
+        prop_assert_eq!(check_linearizable(&simulate_history(parts)), Ok(()));
     }
 
     /// A score above the sum of all additions, which no player could have.
     #[test]
-    fn checker_detects_fabricated_score(parts in op_specs(), place: prop::sample::Index) {
+    fn checker_detects_fabricated_score(parts in arb_op_specs(), place: prop::sample::Index) {
         let mut history = simulate_history(parts);
         let all: i64 = history
             .iter()
@@ -159,6 +161,6 @@ proptest! {
             Asked::Read => (back, Answer::Score(Some(lie))),
             Asked::Add(_) => (back, Answer::Added(lie)),
         });
-        prop_assert!(check(&history).is_err());
+        prop_assert!(check_linearizable(&history).is_err());
     }
 }

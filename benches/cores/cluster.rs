@@ -120,7 +120,7 @@ impl Member {
             let Some(write) = self.output.write.take() else {
                 return true;
             };
-            store(&mut self.disk, &write);
+            persist_write(&mut self.disk, &write);
             self.node.step(now, Input::Written(write.into_receipt()));
         }
     }
@@ -140,7 +140,7 @@ impl Member {
     }
 }
 
-fn store(disk: &mut Vec<Entry>, write: &Write) {
+fn persist_write(disk: &mut Vec<Entry>, write: &Write) {
     if let Some(LogIndex(from)) = write.truncate_from() {
         disk.truncate(usize::try_from(from - 1).expect("in memory"));
     }

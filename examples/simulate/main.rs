@@ -97,7 +97,7 @@ fn parse_seed_count(text: &str) -> Result<u64, String> {
 
 fn main() -> ExitCode {
     let ended = simulate(&Options::parse());
-    let ended = ended.and_then(|code| out::finish().map(|()| code));
+    let ended = ended.and_then(|code| out::flush_stdout().map(|()| code));
     ended.unwrap_or_else(|error| {
         out::eprint_line(format!("simulate: {error}"));
         ExitCode::FAILURE
@@ -110,7 +110,7 @@ fn exit_code(survived: bool) -> ExitCode {
 
 fn simulate(options: &Options) -> Result<ExitCode, String> {
     if options.kinds {
-        screen::print_kinds();
+        screen::print_counter_legend();
         return Ok(ExitCode::SUCCESS);
     }
     if let Some(file) = &options.total {
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replay_command_selects_same_run() {
+    fn printed_replay_command_reproduces_run() {
         for (seed, events) in [(17, 5_000), (u64::MAX, 1)] {
             let command = screen::replay_command(seed, events);
             let (_cargo, arguments) = command.split_once(" -- ").expect("arguments of ours");

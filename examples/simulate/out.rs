@@ -24,7 +24,7 @@ pub(crate) fn eprint_line(text: impl AsRef<str>) {
 ///
 /// # Errors
 /// A message that says why the output is incomplete.
-pub(crate) fn finish() -> Result<(), String> {
+pub(crate) fn flush_stdout() -> Result<(), String> {
     let flushed = io::stdout().flush().err();
     let broken = BROKEN.lock().expect("nobody panics with it").take().or(flushed);
     match broken {

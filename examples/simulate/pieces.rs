@@ -24,7 +24,7 @@ pub(crate) fn run(campaign: &Campaign, file: Option<&Path>) -> Result<ExitCode, 
     }
     let piece_max = if file.is_some() { PIECE } else { Duration::MAX };
     let interrupt = Interrupt::install(&campaign.stop);
-    let (outcome, unsaved) = run_in_pieces(campaign, file, piece_max);
+    let (outcome, unsaved) = run_with_checkpoints(campaign, file, piece_max);
     interrupt.exit_on_next();
     let record = Record::new(campaign, &outcome);
     screen::print_totals(std::slice::from_ref(&record));
@@ -52,7 +52,7 @@ pub(crate) fn run(campaign: &Campaign, file: Option<&Path>) -> Result<ExitCode, 
 }
 
 /// Runs the whole campaign. Also returns the error if the last pieces could not be appended.
-fn run_in_pieces(
+fn run_with_checkpoints(
     campaign: &Campaign,
     file: Option<&Path>,
     piece_max: Duration,
@@ -100,11 +100,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn split_campaign_matches_unsplit_campaign() {
+    fn checkpointed_campaign_matches_single_run() {
         let directory = tempfile::tempdir().expect("a directory for a moment");
         let file = directory.path().join("results.jsonl");
         let campaign = Campaign { threads: 2, ..Campaign::new(5, 6, 50) };
-        let (outcome, error) = run_in_pieces(&campaign, Some(&file), Duration::ZERO);
+        let (outcome, error) = run_with_checkpoints(&campaign, Some(&file), Duration::ZERO);
         assert_eq!((outcome.seeds, error), (6, None));
         let (records, warnings) = record::read(&file).expect("what was appended");
         assert!(records.len() > 1 && warnings.is_empty(), "{} pieces", records.len());
@@ -115,16 +115,16 @@ mod tests {
         }
         assert_eq!(next, 11);
         let events: u64 = records.iter().map(|record| record.counts["events"]).sum();
-        let (whole, _) = run_in_pieces(&campaign, None, Duration::MAX);
+        let (whole, _) = run_with_checkpoints(&campaign, None, Duration::MAX);
         assert_eq!(events, whole.report.events);
         assert_eq!(outcome.report, whole.report);
     }
 
     #[test]
-    fn stop_flag_cancels_all_pieces() {
+    fn stop_flag_cancels_remaining_seeds() {
         let campaign = Campaign { threads: 1, ..Campaign::new(1, 1_000, 50) };
         campaign.stop.store(true, Ordering::Relaxed);
-        let (outcome, _) = run_in_pieces(&campaign, None, Duration::MAX);
+        let (outcome, _) = run_with_checkpoints(&campaign, None, Duration::MAX);
         assert_eq!(outcome.seeds, 0);
     }
 }

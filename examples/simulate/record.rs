@@ -159,7 +159,7 @@ pub(crate) mod tests {
     use super::*;
 
     /// A record of these seeds, of which the first `failed` ones failed.
-    pub(crate) fn record(first_seed: u64, seeds: u64, failed: u64) -> Record {
+    pub(crate) fn sample_record(first_seed: u64, seeds: u64, failed: u64) -> Record {
         let broken = Broken { message: String::new(), place: String::new() };
         let failure = |seed| Failure { seed, broken: broken.clone() };
         let outcome = Outcome {
@@ -174,7 +174,7 @@ pub(crate) mod tests {
 
     #[test]
     fn record_caps_listed_failures_but_counts_all() {
-        let line = serde_json::to_string(&record(1, 100, 33)).unwrap();
+        let line = serde_json::to_string(&sample_record(1, 100, 33)).unwrap();
         let again: Record = serde_json::from_str(&line).unwrap();
         assert_eq!((again.failed.len(), again.failed_count()), (FAILED_MAX, 33));
         // The format before the count was added.
@@ -188,10 +188,10 @@ pub(crate) mod tests {
     fn torn_line_does_not_affect_other_records() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("results.jsonl");
-        append(&file, &mut vec![record(1, 10, 0), record(11, 10, 0)]).unwrap();
+        append(&file, &mut vec![sample_record(1, 10, 0), sample_record(11, 10, 0)]).unwrap();
         let whole = std::fs::read(&file).unwrap();
         std::fs::write(&file, &whole[..whole.len() - 20]).unwrap();
-        append(&file, &mut vec![record(21, 10, 0)]).unwrap();
+        append(&file, &mut vec![sample_record(21, 10, 0)]).unwrap();
         let (records, warnings) = read(&file).unwrap();
         let first: Vec<u64> = records.iter().map(|record| record.first_seed).collect();
         assert_eq!(first, [1, 21]);
@@ -207,7 +207,7 @@ pub(crate) mod tests {
             assert!(read(&file).unwrap_err().contains(why), "{text:?}");
         }
         check_appendable(&file).expect_err("somebody else's file");
-        let never = Record { seconds: -1e300, ..record(1, 10, 0) };
+        let never = Record { seconds: -1e300, ..sample_record(1, 10, 0) };
         std::fs::write(&file, serde_json::to_string(&never).unwrap()).unwrap();
         assert!(read(&file).unwrap_err().contains("it took"));
     }

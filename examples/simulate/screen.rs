@@ -188,7 +188,7 @@ fn layout_columns(rows: &[(String, u64)]) -> Vec<String> {
 }
 
 /// Prints the names of all counts, with their meanings.
-pub(crate) fn print_kinds() {
+pub(crate) fn print_counter_legend() {
     for Section { name: about, counts } in Report::sections() {
         out::print_line(format!("\n{about}"));
         for (name, about) in counts {

@@ -72,7 +72,7 @@ fn deduplicate(records: &[Record]) -> Deduplicated {
             .filter_map(|it| overlap(it, record))
             .collect();
         overlaps.sort_unstable();
-        let overlaps = merge(&overlaps);
+        let overlaps = merge_ranges(&overlaps);
         if record.seeds > 0 && overlaps == [seed_range(record)] {
             all.again += 1;
             continue;
@@ -99,7 +99,7 @@ fn overlap(one: &Record, other: &Record) -> Option<(u64, u64)> {
 }
 
 /// Merges ranges that touch; they must be sorted.
-fn merge(ranges: &[(u64, u64)]) -> Vec<(u64, u64)> {
+fn merge_ranges(ranges: &[(u64, u64)]) -> Vec<(u64, u64)> {
     let mut merged: Vec<(u64, u64)> = Vec::new();
     for &(first, last) in ranges {
         match merged.last_mut() {
@@ -113,7 +113,7 @@ fn merge(ranges: &[(u64, u64)]) -> Vec<(u64, u64)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::tests::record;
+    use crate::record::tests::sample_record;
 
     fn dedup_summary(records: &[Record]) -> (Vec<u64>, u64, usize) {
         let Deduplicated { counted, again, twice } = deduplicate(records);
@@ -122,14 +122,14 @@ mod tests {
 
     #[test]
     fn duplicate_seeds_count_once() {
-        let all = record(1, 100, 0);
+        let all = sample_record(1, 100, 0);
         // The same record again, a part of it, and two halves with a later record across both.
         assert_eq!(dedup_summary(&[all.clone(), all.clone()]), (vec![1], 1, 0));
-        assert_eq!(dedup_summary(&[record(21, 10, 0), all.clone()]), (vec![1], 1, 0));
-        let pieces = [record(1, 60, 0), record(61, 60, 0), record(50, 20, 0)];
+        assert_eq!(dedup_summary(&[sample_record(21, 10, 0), all.clone()]), (vec![1], 1, 0));
+        let pieces = [sample_record(1, 60, 0), sample_record(61, 60, 0), sample_record(50, 20, 0)];
         assert_eq!(dedup_summary(&pieces), (vec![1, 61], 1, 0));
         // Only some seeds are the same, which is reported.
-        assert_eq!(dedup_summary(&[all.clone(), record(91, 20, 0)]), (vec![1, 91], 0, 1));
+        assert_eq!(dedup_summary(&[all.clone(), sample_record(91, 20, 0)]), (vec![1, 91], 0, 1));
         // Other code, or unknown code.
         let other = Record { commit: Some("def".to_owned()), ..all.clone() };
         assert_eq!(dedup_summary(&[all.clone(), other]), (vec![1, 1], 0, 0));
@@ -143,9 +143,9 @@ mod tests {
     fn one_failed_record_fails_total() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("results.jsonl");
-        record::append(&file, &mut vec![record(1, 10, 0)]).unwrap();
+        record::append(&file, &mut vec![sample_record(1, 10, 0)]).unwrap();
         assert_eq!(print_total(&file), Ok(true));
-        record::append(&file, &mut vec![record(1, 10, 1)]).unwrap();
+        record::append(&file, &mut vec![sample_record(1, 10, 1)]).unwrap();
         assert_eq!(print_total(&file), Ok(false));
         assert!(print_total(&directory.path().join("nothing")).is_err());
     }

@@ -134,7 +134,7 @@ impl<T: Send + Sync + 'static> Followed<T> {
             let this = Arc::clone(&self);
             // A blocking thread reads the files, because a file system may hang.
             let looked = tokio::task::spawn_blocking(move || {
-                let news = watch.check_files(&this);
+                let news = watch.reload_if_changed(&this);
                 (watch, news)
             });
             let news;
@@ -165,7 +165,7 @@ impl Watcher {
         Self { used: followed.first.clone(), seen: None, refused: None }
     }
 
-    fn check_files<T>(&mut self, followed: &Followed<T>) -> Option<News> {
+    fn reload_if_changed<T>(&mut self, followed: &Followed<T>) -> Option<News> {
         let now = read_all(&followed.paths).map(into_bytes).map_err(|why| why.to_string());
         let again = self.seen.as_ref() == Some(&now);
         self.seen = Some(now.clone());
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn value_is_replaced_only_by_valid_and_stable_files() {
+    fn reload_waits_for_valid_and_stable_files() {
         let dir = tempfile::tempdir().unwrap();
         let paths = ["one", "other"].map(|name| dir.path().join(name));
         let write = |place: usize, text: &str| fs::write(&paths[place], text).unwrap();
@@ -251,7 +251,7 @@ mod tests {
         let mut watch = Watcher::new(&followed);
         let mut looks = |count| {
             (0..count)
-                .filter(|_| matches!(watch.check_files(&followed), Some(News::Replaced)))
+                .filter(|_| matches!(watch.reload_if_changed(&followed), Some(News::Replaced)))
                 .count()
         };
         let current = || String::from_utf8(followed.current().to_vec()).unwrap();

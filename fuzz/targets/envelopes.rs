@@ -15,7 +15,7 @@ mod envelopes {
 }
 
 use envelopes::life::Scenario;
-use envelopes::steps::{any_scenario, step};
+use envelopes::steps::{any_scenario, any_step};
 use libfuzzer_sys::fuzz_target;
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
@@ -28,7 +28,7 @@ fuzz_target!(|input: &[u8]| {
     let Some(life) = seeds.next().map(|seed| generate_from_seed(&any_scenario(), seed)) else {
         return;
     };
-    let one = step();
+    let one = any_step();
     let steps = seeds.take(STEPS_MAX).map(|seed| generate_from_seed(&one, seed)).collect();
     Scenario { steps, ..life }.run();
 });

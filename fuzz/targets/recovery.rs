@@ -14,14 +14,14 @@ mod arbitrary {
 }
 
 use arbitrary::interpreter::build_directory;
-use arbitrary::verdict::{Verdict, check_open_result, contents, open};
+use arbitrary::verdict::{Verdict, check_open_result, file_contents, open};
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|input: &[u8]| {
     let directory = build_directory(input);
-    let before = contents(&directory.disk);
+    let before = file_contents(&directory.disk);
     let outcome = open(&directory.disk, &directory.config);
     if check_open_result(&directory, outcome) == Verdict::Refused {
-        assert!(contents(&directory.disk) == before, "refused, and changed");
+        assert!(file_contents(&directory.disk) == before, "refused, and changed");
     }
 });

@@ -182,7 +182,7 @@ fn run(args: &[OsString], launcher: Option<PathBuf>) -> ExitCode {
     if !matches!(cli.command, Command::Log(_)) {
         start_logging(&cli); // `leaderboard log` itself tells what is damaged.
     }
-    if let Some(done) = run_sync(&cli) {
+    if let Some(done) = run_if_offline_command(&cli) {
         return done;
     }
     match &mut cli.command {
@@ -221,7 +221,7 @@ fn run(args: &[OsString], launcher: Option<PathBuf>) -> ExitCode {
 
 /// Runs the command if it needs neither a cluster nor a runtime; otherwise returns `None`. Such a
 /// command may be interrupted at any time.
-fn run_sync(cli: &Cli) -> Option<ExitCode> {
+fn run_if_offline_command(cli: &Cli) -> Option<ExitCode> {
     Some(match &cli.command {
         Command::Log(args) => {
             open_files::raise_limit(); // All files of a long log are open at once.
@@ -255,15 +255,18 @@ fn run_sync(cli: &Cli) -> Option<ExitCode> {
 
 /// Reads flags, environment and configuration file.
 fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
-    parse_with(variables::with_lenient_env(Cli::command()), args)
+    parse_with_definition(variables::with_lenient_env(Cli::command()), args)
 }
 
-fn parse_with(mut command: clap::Command, args: &[OsString]) -> Result<Cli, clap::Error> {
+fn parse_with_definition(
+    mut command: clap::Command,
+    args: &[OsString],
+) -> Result<Cli, clap::Error> {
     let mut warnings = Vec::new();
     if let Some(path) = config_file::find_config_path(&command, args) {
         (command, warnings) = config_file::with_file_defaults(command, &path, args)?;
     }
-    let matches = lone_node::with_defaults(command, args).try_get_matches_from(args)?;
+    let matches = lone_node::with_single_node_defaults(command, args).try_get_matches_from(args)?;
     Ok(Cli { warnings, ..Cli::from_arg_matches(&matches)? })
 }
 

@@ -55,7 +55,7 @@ where
     let connection = ClientStream::new(wire, HEAD_BYTES_MAX, exchange.clone());
     let service = service_fn(|request| async {
         let response = match exchange.framing_error(&request) {
-            Some(refusal) => rest::fuzz::reject_framing(refusal),
+            Some(refusal) => rest::fuzz::framing_error_response(refusal),
             None => answer(request).await,
         };
         Ok::<_, Infallible>(check_response(response).await)
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn valid_vote_passes_node_and_balancer_parsers() {
+    fn valid_add_vote_passes_node_and_balancer_parsers() {
         let seen =
             || (rest::fuzz::parsed_vote_count(), leaderboard_app_balancer::fuzz::admitted_count());
         let before = seen();

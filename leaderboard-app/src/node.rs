@@ -119,7 +119,7 @@ impl From<ProtectionError> for NodeError {
     }
 }
 
-/// A running node. Dropping it does not stop it: [`Node::stop`] does.
+/// A running node. Dropping it does not stop it: [`Node::stop_and_return_model`] does.
 pub struct Node {
     address: SocketAddr,
     raft: RaftHandle<Leaderboard>,
@@ -131,16 +131,20 @@ pub struct Node {
 
 /// Starts what a node does beside answering requests, until it stops.
 fn spawn_background_tasks(api: &Arc<Api>, data_dir: PathBuf, addresses: joining::Addresses) {
-    tokio::spawn(joining::run(api.raft.watch_status(), addresses));
+    tokio::spawn(joining::log_join_instructions(api.raft.watch_status(), addresses));
     let stopping = || api.stopping.subscribe();
     tokio::spawn(api.disk.clone().watch(data_dir, stopping()));
-    tokio::spawn(memory::monitor(Arc::clone(api)));
+    tokio::spawn(memory::monitor_usage(Arc::clone(api)));
     let (erasing, until) = (Arc::clone(api), stopping());
     tokio::spawn(async move { erasing.erasure.run(until).await });
     let (summing, until) = (Arc::clone(api), stopping());
     tokio::spawn(async move { summing.summaries.run(until).await });
-    tokio::spawn(season_clock::run(api.raft.clone(), stopping()));
-    tokio::spawn(divergence::run(api.raft.clone(), divergence::INTERVAL, stopping()));
+    tokio::spawn(season_clock::end_seasons_when_due(api.raft.clone(), stopping()));
+    tokio::spawn(divergence::run_divergence_checks(
+        api.raft.clone(),
+        divergence::INTERVAL,
+        stopping(),
+    ));
 }
 
 /// Serves HTTP until a value arrives at `stop`.
@@ -201,7 +205,7 @@ impl Node {
         let joining = joining::Addresses::from_config(&raft, own.clone());
         http_peers.extend(own.map(|own| (node, own)));
         let (request_timeout, data_dir) = (raft.request_timeout, raft.data_dir.clone());
-        let service = Arc::new(Service::starting(node, Arc::clone(&guard)));
+        let service = Arc::new(Service::new_in_startup(node, Arc::clone(&guard)));
         let (drain, draining) = watch::channel(false);
         let (stop_serving, stop) = oneshot::channel();
         // Not yet a task, so that a failed or cancelled start releases the port.

@@ -55,14 +55,14 @@ fn routes() -> Routes {
         .route(&routes::ADD_VOTE, votes::add_vote)
         .route(&routes::TOP_N_SCORES, rankings::top_n_scores)
         .route(&routes::PLAYER_RANKINGS, rankings::player_rankings)
-        .route(&routes::FOLLOW_BOARD, stream::stream)
+        .route(&routes::FOLLOW_BOARD, stream::stream_ranking)
         .route(&routes::CLUSTER, cluster::get_cluster)
         .route(&routes::CLUSTER_EVENTS, events::stream_events)
         .route(&routes::ADD_MEMBER, operations::add_member)
-        .route(&routes::PROMOTE_MEMBER, operations::promote)
+        .route(&routes::PROMOTE_MEMBER, operations::promote_learner)
         .route(&routes::REMOVE_MEMBER, operations::remove_member)
-        .route(&routes::TRANSFER_LEADERSHIP, operations::transfer)
-        .route(&routes::RESET_TIME, reset_time::reset)
+        .route(&routes::TRANSFER_LEADERSHIP, operations::transfer_leadership)
+        .route(&routes::RESET_TIME, reset_time::reset_board_time)
         .route(&routes::CUT_SNAPSHOT, operations::take_snapshot)
         .route(&routes::TAKE_BACKUP, backup::backup)
         .route(&routes::METRICS, metrics::metrics)
@@ -74,7 +74,7 @@ fn routes() -> Routes {
 impl Rest {
     pub(crate) fn new(api: Arc<Api>, guard: Arc<Guard>) -> Self {
         // Registers both metrics, so that they are exported before the first event.
-        replay_counter().increment(0);
+        idempotent_replay_counter().increment(0);
         events::subscriber_gauge().increment(0.0);
         Self { api, routes: routes(), meters: RequestMetrics::new(), guard }
     }
@@ -91,7 +91,7 @@ impl Rest {
     }
 
     /// Refuses a request that can be parsed in more than one way.
-    pub(crate) fn reject_framing(&self, refusal: FramingError) -> Response {
+    pub(crate) fn framing_error_response(&self, refusal: FramingError) -> Response {
         Problem::from_framing_error(refusal).render(self.api.raft.leader())
     }
 
@@ -108,12 +108,13 @@ impl Rest {
         let required = route.requirement(method, path);
         let (key, scope) = (request.headers().get(AUTHORIZATION).cloned(), required.scope);
         // Before the API key, which another cluster would not know.
-        let admitted = cluster_check::check(&self.api, &request, route).and_then(|()| {
-            if route.is_probe(method) {
-                return Ok(None);
-            }
-            self.guard.admit(peer, request.headers(), required).map_err(Problem::denied)
-        });
+        let admitted =
+            cluster_check::check_cluster_header(&self.api, &request, route).and_then(|()| {
+                if route.is_probe(method) {
+                    return Ok(None);
+                }
+                self.guard.admit(peer, request.headers(), required).map_err(Problem::denied)
+            });
         let token = admitted.as_ref().ok().cloned().flatten();
         if let Some(token) = &token {
             request.extensions_mut().insert(Arc::clone(token));
@@ -129,7 +130,8 @@ impl Rest {
         let leader = self.api.raft.leader();
         let mut response = response.unwrap_or_else(|problem| problem.render(leader));
         if (self.guard.has_keys() || token.is_some()) && events::is_event_stream(&response) {
-            response = events::end_stream_on(response, self.guard.wait_revoked(token, key, scope));
+            response =
+                events::end_stream_when(response, self.guard.wait_revoked(token, key, scope));
         }
         let status = response.status();
         let headers = response.headers_mut();
@@ -154,7 +156,7 @@ impl Rest {
         headers.insert(REQUEST_ID, id);
         visit.set_headers(headers);
         if headers.contains_key(IDEMPOTENCY_REPLAYED) {
-            replay_counter().increment(1);
+            idempotent_replay_counter().increment(1);
         }
         debug!(parent: &span, status = response.status().as_u16(), "answered");
         self.meters.record(route, response.status(), begin.elapsed());
@@ -174,6 +176,6 @@ impl Rest {
 /// key too.
 const MUX_SCOPE: Scope = Scope::Read;
 
-fn replay_counter() -> Counter {
+fn idempotent_replay_counter() -> Counter {
     ::metrics::counter!("idempotent_replays_total")
 }

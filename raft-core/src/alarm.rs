@@ -53,7 +53,7 @@ pub(crate) struct TimeNormalizer {
 
 impl TimeNormalizer {
     /// Maps a deadline to the origin if it has expired, else to the time of `alarm`.
-    pub(crate) fn map_deadline(self, moment: &mut Instant, alarm: Alarm) {
+    pub(crate) fn normalize_deadline(self, moment: &mut Instant, alarm: Alarm) {
         if *moment <= self.passed {
             *moment = Alarm::ORIGIN;
         } else if *moment < Instant::FAR_FUTURE {
@@ -62,9 +62,14 @@ impl TimeNormalizer {
     }
 
     /// Maps the start of a timer that expires after `timeout`, so that its deadline is normalized.
-    pub(crate) fn map_timer_start(self, moment: &mut Instant, timeout: Duration, alarm: Alarm) {
+    pub(crate) fn normalize_timer_start(
+        self,
+        moment: &mut Instant,
+        timeout: Duration,
+        alarm: Alarm,
+    ) {
         let mut due = moment.after(timeout);
-        self.map_deadline(&mut due, alarm);
+        self.normalize_deadline(&mut due, alarm);
         let timeout = u64::try_from(timeout.as_nanos()).unwrap_or(u64::MAX);
         *moment = Instant::from_nanos(due.as_nanos().saturating_sub(timeout));
     }
@@ -89,13 +94,13 @@ mod tests {
         ];
         for (passed, moment, expected) in cases {
             let mut due = moment;
-            TimeNormalizer { passed }.map_deadline(&mut due, Alarm::Rest);
+            TimeNormalizer { passed }.normalize_deadline(&mut due, Alarm::Rest);
             assert_eq!(due, expected, "{moment:?} when {passed:?} has passed");
             // The same for one that comes so much later.
             let timeout = Duration::from_nanos(3);
             let Some(since) = moment.as_nanos().checked_sub(3) else { continue };
             let mut since = Instant::from_nanos(since);
-            TimeNormalizer { passed }.map_timer_start(&mut since, timeout, Alarm::Rest);
+            TimeNormalizer { passed }.normalize_timer_start(&mut since, timeout, Alarm::Rest);
             assert_eq!(since.after(timeout), expected, "since, {moment:?}, {passed:?}");
         }
     }

@@ -83,7 +83,7 @@ impl Clocks {
     pub fn agreed(&self, now: Instant, own: Timestamp) -> Timestamp {
         let heard = self.peers.values().filter(|sight| sight.is_fresh(now));
         let others = heard.map(|sight| millis(now).saturating_add_signed(sight.estimate()));
-        Timestamp(own_or_median(own.0, others.collect()))
+        Timestamp(replace_outlier_with_median(own.0, others.collect()))
     }
 
     /// Clock offsets: how many milliseconds each peer's clock is ahead of this node's; negative if
@@ -123,7 +123,7 @@ impl ClockOffset {
 
 /// This node's clock if it is close to the median of all, else the median. Of two middle values the
 /// earlier one counts, because a time that is too late could not be taken back.
-fn own_or_median(own: u64, mut others: Vec<u64>) -> u64 {
+fn replace_outlier_with_median(own: u64, mut others: Vec<u64>) -> u64 {
     others.push(own);
     others.sort_unstable();
     let median = others[(others.len() - 1) / 2];
@@ -164,7 +164,11 @@ mod tests {
             (NOW, vec![ahead], NOW),
             (NOW, vec![ahead, ahead, NOW], NOW),
         ] {
-            assert_eq!(own_or_median(own, others.clone()), agreed_on, "{own} {others:?}");
+            assert_eq!(
+                replace_outlier_with_median(own, others.clone()),
+                agreed_on,
+                "{own} {others:?}"
+            );
         }
     }
 

@@ -41,7 +41,7 @@ impl Configurations {
     }
 
     /// The membership as of `index`, at or after the log's base, and the index it comes from.
-    pub(crate) fn as_of(&self, index: LogIndex) -> (LogIndex, &Membership) {
+    pub(crate) fn membership_at(&self, index: LogIndex) -> (LogIndex, &Membership) {
         let count = self.stack.partition_point(|(from, _)| *from <= index).max(1);
         let (from, membership) = &self.stack[count - 1];
         (*from, membership)
@@ -49,7 +49,7 @@ impl Configurations {
 
     /// Whether `id` votes in the configuration as of `committed`, or in a later one, which may
     /// never be committed.
-    pub(crate) fn may_need_vote_of(&self, id: NodeId, committed: LogIndex) -> bool {
+    pub(crate) fn is_possible_voter(&self, id: NodeId, committed: LogIndex) -> bool {
         let first = self.stack.partition_point(|(from, _)| *from <= committed).max(1) - 1;
         self.stack[first..].iter().any(|(_, membership)| membership.is_voter(id))
     }
@@ -68,7 +68,7 @@ impl Configurations {
     /// decides: an earlier one may refer to a node that had the id before. A bootstrap
     /// configuration, or one of an older program, records no directory, and refers to a node that
     /// did not join later.
-    pub(crate) fn is_same_member(&self, node: &Config) -> bool {
+    pub(crate) fn matches_node_identity(&self, node: &Config) -> bool {
         let newest = self.stack.iter().rev().find(|(_, members)| members.contains(node.id));
         match newest.and_then(|(_, members)| members.directory(node.id)) {
             Some(named) => node.directory.is_none_or(|own| own == named),
@@ -127,7 +127,7 @@ mod tests {
         };
         let mean = |members: &[&Membership], node: &Config| {
             let stack = (1..).map(LogIndex).zip(members.iter().map(|&it| it.clone())).collect();
-            Configurations { stack }.is_same_member(node)
+            Configurations { stack }.matches_node_identity(node)
         };
         let unnamed = membership(1);
         let named = |directory: Option<DirectoryId>| {
@@ -151,7 +151,7 @@ mod tests {
         for (index, kept, from, voter) in [(2, 4, 0, 1), (5, 2, 5, 3), (6, 2, 5, 3), (9, 1, 9, 4)] {
             all.compact(LogIndex(index));
             assert_eq!(all.stack.len(), kept, "compacted up to {index}");
-            assert_eq!(all.as_of(LogIndex(index)), (LogIndex(from), &membership(voter)));
+            assert_eq!(all.membership_at(LogIndex(index)), (LogIndex(from), &membership(voter)));
             assert_eq!(all.current(), &membership(4));
         }
     }

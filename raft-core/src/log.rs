@@ -64,7 +64,7 @@ pub(crate) struct AppendMatch {
 
 impl Log {
     /// A log as the storage restored it, all of it durable.
-    pub(crate) fn restored(
+    pub(crate) fn from_storage(
         base: LogPosition,
         base_timestamp: Timestamp,
         entries: Vec<Entry>,
@@ -85,7 +85,7 @@ impl Log {
         // compacted.
         let mut entries = entries.into_iter().peekable();
         while entries.peek().is_some() {
-            log.append_run(entries.by_ref().take(RESTORED_RUN_MAX).collect());
+            log.append_batch(entries.by_ref().take(RESTORED_RUN_MAX).collect());
         }
         log.written = log.last.index;
         log.durable = log.written;
@@ -112,7 +112,7 @@ impl Log {
     }
 
     /// The index up to which the log is on disk.
-    pub(crate) fn durable(&self) -> LogIndex {
+    pub(crate) fn durable_index(&self) -> LogIndex {
         self.durable
     }
 
@@ -121,20 +121,20 @@ impl Log {
         if index <= self.base.index || index > self.last.index {
             return None;
         }
-        if index > self.last_sealed() {
-            return self.open.get(distance(self.last_sealed().next(), index));
+        if index > self.last_sealed_index() {
+            return self.open.get(index_distance(self.last_sealed_index().next(), index));
         }
-        let run = &self.runs[self.find_run(index)];
-        run.entries.get(distance(run.first, index))
+        let run = &self.runs[self.find_run_containing(index)];
+        run.entries.get(index_distance(run.first, index))
     }
 
     /// The last index in a shared run.
-    fn last_sealed(&self) -> LogIndex {
+    fn last_sealed_index(&self) -> LogIndex {
         LogIndex(self.last.index.0 - self.open.len() as u64)
     }
 
     /// The number of the run that holds `index`; there must be one.
-    fn find_run(&self, index: LogIndex) -> usize {
+    fn find_run_containing(&self, index: LogIndex) -> usize {
         // Most lookups are near the end: entries that were just appended, committed or applied.
         let near = (0..self.runs.len()).rev().take(4).find(|&at| self.runs[at].first <= index);
         near.unwrap_or_else(|| self.runs.partition_point(|run| run.first <= index) - 1)
@@ -166,7 +166,7 @@ impl Log {
 
     /// The last entry at or before `index` whose term is at most `term`, or the base if there is
     /// none: two logs cannot agree after it (§5.3).
-    pub(crate) fn last_at_or_below(&self, index: LogIndex, term: Term) -> LogPosition {
+    pub(crate) fn find_conflict_by_term(&self, index: LogIndex, term: Term) -> LogPosition {
         let index = index.min(self.last.index);
         let old_enough = match self.runs.partition_point(|run| run.entries[0].term <= term) {
             0 => self.base.index,
@@ -193,8 +193,8 @@ impl Log {
 
     /// Appends the entries that follow on the last one.
     #[inline]
-    pub(crate) fn append_run(&mut self, entries: Entries) {
-        self.seal();
+    pub(crate) fn append_batch(&mut self, entries: Entries) {
+        self.seal_tail();
         let Some(last) = entries.last() else { return };
         debug_assert_eq!(entries[0].index, self.last.index.next());
         debug_assert!(entries[0].term >= self.last.term);
@@ -204,15 +204,15 @@ impl Log {
     }
 
     /// Turns the entries that were appended one by one into a shared run.
-    pub(crate) fn seal(&mut self) {
+    pub(crate) fn seal_tail(&mut self) {
         if !self.open.is_empty() {
-            self.seal_open();
+            self.seal_nonempty_tail();
         }
     }
 
     /// Not inlined, so that the check in `seal` is.
     #[inline(never)]
-    fn seal_open(&mut self) {
+    fn seal_nonempty_tail(&mut self) {
         let entries = self.open.drain(..).collect();
         let end = self.sealed_end_offset() + core::mem::take(&mut self.open_bytes);
         self.runs.push_back(Run::new(entries, end));
@@ -236,11 +236,11 @@ impl Log {
         if from <= self.base.index || from > self.last.index {
             return;
         }
-        self.seal();
-        let kept = self.find_run(from);
+        self.seal_tail();
+        let kept = self.find_run_containing(from);
         self.runs.truncate(kept + 1);
         if let Some(run) = self.runs.pop_back() {
-            let entries = run.entries.slice(0..distance(run.first, from));
+            let entries = run.entries.slice(0..index_distance(run.first, from));
             if !entries.is_empty() {
                 let end = self.sealed_end_offset() + total_bytes(&entries);
                 self.runs.push_back(Run::new(entries, end));
@@ -258,13 +258,13 @@ impl Log {
     /// run is freed when no part of it is in use.
     pub(crate) fn compact(&mut self, to: LogIndex) {
         debug_assert!(to <= self.durable, "only what is durable can be compacted");
-        self.seal();
+        self.seal_tail();
         let Some(entry) = self.get(to) else { return };
         let (base, timestamp) = (entry.position(), entry.timestamp);
-        self.base_end = self.bytes_through(to);
-        self.runs.drain(..self.find_run(to));
+        self.base_end = self.end_offset_of(to);
+        self.runs.drain(..self.find_run_containing(to));
         if let Some(run) = self.runs.front_mut() {
-            let gone = distance(run.first, to) + 1;
+            let gone = index_distance(run.first, to) + 1;
             run.entries = run.entries.slice(gone..run.entries.len());
             run.first = to.next();
             if run.entries.is_empty() {
@@ -279,7 +279,7 @@ impl Log {
     /// crash the storage finds either that log or the snapshot.
     pub(crate) fn reset(&mut self, base: LogPosition, timestamp: Timestamp, agreed: LogIndex) {
         debug_assert!(base.index >= self.last().index || !self.contains(base));
-        self.seal();
+        self.seal_tail();
         self.base_end = self.sealed_end_offset();
         self.runs.clear();
         self.base = base;
@@ -293,21 +293,21 @@ impl Log {
     /// The index up to which entries can be compacted, so that the remaining ones up to `to` have
     /// at most `bytes_max` bytes.
     pub(crate) fn compaction_limit(&self, to: LogIndex, bytes_max: u64) -> LogIndex {
-        let limit = self.bytes_through(to).saturating_sub(bytes_max);
+        let limit = self.end_offset_of(to).saturating_sub(bytes_max);
         if limit <= self.base_end {
             return self.base.index;
         }
         let whole = self.runs.partition_point(|run| run.end < limit);
         let gone = match self.runs.get(whole) {
-            Some(run) => LogIndex(run.first.0 + count_within_limit(run, limit - 1) as u64),
-            None => self.last_sealed(),
+            Some(run) => LogIndex(run.first.0 + count_entries_within_bytes(run, limit - 1) as u64),
+            None => self.last_sealed_index(),
         };
         gone.min(to)
     }
 
     /// Takes the changes that no write has handed out yet: the truncation, then the entries.
     pub(crate) fn take_unwritten(&mut self) -> (Option<LogIndex>, Entries) {
-        self.seal();
+        self.seal_tail();
         let last = self.last().index;
         let entries = self.slice(self.written.next(), last, u64::MAX);
         self.written = last;
@@ -320,7 +320,7 @@ impl Log {
     }
 
     /// Notes that the log as it is now is on disk up to `index`.
-    pub(crate) fn set_durable(&mut self, index: LogIndex) {
+    pub(crate) fn set_durable_index(&mut self, index: LogIndex) {
         debug_assert!(index <= self.written, "durable before it was written");
         self.durable = self.durable.max(index);
     }
@@ -329,14 +329,14 @@ impl Log {
     /// is one. They come as one run, copied only if the log has them in several.
     #[inline]
     pub(crate) fn slice(&self, from: LogIndex, to: LogIndex, bytes_max: u64) -> Entries {
-        match self.exact_last_run(from, to, bytes_max) {
+        match self.last_batch_if_exact_range(from, to, bytes_max) {
             Some(run) => run.clone(),
             None => self.concat_slices(from, to, bytes_max),
         }
     }
 
     fn concat_slices(&self, from: LogIndex, to: LogIndex, bytes_max: u64) -> Entries {
-        let mut pieces = self.run_slices(from, to, bytes_max);
+        let mut pieces = self.slices_in_range(from, to, bytes_max);
         let Some(first) = pieces.next() else { return Entries::default() };
         match pieces.next() {
             None => first,
@@ -350,20 +350,20 @@ impl Log {
     }
 
     /// The last run, if it is exactly these entries and fits. A node that keeps up needs no other.
-    pub(crate) fn exact_last_run(
+    pub(crate) fn last_batch_if_exact_range(
         &self,
         from: LogIndex,
         to: LogIndex,
         bytes_max: u64,
     ) -> Option<&Entries> {
         let mut runs = self.runs.iter().rev();
-        let run = runs.next().filter(|run| run.first == from && to == self.last_sealed())?;
+        let run = runs.next().filter(|run| run.first == from && to == self.last_sealed_index())?;
         let begin = runs.next().map_or(self.base_end, |before| before.end);
         (run.end - begin <= bytes_max).then_some(&run.entries)
     }
 
     /// As `slice`, but run by run, without copying.
-    pub(crate) fn run_slices(
+    pub(crate) fn slices_in_range(
         &self,
         from: LogIndex,
         to: LogIndex,
@@ -372,19 +372,20 @@ impl Log {
         debug_assert!(self.open.is_empty(), "shared before it was sealed");
         let to = to.min(self.last.index);
         let some = from > self.base.index && from <= to;
-        let first = if some { self.find_run(from) } else { self.runs.len() };
+        let first = if some { self.find_run_containing(from) } else { self.runs.len() };
         let limit = self.runs.get(first).map_or(0, |run| {
-            let before = run.end - total_bytes(&run.entries[distance(run.first, from)..]);
+            let before = run.end - total_bytes(&run.entries[index_distance(run.first, from)..]);
             before.saturating_add(bytes_max)
         });
         let mut next = from;
         let mut runs = first..self.runs.len();
         core::iter::from_fn(move || {
             let run = &self.runs[runs.next().filter(|_| next <= to)?];
-            let start = distance(run.first, next);
-            let mut count = distance(next, to).saturating_add(1).min(run.entries.len() - start);
+            let start = index_distance(run.first, next);
+            let mut count =
+                index_distance(next, to).saturating_add(1).min(run.entries.len() - start);
             if run.end > limit {
-                let fits = count_within_limit(run, limit).saturating_sub(start);
+                let fits = count_entries_within_bytes(run, limit).saturating_sub(start);
                 count = count.min(if next == from { fits.max(1) } else { fits });
                 runs = 0..0; // The later runs do not fit.
             }
@@ -403,22 +404,24 @@ impl Log {
         if from >= to {
             return 0;
         }
-        self.bytes_through(to).saturating_sub(self.bytes_through(from))
+        self.end_offset_of(to).saturating_sub(self.end_offset_of(from))
     }
 
-    fn bytes_through(&self, index: LogIndex) -> u64 {
+    fn end_offset_of(&self, index: LogIndex) -> u64 {
         if index >= self.last.index {
             return self.sealed_end_offset() + self.open_bytes;
         }
         if index <= self.base.index {
             return self.base_end;
         }
-        if index > self.last_sealed() {
+        if index > self.last_sealed_index() {
             return self.sealed_end_offset()
-                + total_bytes(&self.open[..=distance(self.last_sealed().next(), index)]);
+                + total_bytes(
+                    &self.open[..=index_distance(self.last_sealed_index().next(), index)],
+                );
         }
-        let run = &self.runs[self.find_run(index)];
-        run.end - total_bytes(&run.entries[distance(run.first, index) + 1..])
+        let run = &self.runs[self.find_run_containing(index)];
+        run.end - total_bytes(&run.entries[index_distance(run.first, index) + 1..])
     }
 
     /// Hashes the visible state. How the entries are divided into runs does not matter, nor do the
@@ -455,7 +458,7 @@ impl Log {
 }
 
 /// How many entries of the run end within `limit`.
-fn count_within_limit(run: &Run, limit: u64) -> usize {
+fn count_entries_within_bytes(run: &Run, limit: u64) -> usize {
     let mut end = run.end - total_bytes(&run.entries);
     let fits = |entry: &&Entry| {
         end += entry.size_bytes();
@@ -469,7 +472,7 @@ fn total_bytes(entries: &[Entry]) -> u64 {
 }
 
 /// The distance from `from` to `to`; both are in memory, or one past the end.
-fn distance(from: LogIndex, to: LogIndex) -> usize {
+fn index_distance(from: LogIndex, to: LogIndex) -> usize {
     usize::try_from(to.0.saturating_sub(from.0)).unwrap_or(usize::MAX)
 }
 
@@ -490,16 +493,16 @@ mod tests {
 
     fn log_of_terms(terms: &[u64]) -> Log {
         let entries = (1..).zip(terms).map(|(index, &term)| entry(index, term)).collect();
-        Log::restored(LogPosition::default(), Timestamp(0), entries)
+        Log::from_storage(LogPosition::default(), Timestamp(0), entries)
     }
 
     #[test]
     fn truncation_lowers_durable_index() {
         let mut log = log_of_terms(&[1, 1, 2]);
-        assert_eq!(log.durable(), LogIndex(3));
+        assert_eq!(log.durable_index(), LogIndex(3));
         log.truncate_from(LogIndex(2));
         log.append(entry(2, 3));
-        assert_eq!(log.durable(), LogIndex(1));
+        assert_eq!(log.durable_index(), LogIndex(1));
         assert_eq!(log.take_unwritten(), (Some(LogIndex(2)), vec![entry(2, 3)].into()));
         assert!(!log.has_unwritten());
     }
@@ -525,9 +528,9 @@ mod tests {
     #[test]
     fn conflict_hint_skips_whole_terms() {
         let log = log_of_terms(&[1, 1, 4, 4, 4, 6]);
-        assert_eq!(log.last_at_or_below(LogIndex(6), Term(3)).index, LogIndex(2));
-        assert_eq!(log.last_at_or_below(LogIndex(4), Term(9)).index, LogIndex(4));
-        assert_eq!(log.last_at_or_below(LogIndex(9), Term(0)), LogPosition::default());
+        assert_eq!(log.find_conflict_by_term(LogIndex(6), Term(3)).index, LogIndex(2));
+        assert_eq!(log.find_conflict_by_term(LogIndex(4), Term(9)).index, LogIndex(4));
+        assert_eq!(log.find_conflict_by_term(LogIndex(9), Term(0)), LogPosition::default());
     }
 
     #[test]
@@ -545,21 +548,21 @@ mod tests {
 
     /// However the entries are divided into runs, the log answers as if it were one list of them.
     #[test]
-    fn log_matches_flat_list_for_any_run_split() {
+    fn log_matches_vec_model_for_any_batching() {
         let terms = [1, 1, 2, 2, 2, 4];
         let all: Vec<Entry> = (1..).zip(terms).map(|(index, term)| entry(index, term)).collect();
         for cuts in 0u32..1 << (terms.len() - 1) {
             for base in 0..=all.len() {
-                let mut log = Log::restored(LogPosition::default(), Timestamp(0), Vec::new());
+                let mut log = Log::from_storage(LogPosition::default(), Timestamp(0), Vec::new());
                 for entry in &all {
                     log.append(entry.clone());
                     if cuts >> (entry.index.0 - 1) & 1 == 1 {
-                        log.seal();
+                        log.seal_tail();
                     }
                     assert_lookups_match(&log, &all[..entry.index.0 as usize], 0);
                 }
                 let _ = log.take_unwritten();
-                log.set_durable(log.last().index);
+                log.set_durable_index(log.last().index);
                 log.compact(LogIndex(base as u64));
                 log.check_invariants();
                 assert_matches_model(&log, &all, base);
@@ -584,7 +587,7 @@ mod tests {
             for term in 0..=5 {
                 let found = kept.iter().rev().find(|e| e.index.0 <= index && e.term.0 <= term);
                 let found = found.map_or(log.base(), Entry::position);
-                assert_eq!(log.last_at_or_below(LogIndex(index), Term(term)), found);
+                assert_eq!(log.find_conflict_by_term(LogIndex(index), Term(term)), found);
             }
         }
     }
@@ -602,11 +605,11 @@ mod tests {
                         let fitting = kept.iter().filter(|entry| entry.index >= from);
                         let fitting = fitting.filter(|entry| entry.index <= to).take(count.max(1));
                         assert!(shared.iter().eq(fitting), "{from}..={to}, room for {count}");
-                        let mut pieces = log.run_slices(from, to, count as u64 * one);
+                        let mut pieces = log.slices_in_range(from, to, count as u64 * one);
                         assert!(pieces.all(|piece| !piece.is_empty()), "{from}..={to}");
                     }
                 } else {
-                    let shared = log.run_slices(from, to, u64::MAX).count();
+                    let shared = log.slices_in_range(from, to, u64::MAX).count();
                     assert_eq!(shared, 0, "{from}..={to} does not begin in the log");
                 }
                 let few = log.compaction_limit(to, index * one).0;

@@ -174,15 +174,15 @@ impl Membership {
     /// The configuration that a joint phase leads to; outside of one, the same configuration.
     #[must_use]
     pub fn target(&self) -> Self {
-        self.carry_over_ids(self.target_lists())
+        self.rebuild_keeping_directory_ids(self.new_voters_and_learners())
     }
 
     /// These members with the names that they have in this configuration.
-    fn carry_over_ids(&self, lists: Lists) -> Self {
+    fn rebuild_keeping_directory_ids(&self, lists: Lists) -> Self {
         Self::from(lists).named(self.lists.cluster, self.lists.directories.iter().copied())
     }
 
-    fn target_lists(&self) -> Lists {
+    fn new_voters_and_learners(&self) -> Lists {
         let Lists { voters, outgoing: _, learners, .. } = &*self.lists;
         Lists { voters: voters.clone(), learners: learners.clone(), ..Lists::default() }
     }
@@ -190,10 +190,10 @@ impl Membership {
     /// The target with `id` as a voter, promoted if it is a learner.
     #[must_use]
     pub fn with_voter(&self, id: NodeId) -> Self {
-        let mut target = self.target_lists();
+        let mut target = self.new_voters_and_learners();
         target.learners.retain(|&learner| learner != id);
         target.voters = sorted_unique(target.voters.into_iter().chain([id]));
-        self.carry_over_ids(target)
+        self.rebuild_keeping_directory_ids(target)
     }
 
     /// The target with `id` as a learner, demoted if it is a voter.
@@ -201,9 +201,9 @@ impl Membership {
     /// # Errors
     /// [`MembershipError::NoVoters`] if `id` is the only voter.
     pub fn with_learner(&self, id: NodeId) -> Result<Self, MembershipError> {
-        let mut target = self.without(id)?.target_lists();
+        let mut target = self.without(id)?.new_voters_and_learners();
         target.learners = sorted_unique(target.learners.into_iter().chain([id]));
-        Ok(self.carry_over_ids(target))
+        Ok(self.rebuild_keeping_directory_ids(target))
     }
 
     /// The target without `id`.
@@ -214,7 +214,7 @@ impl Membership {
         let other = |&&other: &&NodeId| other != id;
         let keep = |ids: &[NodeId]| ids.iter().filter(other).copied().collect::<Vec<_>>();
         let rest = Self::from_parts(keep(&self.lists.voters), [], keep(&self.lists.learners))?;
-        Ok(self.carry_over_ids((*rest.lists).clone()))
+        Ok(self.rebuild_keeping_directory_ids((*rest.lists).clone()))
     }
 
     /// Next step of a membership change: the next configuration to append on the way from this one
@@ -231,11 +231,11 @@ impl Membership {
         };
         let joined = missing_in(&target.lists.voters, &self.lists.voters);
         let left = missing_in(&self.lists.voters, &target.lists.voters);
-        let mut next = target.target_lists();
+        let mut next = target.new_voters_and_learners();
         if joined + left > 1 {
             next.outgoing.clone_from(&self.lists.voters);
         }
-        self.carry_over_ids(next)
+        self.rebuild_keeping_directory_ids(next)
             .named(target.lists.cluster, target.lists.directories.iter().copied())
     }
 

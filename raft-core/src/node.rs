@@ -137,7 +137,7 @@ impl Node {
             random,
             now,
             hard_state,
-            log: Log::restored(position, timestamp, entries),
+            log: Log::from_storage(position, timestamp, entries),
             configurations,
             role: Role::follower(),
             commit_index: applied,
@@ -236,9 +236,9 @@ impl Node {
         expected: Option<LogIndex>,
     ) -> Result<LogPosition, ChangeRefusal> {
         self.advance_clock(now);
-        self.check_change(target, expected)?;
-        let change = self.begin_change(timestamp, target);
-        self.track_change(change);
+        self.check_membership_change(target, expected)?;
+        let change = self.begin_membership_change(timestamp, target);
+        self.track_membership_change(change);
         self.debug_check_invariants();
         Ok(change)
     }
@@ -292,11 +292,11 @@ impl Node {
 
     /// Appends all work for the caller to `output`, and reuses its buffers.
     pub fn poll(&mut self, output: &mut Output) {
-        self.log.seal();
+        self.log.seal_tail();
         self.start_read_round();
         self.request_read_index();
         self.replicate();
-        self.transfer_if_apply_lags();
+        self.transfer_leadership_on_apply_lag();
         self.send_timeout_now();
         self.step_down_if_not_voter();
         self.send_append_ack();
@@ -306,7 +306,7 @@ impl Node {
             output.write = Some(self.take_write());
         }
         self.outbox.flush_if_durable(self.hard_state, &mut output.messages);
-        if self.snapshots.try_emit_restore(self.log.durable(), output) {
+        if self.snapshots.try_emit_restore(self.log.durable_index(), output) {
             self.emit_committed(&mut output.committed);
         }
         drain_into(&mut self.read_outcomes, &mut output.reads);
@@ -322,10 +322,10 @@ impl Node {
     pub fn deadline(&self) -> Instant {
         let of_role = match &self.role {
             Role::Leader(leader) => {
-                let gives_up = self.quorum_deadline(leader).min(self.disk_deadline());
+                let gives_up = self.quorum_deadline(leader).min(self.disk_stall_deadline());
                 gives_up.min(leader.heartbeat_due).min(Self::transfer_deadline(leader))
             }
-            Role::Follower(follower) => self.election_timer().min(follower.reads.retry_due()),
+            Role::Follower(follower) => self.election_timer().min(follower.reads.retry_deadline()),
             Role::PreCandidate(_) | Role::Candidate(_) => self.election_timer(),
         };
         of_role.min(self.min_index_read_deadline()).min(self.snapshots.next_request_at())
@@ -341,10 +341,10 @@ impl Node {
             voted_for: self.hard_state.voted_for,
             leader: self.leader(),
             last: self.log.last(),
-            durable: self.log.durable(),
+            durable: self.log.durable_index(),
             commit: self.commit_index,
             applied: self.applied,
-            loaded: self.apply_caught_up(),
+            loaded: self.is_state_machine_caught_up(),
             base: self.log.base(),
             snapshot: self.snapshots.held.newest().map(Snapshot::id),
             membership: self.membership().clone(),
@@ -377,7 +377,7 @@ impl Node {
             Role::Leader(leader) => {
                 if self.now >= self.quorum_deadline(leader) {
                     self.step_down_without_quorum();
-                } else if self.now >= self.disk_deadline() {
+                } else if self.now >= self.disk_stall_deadline() {
                     self.step_down_on_disk_stall();
                 } else if self.now >= Self::transfer_deadline(leader) {
                     self.abort_transfer();
@@ -400,7 +400,7 @@ impl Node {
     /// The state machine has applied the entries up to `index`, so the node may hand out more.
     fn on_applied(&mut self, index: LogIndex) {
         if index < self.applied || index > self.handed_out {
-            return self.report_ignored(None, Ignored::BadAppliedIndex);
+            return self.report_ignored_input(None, Ignored::BadAppliedIndex);
         }
         self.applied = index;
         self.resume_deferred_campaign();
@@ -421,16 +421,16 @@ impl Node {
     }
 
     fn send(&mut self, to: NodeId, message: Message) {
-        let envelope = self.sender().envelope_to(to, message);
+        let envelope = self.envelope_header().envelope_to(to, message);
         self.outbox.push(envelope);
     }
 
-    fn sender(&self) -> Sender {
+    fn envelope_header(&self) -> Sender {
         let Config { id, group, .. } = self.config;
         Sender { group, id, term: self.hard_state.term, incarnation: self.incarnation }
     }
 
-    fn report_ignored(&mut self, from: Option<NodeId>, why: Ignored) {
+    fn report_ignored_input(&mut self, from: Option<NodeId>, why: Ignored) {
         self.events.push(Event::Ignored { from, why });
     }
 
@@ -443,7 +443,7 @@ impl Node {
             match_index: peer.match_index,
             next_index: peer.next_index,
             recently_active: peer.is_active(self.now, self.config.election_timeout),
-            loading: self.applied_if_lagging(peer),
+            loading: self.lagging_peer_applied_index(peer),
             pace: match peer.pace {
                 ReplicationState::Probe { .. } => PeerPace::Probe,
                 ReplicationState::Replicate(_) => PeerPace::Replicate,

@@ -162,7 +162,7 @@ fn directory_mismatch_resets_match_index() {
 }
 
 #[test]
-fn vote_is_bound_to_one_directory_across_restart() {
+fn second_candidate_with_same_node_id_gets_no_vote() {
     let mut voter = TestNode::new(&[1, 2, 3]);
     let grants = [OTHER, MEMBER, OTHER].map(|it| voter.grants_vote(it, LogPosition::ZERO));
     assert_eq!(grants, [true, false, true]);
@@ -192,7 +192,7 @@ fn empty_node_adopts_cluster_id_of_first_leader() {
 
 /// The node has joined, and its disk has lost the entry that names its directory.
 #[test]
-fn degraded_joiner_vote_needs_full_log_and_cluster_id() {
+fn vote_after_data_loss_requires_full_log_and_cluster_id() {
     let lost = LogPosition::new(Term(2), LogIndex(9));
     let grants = |candidate, last| {
         let others = Membership::new([2, 3].map(id)).expect("two");

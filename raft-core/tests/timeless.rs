@@ -26,7 +26,7 @@ fn fingerprint(node: &Node) -> u64 {
     hasher.finish()
 }
 
-fn time_normalized(node: &Node, passed: Option<Alarm>) -> Node {
+fn with_normalized_time(node: &Node, passed: Option<Alarm>) -> Node {
     let mut node = node.clone();
     node.forget_time(passed);
     node
@@ -36,7 +36,7 @@ const DAY: Duration = Duration::from_secs(86_400);
 
 /// The moments lie all in the past of [`Alarm::ORIGIN`], or all in its future.
 #[test]
-fn time_shifted_nodes_are_equal_after_forget_time() {
+fn time_shifted_nodes_are_equal_after_normalization() {
     for (start, is_past) in [(Instant::default(), true), (Alarm::ORIGIN.after(DAY), false)] {
         let rings = |at| ALARMS.iter().any(|alarm| alarm.rings_at() == at);
         for seed in 1..=4 {
@@ -52,7 +52,7 @@ fn time_shifted_nodes_are_equal_after_forget_time() {
                 for (node, other) in cluster.nodes.values().zip(twin.nodes.values()) {
                     let context = format!("seed {seed}, step {step}, {node:?}");
                     assert_ne!(fingerprint(node), fingerprint(other), "{context}");
-                    let [node, other] = [node, other].map(|node| time_normalized(node, None));
+                    let [node, other] = [node, other].map(|node| with_normalized_time(node, None));
                     assert_eq!(fingerprint(&node), fingerprint(&other), "{context}\n{other:?}");
                     let due = node.deadline();
                     let never = due == Instant::FAR_FUTURE;
@@ -66,7 +66,7 @@ fn time_shifted_nodes_are_equal_after_forget_time() {
 
 /// Alarms ring one after the other, far from the first and the last moment.
 #[test]
-fn alarms_fire_at_distinct_ascending_instants() {
+fn timer_deadlines_are_strictly_ascending() {
     let mut before = Alarm::ORIGIN;
     for alarm in ALARMS {
         assert!(alarm.rings_at() > before, "{alarm:?}");
@@ -79,16 +79,16 @@ fn alarms_fire_at_distinct_ascending_instants() {
 
 /// An alarm that has rung is over: the next one is later.
 #[test]
-fn fired_alarm_expires_all_earlier_deadlines() {
+fn fired_timer_expires_all_earlier_deadlines() {
     let nodes = (1..=40).flat_map(|seed| {
         let mut cluster = Cluster::new(seed, Alarm::ORIGIN, None);
         (0..500).for_each(|_| cluster.step());
         cluster.nodes.into_values()
     });
     for node in nodes {
-        let node = time_normalized(&node, None);
+        let node = with_normalized_time(&node, None);
         for alarm in ALARMS {
-            let later = time_normalized(&node, Some(alarm));
+            let later = with_normalized_time(&node, Some(alarm));
             assert!(later.deadline() == Alarm::ORIGIN || later.deadline() > alarm.rings_at());
             // A follower whose disk hangs no longer waits for its election.
             let hangs = alarm >= Alarm::Disk && node.status().durable < node.status().last.index;

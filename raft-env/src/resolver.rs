@@ -55,7 +55,7 @@ impl CacheEntry {
     }
 
     /// Logs each change once.
-    fn log_change(&mut self, host: &str, trouble: Option<String>) {
+    fn log_dns_health_change(&mut self, host: &str, trouble: Option<String>) {
         match &trouble {
             _ if trouble == self.trouble => {}
             None => tracing::info!("DNS resolves {host} again"),
@@ -95,13 +95,13 @@ impl Resolver {
         if let Ok(ip) = host.trim_matches(['[', ']']).parse() {
             return Ok(vec![SocketAddr::new(ip, 0)]);
         }
-        if let Some((begun, ended)) = self.refresh(host) {
+        if let Some((begun, ended)) = self.start_lookup_if_stale(host) {
             let _ = match self.is_cached(host) {
                 true => timeout_at(begun + GRACE, ended.cancelled()).await,
                 false => timeout(self.patience, ended.cancelled()).await,
             };
         }
-        let known = self.names().get(host).map(|name| name.addresses.clone());
+        let known = self.lock_cache().get(host).map(|name| name.addresses.clone());
         known.filter(|addresses| !addresses.is_empty()).ok_or_else(|| {
             io::Error::other(self.trouble(host).unwrap_or_else(|| slow_dns_message(host)))
         })
@@ -121,21 +121,21 @@ impl Resolver {
     #[doc(alias = "last_error")]
     #[must_use]
     pub fn trouble(&self, host: &str) -> Option<String> {
-        self.names().get(host)?.trouble.clone()
+        self.lock_cache().get(host)?.trouble.clone()
     }
 
     fn is_cached(&self, host: &str) -> bool {
-        self.names().get(host).is_some_and(|name| !name.addresses.is_empty())
+        self.lock_cache().get(host).is_some_and(|name| !name.addresses.is_empty())
     }
 
-    fn names(&self) -> MutexGuard<'_, BTreeMap<String, CacheEntry>> {
+    fn lock_cache(&self) -> MutexGuard<'_, BTreeMap<String, CacheEntry>> {
         // Each statement leaves the names consistent, so a poisoned lock is harmless.
         self.names.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The look-up in progress, begun now if necessary; `None` if the addresses are fresh.
-    fn refresh(&self, host: &str) -> Option<(Instant, CancellationToken)> {
-        let mut names = self.names();
+    fn start_lookup_if_stale(&self, host: &str) -> Option<(Instant, CancellationToken)> {
+        let mut names = self.lock_cache();
         if names.len() >= NAMES_MAX && !names.contains_key(host) {
             names.retain(|_, name| name.pending_lookup().is_some());
         }
@@ -159,13 +159,15 @@ impl Resolver {
         let (found, delay) = match timeout(SLOW, &mut lookup).await {
             Ok(found) => (found, None),
             Err(_) => {
-                if let Some(name) = self.names().get_mut(host).filter(|it| it.trouble.is_none()) {
-                    name.log_change(host, Some(slow_dns_message(host)));
+                if let Some(name) =
+                    self.lock_cache().get_mut(host).filter(|it| it.trouble.is_none())
+                {
+                    name.log_dns_health_change(host, Some(slow_dns_message(host)));
                 }
                 (lookup.await, Some(slow_dns_message(host)))
             }
         };
-        let mut names = self.names();
+        let mut names = self.lock_cache();
         let Some(name) = names.get_mut(host) else { return };
         name.ended_at = Some(Instant::now());
         let trouble = match found {
@@ -176,7 +178,7 @@ impl Resolver {
             }
             Err(error) => Some(format!("DNS cannot resolve {host}: {error}")),
         };
-        name.log_change(host, trouble);
+        name.log_dns_health_change(host, trouble);
     }
 }
 

@@ -69,15 +69,21 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let time = Duration::from_secs(seconds);
     println!("{clients} clients, one request at a time each, {seconds} s each line");
-    report("writes at the leader", measure(&nodes[..1], clients, time, write_once).await);
-    report("writes at the followers", measure(&nodes[1..], clients, time, write_once).await);
-    report(
-        "linearizable reads at the leader",
-        measure(&nodes[..1], clients, time, read_once).await,
+    print_latencies(
+        "writes at the leader",
+        measure_latencies(&nodes[..1], clients, time, write_once).await,
     );
-    report(
+    print_latencies(
+        "writes at the followers",
+        measure_latencies(&nodes[1..], clients, time, write_once).await,
+    );
+    print_latencies(
+        "linearizable reads at the leader",
+        measure_latencies(&nodes[..1], clients, time, read_once).await,
+    );
+    print_latencies(
         "linearizable reads at the followers",
-        measure(&nodes[1..], clients, time, read_once).await,
+        measure_latencies(&nodes[1..], clients, time, read_once).await,
     );
     for node in nodes {
         node.shutdown().await;
@@ -96,7 +102,7 @@ async fn read_once(node: RaftHandle<Counter>) {
 }
 
 /// How long each request took.
-async fn measure<F: Future<Output = ()> + Send + 'static>(
+async fn measure_latencies<F: Future<Output = ()> + Send + 'static>(
     nodes: &[RaftHandle<Counter>],
     clients: usize,
     time: Duration,
@@ -120,7 +126,7 @@ async fn measure<F: Future<Output = ()> + Send + 'static>(
     (latencies, start.elapsed())
 }
 
-fn report(what: &str, (mut latencies, time): (Vec<Duration>, Duration)) {
+fn print_latencies(what: &str, (mut latencies, time): (Vec<Duration>, Duration)) {
     latencies.sort_unstable();
     let at = |share: f64| latencies[((latencies.len() - 1) as f64 * share) as usize];
     let rate = latencies.len() as f64 / time.as_secs_f64();

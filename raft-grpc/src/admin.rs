@@ -50,11 +50,11 @@ pub(crate) enum LeaderRequest {
 
 impl LeaderRequest {
     /// The condition of a removal.
-    pub(crate) fn as_of(&self) -> Option<LogIndex> {
+    pub(crate) fn expected_membership_index(&self) -> Option<LogIndex> {
         if let Self::Change(MembershipEdit::Remove(_, index)) = self { *index } else { None }
     }
 
-    pub(crate) fn with_as_of(self, index: Option<LogIndex>) -> Self {
+    pub(crate) fn with_expected_membership_index(self, index: Option<LogIndex>) -> Self {
         match self {
             Self::Change(MembershipEdit::Remove(id, _)) => {
                 Self::Change(MembershipEdit::Remove(id, index))

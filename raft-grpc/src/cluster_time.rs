@@ -11,7 +11,7 @@ use std::time::Duration;
 use raft_core::{Clocks, NodeId, Timestamp};
 
 use crate::clock::{Clock, wall_clock};
-use crate::telemetry::meters::clock_ahead;
+use crate::telemetry::meters::clock_skew_gauge;
 
 /// How often the clocks are compared for the log and the metrics.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -28,36 +28,36 @@ impl ClusterTime {
         Self { clock: Clock::start(), clocks: Mutex::default() }
     }
 
-    fn clocks(&self) -> MutexGuard<'_, Clocks> {
+    fn lock_clocks(&self) -> MutexGuard<'_, Clocks> {
         // Each statement leaves the clocks consistent, so a poisoned lock is harmless.
         self.clocks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Discards the peer's clock, because the peer may have restarted with another one.
     pub(crate) fn forget_peer_clock(&self, peer: NodeId) {
-        self.clocks().look_again(peer);
+        self.lock_clocks().look_again(peer);
     }
 
     /// Records the clock of `peer` when it sent a message, in milliseconds since 1970. The clock is
     /// 0 if the message has none, as with older versions.
     pub(crate) fn record_peer_clock(&self, peer: NodeId, clock_ms: u64) {
-        self.clocks().hear(self.clock.now(), peer, Timestamp(clock_ms));
+        self.lock_clocks().hear(self.clock.now(), peer, Timestamp(clock_ms));
     }
 
     /// Whether the peer has sent anything just now. A leader does so with every heartbeat.
     pub(crate) fn has_recent_message(&self, peer: NodeId) -> bool {
-        self.clocks().hears(self.clock.now(), peer)
+        self.lock_clocks().hears(self.clock.now(), peer)
     }
 
     /// The timestamp for the next entry.
     pub(crate) fn now(&self) -> Timestamp {
-        self.clocks().agreed(self.clock.now(), wall_clock())
+        self.lock_clocks().agreed(self.clock.now(), wall_clock())
     }
 
     /// How many milliseconds the clock of each peer is ahead of this node's clock; negative if it
     /// lags.
     pub(crate) fn peer_offsets_ms(&self) -> BTreeMap<NodeId, i64> {
-        self.clocks().ahead(self.clock.now(), wall_clock())
+        self.lock_clocks().ahead(self.clock.now(), wall_clock())
     }
 
     /// Reports differences between the clocks to the log and the metrics, for ever.
@@ -68,10 +68,10 @@ impl ClusterTime {
             tokio::time::sleep(INTERVAL).await;
             let ahead = self.peer_offsets_ms();
             for gone in seen.keys().filter(|id| !ahead.contains_key(id)) {
-                clock_ahead(*gone).set(f64::NAN);
+                clock_skew_gauge(*gone).set(f64::NAN);
             }
             for (&id, &milliseconds) in &ahead {
-                clock_ahead(id).set(milliseconds as f64 / 1000.0);
+                clock_skew_gauge(id).set(milliseconds as f64 / 1000.0);
             }
             let apart = describe_clock_skew(&ahead);
             // Warns only after two comparisons in a row: messages that waited while this process

@@ -324,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn joining_node_advertises_concrete_listen_address() {
+    fn joining_node_advertises_listen_address_unless_wildcard() {
         let mut config = config();
         assert_eq!(config.advertised_address(), None, "the others know");
         (config.join, config.id) = (true, NodeId::new(2).unwrap());

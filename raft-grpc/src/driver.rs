@@ -181,7 +181,7 @@ impl Driver {
             news,
             orders,
         } = turn;
-        self.join_if_added()?;
+        self.mark_joined_if_added()?;
         self.state.full_disk.refresh(&self.wal, self.apply.is_disk_full());
         let is_written = !completions.is_empty();
         for completion in completions.drain(..) {
@@ -208,7 +208,7 @@ impl Driver {
             let newest = self.node.status().snapshot;
             self.complete_snapshot_requests(newest, "there is nothing to keep yet");
         }
-        self.serve_copy_requests(now);
+        self.serve_state_copy_requests(now);
         for (peer, progress) in peer_progress.drain(..) {
             self.node.note_applied(peer, progress.applied);
             self.watchdog.record_peer_applied(peer, progress.applied);
@@ -226,7 +226,7 @@ impl Driver {
             self.node.step(now, Input::Timer);
         }
         self.record_directory_ids(now);
-        self.state.full_disk.transfer_if_full(now, &mut self.node);
+        self.state.full_disk.transfer_leadership_if_full(now, &mut self.node);
         self.run_watchdog(now);
         if now >= self.state.sweep_due {
             self.state.sweep_due = now.after(SWEEP_INTERVAL);
@@ -239,7 +239,9 @@ impl Driver {
 
     fn receive_frame(&mut self, now: Moment, Frame { origin, envelopes }: Frame) {
         for envelope in envelopes {
-            if self.bootstrap.admits(&envelope) && self.state.full_disk.admits(&envelope) {
+            if self.bootstrap.admits_message(&envelope)
+                && self.state.full_disk.try_admit_message(&envelope)
+            {
                 self.node.receive(now, origin, envelope);
             }
         }
@@ -274,12 +276,13 @@ impl Driver {
     }
 
     /// Has the state copied for peers that have requested a snapshot without content.
-    fn serve_copy_requests(&mut self, now: Moment) {
+    fn serve_state_copy_requests(&mut self, now: Moment) {
         if !self.snapshots.is_copy_requested() {
             return;
         }
-        let is_marker = self.node.status().snapshot.is_some_and(saved_state::is_marker);
-        if is_marker && self.snapshots.may_copy() {
+        let is_marker =
+            self.node.status().snapshot.is_some_and(saved_state::is_placeholder_snapshot);
+        if is_marker && self.snapshots.is_copy_backoff_over() {
             self.state.snapshot_due = true;
             return;
         }
@@ -328,7 +331,7 @@ impl Driver {
         for outcome in changes.drain(..) {
             self.state.changes.on_outcome(outcome);
         }
-        self.snapshots.dispatch(chunks, incoming);
+        self.snapshots.dispatch_chunk_jobs(chunks, incoming);
         self.apply.propagate_cluster_id(&self.node);
         if let Some(snapshot) = restore.take() {
             self.apply.restore(snapshot, self.wal.snapshots().clone());

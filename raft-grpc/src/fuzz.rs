@@ -252,11 +252,11 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::links::convert::tests::envelope;
+    use crate::links::convert::tests::arb_envelope;
 
     /// Mostly envelopes that a node may receive, so that the tests reach much of the code.
     fn plausible_envelope() -> impl Strategy<Value = Envelope> {
-        (envelope(), 1..4u64, 0..4u64).prop_map(|(envelope, from, term)| Envelope {
+        (arb_envelope(), 1..4u64, 0..4u64).prop_map(|(envelope, from, term)| Envelope {
             group: GroupId(0),
             from: id(from),
             to: id(1),
@@ -272,7 +272,7 @@ mod tests {
         #[test]
         fn arbitrary_frames_keep_node_invariants(
             kind in 0..3u8,
-            envelopes in prop::collection::vec(prop_oneof![3 => plausible_envelope(), 1 => envelope()], 1..8),
+            envelopes in prop::collection::vec(prop_oneof![3 => plausible_envelope(), 1 => arb_envelope()], 1..8),
             damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..3),
         ) {
             let envelopes = envelopes.into_iter().map(Into::into).collect();

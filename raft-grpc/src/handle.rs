@@ -485,7 +485,7 @@ impl<S: StateMachine> RaftHandle<S> {
     #[doc(alias = "address_book")]
     #[must_use]
     pub fn addresses(&self) -> BTreeMap<NodeId, (String, String)> {
-        let all = self.shared.identity.book.all().into_iter();
+        let all = self.shared.identity.book.all_contacts().into_iter();
         all.map(|(id, entry)| (id, (entry.address, entry.note))).collect()
     }
 

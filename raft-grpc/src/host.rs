@@ -143,13 +143,13 @@ impl Host {
     ) -> Result<(RaftHandle<S>, NodeTask), StartError> {
         let disk = self.open_group_disk(group).await?;
         let (machine, saved) = SavedState::read(machine, self.config.accept_data_loss).await?;
-        let host = self.network.identity.directory();
+        let host = self.network.identity.directory_id();
         let recovered =
             RecoveredGroup::open(&self.config, group, stop_tokens, Some(disk), saved, host).await;
         let recovered = recovered.inspect_err(|error| {
             tracing::error!(node = %self.config.id, group = group.0, "cannot start a group: {error}");
         })?;
-        let stages = recovered.start_stages(&self.config, machine).await?;
+        let stages = recovered.start_apply_and_snapshots(&self.config, machine).await?;
         Ok(recovered.run(&self.config, stages, &self.network, false))
     }
 
@@ -169,7 +169,7 @@ impl Host {
 
     /// Ensures that a group runs only once at a time.
     fn register_group(&self, group: GroupId) -> Result<StopTokens, StartError> {
-        let mut groups = self.groups();
+        let mut groups = self.lock_groups();
         if groups.get(&group).is_some_and(|stop_tokens| !stop_tokens.stopped.is_cancelled()) {
             return Err(StartError::GroupRuns(group));
         }
@@ -185,14 +185,14 @@ impl Host {
     /// stop it for good, [remove](RaftHandle::remove_member) it from the group first. The log stays
     /// in the directory, and the group continues from it when it is started again.
     pub async fn stop_group(&self, group: GroupId) {
-        let stop_tokens = self.groups().get(&group).cloned();
+        let stop_tokens = self.lock_groups().get(&group).cloned();
         if let Some(stop_tokens) = stop_tokens {
             stop_tokens.draining.cancel();
             stop_tokens.stopped.cancelled().await;
         }
     }
 
-    fn groups(&self) -> MutexGuard<'_, BTreeMap<GroupId, StopTokens>> {
+    fn lock_groups(&self) -> MutexGuard<'_, BTreeMap<GroupId, StopTokens>> {
         self.groups.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -212,7 +212,7 @@ impl Host {
     /// releases the port and the data directory.
     pub async fn shutdown(self) {
         self.draining.cancel();
-        let lives: Vec<StopTokens> = self.groups().values().cloned().collect();
+        let lives: Vec<StopTokens> = self.lock_groups().values().cloned().collect();
         lives.iter().for_each(|stop_tokens| stop_tokens.draining.cancel());
         for stop_tokens in lives {
             stop_tokens.stopped.cancelled().await;
@@ -226,7 +226,7 @@ impl Host {
 
 impl std::fmt::Debug for Host {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let groups: Vec<u64> = self.groups().keys().map(|group| group.0).collect();
+        let groups: Vec<u64> = self.lock_groups().keys().map(|group| group.0).collect();
         f.debug_struct("Host").field("id", &self.config.id).field("groups", &groups).finish()
     }
 }

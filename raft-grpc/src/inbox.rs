@@ -233,7 +233,7 @@ impl Inbox {
         tokio::select! {
             biased;
             completion = self.completions.recv() => {
-                turn.completions.push(completion.ok_or_else(wal_thread_ended)?);
+                turn.completions.push(completion.ok_or_else(wal_writer_panic_error)?);
             }
             // Before `applied`: its thread reports the reason here before it closes that channel.
             news = self.news.recv() => turn.news.extend(news),
@@ -260,30 +260,32 @@ impl Inbox {
     }
 
     fn drain_queues(&mut self, gate: InputGate, turn: &mut InputBatch) {
-        fill(&mut turn.completions, COMPLETIONS_MAX, || self.completions.try_recv().ok());
+        fill_up_to(&mut turn.completions, COMPLETIONS_MAX, || self.completions.try_recv().ok());
         if self.applied.has_changed().unwrap_or(false) {
             turn.applied = Some(*self.applied.borrow_and_update());
         }
-        fill(&mut turn.news, usize::MAX, || self.news.try_recv().ok());
+        fill_up_to(&mut turn.news, usize::MAX, || self.news.try_recv().ok());
         // These do not wake the driver, because a frame follows.
-        fill(&mut turn.peer_progress, PEER_PROGRESS_MAX, || self.peer_progress.try_recv().ok());
+        fill_up_to(&mut turn.peer_progress, PEER_PROGRESS_MAX, || {
+            self.peer_progress.try_recv().ok()
+        });
         if gate.frames {
-            fill(&mut turn.frames, FRAMES_MAX, || self.frames.try_recv().ok());
+            fill_up_to(&mut turn.frames, FRAMES_MAX, || self.frames.try_recv().ok());
         }
-        fill(&mut turn.gone, GONE_MAX, || self.gone.try_recv().ok());
+        fill_up_to(&mut turn.gone, GONE_MAX, || self.gone.try_recv().ok());
         if !self.takes_requests {
             return;
         }
         if gate.proposals {
             let mut bytes: u64 = turn.proposals.iter().map(ByteSize::size_bytes).sum();
-            fill(&mut turn.proposals, PROPOSALS_MAX, || {
+            fill_up_to(&mut turn.proposals, PROPOSALS_MAX, || {
                 let next = (bytes < TURN_PROPOSALS_BYTES).then(|| self.proposals.try_recv())?;
                 bytes += next.as_ref().map_or(0, ByteSize::size_bytes);
                 next
             });
         }
-        fill(&mut turn.reads, READS_MAX, || self.reads.try_recv().ok());
-        fill(&mut turn.orders, ORDERS_MAX, || self.orders.try_recv().ok());
+        fill_up_to(&mut turn.reads, READS_MAX, || self.reads.try_recv().ok());
+        fill_up_to(&mut turn.orders, ORDERS_MAX, || self.orders.try_recv().ok());
     }
 
     /// Refuses new requests and those that the driver has not taken yet.
@@ -307,7 +309,7 @@ async fn yield_to_batch() {
 }
 
 /// Adds items until there are `max`.
-fn fill<T>(items: &mut Vec<T>, max: usize, mut next: impl FnMut() -> Option<T>) {
+fn fill_up_to<T>(items: &mut Vec<T>, max: usize, mut next: impl FnMut() -> Option<T>) {
     while items.len() < max
         && let Some(item) = next()
     {
@@ -316,6 +318,6 @@ fn fill<T>(items: &mut Vec<T>, max: usize, mut next: impl FnMut() -> Option<T>) 
 }
 
 /// The log's thread has ended without reporting a reason.
-fn wal_thread_ended() -> Fatal {
+fn wal_writer_panic_error() -> Fatal {
     Fatal::Disk(WalError::WriterPanicked)
 }

@@ -38,7 +38,7 @@ use crate::saved_state::SavedState;
 use crate::security::Security;
 use crate::state_lock::StateLock;
 use crate::status::{Publisher, StatusReceivers};
-use crate::telemetry::meters::{RequestMeters, apply_seconds};
+use crate::telemetry::meters::{RequestMeters, apply_time_histogram};
 
 /// The background task of a node. Dropping it does not stop the node.
 #[derive(Debug)]
@@ -110,7 +110,7 @@ pub async fn start_with<S: StateMachine>(
     )
     .await?;
     let listener = io.listen(config.listen)?;
-    let stages = recovered.start_stages(&config, machine).await?;
+    let stages = recovered.start_apply_and_snapshots(&config, machine).await?;
 
     // Nothing below can fail.
     let identity = build_identity(&config, io, security, recovered.directory);
@@ -212,7 +212,7 @@ impl RecoveredGroup {
         Bootstrap::new(config.founding_patience, self.clock.now(), self.is_empty, self.joined)
     }
 
-    pub(crate) async fn start_stages<S: StateMachine>(
+    pub(crate) async fn start_apply_and_snapshots<S: StateMachine>(
         &self,
         config: &NodeConfig,
         machine: S,
@@ -260,7 +260,7 @@ impl RecoveredGroup {
             meters: RequestMeters::new(),
         });
         let state = DriverState::starting_at(base, config.segment_bytes);
-        let (index, is_full) = (applied.subscribe(), state.full_disk.shared_flag());
+        let (index, is_full) = (applied.subscribe(), state.full_disk.shared_full_flag());
         let endpoint = GroupEndpoint::new(senders, orders.clone(), accepts, base, index, is_full);
         network.groups.register(group, endpoint);
         let driver = Driver {
@@ -343,7 +343,7 @@ impl<S: StateMachine> Stages<S> {
             machine: Arc::clone(&machine),
             applied,
             news: news.clone(),
-            seconds: apply_seconds(),
+            seconds: apply_time_histogram(),
         };
         let apply = applier.spawn().map_err(StartError::Thread)?;
         let snapshots = Snapshots::start(id, store.clone(), news.clone(), pace);

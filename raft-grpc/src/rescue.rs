@@ -10,7 +10,7 @@ use raft_wal::inspect::{Inspector, Recovered};
 use crate::clock::wall_clock;
 use crate::driver::apply::Machine;
 use crate::error::Fatal;
-use crate::saved_state::check_cluster;
+use crate::saved_state::check_cluster_id;
 
 /// A state, with what [`restore_backup`](crate::restore_backup) needs to know about it.
 #[non_exhaustive]
@@ -71,7 +71,7 @@ pub fn rescue_backup<S: StateMachine>(
     let Recovered { identity, restored, snapshots, .. } =
         directory.recover()?.ok_or(RescueError::NoLog)?;
     if let Some(own) = restored.configurations().pop().and_then(|(_, members)| members.cluster()) {
-        let checked = machine.saved_cluster().and_then(|saved| check_cluster(saved, Some(own)));
+        let checked = machine.saved_cluster().and_then(|saved| check_cluster_id(saved, Some(own)));
         checked.map_err(Fatal::State)?;
     }
     let Restored { base, entries, snapshot, lost, .. } = restored;

@@ -25,7 +25,7 @@ pub(crate) const MARKER: &[u8] = b"raft-grpc: the state is on the disk of the st
 static DIGEST: LazyLock<u128> = LazyLock::new(|| raft_wal::snapshot_digest(MARKER));
 
 /// Whether this snapshot is a marker.
-pub(crate) fn is_marker(id: SnapshotId) -> bool {
+pub(crate) fn is_placeholder_snapshot(id: SnapshotId) -> bool {
     id.length == MARKER.len() as u64 && id.digest == *DIGEST
 }
 
@@ -43,7 +43,11 @@ impl Captured {
 
     /// Makes the state durable as of `index` if the state machine can do that, and returns what to
     /// write, and whether that is the state: it is if a copy is `wanted` or necessary.
-    pub(crate) fn sync(self, index: LogIndex, wanted: bool) -> Result<(Capture, bool), Fatal> {
+    pub(crate) fn sync_or_copy(
+        self,
+        index: LogIndex,
+        wanted: bool,
+    ) -> Result<(Capture, bool), Fatal> {
         let Some(sync) = self.sync else { return Ok((self.copy, true)) };
         let saved = catch_panic("sync", sync)?.map_err(Fatal::State)?;
         if wanted || saved.index < index {
@@ -54,8 +58,8 @@ impl Captured {
 }
 
 /// Refuses to restore a marker: the files of the state machine are gone, or older than the log.
-pub(crate) fn reject_marker(id: SnapshotId) -> Result<(), Fatal> {
-    if !is_marker(id) {
+pub(crate) fn reject_placeholder_snapshot(id: SnapshotId) -> Result<(), Fatal> {
+    if !is_placeholder_snapshot(id) {
         return Ok(());
     }
     Err(Fatal::State(io::Error::other(format!(
@@ -81,7 +85,7 @@ impl SavedState {
     ) -> Result<(S, Self), StartError> {
         let read = raft_env::task::spawn_blocking(move || {
             let position = catch_panic("saved", || state.try_saved())?.map_err(Fatal::State)?;
-            let cluster = saved_cluster(&state)?;
+            let cluster = saved_cluster_id(&state)?;
             let may_replace = accept_data_loss && position != LogPosition::ZERO;
             let replacement = may_replace.then(|| Captured::from_state(&state)).transpose()?;
             Ok((state, Self { position, cluster, replacement }))
@@ -101,8 +105,8 @@ impl SavedState {
         let refuse = |why: &str| Err(StartError::State(io::Error::other(why)));
         let opened = open()?;
         let directory = host.or(DirectoryId::new(opened.identity.incarnation));
-        self.check_cluster(node, directory, &opened.restored).map_err(StartError::State)?;
-        let Some(base) = self.base_beyond_log(node, &opened.restored) else {
+        self.check_cluster_id(node, directory, &opened.restored).map_err(StartError::State)?;
+        let Some(base) = self.log_base_if_state_ahead(node, &opened.restored) else {
             if opened.restored.is_new() && self.position != LogPosition::ZERO {
                 return refuse(
                     "the log is new, and they belong to another log, or the power failed before the \
@@ -127,7 +131,7 @@ impl SavedState {
 
     /// Files get an id only when their log has it durably, so the log decides, whether or not the
     /// node knows yet that the id is committed.
-    fn check_cluster(
+    fn check_cluster_id(
         &self,
         node: NodeId,
         directory: Option<DirectoryId>,
@@ -138,12 +142,12 @@ impl SavedState {
         if own.is_none() && log.lost != LogPosition::ZERO {
             return Ok(()); // The id is among the lost entries, and is compared when it comes back.
         }
-        check_cluster(self.cluster, own)
+        check_cluster_id(self.cluster, own)
     }
 
     /// The base of a log that continues this state, if the log of an only voter has lost entries
     /// that the state reflects. Any other node gets them from the leader.
-    fn base_beyond_log(&self, node: NodeId, log: &Restored) -> Option<LogBase> {
+    fn log_base_if_state_ahead(&self, node: NodeId, log: &Restored) -> Option<LogBase> {
         let (membership_index, membership) = log.configurations().pop()?;
         let at_base = (log.base.position, log.base.timestamp);
         let (last, latest) = log.entries.last().map_or(at_base, |it| (it.position(), it.timestamp));
@@ -174,12 +178,12 @@ fn is_only_voter(members: &Membership, node: NodeId) -> bool {
     members.voters() == [node] && !members.is_joint()
 }
 
-pub(crate) fn saved_cluster<S: StateMachine>(state: &S) -> Result<Option<DirectoryId>, Fatal> {
+pub(crate) fn saved_cluster_id<S: StateMachine>(state: &S) -> Result<Option<DirectoryId>, Fatal> {
     catch_panic("saved_cluster", || state.saved_cluster())?.map_err(Fatal::State)
 }
 
 /// Refuses files that have `saved` another id than that of the log. Files without one are adopted.
-pub(crate) fn check_cluster(
+pub(crate) fn check_cluster_id(
     saved: Option<DirectoryId>,
     own: Option<DirectoryId>,
 ) -> io::Result<()> {
@@ -194,7 +198,7 @@ pub(crate) fn check_cluster(
 
 fn store_snapshot(log: &Opened, base: LogBase, state: Captured) -> Result<(), StartError> {
     let (capture, _) =
-        state.sync(base.position.index, false).map_err(StartError::from_state_machine)?;
+        state.sync_or_copy(base.position.index, false).map_err(StartError::from_state_machine)?;
     let mut writer = log.wal.snapshots().create(base).map_err(OpenError::from)?;
     let written = catch_panic("its capture", || capture.write(&mut writer));
     written.map_err(StartError::from_state_machine)?.map_err(StartError::State)?;

@@ -89,7 +89,7 @@ impl TlsFiles {
     /// The reason why the node would not start.
     pub fn check(&self, cluster: &str, node: NodeId) -> Result<(), TlsError> {
         let name = Self::node_name(cluster, node);
-        let name = name.map_err(|why| self.unusable_certificate(why.to_string()))?;
+        let name = name.map_err(|why| self.certificate_error(why.to_string()))?;
         Credentials::load(&followed_files::read_all(&self.paths())?, &name)?;
         Ok(())
     }
@@ -99,7 +99,7 @@ impl TlsFiles {
         vec![self.ca.clone(), self.certificate.clone(), self.key.clone()]
     }
 
-    fn unusable_certificate(&self, why: String) -> TlsError {
+    fn certificate_error(&self, why: String) -> TlsError {
         TlsError::Unusable { file: self.certificate.clone(), why }
     }
 }

@@ -114,7 +114,7 @@ impl<T> StateLock<T> {
     pub(crate) async fn read(&self) -> StateReadGuard<'_, T> {
         loop {
             let released = self.released.notified();
-            let _place = self.turns().waiting.get_or_insert_with(mpsc::channel).0.clone();
+            let _place = self.lock_fairness().waiting.get_or_insert_with(mpsc::channel).0.clone();
             if let Some(value) = self.try_read() {
                 return value;
             }
@@ -150,15 +150,15 @@ impl<T> StateLock<T> {
 
     /// A writer with a backlog takes the lock again long before a woken task runs.
     fn yield_to_readers(&self) {
-        let mut turns = self.turns();
+        let mut turns = self.lock_fairness();
         let is_due = turns.writer_since.is_none_or(|since| since.elapsed() >= WRITERS_TURN);
         let Some((own, readers)) = turns.waiting.take_if(|_| is_due) else { return };
         drop((turns, own));
         let _ = sync::recv_timeout(&readers, READERS_TURN_MAX);
-        self.turns().writer_since = Some(Instant::now());
+        self.lock_fairness().writer_since = Some(Instant::now());
     }
 
-    fn turns(&self) -> MutexGuard<'_, Fairness> {
+    fn lock_fairness(&self) -> MutexGuard<'_, Fairness> {
         self.turns.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

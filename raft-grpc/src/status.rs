@@ -14,7 +14,7 @@ use crate::links::handshake::Identity;
 use crate::links::peer::Links;
 use crate::links::peer::PeerLink;
 use crate::telemetry::events::{EventBuffer, EventReader, event_buffer};
-use crate::telemetry::meters::{StatusGauges, missing_logs, peers_lost_entries};
+use crate::telemetry::meters::{StatusGauges, missing_logs_counter, peer_data_loss_counter};
 
 /// The last published status of a node and its links. It is published at once when the role, the
 /// term or the leader changes, and otherwise at most ten milliseconds late.
@@ -231,7 +231,7 @@ impl Publisher {
         self.status.send_if_modified(|it| std::mem::replace(&mut it.joining, joining) != joining)
     }
 
-    pub(crate) fn set_awaits_upgrade(&self, member: Option<NodeId>) {
+    pub(crate) fn set_member_awaiting_upgrade(&self, member: Option<NodeId>) {
         self.status
             .send_if_modified(|it| std::mem::replace(&mut it.awaits_upgrade, member) != member);
     }
@@ -267,7 +267,7 @@ impl Publisher {
                 });
                 self.is_urgent = true;
             }
-            Event::PeerLostEntries { .. } => peers_lost_entries().increment(1),
+            Event::PeerLostEntries { .. } => peer_data_loss_counter().increment(1),
             Event::QuorumLost { .. }
             | Event::DiskHangs { .. }
             | Event::MembershipChanged { .. } => {
@@ -283,7 +283,7 @@ impl Publisher {
         (raft.role, raft.leader, raft.transferring_to) = (RoleKind::Follower, None, None);
         raft.peers.clear();
         self.gauges.update(&raft);
-        missing_logs().increment(1);
+        missing_logs_counter().increment(1);
         self.leadership.send_replace(Leadership::default());
         self.status.send_modify(|status| {
             (status.raft, status.stall) = (raft, None);

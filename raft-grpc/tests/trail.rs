@@ -9,7 +9,7 @@ use harness::{Cluster, number_command, wait_for};
 #[test]
 fn trace_follows_command_from_proposal_to_apply() {
     capture_with_filter("info,raft_grpc::trail=trace");
-    let cluster = Cluster::started(3);
+    let cluster = Cluster::start_new(3);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let applied = cluster.block_on(cluster.handle(follower).propose(number_command(7)));
     let position = applied.expect("it is committed").position;

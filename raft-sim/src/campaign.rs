@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn campaign_ends_at_highest_seed() {
+    fn seed_sweep_stops_at_u64_max() {
         let campaign = Campaign { threads: 2, ..Campaign::new(u64::MAX - 1, 5, 1) };
         let outcome = campaign.run(|plan, _| panic!("{}", plan.seed), |_| {});
         let failed: Vec<u64> = outcome.failures.iter().map(|failure| failure.seed).collect();
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn stopped_campaign_has_run_a_prefix_of_seeds() {
+    fn interrupted_seed_sweep_leaves_no_gaps() {
         let campaign = Campaign { threads: 3, ..Campaign::new(1, 1_000, 1) };
         let stop = Arc::clone(&campaign.stop);
         let run = |plan: &Plan, _: Watch| panic!("{}", plan.seed);
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn stop_at_first_ends_campaign_after_one_failure() {
+    fn fail_fast_seed_sweep_stops_at_first_failure() {
         let campaign = Campaign { stop_at_first: true, threads: 1, ..Campaign::new(1, 100, 1) };
         // Repeated, because this must not set `stop`, which would end the next campaign, too.
         for _ in 0..2 {

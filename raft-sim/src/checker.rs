@@ -21,21 +21,21 @@
 //! | a committed entry is never replaced | `nodes.rs: check_log`, `check_commit` | `append_entries`, `install_snapshot` |
 //! | commit ≤ last, applied ≤ handed out ≤ commit | `nodes.rs: check_indexes`, `check_apply_order` | `check_state_matches` |
 //! | durable before visible: terms, votes, acknowledgements | `check_durable_before_visible` | `send` |
-//! | a node's own vote and log count only once durable | `nodes.rs: check_log`, `check_commit` | `become_leader`, `advance_commit_index`, `explain_disk` |
+//! | a node's own vote and log count only once durable | `nodes.rs: check_log`, `check_commit` | `become_leader`, `advance_commit_index`, `validate_durability_and_compaction` |
 //! | match ≤ the entries that the peer has on disk and has acknowledged | `nodes.rs: check_match_indexes` | `check_state_matches` |
 //! | match < next ≤ last + 1 | `nodes.rs: check_match_indexes` | `check_state_matches` |
-//! | term, commit, applied never fall | `nodes.rs: check_indexes` | `explain_step` |
+//! | term, commit, applied never fall | `nodes.rs: check_indexes` | `validate_step` |
 //! | match never falls, per leadership and incarnation of the peer | `nodes.rs: check_match_indexes` | – |
 //! | one vote per term, over all boots of a node | `nodes.rs: check_indexes`, `check_vote` | `handle_request_vote_request`, `restart` |
-//! | only the directory that a configuration names counts for a member | `nodes.rs: check_commit` | `record_reply`, `counts_for_member` |
+//! | only the directory that a configuration names counts for a member | `nodes.rs: check_commit` | `record_reply`, `matches_member_directory` |
 //! | the cluster has one id, which never changes | – | `learn_cluster_id` |
 //! | voters of the committed configuration admit each other | `../simulation/connections.rs: connect` | – |
 //! | a leader steps down only for a reason, and when it is removed; a committed joint phase ends | `nodes.rs: check_step_down_rules` | – |
-//! | Leader Append-Only | `nodes.rs: check_leader` | `explain_appended` |
+//! | Leader Append-Only | `nodes.rs: check_leader` | `validate_leader_append` |
 //! | any two majorities of consecutive configurations overlap | `nodes.rs: check_leader` | `client_request` |
 //! | durable data is still there after a restart | `storage::shipping` (`recovery_check.rs`) | `restart` |
 //! | a snapshot covers only commits, and restores the same state | `check_restored_snapshot`, `../reference.rs` | `install_snapshot`, `send` |
-//! | reads are not stale; the reported outcomes are true | `check_reads`, `check_outcomes` | `send` |
+//! | reads are not stale; the reported outcomes are true | `check_reads`, `check_proposal_outcomes` | `send` |
 
 mod nodes;
 
@@ -261,7 +261,7 @@ impl Checker {
         }
         self.check_apply_order(id, &effects.committed);
         self.check_reads(id, member.lives, &effects.reads);
-        self.check_outcomes(id, effects);
+        self.check_proposal_outcomes(id, effects);
     }
 
     fn check_reads(&mut self, id: NodeId, life: u64, outcomes: &[ReadOutcome]) {
@@ -276,7 +276,7 @@ impl Checker {
         }
     }
 
-    fn check_outcomes(&mut self, id: NodeId, effects: &Effects) {
+    fn check_proposal_outcomes(&mut self, id: NodeId, effects: &Effects) {
         let mut fates: Vec<(LogPosition, LogPosition, Fate)> = Vec::new();
         fates.extend(effects.proposals.iter().map(|it| (it.first, it.last, it.fate)));
         fates.extend(effects.changes.iter().map(|it| (it.change, it.change, it.fate)));

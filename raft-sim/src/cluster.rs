@@ -265,7 +265,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
             && let Some(sender) = self.replicas.get(&envelope.from)
         {
             // The transport sends this index beside each message.
-            let applied = sender.reported_index();
+            let applied = sender.reported_applied_index();
             self.node_mut(id).note_applied(envelope.from, applied);
         }
         match input {
@@ -285,7 +285,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
         self.reference.catch_up(&self.checker.committed);
         let replica = self.replicas.get_mut(&id).unwrap_or_else(|| panic!("{id} does not run"));
         let applied = replica.apply_up_to(id, index, &self.reference);
-        let index = replica.reported_index();
+        let index = replica.reported_applied_index();
         if index > self.node(id).status().applied {
             self.step(id, Input::Applied(index));
         }

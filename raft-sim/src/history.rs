@@ -118,7 +118,7 @@ impl History {
         assert_eq!(before, None, "two entries at {position}");
     }
 
-    pub(crate) fn record_end(&mut self, operation: usize, end: End) {
+    pub(crate) fn record_operation_end(&mut self, operation: usize, end: End) {
         if let End::Answered { position, .. } = &end {
             self.told = self.told.max(position.index);
         }

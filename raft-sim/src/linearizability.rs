@@ -125,7 +125,7 @@ pub fn check<M: Model>(model: &M, history: &[OperationOf<M>], budget: u64) -> Ve
     let mut search = Search::new(model, history);
     match search.run(budget) {
         Some(true) => Verdict::Linearizable,
-        Some(false) => Verdict::Illegal(explain::explain(model, history, search.steps)),
+        Some(false) => Verdict::Illegal(explain::explain_violation(model, history, search.steps)),
         None => Verdict::Unknown { steps: search.steps },
     }
 }
@@ -244,12 +244,12 @@ impl<'a, M: Model> Search<'a, M> {
             longest: Vec::new(),
             steps: 0,
         };
-        search.index_events(moments);
+        search.build_event_list(moments);
         search
     }
 
     /// Gives the sorted moments their places in the ring.
-    fn index_events(&mut self, moments: Vec<(u64, bool, usize)>) {
+    fn build_event_list(&mut self, moments: Vec<(u64, bool, usize)>) {
         let mut pending: Vec<usize> = Vec::new();
         for (at, (_, is_return, number)) in (1..).zip(moments) {
             if is_return {

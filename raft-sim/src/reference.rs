@@ -51,14 +51,14 @@ impl<M: StateMachine> Reference<M> {
         }
     }
 
-    fn outcome(&self, index: LogIndex) -> &(u128, Option<Bytes>) {
+    fn digest_and_response_at(&self, index: LogIndex) -> &(u128, Option<Bytes>) {
         let slot = usize::try_from(index.0 - 1).expect("a small log");
         self.outcomes.get(slot).unwrap_or_else(|| panic!("{index} was never committed"))
     }
 
     /// Compares the response of a replica to this entry.
     pub(crate) fn check_response(&self, id: NodeId, entry: &Entry, response: Option<&Bytes>) {
-        let expected = self.outcome(entry.index).1.as_ref();
+        let expected = self.digest_and_response_at(entry.index).1.as_ref();
         if response == expected {
             return;
         }
@@ -81,7 +81,7 @@ impl<M: StateMachine> Reference<M> {
         if index == LogIndex(0) {
             return;
         }
-        let (expected, digest) = (self.outcome(index).0, machine.digest());
+        let (expected, digest) = (self.digest_and_response_at(index).0, machine.digest());
         if digest == expected {
             return;
         }

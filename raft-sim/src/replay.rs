@@ -16,7 +16,7 @@ impl History {
     pub(crate) fn check_against_replay<W: Workload>(&mut self, workload: &W, committed: &[Entry]) {
         let mut machine = workload.machine();
         let mut decided = vec![None; self.operations.len()];
-        let mut answered = self.answered_by_index();
+        let mut answered = self.operations_by_log_index();
         let first = answered.remove(&LogIndex(0));
         self.check_answers(workload, &machine, first, (LogPosition::ZERO, None));
         for entry in committed {
@@ -52,7 +52,7 @@ impl History {
     }
 
     /// The operations that were answered as of each index.
-    fn answered_by_index(&self) -> BTreeMap<LogIndex, Vec<usize>> {
+    fn operations_by_log_index(&self) -> BTreeMap<LogIndex, Vec<usize>> {
         let mut answered: BTreeMap<LogIndex, Vec<usize>> = BTreeMap::new();
         for (number, record) in self.operations.iter().enumerate() {
             if let End::Answered { position, .. } = record.end {

@@ -49,7 +49,7 @@ impl<M: StateMachine> Replica<M> {
 
     /// The last entry of which the node knows that the machine reflects it. The machine may be ahead
     /// after a restart, until the node has given it the entries that were on its disk.
-    pub(crate) fn reported_index(&self) -> LogIndex {
+    pub(crate) fn reported_applied_index(&self) -> LogIndex {
         self.applied.index.min(self.taken)
     }
 

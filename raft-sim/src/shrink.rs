@@ -89,7 +89,7 @@ where
     // even less.
     for _ in 0..2 {
         shrinker.shorten_run();
-        shrinker.drop_interventions();
+        shrinker.minimize_injected_faults();
         shrinker.simplify_options();
     }
     let Shrinker { plan: small, broken, interventions, runs, .. } = shrinker;
@@ -169,7 +169,7 @@ where
 
     /// Leaves out half of the interventions, then a quarter, and so on, as long as the run still
     /// fails (Zeller's delta debugging).
-    fn drop_interventions(&mut self) {
+    fn minimize_injected_faults(&mut self) {
         let mut size = self.interventions.len().div_ceil(2);
         while size > 0 && self.runs_left > 0 {
             let mut first = 0;

@@ -268,12 +268,12 @@ impl<W: Workload> Simulation<W> {
 
     /// Whether the current event may be an intervention: a fault, or anything else that happens
     /// only to cause trouble.
-    fn may_inject(&mut self) -> bool {
-        self.may_inject_for(self.seed)
+    fn may_inject_fault(&mut self) -> bool {
+        self.may_inject_fault_with_seed(self.seed)
     }
 
     /// Whether the intervention with this seed is allowed; it need not be an event of its own.
-    fn may_inject_for(&mut self, seed: u64) -> bool {
+    fn may_inject_fault_with_seed(&mut self, seed: u64) -> bool {
         let may = self.only.as_ref().is_none_or(|only| only.contains(&seed));
         if may && let Some(interventions) = &self.interventions {
             interventions.lock().expect("nobody panics with it").push(seed);
@@ -287,7 +287,7 @@ impl<W: Workload> Simulation<W> {
     }
 
     /// The longest election timeout of any node.
-    fn timeout(&self) -> Duration {
+    fn max_election_timeout(&self) -> Duration {
         self.options.election_timeout * if self.options.uneven_timeouts { 2 } else { 1 }
     }
 
@@ -297,7 +297,7 @@ impl<W: Workload> Simulation<W> {
 
     /// Runs the next event on the agenda or the next timer of a node, whichever comes first.
     fn run_next_event(&mut self) {
-        self.count_event();
+        self.enforce_event_limit();
         let running = self.cluster.members.keys().copied().filter(|&id| self.is_running(id));
         let timer = running.map(|id| (self.cluster.deadline(id), id)).min();
         let next = self.agenda.next_at();
@@ -335,11 +335,11 @@ impl<W: Workload> Simulation<W> {
     }
 
     fn trace(&mut self, what: impl FnOnce() -> String) {
-        self.trace.record(self.cluster.now, what);
+        self.trace.record_event(self.cluster.now, what);
     }
 
-    fn trace_frequent<L: Display>(&mut self, what: &impl Hash, line: impl FnOnce() -> L) {
-        self.trace.record_frequent(self.cluster.now, what, line);
+    fn trace_frequent_event<L: Display>(&mut self, what: &impl Hash, line: impl FnOnce() -> L) {
+        self.trace.record_frequent_event(self.cluster.now, what, line);
     }
 
     /// Returns a node that leads, or believes that it does. If there are several, the choice is
@@ -387,7 +387,7 @@ mod tests {
         let mut simulation = Simulation::new(&Plan::new(1, 0), IdleWorkload, Watch::default());
         simulation.chaos = false;
         for _ in 0..=EVENTS_MAX {
-            simulation.count_event();
+            simulation.enforce_event_limit();
         }
     }
 }

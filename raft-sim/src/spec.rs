@@ -92,7 +92,7 @@ pub(crate) fn is_quorum(configuration: &Membership, servers: &BTreeSet<NodeId>) 
 }
 
 /// Whether a message from this directory counts for the member with this number.
-fn counts_for_member(
+fn matches_member_directory(
     configuration: &Membership,
     id: NodeId,
     directory: Option<DirectoryId>,
@@ -247,7 +247,7 @@ impl Spec {
     /// node has led this term, and its log has all entries that were committed in earlier terms
     /// (for existing leaders, `advance_commit_index` checks this).
     fn become_leader(&mut self, id: NodeId, disk: &Durable) -> SpecResult {
-        let committed = self.committed_before(self.servers[&id].current_term);
+        let committed = self.last_commit_before_term(self.servers[&id].current_term);
         let server = self.server(id);
         let refuse = |holds, why| require(holds, "BecomeLeader", why);
         refuse(server.role == RoleKind::Candidate, "it was no candidate")?;
@@ -267,7 +267,7 @@ impl Spec {
     }
 
     /// The last position that leaders of earlier terms have committed.
-    fn committed_before(&self, term: Term) -> LogPosition {
+    fn last_commit_before_term(&self, term: Term) -> LogPosition {
         let earlier = self.elections.range(..term).map(|(_, election)| election.commit_index);
         self.committed
             .position_at(earlier.max().unwrap_or_default())
@@ -331,7 +331,7 @@ impl Spec {
         let position = server.log.position_at(to);
         refuse(position.is_some_and(|it| it.term == server.current_term), "not of its term")?;
         let acknowledged = server.match_index.iter().filter(|&(&peer, &(directory, _, index))| {
-            index >= to && counts_for_member(&server.configuration().1, peer, directory)
+            index >= to && matches_member_directory(&server.configuration().1, peer, directory)
         });
         let mut agree: BTreeSet<NodeId> = acknowledged.map(|(&peer, _)| peer).collect();
         if position.is_some_and(|position| disk.contains(position)) {

@@ -186,7 +186,8 @@ impl<S: StateMachine> SimCluster<S> {
                 return false;
             };
             // A follower needs an election timeout to notice a cut.
-            let is_cut = |other| self.world.is_cut(&nodes[&id].machine, &nodes[&other].machine);
+            let is_cut =
+                |other| self.world.is_partitioned(&nodes[&id].machine, &nodes[&other].machine);
             let follows =
                 |other| status(other).is_some_and(|it| it.leader == Some(id)) && !is_cut(other);
             own.membership.is_quorum(follows)

@@ -43,7 +43,7 @@ pub(crate) struct Timed<T> {
 }
 
 impl<T> Timed<T> {
-    fn before_change(&self) -> io::Result<()> {
+    fn maybe_lose_power(&self) -> io::Result<()> {
         let mut control = lock(&self.control);
         control.has_lost_power |= control.changes_left == Some(0);
         control.changes_left = control.changes_left.and_then(|left| left.checked_sub(1));
@@ -55,11 +55,11 @@ impl<T> Timed<T> {
         Err(io::Error::other("the power has failed"))
     }
 
-    fn before_sync(&self) -> io::Result<()> {
+    fn simulate_sync_delay(&self) -> io::Result<()> {
         let max = lock(&self.control).sync_time_max;
         let time = max.mul_f64((raft_env::random() % 1024) as f64 / 1024.0);
         self.sleep_while(time, |control| control.sync_time_max == max);
-        self.before_change()
+        self.maybe_lose_power()
     }
 
     fn sleep_while(&self, time: Duration, lasts: impl Fn(&DiskControl) -> bool) {
@@ -78,7 +78,7 @@ impl Disk for Timed<SimDisk> {
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        self.before_change()?;
+        self.maybe_lose_power()?;
         if lock(&self.control).is_deleted {
             return Err(io::ErrorKind::NotFound.into());
         }
@@ -94,12 +94,12 @@ impl Disk for Timed<SimDisk> {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.before_change()?;
+        self.maybe_lose_power()?;
         self.inner.rename(from, to)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.before_change()?;
+        self.maybe_lose_power()?;
         self.inner.remove(name)
     }
 
@@ -108,7 +108,7 @@ impl Disk for Timed<SimDisk> {
     }
 
     fn sync_directory(&self) -> io::Result<()> {
-        self.before_sync()?;
+        self.simulate_sync_delay()?;
         self.inner.sync_directory()
     }
 
@@ -127,12 +127,12 @@ impl DiskFile for Timed<Box<dyn DiskFile>> {
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
-        self.before_change()?;
+        self.maybe_lose_power()?;
         self.inner.write_at(bytes, offset)
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.before_sync()?;
+        self.simulate_sync_delay()?;
         self.inner.sync()
     }
 }

@@ -116,7 +116,7 @@ impl Fabric {
         self.hosts.get(self.used - 1).map(|&(ip, _)| ip)
     }
 
-    pub(crate) fn host(&self, ip: IpAddr) -> HostId {
+    pub(crate) fn host_id_of(&self, ip: IpAddr) -> HostId {
         let host = self.hosts.iter().find(|(known, _)| *known == ip);
         host.expect("an address comes from the world").1
     }

@@ -103,7 +103,7 @@ impl Machine {
         let mut process = process.borrow_mut();
         let process = process.get_or_insert_with(|| {
             let (host, rng) =
-                (shared.fabric.borrow().host(self.ip()), shared.rng.borrow_mut().fork());
+                (shared.fabric.borrow().host_id_of(self.ip()), shared.rng.borrow_mut().fork());
             Process::start(hardware.borrow().clone(), host, rng, shared.now.get())
         });
         let (done, result) = oneshot::channel();
@@ -131,9 +131,9 @@ impl Machine {
         }
         let control = Arc::clone(&self.0.hardware.borrow().control);
         if let Some(process) = self.0.process.take() {
-            self.0.shared.trace.lines().is_muted = true;
+            self.0.shared.trace.lock_lines().is_muted = true;
             process.kill();
-            self.0.shared.trace.lines().is_muted = false;
+            self.0.shared.trace.lock_lines().is_muted = false;
         }
         let mut control = lock(&control);
         *control = DiskControl { sync_time_max: control.sync_time_max, ..DiskControl::default() };
@@ -259,9 +259,9 @@ impl Machine {
 
     fn with_process(&self, work: impl FnOnce(&mut Process)) {
         let trace = &self.0.shared.trace;
-        trace.lines().source = Some(Arc::clone(&self.0.name));
+        trace.lock_lines().source = Some(Arc::clone(&self.0.name));
         self.0.process.borrow_mut().as_mut().map(work);
-        trace.lines().source = None;
+        trace.lock_lines().source = None;
     }
 }
 

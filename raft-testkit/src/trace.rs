@@ -41,7 +41,7 @@ impl Trace {
         Self::default()
     }
 
-    pub(crate) fn lines(&self) -> MutexGuard<'_, Lines> {
+    pub(crate) fn lock_lines(&self) -> MutexGuard<'_, Lines> {
         lock(&self.0)
     }
 }
@@ -58,13 +58,13 @@ impl Subscriber for Trace {
     }
 
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.is_event() && (*metadata.level() <= Level::INFO || self.lines().is_verbose)
+        metadata.is_event() && (*metadata.level() <= Level::INFO || self.lock_lines().is_verbose)
     }
 
     fn event(&self, event: &Event<'_>) {
         let mut fields = Fields(String::new());
         event.record(&mut fields);
-        let mut lines = self.lines();
+        let mut lines = self.lock_lines();
         if lines.is_muted {
             return;
         }

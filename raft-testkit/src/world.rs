@@ -130,7 +130,7 @@ impl World {
         let next = machines.iter().filter_map(Machine::next_due).chain(fabric.next_arrival());
         let next = next.fold(self.0.test_due.get(), Duration::min).max(end);
         now.set(Duration::from_millis(next.as_nanos().div_ceil(TICK.as_nanos()) as u64));
-        trace.lines().now = now.get();
+        trace.lock_lines().now = now.get();
     }
 
     /// The next multiple of the idle interval, so that all that are idle share one step.
@@ -236,7 +236,7 @@ impl World {
     }
 
     /// Whether the path between two machines is cut in either direction.
-    pub(crate) fn is_cut(&self, a: &Machine, b: &Machine) -> bool {
+    pub(crate) fn is_partitioned(&self, a: &Machine, b: &Machine) -> bool {
         let links = &self.0.shared.fabric.borrow().links;
         let is_cut = |path| links.get(&path).is_some_and(|link| link.is_cut);
         is_cut((a.ip(), b.ip())) || is_cut((b.ip(), a.ip()))
@@ -250,12 +250,12 @@ impl World {
     /// The log that the machines and the test have written with `tracing`, a line for each event.
     #[must_use]
     pub fn trace(&self) -> String {
-        self.0.shared.trace.lines().text.clone()
+        self.0.shared.trace.lock_lines().text.clone()
     }
 
     /// Adds debug messages to the trace from now on.
     pub fn trace_verbosely(&self) {
-        self.0.shared.trace.lines().is_verbose = true;
+        self.0.shared.trace.lock_lines().is_verbose = true;
     }
 
     /// A digest of the time, the ends and the size of every packet so far.
@@ -267,7 +267,7 @@ impl World {
     /// The messages of the panics on all machines since the last call.
     #[must_use]
     pub fn take_panics(&self) -> Vec<String> {
-        std::mem::take(&mut self.0.shared.trace.lines().panics)
+        std::mem::take(&mut self.0.shared.trace.lock_lines().panics)
     }
 }
 

@@ -171,12 +171,12 @@ fn random_run_passes_and_replays_for_correct_machine() {
 }
 
 #[test]
-fn random_run_detects_apply_ignoring_uncommitted_batch() {
+fn random_run_detects_stale_read_within_apply_batch() {
     assert_wrong_count(Bug::BlindToItsBatch);
 }
 
 #[test]
-fn random_run_detects_late_snapshot_capture() {
+fn random_run_detects_snapshot_not_point_in_time() {
     assert_wrong_count(Bug::LateCapture);
 }
 
@@ -246,7 +246,7 @@ async fn propose_some_and_pick_member(world: &World, cluster: &SimCluster<Counte
 
 /// An operator puts back the wrong files.
 #[test]
-fn node_with_foreign_database_stops_or_converges() {
+fn database_from_another_cluster_causes_no_divergence() {
     for seed in 1..=4 {
         let foreign = World::run(1000 + seed, async |world| {
             let cluster = SimCluster::start(&world, 3, counter_factory(Bug::None));

@@ -62,7 +62,7 @@ fn connect_is_refused_after_kill_and_hangs_after_power_loss() {
 }
 
 #[test]
-fn monotonic_clock_counts_pause_but_not_suspension() {
+fn monotonic_clock_counts_process_pause_but_not_system_sleep() {
     for (halt, expected) in [(Machine::pause as fn(&Machine), 10), (Machine::suspend, 2)] {
         World::run(1, async |world| {
             let machine = world.machine("a");

@@ -188,7 +188,7 @@ pub(crate) fn remove_best_effort(disk: &dyn Disk, name: &str) {
     }
 }
 
-pub(crate) fn random(disk: &dyn Disk) -> Result<u64, DiskError> {
+pub(crate) fn random_u64(disk: &dyn Disk) -> Result<u64, DiskError> {
     disk.random().map_err(DiskError::context("draw", "a random number"))
 }
 
@@ -265,18 +265,18 @@ mod tests {
     const FILE: &str = "file";
     const SECTORS: u64 = 4;
 
-    fn content() -> Vec<u8> {
+    fn sample_content() -> Vec<u8> {
         (0..SECTORS * SECTOR_BYTES as u64).map(|at| (at % 181) as u8).collect()
     }
 
     /// The read replaces exactly the sectors that cannot be read, wherever it begins and ends.
     #[test]
-    fn read_fills_only_unreadable_sectors() {
+    fn read_replaces_only_bad_sectors_with_filler() {
         for unreadable in 0..SECTORS {
             let disk = SimDisk::new(1);
-            disk.put(FILE, content());
+            disk.put(FILE, sample_content());
             assert!(disk.damage(FILE, &Damage::Unreadable { sector: unreadable }));
-            let mut expected = content();
+            let mut expected = sample_content();
             expected[unreadable as usize * SECTOR_BYTES..][..SECTOR_BYTES].fill(UNREADABLE);
             let file = NamedFile::open(&disk, FILE).unwrap();
             for (start, length) in [(0, 2048), (0, 700), (100, 1000), (511, 1), (513, 1535)] {

@@ -197,7 +197,7 @@ pub enum OpenError {
         found: u32,
     },
     /// The disk failed, or the directory cannot be used (permissions, space, no directory).
-    #[error("cannot {doing} {file}: {source}; {}", advice_for(source))]
+    #[error("cannot {doing} {file}: {source}; {}", operator_advice(source))]
     Io {
         /// The operation that failed.
         doing: &'static str,
@@ -261,7 +261,7 @@ impl OpenError {
     }
 
     /// A file that looks like a segment, but whose name is not valid for one.
-    pub(crate) fn misnamed(file: &str) -> Self {
+    pub(crate) fn invalid_segment_name(file: &str) -> Self {
         let what = "no segment has such a name".to_owned();
         Self::Corrupt { file: file.to_owned(), offset: 0, what, advice: RENAME }
     }
@@ -273,7 +273,7 @@ impl OpenError {
 
 impl WalError {
     /// The error of an operation that needs new space. If there is none, the log is unchanged.
-    pub(crate) fn from_allocation(error: DiskError) -> Self {
+    pub(crate) fn from_allocation_error(error: DiskError) -> Self {
         if error.is_disk_full() {
             let DiskError { doing, file, source: _ } = error;
             return Self::NoSpace { doing, file };
@@ -284,7 +284,7 @@ impl WalError {
     /// Replaces a disk error by its cause, if `check` finds that a file of the log is missing. The
     /// system's error cannot show that: it is the same for a temporary file, whose loss does no
     /// harm.
-    pub(crate) fn or_missing_file(self, check: impl FnOnce() -> Result<(), Self>) -> Self {
+    pub(crate) fn diagnose_missing_file(self, check: impl FnOnce() -> Result<(), Self>) -> Self {
         match self {
             Self::Disk { .. } => check().err().unwrap_or(self),
             other => other,
@@ -307,7 +307,7 @@ pub(crate) fn ignore_no_space(outcome: Result<(), WalError>) -> Result<(), WalEr
     }
 }
 
-fn advice_for(error: &io::Error) -> &'static str {
+fn operator_advice(error: &io::Error) -> &'static str {
     if is_disk_full(error) {
         "make room: a start writes the last segment again, and needs room for one more"
     } else if is_out_of_descriptors(error) {

@@ -51,7 +51,7 @@ pub struct FileDisk {
 /// The device and the inode number, which tell a file from a copy of it.
 type Inode = (u64, u64);
 
-fn inode(metadata: &Metadata) -> Inode {
+fn inode_of(metadata: &Metadata) -> Inode {
     (metadata.dev(), metadata.ino())
 }
 
@@ -89,8 +89,8 @@ impl FileDisk {
         self.written.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn track_writable(&self, name: &str, file: File) -> io::Result<Box<dyn DiskFile>> {
-        let inode = inode(&file.metadata()?);
+    fn track_inode_for_writing(&self, name: &str, file: File) -> io::Result<Box<dyn DiskFile>> {
+        let inode = inode_of(&file.metadata()?);
         self.written_inodes().insert(name.to_owned(), inode);
         Ok(Box::new(RealFile(file)))
     }
@@ -188,7 +188,7 @@ fn sync_file_system_of(_dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-pub(crate) fn list(dir: &Path) -> io::Result<Vec<String>> {
+pub(crate) fn list_file_names(dir: &Path) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
     for file in fs::read_dir(dir)? {
         // A name that is not text is not one of our files.
@@ -211,13 +211,13 @@ impl Drop for FileDisk {
 
 impl Disk for FileDisk {
     fn list(&self) -> io::Result<Vec<String>> {
-        list(&self.dir)
+        list_file_names(&self.dir)
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create_new(true).mode(self.mode);
-        self.track_writable(name, options.open(self.dir.join(name))?)
+        self.track_inode_for_writing(name, options.open(self.dir.join(name))?)
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
@@ -226,7 +226,7 @@ impl Disk for FileDisk {
 
     fn open_to_write(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
         let options = OpenOptions::new().read(true).write(true).to_owned();
-        self.track_writable(name, open_regular_with(&options, &self.dir.join(name))?)
+        self.track_inode_for_writing(name, open_regular_with(&options, &self.dir.join(name))?)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -248,7 +248,7 @@ impl Disk for FileDisk {
         // By its path, as the next start looks for it: the open directory may have moved.
         match fs::metadata(self.dir.join(name)) {
             Ok(found) => {
-                self.written_inodes().get(name).is_none_or(|known| *known == inode(&found))
+                self.written_inodes().get(name).is_none_or(|known| *known == inode_of(&found))
             }
             // A disk that fails says so at the next write.
             Err(error) => !is_not_found(&error),
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn file_at_directory_path_is_named_in_error() {
+    fn error_reports_file_in_place_of_directory() {
         let parent = tempfile::tempdir().unwrap();
         let file = parent.path().join("data");
         std::fs::write(&file, "").unwrap();

@@ -3,7 +3,7 @@
 use raft_core::NodeId;
 
 use crate::config::{CLUSTER_BYTES_MAX, WalConfig};
-use crate::disk::{Disk, NamedFile, random, remove, sync_directory};
+use crate::disk::{Disk, NamedFile, random_u64, remove, sync_directory};
 use crate::error::{DiskError, OpenError};
 use crate::format::{
     BLOCK_BYTES, FORMAT_VERSION, is_supported_version, put_u32, put_u64, u32_at, u64_at,
@@ -59,7 +59,7 @@ pub(crate) struct StoredIdentity {
 impl StoredIdentity {
     /// Draws a new identity for a directory without one.
     pub(crate) fn generate(disk: &dyn Disk, config: &WalConfig) -> Result<Self, DiskError> {
-        let incarnation = u128::from(random(disk)?) << 64 | u128::from(random(disk)?);
+        let incarnation = u128::from(random_u64(disk)?) << 64 | u128::from(random_u64(disk)?);
         let identity = Identity { cluster: config.cluster.clone(), node: config.node, incarnation };
         Ok(Self { identity, established: false, joined: false, version: FORMAT_VERSION })
     }
@@ -96,7 +96,7 @@ impl StoredIdentity {
     }
 
     /// Records that the node of this directory joins a cluster.
-    pub(crate) fn mark_joined(disk: &dyn Disk) -> Result<(), DiskError> {
+    pub(crate) fn persist_joined_flag(disk: &dyn Disk) -> Result<(), DiskError> {
         let unreadable =
             |error| DiskError::context("read", IDENTITY_FILE)(std::io::Error::other(error));
         let (stored, _) = Self::load(disk).map_err(unreadable)?;
@@ -104,7 +104,7 @@ impl StoredIdentity {
     }
 
     /// Refuses a directory with another owner.
-    pub(crate) fn check_owner(&self, config: &WalConfig) -> Result<(), OpenError> {
+    pub(crate) fn check_node_identity(&self, config: &WalConfig) -> Result<(), OpenError> {
         let Identity { cluster, node, incarnation: _ } = &self.identity;
         if (cluster, node) == (&config.cluster, &config.node) {
             return Ok(());
@@ -186,7 +186,7 @@ fn checksum(copy: &[u8]) -> u32 {
 }
 
 /// Whether this is a temporary name of one of our files.
-pub(crate) fn is_temporary(name: &str) -> bool {
+pub(crate) fn is_temp_file_name(name: &str) -> bool {
     let numbered = ["spare-", "incomplete-snapshot-"].iter().find_map(|prefix| {
         let number = name.strip_prefix(prefix)?.strip_suffix(".tmp")?;
         number.parse::<u64>().ok()
@@ -197,7 +197,7 @@ pub(crate) fn is_temporary(name: &str) -> bool {
 /// Removes temporary files of an interrupted run, and nothing else: the directory may hold files of
 /// other programs.
 pub(crate) fn remove_temporary_files(disk: &dyn Disk, names: &[String]) -> Result<(), DiskError> {
-    let mut temporary = names.iter().filter(|name| is_temporary(name)).peekable();
+    let mut temporary = names.iter().filter(|name| is_temp_file_name(name)).peekable();
     if temporary.peek().is_none() {
         return Ok(());
     }

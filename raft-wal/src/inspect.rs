@@ -34,11 +34,11 @@ use crate::config::WalConfig;
 use crate::disk::{Disk, NamedFile};
 use crate::error::{DiskError, OpenError};
 use crate::file_disk::LOCK_FILE;
-use crate::identity::{IDENTITY_FILE, Identity, StoredIdentity, is_temporary};
+use crate::identity::{IDENTITY_FILE, Identity, StoredIdentity, is_temp_file_name};
 use crate::recovery::findings::DirectoryScan;
 use crate::recovery::plan;
 use crate::recovery::{find_identity, is_quarantined};
-use crate::scan::{Scan, SegmentFile, SupersededSegments, segment_files, take_superseded};
+use crate::scan::{Scan, SegmentFile, SupersededSegments, segment_files, take_superseded_segments};
 use crate::snapshots::{CheckedSnapshot, SnapshotFiles, SnapshotStore};
 
 mod inspection;
@@ -155,7 +155,7 @@ impl Inspector {
         names.retain(|name| parse_segment_name(name).is_some());
         let mut files = segment_files(&names)?;
         let SupersededSegments { mut copied, given_up } =
-            take_superseded(&self.disk, directory, &mut files)?;
+            take_superseded_segments(&self.disk, directory, &mut files)?;
         copied.extend(given_up);
         Ok(Segments { disk: &self.disk, directory, files: files.into_iter(), replaced: copied })
     }
@@ -170,7 +170,7 @@ impl Inspector {
         let directory = self.directory_id(&names);
         let mut files = SnapshotFiles::from_names(&names);
         let mut snapshots = Vec::new();
-        while let Some(judged) = files.next_metadata(&self.disk, directory)? {
+        while let Some(judged) = files.read_next_metadata(&self.disk, directory)? {
             let CheckedSnapshot { name, content } = judged;
             snapshots.push(DescribedSnapshot { name, content });
         }
@@ -204,7 +204,7 @@ impl Inspector {
             }
             Err(error) => return Ok(self.inspect_each_file(&names, Start::Refuse(error))),
         };
-        let config = self.recovery_config(&stored);
+        let config = self.inferred_config(&stored);
         let findings = DirectoryScan::read(&self.disk, &config, &stored, &names);
         let mut inspection = match findings {
             Ok(Some(findings)) => self.dry_run_recovery(&names, findings, &stored, intact),
@@ -230,7 +230,8 @@ impl Inspector {
     pub fn recover(self) -> Result<Option<Recovered>, OpenError> {
         let names = self.file_names()?;
         let Some((stored, _)) = find_identity(&self.disk, &names)? else { return Ok(None) };
-        let plan = plan::plan(&self.disk, &self.recovery_config(&stored), &stored, &names)?;
+        let plan =
+            plan::plan_recovery(&self.disk, &self.inferred_config(&stored), &stored, &names)?;
         let identity = stored.identity;
         let snapshots = SnapshotStore::new(Arc::new(self.disk), identity.incarnation, plan.held);
         Ok(Some(Recovered { identity, restored: plan.restored, snapshots }))
@@ -248,16 +249,17 @@ impl Inspector {
         for name in findings.superseded_files() {
             kinds.insert(name.clone(), FileKind::Replaced);
         }
-        for scan in findings.scans() {
+        for scan in findings.segment_scans() {
             kinds
                 .insert(scan.file.name.clone(), FileKind::Segment(SegmentSummary::from_scan(scan)));
         }
         for judged in findings.checked_snapshots() {
             kinds.insert(judged.name.clone(), FileKind::Snapshot(judged.content.clone()));
         }
-        kinds.insert(IDENTITY_FILE.to_owned(), FileKind::Identity(check_both_copies(intact)));
-        let mut damages = findings.damages();
-        let members = findings.scans().iter().rev().find_map(|scan| scan.header.as_ref());
+        kinds
+            .insert(IDENTITY_FILE.to_owned(), FileKind::Identity(check_both_copies_intact(intact)));
+        let mut damages = findings.corruptions();
+        let members = findings.segment_scans().iter().rev().find_map(|scan| scan.header.as_ref());
         let members = members.map(|header| header.base.membership.clone());
         let mut inspection = Inspection {
             identity: Some(IdentitySummary::from_stored(stored, intact)),
@@ -266,15 +268,15 @@ impl Inspector {
             damages: Vec::new(),
             start: Start::Begin,
         };
-        inspection.start = match findings.into_plan() {
+        inspection.start = match findings.into_recovery_plan() {
             Ok(plan) => {
-                inspection.record_plan(&plan);
+                inspection.annotate_with_recovery_plan(&plan);
                 damages.extend(plan.report.damage.clone().filter(|it| !damages.contains(it)));
                 Start::Open(Box::new(Opening::from_plan(&plan, intact)))
             }
             Err(error) => Start::Refuse(error),
         };
-        damages.extend(inspection.whole_file_damages(&damages));
+        damages.extend(inspection.unusable_file_errors(&damages));
         inspection.damages = damages;
         inspection
     }
@@ -301,7 +303,7 @@ impl Inspector {
         }
         for name in names {
             let mut alone = SnapshotFiles::from_names(slice::from_ref(name));
-            let kind = match alone.next(&self.disk, directory) {
+            let kind = match alone.verify_next(&self.disk, directory) {
                 Ok(None) => continue,
                 Ok(Some(judged)) => FileKind::Snapshot(judged.content),
                 Err(error) => FileKind::Unreadable(error.to_string()),
@@ -313,7 +315,7 @@ impl Inspector {
             let state = match StoredIdentity::load(&self.disk) {
                 Ok((stored, intact)) => {
                     identity = Some(IdentitySummary::from_stored(&stored, intact));
-                    check_both_copies(intact)
+                    check_both_copies_intact(intact)
                 }
                 Err(OpenError::Corrupt { what, .. }) => Err(what),
                 Err(error) => Err(error.to_string()),
@@ -322,13 +324,13 @@ impl Inspector {
         }
         let files = self.summarize_files(names, kinds);
         let mut inspection = Inspection { identity, members, files, damages: Vec::new(), start };
-        damages.extend(inspection.whole_file_damages(&damages));
+        damages.extend(inspection.unusable_file_errors(&damages));
         inspection.damages = damages;
         inspection
     }
 
     /// The configuration of a start, as far as the directory shows it.
-    fn recovery_config(&self, stored: &StoredIdentity) -> WalConfig {
+    fn inferred_config(&self, stored: &StoredIdentity) -> WalConfig {
         let Identity { cluster, node, incarnation: _ } = &stored.identity;
         WalConfig {
             accept_data_loss: self.accept_data_loss,
@@ -342,7 +344,7 @@ impl Inspector {
         mut kinds: BTreeMap<String, FileKind>,
     ) -> Vec<FileSummary> {
         let file = |name: &String| {
-            let kind = kinds.remove(name).unwrap_or_else(|| kind_by_name(name));
+            let kind = kinds.remove(name).unwrap_or_else(|| file_kind_from_name(name));
             // Do not open files of other programs: they may be anything.
             let foreign = matches!(kind, FileKind::Foreign);
             let bytes = if foreign { None } else { self.file_len(name) };
@@ -363,10 +365,10 @@ fn parse_segment_name(name: &String) -> Option<SegmentFile> {
     segment_files(slice::from_ref(name)).ok()?.pop()
 }
 
-fn kind_by_name(name: &str) -> FileKind {
+fn file_kind_from_name(name: &str) -> FileKind {
     match name {
         LOCK_FILE => FileKind::Lock,
-        _ if is_temporary(name) => FileKind::Temporary,
+        _ if is_temp_file_name(name) => FileKind::Temporary,
         _ if is_quarantined(name) => FileKind::PutAside,
         _ if segment_files(&[name.to_owned()]).is_err() => {
             FileKind::Unreadable("no segment has such a name".to_owned())
@@ -375,7 +377,7 @@ fn kind_by_name(name: &str) -> FileKind {
     }
 }
 
-fn check_both_copies(intact: bool) -> Result<(), String> {
+fn check_both_copies_intact(intact: bool) -> Result<(), String> {
     if intact { Ok(()) } else { Err("one of its two copies is damaged".to_owned()) }
 }
 
@@ -385,12 +387,12 @@ mod tests {
 
     #[test]
     fn file_kind_is_derived_from_name() {
-        assert!(matches!(kind_by_name(LOCK_FILE), FileKind::Lock));
-        assert!(matches!(kind_by_name("notes.txt"), FileKind::Foreign));
-        assert!(matches!(kind_by_name("spare-3.tmp"), FileKind::Temporary));
+        assert!(matches!(file_kind_from_name(LOCK_FILE), FileKind::Lock));
+        assert!(matches!(file_kind_from_name("notes.txt"), FileKind::Foreign));
+        assert!(matches!(file_kind_from_name("spare-3.tmp"), FileKind::Temporary));
         let segment = format!("segment-{:020}-{:020}", 1, 2);
-        assert!(matches!(kind_by_name(&format!("{segment}.broken")), FileKind::PutAside));
-        assert!(matches!(kind_by_name("segment-of-nothing"), FileKind::Unreadable(_)));
-        assert!(matches!(kind_by_name("notes.broken"), FileKind::Foreign));
+        assert!(matches!(file_kind_from_name(&format!("{segment}.broken")), FileKind::PutAside));
+        assert!(matches!(file_kind_from_name("segment-of-nothing"), FileKind::Unreadable(_)));
+        assert!(matches!(file_kind_from_name("notes.broken"), FileKind::Foreign));
     }
 }

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use raft_core::{Entry, GroupId, HardState, LogIndex, Payload, Write};
 
 use crate::config::WalConfig;
-use crate::disk::{Disk, check_file_present, random, sync_directory};
+use crate::disk::{Disk, check_file_present, random_u64, sync_directory};
 use crate::error::{DiskError, WalError, ignore_no_space};
 use crate::format::SMALL_BATCH_BYTES;
-use crate::format::batch::{Encoder, batch_bytes};
+use crate::format::batch::{Encoder, batch_encoded_len};
 use crate::format::header::{SegmentHeader, SegmentLink};
-use crate::format::record::{Record, base_bytes, entry_bytes, record_bytes};
+use crate::format::record::{Record, entry_encoded_len, log_base_encoded_len, record_encoded_len};
 use crate::identity::IDENTITY_FILE;
 use crate::snapshots::SnapshotStore;
 use crate::spare::{Spare, SpareJob};
@@ -26,7 +26,7 @@ mod segment;
 
 use recovered::{RecoveredLog, SealedSegment};
 pub use repair::Repair;
-use segment::{Segment, activate_segment, reserve_bytes, rewrite_tail, segment_file_bytes};
+use segment::{Segment, activate_segment, rewrite_tail, segment_file_bytes, vote_reserve_bytes};
 
 /// The synchronous write-ahead log on a [`Disk`], used by one thread. [`Wal`](crate::Wal) runs it
 /// on a thread of its own; a simulation calls it directly.
@@ -151,11 +151,13 @@ impl Log {
             if log.segment.marked || !log.has_space(SMALL_BATCH_BYTES, ReserveUse::Urgent) {
                 return Ok(());
             }
-            let encoder = Encoder::new(&mut log.buffer, log.segment.next_frame());
-            let chain = encoder.finish(log.state.end_state());
+            let encoder = Encoder::new(&mut log.buffer, log.segment.next_batch_position());
+            let chain = encoder.finish(log.state.last_vote_and_entry());
             // On a full disk the log does without a sync marker.
             ignore_no_space(
-                log.segment.write_batch(&log.buffer, chain).map_err(WalError::from_allocation),
+                log.segment
+                    .write_batch(&log.buffer, chain)
+                    .map_err(WalError::from_allocation_error),
             )?;
             log.segment.marked = log.segment.end > log.segment.durable;
             log.sync_segment()
@@ -231,7 +233,7 @@ impl Log {
             // A start needs no segment that the newest snapshot replaces. The scrub handles those.
             let replaced =
                 self.snapshots.held().last().map_or(LogIndex(0), |it| it.base.position.index);
-            if place >= self.count_obsolete(replaced) {
+            if place >= self.count_obsolete_segments(replaced) {
                 return Err(WalError::Missing { file: self.sealed[place].name.clone() });
             }
         }
@@ -247,31 +249,34 @@ impl Log {
     }
 
     /// The bytes of the records of a write in a batch.
-    pub(crate) fn record_bytes_of(write: &Write) -> u64 {
-        let hard_state = if write.hard_state().is_some() { record_bytes(8) } else { 0 };
-        let truncation = if write.truncate_from().is_some() { record_bytes(0) } else { 0 };
-        let snapshot = write.snapshot().map_or(0, |snapshot| base_bytes(&snapshot.base));
-        hard_state + snapshot + truncation + write.entries().iter().map(entry_bytes).sum::<u64>()
+    pub(crate) fn write_encoded_len(write: &Write) -> u64 {
+        let hard_state = if write.hard_state().is_some() { record_encoded_len(8) } else { 0 };
+        let truncation = if write.truncate_from().is_some() { record_encoded_len(0) } else { 0 };
+        let snapshot = write.snapshot().map_or(0, |snapshot| log_base_encoded_len(&snapshot.base));
+        hard_state
+            + snapshot
+            + truncation
+            + write.entries().iter().map(entry_encoded_len).sum::<u64>()
     }
 
     /// Bytes of a batch of these entries, with a vote and a truncation.
-    pub(crate) fn batch_bytes_of(entries: &[Entry]) -> u64 {
-        let records = record_bytes(8) + record_bytes(0);
-        batch_bytes(records + entries.iter().map(entry_bytes).sum::<u64>())
+    pub(crate) fn batch_encoded_len(entries: &[Entry]) -> u64 {
+        let records = record_encoded_len(8) + record_encoded_len(0);
+        batch_encoded_len(records + entries.iter().map(entry_encoded_len).sum::<u64>())
     }
 
     /// Whether a write waits for space on a full disk instead of using the reserve. Writes that
     /// elections and membership changes need do not wait: votes, a new leader's no-op entry, and
     /// membership entries.
-    pub(crate) fn is_bulk(write: &Write) -> bool {
+    pub(crate) fn must_wait_on_full_disk(write: &Write) -> bool {
         let is_command = |entry: &Entry| matches!(entry.payload, Payload::Command(_));
         write.snapshot().is_some() || write.entries().iter().any(is_command)
     }
 
     /// The number of bytes of batches that certainly find room, even if the disk is full by now: in
     /// the current segment, or all the remaining ones in the spare.
-    pub(crate) fn free_bytes(&self) -> u64 {
-        let kept = reserve_bytes(self.segment_bytes) + SMALL_BATCH_BYTES;
+    pub(crate) fn writable_bytes_on_full_disk(&self) -> u64 {
+        let kept = vote_reserve_bytes(self.segment_bytes) + SMALL_BATCH_BYTES;
         // The log may write a mark first.
         let mark = if self.segment.marked { 0 } else { SMALL_BATCH_BYTES };
         let here = self.segment.bytes.saturating_sub(self.segment.end + kept + mark);
@@ -293,7 +298,7 @@ impl Log {
     }
 
     fn try_append(&mut self, writes: &[Write]) -> Result<(), WalError> {
-        let records: u64 = writes.iter().map(Self::record_bytes_of).sum();
+        let records: u64 = writes.iter().map(Self::write_encoded_len).sum();
         if records == 0 {
             return Ok(());
         }
@@ -313,13 +318,13 @@ impl Log {
             if let Some(state) = writes[0].hard_state() {
                 self.persist_vote(writes[0].group(), state)?;
             }
-            self.roll_segment(batch_bytes(records))?;
-            self.snapshots.publish(snapshot)?;
+            self.roll_segment(batch_encoded_len(records))?;
+            self.snapshots.commit_received(snapshot)?;
             self.needed_from = self.segment.id;
             // The first record of this segment replaces the state in its header.
             self.is_beginning = false;
         }
-        let is_bulk = writes.iter().any(Self::is_bulk);
+        let is_bulk = writes.iter().any(Self::must_wait_on_full_disk);
         let urgency = if is_bulk { ReserveUse::Bulk } else { ReserveUse::Urgent };
         self.append_batch(records, urgency, |log| {
             for write in writes {
@@ -328,11 +333,11 @@ impl Log {
                 }
                 log.state.apply_write(write).map_err(|reason| WalError::Refused { reason })?;
             }
-            let mut encoder = Encoder::new(&mut log.buffer, log.segment.next_frame());
+            let mut encoder = Encoder::new(&mut log.buffer, log.segment.next_batch_position());
             for write in writes {
                 encode_write(&mut encoder, write);
             }
-            Ok(encoder.finish(log.state.end_state()))
+            Ok(encoder.finish(log.state.last_vote_and_entry()))
         })
     }
 
@@ -343,9 +348,9 @@ impl Log {
             self.append_batch(record.encoded_len(), ReserveUse::Urgent, |log| {
                 let applied = log.state.apply_record(group, &record);
                 applied.map_err(|reason| WalError::Refused { reason })?;
-                let mut encoder = Encoder::new(&mut log.buffer, log.segment.next_frame());
-                encoder.record(group, &record);
-                Ok(encoder.finish(log.state.end_state()))
+                let mut encoder = Encoder::new(&mut log.buffer, log.segment.next_batch_position());
+                encoder.put_record(group, &record);
+                Ok(encoder.finish(log.state.last_vote_and_entry()))
             })?;
         }
         self.sync_segment()
@@ -358,7 +363,7 @@ impl Log {
         urgency: ReserveUse,
         encode: impl FnOnce(&mut Self) -> Result<u32, WalError>,
     ) -> Result<(), WalError> {
-        let bytes = batch_bytes(records);
+        let bytes = batch_encoded_len(records);
         if self.next.is_some() {
             self.sync_segment()?; // A sealed segment takes no more batches.
         }
@@ -393,7 +398,7 @@ impl Log {
     /// leave a reserve for votes, which must find room even when the disk is full.
     fn has_space(&self, bytes: u64, urgency: ReserveUse) -> bool {
         let reserve = match urgency {
-            ReserveUse::Bulk => reserve_bytes(self.segment_bytes),
+            ReserveUse::Bulk => vote_reserve_bytes(self.segment_bytes),
             ReserveUse::Urgent => 0,
         };
         self.segment.end + bytes + reserve + SMALL_BATCH_BYTES <= self.segment.bytes
@@ -409,31 +414,31 @@ impl Log {
         self.sync_segment()?;
         let Segment { id: previous, end, chain, .. } = self.segment;
         let mut header = SegmentHeader {
-            salt: random(self.disk.as_ref())?,
+            salt: random_u64(self.disk.as_ref())?,
             id: previous + 1,
             first_id: previous + 1,
             previous: Some(SegmentLink { id: previous, end, chain }),
             hard_state: self.state.hard_state(),
-            base: self.state.end_base(),
+            base: self.state.next_segment_base(),
             ..self.header.clone()
         };
-        let needed = header.encoded_len() + bytes + reserve_bytes(self.segment_bytes);
-        let spare = self.take_preallocated(segment_file_bytes(self.segment_bytes, needed));
-        let spare = spare.map_err(WalError::from_allocation)?;
+        let needed = header.encoded_len() + bytes + vote_reserve_bytes(self.segment_bytes);
+        let spare = self.take_preallocated_segment(segment_file_bytes(self.segment_bytes, needed));
+        let spare = spare.map_err(WalError::from_allocation_error)?;
         header.file_bytes = spare.bytes;
         let next = activate_segment(self.disk.as_ref(), spare, &header)?;
         // Nothing has changed until here: on a full disk the log stays as it is.
         sync_directory(self.disk.as_ref())?;
 
-        let mut encoder = Encoder::new(&mut self.buffer, self.segment.next_frame());
-        encoder.seal(self.state.group(), header.id);
-        let chain = encoder.finish(self.state.end_state());
+        let mut encoder = Encoder::new(&mut self.buffer, self.segment.next_batch_position());
+        encoder.put_seal(self.state.group(), header.id);
+        let chain = encoder.finish(self.state.last_vote_and_entry());
         self.segment.write_or_buffer(&self.buffer, chain)?;
         self.next = Some((next, header));
         self.sync_segment()
     }
 
-    fn take_preallocated(&mut self, bytes: u64) -> Result<Spare, DiskError> {
+    fn take_preallocated_segment(&mut self, bytes: u64) -> Result<Spare, DiskError> {
         match self.spare.take_if(|spare| spare.bytes >= bytes) {
             Some(spare) => Ok(spare),
             None => {
@@ -445,11 +450,11 @@ impl Log {
     }
 
     fn preallocation_job(&mut self, bytes: u64) -> SpareJob {
-        let number = self.next_temp_number();
+        let number = self.next_temp_file_number();
         SpareJob { disk: Arc::clone(&self.disk), number, bytes }
     }
 
-    fn next_temp_number(&mut self) -> u64 {
+    fn next_temp_file_number(&mut self) -> u64 {
         self.spares += 1;
         self.spares
     }
@@ -473,16 +478,16 @@ const BUFFER_BYTES_KEPT: usize = 4 << 20;
 fn encode_write(encoder: &mut Encoder<'_>, write: &Write) {
     let group = write.group();
     if let Some(state) = write.hard_state() {
-        encoder.hard_state(group, state);
+        encoder.put_hard_state(group, state);
     }
     if let Some(snapshot) = write.snapshot() {
-        encoder.reset(group, &snapshot.base);
+        encoder.put_snapshot_reset(group, &snapshot.base);
     }
     if let Some(from) = write.truncate_from() {
-        encoder.truncate(group, from);
+        encoder.put_truncate(group, from);
     }
     for entry in write.entries() {
-        encoder.entry(group, entry);
+        encoder.put_entry(group, entry);
     }
 }
 

@@ -56,9 +56,9 @@ fn open(disk: Arc<dyn Disk>, config: &WalConfig) -> Result<OpenedLog, OpenError>
         disk.list().map_err(DiskError::context("list", &config.dir.display().to_string()))?;
     let (mut stored, intact) = load_or_generate_identity(disk.as_ref(), config, &names)?;
     let directory = stored.identity.incarnation;
-    let mut plan = plan::plan(disk.as_ref(), config, &stored, &names)?;
-    if is_blank(&plan) && plan.restored.base.membership != config.membership {
-        stored = reset_blank_log(disk.as_ref(), stored, &names)?;
+    let mut plan = plan::plan_recovery(disk.as_ref(), config, &stored, &names)?;
+    if has_no_vote_or_entry(&plan) && plan.restored.base.membership != config.membership {
+        stored = reset_empty_log(disk.as_ref(), stored, &names)?;
         plan = plan::plan_new_log(config, &stored, &[])?;
     }
     if plan.report.created {
@@ -104,12 +104,12 @@ fn open(disk: Arc<dyn Disk>, config: &WalConfig) -> Result<OpenedLog, OpenError>
 }
 
 /// Whether the log has never had a vote or an entry, so that its node has promised nothing.
-fn is_blank(Plan { restored, report, .. }: &Plan) -> bool {
+fn has_no_vote_or_entry(Plan { restored, report, .. }: &Plan) -> bool {
     restored.is_new() && restored.hard_state == HardState::default() && report.damage.is_none()
 }
 
 /// Removes the segments of a blank log, so that it can begin again with other members.
-fn reset_blank_log(
+fn reset_empty_log(
     disk: &dyn Disk,
     stored: StoredIdentity,
     names: &[String],
@@ -179,7 +179,7 @@ fn load_or_generate_identity(
     names: &[String],
 ) -> Result<(StoredIdentity, bool), OpenError> {
     if let Some((stored, intact)) = find_identity(disk, names)? {
-        stored.check_owner(config)?;
+        stored.check_node_identity(config)?;
         remove_temporary_files(disk, names)?;
         return Ok((stored, intact));
     }

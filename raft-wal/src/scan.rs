@@ -79,7 +79,7 @@ pub(crate) fn segment_files(names: &[String]) -> Result<Vec<SegmentFile>, OpenEr
             Some((base, id)) if IDS.contains(&id) && segment_name(LogIndex(base), id) == *name => {
                 files.push(SegmentFile { name: name.clone(), base, id });
             }
-            _ => return Err(OpenError::misnamed(name)),
+            _ => return Err(OpenError::invalid_segment_name(name)),
         }
     }
     files.sort_unstable_by_key(|file| (file.id, file.base));
@@ -97,7 +97,7 @@ pub(crate) struct SupersededSegments {
 }
 
 /// Takes the replaced segments out of `files`.
-pub(crate) fn take_superseded(
+pub(crate) fn take_superseded_segments(
     disk: &dyn Disk,
     directory: u128,
     files: &mut Vec<SegmentFile>,
@@ -182,7 +182,7 @@ impl Scan {
             link: SegmentLink {
                 id: header.id,
                 end: header.encoded_len(),
-                chain: header.initial_chain(),
+                chain: header.initial_chain_checksum(),
             },
             header: Some(header),
             fault: None,
@@ -193,7 +193,7 @@ impl Scan {
     /// Reads the batches after the header, if that is valid.
     pub(crate) fn parse_body(mut self, content: &[u8]) -> Self {
         if let Some(header) = self.header.take() {
-            self.walk_batches(&header, content);
+            self.scan_batches(&header, content);
             self.header = Some(header);
         }
         self
@@ -218,16 +218,16 @@ impl Scan {
     }
 
     /// Reads the batches after the header, up to a clean or torn end or to damage.
-    fn walk_batches(&mut self, header: &SegmentHeader, bytes: &[u8]) {
+    fn scan_batches(&mut self, header: &SegmentHeader, bytes: &[u8]) {
         let SegmentLink { end, chain, .. } = self.link;
         // The header was decoded from memory, so its length fits.
         let mut walker = Walker::new(bytes, header.salt, header.id, end as usize, chain);
         self.untouched = walker.is_rest_unwritten();
         loop {
-            let fault = match walker.step() {
+            let fault = match walker.next_batch() {
                 Step::Batch(batch) => match self.add_batch(batch) {
                     Ok(true) => {
-                        let (end, chain) = (walker.offset(), walker.chain());
+                        let (end, chain) = (walker.offset(), walker.chain_checksum());
                         self.link = SegmentLink { end, chain, ..self.link };
                         continue;
                     }
@@ -244,10 +244,10 @@ impl Scan {
                 }
                 Step::End(End::Damaged { what }) => (walker.offset(), what),
             };
-            self.surviving = walker.salvage_end_state();
+            self.surviving = walker.salvage_vote_and_last_entry();
             self.surviving_members = walker.salvage_membership();
-            self.sealed_for = self.sealed_for.or_else(|| walker.salvage_seal());
-            self.set_damage(fault.0, fault.1);
+            self.sealed_for = self.sealed_for.or_else(|| walker.salvage_next_segment_id());
+            self.mark_corrupt_at(fault.0, fault.1);
             return;
         }
     }
@@ -276,7 +276,7 @@ impl Scan {
     }
 
     /// The outcome of the last batch, or of the header.
-    pub(crate) fn end_state(&self) -> EndState {
+    pub(crate) fn last_vote_and_entry(&self) -> EndState {
         let at_start = || {
             self.header
                 .as_ref()
@@ -286,18 +286,18 @@ impl Scan {
         last.or_else(at_start).unwrap_or_default()
     }
 
-    pub(crate) fn set_damage(&mut self, offset: u64, what: String) {
+    pub(crate) fn mark_corrupt_at(&mut self, offset: u64, what: String) {
         self.fault = Some(Damage { file: self.file.name.clone(), offset, what });
     }
 
     /// Lowest segment id that this one supersedes.
-    pub(crate) fn first_id(&self) -> u64 {
+    pub(crate) fn lowest_superseded_id(&self) -> u64 {
         self.header.as_ref().map_or(self.file.id, |header| header.first_id)
     }
 
     /// Returns the damage if this segment does not continue all of `previous`. `is_last` is true
     /// for the last segment of the log.
-    pub(crate) fn discontinuity_after(&self, previous: &Self, is_last: bool) -> Option<Damage> {
+    pub(crate) fn mismatch_with_previous(&self, previous: &Self, is_last: bool) -> Option<Damage> {
         if previous.fault.is_some() {
             return previous.fault.clone();
         }

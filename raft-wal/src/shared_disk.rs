@@ -153,7 +153,7 @@ impl SharedDisk {
             for () in raft_env::sync::iter(&woken) {
                 let Some(shared) = shared.upgrade() else { return };
                 // After a failure here all later operations fail too, and report the reason.
-                let _ = shared.checkpoint_older_half();
+                let _ = shared.checkpoint_inactive_journal_half();
             }
         };
         let thread = thread::spawn("wal-settle", settle);
@@ -173,7 +173,7 @@ impl SharedDisk {
     #[doc(alias = "open_on")]
     pub fn on(disk: Arc<dyn Disk>, half_bytes: u64) -> Result<Self, OpenError> {
         let half_bytes = round_up(half_bytes.max(JOURNAL_HALF_BYTES_MIN), BLOCK_BYTES);
-        let journal = replay::open(disk.as_ref(), half_bytes)?;
+        let journal = replay::replay_and_open_journal(disk.as_ref(), half_bytes)?;
         let files = Files { generation: journal.generation(), ..Files::default() };
         let shared = Shared {
             disk,
@@ -239,7 +239,7 @@ impl Shared {
         if let Err(error) = &outcome
             && !is_non_fatal(error)
         {
-            self.commit.fail(error);
+            self.commit.poison(error);
         }
         outcome
     }
@@ -254,9 +254,9 @@ impl Shared {
         let mut journal = lock(&self.journal);
         if !journal.has_space(records) {
             // The half that is overwritten must no longer be needed.
-            self.checkpoint_older_half()?;
-            journal.switch_half()?;
-            let mut files = self.files();
+            self.checkpoint_inactive_journal_half()?;
+            journal.rotate_generation()?;
+            let mut files = self.lock_files();
             files.generation = journal.generation();
             let read = files.generation - 1;
             files.mentioned.retain(|_, mentioned| mentioned.last >= read);
@@ -265,14 +265,14 @@ impl Shared {
                 let _ = wake.try_send(()); // If this fails, the thread is already about to look.
             }
         }
-        self.files().track_journaled(records);
+        self.lock_files().track_dirty_files(records);
         journal.append(records)
     }
 
     /// Checkpoints the older half of the journal: syncs the files that have data only there.
-    fn checkpoint_older_half(&self) -> io::Result<()> {
+    fn checkpoint_inactive_journal_half(&self) -> io::Result<()> {
         let _one_at_a_time = lock(&self.settling);
-        while let Some(file) = self.files().take_next_dirty() {
+        while let Some(file) = self.lock_files().take_next_file_to_checkpoint() {
             self.sync_file(|| lock(&file).sync())?;
         }
         self.commit.check_not_failed()
@@ -282,7 +282,8 @@ impl Shared {
     ///
     /// Nobody may sync the file meanwhile; the logs do not.
     fn checkpoint_file(&self, name: &str) -> io::Result<()> {
-        let file = self.files().mentioned.get(name).map(|mentioned| Arc::clone(&mentioned.file));
+        let file =
+            self.lock_files().mentioned.get(name).map(|mentioned| Arc::clone(&mentioned.file));
         let Some(file) = file else { return self.commit.check_not_failed() };
         self.sync_file(|| lock(&file).sync())?;
         self.commit_to_journal(SyncRequest::Settled { file: name.to_owned() })
@@ -292,7 +293,7 @@ impl Shared {
         self.commit.count_file_sync();
         self.commit.check_not_failed()?;
         // Every error is a failure here, whatever its reason.
-        sync().inspect_err(|error| self.commit.fail(error))
+        sync().inspect_err(|error| self.commit.poison(error))
     }
 
     /// Syncs a file that is not in the journal, usually one being preallocated. Some systems
@@ -302,19 +303,19 @@ impl Shared {
         self.commit.check_not_failed()?;
         sync().inspect_err(|error| {
             if !is_disk_full(error) {
-                self.commit.fail(error);
+                self.commit.poison(error);
             }
         })
     }
 
-    fn files(&self) -> MutexGuard<'_, Files> {
+    fn lock_files(&self) -> MutexGuard<'_, Files> {
         lock(&self.files)
     }
 }
 
 impl Files {
     /// Notes the files of records that are about to go into the newest half.
-    fn track_journaled(&mut self, records: &[SyncRequest]) {
+    fn track_dirty_files(&mut self, records: &[SyncRequest]) {
         for record in records {
             match record {
                 SyncRequest::Settled { file } => drop(self.mentioned.remove(file)),
@@ -332,7 +333,7 @@ impl Files {
 
     /// Returns a file that has data only in the older half, and marks it as clean: the caller is
     /// about to sync it. Later records make it dirty again.
-    fn take_next_dirty(&mut self) -> Option<Arc<SyncHandle>> {
+    fn take_next_file_to_checkpoint(&mut self) -> Option<Arc<SyncHandle>> {
         let newest = self.generation;
         let is_older = |it: &&mut JournaledFile| it.unsettled_since.is_some_and(|it| it < newest);
         let mentioned = self.mentioned.values_mut().find(is_older)?;

@@ -125,15 +125,15 @@ impl SimDisk {
     #[doc(alias = "for_this_boot")]
     #[must_use]
     pub fn for_this_life(&self) -> Self {
-        let life = self.state().life;
-        self.for_boot(life)
+        let life = self.lock_state().life;
+        self.handle_for_boot(life)
     }
 
-    fn for_boot(&self, life: u64) -> Self {
+    fn handle_for_boot(&self, life: u64) -> Self {
         Self { state: Arc::clone(&self.state), life: Some(life) }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn lock_state(&self) -> MutexGuard<'_, State> {
         // Ignore poisoning: a test that panicked elsewhere has its own message.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -141,21 +141,21 @@ impl SimDisk {
     /// Power loss: a random subset of the unsynced changes survives. Ends all faults.
     #[doc(alias = "power loss")]
     pub fn crash(&self) {
-        let mut state = self.state();
-        let survives = state.draw_survivors();
+        let mut state = self.lock_state();
+        let survives = state.random_surviving_changes();
         state.cut_power(&survives);
     }
 
     /// Ends the process that uses the disk, without a power cut: its writes stay. Ends all faults.
     pub fn restart(&self) {
-        self.state().begin_boot();
+        self.lock_state().reboot();
     }
 
     /// Copies the disk as it is, with its capacity and latency but without faults, to try several
     /// futures.
     #[must_use]
     pub fn fork(&self, seed: u64) -> Self {
-        let fork = self.state().fork(seed);
+        let fork = self.lock_state().fork(seed);
         Self { state: Arc::new(Mutex::new(fork)), life: None }
     }
 
@@ -163,7 +163,7 @@ impl SimDisk {
     /// replaces the last injected fault if that has not happened yet. [Rules](Self::add_fault)
     /// stay.
     pub fn inject(&self, fault: Fault, after: u64) {
-        let mut state = self.state();
+        let mut state = self.lock_state();
         state.rules.retain(|rule| !rule.injected);
         let mut rule = FaultRule::new(fault).after(after);
         rule.injected = true;
@@ -173,14 +173,14 @@ impl SimDisk {
     /// Adds a rule for faults. If several rules match an operation, the first one applies.
     pub fn add_fault(&self, rule: FaultRule) {
         if rule.is_active() {
-            self.state().rules.push(rule);
+            self.lock_state().rules.push(rule);
         }
     }
 
     /// Ends all faults: removes the rules and injected faults, and ends [`Fault::Full`]. Their past
     /// effects stay.
     pub fn clear_faults(&self) {
-        let mut state = self.state();
+        let mut state = self.lock_state();
         state.rules.clear();
         state.full = false;
     }
@@ -188,19 +188,19 @@ impl SimDisk {
     /// Frees space: ends [`Fault::Full`]. A [capacity](Self::set_capacity) stays.
     #[doc(alias = "free_space")]
     pub fn make_room(&self) {
-        self.state().full = false;
+        self.lock_state().full = false;
     }
 
     /// Short writes: makes every write write only a part of its bytes, as a real disk may.
     #[doc(alias = "short write")]
     pub fn shorten_writes(&self) {
-        self.state().short_writes = true;
+        self.lock_state().short_writes = true;
     }
 
     /// Short reads: makes every read return only a part of the bytes, as a real disk may.
     #[doc(alias = "short read")]
     pub fn shorten_reads(&self) {
-        self.state().short_reads = true;
+        self.lock_state().short_reads = true;
     }
 
     /// Sets the capacity in bytes, for all boots; `None` means no limit. It may be less than the
@@ -212,25 +212,25 @@ impl SimDisk {
     /// disk](Self::copy_on_write). A removed file frees its space when no handle of it is open, at
     /// the latest in the next boot.
     pub fn set_capacity(&self, bytes: Option<u64>) {
-        self.state().capacity = bytes;
+        self.lock_state().capacity = bytes;
     }
 
     /// Makes writes inside a file need new space for a moment, as on a copy-on-write file system.
     /// If there is none, half of the sectors are written, and then half of the rest, until one is
     /// left. That one fails with [`StorageFull`](io::ErrorKind::StorageFull).
     pub fn copy_on_write(&self) {
-        self.state().copies = true;
+        self.lock_state().copies = true;
     }
 
     /// The used bytes: the lengths of all files that have a name or are open.
     #[must_use]
     pub fn used_bytes(&self) -> u64 {
-        self.state().used_bytes()
+        self.lock_state().used_bytes()
     }
 
     /// Sets the cost of operations, for all boots.
     pub fn set_latency(&self, latency: Latency) {
-        self.state().latency = latency;
+        self.lock_state().latency = latency;
     }
 
     /// Simulated I/O time: returns that of the operations since the last call, including failed
@@ -238,13 +238,13 @@ impl SimDisk {
     #[doc(alias = "elapsed")]
     #[must_use]
     pub fn take_cost(&self) -> Duration {
-        Duration::from_nanos(std::mem::take(&mut self.state().cost_ns))
+        Duration::from_nanos(std::mem::take(&mut self.lock_state().cost_ns))
     }
 
     /// The counts of what happened so far.
     #[must_use]
     pub fn stats(&self) -> SimStats {
-        self.state().stats
+        self.lock_state().stats
     }
 
     /// Runs an operation, unless a fault hits it.
@@ -254,10 +254,10 @@ impl SimDisk {
         target: Target<'_>,
         act: impl FnOnce(&mut State, OpOutcome) -> io::Result<T>,
     ) -> io::Result<T> {
-        let mut state = self.state();
-        state.check_boot(self.life)?;
+        let mut state = self.lock_state();
+        state.check_powered_on(self.life)?;
         state.stats.operations += u64::from(operation.is_mutation());
-        state.add_operation_cost(operation);
+        state.add_operation_latency(operation);
         match state.next_fault(operation, target) {
             None => act(&mut state, OpOutcome::Succeeds),
             Some(Fault::Full) => {
@@ -266,7 +266,7 @@ impl SimDisk {
             }
             Some(Fault::Slow(longer)) => {
                 state.stats.slow_operations += 1;
-                state.add_cost(u64::try_from(longer.as_nanos()).unwrap_or(u64::MAX));
+                state.add_latency(u64::try_from(longer.as_nanos()).unwrap_or(u64::MAX));
                 act(&mut state, OpOutcome::Succeeds)
             }
             Some(Fault::Interrupted) => {
@@ -292,8 +292,8 @@ impl SimDisk {
         &self,
         act: impl FnOnce(&mut State) -> io::Result<T>,
     ) -> io::Result<T> {
-        let mut state = self.state();
-        state.check_boot(self.life)?;
+        let mut state = self.lock_state();
+        state.check_powered_on(self.life)?;
         act(&mut state)
     }
 }
@@ -329,7 +329,7 @@ impl Disk for SimDisk {
         self.run_with_faults(Operation::Rename, Target::Names(from, to), |state, fate| {
             let file = state.lookup(from)?;
             let (from, to) = (from.to_owned(), to.to_owned());
-            state.change_name(NameChange::Rename { from, to, file }, fate);
+            state.apply_directory_change(NameChange::Rename { from, to, file }, fate);
             Ok(())
         })
     }
@@ -337,7 +337,7 @@ impl Disk for SimDisk {
     fn remove(&self, name: &str) -> io::Result<()> {
         self.run_with_faults(Operation::Remove, Target::Name(name), |state, fate| {
             state.lookup(name)?;
-            state.change_name(NameChange::Remove { name: name.to_owned() }, fate);
+            state.apply_directory_change(NameChange::Remove { name: name.to_owned() }, fate);
             Ok(())
         })
     }
@@ -356,7 +356,7 @@ impl Disk for SimDisk {
 
 impl SimDisk {
     fn file_handle(&self, (file, life): (u64, u64)) -> Box<dyn DiskFile> {
-        Box::new(SimFile { disk: self.for_boot(life), file })
+        Box::new(SimFile { disk: self.handle_for_boot(life), file })
     }
 }
 
@@ -368,7 +368,7 @@ struct SimFile {
 
 impl Drop for SimFile {
     fn drop(&mut self) {
-        let mut state = self.disk.state();
+        let mut state = self.disk.lock_state();
         if self.disk.life == Some(state.life) {
             state.close_handle(self.file);
         }

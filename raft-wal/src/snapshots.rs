@@ -92,7 +92,7 @@ impl SnapshotStore {
         self.shared.disk.as_ref()
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn lock_state(&self) -> MutexGuard<'_, State> {
         // The state is consistent after every statement, so a panic in another thread does no harm.
         raft_env::sync::lock(&self.shared.state)
     }
@@ -101,7 +101,7 @@ impl SnapshotStore {
     #[doc(alias = "stored")]
     #[must_use]
     pub fn held(&self) -> Vec<Snapshot> {
-        self.state().held.clone()
+        self.lock_state().held.clone()
     }
 
     /// Checks that the next start would find the newest snapshot. It needs no other, so a missing
@@ -122,8 +122,8 @@ impl SnapshotStore {
 
     /// Replaces a disk error by a missing file, which a caller of the store may notice before the
     /// log.
-    fn diagnose_error(&self, error: WalError) -> WalError {
-        error.or_missing_file(|| {
+    fn diagnose_missing_file(&self, error: WalError) -> WalError {
+        error.diagnose_missing_file(|| {
             check_file_present(self.disk(), IDENTITY_FILE)?;
             let newest = self.held().pop().map(|newest| snapshot_name(newest.base.position));
             newest.map_or(Ok(()), |name| check_file_present(self.disk(), &name))
@@ -132,8 +132,8 @@ impl SnapshotStore {
 
     /// The index from which the log must be kept to replace a damaged newest snapshot: that of the
     /// previous snapshot, or 0.
-    pub(crate) fn fallback_index(&self) -> LogIndex {
-        let state = self.state();
+    pub(crate) fn previous_snapshot_index(&self) -> LogIndex {
+        let state = self.lock_state();
         let before = state.held.len().checked_sub(2).and_then(|n| state.held.get(n));
         before.map_or(LogIndex(0), Snapshot::index)
     }
@@ -144,19 +144,19 @@ impl SnapshotStore {
     /// # Errors
     /// [`WalError::NoSpace`] or [`WalError::Disk`].
     pub fn create(&self, base: LogBase) -> Result<SnapshotWriter, WalError> {
-        let file = self.create_temp_file().map_err(|error| self.diagnose_error(error))?;
+        let file = self.create_temp_file().map_err(|error| self.diagnose_missing_file(error))?;
         Ok(SnapshotWriter { store: self.clone(), base, file: Some(file) })
     }
 
     fn create_temp_file(&self) -> Result<TempSnapshotFile, WalError> {
         let number = {
-            let mut state = self.state();
+            let mut state = self.lock_state();
             state.files += 1;
             state.files
         };
         let name = format!("{TEMPORARY_PREFIX}{SNAPSHOT_PREFIX}{number}.tmp");
         TempSnapshotFile::create(self.disk(), self.shared.directory, name)
-            .map_err(WalError::from_allocation)
+            .map_err(WalError::from_allocation_error)
     }
 
     /// Stores what a node received of a snapshot, and returns how many bytes are here. Pass the
@@ -175,7 +175,7 @@ impl SnapshotStore {
                 self.receive_chunk(snapshot, offset, &bytes)
             }
             Incoming::Abandon(id) => {
-                let mut state = self.state();
+                let mut state = self.lock_state();
                 if let Some(arriving) = state.arriving.take_if(|it| it.snapshot.id() == id) {
                     remove_best_effort(self.disk(), &arriving.growing.file.name);
                 }
@@ -183,17 +183,17 @@ impl SnapshotStore {
                 Ok(None)
             }
         };
-        stored.map_err(|error| self.diagnose_error(error))
+        stored.map_err(|error| self.diagnose_missing_file(error))
     }
 
     fn begin_receive(&self, snapshot: Snapshot) -> Result<(SnapshotId, u64), WalError> {
         let id = snapshot.id();
-        if let Some(held) = self.state().received_bytes(|known| *known == snapshot) {
+        if let Some(held) = self.lock_state().received_bytes(|known| *known == snapshot) {
             return Ok((id, held));
         }
         let growing = self.create_temp_file()?;
         let arriving = IncomingSnapshot { snapshot, held: 0, growing };
-        let mut state = self.state();
+        let mut state = self.lock_state();
         if let Some(before) = state.arriving.replace(arriving) {
             remove_best_effort(self.disk(), &before.growing.file.name);
         }
@@ -209,7 +209,7 @@ impl SnapshotStore {
         offset: u64,
         bytes: &[u8],
     ) -> Result<Option<(SnapshotId, u64)>, WalError> {
-        let mut state = self.state();
+        let mut state = self.lock_state();
         let Some(arriving) = state.arriving.as_mut().filter(|it| it.snapshot.id() == id) else {
             // The snapshot is complete, or nothing is here: it was abandoned, or found no room.
             let held = state.received_bytes(|known| known.id() == id);
@@ -219,7 +219,7 @@ impl SnapshotStore {
         let fits = bytes.len() as u64 <= arriving.snapshot.length - arriving.held;
         let mut outcome = Ok(());
         if follows && fits {
-            outcome = arriving.growing.write(bytes).map_err(WalError::from_allocation);
+            outcome = arriving.growing.write(bytes).map_err(WalError::from_allocation_error);
             arriving.held = arriving.growing.length;
         }
         let is_complete = arriving.held == arriving.snapshot.length;
@@ -243,7 +243,7 @@ impl SnapshotStore {
         let name = growing.file.name.clone();
         let finished = growing.finish(snapshot.base.clone()).map_err(|error| {
             remove_best_effort(self.disk(), &name);
-            WalError::from_allocation(error)
+            WalError::from_allocation_error(error)
         });
         let (file, complete) = finished?;
         if complete == snapshot {
@@ -262,8 +262,8 @@ impl SnapshotStore {
     }
 
     /// Commits a received snapshot: gives it its durable name.
-    pub(crate) fn publish(&self, snapshot: &Snapshot) -> Result<(), WalError> {
-        let mut state = self.state();
+    pub(crate) fn commit_received(&self, snapshot: &Snapshot) -> Result<(), WalError> {
+        let mut state = self.lock_state();
         if state.held.last() == Some(snapshot) {
             return Ok(());
         }
@@ -290,7 +290,7 @@ impl SnapshotStore {
         snapshot: Snapshot,
     ) -> Result<(), WalError> {
         let renamed = file.rename(self.disk(), snapshot_name(snapshot.base.position));
-        renamed.map_err(WalError::from_allocation)?;
+        renamed.map_err(WalError::from_allocation_error)?;
         sync_directory(self.disk())?;
         state.held.retain(|held| held.base.position != snapshot.base.position);
         state.damaged.retain(|damaged| damaged.base.position != snapshot.base.position);
@@ -335,7 +335,7 @@ impl SnapshotStore {
     /// [`WalError::Disk`].
     pub fn open(&self, id: SnapshotId) -> Result<Option<SnapshotReader>, WalError> {
         // The lock keeps the file from being removed or renamed meanwhile.
-        let state = self.state();
+        let state = self.lock_state();
         let held = state.held.iter().find(|held| held.id() == id);
         let held = held.map(|held| snapshot_name(held.base.position));
         let arrived = state.arrived.iter().find(|(arrived, _)| arrived.id() == id);
@@ -351,7 +351,7 @@ impl SnapshotStore {
                 self.mark_damaged(id);
                 return Ok(None);
             }
-            opened => opened.map_err(|error| self.diagnose_error(error.into()))?,
+            opened => opened.map_err(|error| self.diagnose_missing_file(error.into()))?,
         };
         let mut header = [0; HEADER_BYTES];
         let read = file.read_at(&mut header, 0)?;
@@ -370,7 +370,7 @@ impl SnapshotStore {
             return Ok(true);
         }
         let (newest, is_certain) = {
-            let state = self.state();
+            let state = self.lock_state();
             let mut reaching = state.held.iter().rev().take_while(|held| held.index() >= index);
             let newest = reaching.clone().next().cloned();
             (newest, reaching.any(|held| state.certain.contains(&held.id())))
@@ -408,18 +408,18 @@ impl SnapshotStore {
     /// Marks a snapshot as damaged, and stops using it. Its file stays until another one takes its
     /// name. The next scrub reports it.
     pub(crate) fn mark_damaged(&self, id: SnapshotId) {
-        let state = &mut *self.state();
+        let state = &mut *self.lock_state();
         state.damaged.extend(state.held.extract_if(.., |held| held.id() == id));
     }
 
     /// A damaged snapshot that was not reported yet.
-    pub(crate) fn next_damaged(&self) -> Option<Snapshot> {
-        self.state().damaged.first().cloned()
+    pub(crate) fn next_unreported_damaged(&self) -> Option<Snapshot> {
+        self.lock_state().damaged.first().cloned()
     }
 
-    pub(crate) fn mark_reported(&self, id: SnapshotId) {
+    pub(crate) fn mark_damage_reported(&self, id: SnapshotId) {
         self.mark_damaged(id);
-        self.state().damaged.retain(|damaged| damaged.id() != id);
+        self.lock_state().damaged.retain(|damaged| damaged.id() != id);
     }
 
     /// Reads a whole held snapshot and compares it with its digest. Passes the size of each piece
@@ -430,7 +430,7 @@ impl SnapshotStore {
         snapshot: &Snapshot,
         pace: &mut dyn FnMut(u64) -> bool,
     ) -> Option<String> {
-        if self.state().damaged.contains(snapshot) {
+        if self.lock_state().damaged.contains(snapshot) {
             return Some("it was found damaged or missing before".to_owned());
         }
         let name = snapshot_name(snapshot.base.position);
@@ -442,7 +442,7 @@ impl SnapshotStore {
             Ok(_) => "it is another snapshot than it was".to_owned(),
             Err(what) => what,
         };
-        self.state().held.contains(snapshot).then_some(what)
+        self.lock_state().held.contains(snapshot).then_some(what)
     }
 }
 

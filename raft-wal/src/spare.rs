@@ -36,7 +36,7 @@ impl SpareJob {
     /// the result: it tries again when it needs a segment. [`Wal`](crate::Wal), whose callers wait
     /// for free space, treats [`WalError::Disk`] as a failure of the log.
     pub fn run(self) -> Result<Spare, WalError> {
-        self.preallocate().map_err(WalError::from_allocation)
+        self.preallocate().map_err(WalError::from_allocation_error)
     }
 
     pub(crate) fn preallocate(self) -> Result<Spare, DiskError> {

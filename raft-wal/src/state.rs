@@ -46,11 +46,11 @@ impl LogState {
         self.hard_state
     }
 
-    pub(crate) fn loss_record(&self) -> LossRecord {
+    pub(crate) fn data_loss_record(&self) -> LossRecord {
         self.repairs
     }
 
-    pub(crate) fn set_loss_record(&mut self, repairs: LossRecord) {
+    pub(crate) fn set_data_loss_record(&mut self, repairs: LossRecord) {
         self.repairs = repairs;
     }
 
@@ -70,29 +70,33 @@ impl LogState {
     }
 
     /// The position of the last entry, or of the base.
-    pub(crate) fn last(&self) -> LogPosition {
+    pub(crate) fn last_position(&self) -> LogPosition {
         self.last
     }
 
     /// The position of the entry at `index`, or of the base, if the log still has it.
     pub(crate) fn position_at(&self, index: LogIndex) -> Option<LogPosition> {
-        let term = self.terms.as_of(index).map_or(self.base.position.term, |(_, term)| *term);
+        let term = self
+            .terms
+            .last_change_at_or_before(index)
+            .map_or(self.base.position.term, |(_, term)| *term);
         let has_it = (self.base.position.index..=self.last.index).contains(&index);
         has_it.then_some(LogPosition::new(term, index))
     }
 
     /// The base of a segment that continues this log.
-    pub(crate) fn end_base(&self) -> LogBase {
-        self.base_at(self.last())
+    pub(crate) fn next_segment_base(&self) -> LogBase {
+        self.base_at(self.last_position())
     }
 
     /// The base of the entries after this position, which is in the log.
     fn base_at(&self, position: LogPosition) -> LogBase {
-        let (membership_index, membership) = match self.memberships.as_of(position.index) {
-            Some((index, membership)) => (*index, membership),
-            None => (self.base.membership_index, &self.base.membership),
-        };
-        let timestamp = self.timestamps.as_of(position.index);
+        let (membership_index, membership) =
+            match self.memberships.last_change_at_or_before(position.index) {
+                Some((index, membership)) => (*index, membership),
+                None => (self.base.membership_index, &self.base.membership),
+            };
+        let timestamp = self.timestamps.last_change_at_or_before(position.index);
         LogBase {
             position,
             timestamp: timestamp.map_or(self.base.timestamp, |(_, at)| *at),
@@ -102,16 +106,16 @@ impl LogState {
     }
 
     /// The vote and the last entry, for the next batch.
-    pub(crate) fn end_state(&self) -> EndState {
-        EndState { hard_state: self.hard_state, last: self.last() }
+    pub(crate) fn last_vote_and_entry(&self) -> EndState {
+        EndState { hard_state: self.hard_state, last: self.last_position() }
     }
 
     /// Enters the segment with this header. Returns whether it continues this state.
-    pub(crate) fn enter_segment(&mut self, header: &SegmentHeader) -> bool {
+    pub(crate) fn apply_segment_header(&mut self, header: &SegmentHeader) -> bool {
         // A repaired log continues in a segment with a higher incarnation.
         let later = self.repairs.incarnation <= header.repairs.incarnation;
         self.repairs = header.repairs;
-        later && self.end_base() == header.base && self.hard_state == header.hard_state
+        later && self.next_segment_base() == header.base && self.hard_state == header.hard_state
     }
 
     /// Applies a write.
@@ -130,7 +134,7 @@ impl LogState {
                     "a snapshot of {new} in place of a log that begins behind {old}"
                 ));
             }
-            self.reset(&snapshot.base);
+            self.reset_to_snapshot(&snapshot.base);
         }
         if let Some(from) = write.truncate_from() {
             self.truncate(from)?;
@@ -149,7 +153,7 @@ impl LogState {
             Record::Truncate(from) => self.truncate(*from),
             Record::Entry(entry) => self.append(entry),
             Record::Reset(base) => {
-                self.reset(base);
+                self.reset_to_snapshot(base);
                 Ok(())
             }
             Record::Compacted(base) => self.compact(base),
@@ -160,7 +164,7 @@ impl LogState {
     /// Replaces all entries with a snapshot, even entries after it, which a deposed leader left.
     /// The segment with this record may be the first, and its base may be the last of those
     /// entries.
-    fn reset(&mut self, base: &LogBase) {
+    fn reset_to_snapshot(&mut self, base: &LogBase) {
         *self =
             Self { group: self.group, ..Self::new(self.hard_state, base.clone(), self.repairs) };
     }
@@ -177,9 +181,9 @@ impl LogState {
             return Ok(());
         }
         self.base = self.base_at(base.position);
-        self.terms.keep_after(base.position.index);
-        self.timestamps.keep_after(base.position.index);
-        self.memberships.keep_after(base.position.index);
+        self.terms.drop_through(base.position.index);
+        self.timestamps.drop_through(base.position.index);
+        self.memberships.drop_through(base.position.index);
         Ok(())
     }
 
@@ -192,7 +196,7 @@ impl LogState {
             return Ok(false);
         }
         if self.position_at(base.position.index) != Some(base.position) {
-            let (new, old, last) = (base.position, self.base.position, self.last());
+            let (new, old, last) = (base.position, self.base.position, self.last_position());
             return Err(format!("a compaction up to {new} of a log of {old} to {last}"));
         }
         Ok(base.position.index > self.base.position.index)
@@ -238,21 +242,21 @@ impl LogState {
             return Err(format!("a truncation from {from} of a log of {base} to {last}"));
         };
         self.last = last;
-        self.terms.keep_through(last.index);
-        self.timestamps.keep_through(last.index);
-        self.memberships.keep_through(last.index);
+        self.terms.truncate_after(last.index);
+        self.timestamps.truncate_after(last.index);
+        self.memberships.truncate_after(last.index);
         Ok(())
     }
 
     fn append(&mut self, entry: &Entry) -> Result<(), String> {
-        let last = self.last();
+        let last = self.last_position();
         // Not `next()`, which saturates: nothing can follow the largest index.
         if last.index.0.checked_add(1) != Some(entry.index.0) || entry.term < last.term {
             return Err(format!("the entry {} behind {last}", entry.position()));
         }
         self.last = entry.position();
-        self.terms.push_if_new(entry.index, entry.term);
-        self.timestamps.push_if_new(entry.index, entry.timestamp);
+        self.terms.push_if_changed(entry.index, entry.term);
+        self.timestamps.push_if_changed(entry.index, entry.timestamp);
         if let Payload::Membership(membership) = &entry.payload {
             // Also an equal one: its index is part of a base.
             self.memberships.push(entry.index, membership.clone());
@@ -312,7 +316,7 @@ mod tests {
     fn segment_header_must_match_preceding_log_state() {
         let repairs = |life| LossRecord { incarnation: Incarnation(life), ..LossRecord::default() };
         let mut state = empty_state();
-        state.set_loss_record(repairs(2));
+        state.set_data_loss_record(repairs(2));
         state.apply_write(&vote(2, 1)).unwrap();
         state.apply_write(&Write::detached(None, None, vec![entry(2, 1, Payload::Noop)])).unwrap();
         let continues = |change: fn(&mut SegmentHeader)| {
@@ -325,11 +329,11 @@ mod tests {
                 first_id: 2,
                 previous: None,
                 hard_state: state.hard_state(),
-                base: state.end_base(),
+                base: state.next_segment_base(),
                 repairs: repairs(2),
             };
             change(&mut header);
-            state.clone().enter_segment(&header)
+            state.clone().apply_segment_header(&header)
         };
         assert!(continues(|_| {}));
         assert!(continues(|it| it.repairs.incarnation.0 = 3), "repaired since");
@@ -351,7 +355,7 @@ mod tests {
         ];
         state.apply_write(&Write::detached(None, None, entries)).unwrap();
         assert_eq!(
-            (state.end_base().membership, state.end_base().membership_index),
+            (state.next_segment_base().membership, state.next_segment_base().membership_index),
             (two, LogIndex(2))
         );
         for (from, fine) in [(0, false), (5, false), (4, true), (3, true)] {
@@ -359,8 +363,8 @@ mod tests {
             assert_eq!(state.clone().apply_write(&write).is_ok(), fine, "{from}");
         }
         state.apply_write(&Write::detached(None, Some(LogIndex(2)), Vec::new())).unwrap();
-        assert_eq!(state.end_base().membership, empty_state().base.membership);
-        assert_eq!(state.last(), LogPosition::new(Term(1), LogIndex(1)));
+        assert_eq!(state.next_segment_base().membership, empty_state().base.membership);
+        assert_eq!(state.last_position(), LogPosition::new(Term(1), LogIndex(1)));
     }
 
     proptest::proptest! {
@@ -387,7 +391,7 @@ mod tests {
                 }
                 let positions = (0..70).filter_map(|index| state.position_at(LogIndex(index)));
                 let all: Vec<_> = positions.map(|at| (at, state.base_at(at).timestamp)).collect();
-                assert_eq!((&all, state.last()), (&twin, twin[twin.len() - 1].0));
+                assert_eq!((&all, state.last_position()), (&twin, twin[twin.len() - 1].0));
                 // A step for each change, and one more if the first entry has the base's value.
                 let terms = twin.chunk_by(|a, b| a.0.term == b.0.term).count();
                 let timestamps = twin.chunk_by(|a, b| a.1 == b.1).count();
@@ -414,17 +418,17 @@ mod tests {
         };
         assert!(state.compact(&base(1, 3)).is_err(), "another entry");
         assert!(state.compact(&base(2, 4)).is_err(), "not there yet");
-        let end = state.end_base();
+        let end = state.next_segment_base();
         for index in [2, 2, 3] {
             state.compact(&base(if index == 3 { 2 } else { 1 }, index)).unwrap();
-            assert_eq!(state.end_base(), end);
+            assert_eq!(state.next_segment_base(), end);
         }
         state.compact(&base(1, 2)).unwrap();
         assert_eq!(state.base(), &base(2, 3), "gone already");
         assert!(state.truncate(LogIndex(3)).is_err(), "committed");
-        state.reset(&base(2, 9));
-        assert_eq!(state.end_base(), base(2, 9));
-        assert_eq!(state.position_at(LogIndex(9)), Some(state.last()));
+        state.reset_to_snapshot(&base(2, 9));
+        assert_eq!(state.next_segment_base(), base(2, 9));
+        assert_eq!(state.position_at(LogIndex(9)), Some(state.last_position()));
         assert_eq!(state.position_at(LogIndex(8)), None);
         assert_eq!(state.position_at(LogIndex(10)), None);
     }

@@ -16,7 +16,7 @@ use crate::config::WalConfig;
 use crate::disk::Disk;
 use crate::error::{DiskError, OpenError, WalError};
 use crate::file_disk::open_directory;
-use crate::format::batch::batch_bytes;
+use crate::format::batch::batch_encoded_len;
 use crate::identity::Identity;
 use crate::log::{Log, Repair};
 use crate::recovery::{OpenedLog, RecoveryReport};
@@ -143,7 +143,7 @@ impl Queue {
     /// Removes the first compaction from the queue if it can overtake every write before it,
     /// `waiting` included. It can, because the entries that it drops are durable already, unless
     /// one of those writes replaces the log with a snapshot.
-    fn take_compaction_early(&mut self, waiting: &[Write]) -> Option<LogBase> {
+    fn dequeue_compaction_out_of_order(&mut self, waiting: &[Write]) -> Option<LogBase> {
         if waiting.iter().any(|write| write.snapshot().is_some()) {
             return None;
         }
@@ -216,7 +216,7 @@ impl Wal {
             queue: Mutex::default(),
             wake: Condvar::new(),
             backlog: AtomicU64::new(0),
-            room: AtomicU64::new(log.free_bytes()),
+            room: AtomicU64::new(log.writable_bytes_on_full_disk()),
             space_low: AtomicBool::new(false),
             stats: Mutex::new(WalStats { damages, repairs: damages, ..WalStats::default() }),
         });
@@ -232,11 +232,13 @@ impl Wal {
     /// Queues a write without waiting. Writes keep the order of the calls. After a failure, which
     /// was reported, this does nothing.
     pub fn submit(&self, write: Write) {
-        let mut queue = self.shared.queue();
+        let mut queue = self.shared.lock_queue();
         if queue.failed {
             return;
         }
-        self.shared.backlog.fetch_add(batch_bytes(Log::record_bytes_of(&write)), Ordering::AcqRel);
+        self.shared
+            .backlog
+            .fetch_add(batch_encoded_len(Log::write_encoded_len(&write)), Ordering::AcqRel);
         queue.jobs.push_back(Job::Write(write));
         self.shared.wake_writer(queue);
     }
@@ -274,7 +276,7 @@ impl Wal {
     }
 
     fn enqueue(&self, job: Job) {
-        let mut queue = self.shared.queue();
+        let mut queue = self.shared.lock_queue();
         if !queue.failed {
             queue.jobs.push_back(job);
         }
@@ -326,7 +328,7 @@ impl Wal {
     #[doc(alias = "encoded_len")]
     #[must_use]
     pub fn bytes_of(entries: &[Entry]) -> u64 {
-        Log::batch_bytes_of(entries)
+        Log::batch_encoded_len(entries)
     }
 
     /// Counts since the log was opened.
@@ -348,7 +350,7 @@ impl Wal {
         let Some(writer) = self.writer.take() else {
             return Ok(());
         };
-        let mut queue = self.shared.queue();
+        let mut queue = self.shared.lock_queue();
         queue.closed = true;
         self.shared.wake_writer(queue);
         writer.join().unwrap_or(Err(WalError::WriterPanicked))
@@ -364,13 +366,13 @@ impl Drop for Wal {
 }
 
 impl Shared {
-    fn queue(&self) -> MutexGuard<'_, Queue> {
+    fn lock_queue(&self) -> MutexGuard<'_, Queue> {
         lock(&self.queue)
     }
 
     /// Queues a result of a background thread for the writer.
     fn push_background_result(&self, finding: BackgroundResult) {
-        let mut queue = self.queue();
+        let mut queue = self.lock_queue();
         queue.findings.push_back(finding);
         self.wake_writer(queue);
     }
@@ -385,7 +387,7 @@ impl Shared {
     }
 
     /// Waits until `ready`, but at most for `timeout` if there is one. Only the writer calls this.
-    fn wait(
+    fn wait_for_queue(
         &self,
         timeout: Option<Duration>,
         ready: impl Fn(&Queue) -> bool,

@@ -21,7 +21,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use allocation_counter::measure;
 use arbitrary::forge::{Identity, Segment, Snapshot};
 use arbitrary::interpreter::{BASES, build_directory};
-use arbitrary::verdict::{Verdict, check_open_result, contents, open};
+use arbitrary::verdict::{Verdict, check_open_result, file_contents, open};
 use proptest::prelude::*;
 use raft_wal::OpenError;
 use raft_wal::sim::{Damage, SimDisk};
@@ -37,9 +37,9 @@ const MEMORY_PER_BYTE: u64 = 8;
 /// The most memory besides: for a segment to write, and for buffers.
 const MEMORY_BESIDES: u64 = 1 << 20;
 
-fn check_input(input: &[u8]) -> Verdict {
+fn check_generated_directory(input: &[u8]) -> Verdict {
     let directory = build_directory(input);
-    let before = contents(&directory.disk);
+    let before = file_contents(&directory.disk);
     let bytes: u64 = before.values().map(|content| content.len() as u64).sum();
     let mut outcome = None;
     // Catch a panic, so that the measuring ends properly.
@@ -51,7 +51,7 @@ fn check_input(input: &[u8]) -> Verdict {
     let verdict = check_open_result(&directory, outcome);
     if verdict == Verdict::Refused {
         let changed = |(name, content)| before.get(name) != Some(content);
-        let after = contents(&directory.disk);
+        let after = file_contents(&directory.disk);
         let changed: Vec<_> = after.iter().filter(|file| changed(*file)).map(|it| it.0).collect();
         assert!(after.keys().eq(before.keys()) && changed.is_empty(), "refused, and {changed:?}");
     }
@@ -62,22 +62,22 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(case_count()))]
 
     #[test]
-    fn arbitrary_directory_is_rejected_unchanged_or_usable(
+    fn arbitrary_directory_either_opens_or_stays_untouched(
         input in prop::collection::vec(any::<u8>(), 2..90),
     ) {
-        check_input(&input);
+        check_generated_directory(&input);
     }
 }
 
 /// Without this variety the test above would prove little.
 #[test]
-fn generated_directories_cover_all_verdicts() {
+fn generated_directories_cover_all_recovery_outcomes() {
     let mut random = support::Random(1);
     let mut verdicts = BTreeMap::new();
     for _ in 0..600 {
         let length = random.below(40);
         let input: Vec<u8> = (0..length).map(|_| random.next() as u8).collect();
-        *verdicts.entry(check_input(&input)).or_insert(0) += 1;
+        *verdicts.entry(check_generated_directory(&input)).or_insert(0) += 1;
     }
     assert!(verdicts.len() == 3 && verdicts.values().all(|count| *count > 60), "{verdicts:?}");
 }
@@ -107,10 +107,10 @@ fn independent_codec_round_trips_wal_files() {
 
 /// Checks that this directory is refused and not changed.
 fn assert_rejected(disk: &SimDisk, what: &str) {
-    let before = contents(disk);
+    let before = file_contents(disk);
     let error = open(disk, &support::config()).err().unwrap_or_else(|| panic!("{what} was opened"));
     assert!(error.is_safety_refusal(), "{what}: {error}");
-    assert!(contents(disk) == before, "{what}: it was changed");
+    assert!(file_contents(disk) == before, "{what}: it was changed");
 }
 
 /// A log whose beginning was replaced by a snapshot.
@@ -127,7 +127,7 @@ fn mark_never_opened(disk: &SimDisk) {
 }
 
 #[test]
-fn rejected_directory_keeps_damaged_identity_unrepaired() {
+fn failed_open_does_not_repair_identity_file() {
     let disk = SimDisk::new(1);
     support::open(&disk).unwrap();
     mark_never_opened(&disk);
@@ -260,14 +260,14 @@ fn header_contradicting_previous_segment_is_corruption() {
     let (disk, log) = support::history::log_with_entries(30);
     log.close().unwrap();
     disk.restart();
-    let names = support::history::segments(&disk);
+    let names = support::history::segment_names(&disk);
     let content = |name: &String| Segment::parse(&disk.read(name).unwrap()).unwrap();
     for lie in [None, Some((VOTED_FOR, 3)), Some((BASE_TERM, 1)), Some((BASE_TIMESTAMP, 1_u64))] {
         let mut segments: Vec<Segment> = names.iter().map(content).collect();
         if let Some((at, value)) = lie {
             segments[2].header.override_at(at, &value.to_le_bytes());
         }
-        arbitrary::forge::relink(&mut segments);
+        arbitrary::forge::relink_segments(&mut segments);
         let copy = disk.fork(1);
         for (name, segment) in names.iter().zip(&segments) {
             copy.put(name, segment.encode());
@@ -284,13 +284,13 @@ fn header_contradicting_previous_segment_is_corruption() {
 
 /// Tests impossible segment numbers with valid checksums.
 #[test]
-fn header_with_impossible_segment_ids_is_corruption() {
+fn segment_header_with_impossible_ids_is_corruption() {
     const FIRST_ID: usize = 56;
     const PREVIOUS_ID: usize = 64;
     let (disk, log) = support::history::log_with_entries(30);
     log.close().unwrap();
     disk.restart();
-    let name = &support::history::segments(&disk)[2];
+    let name = &support::history::segment_names(&disk)[2];
     let id: u64 = name[name.len() - 20..].parse().unwrap();
     // The number 0, a number after its own, and a previous segment that is not before it.
     for (at, value) in [(FIRST_ID, 0), (FIRST_ID, id + 1), (PREVIOUS_ID, id)] {
@@ -307,11 +307,11 @@ fn header_with_impossible_segment_ids_is_corruption() {
 
 /// A seal is written when everything before it is durable, so it is alone in its batch.
 #[test]
-fn seal_among_other_records_is_corruption() {
+fn end_of_segment_record_in_mixed_batch_is_corruption() {
     let (disk, log) = support::history::log_with_entries(30);
     log.close().unwrap();
     disk.restart();
-    let name = &support::history::segments(&disk)[0];
+    let name = &support::history::segment_names(&disk)[0];
     let content = disk.read(name).unwrap();
     for alone in [true, false] {
         let mut segment = Segment::parse(&content).unwrap();
@@ -333,8 +333,8 @@ fn seal_among_other_records_is_corruption() {
 
 /// A record compacts the log up to its current base, but names other members there.
 #[test]
-fn compaction_record_at_current_base_is_noop() {
-    check_input(&[
+fn repeated_compaction_record_is_noop() {
+    check_generated_directory(&[
         248, 0, 50, 2, 44, 80, 0, 172, 2, 77, 184, 29, 0, 10, 90, 0, 0, 140, 50, 92, 0, 204, 0, 44,
         1, 0, 0, 104, 0, 0, 11, 0, 0, 55, 0, 0, 24, 0, 0, 10, 134, 0, 42, 201, 0,
     ]);
@@ -343,7 +343,7 @@ fn compaction_record_at_current_base_is_noop() {
 /// A record compacts the log up to an entry, but names other members there than the log has.
 #[test]
 fn compaction_record_does_not_change_membership() {
-    check_input(&[
+    check_generated_directory(&[
         50, 0, 198, 92, 0, 29, 1, 1, 0, 72, 234, 18, 101, 0, 92, 6, 0, 145, 2, 0, 0, 0, 0, 0, 0,
         93, 49, 30, 0, 0, 0, 0, 0, 0, 198, 106, 0, 185, 0, 0, 0, 0, 8, 0, 0, 92, 219, 0, 0, 133,
         12, 12, 212, 174, 131, 0, 94, 58, 0,

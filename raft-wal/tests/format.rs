@@ -20,8 +20,8 @@ use raft_core::{
 use raft_wal::FORMAT_VERSION;
 use raft_wal::sim::SimDisk;
 use support::history::{install_snapshot, receive_snapshot, vote};
-use support::snapshots::{base, content, snapshot};
-use support::{command, node, open};
+use support::snapshots::{log_base, snapshot, snapshot_content};
+use support::{command_entry, node, open};
 use xxhash_rust::xxh3::xxh3_128;
 
 const VERSION_2: &str = include_str!("format/v2.txt");
@@ -63,18 +63,22 @@ fn disk_with_all_record_kinds() -> SimDisk {
         log.sync().unwrap();
     };
     write(Write::detached(Some(vote(1)), None, first));
-    write(Write::detached(Some(vote(2)), cut, vec![command(4, 2, 5), command(5, 2, 0)]));
+    write(Write::detached(
+        Some(vote(2)),
+        cut,
+        vec![command_entry(4, 2, 5), command_entry(5, 2, 0)],
+    ));
     // These two do not fit into one segment.
-    write(Write::detached(None, None, vec![command(6, 2, 1_500)]));
-    write(Write::detached(None, None, vec![command(7, 2, 3_000)]));
-    let base = base(&[1, 2, 3], 5);
+    write(Write::detached(None, None, vec![command_entry(6, 2, 1_500)]));
+    write(Write::detached(None, None, vec![command_entry(7, 2, 3_000)]));
+    let base = log_base(&[1, 2, 3], 5);
     let base = LogBase {
         membership: membership_with_directory_ids(),
         membership_index: LogIndex(3),
         ..base
     };
     let mut writer = log.snapshots().create(base.clone()).unwrap();
-    writer.write(&content(5)).unwrap();
+    writer.write(&snapshot_content(5)).unwrap();
     writer.finish().unwrap();
     log.compact(&base).unwrap();
     log.close().unwrap();
@@ -89,7 +93,7 @@ fn disk_with_installed_snapshot() -> SimDisk {
     log.append(&[Write::detached(Some(vote(1)), None, vec![entry(1, Payload::Noop)])]).unwrap();
     receive_snapshot(log.snapshots(), &snapshot(7));
     install_snapshot(&mut log, &snapshot(7));
-    log.append(&[Write::detached(None, None, vec![command(8, 2, 5)])]).unwrap();
+    log.append(&[Write::detached(None, None, vec![command_entry(8, 2, 5)])]).unwrap();
     log.sync().unwrap();
     disk.restart();
     disk
@@ -165,9 +169,9 @@ fn directories_of_versions_2_and_3_are_read() {
 }
 
 fn assert_version_readable(version: &str, membership: Membership) {
-    let base_of_7 = base(&[1, 2, 3], 7);
-    let base = LogBase { membership, membership_index: LogIndex(3), ..base(&[1, 2, 3], 5) };
-    let digest = xxh3_128(&content(5));
+    let base_of_7 = log_base(&[1, 2, 3], 7);
+    let base = LogBase { membership, membership_index: LogIndex(3), ..log_base(&[1, 2, 3], 5) };
+    let digest = xxh3_128(&snapshot_content(5));
     let cut = Snapshot { base: base.clone(), length: 300, digest };
     let restored = |base, entries, snapshot| Restored {
         hard_state: vote(2),
@@ -177,9 +181,10 @@ fn assert_version_readable(version: &str, membership: Membership) {
         entries,
         snapshot: Some(snapshot),
     };
-    let entries = vec![command(6, 2, 1_500), command(7, 2, 3_000)];
-    let grown = (restored(base, entries, cut), content(5), 2);
-    let installed = (restored(base_of_7, vec![command(8, 2, 5)], snapshot(7)), content(7), 1);
+    let entries = vec![command_entry(6, 2, 1_500), command_entry(7, 2, 3_000)];
+    let grown = (restored(base, entries, cut), snapshot_content(5), 2);
+    let installed =
+        (restored(base_of_7, vec![command_entry(8, 2, 5)], snapshot(7)), snapshot_content(7), 1);
     for (name, (restored, content, segments)) in [("grown", grown), ("installed", installed)] {
         let disk = golden_disk(version, name);
         let opened = open(&disk).unwrap();

@@ -59,14 +59,14 @@ fn main() -> ExitCode {
         panic!("cannot start `unshare`: {error}");
     }
     let trials = vec![
-        trial("power_cuts_lose_nothing_acknowledged", &no_loop, power_cuts::run),
-        trial("full_disk_blocks_entries_but_not_votes", &no_loop, full_disk::run),
-        trial("failed_sync_stops_log", &no_strace, sync_errors::run),
-        trial("acknowledgement_follows_sync", &no_strace, acknowledgements::run),
-        trial(
+        test_or_skip("power_cuts_lose_nothing_acknowledged", &no_loop, power_cuts::run),
+        test_or_skip("full_disk_blocks_entries_but_not_votes", &no_loop, full_disk::run),
+        test_or_skip("failed_sync_stops_log", &no_strace, sync_errors::run),
+        test_or_skip("acknowledgement_follows_sync", &no_strace, acknowledgements::run),
+        test_or_skip(
             "checker_detects_early_acknowledgement",
             &None,
-            acknowledgements::checker_detects_faults,
+            acknowledgements::assert_checker_detects_faults,
         ),
     ];
     // Run one test at a time, because they measure real time on real disks.
@@ -75,7 +75,7 @@ fn main() -> ExitCode {
 }
 
 /// A test, skipped if something is missing.
-fn trial(name: &'static str, missing: &Option<String>, test: fn()) -> Trial {
+fn test_or_skip(name: &'static str, missing: &Option<String>, test: fn()) -> Trial {
     if let Some(missing) = missing {
         eprintln!("{name} skipped: {missing}");
     }

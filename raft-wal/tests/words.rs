@@ -11,8 +11,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use raft_core::Write;
 use raft_wal::sim::{Damage, SimDisk};
 use raft_wal::{Log, WalConfig};
-use support::history::{HEADERS, append, log_with_entries, persist_vote, segments, take_snapshot};
-use support::{command, config, configure, members};
+use support::history::{
+    HEADERS, append, log_with_entries, persist_vote, segment_names, take_snapshot,
+};
+use support::{command_entry, config, configure, members};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
@@ -69,7 +71,7 @@ impl Visit for Line {
 }
 
 /// The messages while the directory is opened.
-fn logs_with_config(disk: &SimDisk, config: &WalConfig) -> Vec<String> {
+fn log_messages_with_config(disk: &SimDisk, config: &WalConfig) -> Vec<String> {
     let scribe = LogCapture::default();
     tracing::subscriber::with_default(scribe.clone(), || {
         Log::open(Arc::new(disk.for_this_life()), config).unwrap()
@@ -78,8 +80,8 @@ fn logs_with_config(disk: &SimDisk, config: &WalConfig) -> Vec<String> {
     std::mem::take(&mut scribe.0.lock().unwrap())
 }
 
-fn logs_on_open(disk: &SimDisk) -> Vec<String> {
-    logs_with_config(disk, &config())
+fn log_messages_on_open(disk: &SimDisk) -> Vec<String> {
+    log_messages_with_config(disk, &config())
 }
 
 const OPENED: &str = "INFO opened the log, dir=simulated";
@@ -92,7 +94,7 @@ fn closed_log(entries: u64) -> (SimDisk, Vec<String>) {
     let (disk, log) = log_with_entries(entries);
     log.close().unwrap();
     disk.restart();
-    let names = segments(&disk);
+    let names = segment_names(&disk);
     (disk, names)
 }
 
@@ -100,31 +102,31 @@ fn closed_log(entries: u64) -> (SimDisk, Vec<String>) {
 fn intact_log_opens_without_warnings() {
     let _alone = lock_tracing();
     let disk = SimDisk::new(1);
-    assert_eq!(logs_on_open(&disk), [OPENED]);
-    assert_eq!(logs_on_open(&disk), [OPENED]);
+    assert_eq!(log_messages_on_open(&disk), [OPENED]);
+    assert_eq!(log_messages_on_open(&disk), [OPENED]);
 }
 
 #[test]
-fn torn_write_or_repaired_copy_logs_warning() {
+fn recoverable_damage_logs_warning() {
     let _alone = lock_tracing();
     let (disk, mut log) = log_with_entries(1);
-    log.append(&[Write::detached(None, None, vec![command(2, 2, 600)])]).unwrap();
+    log.append(&[Write::detached(None, None, vec![command_entry(2, 2, 600)])]).unwrap();
     let cut = disk.power_cuts(100, 1).find(|cut| {
-        let used = cut.disk.read(&segments(&cut.disk)[0]).unwrap();
+        let used = cut.disk.read(&segment_names(&cut.disk)[0]).unwrap();
         let at = HEADERS as usize + 512 + 512 + 1536;
         used[at..at + 512] == [0; 512] && used[at + 512..] != vec![0; used.len() - at - 512][..]
     });
     let torn = "WARN dropped a torn write, never acknowledged, bytes=1024";
-    assert_eq!(logs_on_open(&cut.unwrap().disk), [OPENED, torn]);
+    assert_eq!(log_messages_on_open(&cut.unwrap().disk), [OPENED, torn]);
 
     let (disk, names) = closed_log(10);
     flip_bit(&disk, &names[1], 100);
     let one = "WARN one of the two copies of the header of a segment was damaged, segments=1";
-    assert_eq!(logs_on_open(&disk), [OPENED, one]);
+    assert_eq!(log_messages_on_open(&disk), [OPENED, one]);
     flip_bit(&disk, "IDENTITY", 20);
     let identity = "WARN one of the two copies of IDENTITY was damaged, and was written again";
-    assert_eq!(logs_on_open(&disk), [OPENED, identity, one]);
-    assert_eq!(logs_on_open(&disk), [OPENED, one], "the identity was written again");
+    assert_eq!(log_messages_on_open(&disk), [OPENED, identity, one]);
+    assert_eq!(log_messages_on_open(&disk), [OPENED, one], "the identity was written again");
 }
 
 #[test]
@@ -133,14 +135,14 @@ fn corruption_logs_error_with_voting_restriction() {
     let (disk, names) = closed_log(30);
     flip_bit(&disk, &names[4], HEADERS + 700);
     let place = format!("damage={} at offset {HEADERS}: ", names[4]);
-    let told = logs_on_open(&disk);
+    let told = log_messages_on_open(&disk);
     assert_eq!(told.len(), 2, "{told:?}");
     let careful = "ERROR the log was damaged: this node's vote is restricted, and it can't lead, \
         until a leader has sent the lost entries, ";
     assert!(told[1].starts_with(&format!("{careful}{place}")), "{told:?}");
     assert!(told[1].ends_with("lost=30@2"), "{told:?}");
     // It was reported, and is not reported again.
-    assert_eq!(logs_on_open(&disk), [OPENED]);
+    assert_eq!(log_messages_on_open(&disk), [OPENED]);
 
     // After a snapshot, damage loses nothing, whatever was lost before.
     let config = config();
@@ -149,9 +151,9 @@ fn corruption_logs_error_with_voting_restriction() {
     take_snapshot(&log, 16);
     log.close().unwrap();
     disk.restart();
-    let last = segments(&disk).pop().unwrap();
+    let last = segment_names(&disk).pop().unwrap();
     flip_bit(&disk, &last, HEADERS + 700);
-    let told = logs_on_open(&disk);
+    let told = log_messages_on_open(&disk);
     assert_eq!(told.len(), 2, "{told:?}");
     let put_right = "ERROR the log was damaged, and has been repaired, ";
     assert!(told[1].starts_with(&format!("{put_right}damage={last}")), "{told:?}");
@@ -171,9 +173,9 @@ fn accepted_data_loss_logs_error() {
     append(&mut log, 2, 1..=2);
     log.close().unwrap();
     disk.restart();
-    let name = segments(&disk)[0].clone();
+    let name = segment_names(&disk)[0].clone();
     flip_bit(&disk, &name, HEADERS + 1024 + 200);
-    let told = logs_with_config(&disk, &config);
+    let told = log_messages_with_config(&disk, &config);
     assert_eq!(told.len(), 2, "{told:?}");
     let put_right = format!(
         "ERROR the log was damaged, and has been repaired, damage={name} at \

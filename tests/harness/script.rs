@@ -251,7 +251,7 @@ fn dispatch(stage: &mut Stage, command: &Command) -> Result<(), Box<dyn Error>> 
         Command::Tick(Milliseconds(time)) => stage.tick(*time, false)?,
         Command::Run(Milliseconds(time)) => stage.tick(*time, true)?,
         Command::Heartbeat(Id(id)) => stage.heartbeat(*id)?,
-        Command::Timeout(Id(id)) => stage.fire_until_role_change(*id)?,
+        Command::Timeout(Id(id)) => stage.fire_timer_until_role_change(*id)?,
         Command::Busy(Id(id)) => stage.suspend_polling(*id),
         Command::Poll(Id(id)) => stage.poll(*id)?,
         Command::Status(ids) => {

@@ -41,7 +41,7 @@ pub(crate) fn voters(ids: &[u64]) -> Membership {
 }
 
 /// The joint configuration between `old` and `new`.
-pub(crate) fn joint(new: &[u64], old: &[u64]) -> Membership {
+pub(crate) fn joint_membership(new: &[u64], old: &[u64]) -> Membership {
     Membership::from_parts(nodes(new), nodes(old), []).expect("there are voters")
 }
 

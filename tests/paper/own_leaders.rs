@@ -34,7 +34,7 @@ fn uncommitted_limit_resets_with_new_leadership() {
     for overwritten in [true, false] {
         let mut config = Config::new(n(1), 1);
         (config.append_bytes_max, config.uncommitted_bytes_max) = (1, 1);
-        let mut stand = TestNode::leader_with(config, voters(&[1, 2, 3]));
+        let mut stand = TestNode::leader_with_config(config, voters(&[1, 2, 3]));
         stand.propose(&["a command of some length"]).expect("nothing waits");
         let busy = stand.propose(&["b"]);
         assert!(matches!(busy, Err(ProposeRefusal::Busy { .. })), "{busy:?}");

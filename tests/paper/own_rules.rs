@@ -37,11 +37,11 @@ fn ack_with_incarnation(stand: &mut TestNode, from: u64, incarnation: u64) {
 
 /// A leader remembers the disks of members: it ignores an older disk, and notices a newer one.
 #[test]
-fn leader_ignores_old_incarnation_and_detects_new() {
+fn leader_accepts_only_newest_peer_incarnation() {
     let mut stand = TestNode::leader(&[1, 2, 3]);
     ack_with_incarnation(&mut stand, 2, 5);
     ack_with_incarnation(&mut stand, 2, 4);
-    assert!(stand.has_ignored(Ignored::StaleIncarnation));
+    assert!(stand.has_ignored_input(Ignored::StaleIncarnation));
     ack_with_incarnation(&mut stand, 2, 6);
     let reborn = Event::PeerReborn { peer: n(2), incarnation: Incarnation(6) };
     assert!(stand.events.contains(&reborn));
@@ -50,7 +50,7 @@ fn leader_ignores_old_incarnation_and_detects_new() {
 /// A disk may lose synced data without an error. If a peer refuses what it has acknowledged, in a
 /// round that began later, it has lost that.
 #[test]
-fn peer_rejecting_acked_entries_gets_them_again() {
+fn leader_resends_acked_entries_lost_by_peer() {
     let mut stand = TestNode::leader(&[1, 2, 3]);
     stand.propose(&["a", "b"]).expect("it leads");
     stand.receive_all_acks();
@@ -105,10 +105,13 @@ fn non_member_cannot_fetch_snapshot() {
     let wanted = snapshot(at(9, 2), 10, voters(&[1, 2, 3])).id();
     let request = |offset| Message::SnapshotRequest { snapshot: wanted, offset };
     stand.receive(9, 3, request(0));
-    assert!(stand.has_ignored(Ignored::NotAMember));
+    assert!(stand.has_ignored_input(Ignored::NotAMember));
     assert_eq!(stand.take_sent(), [""; 0]);
     stand.receive(3, 3, request(0));
-    assert!(stand.has_ignored(Ignored::StaleSnapshot), "a member is told that it is not here");
+    assert!(
+        stand.has_ignored_input(Ignored::StaleSnapshot),
+        "a member is told that it is not here"
+    );
     assert_eq!(stand.take_sent().len(), 1);
 }
 
@@ -125,7 +128,7 @@ fn write_receipt_from_earlier_boot_is_ignored() {
     stand.receive(2, 1, vote_request(at(0, 0)));
     stand.clear_output();
     stand.step(Input::Written(earlier.into_receipt()));
-    assert!(stand.has_ignored(Ignored::ForeignReceipt));
+    assert!(stand.has_ignored_input(Ignored::ForeignReceipt));
     assert_eq!(stand.take_sent(), [""; 0], "the vote is not durable yet");
     stand.sync_oldest_write();
     assert_eq!(stand.take_sent().len(), 1);
@@ -138,7 +141,7 @@ fn repeated_applied_index_has_no_effect() {
     stand.receive(2, 3, append(at(0, 0), entries(1, &[3, 3, 3]), 2));
     let is_bad = |stand: &mut TestNode, index| {
         stand.step(Input::Applied(LogIndex(index)));
-        stand.has_ignored(Ignored::BadAppliedIndex)
+        stand.has_ignored_input(Ignored::BadAppliedIndex)
     };
     assert!(!is_bad(&mut stand, 2));
     assert!(is_bad(&mut stand, 1), "it does not go back");
@@ -165,16 +168,16 @@ fn follower_limits_pending_reads() {
 /// A leader limits them too, including those of followers.
 #[test]
 fn leader_limits_pending_reads() {
-    let mut stand = TestNode::leader_with(config_with_read_limit(2), voters(&[1, 2, 3]));
+    let mut stand = TestNode::leader_with_config(config_with_read_limit(2), voters(&[1, 2, 3]));
     let ask = |number| Message::ReadIndex { ticket: QuestionId { life: 7, number }, lease: false };
     assert!(stand.read(Consistency::Linearizable).is_ok());
     stand.receive(2, 1, ask(1));
-    assert!(!stand.has_ignored(Ignored::Busy));
+    assert!(!stand.has_ignored_input(Ignored::Busy));
     stand.receive(2, 1, ask(2));
-    assert!(stand.has_ignored(Ignored::Busy));
+    assert!(stand.has_ignored_input(Ignored::Busy));
     assert_eq!(stand.read(Consistency::Linearizable), Err(ReadRefused::Busy));
     stand.receive_all_acks();
-    assert_eq!(stand.role(), (RoleKind::Leader, 1));
+    assert_eq!(stand.role_and_term(), (RoleKind::Leader, 1));
     assert!(stand.read(Consistency::Linearizable).is_ok(), "there is room again");
 }
 
@@ -195,14 +198,14 @@ fn command_is_accepted_up_to_max_size() {
 
 /// A node puts its group into all writes and messages, and ignores messages of other groups.
 #[test]
-fn node_tags_own_group_and_ignores_other_groups() {
+fn messages_and_writes_are_scoped_to_raft_group() {
     let group = GroupId(7);
     let mut config = Config::new(n(1), 1);
     config.group = group;
     let mut stand = TestNode::start(config, Restored::empty(voters(&[1, 2, 3])));
     stand.stall_disk();
     stand.receive(2, 1, vote_request(at(0, 0)));
-    assert!(stand.has_ignored(Ignored::Misdirected), "group 0 is another one");
+    assert!(stand.has_ignored_input(Ignored::Misdirected), "group 0 is another one");
     stand.fire_timer();
     assert!(stand.messages.iter().all(|envelope| envelope.group == group));
     let granted = |stand: &TestNode| {
@@ -266,7 +269,7 @@ fn snapshot_resolves_member_change_only_if_outcome_is_known() {
 
 /// A change whose joint phase is committed is completed by any later leader.
 #[test]
-fn change_with_committed_joint_phase_reports_committed() {
+fn membership_change_succeeds_if_joint_phase_committed() {
     let mut stand = TestNode::leader(&[1, 2, 3]);
     stand.change_members(&voters(&[1, 2, 4])).expect("it leads");
     stand.receive_ack(2, 2);
@@ -284,7 +287,7 @@ fn peer_at_leader_log_base_needs_no_snapshot() {
     for (hint, offered) in [(at(2, 1), false), (at(1, 1), true)] {
         let mut config = Config::new(n(1), 1);
         config.trailing_bytes_max = 0;
-        let mut stand = TestNode::leader_with(config, voters(&[1, 2, 3]));
+        let mut stand = TestNode::leader_with_config(config, voters(&[1, 2, 3]));
         stand.propose(&["a"]).expect("it leads");
         stand.receive_ack(2, 2);
         stand.take_snapshot(2, b"state");
@@ -353,7 +356,7 @@ fn node_at_max_term_does_not_campaign() {
 
 /// A snapshot after which the whole log is kept is not reported as a compaction.
 #[test]
-fn snapshot_keeping_whole_log_reports_no_compaction() {
+fn no_compaction_event_if_snapshot_keeps_whole_log() {
     let mut stand = TestNode::leader(&[1, 2, 3]);
     stand.take_snapshot(1, b"state");
     let is_compaction = |event: &Event| matches!(event, Event::Compacted { .. });
@@ -387,7 +390,7 @@ fn leader_never_installs_snapshot() {
     let mut stand = follower(&[1]);
     let snapshot = snapshot(at(5, 2), 8, voters(&[1, 2, 3]));
     stand.receive(2, 3, Message::InstallSnapshot { snapshot: snapshot.clone() });
-    while stand.role().0 == RoleKind::Follower {
+    while stand.role_and_term().0 == RoleKind::Follower {
         stand.fire_timer();
     }
     for _ in [BallotKind::PreVote, BallotKind::Vote] {
@@ -406,7 +409,7 @@ fn leader_never_installs_snapshot() {
 fn each_peer_gets_its_last_requested_chunk() {
     let mut config = Config::new(n(1), 1);
     config.snapshot_chunk_bytes_max = 4;
-    let mut stand = TestNode::leader_with(config, voters(&[1, 2, 3]));
+    let mut stand = TestNode::leader_with_config(config, voters(&[1, 2, 3]));
     let snapshot = stand.take_snapshot(1, b"0123456789").id();
     for (from, offset) in [(2, 0), (3, 4), (2, 8)] {
         stand.node.step(
@@ -432,7 +435,7 @@ fn each_peer_gets_its_last_requested_chunk() {
 fn oversized_proposal_is_accepted_only_if_none_pending() {
     let mut config = Config::new(n(1), 1);
     (config.append_bytes_max, config.uncommitted_bytes_max) = (1, 1);
-    let mut stand = TestNode::leader_with(config, voters(&[1, 2, 3]));
+    let mut stand = TestNode::leader_with_config(config, voters(&[1, 2, 3]));
     stand.propose(&["a"]).expect("nothing waits");
     let busy = stand.propose(&["b"]);
     assert!(matches!(busy, Err(ProposeRefusal::Busy { .. })), "{busy:?}");

@@ -28,10 +28,10 @@ fn election_requires_majority_of_votes() {
 #[test]
 fn server_starts_as_follower() {
     let mut stand = TestNode::new(&[1, 2, 3]);
-    assert_eq!(stand.role(), (RoleKind::Follower, 0));
+    assert_eq!(stand.role_and_term(), (RoleKind::Follower, 0));
     stand.win_election();
     stand.restart();
-    assert_eq!(stand.role(), (RoleKind::Follower, 1));
+    assert_eq!(stand.role_and_term(), (RoleKind::Follower, 1));
 }
 
 /// §5.1, Figure 2 (persistent state): the term only rises, even across a restart.
@@ -102,7 +102,7 @@ fn newer_term_in_any_message_forces_follower_role() {
             let mut stand = role();
             assert_eq!(stand.term(), 2);
             stand.receive(3, 7, message.clone());
-            assert_eq!(stand.role(), (RoleKind::Follower, 7), "{message}");
+            assert_eq!(stand.role_and_term(), (RoleKind::Follower, 7), "{message}");
             assert_eq!(stand.voted_for(), None);
         }
     }
@@ -129,7 +129,7 @@ fn stale_term_reply_is_ignored() {
     stand.win_election();
     stand.clear_output();
     stand.receive(2, 4, append_accepted(2, 2, Round(1)));
-    assert!(stand.has_ignored(Ignored::StaleTerm));
+    assert!(stand.has_ignored_input(Ignored::StaleTerm));
     assert_eq!(stand.commit_index(), 0);
     assert_eq!(stand.take_sent(), [""; 0]);
 }
@@ -178,7 +178,7 @@ fn follower_with_live_leader_does_not_campaign() {
         stand.receive(2, 1, heartbeat(at(0, 0), 0));
         stand.advance(ELECTION_TIMEOUT - 1);
     }
-    assert_eq!(stand.role(), (RoleKind::Follower, 1));
+    assert_eq!(stand.role_and_term(), (RoleKind::Follower, 1));
     assert_eq!(stand.take_vote_requests(), []);
 }
 
@@ -197,7 +197,7 @@ fn granting_vote_resets_election_timer() {
 /// Figure 2 (followers): only the current leader and a granted vote restart the election timer. A
 /// refused vote or an earlier leader does not.
 #[test]
-fn rejected_vote_or_stale_leader_keeps_election_timer() {
+fn rejected_requests_do_not_reset_election_timer() {
     let mut stand = TestNode::with_log(&[1, 2, 3], 3, &[1, 2]);
     let before = stand.millis_until_timer();
     stand.advance(100);
@@ -248,7 +248,7 @@ fn follower_campaigns_after_election_timeout() {
 fn candidate_bumps_term_self_votes_and_requests_votes() {
     let mut stand = TestNode::with_log(&[1, 2, 3], 4, &[1, 3]);
     stand.become_candidate();
-    assert_eq!(stand.role(), (RoleKind::Candidate, 5));
+    assert_eq!(stand.role_and_term(), (RoleKind::Candidate, 5));
     assert_eq!(stand.voted_for(), Some(1));
     let said = stand.take_sent();
     let ask = |id| format!("n1@5 → n{id} RequestVote last=2@3");
@@ -287,7 +287,7 @@ fn candidate_rejects_vote_requests_of_same_term() {
     stand.clear_output();
     stand.receive(3, 1, vote_request(at(9, 0)));
     assert_eq!(stand.take_sent(), ["n1@1 → n3 RequestVoteReply refused"]);
-    assert_eq!(stand.role(), (RoleKind::Candidate, 1));
+    assert_eq!(stand.role_and_term(), (RoleKind::Candidate, 1));
 }
 
 /// Figure 2 (persistent state): a server remembers its vote after a crash.
@@ -329,7 +329,7 @@ fn candidate_self_vote_counts_only_when_durable() {
     let mut stand = TestNode::new(&[1, 2, 3]);
     stand.stall_disk();
     stand.become_candidate();
-    assert_eq!(stand.role(), (RoleKind::Candidate, 1));
+    assert_eq!(stand.role_and_term(), (RoleKind::Candidate, 1));
     assert_eq!(stand.take_vote_requests(), [(BallotKind::PreVote, 2), (BallotKind::PreVote, 3)]);
     stand.sync_oldest_write();
     assert_eq!(stand.take_vote_requests(), [(BallotKind::Vote, 2), (BallotKind::Vote, 3)]);
@@ -341,11 +341,11 @@ fn candidate_self_vote_counts_only_when_durable() {
     alone.stall_disk();
     alone.receive(9, 5, append_accepted(0, 0, Round(1)));
     alone.become_candidate();
-    assert_eq!((alone.role(), alone.writes.len()), ((RoleKind::Candidate, 6), 2));
+    assert_eq!((alone.role_and_term(), alone.writes.len()), ((RoleKind::Candidate, 6), 2));
     alone.sync_oldest_write();
-    assert_eq!(alone.role(), (RoleKind::Candidate, 6), "that was the earlier one");
+    assert_eq!(alone.role_and_term(), (RoleKind::Candidate, 6), "that was the earlier one");
     alone.sync_oldest_write();
-    assert_eq!(alone.role(), (RoleKind::Leader, 6));
+    assert_eq!(alone.role_and_term(), (RoleKind::Leader, 6));
 }
 
 /// §5.2: each voter counts once. Refusals and the answers of non-voters do not count.
@@ -358,7 +358,7 @@ fn votes_count_once_per_voter() {
         stand.receive_vote(3, false);
         stand.receive_vote(9, true);
     }
-    assert_eq!(stand.role(), (RoleKind::Candidate, 1));
+    assert_eq!(stand.role_and_term(), (RoleKind::Candidate, 1));
     stand.receive_vote(4, true);
     assert!(stand.is_leader());
 }
@@ -370,14 +370,14 @@ fn votes_from_earlier_campaign_do_not_count() {
     stand.become_candidate();
     let earlier = stand.ballot();
     stand.become_candidate();
-    assert_eq!(stand.role(), (RoleKind::Candidate, 2));
+    assert_eq!(stand.role_and_term(), (RoleKind::Candidate, 2));
     stand.events.clear();
     let vote = Message::RequestVoteReply { ballot: earlier, granted: true };
     stand.receive(2, 1, vote.clone());
-    assert!(stand.has_ignored(Ignored::StaleTerm));
+    assert!(stand.has_ignored_input(Ignored::StaleTerm));
     stand.receive(2, 2, vote);
-    assert!(stand.has_ignored(Ignored::StaleReply));
-    assert_eq!(stand.role(), (RoleKind::Candidate, 2));
+    assert!(stand.has_ignored_input(Ignored::StaleReply));
+    assert_eq!(stand.role_and_term(), (RoleKind::Candidate, 2));
 }
 
 /// §5.2: a candidate follows a leader of its own or a later term.
@@ -387,7 +387,7 @@ fn candidate_follows_leader_of_same_or_later_term() {
         let mut stand = TestNode::new(&[1, 2, 3]);
         stand.become_candidate();
         stand.receive(3, term, heartbeat(at(0, 0), 0));
-        assert_eq!(stand.role(), (RoleKind::Follower, term));
+        assert_eq!(stand.role_and_term(), (RoleKind::Follower, term));
         assert_eq!(stand.leader_id(), Some(3));
         // It keeps its own vote of the term.
         assert_eq!(stand.voted_for(), (term == 1).then_some(1));
@@ -402,7 +402,7 @@ fn candidate_rejects_leader_of_earlier_term() {
     stand.clear_output();
     stand.receive(3, 1, heartbeat(at(0, 0), 0));
     assert_eq!(stand.take_sent(), ["n1@2 → n3 AppendEntriesReply refused prev=0 hint=0@0 round=0"]);
-    assert_eq!(stand.role(), (RoleKind::Candidate, 2));
+    assert_eq!(stand.role_and_term(), (RoleKind::Candidate, 2));
 }
 
 /// §5.2: if no candidate wins an election, another one follows in a new term.
@@ -413,12 +413,12 @@ fn split_vote_triggers_election_in_new_term() {
     stand.receive_vote(2, true);
     stand.receive_vote(3, false);
     stand.receive_vote(4, false);
-    assert_eq!(stand.role(), (RoleKind::Candidate, 1), "two of four");
+    assert_eq!(stand.role_and_term(), (RoleKind::Candidate, 1), "two of four");
     let patience = stand.millis_until_timer();
     stand.advance(patience);
-    assert_eq!(stand.role(), (RoleKind::Candidate, 1), "not before the timer runs out");
+    assert_eq!(stand.role_and_term(), (RoleKind::Candidate, 1), "not before the timer runs out");
     stand.win_election();
-    assert_eq!(stand.role(), (RoleKind::Leader, 2));
+    assert_eq!(stand.role_and_term(), (RoleKind::Leader, 2));
 }
 
 /// §5.2: the election timer restarts when the election begins, however long the pre-votes took.
@@ -429,7 +429,7 @@ fn candidate_resets_timer_at_election_start() {
     let patience = stand.millis_until_timer();
     stand.advance(patience - 10);
     stand.receive_vote(2, true);
-    assert_eq!(stand.role(), (RoleKind::Candidate, 1));
+    assert_eq!(stand.role_and_term(), (RoleKind::Candidate, 1));
     assert!((ELECTION_TIMEOUT..2 * ELECTION_TIMEOUT).contains(&stand.millis_until_timer()));
 }
 
@@ -495,10 +495,10 @@ fn second_leader_in_same_term_is_ignored() {
     let mut follower = TestNode::new(&[1, 2, 3]);
     follower.receive(2, 1, append(at(0, 0), vec![entry(1, 1, "a")], 0));
     follower.receive(3, 1, append(at(0, 0), vec![entry(1, 1, "b")], 1));
-    assert!(follower.has_ignored(Ignored::SecondLeader));
+    assert!(follower.has_ignored_input(Ignored::SecondLeader));
     assert_eq!((follower.log().as_str(), follower.commit_index()), ("1@1=a", 0));
     let mut leader = TestNode::leader(&[1, 2, 3]);
     leader.receive(3, 1, append(at(1, 1), vec![entry(2, 1, "b")], 2));
-    assert!(leader.has_ignored(Ignored::SecondLeader));
+    assert!(leader.has_ignored_input(Ignored::SecondLeader));
     assert_eq!((leader.log().as_str(), leader.is_leader()), ("1@1", true));
 }

@@ -307,7 +307,7 @@ fn leader_creates_one_entry_per_index() {
 fn ack_beyond_log_end_is_ignored() {
     let mut stand = TestNode::leader(&[1, 2, 3]);
     stand.receive(2, 1, append_accepted(9, 9, Round(1)));
-    assert!(stand.has_ignored(Ignored::BeyondLog));
+    assert!(stand.has_ignored_input(Ignored::BeyondLog));
     assert_eq!(peer_status(&stand, 2).match_index, LogIndex(1));
 }
 
@@ -415,7 +415,7 @@ fn entry_is_durable_before_ack() {
 /// The same holds for entries that are replaced before they are on disk: the late receipt of the
 /// old ones does not acknowledge the new ones.
 #[test]
-fn write_receipt_for_replaced_entries_acks_nothing() {
+fn entries_overwritten_before_sync_are_not_acked() {
     let mut stand = follower(1, &[]);
     stand.stall_disk();
     stand.receive(2, 1, append(at(0, 0), entries(1, &[1, 1]), 0));
@@ -442,7 +442,7 @@ fn acked_entries_are_not_replaced_within_term() {
     let mut stand = follower(3, &[]);
     stand.receive(2, 3, append(at(0, 0), entries(1, &[1, 3, 3]), 0));
     stand.receive(2, 3, append(at(1, 1), entries(2, &[2]), 0));
-    assert!(stand.has_ignored(Ignored::Malformed));
+    assert!(stand.has_ignored_input(Ignored::Malformed));
     assert_eq!(stand.log(), "1@1 2@3 3@3");
     stand.receive(3, 4, append(at(1, 1), entries(2, &[4]), 0));
     assert_eq!(stand.log(), "1@1 2@4", "the next leader may have something else");
@@ -474,7 +474,7 @@ fn malformed_append_entries_is_ignored() {
     for wrong in [gap, entries(1, &[2, 1]), entries(1, &[4]), entries(2, &[1])] {
         let mut stand = follower(3, &[]);
         stand.receive(2, 3, append(at(0, 0), wrong, 1));
-        assert!(stand.has_ignored(Ignored::Malformed));
+        assert!(stand.has_ignored_input(Ignored::Malformed));
         assert_eq!((stand.log().as_str(), stand.commit_index()), ("", 0));
     }
 }

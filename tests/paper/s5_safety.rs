@@ -220,7 +220,7 @@ fn committed_entries_are_never_removed() {
     let mut stand = TestNode::new(&[1, 2, 3]);
     stand.receive(2, 1, append(at(0, 0), entries(1, &[1, 1]), 2));
     stand.receive(3, 2, append(at(1, 1), entries(2, &[2]), 2));
-    assert!(stand.has_ignored(Ignored::ContradictsCommit));
+    assert!(stand.has_ignored_input(Ignored::ContradictsCommit));
     assert_eq!((stand.log().as_str(), stand.commit_index()), ("1@1 2@1", 2));
 }
 

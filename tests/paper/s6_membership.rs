@@ -5,8 +5,8 @@ use raft_core::{
 };
 
 use crate::builders::{
-    append, at, config_entry, entries, entry, heartbeat, joint, n, transfer_vote_request,
-    vote_request, voters, with_learners,
+    append, at, config_entry, entries, entry, heartbeat, joint_membership, n,
+    transfer_vote_request, vote_request, voters, with_learners,
 };
 use crate::test_cluster::TestCluster;
 use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
@@ -14,7 +14,7 @@ use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
 /// Node 1, leader of n1, n2 and n3 in term 1, has just begun the change to n1, n4 and n5.
 fn joint_leader() -> TestNode {
     let config = raft_core::Config::new(n(1), 1);
-    let mut stand = TestNode::leader_with(config, with_learners(&[1, 2, 3], &[4, 5]));
+    let mut stand = TestNode::leader_with_config(config, with_learners(&[1, 2, 3], &[4, 5]));
     assert_eq!(stand.change_members(&voters(&[1, 4, 5])), Ok(at(2, 1)));
     stand
 }
@@ -24,7 +24,10 @@ fn joint_leader() -> TestNode {
 fn joint_follower() -> TestNode {
     let disk = Restored {
         hard_state: HardState { term: Term(1), voted_for: None },
-        entries: vec![entry(1, 1, ""), config_entry(2, 1, joint(&[1, 4, 5], &[1, 2, 3]))],
+        entries: vec![
+            entry(1, 1, ""),
+            config_entry(2, 1, joint_membership(&[1, 4, 5], &[1, 2, 3])),
+        ],
         ..Restored::empty(voters(&[1, 2, 3]))
     };
     TestNode::start(raft_core::Config::new(n(1), 1), disk)
@@ -35,15 +38,15 @@ fn joint_follower() -> TestNode {
 #[test]
 fn configuration_takes_effect_on_append() {
     let stand = joint_leader();
-    assert_eq!(stand.members(), joint(&[1, 4, 5], &[1, 2, 3]).to_string());
+    assert_eq!(stand.members(), joint_membership(&[1, 4, 5], &[1, 2, 3]).to_string());
     assert_eq!(stand.commit_index(), 1);
     let mut follower = TestNode::new(&[1, 2, 3]);
-    let change = config_entry(1, 1, joint(&[1, 4, 5], &[1, 2, 3]));
+    let change = config_entry(1, 1, joint_membership(&[1, 4, 5], &[1, 2, 3]));
     follower.receive(2, 1, append(at(0, 0), vec![change], 0));
-    assert_eq!(follower.members(), joint(&[1, 4, 5], &[1, 2, 3]).to_string());
+    assert_eq!(follower.members(), joint_membership(&[1, 4, 5], &[1, 2, 3]).to_string());
     assert_eq!(follower.commit_index(), 0);
     follower.restart();
-    assert_eq!(follower.members(), joint(&[1, 4, 5], &[1, 2, 3]).to_string());
+    assert_eq!(follower.members(), joint_membership(&[1, 4, 5], &[1, 2, 3]).to_string());
 }
 
 /// §6: during the joint phase, the leader sends entries to the servers of both configurations.
@@ -84,7 +87,11 @@ fn joint_election_requires_both_majorities() {
         for &id in granted {
             stand.receive_vote(id, true);
         }
-        assert_eq!(stand.role().0 == RoleKind::Candidate, wins, "pre-votes of {granted:?}");
+        assert_eq!(
+            stand.role_and_term().0 == RoleKind::Candidate,
+            wins,
+            "pre-votes of {granted:?}"
+        );
         if wins {
             for &id in granted {
                 stand.receive_vote(id, true);
@@ -120,17 +127,17 @@ fn server_of_either_configuration_may_lead() {
     for id in [1, 2, 4] {
         let mut stand = TestNode::start(raft_core::Config::new(n(id), 1), joint_follower().disk);
         stand.win_election();
-        assert_eq!(stand.role(), (RoleKind::Leader, 2), "n{id}");
+        assert_eq!(stand.role_and_term(), (RoleKind::Leader, 2), "n{id}");
     }
 }
 
 /// §6: when the joint configuration is committed, the leader appends the new one. The change ends
 /// when a majority of the new servers has committed that.
 #[test]
-fn joint_commit_appends_new_configuration() {
+fn new_configuration_is_appended_after_joint_commit() {
     let mut stand = joint_leader();
     stand.receive_ack(2, 2);
-    assert_eq!(stand.members(), joint(&[1, 4, 5], &[1, 2, 3]).to_string());
+    assert_eq!(stand.members(), joint_membership(&[1, 4, 5], &[1, 2, 3]).to_string());
     stand.receive_ack(4, 2);
     assert_eq!(stand.members(), voters(&[1, 4, 5]).to_string());
     assert_eq!(stand.commit_index(), 2);
@@ -150,14 +157,14 @@ fn joint_commit_appends_new_configuration() {
 #[test]
 fn joint_phase_lasts_until_committed() {
     let config = raft_core::Config::new(n(1), 1);
-    let mut stand = TestNode::leader_with(config, with_learners(&[1, 2, 3], &[4, 5]));
+    let mut stand = TestNode::leader_with_config(config, with_learners(&[1, 2, 3], &[4, 5]));
     stand.propose(&["a"]).unwrap();
     stand.change_members(&voters(&[1, 4, 5])).unwrap();
     stand.receive_ack(2, 2);
     stand.receive_ack(4, 2);
     assert_eq!(
         (stand.commit_index(), stand.members()),
-        (2, joint(&[1, 4, 5], &[1, 2, 3]).to_string())
+        (2, joint_membership(&[1, 4, 5], &[1, 2, 3]).to_string())
     );
 }
 
@@ -170,7 +177,7 @@ fn new_leader_completes_inherited_joint_phase() {
     assert_eq!(stand.log().matches('@').count(), 3);
     stand.receive_ack(2, 2);
     stand.receive_ack(4, 2);
-    assert_eq!(stand.members(), joint(&[1, 4, 5], &[1, 2, 3]).to_string());
+    assert_eq!(stand.members(), joint_membership(&[1, 4, 5], &[1, 2, 3]).to_string());
     stand.receive_ack(2, 3);
     stand.receive_ack(4, 3);
     assert_eq!(stand.members(), voters(&[1, 4, 5]).to_string());
@@ -234,7 +241,7 @@ fn commands_are_accepted_during_membership_change() {
 #[test]
 fn learners_replicate_but_never_count_for_quorum() {
     let config = raft_core::Config::new(n(1), 1);
-    let mut stand = TestNode::leader_with(config, with_learners(&[1, 2, 3], &[4, 5]));
+    let mut stand = TestNode::leader_with_config(config, with_learners(&[1, 2, 3], &[4, 5]));
     stand.propose(&["a"]).unwrap();
     assert_eq!(stand.take_sent_to(4), ["AppendEntries prev=1@1 commit=1 round=1 [2@1=a]"]);
     stand.receive_ack(4, 2);
@@ -246,8 +253,8 @@ fn learners_replicate_but_never_count_for_quorum() {
     assert_eq!(candidate.take_vote_requests().len(), 2, "learners are not asked");
     candidate.receive_vote(4, true);
     candidate.receive_vote(5, true);
-    assert!(candidate.has_ignored(Ignored::NotAMember));
-    assert_eq!(candidate.role().0, RoleKind::PreCandidate);
+    assert!(candidate.has_ignored_input(Ignored::NotAMember));
+    assert_eq!(candidate.role_and_term().0, RoleKind::PreCandidate);
     let mut learner = TestNode::start(raft_core::Config::new(n(4), 1), disk);
     learner.advance(10 * ELECTION_TIMEOUT);
     assert_eq!(learner.take_vote_requests(), [], "and do not ask");
@@ -259,7 +266,7 @@ fn learners_replicate_but_never_count_for_quorum() {
 #[test]
 fn leader_outside_new_configuration_steps_down_on_commit() {
     let config = raft_core::Config::new(n(1), 1);
-    let mut stand = TestNode::leader_with(config, with_learners(&[1, 2, 3], &[4, 5]));
+    let mut stand = TestNode::leader_with_config(config, with_learners(&[1, 2, 3], &[4, 5]));
     stand.change_members(&voters(&[3, 4, 5])).unwrap();
     stand.receive_ack(3, 2);
     stand.receive_ack(4, 2);
@@ -269,7 +276,7 @@ fn leader_outside_new_configuration_steps_down_on_commit() {
     assert_eq!((stand.commit_index(), stand.is_leader()), (2, true), "its own copy does not count");
     stand.clear_output();
     stand.receive_ack(4, 3);
-    assert_eq!((stand.commit_index(), stand.role()), (3, (RoleKind::Follower, 1)));
+    assert_eq!((stand.commit_index(), stand.role_and_term()), (3, (RoleKind::Follower, 1)));
     let said = stand.take_sent();
     let last_words = "AppendEntries prev=3@1 commit=3 round=1 []";
     let expected = [
@@ -291,7 +298,7 @@ fn vote_request_is_ignored_while_leader_is_alive() {
     stand.clear_output();
     stand.receive(9, 5, vote_request(at(9, 4)));
     stand.receive(3, 5, vote_request(at(9, 4)));
-    assert!(stand.has_ignored(Ignored::LeaderIsAlive));
+    assert!(stand.has_ignored_input(Ignored::LeaderIsAlive));
     assert_eq!((stand.term(), stand.voted_for(), stand.leader_id()), (1, None, Some(2)));
     assert_eq!(stand.take_sent(), [""; 0]);
 }
@@ -315,8 +322,8 @@ fn vote_is_granted_after_leader_timeout_or_transfer() {
 fn leader_with_quorum_ignores_vote_requests() {
     let mut stand = TestNode::leader(&[1, 2, 3]);
     stand.receive(9, 7, vote_request(at(9, 6)));
-    assert!(stand.has_ignored(Ignored::LeaderIsAlive));
-    assert_eq!(stand.role(), (RoleKind::Leader, 1));
+    assert!(stand.has_ignored_input(Ignored::LeaderIsAlive));
+    assert_eq!(stand.role_and_term(), (RoleKind::Leader, 1));
 }
 
 /// §6: a server accepts messages from nodes outside of its newest configuration, because they may
@@ -345,9 +352,9 @@ fn non_member_leaders_and_candidates_are_accepted() {
 fn truncated_configuration_reverts_to_previous() {
     let mut stand = TestNode::new(&[1, 2, 3]);
     let first = config_entry(1, 1, voters(&[1, 2, 3, 4]));
-    let second = config_entry(2, 1, joint(&[1, 5], &[1, 2, 3, 4]));
+    let second = config_entry(2, 1, joint_membership(&[1, 5], &[1, 2, 3, 4]));
     stand.receive(2, 1, append(at(0, 0), vec![first, second], 0));
-    assert_eq!(stand.members(), joint(&[1, 5], &[1, 2, 3, 4]).to_string());
+    assert_eq!(stand.members(), joint_membership(&[1, 5], &[1, 2, 3, 4]).to_string());
     stand.receive(3, 2, append(at(1, 1), entries(2, &[2]), 0));
     assert_eq!(stand.members(), voters(&[1, 2, 3, 4]).to_string());
     stand.receive(2, 3, append(at(0, 0), entries(1, &[3]), 0));
@@ -395,6 +402,6 @@ fn removed_servers_do_not_disrupt_cluster() {
     room.cut_off.clear();
     room.advance(10 * ELECTION_TIMEOUT);
     assert_eq!(room.leaders(), [(1, 1)]);
-    assert_eq!(room.node(4).role(), (RoleKind::Follower, 1));
-    assert_eq!(room.node(5).role(), (RoleKind::PreCandidate, 1));
+    assert_eq!(room.node(4).role_and_term(), (RoleKind::Follower, 1));
+    assert_eq!(room.node(5).role_and_term(), (RoleKind::PreCandidate, 1));
 }

@@ -10,7 +10,7 @@ use raft_core::{
     Snapshot, SnapshotId, Term,
 };
 
-use crate::builders::{append, at, entries, entry, joint, snapshot, voters};
+use crate::builders::{append, at, entries, entry, joint_membership, snapshot, voters};
 use crate::s7_snapshots::{config, follower};
 use crate::test_node::{ELECTION_TIMEOUT, TestNode};
 
@@ -76,10 +76,10 @@ fn follower_stores_only_next_expected_chunk() {
     stand.clear_output();
     for (id, offset) in [(id, 0), (id, 8), (SnapshotId { digest: 5, ..id }, 4)] {
         stand.receive(2, 3, chunk_message(id, offset, "xxxx"));
-        assert!(stand.has_ignored(Ignored::StaleSnapshot));
+        assert!(stand.has_ignored_input(Ignored::StaleSnapshot));
     }
     stand.receive(2, 3, chunk_message(id, 4, "too much"));
-    assert!(stand.has_ignored(Ignored::Malformed));
+    assert!(stand.has_ignored_input(Ignored::Malformed));
     assert_eq!(stand.incoming, []);
 }
 
@@ -89,11 +89,11 @@ fn follower_stores_only_next_expected_chunk() {
 fn installed_snapshot_replaces_log() {
     for log in [&[1][..], &[1, 1, 1, 3, 3, 3]] {
         let mut stand = follower(log);
-        let snapshot = snapshot(at(5, 2), 10, joint(&[1, 2, 4], &[1, 2, 3]));
+        let snapshot = snapshot(at(5, 2), 10, joint_membership(&[1, 2, 4], &[1, 2, 3]));
         fetch_snapshot(&mut stand, 2, 3, &snapshot);
         assert_eq!(stand.log(), "", "all of it is gone");
         assert_eq!(stand.restored, [snapshot]);
-        assert_eq!(stand.members(), joint(&[1, 2, 4], &[1, 2, 3]).to_string());
+        assert_eq!(stand.members(), joint_membership(&[1, 2, 4], &[1, 2, 3]).to_string());
         let status = stand.node.status();
         assert_eq!((status.commit, status.applied), (LogIndex(5), LogIndex(5)));
         assert_eq!(stand.last_sent(), "n1@3 → n2 AppendEntriesReply durable=5 round=1");
@@ -107,7 +107,7 @@ fn installed_snapshot_replaces_log() {
 /// Figure 13, rule 6: if the log has the snapshot's last entry, the entries after it stay, and the
 /// log is known to be correct up to there.
 #[test]
-fn log_containing_snapshot_end_is_kept() {
+fn log_is_kept_if_it_contains_last_snapshot_entry() {
     let mut stand = follower(&[1, 2, 3, 3]);
     stand.receive(2, 3, install_message(&snapshot(at(2, 2), 10, voters(&[1, 2, 3]))));
     assert_eq!(stand.log(), "1@1 2@2 3@3 4@3");
@@ -118,7 +118,7 @@ fn log_containing_snapshot_end_is_kept() {
 
 /// The same holds if the log reaches that entry while the snapshot is arriving.
 #[test]
-fn log_reaching_snapshot_end_during_transfer_is_kept() {
+fn log_that_catches_up_during_snapshot_transfer_is_kept() {
     let mut stand = follower(&[]);
     let snapshot = snapshot(at(2, 2), 10, voters(&[1, 2, 3]));
     stand.receive(2, 3, install_message(&snapshot));
@@ -166,7 +166,7 @@ fn snapshot_is_durable_before_ack() {
 /// (Storage may have the whole snapshot from before a crash, so it can be installed during older
 /// writes.)
 #[test]
-fn write_of_entries_replaced_by_snapshot_acks_nothing() {
+fn entries_superseded_by_snapshot_are_not_acked() {
     let mut stand = follower(&[1]);
     stand.stall_disk();
     stand.receive(2, 4, append(at(1, 1), entries(2, &[4, 4]), 1));
@@ -194,7 +194,7 @@ fn snapshot_offer_resets_election_timer() {
         stand.receive(2, 1, install_message(&snapshot));
         stand.advance(ELECTION_TIMEOUT - 1);
     }
-    assert_eq!(stand.role(), (RoleKind::Follower, 1));
+    assert_eq!(stand.role_and_term(), (RoleKind::Follower, 1));
     assert_eq!(stand.take_vote_requests(), []);
     assert_eq!(stand.leader_id(), Some(2));
 }
@@ -205,7 +205,7 @@ fn candidate_follows_leader_on_snapshot_offer() {
     let mut stand = TestNode::new(&[1, 2, 3]);
     stand.become_candidate();
     stand.receive(3, 1, install_message(&snapshot(at(9, 1), 10, voters(&[1, 2, 3]))));
-    assert_eq!((stand.role(), stand.leader_id()), ((RoleKind::Follower, 1), Some(3)));
+    assert_eq!((stand.role_and_term(), stand.leader_id()), ((RoleKind::Follower, 1), Some(3)));
 }
 
 /// §5.2 with §7: the offer of a node that does not lead the term has no effect.
@@ -214,11 +214,11 @@ fn snapshot_offer_from_second_leader_is_ignored() {
     let offer = install_message(&snapshot(at(9, 1), 10, voters(&[1, 2, 3])));
     let mut follower = follower(&[1]);
     follower.receive(3, 3, offer.clone());
-    assert!(follower.has_ignored(Ignored::SecondLeader));
+    assert!(follower.has_ignored_input(Ignored::SecondLeader));
     assert_eq!((follower.leader_id(), follower.incoming.len()), (Some(2), 0));
     let mut leader = TestNode::leader(&[1, 2, 3]);
     leader.receive(3, 1, offer);
-    assert!(leader.has_ignored(Ignored::SecondLeader));
+    assert!(leader.has_ignored_input(Ignored::SecondLeader));
     assert_eq!((leader.is_leader(), leader.incoming.len()), (true, 0));
 }
 
@@ -308,7 +308,7 @@ fn snapshot_with_term_above_sender_term_is_ignored() {
     for position in [at(5, 4), LogPosition::ZERO] {
         let mut stand = follower(&[1]);
         stand.receive(2, 3, install_message(&snapshot(position, 10, voters(&[1, 2, 3]))));
-        assert!(stand.has_ignored(Ignored::Malformed));
+        assert!(stand.has_ignored_input(Ignored::Malformed));
         assert_eq!(stand.incoming, []);
     }
 }

@@ -6,8 +6,8 @@ use raft_core::{
 };
 
 use crate::builders::{
-    append, append_accepted, append_rejected, at, config_entry, entries, entry, heartbeat, joint,
-    n, vote_request, voters,
+    append, append_accepted, append_rejected, at, config_entry, entries, entry, heartbeat,
+    joint_membership, n, vote_request, voters,
 };
 use crate::test_cluster::TestCluster;
 use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
@@ -63,7 +63,7 @@ fn every_server_snapshots_its_applied_entries() {
 /// §7: a snapshot contains the index and term of its last entry, for the consistency check of the
 /// next entry.
 #[test]
-fn snapshot_end_serves_as_prev_entry_for_append() {
+fn append_consistency_check_uses_last_snapshot_entry() {
     let mut stand = follower(&[]);
     stand.receive(2, 3, append(at(0, 0), entries(1, &[1, 1]), 2));
     stand.take_snapshot(2, b"state");
@@ -71,7 +71,7 @@ fn snapshot_end_serves_as_prev_entry_for_append() {
     stand.receive(2, 3, append(at(2, 1), entries(3, &[3]), 2));
     assert_eq!(stand.last_sent(), "n1@3 → n2 AppendEntriesReply durable=3 round=1");
     stand.take_snapshot(2, b"again");
-    assert!(stand.has_ignored(Ignored::BadSnapshot), "there is one as new");
+    assert!(stand.has_ignored_input(Ignored::BadSnapshot), "there is one as new");
     stand.receive(2, 4, vote_request(at(2, 1)));
     stand.advance(ELECTION_TIMEOUT);
     stand.receive(2, 4, vote_request(at(2, 1)));
@@ -101,13 +101,13 @@ fn snapshot_contains_configuration_at_last_index() {
     let mut stand = follower(&[]);
     let log = vec![
         entry(1, 1, ""),
-        config_entry(2, 1, joint(&[1, 4, 5], &[1, 2, 3])),
+        config_entry(2, 1, joint_membership(&[1, 4, 5], &[1, 2, 3])),
         config_entry(3, 1, voters(&[1, 4, 5])),
     ];
     stand.receive(2, 3, append(at(0, 0), log, 3));
     let base = |stand: &TestNode, index| stand.node.snapshot_base(LogIndex(index)).unwrap();
     assert_eq!(base(&stand, 1).membership, voters(&[1, 2, 3]));
-    assert_eq!(base(&stand, 2).membership, joint(&[1, 4, 5], &[1, 2, 3]));
+    assert_eq!(base(&stand, 2).membership, joint_membership(&[1, 4, 5], &[1, 2, 3]));
     assert_eq!(base(&stand, 2).membership_index, LogIndex(2));
     assert_eq!(base(&stand, 3).membership, voters(&[1, 4, 5]));
     stand.take_snapshot(2, b"state");
@@ -137,8 +137,8 @@ fn stored_snapshot_compacts_log_prefix() {
 
 /// §7: a leader also takes snapshots of entries of its own term, and stays the leader.
 #[test]
-fn leader_snapshots_own_term_and_keeps_leading() {
-    let mut stand = TestNode::leader_with(config(), voters(&[1, 2, 3]));
+fn leader_keeps_leading_after_taking_snapshot() {
+    let mut stand = TestNode::leader_with_config(config(), voters(&[1, 2, 3]));
     stand.propose(&["a", "b"]).unwrap();
     stand.receive_ack(2, 3);
     stand.take_snapshot(3, b"state");
@@ -198,7 +198,7 @@ fn snapshot_is_deferred_while_follower_fetches_one() {
     const ENTRY: u64 = 64;
     let mut config = config();
     config.snapshot_after_bytes = 2 * ENTRY;
-    let mut stand = TestNode::leader_with(config, voters(&[1, 2, 3]));
+    let mut stand = TestNode::leader_with_config(config, voters(&[1, 2, 3]));
     stand.receive_ack(2, 1);
     stand.take_snapshot(1, &[0; 3 * ENTRY as usize]);
     let round = stand.round;

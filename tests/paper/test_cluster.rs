@@ -86,7 +86,7 @@ impl TestCluster {
     /// The terms and ids of all nodes that lead.
     pub(crate) fn leaders(&self) -> Vec<(u64, u64)> {
         let leads = |(&id, stand): (&u64, &TestNode)| {
-            let (role, term) = stand.role();
+            let (role, term) = stand.role_and_term();
             (role == RoleKind::Leader).then_some((term, id))
         };
         self.stands.iter().filter_map(leads).collect()

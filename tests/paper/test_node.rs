@@ -70,11 +70,11 @@ impl TestNode {
 
     /// Node 1, the leader of term 1. All members have its first entry, which is committed.
     pub(crate) fn leader(ids: &[u64]) -> Self {
-        Self::leader_with(Config::new(n(1), 1), voters(ids))
+        Self::leader_with_config(Config::new(n(1), 1), voters(ids))
     }
 
     /// The same with this configuration and these members.
-    pub(crate) fn leader_with(config: Config, members: Membership) -> Self {
+    pub(crate) fn leader_with_config(config: Config, members: Membership) -> Self {
         let mut stand = Self::start(config, Restored::empty(members));
         stand.win_election();
         stand.receive_all_acks();
@@ -193,7 +193,7 @@ impl TestNode {
     pub(crate) fn become_candidate(&mut self) {
         self.fire_timer();
         for id in self.other_voters() {
-            if self.role().0 == RoleKind::PreCandidate {
+            if self.role_and_term().0 == RoleKind::PreCandidate {
                 self.receive_vote(id, true);
             }
         }
@@ -203,11 +203,11 @@ impl TestNode {
     pub(crate) fn win_election(&mut self) {
         self.become_candidate();
         for id in self.other_voters() {
-            if self.role().0 == RoleKind::Candidate {
+            if self.role_and_term().0 == RoleKind::Candidate {
                 self.receive_vote(id, true);
             }
         }
-        assert_eq!(self.role().0, RoleKind::Leader, "elected");
+        assert_eq!(self.role_and_term().0, RoleKind::Leader, "elected");
     }
 
     /// Reports as follower `from` that it has this leader's log on disk up to `durable`, and has
@@ -221,7 +221,7 @@ impl TestNode {
     pub(crate) fn receive_all_acks(&mut self) {
         let (members, own) = (self.node.status().membership, self.id());
         for id in members.nodes().map(NodeId::get).filter(|&id| id != own) {
-            if self.role().0 == RoleKind::Leader {
+            if self.role_and_term().0 == RoleKind::Leader {
                 self.receive_ack(id, self.node.status().last.index.0);
             }
         }
@@ -331,7 +331,7 @@ impl TestNode {
         let mut again = self.apply(restore, committed.drain_entries().collect());
         again |= !chunks.is_empty() || !incoming.is_empty();
         chunks.into_iter().for_each(|order| self.read_chunk(order));
-        incoming.into_iter().for_each(|order| self.store_incoming(order));
+        incoming.into_iter().for_each(|order| self.store_incoming_snapshot(order));
         if let Some(write) = write {
             again |= !self.stalled;
             self.writes.push_back(write);
@@ -385,7 +385,7 @@ impl TestNode {
         self.node.step(self.now, Input::ChunkRead { order, bytes });
     }
 
-    fn store_incoming(&mut self, order: Incoming) {
+    fn store_incoming_snapshot(&mut self, order: Incoming) {
         self.incoming.push(order.clone());
         let (id, more) = match order {
             Incoming::Begin(snapshot) => (snapshot.id(), Vec::new()),
@@ -414,17 +414,17 @@ impl TestNode {
         others.filter(|&id| membership.is_voter(n(id))).collect()
     }
 
-    pub(crate) fn role(&self) -> (RoleKind, u64) {
+    pub(crate) fn role_and_term(&self) -> (RoleKind, u64) {
         let (role, term) = self.node.role();
         (role, term.0)
     }
 
     pub(crate) fn term(&self) -> u64 {
-        self.role().1
+        self.role_and_term().1
     }
 
     pub(crate) fn is_leader(&self) -> bool {
-        self.role().0 == RoleKind::Leader
+        self.role_and_term().0 == RoleKind::Leader
     }
 
     pub(crate) fn voted_for(&self) -> Option<u64> {
@@ -483,7 +483,7 @@ impl TestNode {
     }
 
     /// Whether the node has ignored an input for this reason since the last call.
-    pub(crate) fn has_ignored(&mut self, expected: Ignored) -> bool {
+    pub(crate) fn has_ignored_input(&mut self, expected: Ignored) -> bool {
         let events = std::mem::take(&mut self.events);
         events.iter().any(|event| matches!(event, Event::Ignored { why, .. } if *why == expected))
     }

@@ -5,7 +5,9 @@ use raft_core::{
     TransferRefusal,
 };
 
-use crate::builders::{at, heartbeat, joint, n, transfer_vote_request, voters, with_learners};
+use crate::builders::{
+    at, heartbeat, joint_membership, n, transfer_vote_request, voters, with_learners,
+};
 use crate::test_cluster::TestCluster;
 use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
 
@@ -62,11 +64,11 @@ fn up_to_date_target_gets_timeout_now_immediately() {
 fn transfer_target_campaigns_immediately() {
     let mut stand = follower();
     stand.receive(2, 1, Message::TimeoutNow);
-    assert_eq!(stand.role(), (RoleKind::Candidate, 2));
+    assert_eq!(stand.role_and_term(), (RoleKind::Candidate, 2));
     assert_eq!(stand.voted_for(), Some(1));
     assert_eq!(stand.take_vote_requests(), [(BallotKind::Transfer, 2), (BallotKind::Transfer, 3)]);
     stand.receive_vote(3, true);
-    assert_eq!(stand.role(), (RoleKind::Leader, 2));
+    assert_eq!(stand.role_and_term(), (RoleKind::Leader, 2));
 }
 
 /// §3.10 with §4.2.3: voters that hear from the leader, and the leader itself, still vote for the
@@ -80,7 +82,7 @@ fn transfer_vote_is_granted_despite_live_leader() {
     old.transfer(Some(2)).unwrap();
     old.clear_output();
     old.receive(2, 2, transfer_vote_request(at(1, 1)));
-    assert_eq!((old.role(), old.voted_for()), ((RoleKind::Follower, 2), Some(2)));
+    assert_eq!((old.role_and_term(), old.voted_for()), ((RoleKind::Follower, 2), Some(2)));
 }
 
 /// §3.10: consent replaces no other rule: a server votes once in each term, and only for an
@@ -133,13 +135,13 @@ fn lost_timeout_now_is_resent() {
 fn stale_or_non_leader_timeout_now_is_ignored() {
     let mut stand = follower();
     stand.receive(3, 1, Message::TimeoutNow);
-    assert!(stand.has_ignored(Ignored::SecondLeader));
+    assert!(stand.has_ignored_input(Ignored::SecondLeader));
     stand.receive(2, 0, Message::TimeoutNow);
-    assert!(stand.has_ignored(Ignored::StaleTerm));
-    assert_eq!(stand.role(), (RoleKind::Follower, 1));
+    assert!(stand.has_ignored_input(Ignored::StaleTerm));
+    assert_eq!(stand.role_and_term(), (RoleKind::Follower, 1));
     let mut leads = leader();
     leads.receive(2, 1, Message::TimeoutNow);
-    assert!(leads.has_ignored(Ignored::StaleReply));
+    assert!(leads.has_ignored_input(Ignored::StaleReply));
     assert!(leads.is_leader());
 }
 
@@ -147,7 +149,7 @@ fn stale_or_non_leader_timeout_now_is_ignored() {
 #[test]
 fn transfer_target_must_be_responsive_voter() {
     let members = with_learners(&[1, 2, 3], &[4]);
-    let mut stand = TestNode::leader_with(Config::new(n(1), 1), members.clone());
+    let mut stand = TestNode::leader_with_config(Config::new(n(1), 1), members.clone());
     assert_eq!(stand.transfer(Some(4)), Err(TransferRefusal::NotAVoter));
     assert_eq!(stand.transfer(Some(9)), Err(TransferRefusal::NotAVoter));
     assert_eq!(stand.transfer(Some(1)), Err(TransferRefusal::AlreadyLeads));
@@ -161,8 +163,8 @@ fn transfer_target_must_be_responsive_voter() {
     let mut learner = TestNode::start(Config::new(n(4), 1), Restored::empty(members));
     learner.receive(1, 1, heartbeat(at(0, 0), 0));
     learner.receive(1, 1, Message::TimeoutNow);
-    assert!(learner.has_ignored(Ignored::CannotLead));
-    assert_eq!(learner.role(), (RoleKind::Follower, 1));
+    assert!(learner.has_ignored_input(Ignored::CannotLead));
+    assert_eq!(learner.role_and_term(), (RoleKind::Follower, 1));
 }
 
 /// In a joint phase (§6) the target must be in the new configuration, or it would have to step down
@@ -170,10 +172,10 @@ fn transfer_target_must_be_responsive_voter() {
 #[test]
 fn transfer_target_must_be_in_new_configuration() {
     let config = Config::new(n(1), 1);
-    let mut stand = TestNode::leader_with(config, with_learners(&[1, 2, 3], &[4]));
+    let mut stand = TestNode::leader_with_config(config, with_learners(&[1, 2, 3], &[4]));
     stand.change_members(&voters(&[1, 2, 4])).unwrap();
     stand.receive_ack(3, 2);
-    assert_eq!(stand.members(), joint(&[1, 2, 4], &[1, 2, 3]).to_string());
+    assert_eq!(stand.members(), joint_membership(&[1, 2, 4], &[1, 2, 3]).to_string());
     assert_eq!(stand.transfer(Some(3)), Err(TransferRefusal::NotAlive));
     assert_eq!(stand.transfer(None), Ok(2));
 }
@@ -194,7 +196,7 @@ fn default_transfer_target_has_longest_log() {
 fn transfer_revokes_leader_lease() {
     let mut config = Config::new(n(1), 1);
     config.lease_clock_drift_ppm = Some(0);
-    let mut stand = TestNode::leader_with(config, voters(&[1, 2, 3]));
+    let mut stand = TestNode::leader_with_config(config, voters(&[1, 2, 3]));
     stand.read(Consistency::Lease).unwrap();
     assert_eq!(stand.reads.len(), 1, "the lease holds");
     stand.transfer(Some(2)).unwrap();

@@ -5,13 +5,15 @@ use raft_core::{
     RoleKind,
 };
 
-use crate::builders::{append, at, config_entry, joint, n, vote_request, voters, with_learners};
+use crate::builders::{
+    append, at, config_entry, joint_membership, n, vote_request, voters, with_learners,
+};
 use crate::test_cluster::TestCluster;
 use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
 
 /// Node 1 leads three voters and the learners n4 and n5. All have the whole log.
 fn leader() -> TestNode {
-    TestNode::leader_with(Config::new(n(1), 1), with_learners(&[1, 2, 3], &[4, 5]))
+    TestNode::leader_with_config(Config::new(n(1), 1), with_learners(&[1, 2, 3], &[4, 5]))
 }
 
 /// §4.1: adding or removing one server needs no joint phase, because any two majorities share a
@@ -92,7 +94,7 @@ fn uncommitted_change_can_be_reverted_by_next_leader() {
     let mut stand = leader();
     let change = stand.change_members(&voters(&[1, 2, 3, 4])).unwrap();
     stand.advance(2 * ELECTION_TIMEOUT);
-    assert_eq!(stand.role().0, RoleKind::Follower, "nobody answered");
+    assert_eq!(stand.role_and_term().0, RoleKind::Follower, "nobody answered");
     stand.receive(2, 3, append(at(1, 1), crate::builders::entries(2, &[3]), 2));
     assert_eq!(stand.members(), with_learners(&[1, 2, 3], &[4, 5]).to_string());
     assert_eq!((stand.changes[0].change, stand.changes[0].fate), (change, Fate::Superseded));
@@ -201,11 +203,11 @@ fn change_without_live_quorum_is_rejected() {
 /// §4.2.1: it is also refused if the majority needs servers that lack most of the log, because
 /// nothing could be committed until they have caught up.
 #[test]
-fn change_whose_quorum_needs_lagging_voters_is_rejected() {
+fn membership_change_requires_caught_up_quorum() {
     let mut config = Config::new(n(1), 1);
     config.append_bytes_max = 100;
     config.inflight_bytes_max = 200;
-    let mut stand = TestNode::leader_with(config, with_learners(&[1, 2, 3], &[4, 5]));
+    let mut stand = TestNode::leader_with_config(config, with_learners(&[1, 2, 3], &[4, 5]));
     for index in 2..8 {
         stand.propose(&["a"]).unwrap();
         stand.receive_ack(2, index);
@@ -228,7 +230,7 @@ fn self_removing_leader_leads_until_commit() {
     assert_eq!((stand.commit_index(), stand.is_leader()), (1, true), "it does not count itself");
     stand.clear_output();
     stand.receive_ack(3, 2);
-    assert_eq!((stand.commit_index(), stand.role().0), (2, RoleKind::Follower));
+    assert_eq!((stand.commit_index(), stand.role_and_term().0), (2, RoleKind::Follower));
     assert_eq!(stand.take_sent_to(2).last().map(String::as_str), Some("TimeoutNow"));
     stand.advance(10 * ELECTION_TIMEOUT);
     assert_eq!(stand.take_vote_requests(), [], "and does not come back");
@@ -258,20 +260,24 @@ fn server_may_campaign_until_its_removal_commits() {
     let mut stand = TestNode::new(&[1, 2, 3]);
     stand.receive(2, 1, removal());
     stand.become_candidate();
-    assert_eq!(stand.role(), (RoleKind::Candidate, 2));
+    assert_eq!(stand.role_and_term(), (RoleKind::Candidate, 2));
     stand.receive_vote(3, true);
-    assert_eq!(stand.role().0, RoleKind::Candidate, "its own vote does not count");
+    assert_eq!(stand.role_and_term().0, RoleKind::Candidate, "its own vote does not count");
     stand.receive_vote(2, true);
-    assert_eq!(stand.role(), (RoleKind::Leader, 2));
+    assert_eq!(stand.role_and_term(), (RoleKind::Leader, 2));
     stand.receive_ack(2, 2);
     assert_eq!((stand.commit_index(), stand.is_leader()), (0, true), "nor does its own copy");
     stand.receive_ack(3, 2);
-    assert_eq!((stand.commit_index(), stand.role().0), (2, RoleKind::Follower), "its duty is done");
+    assert_eq!(
+        (stand.commit_index(), stand.role_and_term().0),
+        (2, RoleKind::Follower),
+        "its duty is done"
+    );
     let mut removed = TestNode::new(&[1, 2, 3]);
     removed.receive(2, 1, removal());
     removed.receive(2, 1, crate::builders::heartbeat(at(1, 1), 1));
     removed.advance(10 * ELECTION_TIMEOUT);
-    assert_eq!(removed.role(), (RoleKind::Follower, 1));
+    assert_eq!(removed.role_and_term(), (RoleKind::Follower, 1));
     assert_eq!(removed.take_vote_requests(), []);
 }
 
@@ -286,11 +292,11 @@ fn removed_server_vote_requests_are_ignored() {
         stand.receive(4, term, vote_request(at(1, 1)));
         follower.receive(4, term, vote_request(at(1, 1)));
         assert!(
-            stand.has_ignored(Ignored::LeaderIsAlive)
-                && follower.has_ignored(Ignored::LeaderIsAlive)
+            stand.has_ignored_input(Ignored::LeaderIsAlive)
+                && follower.has_ignored_input(Ignored::LeaderIsAlive)
         );
     }
-    assert_eq!((stand.role(), follower.term()), ((RoleKind::Leader, 1), 1));
+    assert_eq!((stand.role_and_term(), follower.term()), ((RoleKind::Leader, 1), 1));
 }
 
 /// §4.2.3: the leader informs removed servers for an election timeout after the commit, because one
@@ -337,9 +343,12 @@ fn leader_enters_and_leaves_joint_phase_automatically() {
 
 /// §4.3: a joint configuration is refused as the target of a change, and so is the current one.
 #[test]
-fn change_to_joint_or_current_configuration_is_rejected() {
+fn joint_or_unchanged_target_membership_is_rejected() {
     let mut stand = leader();
-    assert_eq!(stand.change_members(&joint(&[1, 2], &[1, 2, 3])), Err(ChangeRefusal::JointTarget));
+    assert_eq!(
+        stand.change_members(&joint_membership(&[1, 2], &[1, 2, 3])),
+        Err(ChangeRefusal::JointTarget)
+    );
     let same = with_learners(&[1, 2, 3], &[4, 5]);
     assert_eq!(stand.change_members(&same), Err(ChangeRefusal::NoChange));
     assert_eq!(Membership::new([]), Err(MembershipError::NoVoters));

@@ -7,7 +7,8 @@ use raft_core::{
 };
 
 use crate::builders::{
-    append, append_accepted, at, entries, heartbeat, joint, n, vote_request, voters, with_learners,
+    append, append_accepted, at, entries, heartbeat, joint_membership, n, vote_request, voters,
+    with_learners,
 };
 use crate::test_cluster::TestCluster;
 use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
@@ -56,7 +57,7 @@ fn reads_wait_for_commit_in_current_term() {
 /// §6.4, steps 2 and 4: a read is served at the commit index from the beginning of its round. Later
 /// commits do not delay it.
 #[test]
-fn read_is_served_at_commit_index_of_round_start() {
+fn read_index_is_commit_index_at_heartbeat_round_start() {
     let mut stand = TestNode::leader(&[1, 2, 3]);
     stand.propose(&["a"]).unwrap();
     stand.receive_ack(2, 2);
@@ -93,11 +94,11 @@ fn read_requires_fresh_heartbeat_round() {
 
 /// §6.4: an answer cannot confirm a round that has not begun.
 #[test]
-fn ack_for_future_round_confirms_no_read() {
+fn ack_for_unsent_heartbeat_does_not_confirm_read() {
     let mut stand = TestNode::leader(&[1, 2, 3]);
     let next = Round(stand.round.0 + 1);
     stand.receive(2, 1, append_accepted(1, 1, next));
-    assert!(stand.has_ignored(Ignored::BeyondLog));
+    assert!(stand.has_ignored_input(Ignored::BeyondLog));
     stand.read(Linearizable).unwrap();
     assert_eq!(stand.reads, []);
 }
@@ -122,7 +123,7 @@ fn pending_reads_share_heartbeat_round() {
 #[test]
 fn read_round_requires_quorum_of_voters() {
     let config = Config::new(n(1), 1);
-    let mut stand = TestNode::leader_with(config, with_learners(&[1, 2, 3], &[4, 5]));
+    let mut stand = TestNode::leader_with_config(config, with_learners(&[1, 2, 3], &[4, 5]));
     stand.read(Linearizable).unwrap();
     stand.receive_ack(4, 1);
     stand.receive_ack(5, 1);
@@ -130,7 +131,7 @@ fn read_round_requires_quorum_of_voters() {
     stand.receive_ack(2, 1);
     assert_eq!(stand.reads.len(), 1);
     stand.change_members(&voters(&[1, 4, 5])).unwrap();
-    assert_eq!(stand.members(), joint(&[1, 4, 5], &[1, 2, 3]).to_string());
+    assert_eq!(stand.members(), joint_membership(&[1, 4, 5], &[1, 2, 3]).to_string());
     stand.read(Linearizable).unwrap();
     stand.receive_ack(2, 1);
     stand.receive_ack(3, 1);
@@ -179,7 +180,7 @@ fn follower_read_requests_read_index_from_leader() {
     assert_eq!(stand.reads, [served_read(1, 7)]);
     assert_eq!(stand.take_sent(), ["n1@1 → n2 ReadIndex #2"]);
     stand.receive(2, 1, answer(1, 8));
-    assert!(stand.has_ignored(Ignored::StaleReply));
+    assert!(stand.has_ignored_input(Ignored::StaleReply));
     stand.receive(2, 1, answer(2, 9));
     assert_eq!(stand.reads, [served_read(1, 7), served_read(2, 9), served_read(3, 9)]);
 }
@@ -200,14 +201,14 @@ fn read_index_request_requires_heartbeat_round() {
     assert_eq!(stand.take_sent_to(3), ["ReadIndexReply #4 index=1"]);
 }
 
-fn request_confirms_config() -> Config {
+fn config_skipping_read_round() -> Config {
     let mut config = Config::new(n(1), 1);
     config.read_requests_confirm = true;
     config
 }
 
 /// Whether the leader gives an index without a round to this node, which asks in this term.
-fn replies_without_round(stand: &mut TestNode, from: u64, term: u64) -> bool {
+fn replies_without_heartbeat_round(stand: &mut TestNode, from: u64, term: u64) -> bool {
     let ticket = QuestionId { life: 9, number: 4 };
     stand.clear_output();
     stand.receive(from, term, Message::ReadIndex { ticket, lease: false });
@@ -216,32 +217,34 @@ fn replies_without_round(stand: &mut TestNode, from: u64, term: u64) -> bool {
 
 /// Beyond the thesis: a request replaces the round if its sender and the leader are a majority.
 #[test]
-fn read_index_skips_round_only_if_sender_completes_quorum() {
-    let mut four = TestNode::leader_with(request_confirms_config(), voters(&[1, 2, 3, 4]));
-    assert!(!replies_without_round(&mut four, 2, 1));
+fn read_index_skips_heartbeat_if_requester_completes_quorum() {
+    let mut four =
+        TestNode::leader_with_config(config_skipping_read_round(), voters(&[1, 2, 3, 4]));
+    assert!(!replies_without_heartbeat_round(&mut four, 2, 1));
     assert!(
-        !replies_without_round(&mut four, 3, 1),
+        !replies_without_heartbeat_round(&mut four, 3, 1),
         "the other request may be older than this read"
     );
     let mut stand =
-        TestNode::leader_with(request_confirms_config(), with_learners(&[1, 2, 3], &[4]));
+        TestNode::leader_with_config(config_skipping_read_round(), with_learners(&[1, 2, 3], &[4]));
     stand.read(Linearizable).unwrap();
-    assert!(replies_without_round(&mut stand, 3, 1));
+    assert!(replies_without_heartbeat_round(&mut stand, 3, 1));
     assert_eq!(stand.reads, [], "the request may be older than the leader's own read");
-    assert!(!replies_without_round(&mut stand, 4, 1), "a learner");
+    assert!(!replies_without_heartbeat_round(&mut stand, 4, 1), "a learner");
     stand.change_members(&voters(&[1, 2, 4])).unwrap();
-    let answered = [2, 3, 4].map(|from| replies_without_round(&mut stand, from, 1));
+    let answered = [2, 3, 4].map(|from| replies_without_heartbeat_round(&mut stand, from, 1));
     assert_eq!(answered, [true, false, false], "both majorities of a joint phase");
 }
 
 #[test]
-fn read_index_skips_round_only_in_same_term_after_commit() {
-    let mut stand = TestNode::start(request_confirms_config(), Restored::empty(voters(&[1, 2, 3])));
+fn read_index_fast_path_requires_current_term_and_commit() {
+    let mut stand =
+        TestNode::start(config_skipping_read_round(), Restored::empty(voters(&[1, 2, 3])));
     stand.win_election();
-    assert!(!replies_without_round(&mut stand, 3, 1), "the commit index is not known");
+    assert!(!replies_without_heartbeat_round(&mut stand, 3, 1), "the commit index is not known");
     stand.receive_ack(2, 1);
     assert_eq!(
-        [0, 1, 2].map(|term| replies_without_round(&mut stand, 2, term)),
+        [0, 1, 2].map(|term| replies_without_heartbeat_round(&mut stand, 2, term)),
         [false, true, false]
     );
 }
@@ -250,7 +253,8 @@ fn read_index_skips_round_only_in_same_term_after_commit() {
 /// its own.
 #[test]
 fn read_index_reply_commits_only_matched_entries() {
-    let mut stand = TestNode::start(request_confirms_config(), Restored::empty(voters(&[1, 2, 3])));
+    let mut stand =
+        TestNode::start(config_skipping_read_round(), Restored::empty(voters(&[1, 2, 3])));
     stand.receive(2, 1, append(at(0, 0), entries(1, &[1, 1]), 0));
     stand.receive(3, 2, heartbeat(at(1, 1), 0));
     stand.read(Linearizable).unwrap();
@@ -270,7 +274,7 @@ fn read_index_request_is_retried_and_rejected_by_non_leader() {
     assert_eq!(stand.take_sent(), ["n1@1 → n2 ReadIndex #1"]);
     let ticket = QuestionId { life: 77, number: 1 };
     stand.receive(2, 1, Message::ReadIndexReply { ticket, index: Some(LogIndex(0)) });
-    assert!(stand.has_ignored(Ignored::StaleReply));
+    assert!(stand.has_ignored_input(Ignored::StaleReply));
     stand.receive(3, 1, Message::ReadIndex { ticket, lease: false });
     assert_eq!(stand.take_sent(), ["n1@1 → n3 ReadIndexReply #1 refused"]);
     stand.receive(3, 2, heartbeat(at(0, 0), 0));
@@ -287,7 +291,7 @@ fn lease_read_requires_opt_in() {
     let mut stand = TestNode::leader(&[1, 2, 3]);
     stand.read(Lease).unwrap();
     assert_eq!(stand.reads, [], "not configured");
-    let mut stand = TestNode::leader_with(lease_config(0), voters(&[1, 2, 3]));
+    let mut stand = TestNode::leader_with_config(lease_config(0), voters(&[1, 2, 3]));
     stand.read(Linearizable).unwrap();
     assert_eq!(stand.reads, [], "not wanted");
     stand.read(Lease).unwrap();
@@ -298,7 +302,7 @@ fn lease_read_requires_opt_in() {
 /// reads that share it allow that.
 #[test]
 fn follower_lease_read_requires_opt_in() {
-    let mut stand = TestNode::leader_with(lease_config(0), voters(&[1, 2, 3]));
+    let mut stand = TestNode::leader_with_config(lease_config(0), voters(&[1, 2, 3]));
     for (number, lease) in [(1, false), (2, true)] {
         let ticket = QuestionId { life: 9, number };
         stand.clear_output();
@@ -334,7 +338,7 @@ fn leases_disable_fast_failover_when_leader_is_gone() {
         assert_eq!(stand.millis_until_timer() < ELECTION_TIMEOUT, !leases);
         stand.clear_output();
         stand.receive(3, 2, vote_request(at(0, 0)));
-        assert_eq!(stand.has_ignored(Ignored::LeaderIsAlive), leases);
+        assert_eq!(stand.has_ignored_input(Ignored::LeaderIsAlive), leases);
         assert_eq!(stand.voted_for(), (!leases).then_some(3));
     }
 }
@@ -345,7 +349,7 @@ fn leases_disable_fast_failover_when_leader_is_gone() {
 fn lease_starts_at_heartbeat_send_time() {
     // With a clock error of up to a tenth, the lease lasts 300 ms · 0.9 / 1.1 = 245.45 ms.
     for (drift, lasts) in [(0, ELECTION_TIMEOUT), (100_000, 246)] {
-        let mut stand = TestNode::leader_with(lease_config(drift), voters(&[1, 2, 3]));
+        let mut stand = TestNode::leader_with_config(lease_config(drift), voters(&[1, 2, 3]));
         stand.advance(HEARTBEAT);
         let round = stand.round;
         // The answer is slow: the next heartbeats have already been sent.
@@ -387,7 +391,7 @@ fn no_vote_is_granted_while_lease_may_hold() {
     let mut stand = TestNode::start(lease_config(0), disk);
     stand.advance(ELECTION_TIMEOUT - 1);
     stand.receive(3, 4, vote_request(at(9, 3)));
-    assert!(stand.has_ignored(Ignored::LeaderIsAlive));
+    assert!(stand.has_ignored_input(Ignored::LeaderIsAlive));
     assert_eq!((stand.term(), stand.voted_for()), (0, None));
     stand.receive(2, 1, heartbeat(at(0, 0), 0));
     stand.receive(3, 5, append_accepted(0, 0, Round(1)));
@@ -470,7 +474,7 @@ fn leader_without_quorum_steps_down() {
     }
     assert!(stand.is_leader());
     stand.advance(HEARTBEAT);
-    assert_eq!(stand.role(), (RoleKind::Follower, 1));
+    assert_eq!(stand.role_and_term(), (RoleKind::Follower, 1));
     assert!(stand.events.contains(&Event::QuorumLost { term: raft_core::Term(1) }));
 }
 

@@ -12,7 +12,7 @@ fn pre_candidate_does_not_increment_term() {
     let mut stand = TestNode::with_log(&[1, 2, 3], 4, &[1]);
     for _ in 0..10 {
         stand.fire_timer();
-        assert_eq!(stand.role(), (RoleKind::PreCandidate, 4));
+        assert_eq!(stand.role_and_term(), (RoleKind::PreCandidate, 4));
         let asked = stand.take_vote_requests();
         assert_eq!(asked, [(BallotKind::PreVote, 2), (BallotKind::PreVote, 3)]);
     }
@@ -27,9 +27,9 @@ fn pre_vote_majority_starts_election() {
         let mut stand = TestNode::new(&ids);
         stand.fire_timer();
         for id in 2..2 + needed {
-            assert_eq!(stand.role(), (RoleKind::PreCandidate, 0), "of {size}");
+            assert_eq!(stand.role_and_term(), (RoleKind::PreCandidate, 0), "of {size}");
             stand.receive_vote(id, true);
-            stand.receive_vote(id.min(2), stand.role().0 == RoleKind::PreCandidate);
+            stand.receive_vote(id.min(2), stand.role_and_term().0 == RoleKind::PreCandidate);
         }
         assert_eq!(stand.term(), 1, "of {size}");
     }
@@ -42,13 +42,13 @@ fn pre_votes_do_not_count_as_votes() {
     stand.fire_timer();
     let question = stand.ballot();
     stand.receive_vote(2, true);
-    assert_eq!(stand.role(), (RoleKind::Candidate, 1));
+    assert_eq!(stand.role_and_term(), (RoleKind::Candidate, 1));
     for id in [2, 3] {
         let ballot = question;
         stand.receive(id, 1, Message::RequestVoteReply { ballot, granted: true });
     }
-    assert_eq!(stand.role(), (RoleKind::Candidate, 1));
-    assert!(stand.has_ignored(Ignored::StaleReply));
+    assert_eq!(stand.role_and_term(), (RoleKind::Candidate, 1));
+    assert!(stand.has_ignored_input(Ignored::StaleReply));
 }
 
 /// §9.6: refusals do not count, and each voter counts once.
@@ -61,7 +61,7 @@ fn pre_votes_count_once_per_voter() {
         stand.receive_vote(3, false);
         stand.receive_vote(7, true);
     }
-    assert_eq!(stand.role().0, RoleKind::PreCandidate);
+    assert_eq!(stand.role_and_term().0, RoleKind::PreCandidate);
 }
 
 /// §9.6: a server grants a pre-vote to an up-to-date log if it has not heard from a leader for an
@@ -73,7 +73,7 @@ fn pre_vote_is_granted_without_live_leader() {
     stand.clear_output();
     stand.advance(ELECTION_TIMEOUT - 1);
     stand.receive(3, 1, pre_vote_request(at(0, 0)));
-    assert!(stand.has_ignored(Ignored::LeaderIsAlive));
+    assert!(stand.has_ignored_input(Ignored::LeaderIsAlive));
     assert_eq!(stand.take_sent(), [""; 0]);
     stand.advance(1);
     stand.receive(3, 1, pre_vote_request(at(0, 0)));
@@ -108,7 +108,7 @@ fn pre_vote_leaves_voter_state_unchanged() {
         ["n1@3 → n2 PreVoteReply granted", "n1@3 → n3 PreVoteReply granted"]
     );
     assert_eq!((stand.millis_until_timer(), &stand.disk), (timer, &disk));
-    assert_eq!((stand.role(), stand.voted_for()), ((RoleKind::Follower, 3), None));
+    assert_eq!((stand.role_and_term(), stand.voted_for()), ((RoleKind::Follower, 3), None));
 }
 
 /// §9.6: a pre-vote concerns the next term, so a vote in the current term does not prevent it.
@@ -133,7 +133,7 @@ fn stale_pre_candidate_adopts_current_term() {
     asker.fire_timer();
     let ballot = asker.ballot();
     asker.receive(2, 5, Message::RequestVoteReply { ballot, granted: false });
-    assert_eq!(asker.role(), (RoleKind::Follower, 5));
+    assert_eq!(asker.role_and_term(), (RoleKind::Follower, 5));
 }
 
 /// §9.6: candidates and pre-candidates answer each other, or two of them could wait forever.
@@ -144,7 +144,7 @@ fn pre_candidates_answer_each_other() {
     stand.clear_output();
     stand.receive(2, 0, pre_vote_request(at(0, 0)));
     assert_eq!(stand.take_sent(), ["n1@0 → n2 PreVoteReply granted"]);
-    assert_eq!(stand.role(), (RoleKind::PreCandidate, 0));
+    assert_eq!(stand.role_and_term(), (RoleKind::PreCandidate, 0));
 }
 
 /// §9.6: a leader does not answer requests for pre-votes.
@@ -153,9 +153,9 @@ fn leader_ignores_pre_vote_requests() {
     let mut stand = TestNode::leader(&[1, 2, 3]);
     stand.receive(2, 1, pre_vote_request(at(9, 1)));
     stand.receive(2, 8, pre_vote_request(at(9, 8)));
-    assert!(stand.has_ignored(Ignored::LeaderIsAlive));
+    assert!(stand.has_ignored_input(Ignored::LeaderIsAlive));
     assert_eq!(stand.take_sent(), [""; 0]);
-    assert_eq!(stand.role(), (RoleKind::Leader, 1));
+    assert_eq!(stand.role_and_term(), (RoleKind::Leader, 1));
 }
 
 /// §9.6: a pre-candidate that hears from the leader follows it again, in the same term.
@@ -164,11 +164,11 @@ fn pre_candidate_reverts_to_follower_on_leader_message() {
     let mut stand = TestNode::new(&[1, 2, 3]);
     stand.receive(2, 1, heartbeat(at(0, 0), 0));
     stand.fire_timer();
-    assert_eq!(stand.role(), (RoleKind::PreCandidate, 1));
+    assert_eq!(stand.role_and_term(), (RoleKind::PreCandidate, 1));
     stand.receive(2, 1, append(at(0, 0), entries(1, &[1]), 0));
-    assert_eq!((stand.role(), stand.leader_id()), ((RoleKind::Follower, 1), Some(2)));
+    assert_eq!((stand.role_and_term(), stand.leader_id()), ((RoleKind::Follower, 1), Some(2)));
     stand.receive_vote(3, true);
-    assert_eq!(stand.role(), (RoleKind::Follower, 1), "late answers start nothing");
+    assert_eq!(stand.role_and_term(), (RoleKind::Follower, 1), "late answers start nothing");
 }
 
 /// §9.6, the purpose of pre-votes: a server that was cut off returns without disturbing the others.
@@ -179,11 +179,11 @@ fn rejoining_server_does_not_disrupt_leader() {
     room.deliver_all();
     room.cut_off = vec![5];
     room.advance(20 * ELECTION_TIMEOUT);
-    assert_eq!(room.node(5).role(), (RoleKind::PreCandidate, 1));
+    assert_eq!(room.node(5).role_and_term(), (RoleKind::PreCandidate, 1));
     room.cut_off.clear();
     room.advance(4 * HEARTBEAT);
     assert_eq!(room.leaders(), [(1, 1)]);
-    assert_eq!(room.node(5).role(), (RoleKind::Follower, 1));
+    assert_eq!(room.node(5).role_and_term(), (RoleKind::Follower, 1));
 }
 
 /// §9.6 preserves liveness: without a leader, the next term has one within a few election timeouts.

@@ -78,64 +78,64 @@ fn model_check(configuration: impl Fn(Size) -> Configuration) {
 
 #[test]
 fn e1_elections_with_crashes_are_safe() {
-    model_check(configurations::e1_elections);
+    model_check(configurations::elections_scenario);
 }
 
 #[test]
 fn e2_replication_with_loss_and_torn_write_is_safe() {
-    model_check(configurations::e2_replication);
+    model_check(configurations::replication_scenario);
 }
 
 #[test]
 fn e3_joint_consensus_change_is_safe() {
-    model_check(configurations::e3_joint_change);
+    model_check(configurations::joint_consensus_scenario);
 }
 
 #[test]
 fn e4_snapshot_racing_with_log_is_safe() {
-    model_check(configurations::e4_snapshot);
+    model_check(configurations::snapshot_scenario);
 }
 
 #[test]
 fn e5_leadership_transfer_is_safe() {
-    model_check(configurations::e5_transfer);
+    model_check(configurations::leadership_transfer_scenario);
 }
 
 #[test]
 fn e6_reads_across_leader_change_are_fresh() {
-    model_check(configurations::e6_reads);
+    model_check(configurations::reads_scenario);
 }
 
 #[test]
-fn e6_reads_confirmed_by_request_are_fresh() {
-    model_check(configurations::e6_reads_confirmed_by_request);
+fn e6_follower_reads_without_heartbeat_round_are_fresh() {
+    model_check(configurations::reads_without_heartbeat_scenario);
 }
 
 #[test]
 fn e7_reordered_write_receipts_are_safe() {
-    model_check(configurations::e7_reordered_receipts);
+    model_check(configurations::reordered_writes_scenario);
 }
 
 #[test]
 fn e8_stale_reply_to_reelected_leader_is_safe() {
-    model_check(configurations::e8_reelected_leader);
+    model_check(configurations::reelected_leader_scenario);
 }
 
 #[test]
 fn e9_node_id_reuse_is_safe() {
-    model_check(configurations::e9_node_id_reuse);
+    model_check(configurations::node_id_reuse_scenario);
 }
 
 #[test]
 fn e10_return_of_replaced_node_is_safe() {
-    model_check(configurations::e10_return_of_replaced_node_is_safe);
+    model_check(configurations::replaced_node_returns_scenario);
 }
 
 /// Counted by number, the vote of the old node elects a leader that lacks a committed entry.
 #[test]
-fn e10_without_origin_check_breaks_election_safety() {
+fn e10_skipping_directory_id_check_breaks_election_safety() {
     let Configuration { mut cluster, prologue, .. } =
-        configurations::e10_return_of_replaced_node_is_safe(Size::Small);
+        configurations::replaced_node_returns_scenario(Size::Small);
     cluster.tells_origin = false;
     cluster.bounds.apply_overrides("proposal=0 read=0").expect("these are bounds");
     let broken = explore(&cluster, prologue).broken.expect("an invariant breaks");

@@ -72,8 +72,10 @@ pub(crate) fn trials() -> Vec<Trial> {
             Box::pin(pages_pass_axe_accessibility_checks(page, cluster))
         }),
         any_trial(
-            "fault_buttons_lose_no_scores",
-            Test::OfLauncher(|page, url| Box::pin(fault_buttons_lose_no_scores(page, url))),
+            "faults_injected_from_ui_lose_no_scores",
+            Test::OfLauncher(|page, url| {
+                Box::pin(faults_injected_from_ui_lose_no_scores(page, url))
+            }),
         ),
     ]
 }
@@ -216,8 +218,8 @@ async fn ranking_updates_live_with_other_clients_scores(
     cluster: &mut Cluster,
 ) -> Result<()> {
     let others = Client::new();
-    others.add_score(cluster.address(), &new_vote("alice", 2)).await?;
-    others.add_score(cluster.address(), &new_vote("bob", 1)).await?;
+    others.add_score(cluster.balancer_address(), &new_vote("alice", 2)).await?;
+    others.add_score(cluster.balancer_address(), &new_vote("bob", 1)).await?;
     page.open(&cluster.url()).await?;
     page.wait_for("#rows > [data-player=alice]:first-child").await?;
     page.watch_rows().await?;
@@ -231,7 +233,7 @@ async fn ranking_updates_live_with_other_clients_scores(
     for id in cluster.ids().collect::<Vec<_>>() {
         cluster.kill(id).await?;
         let zoe = Vote { key: Some(format!("zoe-{id}")), ..new_vote("zoe", 10) };
-        while others.add_score(cluster.address(), &zoe).await? != Outcome::Acknowledged {}
+        while others.add_score(cluster.balancer_address(), &zoe).await? != Outcome::Acknowledged {}
         page.wait_for(&format!("#rows > [data-player=zoe][data-score='{}']", 10 * id)).await?;
         cluster.restart(id)?;
         page.wait_for("#status[data-state=live]:not([data-partial])").await?;
@@ -247,13 +249,13 @@ fn new_vote(player: &str, score: i64) -> Vote {
 /// Scores from before a season do not count in it, and the browser's back button leaves it.
 async fn season_has_separate_ranking(page: &Page, cluster: &mut Cluster) -> Result<()> {
     let others = Client::new();
-    others.add_score(cluster.address(), &new_vote("alice", 10)).await?;
+    others.add_score(cluster.balancer_address(), &new_vote("alice", 10)).await?;
     let season = json!({ "season": "Cup" });
     let board = "/v1/boards/default";
     let (status, answer) =
-        others.write(cluster.address(), "PATCH", board, "season", &season).await?;
+        others.write(cluster.balancer_address(), "PATCH", board, "season", &season).await?;
     assert!(status.is_success(), "{answer}");
-    others.add_score(cluster.address(), &new_vote("bob", 3)).await?;
+    others.add_score(cluster.balancer_address(), &new_vote("bob", 3)).await?;
 
     page.open(&cluster.url()).await?;
     page.wait_for("#rows[data-state=live] > [data-player=bob][data-rank='2']").await?;
@@ -261,7 +263,7 @@ async fn season_has_separate_ranking(page: &Page, cluster: &mut Cluster) -> Resu
     page.click("#seasons a[href$='season=current']").await?;
     page.wait_for("#rows[data-state=live] > [data-player=bob][data-rank='1']").await?;
     page.expect_players(&["bob"]).await?;
-    others.add_score(cluster.address(), &new_vote("alice", 4)).await?;
+    others.add_score(cluster.balancer_address(), &new_vote("alice", 4)).await?;
     page.wait_for("#rows > [data-player=alice][data-rank='1'][data-score='4']").await?;
     page.go_back().await?;
     page.wait_for("#rows[data-state=live] > [data-player=alice][data-score='14']").await
@@ -276,8 +278,9 @@ async fn race_shows_times_display_names_and_sealed_season(
     let writes = AtomicU32::new(0);
     let write = async |method: &str, path: &str, body: serde_json::Value| -> Result<()> {
         let key = writes.fetch_add(1, Ordering::Relaxed).to_string();
-        let (status, answer) =
-            others.write(cluster.address(), method, &format!("/v1/{path}"), &key, &body).await?;
+        let (status, answer) = others
+            .write(cluster.balancer_address(), method, &format!("/v1/{path}"), &key, &body)
+            .await?;
         if status.is_success() { Ok(()) } else { Err(format!("{method} {path}: {answer}").into()) }
     };
     let rules = json!({
@@ -374,7 +377,7 @@ async fn pages_work_with_keyboard_only(page: &Page, cluster: &mut Cluster) -> Re
 
 /// axe finds no accessibility problem on either page, light or dark.
 async fn pages_pass_axe_accessibility_checks(page: &Page, cluster: &mut Cluster) -> Result<()> {
-    let axe = match axe::script() {
+    let axe = match axe::cached_axe_script() {
         Ok(axe) => axe,
         Err(missing) => {
             eprintln!("not asked what keeps people out: {missing}");
@@ -401,7 +404,7 @@ async fn pages_pass_axe_accessibility_checks(page: &Page, cluster: &mut Cluster)
 
 /// The steps of a visitor of `leaderboard cluster`: start the load, kill the leader, cut off the next one,
 /// pause the third, all by button, and read the score.
-async fn fault_buttons_lose_no_scores(page: &Page, url: &str) -> Result<()> {
+async fn faults_injected_from_ui_lose_no_scores(page: &Page, url: &str) -> Result<()> {
     page.open(&format!("{url}cluster")).await?;
     page.wait_for("[data-node][data-state=leader]").await?;
     page.click("#load").await?;
@@ -431,7 +434,7 @@ async fn fault_buttons_lose_no_scores(page: &Page, url: &str) -> Result<()> {
     page.wait_for("#drill[data-writes=false][data-compared=true][data-lost='0'][data-doubled='0']")
         .await?;
     page.wait_for("#drill-refused:empty").await?;
-    match axe::script() {
+    match axe::cached_axe_script() {
         Ok(axe) => page.check_accessibility(&axe).await,
         Err(_) => Ok(()), // Another test reports that axe is missing.
     }

@@ -56,15 +56,19 @@ pub(crate) fn trials() -> Vec<Trial> {
         }),
         Trial::test("docs::link_targets_exist", {
             let pages = pages.clone();
-            move || Ok(links::check(&pages)?)
+            move || Ok(links::check_all_links(&pages)?)
         }),
         Trial::test("docs::benchmark_figures_are_not_duplicated", {
             let pages = pages.clone();
-            move || Ok(figures::check(&pages)?)
+            move || Ok(figures::check_figures_not_repeated(&pages)?)
         }),
-        Trial::test("docs::command_reference_is_up_to_date", || Ok(reference::check()?)),
-        Trial::test("docs::route_table_is_up_to_date", || Ok(routes::check()?)),
-        Trial::test("docs::alerts_and_dashboard_use_existing_metrics", || Ok(monitoring::check()?)),
+        Trial::test("docs::command_reference_is_up_to_date", || {
+            Ok(reference::check_command_reference()?)
+        }),
+        Trial::test("docs::route_table_is_up_to_date", || Ok(routes::check_route_table()?)),
+        Trial::test("docs::alerts_and_dashboard_use_existing_metrics", || {
+            Ok(monitoring::check_alerts_and_dashboard()?)
+        }),
     ];
     trials.extend(trouble::trials());
     trials.push(monitoring::promtool_trial());

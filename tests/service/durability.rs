@@ -59,7 +59,7 @@ async fn failed_sync_terminates_node(keep: &Path) -> Result<()> {
     let calls = format!("{SOCKET_CALLS},{}", order::CALLS);
     // The 25th call in each thread; only the thread that writes the log makes so many.
     let inject = ["-e", "inject=fdatasync:error=EIO:when=25"];
-    let under = |_| strace::command(&trace, &calls, &inject);
+    let under = |_| strace::strace_command_line(&trace, &calls, &inject);
     let mut cluster = Cluster::start_with_prefix(keep, 1, under).await?;
     let client = Client::new();
     let mut acknowledged = 0;
@@ -94,7 +94,7 @@ async fn failed_sync_terminates_node(keep: &Path) -> Result<()> {
     if let Some(again) = calls
         .iter()
         .filter(later)
-        .find(|call| call.name == "fdatasync" && call.file() == failed.file())
+        .find(|call| call.name == "fdatasync" && call.fd_path() == failed.fd_path())
     {
         return Err(format!("synced again after the failure: {again:?}").into());
     }
@@ -114,7 +114,7 @@ async fn response_waits_for_sync_on_both_nodes(keep: &Path) -> Result<()> {
     const VOTES: usize = 100;
     let trace = |id| keep.join(format!("trace-{id}"));
     let calls = format!("{SOCKET_CALLS},{}", order::CALLS);
-    let under = |id| strace::command(&trace(id), &calls, &[]);
+    let under = |id| strace::strace_command_line(&trace(id), &calls, &[]);
     let mut cluster = Cluster::start_with_prefix(keep, 2, under).await?;
     let client = Client::new();
     let mut acknowledged = 0;
@@ -138,7 +138,8 @@ async fn response_waits_for_sync_on_both_nodes(keep: &Path) -> Result<()> {
         }
         traces.push(strace::parse(&std::fs::read_to_string(trace(id))?));
     }
-    let disks: Vec<_> = traces.iter().map(|calls| order::changes(calls)).collect();
+    let disks: Vec<_> =
+        traces.iter().map(|calls| order::segment_changes_from_trace(calls)).collect();
     let mut answers = 0;
     for calls in &traces {
         answers += check_synced_before_response(calls, &disks)?;
@@ -174,9 +175,9 @@ fn ok_responses(calls: &[Call]) -> Vec<(u64, &Call)> {
     let mut asked = BTreeMap::new();
     for call in calls {
         if call.first_quoted_arg().starts_with("POST /add_vote") {
-            asked.insert(call.file(), call.ended);
+            asked.insert(call.fd_path(), call.ended);
         } else if call.first_quoted_arg().starts_with("HTTP/1.1 ")
-            && let Some(asked) = asked.remove(call.file())
+            && let Some(asked) = asked.remove(call.fd_path())
             && call.first_quoted_arg().starts_with("HTTP/1.1 200")
         {
             answers.push((asked, call));

@@ -57,8 +57,8 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial("data_directory_rejects_second_node", |cluster, keep| {
             Box::pin(refusals::data_directory_rejects_second_node(cluster, keep))
         }),
-        trial("damaged_log_is_repaired_but_lost_vote_is_fatal", |cluster, keep| {
-            Box::pin(refusals::damaged_log_is_repaired_but_lost_vote_is_fatal(cluster, keep))
+        trial("damaged_log_is_repaired_but_lost_hard_state_is_fatal", |cluster, keep| {
+            Box::pin(refusals::damaged_log_is_repaired_but_lost_hard_state_is_fatal(cluster, keep))
         }),
         trial("garbage_connection_flood_keeps_memory_bounded", |cluster, keep| {
             Box::pin(refusals::garbage_connection_flood_keeps_memory_bounded(cluster, keep))
@@ -68,12 +68,14 @@ pub(crate) fn trials() -> Vec<Trial> {
         }),
     ];
     if clocks::find_libfaketime().is_some() || must_not_skip() {
-        trials.push(crate::trial(GROUP, "one_fast_clock_does_not_advance_day", |keep| {
-            Box::pin(clocks::one_fast_clock_does_not_advance_day(keep))
+        trials.push(crate::trial(GROUP, "one_fast_clock_does_not_advance_cluster_date", |keep| {
+            Box::pin(clocks::one_fast_clock_does_not_advance_cluster_date(keep))
         }));
-        trials.push(crate::trial(GROUP, "reset_time_recovers_from_all_clocks_ahead", |keep| {
-            Box::pin(clocks::reset_time_recovers_from_all_clocks_ahead(keep))
-        }));
+        trials.push(crate::trial(
+            GROUP,
+            "time_reset_recovers_from_cluster_wide_clock_jump",
+            |keep| Box::pin(clocks::time_reset_recovers_from_cluster_wide_clock_jump(keep)),
+        ));
     } else {
         eprintln!(
             "tests of clocks skipped: libfaketime is missing (LEADERBOARD_NO_SKIP=1 forbids it)"

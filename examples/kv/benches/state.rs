@@ -71,15 +71,15 @@ async fn main() -> Result<(), Box<dyn Error>> {
     println!("{gibibytes} GiB in values of {VALUE_BYTES} bytes, one node");
     if !only("memory") {
         let open = |dir: &Path| Store::open(&dir.join("state.redb"));
-        measure("disk", gibibytes, open).await?;
+        measure_writes_and_restart("disk", gibibytes, open).await?;
     }
     if !only("disk") {
-        measure("memory", gibibytes, |_| Ok(MemoryStore::default())).await?;
+        measure_writes_and_restart("memory", gibibytes, |_| Ok(MemoryStore::default())).await?;
     }
     Ok(())
 }
 
-async fn measure<S: StateMachine>(
+async fn measure_writes_and_restart<S: StateMachine>(
     kind: &str,
     gibibytes: u64,
     open: impl Fn(&Path) -> Result<S, RestoreError>,

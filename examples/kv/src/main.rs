@@ -77,15 +77,15 @@ async fn run(options: Options) -> Result<(), Box<dyn Error + Send + Sync>> {
     let (node, task) = raft_grpc::start(config, Store::open(&data.join("state.redb"))?).await?;
 
     let add = move |State(node): Node, Path(number): Path<u64>| async move {
-        let id = NodeId::new(number).ok_or_else(invalid_id)?;
+        let id = NodeId::new(number).ok_or_else(invalid_id_error)?;
         let address = raft(id).map_err(|why| (StatusCode::BAD_REQUEST, why))?;
-        node.add_member(id, &address.to_string(), MINUTE).await.map_err(unavailable)?;
-        node.promote(id, MINUTE).await.map_err(unavailable)?;
+        node.add_member(id, &address.to_string(), MINUTE).await.map_err(unavailable_error)?;
+        node.promote(id, MINUTE).await.map_err(unavailable_error)?;
         HttpResult::Ok(Vec::new())
     };
     let routes = Router::new()
         .route("/keys/{key}", get(read).put(write).delete(delete))
-        .route("/members/{id}", post(add).delete(remove))
+        .route("/members/{id}", post(add).delete(remove_member))
         .route("/status", get(status))
         .route("/metrics", get(|| async move { metrics.render() }))
         .with_state(node.clone());
@@ -110,12 +110,12 @@ fn address_of(address: IpAddr, base: u16, id: NodeId) -> Result<SocketAddr, Stri
 }
 
 async fn status(State(node): Node) -> Result<String, (StatusCode, String)> {
-    serde_json::to_string_pretty(&node.status()).map_err(unavailable)
+    serde_json::to_string_pretty(&node.status()).map_err(unavailable_error)
 }
 
 async fn read(State(node): Node, Path(key): Path<String>) -> HttpResult {
     let value = node.query(Consistency::Linearizable, |store| store.get(&key)).await;
-    let value = value.map_err(unavailable)?.map_err(unavailable)?;
+    let value = value.map_err(unavailable_error)?.map_err(unavailable_error)?;
     value.ok_or((StatusCode::NOT_FOUND, "there is no such key\n".to_owned()))
 }
 
@@ -128,18 +128,18 @@ async fn delete(State(node): Node, Path(key): Path<String>) -> HttpResult {
 }
 
 async fn propose(node: RaftHandle<Store>, command: Vec<u8>) -> HttpResult {
-    node.propose(command.into()).await.map(|_| Vec::new()).map_err(unavailable)
+    node.propose(command.into()).await.map(|_| Vec::new()).map_err(unavailable_error)
 }
 
-async fn remove(State(node): Node, Path(id): Path<u64>) -> HttpResult {
-    let id = NodeId::new(id).ok_or_else(invalid_id)?;
-    node.remove_member(id, MINUTE).await.map(|()| Vec::new()).map_err(unavailable)
+async fn remove_member(State(node): Node, Path(id): Path<u64>) -> HttpResult {
+    let id = NodeId::new(id).ok_or_else(invalid_id_error)?;
+    node.remove_member(id, MINUTE).await.map(|()| Vec::new()).map_err(unavailable_error)
 }
 
-fn unavailable(why: impl std::fmt::Display) -> (StatusCode, String) {
+fn unavailable_error(why: impl std::fmt::Display) -> (StatusCode, String) {
     (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n"))
 }
 
-fn invalid_id() -> (StatusCode, String) {
+fn invalid_id_error() -> (StatusCode, String) {
     (StatusCode::BAD_REQUEST, "ids begin at 1\n".to_owned())
 }

@@ -104,7 +104,7 @@ impl Store {
         Ok(values.get(key.as_bytes())?.map(|value| value.value().to_vec()))
     }
 
-    fn position(&self) -> Result<LogPosition, RestoreError> {
+    fn read_position(&self) -> Result<LogPosition, RestoreError> {
         let saved = self.database.begin_read()?.open_table(SAVED)?;
         let saved = saved.get(())?.map(|saved| saved.value());
         Ok(saved.map_or(LogPosition::ZERO, |(index, term)| {
@@ -112,7 +112,7 @@ impl Store {
         }))
     }
 
-    fn save(&self, applied: LogPosition, is_synced: bool) -> Result<(), RestoreError> {
+    fn commit_batch(&self, applied: LogPosition, is_synced: bool) -> Result<(), RestoreError> {
         let mut change = begin_durable_write(&self.database)?;
         if !is_synced {
             change.set_quick_repair(false);
@@ -158,7 +158,7 @@ impl StateMachine for Store {
         // The log has the commands already, so most batches need no sync of their own.
         self.unsynced += bytes;
         let is_due = self.unsynced >= UNSYNCED_MAX;
-        self.save(applied, is_due).map_err(io::Error::other)?;
+        self.commit_batch(applied, is_due).map_err(io::Error::other)?;
         self.batch.clear();
         if is_due {
             self.unsynced = 0;
@@ -169,7 +169,7 @@ impl StateMachine for Store {
     fn sync(&self) -> Option<SyncState> {
         let store = self.clone_handle();
         let sync = move || -> Result<_, RestoreError> {
-            let saved = store.position()?;
+            let saved = store.read_position()?;
             // An empty change syncs all earlier ones as well.
             begin_durable_write(&store.database)?.commit()?;
             Ok(saved)
@@ -178,7 +178,7 @@ impl StateMachine for Store {
     }
 
     fn try_saved(&self) -> io::Result<LogPosition> {
-        self.position().map_err(io::Error::other)
+        self.read_position().map_err(io::Error::other)
     }
 
     fn save_cluster(&mut self, cluster: DirectoryId) -> io::Result<()> {

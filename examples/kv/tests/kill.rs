@@ -20,7 +20,7 @@ impl Drop for Node {
 }
 
 /// An address of the loopback network for this test alone, so that its ports are free.
-fn address() -> String {
+fn private_loopback_ip() -> String {
     let id = std::process::id();
     format!("127.{}.{}.{}", 100 + (id >> 16) % 100, (id >> 8) % 256, 1 + id % 254)
 }
@@ -28,19 +28,19 @@ fn address() -> String {
 /// The tests share the ports, so they take turns.
 static PORTS: Mutex<()> = Mutex::new(());
 
-fn command(id: u64, data: &Path) -> Command {
+fn node_command(id: u64, data: &Path) -> Command {
     let mut kv = Command::new(env!("CARGO_BIN_EXE_kv"));
-    kv.args(["--id", &id.to_string(), "--address", &address(), "--data"]).arg(data);
+    kv.args(["--id", &id.to_string(), "--address", &private_loopback_ip(), "--data"]).arg(data);
     kv
 }
 
 fn start(id: u64, data: &Path) -> Node {
-    Node(command(id, data).stderr(Stdio::null()).spawn().unwrap())
+    Node(node_command(id, data).stderr(Stdio::null()).spawn().unwrap())
 }
 
 /// The status and the body of the answer, if there is one.
 fn request(id: u64, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
-    let mut stream = TcpStream::connect((address(), 9000 + id as u16)).ok()?;
+    let mut stream = TcpStream::connect((private_loopback_ip(), 9000 + id as u16)).ok()?;
     stream.set_read_timeout(Some(Duration::from_secs(10))).ok()?;
     let length = body.len();
     write!(
@@ -140,7 +140,7 @@ fn start_with_database_of_another_cluster_is_refused() {
     }
     let database = |data: &tempfile::TempDir| data.path().join("n3/state.redb");
     std::fs::copy(database(&theirs), database(&ours)).unwrap();
-    let mut node = Node(command(3, ours.path()).stderr(Stdio::piped()).spawn().unwrap());
+    let mut node = Node(node_command(3, ours.path()).stderr(Stdio::piped()).spawn().unwrap());
     let said = BufReader::new(node.0.stderr.take().unwrap()).lines().map(Result::unwrap);
     let mut ends = said.filter(|line| line.starts_with("kv:") || line.contains("listening"));
     let last = ends.next().unwrap();

@@ -7,7 +7,7 @@ use clap::{CommandFactory as _, FromArgMatches as _};
 use leaderboard_app_tools::exit::{BAD_USAGE, Failure};
 use leaderboard_app_tools::output::console;
 
-use super::{Cli, Command, parse_with, run_async, variables};
+use super::{Cli, Command, parse_with_definition, run_async, variables};
 
 /// How an embedded command has ended.
 #[derive(Clone, Debug)]
@@ -58,7 +58,7 @@ fn parse(args: Vec<String>) -> Result<Cli, clap::Error> {
     let args = args.into_iter().map(OsString::from);
     let args: Vec<_> = std::iter::once("leaderboard".into()).chain(args).collect();
     if changes_defaults {
-        return parse_with(cli_definition(), &args);
+        return parse_with_definition(cli_definition(), &args);
     }
     Cli::from_arg_matches(&PARSER.with_borrow_mut(|parser| parser.try_get_matches_from_mut(args))?)
 }

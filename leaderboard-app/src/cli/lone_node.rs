@@ -8,7 +8,7 @@ use leaderboard_app_tools::data_home::data_dir;
 
 /// The same command with defaults for a node that is told neither its number nor the members. One that is told only
 /// one of these may belong to a cluster, so the other is required.
-pub(super) fn with_defaults(command: Command, args: &[OsString]) -> Command {
+pub(super) fn with_single_node_defaults(command: Command, args: &[OsString]) -> Command {
     // Mistakes in the arguments are reported when they are parsed for good.
     let found = command.clone().ignore_errors(true).try_get_matches_from(args).ok();
     let Some(node) = found.as_ref().and_then(|found| found.subcommand_matches("node")) else {
@@ -36,7 +36,9 @@ pub(super) fn with_defaults(command: Command, args: &[OsString]) -> Command {
             }
             "data_dir" => or_required(arg, data_dir(&format!("node-{id}")).map(Into::into)),
             // The nodes that join it later tell each other where it is.
-            "advertise" if is_alone && is_reachable(&raft) => arg.default_value(raft.clone()),
+            "advertise" if is_alone && is_advertisable_address(&raft) => {
+                arg.default_value(raft.clone())
+            }
             _ => arg,
         })
     })
@@ -54,7 +56,7 @@ fn with_nonzero_port(listen: &str) -> String {
 }
 
 /// Whether others can connect to the address at which this node listens.
-fn is_reachable(listen: &str) -> bool {
+fn is_advertisable_address(listen: &str) -> bool {
     let address = listen.parse::<SocketAddr>();
     address
         .map_or(!listen.is_empty(), |address| !address.ip().is_unspecified() && address.port() != 0)

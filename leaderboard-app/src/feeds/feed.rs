@@ -79,46 +79,52 @@ impl Step {
 
     /// The next step, with a changed list. The old list was valid at least up to `looked`. `None`
     /// if nothing has changed.
-    fn next(&self, looked: LogIndex, index: LogIndex, list: TopList) -> Option<Self> {
+    fn next_if_changed(&self, looked: LogIndex, index: LogIndex, list: TopList) -> Option<Self> {
         let mut next = Self { from: self.since..=looked, ..Self::initial(index, list) };
         let (before, after) = (&self.list, &next.list);
-        next.message = match ResyncReason::between(&before.origin, &after.origin) {
-            Some(why) => next.resync(why),
+        next.message = match ResyncReason::from_ranking_change(&before.origin, &after.origin) {
+            Some(why) => next.resync_message(why),
             None if before == after => return None,
             // A delta finds rows by name, and a sealed season may have rows without one.
-            None if before.origin != after.origin || after.origin.is_sealed() => next.snapshot(),
-            None => messages::delta(index, &delta::diff(before.places(), &after.lines)?).into(),
+            None if before.origin != after.origin || after.origin.is_sealed() => {
+                next.snapshot_message()
+            }
+            None => messages::encode_delta(
+                index,
+                &delta::diff(before.player_sort_keys(), &after.lines)?,
+            )
+            .into(),
         };
         Some(next)
     }
 
     /// The next step, with an unchanged list.
-    fn bookmark(&self, looked: LogIndex, leader: Option<NodeId>) -> Self {
+    fn next_unchanged(&self, looked: LogIndex, leader: Option<NodeId>) -> Self {
         Self {
             from: self.since..=looked,
             since: self.since,
             index: looked,
             list: Arc::clone(&self.list),
-            message: messages::bookmark(looked, leader).into(),
+            message: messages::encode_bookmark(looked, leader).into(),
             snapshot: OnceLock::new(),
             is_last: false,
         }
     }
 
     /// The last step.
-    fn terminal(&self, message: Bytes) -> Self {
-        Self { message, is_last: true, ..self.bookmark(self.index, None) }
+    fn with_final_message(&self, message: Bytes) -> Self {
+        Self { message, is_last: true, ..self.next_unchanged(self.index, None) }
     }
 
     /// The whole list, for clients that have none.
-    fn snapshot(&self) -> Bytes {
-        let write = || messages::snapshot(self.index, &self.list).into();
+    fn snapshot_message(&self) -> Bytes {
+        let write = || messages::encode_snapshot(self.index, &self.list).into();
         self.snapshot.get_or_init(write).clone()
     }
 
     /// The whole list, for clients whose list cannot be updated.
-    fn resync(&self, why: ResyncReason) -> Bytes {
-        [&messages::resync(why)[..], &self.snapshot()].concat().into()
+    fn resync_message(&self, why: ResyncReason) -> Bytes {
+        [&messages::encode_resync(why)[..], &self.snapshot_message()].concat().into()
     }
 }
 
@@ -146,7 +152,7 @@ impl Feed {
         raft: RaftHandle<Leaderboard>,
         state: &State<'_>,
     ) -> Result<Self, NotFound> {
-        let (origin, scores) = wanted.find(state)?;
+        let (origin, scores) = wanted.find_ranking(state)?;
         let (index, list) = (state.applied().index, TopList::from_scores(origin, scores, &wanted));
         Ok(Self {
             wanted,
@@ -205,14 +211,15 @@ impl Feed {
             {
                 Ok(Ok(told)) => told,
                 Ok(Err(missing)) => {
-                    let why = messages::resync(missing.into());
+                    let why = messages::encode_resync(missing.into());
                     return self.publish_final(why.into());
                 }
                 // The state machine hangs or has failed. The clients continue at another node.
                 Err(_) => return,
             };
             if is_due && !told {
-                let step = self.latest_step().bookmark(*self.looked.borrow(), self.raft.leader());
+                let step =
+                    self.latest_step().next_unchanged(*self.looked.borrow(), self.raft.leader());
                 self.step.send_replace(Arc::new(step));
             }
             let now = Instant::now();
@@ -240,7 +247,7 @@ impl Feed {
     ) -> Result<bool, NotFound> {
         let before = self.latest_step();
         let (index, list) = {
-            let (origin, scores) = self.wanted.find(&state)?;
+            let (origin, scores) = self.wanted.find_ranking(&state)?;
             let had = digest.replace(scores.digest());
             let is_same = had == *digest && origin == before.list.origin;
             let list = (!is_same).then(|| TopList::from_scores(origin, scores, &self.wanted));
@@ -248,7 +255,7 @@ impl Feed {
         };
         drop(state);
         let looked = *self.looked.borrow();
-        let step = list.and_then(|list| before.next(looked, index, list));
+        let step = list.and_then(|list| before.next_if_changed(looked, index, list));
         let told = step.map(|step| self.step.send_replace(Arc::new(step))).is_some();
         // After the step, for tasks that wait for it.
         self.looked.send_replace(index);
@@ -260,31 +267,37 @@ impl Feed {
         self.step.send_if_modified(|step| {
             let goes_on = !step.is_last;
             if goes_on {
-                *step = Arc::new(step.terminal(message));
+                *step = Arc::new(step.with_final_message(message));
             }
             goes_on
         });
     }
 
     /// The message that brings a client to this step. `None` if it needs none yet.
-    pub(crate) async fn message_for(&self, had: ResumePoint, step: &Step) -> Option<Bytes> {
+    pub(crate) async fn message_for_subscriber(
+        &self,
+        had: ResumePoint,
+        step: &Step,
+    ) -> Option<Bytes> {
         Some(match had {
             _ if step.is_last => step.message.clone(),
-            ResumePoint::Nothing => step.snapshot(),
-            ResumePoint::Impossible => step.resync(ResyncReason::TooOld),
+            ResumePoint::Nothing => step.snapshot_message(),
+            ResumePoint::Impossible => step.resync_message(ResyncReason::TooOld),
             ResumePoint::Step(had) if step.from.contains(&had) => step.message.clone(),
             // This node has applied that entry too, and will soon publish it.
             ResumePoint::Elsewhere(had) if had >= step.index => return None,
             // The history has no metadata, and no ended seasons.
-            _ if self.wanted.with_metadata || step.list.origin.is_sealed() => step.snapshot(),
+            _ if self.wanted.with_metadata || step.list.origin.is_sealed() => {
+                step.snapshot_message()
+            }
             ResumePoint::Step(had) | ResumePoint::Elsewhere(had) => match self.read_state().await {
-                Ok(state) => self.cached_catch_up(&state, had, step),
-                Err(_) => step.resync(ResyncReason::TooOld),
+                Ok(state) => self.cached_catch_up_message(&state, had, step),
+                Err(_) => step.resync_message(ResyncReason::TooOld),
             },
         })
     }
 
-    fn cached_catch_up(&self, state: &Leaderboard, from: LogIndex, step: &Step) -> Bytes {
+    fn cached_catch_up_message(&self, state: &Leaderboard, from: LogIndex, step: &Step) -> Bytes {
         // Every statement leaves the list complete. A task that waits for this lock most likely
         // needs the same message.
         let mut known = self.catch_ups.lock().unwrap_or_else(PoisonError::into_inner);
@@ -292,25 +305,25 @@ impl Feed {
         if let Some(known) = known.iter().find(|known| known.from == from) {
             return known.message.clone();
         }
-        let message = self.compute_catch_up(state, from, step);
+        let message = self.build_catch_up_message(state, from, step);
         if known.len() < CATCH_UPS_MAX {
             known.push(CatchUp { from, to: step.index, message: message.clone() });
         }
         message
     }
 
-    fn compute_catch_up(&self, state: &Leaderboard, from: LogIndex, step: &Step) -> Bytes {
-        let before = self.wanted.find(state).ok().and_then(|(origin, scores)| {
+    fn build_catch_up_message(&self, state: &Leaderboard, from: LogIndex, step: &Step) -> Bytes {
+        let before = self.wanted.find_ranking(state).ok().and_then(|(origin, scores)| {
             let is_same = origin == step.list.origin;
             is_same.then(|| scores.top_at(from, self.wanted.rows)).flatten()
         });
-        let Some(before) = before else { return step.resync(ResyncReason::TooOld) };
+        let Some(before) = before else { return step.resync_message(ResyncReason::TooOld) };
         match delta::diff(
             before.into_iter().map(|(name, place)| (name, (place, None))),
             &step.list.lines,
         ) {
-            Some(delta) => messages::delta(step.index, &delta).into(),
-            None => messages::bookmark(step.index, self.raft.leader()).into(),
+            Some(delta) => messages::encode_delta(step.index, &delta).into(),
+            None => messages::encode_bookmark(step.index, self.raft.leader()).into(),
         }
     }
 }

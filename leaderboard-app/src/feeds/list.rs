@@ -53,7 +53,7 @@ pub(crate) enum NotFound {
 
 impl Subscription {
     /// Finds the ranking in this state.
-    pub(crate) fn find<'a>(
+    pub(crate) fn find_ranking<'a>(
         &self,
         state: &'a Leaderboard,
     ) -> Result<(RankingId, Scores<'a>), NotFound> {
@@ -109,7 +109,7 @@ impl TopList {
     }
 
     /// The names in it, with their places and metadata.
-    pub(crate) fn places(&self) -> impl Iterator<Item = (&str, (Place, Option<&str>))> {
+    pub(crate) fn player_sort_keys(&self) -> impl Iterator<Item = (&str, (Place, Option<&str>))> {
         self.lines.iter().map(|line| (&*line.player, (line.place, line.metadata.as_deref())))
     }
 }

@@ -38,7 +38,7 @@ pub(super) fn serialize_metadata<S: Serializer>(
 }
 
 /// The whole list.
-pub(crate) fn snapshot<'a>(index: LogIndex, list: &'a TopList) -> Vec<u8> {
+pub(crate) fn encode_snapshot<'a>(index: LogIndex, list: &'a TopList) -> Vec<u8> {
     let row = |line: &'a ListedPlayer| {
         let ListedPlayer { rank, player, place, metadata } = line;
         let player = Some(&**player).filter(|name| !name.is_empty());
@@ -64,7 +64,7 @@ struct DeltaEvent<'a> {
 }
 
 /// The changes since the client's list.
-pub(crate) fn delta(index: LogIndex, delta: &Delta<'_>) -> Vec<u8> {
+pub(crate) fn encode_delta(index: LogIndex, delta: &Delta<'_>) -> Vec<u8> {
     encode_event("delta", Some(index), &DeltaEvent { index: index.0, delta })
 }
 
@@ -75,7 +75,7 @@ struct Bookmark {
 }
 
 /// Nothing has changed; `leader` is the leader, if this node knows one.
-pub(crate) fn bookmark(index: LogIndex, leader: Option<NodeId>) -> Vec<u8> {
+pub(crate) fn encode_bookmark(index: LogIndex, leader: Option<NodeId>) -> Vec<u8> {
     encode_event(
         "bookmark",
         Some(index),
@@ -101,7 +101,7 @@ pub(crate) enum ResyncReason {
 
 impl ResyncReason {
     /// Why a list of the first ranking is over. A season that is sealed or reopened goes on.
-    pub(crate) fn between(before: &RankingId, after: &RankingId) -> Option<Self> {
+    pub(crate) fn from_ranking_change(before: &RankingId, after: &RankingId) -> Option<Self> {
         if (before.created, before.ranking) != (after.created, after.ranking) {
             return Some(Self::BoardReplaced);
         }
@@ -126,13 +126,13 @@ struct Resync {
 
 /// The client's list cannot be updated. The event has no id: if the connection breaks after it, the
 /// client still resumes from its old list.
-pub(crate) fn resync(why: ResyncReason) -> Vec<u8> {
+pub(crate) fn encode_resync(why: ResyncReason) -> Vec<u8> {
     encode_event("resync", None, &Resync { why })
 }
 
 /// When to reconnect if the connection ends. Clients get different times, so that they do not all
 /// return at once.
-pub(crate) fn retry(milliseconds: u64) -> Bytes {
+pub(crate) fn encode_retry_delay(milliseconds: u64) -> Bytes {
     format!("retry: {milliseconds}\n\n").into()
 }
 

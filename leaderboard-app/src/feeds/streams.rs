@@ -41,7 +41,7 @@ impl Streams {
     }
 
     /// Reserves a slot for one more subscriber, if there is one.
-    pub(crate) fn acquire_slot(&self) -> Option<OwnedSemaphorePermit> {
+    pub(crate) fn try_subscriber_permit(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.places).try_acquire_owned().ok()
     }
 

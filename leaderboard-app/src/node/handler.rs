@@ -32,7 +32,7 @@ pub(super) struct Service {
 }
 
 impl Service {
-    pub(super) fn starting(node: NodeId, guard: Arc<Guard>) -> Self {
+    pub(super) fn new_in_startup(node: NodeId, guard: Arc<Guard>) -> Self {
         Self { node, guard, started: SetOnce::new() }
     }
 
@@ -72,7 +72,7 @@ impl Handler for ClientHandler {
         let Service { node, guard, started } = &*self.service;
         is_mux_upgrade(request).then(|| {
             let Some((rest, mux_server)) = started.get() else {
-                return starting::respond(*node, guard, request, None);
+                return starting::respond_during_startup(*node, guard, request, None);
             };
             let refused = rest.check_mux_upgrade(request, self.peer);
             refused.unwrap_or_else(|| mux_server.accept(request, self.peer, busy()))
@@ -89,9 +89,11 @@ impl Handler for ClientHandler {
             let _ = timeout(STARTUP_TIMEOUT, started.wait()).await;
         }
         match (started.get(), refusal) {
-            (None, refusal) => starting::respond(*node, guard, &mut request, refusal),
+            (None, refusal) => {
+                starting::respond_during_startup(*node, guard, &mut request, refusal)
+            }
             (Some((rest, _)), None) => rest.handle(request.map(Body::new), self.peer).await,
-            (Some((rest, _)), Some(refusal)) => rest.reject_framing(refusal),
+            (Some((rest, _)), Some(refusal)) => rest.framing_error_response(refusal),
         }
     }
 }

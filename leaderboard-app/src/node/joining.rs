@@ -18,7 +18,7 @@ impl Addresses {
 }
 
 /// Logs the commands whenever they change, until the node has a log or stops.
-pub(super) async fn run(
+pub(super) async fn log_join_instructions(
     mut status: watch::Receiver<NodeStatus>,
     Addresses { raft, http }: Addresses,
 ) {

@@ -52,7 +52,7 @@ mod view;
 pub(crate) mod votes;
 
 pub(crate) use export::EXPORTS_MAX;
-pub(super) use view::describe_season;
+pub(super) use view::with_season_param;
 
 use super::support::write::WriteOptions;
 
@@ -84,8 +84,8 @@ pub(super) fn routes(routes: Routes) -> Routes {
         .route(&routes::SET_SCORE, corrections::set_score)
         .route(&routes::REMOVE_PLAYER, corrections::remove_from_board)
         .route(&routes::AROUND, ranges::get_neighbours)
-        .route(&routes::RENAME_PLAYER, corrections::rename)
-        .route(&routes::REMOVE_PLAYER_EVERYWHERE, corrections::remove_from_all)
+        .route(&routes::RENAME_PLAYER, corrections::rename_player)
+        .route(&routes::REMOVE_PLAYER_EVERYWHERE, corrections::remove_from_all_boards)
 }
 
 /// A board with its rules.
@@ -138,7 +138,7 @@ async fn list_boards(api: Arc<Api>, request: Request) -> Result<Response, Proble
     })?;
     let is_page = count.is_some() || after.is_some();
     let count = usize::try_from(count.unwrap_or(PAGE)).expect("at most 1000");
-    let in_link = reading.link_param();
+    let in_link = reading.consistency_query_param();
     let look = |state: &Leaderboard| {
         let is_on_page = |board: &Board<'_>| after.as_ref().is_none_or(|after| board.id() > after);
         let mut boards = state.boards().filter(is_on_page).map(BoardJson::from);
@@ -190,8 +190,16 @@ async fn put_board(api: Arc<Api>, request: Request) -> Result<Response, Problem>
         WriteOptions::parse(request, rules::NAMES, api.request_timeout).await?;
     let of_votes = board == BoardId::default();
     let default = if of_votes { Rules::of_votes() } else { Rules::default() };
-    let rules = RulesChange::from(&rules::read(&mut params)?.applied_to(&default));
-    set_board(&api, &writing, &board, presence, rules, rules::read_extra(&mut params)?).await
+    let rules = RulesChange::from(&rules::parse_rules(&mut params)?.applied_to(&default));
+    propose_board_rules(
+        &api,
+        &writing,
+        &board,
+        presence,
+        rules,
+        rules::parse_extra_rules(&mut params)?,
+    )
+    .await
 }
 
 /// Whether the request has the header `If-None-Match: *`.
@@ -212,9 +220,16 @@ async fn patch_board(api: Arc<Api>, request: Request) -> Result<Response, Proble
     let board = path::board(&request)?;
     let (mut params, writing) =
         WriteOptions::parse(request, rules::NAMES, api.request_timeout).await?;
-    let rules = rules::read(&mut params)?;
-    set_board(&api, &writing, &board, Presence::Present, rules, rules::read_extra(&mut params)?)
-        .await
+    let rules = rules::parse_rules(&mut params)?;
+    propose_board_rules(
+        &api,
+        &writing,
+        &board,
+        Presence::Present,
+        rules,
+        rules::parse_extra_rules(&mut params)?,
+    )
+    .await
 }
 
 /// Whether the board is new, and there are as many boards as this node allows. Nodes may have
@@ -224,7 +239,7 @@ fn exceeds_board_limit(api: &Api, state: &Leaderboard, board: &BoardId) -> bool 
     state.boards().len() >= api.boards_max && state.board(board).is_none()
 }
 
-async fn set_board(
+async fn propose_board_rules(
     api: &Api,
     writing: &WriteOptions,
     board: &BoardId,
@@ -258,19 +273,21 @@ async fn set_board(
             problem: write::refusal_to_problem(Outcome::Refused(refusal), board),
         }
     });
-    let decided = if extra != ExtraRulesChange::default() || writing.supports_admin(api).await? {
-        let _admitted = match veto {
-            None => {
-                Some(memory::admit(api, &change, writing.key.as_ref(), writing.deadline).await?)
-            }
-            Some(_) => None,
+    let decided =
+        if extra != ExtraRulesChange::default() || writing.all_support_admin_commands(api).await? {
+            let _admitted = match veto {
+                None => Some(
+                    memory::reserve_for_write(api, &change, writing.key.as_ref(), writing.deadline)
+                        .await?,
+                ),
+                Some(_) => None,
+            };
+            let (board, replaces) = (board.as_str(), presence != Presence::Present);
+            let change = AdminChange::SetBoard { board, presence, rules, extra, replaces };
+            writing.propose_admin(api, &change, veto).await?
+        } else {
+            writing.propose_with_local_veto(api, &change, veto).await?
         };
-        let (board, replaces) = (board.as_str(), presence != Presence::Present);
-        let change = AdminChange::SetBoard { board, presence, rules, extra, replaces };
-        writing.propose_admin(api, &change, veto).await?
-    } else {
-        writing.propose_with_veto(api, &change, veto).await?
-    };
     let created = decided.single_outcome(board, |outcome| match outcome {
         Outcome::BoardCreated => Ok(true),
         Outcome::BoardChanged => Ok(false),
@@ -279,7 +296,7 @@ async fn set_board(
     let mut response = decided.respond(&Set {
         board: board.as_str(),
         created,
-        effects: EffectsJson::of(&decided),
+        effects: EffectsJson::from_write_result(&decided),
     });
     if created {
         *response.status_mut() = StatusCode::CREATED;
@@ -309,7 +326,7 @@ async fn delete_board(api: Arc<Api>, request: Request) -> Result<Response, Probl
     Ok(decided.respond(&Deleted { board: board.as_str(), deleted: true }))
 }
 
-pub(super) fn describe(document: &mut Document) {
+pub(super) fn add_to_openapi(document: &mut Document) {
     let rules = Rules { windows: Windows::NONE.and(Window::Week), ..Rules::default() };
     let weekly = || BoardJson {
         board: "race",
@@ -339,15 +356,15 @@ pub(super) fn describe(document: &mut Document) {
         .json_response(StatusCode::OK, "The board", &weekly())
         .finish();
     describe_changes(document);
-    seasons::describe(document);
-    bans::describe(document);
-    scores::describe(document);
-    corrections::describe(document);
-    import::describe(document);
-    export::describe(document);
-    ranges::describe(document);
-    players::describe(document);
-    distribution::describe(document);
+    seasons::add_to_openapi(document);
+    bans::add_to_openapi(document);
+    scores::add_to_openapi(document);
+    corrections::add_to_openapi(document);
+    import::add_to_openapi(document);
+    export::add_to_openapi(document);
+    ranges::add_to_openapi(document);
+    players::add_to_openapi(document);
+    distribution::add_to_openapi(document);
 }
 
 fn describe_changes(document: &mut Document) {
@@ -359,7 +376,7 @@ fn describe_changes(document: &mut Document) {
         .operation(&routes::SET_BOARD, "setBoard", "Create a board, or replace all of its rules")
         .with_description("Missing rules get their defaults: without `season`, the open one ends. `PATCH` is safe to repeat.")
         .header("If-None-Match", "`*`: only create a new board.", &only_new)
-        .json_body(true, &rules::schema(), &rules::examples())
+        .json_body(true, &rules::schema(), &rules::openapi_examples())
         .conditional_write()
         .error_codes(refusals)
         .error_codes(more)
@@ -372,7 +389,7 @@ fn describe_changes(document: &mut Document) {
         .with_description(
             "Missing rules stay as they are. `null` removes a limit, a time or `season`.",
         )
-        .json_body(true, &rules::schema(), &rules::examples())
+        .json_body(true, &rules::schema(), &rules::openapi_examples())
         .conditional_write()
         .error_codes(refusals)
         .error_codes(more)

@@ -27,7 +27,7 @@ pub(crate) fn parsed_vote_count() -> u64 {
 }
 
 /// The response to a request that the gate before the parser has refused.
-pub(crate) fn reject_framing(refusal: FramingError) -> Response {
+pub(crate) fn framing_error_response(refusal: FramingError) -> Response {
     Problem::from_framing_error(refusal).render(None)
 }
 
@@ -35,7 +35,7 @@ pub(crate) fn reject_framing(refusal: FramingError) -> Response {
 pub(crate) async fn handle(request: http::Request<Incoming>) -> Response {
     let request = request.map(Body::new);
     let response = match request.uri().path() {
-        "/add_vote" => check_vote(request).await,
+        "/add_vote" => assert_vote_round_trips(request).await,
         "/top_n_scores" => rankings::parse_top_request(&request, TIMEOUT).map(|(rows, _)| {
             assert!((1..=1000).contains(&rows), "{rows} rows");
             json(&rows)
@@ -63,7 +63,7 @@ pub(crate) async fn handle(request: http::Request<Incoming>) -> Response {
 
 /// Checks that an accepted vote is within the limits, survives the log, and is the same vote when
 /// it is sent in the plainest form.
-async fn check_vote(request: Request) -> Result<Response, Problem> {
+async fn assert_vote_round_trips(request: Request) -> Result<Response, Problem> {
     let (vote, _) = votes::read_vote(request, TIMEOUT).await?;
     VOTES_READ.set(VOTES_READ.get() + 1);
     assert!(Player::new(vote.player.as_str()).is_ok(), "{vote:?}");

@@ -32,20 +32,20 @@ pub(super) fn routes(routes: Routes) -> Routes {
 fn build_document() -> Document {
     let mut document = Document::default();
     document.tag("Votes", "The board `default`, on which votes add up.");
-    votes::describe(&mut document);
-    rankings::describe(&mut document);
+    votes::add_to_openapi(&mut document);
+    rankings::add_to_openapi(&mut document);
     document.tag("Boards", "Boards with rules and seasons of their own.");
-    boards::describe(&mut document);
-    stream::describe(&mut document);
+    boards::add_to_openapi(&mut document);
+    stream::add_to_openapi(&mut document);
     document.tag("Cluster", "The nodes, and requests for operators.");
-    cluster::describe(&mut document);
-    events::describe_route(&mut document);
-    operations::describe(&mut document);
-    reset_time::describe(&mut document);
-    backup::describe(&mut document);
-    metrics::describe(&mut document);
+    cluster::add_to_openapi(&mut document);
+    events::add_to_openapi(&mut document);
+    operations::add_to_openapi(&mut document);
+    reset_time::add_to_openapi(&mut document);
+    backup::add_to_openapi(&mut document);
+    metrics::add_to_openapi(&mut document);
     document.tag("Documents", "What people read.");
-    page::describe(&mut document);
+    page::add_to_openapi(&mut document);
     document
 }
 

@@ -14,7 +14,7 @@ use super::support::problem::{Code, Problem};
 
 /// Answers `/livez`, and refuses all else without effect. It asks for no key, because `/readyz`
 /// tells everybody as much.
-pub(crate) fn respond<B>(
+pub(crate) fn respond_during_startup<B>(
     node: NodeId,
     guard: &Guard,
     request: &mut Request<B>,

@@ -20,7 +20,7 @@ pub(crate) const INTERVAL: Duration = Duration::from_secs(10);
 
 /// Starts comparisons while this node leads, and raises an alarm if this node's state differs from
 /// the leader's, until the node stops.
-pub(crate) async fn run(
+pub(crate) async fn run_divergence_checks(
     raft: RaftHandle<Leaderboard>,
     interval: Duration,
     mut stopping: watch::Receiver<bool>,
@@ -100,7 +100,11 @@ mod tests {
         let cluster = LocalCluster::start(dir.path(), 3, state).await.unwrap();
         let stopping = watch::Sender::new(false);
         for id in [first, second, odd] {
-            tokio::spawn(run(cluster.node(id).clone(), INTERVAL, stopping.subscribe()));
+            tokio::spawn(run_divergence_checks(
+                cluster.node(id).clone(),
+                INTERVAL,
+                stopping.subscribe(),
+            ));
         }
         let difference = |id| cluster.node(id).read_stale().agreement().difference();
         let compared = |id| cluster.node(id).read_stale().agreement().has_compared();

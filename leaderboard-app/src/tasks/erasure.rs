@@ -39,7 +39,7 @@ impl Erasure {
     pub(crate) async fn run(&self, mut stopping: watch::Receiver<bool>) {
         while tokio::time::timeout(INTERVAL, stopping.wait_for(|stopping| *stopping)).await.is_err()
         {
-            if let Ok(Some(removal)) = self.pending_removal(STEP_TIMEOUT).await
+            if let Ok(Some(removal)) = self.last_unerased_removal(STEP_TIMEOUT).await
                 && self.raft.snapshot(STEP_TIMEOUT).await.is_ok()
             {
                 self.erase(removal, STEP_TIMEOUT).await;
@@ -49,7 +49,7 @@ impl Erasure {
 
     /// The last removal of a player, if the name may still be on the disk: in the log, or in a snapshot
     /// that is older than one that this node has restored.
-    pub(crate) async fn pending_removal(
+    pub(crate) async fn last_unerased_removal(
         &self,
         timeout: Duration,
     ) -> Result<Option<Removal>, ReadError> {

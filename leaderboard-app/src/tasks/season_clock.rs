@@ -18,8 +18,11 @@ use tokio::sync::watch;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Ends seasons whose time is over until the node stops.
-pub(crate) async fn run(raft: RaftHandle<Leaderboard>, mut stopping: watch::Receiver<bool>) {
-    let gauge = gauge();
+pub(crate) async fn end_seasons_when_due(
+    raft: RaftHandle<Leaderboard>,
+    mut stopping: watch::Receiver<bool>,
+) {
+    let gauge = time_ahead_gauge();
     let mut told = false;
     // The loop checks again in any case, so nothing is lost if a proposal fails.
     while tokio::time::timeout(CHECK_INTERVAL, stopping.wait_for(|stopping| *stopping))
@@ -59,7 +62,7 @@ pub(crate) async fn run(raft: RaftHandle<Leaderboard>, mut stopping: watch::Rece
     }
 }
 
-fn gauge() -> Gauge {
+fn time_ahead_gauge() -> Gauge {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
         metrics::describe_gauge!(

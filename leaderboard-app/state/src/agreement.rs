@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn divergence_check_compares_same_index_only_once() {
+    fn divergence_is_detected_by_digest_at_same_index() {
         let digest = |text: &[u8]| {
             let mut digest = Digest::default();
             digest.add(text);

@@ -44,7 +44,7 @@ impl Head {
         let mut bytes = Vec::with_capacity(HEAD_BYTES_MAX);
         bytes.extend_from_slice(MAGIC);
         bytes.push(VERSION);
-        codec::put_short_text(&mut bytes, &self.cluster);
+        codec::put_short_string(&mut bytes, &self.cluster);
         bytes.put_u64_le(self.position.term.0);
         bytes.put_u64_le(self.position.index.0);
         bytes.put_u64_le(self.taken.0);
@@ -92,7 +92,7 @@ impl Head {
 
     fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader(bytes);
-        let cluster = reader.short_text()?.to_owned();
+        let cluster = reader.read_short_string()?.to_owned();
         let (term, index) = (Term(reader.u64()?), LogIndex(reader.u64()?));
         let taken = Timestamp(reader.u64()?);
         reader.expect_end()?;

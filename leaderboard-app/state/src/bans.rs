@@ -26,7 +26,7 @@ impl Bans {
     }
 
     /// The names in order, after this one.
-    pub(crate) fn after(&self, player: &str) -> impl Iterator<Item = &str> + use<'_> {
+    pub(crate) fn iter_after(&self, player: &str) -> impl Iterator<Item = &str> + use<'_> {
         self.players.range::<str, _>((Bound::Excluded(player), Bound::Unbounded)).map(|it| &**it)
     }
 
@@ -34,7 +34,7 @@ impl Bans {
     pub(crate) fn insert(&mut self, player: &str) -> bool {
         if !self.contains(player) && self.len() < BANS_MAX {
             Arc::make_mut(&mut self.players).insert(player.into());
-            self.digest.add(&record(player));
+            self.digest.add(&digest_bytes(player));
         }
         self.contains(player)
     }
@@ -43,7 +43,7 @@ impl Bans {
     pub(crate) fn remove(&mut self, player: &str) -> bool {
         let was_banned = Arc::make_mut(&mut self.players).remove(player);
         if was_banned {
-            self.digest.remove(&record(player));
+            self.digest.remove(&digest_bytes(player));
         }
         was_banned
     }
@@ -54,6 +54,6 @@ impl Bans {
 }
 
 /// The bytes for the digest: `x`, and the name.
-fn record(player: &str) -> Vec<u8> {
+fn digest_bytes(player: &str) -> Vec<u8> {
     [b"x", player.as_bytes()].concat()
 }

@@ -102,7 +102,7 @@ impl BoardState {
             next_end: Timestamp::default(),
             has_reopened: false,
         };
-        board.next_end = board.compute_next_end();
+        board.next_end = board.compute_season_deadline();
         board
     }
 
@@ -136,7 +136,7 @@ impl BoardState {
         if self.created != LogIndex::default() || self.rules != Rules::of_votes() {
             let put = |bytes: &mut &mut [u8]| {
                 bytes.put_u8(b'r');
-                codec::put_short_text(bytes, self.id.as_str());
+                codec::put_short_string(bytes, self.id.as_str());
                 bytes.put_u64_le(self.created.0);
                 RulesChange::diff_from_default(&self.rules).encode_into(bytes);
             };
@@ -153,11 +153,11 @@ impl BoardState {
         scores: &[Submission<'_>],
     ) -> Vec<NameLookup> {
         let players = scores.iter().map(|score| score.player);
-        let begun = names.begin_lookups(players.clone());
+        let begun = names.prefetch_lookups(players.clone());
         let players: Vec<NameLookup> = begun
             .into_iter()
             .zip(players)
-            .map(|(begun, name)| names.resume_lookup(begun, name))
+            .map(|(begun, name)| names.refresh_lookup(begun, name))
             .collect();
         let numbers = players.iter().map(|player| player.number);
         let scores: Vec<_> = numbers.zip(scores.iter().map(|it| it.score)).collect();
@@ -193,13 +193,13 @@ impl BoardState {
         if metadata.is_some_and(|it| it.len() > usize::from(self.rules.metadata_bytes_max)) {
             return Outcome::Refused(Refusal::MetadataTooLong);
         }
-        let mut player = names.resume_lookup(player, name);
+        let mut player = names.refresh_lookup(player, name);
         if self.extension.as_ref().is_some_and(|it| !it.rules.submission_bounds.hold(score)) {
-            let place = place_of(&self.all_time, player.number).unwrap_or_default();
+            let place = player_place(&self.all_time, player.number).unwrap_or_default();
             return Outcome::OutOfBounds { score: place.score, delta: score };
         }
         for standings in self.open_rankings() {
-            let previous = place_of(standings, player.number).map(|place| place.score);
+            let previous = player_place(standings, player.number).map(|place| place.score);
             let next = self.rules.next_score(previous, score);
             let is_good = |next| previous == Some(next) || self.rules.bounds.hold(next);
             if !next.is_some_and(is_good) {
@@ -222,7 +222,7 @@ impl BoardState {
 
     /// Ends the seasons whose time is over, and keeps the changes of the open rankings by this entry
     /// and all later ones in `recent`.
-    pub(crate) fn prepare_for_entry(
+    pub(crate) fn roll_seasons_and_attach_history(
         &mut self,
         recent: &Arc<RecentChanges>,
         names: &Names,
@@ -278,7 +278,7 @@ impl BoardState {
         if !rules.are_valid() {
             return Err(Refusal::InvalidRules);
         }
-        let same_order = rules.has_same_ranking(&self.rules);
+        let same_order = rules.has_same_ranking_rules(&self.rules);
         // A vote always counts, so this board ranks votes in one way and has no capacity limit.
         if self.is_default_board() && (!same_order || rules.capacity.is_some()) {
             return Err(Refusal::BoardOfVotes);
@@ -294,7 +294,8 @@ impl BoardState {
         if self.count_evictions(change) > dropped_max {
             return Err(Refusal::TooManyToDrop);
         }
-        let extra_rules = self.next_extra_rules(&rules, extra.unwrap_or_default(), by.now)?;
+        let extra_rules =
+            self.extra_rules_after_change(&rules, extra.unwrap_or_default(), by.now)?;
         let before = std::mem::replace(&mut self.rules, rules);
         if extra.is_some() || self.extension.is_some() {
             self.set_extra_rules(extra_rules, by);
@@ -307,7 +308,7 @@ impl BoardState {
         let Self { rules, all_time, open, .. } = self;
         let open = open.iter_mut().map(|season| &mut season.standings);
         for standings in std::iter::once(all_time).chain(open) {
-            standings.keep_best(capacity, names.texts(), by.index);
+            standings.truncate_to_capacity(capacity, names.name_store(), by.index);
         }
         let (windows, season_goes) = (rules.windows, rules.season != before.season);
         let is_over = |season: &SeasonState| match season.kind {
@@ -315,14 +316,14 @@ impl BoardState {
             SeasonKind::Named => season_goes,
         };
         self.end_seasons(is_over, by.now);
-        self.begin_seasons(by);
+        self.open_missing_seasons(by);
         self.roll_over_seasons(by); // Some seasons may be due for their seal.
         Ok(())
     }
 }
 
-fn place_of(standings: &Standings, player: Option<u32>) -> Option<Place> {
-    standings.place(player?)
+fn player_place(standings: &Standings, player: Option<u32>) -> Option<Place> {
+    standings.player_place(player?)
 }
 
 /// Puts a checked score into one ranking.
@@ -335,7 +336,7 @@ fn apply_score(
     by: LogIndex,
 ) -> Outcome {
     let Submission { player: name, score: submitted, metadata } = *submission;
-    let place = place_of(standings, player.number);
+    let place = player_place(standings, player.number);
     let previous = place.map(|place| place.score);
     let score = rules.next_score(previous, submitted).expect("it was checked for all rankings");
     let receipt = |rank, of| Receipt { previous, score, rank, of };
@@ -360,7 +361,7 @@ fn apply_score(
     let number = names.intern_with_lookup(player, name);
     let rank = standings.set_score(number, name, score, by);
     standings.set_metadata(number, name, metadata);
-    standings.keep_best(capacity, names.texts(), by);
+    standings.truncate_to_capacity(capacity, names.name_store(), by);
     let is_better = previous.is_none_or(|previous| match rules.order {
         Order::Desc => score > previous,
         Order::Asc => score < previous,

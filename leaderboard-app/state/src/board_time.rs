@@ -32,7 +32,7 @@ pub(crate) struct BoardTime {
 
 impl BoardTime {
     /// The time of the boards at an entry with this timestamp.
-    pub(crate) const fn at(self, timestamp: Timestamp) -> Timestamp {
+    pub(crate) const fn at_log_time(self, timestamp: Timestamp) -> Timestamp {
         Timestamp(timestamp.0.saturating_sub(self.behind_ms))
     }
 
@@ -57,7 +57,7 @@ impl BoardTime {
 
     /// The change that a leader should propose when its clock shows `now`. `latest` is the
     /// timestamp of the newest entry, `next_turn` the end of the next season.
-    pub(crate) fn due_change(
+    pub(crate) fn due_time_command(
         self,
         now: Timestamp,
         latest: Timestamp,
@@ -69,7 +69,7 @@ impl BoardTime {
             // time will.
             return (is_over && latest <= now).then_some(Change::Turn);
         }
-        let is_late = self.at(latest).0.saturating_add(STEP_MS) <= now.0;
+        let is_late = self.at_log_time(latest).0.saturating_add(STEP_MS) <= now.0;
         (is_over || is_late || latest <= now).then_some(Change::SetTime { now, back: false })
     }
 }
@@ -79,23 +79,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn board_time_advances_until_clock_reaches_log_time() {
+    fn rewound_board_clock_advances_until_it_matches_log_time() {
         let mut time = BoardTime::default();
         let (log, minute) = (Timestamp(100 * STEP_MS), |minute| Timestamp(minute * STEP_MS));
-        assert_eq!(time.due_change(minute(5), log, Some(minute(200))), None, "nobody has set it");
+        assert_eq!(
+            time.due_time_command(minute(5), log, Some(minute(200))),
+            None,
+            "nobody has set it"
+        );
         time.set(minute(5), log);
-        assert_eq!(time.at(log), minute(5));
-        assert_eq!(time.due_change(Timestamp(minute(6).0 - 1), log, None), None);
+        assert_eq!(time.at_log_time(log), minute(5));
+        assert_eq!(time.due_time_command(Timestamp(minute(6).0 - 1), log, None), None);
         let now = Some(Change::SetTime { now: minute(6), back: false });
-        assert_eq!(time.due_change(minute(6), log, None), now);
+        assert_eq!(time.due_time_command(minute(6), log, None), now);
         let soon = Timestamp(minute(5).0 + 1);
         let now = Some(Change::SetTime { now: soon, back: false });
-        assert_eq!(time.due_change(soon, log, Some(soon)), now, "a day is over");
+        assert_eq!(time.due_time_command(soon, log, Some(soon)), now, "a day is over");
         // The clock has reached the log.
         let late = Timestamp(log.0 + 3);
-        assert!(time.due_change(late, log, None).is_some());
+        assert!(time.due_time_command(late, log, None).is_some());
         time.set(late, Timestamp(late.0 + 20));
         assert_eq!(time, BoardTime::default());
-        assert_eq!(time.due_change(late, late, Some(late)), Some(Change::Turn));
+        assert_eq!(time.due_time_command(late, late, Some(late)), Some(Change::Turn));
     }
 }

@@ -100,20 +100,21 @@ impl Window {
                 (format!("{year:04}-{:02}", u8::from(month)), from, until)
             }
         };
-        let until = if until > last_day() { Timestamp(u64::MAX) } else { start_of_day(until) };
+        let until =
+            if until > last_supported_day() { Timestamp(u64::MAX) } else { start_of_day(until) };
         Span { label, from: start_of_day(from), until }
     }
 }
 
 /// The calendar library ends a year later, so that there is always a next day.
-fn last_day() -> Date {
+fn last_supported_day() -> Date {
     Date::from_calendar_date(9998, Month::December, 31).expect("it is in the calendar")
 }
 
 fn day_of(moment: Timestamp) -> Date {
     let seconds = i64::try_from(moment.0 / 1000).unwrap_or(i64::MAX);
     let time = OffsetDateTime::from_unix_timestamp(seconds);
-    time.map_or(last_day(), |time| time.date().min(last_day()))
+    time.map_or(last_supported_day(), |time| time.date().min(last_supported_day()))
 }
 
 fn start_of_day(day: Date) -> Timestamp {
@@ -130,21 +131,21 @@ mod tests {
 
     use super::*;
 
-    fn labels(seconds: u64) -> [String; 3] {
+    fn calendar_labels(seconds: u64) -> [String; 3] {
         Window::ALL.map(|window| window.span_at(Timestamp(seconds * 1000)).label)
     }
 
     #[test]
     fn calendar_labels_follow_iso_8601() {
-        assert_eq!(labels(0), ["1970-01-01", "1970-W01", "1970-01"]);
+        assert_eq!(calendar_labels(0), ["1970-01-01", "1970-W01", "1970-01"]);
         // 2027-01-01 is a Friday, and belongs to the last week of the previous year.
-        assert_eq!(labels(1_798_761_600), ["2027-01-01", "2026-W53", "2027-01"]);
-        assert_eq!(labels(1_798_761_599), ["2026-12-31", "2026-W53", "2026-12"]);
-        assert_eq!(labels(951_782_400), ["2000-02-29", "2000-W09", "2000-02"]);
+        assert_eq!(calendar_labels(1_798_761_600), ["2027-01-01", "2026-W53", "2027-01"]);
+        assert_eq!(calendar_labels(1_798_761_599), ["2026-12-31", "2026-W53", "2026-12"]);
+        assert_eq!(calendar_labels(951_782_400), ["2000-02-29", "2000-W09", "2000-02"]);
     }
 
     #[test]
-    fn local_spans_follow_offset_and_week_start() {
+    fn calendar_periods_follow_utc_offset_and_week_start() {
         // Saturday, 2026-12-26, 15:00 UTC, is the first moment of Sunday in Tokyo.
         let midnight = 1_798_297_200_000;
         let in_tokyo =
@@ -161,7 +162,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn local_span_contains_its_moment(
+        fn local_calendar_period_contains_its_timestamp(
             moment in prop_oneof![0_u64..1_000_000_000, 0_u64..4_000_000_000_000, 0..u64::MAX],
             offset in -720_i16..=840,
             week_start in prop::sample::select(&WeekStart::ALL[..]),
@@ -174,7 +175,7 @@ mod tests {
 
         /// Each moment is in exactly one span of each kind, and the next span begins where it ends.
         #[test]
-        fn calendar_spans_are_contiguous(
+        fn calendar_periods_are_contiguous(
             moment in prop_oneof![0_u64..4_000_000_000_000, any::<u64>()],
         ) {
             let moment = Timestamp(moment);

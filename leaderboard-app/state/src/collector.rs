@@ -53,7 +53,7 @@ struct MarkCursor {
 impl NameCollector {
     /// A collector for names that are all in use.
     pub(crate) fn new(names: &Names) -> Self {
-        let (added, turnover_left) = (names.total_added(), collection_threshold(names));
+        let (added, turnover_left) = (names.total_added(), gc_threshold(names));
         Self { phase: Phase::Idle, added, turnover_left, extra_work: 0 }
     }
 
@@ -68,7 +68,7 @@ impl NameCollector {
     }
 
     /// Does the share of one entry.
-    pub(crate) fn step(
+    pub(crate) fn run_gc_step(
         &mut self,
         names: &mut Names,
         boards: &BTreeMap<BoardId, BoardState>,
@@ -83,20 +83,20 @@ impl NameCollector {
                 Phase::Idle if self.turnover_left > 0 => return,
                 Phase::Idle => {
                     names.unmark_all();
-                    self.turnover_left = collection_threshold(names);
+                    self.turnover_left = gc_threshold(names);
                     self.phase = Phase::Marking(MarkCursor::default());
                 }
                 Phase::Marking(marking) => {
-                    if !marking.advance(names, boards) {
+                    if !marking.mark_next_page(names, boards) {
                         // Last, because it has players who left a ranking before the walk came.
-                        recent.for_each_player(|player| names.mark(player as usize));
+                        recent.for_each_changed_player(|player| names.mark(player as usize));
                         self.phase = Phase::Sweeping;
                     }
                 }
                 Phase::Sweeping => match names.sweep() {
                     Some(freed) => work = work.saturating_sub(freed),
                     None => {
-                        self.turnover_left = self.turnover_left.min(collection_threshold(names));
+                        self.turnover_left = self.turnover_left.min(gc_threshold(names));
                         self.phase = Phase::Idle;
                     }
                 },
@@ -105,22 +105,27 @@ impl NameCollector {
     }
 }
 
-fn collection_threshold(names: &Names) -> u64 {
+fn gc_threshold(names: &Names) -> u64 {
     TURNOVER_MIN.max(names.len() as u64 / 4)
 }
 
 impl MarkCursor {
     /// Marks the players of a page, or turns to the next ranking or board. Returns false at the end.
-    fn advance(&mut self, names: &mut Names, boards: &BTreeMap<BoardId, BoardState>) -> bool {
+    fn mark_next_page(
+        &mut self,
+        names: &mut Names,
+        boards: &BTreeMap<BoardId, BoardState>,
+    ) -> bool {
         let Some(places) = self.rankings.last() else {
             let after = self.board.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
             let mut later = boards.range::<BoardId, _>((after, Bound::Unbounded));
             let Some((id, board)) = later.next() else { return false };
-            self.rankings.extend(board.all_rankings().map(|ranking| ranking.places().clone()));
+            self.rankings
+                .extend(board.all_rankings().map(|ranking| ranking.player_places().clone()));
             self.board = Some(id.clone());
             return true;
         };
-        if let Some((first, page)) = places.first_page_from(self.next) {
+        if let Some((first, page)) = places.first_page_at_or_after(self.next) {
             for (number, _) in (first..).zip(page).filter(|(_, place)| place.exists()) {
                 names.mark(number);
             }

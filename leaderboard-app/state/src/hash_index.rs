@@ -47,7 +47,7 @@ impl HashIndex {
 
     /// The number with this hash for which `is_it` holds.
     pub(crate) fn find(&self, hash: u64, is_it: impl Fn(u32) -> bool) -> Option<u32> {
-        let shard = self.shards.get(shard_of(hash))?;
+        let shard = self.shards.get(shard_index(hash))?;
         let found = shard.find(hash, |slot| is_it(slot_value(slot)))?;
         Some(slot_value(shard.slots[found]))
     }
@@ -56,7 +56,7 @@ impl HashIndex {
     /// not for one after the other. The next calls with the same hashes are then faster.
     pub(crate) fn prefetch(&self, hashes: &[u64]) {
         let place = |hash: &u64| {
-            let shard = self.shards.get(shard_of(*hash))?;
+            let shard = self.shards.get(shard_index(*hash))?;
             shard.slots.get(shard.home_slot(pack_slot(*hash, 0))).copied()
         };
         std::hint::black_box(hashes.iter().filter_map(place).fold(0, |all, slot| all ^ slot));
@@ -67,12 +67,12 @@ impl HashIndex {
         if self.shards.is_empty() {
             self.shards.resize_with(SHARDS, Shard::default);
         }
-        self.shards[shard_of(hash)].insert(pack_slot(hash, number));
+        self.shards[shard_index(hash)].insert(pack_slot(hash, number));
     }
 
     /// Removes a number that was inserted with this hash.
     pub(crate) fn remove(&mut self, hash: u64, number: u32) {
-        if let Some(shard) = self.shards.get_mut(shard_of(hash))
+        if let Some(shard) = self.shards.get_mut(shard_index(hash))
             && let Some(at) = shard.find(hash, |found| found == pack_slot(hash, number))
         {
             shard.remove(at);
@@ -80,7 +80,7 @@ impl HashIndex {
     }
 }
 
-const fn shard_of(hash: u64) -> usize {
+const fn shard_index(hash: u64) -> usize {
     (hash >> (u64::BITS - SHARD_BITS)) as usize
 }
 

@@ -45,7 +45,7 @@ use batches::Batches;
 pub use batches::SMALL_MAX;
 pub(crate) use batches::{Batch, BatchRecords};
 use packed_key::PackedKey;
-use records::{RECORDS_MAX, put_after_key};
+use records::{RECORDS_MAX, encode_record_value};
 pub(crate) use records::{Record, Records};
 
 /// The maximum length of a key, in characters of one byte each.
@@ -122,7 +122,7 @@ pub struct Asked<'a> {
 
 /// The key for one score of a command with several. The first score has the command's key; the
 /// others have keys derived from it, in the form that takes the fewest bytes.
-pub(crate) fn derive_part_key(key: &str, number: usize) -> Cow<'_, str> {
+pub(crate) fn derive_per_score_key(key: &str, number: usize) -> Cow<'_, str> {
     match number {
         0 => Cow::Borrowed(key),
         _ => {
@@ -261,7 +261,7 @@ impl IdempotencyTable {
     }
 
     /// Remembers the outcomes of a request with several scores, under a key that is not known.
-    pub(crate) fn remember_batch(
+    pub(crate) fn insert_batch(
         &mut self,
         asked: Asked<'_>,
         position: LogPosition,
@@ -303,7 +303,7 @@ impl IdempotencyTable {
     /// Remembers the decision at `timestamp` under a key, and drops old keys. A known key stays as
     /// it is.
     pub fn remember(&mut self, asked: Asked<'_>, timestamp: Timestamp, decision: Decision) {
-        if !self.restore(asked, timestamp, decision) {
+        if !self.restore_record(asked, timestamp, decision) {
             return;
         }
         for _ in 0..self.limits.dropped_at_once {
@@ -317,7 +317,7 @@ impl IdempotencyTable {
     /// Adds a record without dropping old ones; call it with the oldest first. Returns false and
     /// changes nothing if the key is known.
     #[must_use]
-    pub(crate) fn restore(
+    pub(crate) fn restore_record(
         &mut self,
         asked: Asked<'_>,
         timestamp: Timestamp,
@@ -342,7 +342,7 @@ impl IdempotencyTable {
         timestamp: Timestamp,
         decision: Decision,
     ) {
-        with_digest_bytes(asked, timestamp, decision, |bytes| self.digest.add(bytes));
+        with_record_digest_bytes(asked, timestamp, decision, |bytes| self.digest.add(bytes));
     }
 
     /// Adds the record of a request with several scores to the digest only.
@@ -354,25 +354,26 @@ impl IdempotencyTable {
     #[doc(hidden)]
     #[must_use]
     pub fn has_any_through(&self, index: LogIndex) -> bool {
-        self.oldest_up_to(index).is_some() || self.batches.oldest_small_up_to(index).is_some()
+        self.oldest_if_at_or_before(index).is_some()
+            || self.batches.oldest_small_if_at_or_before(index).is_some()
     }
 
     /// Drops old records. Those of imports go to the end of their queue, out of the way.
     pub(crate) fn trim(&mut self, through: LogIndex, count: u64) {
         for _ in 0..count.min(self.len() as u64) {
-            let Some(record) = self.oldest_up_to(through) else { break };
+            let Some(record) = self.oldest_if_at_or_before(through) else { break };
             let Record { key, fingerprint, timestamp, decision } = record;
             let mut kept = None;
-            key.with_text(|key| kept = is_import_key(key).then(|| key.to_owned()));
+            key.with_unpacked_text(|key| kept = is_import_key(key).then(|| key.to_owned()));
             self.drop_oldest();
             if let Some(key) = &kept {
-                let _ = self.restore(Asked { key, fingerprint }, timestamp, decision);
+                let _ = self.restore_record(Asked { key, fingerprint }, timestamp, decision);
             }
         }
-        self.batches.trim(through, count, |key| self.hasher.hash_one(key));
+        self.batches.trim_small_batches(through, count, |key| self.hasher.hash_one(key));
     }
 
-    fn oldest_up_to(&self, index: LogIndex) -> Option<Record<'_>> {
+    fn oldest_if_at_or_before(&self, index: LogIndex) -> Option<Record<'_>> {
         let (_, oldest) = self.records.oldest()?;
         (oldest.decision.position.index <= index).then_some(oldest)
     }
@@ -395,9 +396,9 @@ impl IdempotencyTable {
     fn drop_oldest(&mut self) {
         let Some((number, record)) = self.records.oldest() else { return };
         let Record { key, fingerprint, timestamp, decision } = record;
-        key.with_text(|key| {
+        key.with_unpacked_text(|key| {
             let asked = Asked { key, fingerprint };
-            with_digest_bytes(asked, timestamp, decision, |bytes| self.digest.remove(bytes));
+            with_record_digest_bytes(asked, timestamp, decision, |bytes| self.digest.remove(bytes));
             self.numbers.remove(self.hasher.hash_one(key), number);
         });
         self.records.drop_oldest();
@@ -405,7 +406,7 @@ impl IdempotencyTable {
 }
 
 /// Passes the bytes of a record in the digest to `take`: `k`, and then those of [`Record::encode_into`].
-fn with_digest_bytes(
+fn with_record_digest_bytes(
     asked: Asked<'_>,
     timestamp: Timestamp,
     decision: Decision,
@@ -413,8 +414,8 @@ fn with_digest_bytes(
 ) {
     let put = |bytes: &mut &mut [u8]| {
         bytes.put_u8(b'k');
-        codec::put_short_text(bytes, asked.key);
-        put_after_key(bytes, asked.fingerprint, timestamp, decision);
+        codec::put_short_string(bytes, asked.key);
+        encode_record_value(bytes, asked.fingerprint, timestamp, decision);
     };
     codec::with_stack_buffer(put, take);
 }
@@ -433,11 +434,11 @@ mod tests {
         dropped_at_once: 2,
     };
 
-    fn idempotency(key: u64, fingerprint: u128) -> Idempotency {
+    fn sample_idempotency(key: u64, fingerprint: u128) -> Idempotency {
         Idempotency { key: IdempotencyKey::new(&format!("k{key}")).unwrap(), fingerprint }
     }
 
-    fn decision(index: u64) -> Decision {
+    fn decision_at(index: u64) -> Decision {
         let position = LogPosition::new(Term(1), LogIndex(index));
         Decision { position, outcome: Outcome::UnknownBoard }
     }
@@ -452,28 +453,28 @@ mod tests {
     }
 
     #[test]
-    fn key_lookup_replays_only_matching_fingerprint() {
+    fn idempotency_key_replays_only_identical_request() {
         let mut table = IdempotencyTable::default();
-        assert_eq!(table.look_up(idempotency(1, 7).asked()), Known::No);
-        table.remember(idempotency(1, 7).asked(), Timestamp(5), decision(3));
-        assert_eq!(table.look_up(idempotency(1, 7).asked()), Known::Decided(decision(3)));
-        assert_eq!(table.look_up(idempotency(1, 8).asked()), Known::ForAnother);
-        assert_eq!(table.look_up(idempotency(2, 7).asked()), Known::No);
+        assert_eq!(table.look_up(sample_idempotency(1, 7).asked()), Known::No);
+        table.remember(sample_idempotency(1, 7).asked(), Timestamp(5), decision_at(3));
+        assert_eq!(table.look_up(sample_idempotency(1, 7).asked()), Known::Decided(decision_at(3)));
+        assert_eq!(table.look_up(sample_idempotency(1, 8).asked()), Known::ForAnother);
+        assert_eq!(table.look_up(sample_idempotency(2, 7).asked()), Known::No);
     }
 
     #[test]
-    fn default_key_limits_match_documentation() {
+    fn default_idempotency_limits_match_documentation() {
         let Limits { kept_at_least, kept_at_most, age, .. } = Limits::default();
         assert!(kept_at_least >= 1_000_000 && kept_at_most > kept_at_least);
         assert_eq!(age, Duration::from_secs(600));
     }
 
     #[test]
-    fn key_shared_by_batch_and_single_score_restores_both() {
-        let (mut table, both) = (IdempotencyTable::default(), idempotency(1, 7));
-        let (position, outcomes) = (decision(3).position, [Outcome::UnknownBoard; 2]);
+    fn idempotency_key_may_exist_in_single_and_batch_tables() {
+        let (mut table, both) = (IdempotencyTable::default(), sample_idempotency(1, 7));
+        let (position, outcomes) = (decision_at(3).position, [Outcome::UnknownBoard; 2]);
         let batch = || Batch::new(both.key.as_str(), both.fingerprint, position, &outcomes);
-        assert!(table.restore(both.asked(), Timestamp(5), decision(4)));
+        assert!(table.restore_record(both.asked(), Timestamp(5), decision_at(4)));
         assert!(table.restore_batch(batch()));
         assert!(!table.restore_batch(batch()), "it is known now");
     }
@@ -482,7 +483,7 @@ mod tests {
         /// Compares the table with the rule in its plainest form: a list of all records ever, of
         /// which a suffix is kept.
         #[test]
-        fn key_eviction_follows_count_and_age_limits(steps in prop::collection::vec(0_u64..60, 1..80)) {
+        fn idempotency_keys_are_evicted_by_count_and_age(steps in prop::collection::vec(0_u64..60, 1..80)) {
             let mut table = IdempotencyTable::with_limits(LIMITS);
             let mut times: Vec<u64> = Vec::new();
             let mut first = 0;
@@ -490,7 +491,7 @@ mod tests {
             for (number, step) in (0..).zip(steps) {
                 now += step;
                 times.push(now);
-                table.remember(idempotency(number, 1).asked(), Timestamp(now), decision(number));
+                table.remember(sample_idempotency(number, 1).asked(), Timestamp(now), decision_at(number));
                 for _ in 0..LIMITS.dropped_at_once {
                     let kept = times.len() - first;
                     let old = now - times[first] > 100;
@@ -501,7 +502,7 @@ mod tests {
                 prop_assert_eq!(table.len(), times.len() - first);
                 prop_assert!(table.len() <= LIMITS.kept_at_most);
                 for (number, _) in (0_u64..).zip(&times) {
-                    let known = table.look_up(idempotency(number, 1).asked()) != Known::No;
+                    let known = table.look_up(sample_idempotency(number, 1).asked()) != Known::No;
                     prop_assert_eq!(known, number >= first as u64);
                 }
             }

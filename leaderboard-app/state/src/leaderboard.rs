@@ -143,7 +143,7 @@ impl Leaderboard {
 
     /// The banned players in the order of their names, after this one.
     pub fn banned_after(&self, player: &str) -> impl Iterator<Item = &str> + use<'_> {
-        self.bans.after(player)
+        self.bans.iter_after(player)
     }
 
     /// Whether a command of version 5 has left its mark, so that all members know that version.
@@ -156,7 +156,7 @@ impl Leaderboard {
         &self.bans
     }
 
-    pub(crate) const fn time(&self) -> BoardTime {
+    pub(crate) const fn board_time(&self) -> BoardTime {
         self.time
     }
 
@@ -166,14 +166,14 @@ impl Leaderboard {
     pub fn ahead_of(&self, now: Timestamp) -> Duration {
         let begun =
             self.boards.values().map(BoardState::latest_season_start).max().unwrap_or_default();
-        let time = self.time.at(self.latest).max(begun);
+        let time = self.time.at_log_time(self.latest).max(begun);
         Duration::from_millis(time.0.saturating_sub(now.0))
     }
 
     /// The change that the leader should propose now; `now` is the clock of the cluster.
     #[doc(hidden)]
     pub fn due(&self, now: Timestamp) -> Option<Change<'static>> {
-        self.time.due_change(now, self.latest, self.next_turn())
+        self.time.due_time_command(now, self.latest, self.next_turn())
     }
 
     /// The newest timestamp of the entries that this node has applied since it restored a snapshot.
@@ -200,7 +200,7 @@ impl Leaderboard {
     /// When the next season ends or is sealed: the time for a [`Change::Turn`].
     #[must_use]
     pub fn next_turn(&self) -> Option<Timestamp> {
-        let next = self.boards.values().map(BoardState::next_end).min()?;
+        let next = self.boards.values().map(BoardState::next_season_deadline).min()?;
         (next.0 < u64::MAX).then_some(next)
     }
 
@@ -222,9 +222,9 @@ impl Leaderboard {
                 return decided(Outcome::Unreadable);
             }
         };
-        let by = ApplyContext { index: position.index, now: self.time.at(timestamp) };
+        let by = ApplyContext { index: position.index, now: self.time.at_log_time(timestamp) };
         let Some(asked) = vote.idempotency else {
-            return decided(self.add_vote(&vote, by));
+            return decided(self.apply_vote(&vote, by));
         };
         match self.keys.look_up(asked) {
             Known::Decided(Decision { position, outcome }) => {
@@ -232,7 +232,7 @@ impl Leaderboard {
             }
             Known::ForAnother => decided(Outcome::KeyReused),
             Known::No => {
-                let outcome = self.add_vote(&vote, by);
+                let outcome = self.apply_vote(&vote, by);
                 self.keys.remember(asked, timestamp, Decision { position, outcome });
                 decided(outcome)
             }
@@ -240,18 +240,18 @@ impl Leaderboard {
     }
 
     /// The board, ready for the changes of this entry, the names of all players, and the bans.
-    fn prepare_board(
+    fn board_for_write(
         &mut self,
         board: &str,
         by: ApplyContext,
     ) -> Result<(&mut BoardState, &mut Names, &Bans), Outcome> {
         let board = self.boards.get_mut(board).ok_or(Outcome::UnknownBoard)?;
-        board.prepare_for_entry(&self.recent, &self.names, &self.bans, by);
+        board.roll_seasons_and_attach_history(&self.recent, &self.names, &self.bans, by);
         Ok((board, &mut self.names, &self.bans))
     }
 
-    fn add_vote(&mut self, vote: &VoteRef<'_>, by: ApplyContext) -> Outcome {
-        let (board, names) = match self.prepare_board(vote.board, by) {
+    fn apply_vote(&mut self, vote: &VoteRef<'_>, by: ApplyContext) -> Outcome {
+        let (board, names) = match self.board_for_write(vote.board, by) {
             Ok((.., bans)) if bans.contains(vote.player) => return BANNED,
             Ok((board, names, _)) => (board, names),
             Err(unknown) => return unknown,
@@ -297,22 +297,22 @@ impl Leaderboard {
         }
         let is_v1 = version == VERSION;
         if let Change::SetTime { now, back } = change {
-            let now = if back { now } else { now.max(self.time.at(timestamp)) };
+            let now = if back { now } else { now.max(self.time.at_log_time(timestamp)) };
             self.time.set(now, timestamp);
         }
-        let by = ApplyContext { index: position.index, now: self.time.at(timestamp) };
+        let by = ApplyContext { index: position.index, now: self.time.at_log_time(timestamp) };
         let presence = if let Change::SetBoard { presence, .. } = change {
             presence
         } else {
             Presence::Present
         };
         let unwanted = || {
-            (!self.precondition_holds(change.board(), presence, &condition))
+            (!self.precondition_holds(change.target_board(), presence, &condition))
                 .then_some(Refusal::ConditionFailed)
         };
         let outcomes = match veto.or_else(unwanted) {
             Some(refusal) => Outcomes::Single(Outcome::Refused(refusal)),
-            None => self.execute(&change, is_v1, by).unwrap_or_else(Outcomes::Single),
+            None => self.execute_change(&change, is_v1, by).unwrap_or_else(Outcomes::Single),
         };
         if let Outcomes::Single(Outcome::PlayerRemoved { .. } | Outcome::PlayerRenamed { .. }) =
             outcomes
@@ -341,9 +341,9 @@ impl Leaderboard {
         if *condition == Condition::Always {
             return true;
         }
-        let Some(name) = board else { return condition.holds(Some(self.boards_digest())) };
+        let Some(name) = board else { return condition.matches_digest(Some(self.boards_digest())) };
         let digest = self.boards.get(name).map(BoardState::digest);
-        digest.is_none() && presence == Presence::Present || condition.holds(digest)
+        digest.is_none() && presence == Presence::Present || condition.matches_digest(digest)
     }
 
     /// The digest of all boards together.
@@ -363,10 +363,10 @@ impl Leaderboard {
         one_by_one: bool,
     ) {
         if !one_by_one && outcomes.len() > 1 {
-            return self.keys.remember_batch(asked, position, outcomes);
+            return self.keys.insert_batch(asked, position, outcomes);
         }
         for (number, outcome) in outcomes.iter().enumerate() {
-            let key = idempotency::derive_part_key(asked.key, number);
+            let key = idempotency::derive_per_score_key(asked.key, number);
             let decision = Decision { position, outcome: *outcome };
             self.keys.remember(Asked { key: &key, ..asked }, timestamp, decision);
         }
@@ -378,7 +378,7 @@ impl Leaderboard {
             return Outcomes::Single(first);
         }
         let of_part = |number| {
-            let key = idempotency::derive_part_key(asked.key, number);
+            let key = idempotency::derive_per_score_key(asked.key, number);
             match self.keys.look_up(Asked { key: &key, ..asked }) {
                 Known::Decided(decision) => decision.outcome,
                 // A client has used a key that equals one derived from this key.
@@ -389,7 +389,7 @@ impl Leaderboard {
     }
 
     /// An error refuses the whole change.
-    fn execute(
+    fn execute_change(
         &mut self,
         change: &Change<'_>,
         is_v1: bool,
@@ -408,14 +408,14 @@ impl Leaderboard {
             Change::DeleteBoard { board } => self.delete_board(board),
             Change::RemovePlayer { board, player } => self.remove_player(*board, player, by),
             Change::SetScore { board, season, score } => {
-                let (board, names, bans) = self.prepare_board(board, by)?;
+                let (board, names, bans) = self.board_for_write(board, by)?;
                 if bans.contains(score.player) {
                     return Err(BANNED);
                 }
                 board.set_score(names, *season, score, by)
             }
             Change::RemoveFromSeason { board, season, player } => {
-                let (board, names, _) = self.prepare_board(board, by)?;
+                let (board, names, _) = self.board_for_write(board, by)?;
                 board.remove_from_season(season, names.number_of(player), player, by)
             }
             Change::RenamePlayer { player, to } => self.rename_player(player, to, by),
@@ -450,7 +450,7 @@ impl Leaderboard {
         scores: &[Submission<'_>],
         by: ApplyContext,
     ) -> Result<Vec<Outcome>, Outcome> {
-        let (board, names, bans) = self.prepare_board(board, by)?;
+        let (board, names, bans) = self.board_for_write(board, by)?;
         let season = match season {
             None => None,
             Some(name) => {
@@ -494,8 +494,11 @@ impl Leaderboard {
             let change = |board: &mut BoardState| {
                 board.change_rules(&self.names, rules, extra, dropped_max, by)
             };
-            let changed =
-                if extra.is_some() { board.record_effects(by, change) } else { change(board) };
+            let changed = if extra.is_some() {
+                board.track_season_changes(by, change)
+            } else {
+                change(board)
+            };
             board.remove_banned(&self.names, &self.bans, by);
             if players(board) < before {
                 self.collector.request_collection();
@@ -537,7 +540,7 @@ impl Leaderboard {
         let concerned = |name: &BoardId| board.is_none_or(|board| board == name.as_str());
         let boards = self.boards.iter_mut().filter(|(name, _)| concerned(name));
         let boards = boards.filter_map(|(_, board)| {
-            board.prepare_for_entry(&self.recent, &self.names, &self.bans, by);
+            board.roll_seasons_and_attach_history(&self.recent, &self.names, &self.bans, by);
             number.filter(|number| board.erase_player(&mut self.names, (*number, player), by))
         });
         match boards.count() as u64 {
@@ -565,7 +568,7 @@ impl Leaderboard {
         }
         let new = self.names.intern(to);
         for board in self.boards.values_mut() {
-            board.prepare_for_entry(&self.recent, &self.names, &self.bans, by);
+            board.roll_seasons_and_attach_history(&self.recent, &self.names, &self.bans, by);
             board.rename_player((from, player), (new, to), by);
         }
         Outcome::PlayerRenamed { boards }
@@ -581,7 +584,7 @@ const READ_AHEAD: usize = 64;
 
 impl StateMachine for Leaderboard {
     fn knows(command: &[u8]) -> bool {
-        command::is_supported(command)
+        command::is_supported_command(command)
     }
 
     fn is_quick(command: &[u8]) -> bool {
@@ -604,7 +607,7 @@ impl StateMachine for Leaderboard {
         } else {
             self.apply_change(*position, *timestamp, command).encode()
         };
-        self.collector.step(&mut self.names, &self.boards, &self.recent);
+        self.collector.run_gc_step(&mut self.names, &self.boards, &self.recent);
         reply
     }
 

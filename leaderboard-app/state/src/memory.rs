@@ -52,13 +52,13 @@ impl Leaderboard {
     #[must_use]
     pub fn growth_by(&self, change: &Change<'_>) -> Growth {
         let (names, boards) = self.names_and_boards();
-        let Some(name) = change.board() else { return Growth::None };
+        let Some(name) = change.target_board() else { return Growth::None };
         let Some(board) = boards.get(name) else {
             let creates = matches!(change, Change::SetBoard { presence, .. } if *presence != Presence::Present);
             return if creates { Growth::New } else { Growth::None };
         };
         let growth = |ranking, score: &Submission<'_>| {
-            ranking_growth(board, ranking, names.number_of(score.player), score.metadata)
+            estimate_memory_growth(board, ranking, names.number_of(score.player), score.metadata)
         };
         let most = match change {
             Change::Submit { scores, .. } => board
@@ -78,13 +78,13 @@ impl Leaderboard {
 }
 
 /// The growth of one ranking of a board by a score.
-fn ranking_growth(
+fn estimate_memory_growth(
     board: &BoardState,
     ranking: &Standings,
     player: Option<u32>,
     metadata: Option<&str>,
 ) -> Growth {
-    let is_ranked = player.is_some_and(|player| ranking.place(player).is_some());
+    let is_ranked = player.is_some_and(|player| ranking.player_place(player).is_some());
     let has_room = board.rules.capacity.is_none_or(|capacity| ranking.len() < capacity.get());
     if !is_ranked && has_room {
         let is_known = player.is_some_and(|player| board.has_player(player));

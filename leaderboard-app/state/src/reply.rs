@@ -183,7 +183,7 @@ impl Outcome {
         )
     }
 
-    const fn kind(&self) -> u8 {
+    const fn type_tag(&self) -> u8 {
         match self {
             Self::Added(_) => KIND_ADDED,
             Self::OutOfBounds { .. } => KIND_OUT_OF_BOUNDS,
@@ -202,7 +202,7 @@ impl Outcome {
 
     /// Appends the kind and its fields. Outcomes are hashed in this form, too.
     pub(crate) fn encode_into(&self, bytes: &mut impl BufMut) {
-        bytes.put_u8(self.kind());
+        bytes.put_u8(self.type_tag());
         match self {
             Self::Added(Receipt { previous, score, rank, of })
             | Self::NotImproved(Receipt { previous, score, rank, of }) => {
@@ -254,7 +254,7 @@ impl Outcome {
 
 impl Receipt {
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let had_score = reader.flag()?;
+        let had_score = reader.read_bool()?;
         let previous = reader.score()?;
         if !had_score && previous != Score::default() {
             return Err(DecodeError::Damaged("a new player has a score from before"));
@@ -274,7 +274,7 @@ impl Reply {
     pub fn encode(&self) -> Bytes {
         let Self { position, replayed, outcome } = self;
         let put = |bytes: &mut &mut [u8]| {
-            put_head(bytes, *position, *replayed);
+            put_reply_header(bytes, *position, *replayed);
             outcome.encode_into(bytes);
         };
         codec::with_stack_buffer(put, Bytes::copy_from_slice)
@@ -286,7 +286,7 @@ impl Reply {
     /// For bytes of a newer version, and for any that no version wrote. Never panics.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader(bytes);
-        let (position, replayed) = read_head(&mut reader)?;
+        let (position, replayed) = read_reply_header(&mut reader)?;
         let outcome = Outcome::read(&mut reader)?;
         reader.expect_end()?;
         Ok(Self { position, replayed, outcome })
@@ -350,7 +350,7 @@ impl Replies {
     pub fn encode(&self) -> Bytes {
         let Self { position, replayed, outcomes } = self;
         let mut bytes = Vec::new();
-        put_head(&mut bytes, *position, *replayed);
+        put_reply_header(&mut bytes, *position, *replayed);
         match outcomes {
             Ok(outcomes) => {
                 bytes.reserve(size_of_val(&outcomes[..]));
@@ -371,7 +371,7 @@ impl Replies {
     /// For bytes of a newer version, and for any that no version wrote. Never panics.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader(bytes);
-        let (position, replayed) = read_head(&mut reader)?;
+        let (position, replayed) = read_reply_header(&mut reader)?;
         let outcomes = if reader.0.first() == Some(&KIND_SEVERAL) {
             reader.u8()?;
             Ok((0..reader.varint()?)
@@ -385,18 +385,18 @@ impl Replies {
     }
 }
 
-fn put_head(bytes: &mut impl BufMut, position: LogPosition, replayed: bool) {
+fn put_reply_header(bytes: &mut impl BufMut, position: LogPosition, replayed: bool) {
     bytes.put_slice(&[VERSION, u8::from(replayed)]);
     bytes.put_u64_le(position.term.0);
     bytes.put_u64_le(position.index.0);
 }
 
-fn read_head(reader: &mut Reader<'_>) -> Result<(LogPosition, bool), DecodeError> {
+fn read_reply_header(reader: &mut Reader<'_>) -> Result<(LogPosition, bool), DecodeError> {
     match reader.u8()? {
         VERSION => {}
         version => return Err(DecodeError::UnknownVersion(version)),
     }
-    let replayed = reader.flag()?;
+    let replayed = reader.read_bool()?;
     let term = Term(reader.u64()?);
     Ok((LogPosition::new(term, LogIndex(reader.u64()?)), replayed))
 }

@@ -226,7 +226,7 @@ impl Rules {
 
     /// Whether scores have the same meaning and the same ranks under both rules.
     #[must_use]
-    pub(crate) fn has_same_ranking(&self, other: &Self) -> bool {
+    pub(crate) fn has_same_ranking_rules(&self, other: &Self) -> bool {
         (self.operator, self.order, self.ranking) == (other.operator, other.order, other.ranking)
     }
 
@@ -381,7 +381,7 @@ impl RulesChange {
         }
         if let Some(season) = &self.season {
             bytes.put_u8(tag::SEASON);
-            codec::put_short_text(bytes, season.as_ref().map_or("", SeasonName::as_str));
+            codec::put_short_string(bytes, season.as_ref().map_or("", SeasonName::as_str));
         }
         if let Some(kept) = self.seasons_kept {
             bytes.put_u8(tag::SEASONS_KEPT);
@@ -405,9 +405,9 @@ impl RulesChange {
             }
             last = field;
             match field {
-                tag::OPERATOR => change.operator = Some(read_choice(reader, &OPERATORS)?),
-                tag::ORDER => change.order = Some(read_choice(reader, &ORDERS)?),
-                tag::RANKING => change.ranking = Some(read_choice(reader, &RANKINGS)?),
+                tag::OPERATOR => change.operator = Some(read_enum_variant(reader, &OPERATORS)?),
+                tag::ORDER => change.order = Some(read_enum_variant(reader, &ORDERS)?),
+                tag::RANKING => change.ranking = Some(read_enum_variant(reader, &RANKINGS)?),
                 tag::CAPACITY => change.capacity = Some(NonZeroU64::new(reader.varint()?)),
                 tag::BOUNDS => {
                     change.bounds = Some(Bounds { min: reader.score()?, max: reader.score()? });
@@ -427,7 +427,7 @@ impl RulesChange {
     }
 }
 
-fn read_choice<T: Copy>(reader: &mut Reader<'_>, choices: &[T]) -> Result<T, DecodeError> {
+fn read_enum_variant<T: Copy>(reader: &mut Reader<'_>, choices: &[T]) -> Result<T, DecodeError> {
     let choice = choices.get(usize::from(reader.u8()?)).copied();
     choice.ok_or(DecodeError::Damaged("a rule of a board has no such value"))
 }
@@ -437,7 +437,7 @@ fn read_u16(reader: &mut Reader<'_>) -> Result<u16, DecodeError> {
 }
 
 fn read_season(reader: &mut Reader<'_>) -> Result<Option<SeasonName>, DecodeError> {
-    match reader.short_text()? {
+    match reader.read_short_string()? {
         "" => Ok(None),
         name => SeasonName::new(name)
             .map(Some)
@@ -456,7 +456,7 @@ pub(crate) mod tests {
     }
 
     pub(crate) fn arb_rules_change() -> impl Strategy<Value = RulesChange> {
-        let season = prop::option::of("[a-c]").prop_map(|name| name.map(|name| season(&name)));
+        let season = prop::option::of("[a-c]").prop_map(|name| name.map(|name| season_name(&name)));
         let windows = (0_u8..8).prop_map(Windows);
         (
             prop::option::of(prop::sample::select(&OPERATORS)),
@@ -488,7 +488,7 @@ pub(crate) mod tests {
             )
     }
 
-    fn season(name: &str) -> SeasonName {
+    fn season_name(name: &str) -> SeasonName {
         SeasonName::new(name).unwrap()
     }
 

@@ -128,9 +128,9 @@ impl Leaderboard {
     pub fn capture(&self) -> Captured {
         let (names, boards) = self.names_and_boards();
         Captured {
-            time: self.time(),
+            time: self.board_time(),
             boards: boards.values().cloned().collect(),
-            names: names.texts().clone(),
+            names: names.name_store().clone(),
             limits: self.keys().limits(),
             keys: self.keys().records().clone(),
             batches: self.keys().batches().clone(),
@@ -163,7 +163,7 @@ impl Leaderboard {
     pub(crate) fn read_snapshot(from: &mut dyn io::Read) -> io::Result<Self> {
         let mut decoder = Decoder::new(from, true);
         let state = decoder.decode_all();
-        decoder.source.check_io(state)
+        decoder.source.prefer_io_error(state)
     }
 }
 
@@ -173,35 +173,35 @@ impl Captured {
         let mut out =
             HashingWriter { to, hash: Xxh3::new(), gathered: Vec::with_capacity(BUFFER_BYTES) };
         let head = out.buffer()?;
-        let version = self.version();
+        let version = self.min_format_version();
         head.push(version);
         if version >= VERSION_3 {
             head.put_u64_le(self.time.behind_ms);
         }
         put_limits(head, self.limits);
-        put_count(head, self.boards.len());
+        put_element_count(head, self.boards.len());
         for board in &self.boards {
             self.write_board(board, version, &mut out)?;
         }
-        put_count(out.buffer()?, self.keys.len());
+        put_element_count(out.buffer()?, self.keys.len());
         for record in self.keys.iter() {
             record.encode_into(out.buffer()?);
         }
         if version >= VERSION_4 {
-            put_count(out.buffer()?, self.batches.len());
+            put_element_count(out.buffer()?, self.batches.len());
             for batch in self.batches.iter() {
                 batch.encode_into(out.buffer()?);
             }
         }
         if version >= VERSION_5 {
-            out.put_texts(self.bans.len(), self.bans.after(""))?;
+            out.write_strings(self.bans.len(), self.bans.iter_after(""))?;
         }
         out.buffer()?.extend_from_slice(&self.digest.get().to_le_bytes());
         out.finish()
     }
 
     /// The oldest version that can hold the state, so that older releases read it if they can.
-    fn version(&self) -> u8 {
+    fn min_format_version(&self) -> u8 {
         if self.bans.len() > 0 || self.boards.iter().any(|board| board.extension.is_some()) {
             VERSION_5
         } else if self.batches.len() > 0 {
@@ -220,7 +220,7 @@ impl Captured {
         out: &mut HashingWriter<'_>,
     ) -> io::Result<()> {
         let head = out.buffer()?;
-        codec::put_short_text(head, board.id.as_str());
+        codec::put_short_string(head, board.id.as_str());
         head.put_u64_le(board.created.0);
         RulesChange::diff_from_default(&board.rules).encode_into(head);
         if version >= VERSION_5 {
@@ -229,15 +229,15 @@ impl Captured {
         if let Some(extension) = &board.extension {
             extension.encode_into(head);
             for names in [&extension.effects.1.ended, &extension.effects.1.discarded] {
-                out.put_texts(names.len(), names.iter().map(|name| &**name))?;
+                out.write_strings(names.len(), names.iter().map(|name| &**name))?;
             }
         }
         self.write_ranking(&board.all_time, out)?;
-        put_count(out.buffer()?, board.open.len());
-        put_count(out.buffer()?, board.ended.len());
+        put_element_count(out.buffer()?, board.open.len());
+        put_element_count(out.buffer()?, board.ended.len());
         for season in board.open.iter().chain(&board.ended) {
             let head = out.buffer()?;
-            codec::put_short_text(head, &season.name);
+            codec::put_short_string(head, &season.name);
             head.put_u8(match season.kind {
                 SeasonKind::Calendar(Window::Day) => 0,
                 SeasonKind::Calendar(Window::Week) => 1,
@@ -270,10 +270,10 @@ impl Captured {
         head.put_u64_le(standings.len());
         for row in standings.rows_after(&self.names, 0) {
             let line = out.buffer()?;
-            codec::put_short_text(line, row.player);
+            codec::put_short_string(line, row.player);
             line.put_i64_le(row.place.score.get());
             line.put_u64_le(row.place.seq);
-            codec::put_long_bytes(line, row.metadata.unwrap_or_default().as_bytes());
+            codec::put_varint_bytes(line, row.metadata.unwrap_or_default().as_bytes());
         }
         Ok(())
     }
@@ -297,13 +297,13 @@ impl HashingWriter<'_> {
         Ok(&mut self.gathered)
     }
 
-    fn put_texts<'t>(
+    fn write_strings<'t>(
         &mut self,
         count: usize,
         mut texts: impl Iterator<Item = &'t str>,
     ) -> io::Result<()> {
-        put_count(self.buffer()?, count);
-        texts.try_for_each(|text| self.buffer().map(|bytes| codec::put_short_text(bytes, text)))
+        put_element_count(self.buffer()?, count);
+        texts.try_for_each(|text| self.buffer().map(|bytes| codec::put_short_string(bytes, text)))
     }
 
     fn flush_buffer(&mut self) -> io::Result<()> {
@@ -322,15 +322,15 @@ impl HashingWriter<'_> {
 
 fn put_limits(bytes: &mut Vec<u8>, limits: Limits) {
     let Limits { kept_at_least, kept_at_most, age, dropped_at_once } = limits;
-    put_count(bytes, kept_at_least);
-    put_count(bytes, kept_at_most);
+    put_element_count(bytes, kept_at_least);
+    put_element_count(bytes, kept_at_most);
     // Ages are whole milliseconds, so the fraction of a limit never matters.
     let age = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
     bytes.extend_from_slice(&age.to_le_bytes());
-    put_count(bytes, dropped_at_once);
+    put_element_count(bytes, dropped_at_once);
 }
 
-fn put_count(bytes: &mut Vec<u8>, count: usize) {
+fn put_element_count(bytes: &mut Vec<u8>, count: usize) {
     bytes.extend_from_slice(&(count as u64).to_le_bytes());
 }
 

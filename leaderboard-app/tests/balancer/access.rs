@@ -12,7 +12,7 @@ use crate::mux::{Transport, both_ways};
 both_ways![run: api_key_is_forwarded_to_node];
 
 async fn api_key_is_forwarded_to_node(way: Transport) {
-    let node = Node::named("a").await;
+    let node = Node::replying_with_name("a").await;
     let front = way.start_balancer(&[&node]).await;
     let key = [("authorization", "Bearer anything")];
     assert_eq!(front.request("POST", "/add_vote", &key, "").await.status, 200);
@@ -26,7 +26,7 @@ async fn request_without_api_key_is_rejected() {
     // `printf play | sha256sum`
     let hash = "aba4cc9b8af82df5d4efaade764d6a77466453f3e4156bb0b4e489710516b1c3";
     std::fs::write(file.path(), format!("s submit sha256:{hash}")).unwrap();
-    let node = Node::named("a").await;
+    let node = Node::replying_with_name("a").await;
     let mut config = test_config(&[&node]);
     config.protection.access = Access::Keys(file.path().to_owned());
     let front = TestBalancer::with_config(config).await;
@@ -67,7 +67,7 @@ async fn stream_ends_when_api_key_is_revoked() {
 
 /// The balancer requests each overview with the key of the client, and shows it to no other client.
 #[tokio::test]
-async fn overview_cache_is_per_api_key() {
+async fn cluster_overview_is_cached_per_api_key() {
     let node = Node::start(|seen| {
         let answer = serde_json::json!({ "told": seen.header("authorization") });
         crate::fake::Action::ok(&answer.to_string())

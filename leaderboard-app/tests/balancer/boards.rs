@@ -11,7 +11,7 @@ use crate::response::TestResponse;
 const JSON: &[(&str, &str)] = &[("content-type", "application/json")];
 
 #[test]
-fn writes_get_idempotency_key_and_reads_rotate() {
+fn balancer_adds_idempotency_key_and_spreads_reads() {
     Cluster::simulate(async |cluster| {
         let nodes = cluster.nodes.clone();
         let front =

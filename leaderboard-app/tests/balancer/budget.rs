@@ -31,7 +31,7 @@ async fn exhaust_budget(way: Transport, nodes: &[&Node]) -> Arc<TestBalancer> {
 }
 
 async fn exhausted_budget_allows_one_attempt(way: Transport) {
-    let nodes = [Node::named("a").await, Node::named("b").await];
+    let nodes = [Node::replying_with_name("a").await, Node::replying_with_name("b").await];
     let front = exhaust_budget(way, &nodes.each_ref()).await;
     let tries = || nodes.iter().map(|node| node.requests().len()).sum::<usize>();
     let before = tries();
@@ -63,7 +63,7 @@ async fn exhausted_budget_still_skips_dead_node(way: Transport) {
 
 /// Six requests with one dead node, which cost no answer. Returns whether that node was asked.
 async fn dead_node_was_tried(way: Transport) -> bool {
-    let mut nodes = [Node::named("a").await, Node::named("b").await];
+    let mut nodes = [Node::replying_with_name("a").await, Node::replying_with_name("b").await];
     let front = exhaust_budget(way, &nodes.each_ref()).await;
     // The balancer considers both nodes down, so it may try either one first. Their probes must
     // fail too: a successful one would bring a node back before the test looks.

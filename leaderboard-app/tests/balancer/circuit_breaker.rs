@@ -23,7 +23,7 @@ async fn node_status(front: &TestBalancer, node: usize) -> Value {
 }
 
 async fn recovered_node_gets_slow_start(way: Transport) {
-    let mut nodes = [Node::named("a").await, Node::named("b").await];
+    let mut nodes = [Node::replying_with_name("a").await, Node::replying_with_name("b").await];
     let mut config = test_config(&nodes.each_ref());
     config.slow_start = Duration::from_secs(24 * 3600);
     let front = way.start_with_config(config, &nodes.each_ref()).await;
@@ -52,7 +52,7 @@ async fn recovered_node_gets_slow_start(way: Transport) {
 
 async fn node_passing_probes_but_failing_requests_is_ejected(way: Transport) {
     let broken = || Response::builder().status(500).body(Full::default()).unwrap();
-    let nodes = [Node::named("a").await, Node::named("b").await];
+    let nodes = [Node::replying_with_name("a").await, Node::replying_with_name("b").await];
     let front = way.start_balancer(&nodes.each_ref()).await;
     nodes[0].set_behaviour(move |_| Action::Reply(broken()));
     let resting = async {
@@ -77,7 +77,7 @@ async fn node_passing_probes_but_failing_requests_is_ejected(way: Transport) {
 
 async fn timeouts_eject_node_only_if_others_answer(way: Transport) {
     let late = || Action::problem(504, "not_applied", "safe");
-    let nodes = [Node::named("a").await, Node::named("b").await];
+    let nodes = [Node::replying_with_name("a").await, Node::replying_with_name("b").await];
     let front = way.start_balancer(&nodes.each_ref()).await;
     nodes[0].set_behaviour(move |_| late());
     while node_status(&front, 0).await["ejections"] == 0 {
@@ -102,7 +102,7 @@ async fn node_requiring_tls_is_skipped(way: Transport) {
         let response = Response::builder().status(400);
         response.header("content-type", "application/problem+json").body(Full::from(body)).unwrap()
     };
-    let nodes = [Node::named("a").await, Node::named("b").await];
+    let nodes = [Node::replying_with_name("a").await, Node::replying_with_name("b").await];
     let front = way.start_balancer(&nodes.each_ref()).await;
     nodes[0].set_behaviour(move |_| Action::Reply(refusal()));
     for _ in 0..4 {

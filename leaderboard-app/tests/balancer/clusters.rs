@@ -82,13 +82,13 @@ async fn post_vote(front: &TestBalancer) -> u16 {
     front.post("/add_vote?player=a", "").await.status.as_u16()
 }
 
-async fn foreign_flags(front: &TestBalancer) -> Vec<bool> {
+async fn foreign_status_per_node(front: &TestBalancer) -> Vec<bool> {
     let status = front.get("/lb/status").await.json();
     status["nodes"].as_array().unwrap().iter().map(|node| node["foreign"] == true).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn foreign_node_gets_no_writes_and_is_flagged() {
+async fn wrong_cluster_node_is_flagged_and_gets_no_writes() {
     let (own, other) = (SoloCluster::start().await, SoloCluster::start().await);
     let addresses =
         [TcpProxy::start(&other).await, TcpProxy::start(&own).await, TcpProxy::start(&own).await];
@@ -101,14 +101,14 @@ async fn foreign_node_gets_no_writes_and_is_flagged() {
         );
     }
     assert_eq!((own.applied_votes(), other.applied_votes()), (9, 0));
-    assert_eq!(foreign_flags(&front).await, [true, false, false]);
+    assert_eq!(foreign_status_per_node(&front).await, [true, false, false]);
     let overview = front.get("/lb/cluster").await.json();
     assert_eq!(overview["nodes"][0]["cluster"], Value::Null);
     assert_eq!(overview["nodes"][1]["cluster"]["cluster_id"], overview["balancer"]["cluster_id"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn balancer_switches_cluster_only_on_address_majority() {
+async fn balancer_switches_cluster_only_if_most_nodes_did() {
     let (own, other) = (SoloCluster::start().await, SoloCluster::start().await);
     let addresses =
         [TcpProxy::start(&own).await, TcpProxy::start(&own).await, TcpProxy::start(&own).await];
@@ -119,7 +119,7 @@ async fn balancer_switches_cluster_only_on_address_majority() {
     addresses[1].retarget(None);
     addresses[2].retarget(None);
     let noticing = async {
-        while foreign_flags(&front).await != [true, false, false] {
+        while foreign_status_per_node(&front).await != [true, false, false] {
             front.get("/top_n_scores").await;
         }
     };
@@ -134,7 +134,7 @@ async fn balancer_switches_cluster_only_on_address_majority() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sole_foreign_responder_at_startup_gets_no_writes() {
+async fn lone_wrong_cluster_node_gets_no_writes_at_startup() {
     let (own, other) = (SoloCluster::start().await, SoloCluster::start().await);
     let addresses =
         [TcpProxy::start(&own).await, TcpProxy::start(&other).await, TcpProxy::start(&own).await];
@@ -149,13 +149,13 @@ async fn sole_foreign_responder_at_startup_gets_no_writes() {
     assert_eq!((stale.status.as_u16(), stale.header("raft-cluster")), (200, Some("unconfirmed")));
 
     [0, 2].into_iter().for_each(|at| addresses[at].retarget(Some(&own)));
-    let noticing = async { while foreign_flags(&front).await != [false, true, false] {} };
+    let noticing = async { while foreign_status_per_node(&front).await != [false, true, false] {} };
     with_timeout("the own cluster to be noticed", noticing).await;
     assert_eq!((post_vote(&front).await, own.applied_votes(), other.applied_votes()), (200, 1, 0));
 }
 
 #[tokio::test]
-async fn cluster_listing_unresponsive_nodes_gets_writes() {
+async fn writes_proceed_if_dead_nodes_are_listed_members() {
     let silent = [fake::Node::dead().await.address, fake::Node::dead().await.address];
     let members = silent.map(|it| json!({ "id": 2, "http": it.to_string() }));
     let description = json!({ "members": members }).to_string();
@@ -173,7 +173,7 @@ async fn cluster_listing_unresponsive_nodes_gets_writes() {
 
 /// The node has lost its disk, and is about to found a second cluster.
 #[tokio::test(flavor = "multi_thread")]
-async fn sole_empty_responder_at_startup_gets_no_writes() {
+async fn lone_wiped_node_gets_no_writes_at_startup() {
     let (local, one) = (unique_loopback(), NodeId::new(1).unwrap());
     let directory = tempfile::tempdir().unwrap();
     let peers = [(one, format!("{}:1", local.ip()))].into();
@@ -188,7 +188,7 @@ async fn sole_empty_responder_at_startup_gets_no_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_without_cluster_id_serves_status_but_no_scores() {
+async fn node_without_cluster_id_serves_only_status() {
     let (own, local) = (SoloCluster::start().await, unique_loopback());
     let [one, two] = [1, 2].map(|id| NodeId::new(id).unwrap());
     let peers = [one, two].map(|id| (id, format!("{}:{}", local.ip(), id.get()))).into();
@@ -210,7 +210,7 @@ async fn node_without_cluster_id_serves_status_but_no_scores() {
 }
 
 #[tokio::test]
-async fn success_from_non_node_server_is_unknown_outcome() {
+async fn success_without_node_header_has_unknown_outcome() {
     let node =
         fake::Node::start(|_: &SeenRequest| Action::ok("counted").with_header("raft-node", "1"))
             .await;
@@ -242,7 +242,7 @@ async fn unknown_outcome_write_is_not_retried_across_clusters() {
 
 /// A shorter list would let a stranger be half of it.
 #[tokio::test]
-async fn reports_without_cluster_id_do_not_shrink_node_list() {
+async fn member_lists_without_cluster_id_remove_no_backend() {
     let description = json!({ "cluster_id": null, "members": [{ "id": 3 }] }).to_string();
     let describe = move |_: &SeenRequest| Action::ok(&description);
     let nodes = [fake::Node::start(describe.clone()).await, fake::Node::start(describe).await];
@@ -252,7 +252,7 @@ async fn reports_without_cluster_id_do_not_shrink_node_list() {
     config.probe_interval = Duration::from_millis(20);
     let front = TestBalancer::with_config(config).await;
     fake::wait_until("several rounds", || nodes[1].requests().len() >= 4).await;
-    assert_eq!(foreign_flags(&front).await.len(), 2);
+    assert_eq!(foreign_status_per_node(&front).await.len(), 2);
 }
 
 /// Strangers that have taken the places of members could be most of the list later.
@@ -267,12 +267,12 @@ async fn node_without_cluster_id_does_not_evict_member() {
     config.probe_interval = Duration::from_millis(20);
     let front = TestBalancer::with_config(config).await;
     fake::wait_until("several rounds", || stranger.requests().len() >= 4).await;
-    assert_eq!(foreign_flags(&front).await.len(), 2);
+    assert_eq!(foreign_status_per_node(&front).await.len(), 2);
 }
 
 /// Its name may lead back to the member, which an open connection would never notice.
 #[tokio::test(flavor = "multi_thread")]
-async fn foreign_node_is_probed_on_new_connections() {
+async fn wrong_cluster_node_is_probed_on_new_connections() {
     let (own, other) = (SoloCluster::start().await, SoloCluster::start().await);
     let addresses =
         [TcpProxy::start(&other).await, TcpProxy::start(&own).await, TcpProxy::start(&own).await];
@@ -281,18 +281,18 @@ async fn foreign_node_is_probed_on_new_connections() {
     let front =
         TestBalancer::with_config(BalancerConfig { nodes, probe_interval, ..test_config(&[]) })
             .await;
-    let noticing = async { while !foreign_flags(&front).await[0] {} };
+    let noticing = async { while !foreign_status_per_node(&front).await[0] {} };
     with_timeout("the stranger to be noticed", noticing).await;
     addresses[0].1.send_if_modified(|target| {
         *target = Some(own.node.http_address());
         false // Open connections stay.
     });
-    let noticing = async { while foreign_flags(&front).await[0] {} };
+    let noticing = async { while foreign_status_per_node(&front).await[0] {} };
     with_timeout("the member to be found", noticing).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn foreign_balancer_at_node_address_applies_no_write() {
+async fn balancer_of_other_cluster_applies_no_misrouted_write() {
     let (own, other) = (SoloCluster::start().await, SoloCluster::start().await);
     let addresses =
         [TcpProxy::start(&own).await, TcpProxy::start(&own).await, TcpProxy::start(&own).await];

@@ -12,13 +12,13 @@ use crate::mux::{Transport, both_ways};
 both_ways![simulate:
     write_at_deposed_leader_moves_to_successor,
     slow_write_without_election_is_sent_once,
-    node_stalling_request_does_not_reach_all_nodes,
+    poison_request_does_not_stall_all_nodes,
 ];
 
 const NEVER: Duration = Duration::from_secs(3600);
 
 /// A balancer that sends writes to the first node, and whose timeouts end no try.
-async fn start_with_first_as_leader(
+async fn start_with_first_node_as_leader(
     way: Transport,
     nodes: &[Node; 3],
     probe_timeout: Duration,
@@ -39,7 +39,11 @@ async fn start_with_first_as_leader(
 }
 
 async fn three_nodes() -> [Node; 3] {
-    [Node::named("").await, Node::named("").await, Node::named("").await]
+    [
+        Node::replying_with_name("").await,
+        Node::replying_with_name("").await,
+        Node::replying_with_name("").await,
+    ]
 }
 
 /// The idempotency keys of the writes that a node has got.
@@ -57,7 +61,7 @@ async fn write_at_deposed_leader_moves_to_successor(way: Transport) {
         ProbeReply::IdAndLeader(1, 3),
     ] {
         let nodes = three_nodes().await;
-        let front = start_with_first_as_leader(way, &nodes, NEVER).await;
+        let front = start_with_first_node_as_leader(way, &nodes, NEVER).await;
         nodes[0].set_behaviour(|_| Action::Hang);
         let election = async {
             wait_until("the write to be at the leader", || !received_keys(&nodes[0]).is_empty())
@@ -75,17 +79,17 @@ async fn write_at_deposed_leader_moves_to_successor(way: Transport) {
 
 async fn slow_write_without_election_is_sent_once(way: Transport) {
     let nodes = three_nodes().await;
-    let front = start_with_first_as_leader(way, &nodes, NEVER).await;
+    let front = start_with_first_node_as_leader(way, &nodes, NEVER).await;
     nodes[0].set_behaviour(|_| Action::Hang);
     let reply = front.request("POST", "/add_vote", &[("request-timeout", "500ms")], "{}").await;
     reply.assert_problem(504, "deadline_passed", "unknown", "same_key_only");
     assert!(received_keys(&nodes[1]).is_empty() && received_keys(&nodes[2]).is_empty());
 }
 
-async fn node_stalling_request_does_not_reach_all_nodes(way: Transport) {
+async fn poison_request_does_not_stall_all_nodes(way: Transport) {
     for (target, reached) in [("/v1/boards/b/import", 1), ("/add_vote", 2)] {
         let nodes = three_nodes().await;
-        let front = start_with_first_as_leader(way, &nodes, Duration::from_millis(500)).await;
+        let front = start_with_first_node_as_leader(way, &nodes, Duration::from_millis(500)).await;
         let go_on = Arc::new(Notify::new());
         for node in &nodes {
             let go_on = Arc::clone(&go_on);

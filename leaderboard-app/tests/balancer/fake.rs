@@ -181,13 +181,13 @@ impl Node {
     }
 
     /// A node that answers every request with its name.
-    pub(crate) async fn named(name: &'static str) -> Self {
+    pub(crate) async fn replying_with_name(name: &'static str) -> Self {
         Self::start(move |_| Action::ok(name)).await
     }
 
     /// A node that does not listen at its address.
     pub(crate) async fn dead() -> Self {
-        let mut node = Self::named("dead").await;
+        let mut node = Self::replying_with_name("dead").await;
         node.kill().await;
         node
     }

@@ -18,7 +18,11 @@ both_ways![run:
 ];
 
 async fn requests_are_distributed_evenly(way: Transport) {
-    let nodes = [Node::named("a").await, Node::named("b").await, Node::named("c").await];
+    let nodes = [
+        Node::replying_with_name("a").await,
+        Node::replying_with_name("b").await,
+        Node::replying_with_name("c").await,
+    ];
     let front = way.start_balancer(&nodes.each_ref()).await;
     for _ in 0..30 {
         assert_eq!(front.get("/top_n_scores").await.status, 200);
@@ -27,7 +31,7 @@ async fn requests_are_distributed_evenly(way: Transport) {
 }
 
 async fn request_is_forwarded_without_hop_by_hop_headers(way: Transport) {
-    let node = Node::named("a").await;
+    let node = Node::replying_with_name("a").await;
     let front = way.start_balancer(&[&node]).await;
     let headers = [
         ("connection", "x-private"),
@@ -64,7 +68,7 @@ async fn request_is_forwarded_without_hop_by_hop_headers(way: Transport) {
 
 /// The balancer may run behind another proxy, such as one that ends TLS.
 async fn trusted_proxy_forwarded_headers_are_extended(way: Transport) {
-    let node = Node::named("a").await;
+    let node = Node::replying_with_name("a").await;
     let mut config = test_config(&[&node]);
     config.protection.trusted_proxies = vec!["127.0.0.0/8".parse().unwrap()];
     let front = way.start_with_config(config, &[&node]).await;
@@ -111,7 +115,7 @@ async fn response_is_relayed_without_hop_by_hop_headers(way: Transport) {
 
 #[tokio::test]
 async fn head_request_gets_length_without_body() {
-    let node = Node::named("four").await;
+    let node = Node::replying_with_name("four").await;
     let front = TestBalancer::start(&[&node]).await;
     let reply = front.request("HEAD", "/", &[], "").await;
     assert_eq!((reply.status.as_u16(), reply.text()), (200, ""));

@@ -13,7 +13,7 @@ use raft_testkit::{Machine, World};
 use crate::fake::with_timeout;
 use crate::harness::TestBalancer;
 use crate::response::TestResponse;
-use crate::worlds::{in_world, seed};
+use crate::worlds::{run_in_simulation, seed};
 
 /// Three real nodes on simulated machines.
 pub(crate) struct Cluster {
@@ -45,7 +45,7 @@ impl Cluster {
             let follower = usize::from(leader(&started[0]) == Some(ids[0]));
             let nodes = at(80).map(NodeAddress::from).into();
             let cluster = Self { world: world.clone(), machines, nodes, follower };
-            in_world(&world, async { test(cluster).await }).await;
+            run_in_simulation(&world, async { test(cluster).await }).await;
         });
     }
 

@@ -22,14 +22,14 @@ async fn start_with_launcher() -> (TestBalancer, TempDir) {
             stream.write_all(json!({ "told": line }).to_string().as_bytes()).await.unwrap();
         }
     });
-    let node = Node::named("a").await;
+    let node = Node::replying_with_name("a").await;
     let mut config = test_config(&[&node]);
     config.launcher = Some(socket);
     (TestBalancer::with_config(config).await, dir)
 }
 
 #[tokio::test]
-async fn admin_request_reaches_launcher_as_command_line() {
+async fn admin_request_is_forwarded_to_cluster_launcher() {
     let (front, _dir) = start_with_launcher().await;
     assert_eq!(front.get("/lb/launcher").await.json(), json!({ "told": "\n" }));
     assert_eq!(front.post("/lb/launcher/kill/2", "").await.json(), json!({ "told": "kill 2\n" }));
@@ -79,7 +79,7 @@ async fn cross_origin_launcher_command_is_rejected() {
 
 #[tokio::test]
 async fn balancer_without_launcher_rejects_commands() {
-    let node = Node::named("a").await;
+    let node = Node::replying_with_name("a").await;
     let front = TestBalancer::start(&[&node]).await;
     for reply in [front.get("/lb/launcher").await, front.post("/lb/launcher/kill/2", "").await] {
         reply.assert_problem(404, "unknown_path", "not_applied", "never");

@@ -25,7 +25,7 @@ both_ways![simulate:
 
 #[tokio::test]
 async fn body_limit_is_exactly_one_mebibyte() {
-    let node = Node::named("a").await;
+    let node = Node::replying_with_name("a").await;
     let front = TestBalancer::start(&[&node]).await;
     let largest = "x".repeat(1 << 20);
     assert_eq!(front.post("/add_vote", &largest).await.status, 200);
@@ -37,7 +37,7 @@ async fn body_limit_is_exactly_one_mebibyte() {
 
 #[tokio::test]
 async fn oversized_chunked_body_is_rejected() {
-    let node = Node::named("a").await;
+    let node = Node::replying_with_name("a").await;
     let front = TestBalancer::start(&[&node]).await;
     let mut raw = RawClient::connect(front.address).await;
     raw.send("POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n").await;
@@ -53,7 +53,7 @@ async fn oversized_chunked_body_is_rejected() {
 /// A client that keeps sending can still read why its request was refused.
 #[tokio::test]
 async fn lingering_close_keeps_error_response_readable() {
-    let node = Node::named("a").await;
+    let node = Node::replying_with_name("a").await;
     let mut config = test_config(&[&node]);
     config.bodies_bytes_max = 0;
     let front = TestBalancer::with_config(config).await;
@@ -83,7 +83,7 @@ async fn lingering_close_keeps_error_response_readable() {
 
 #[tokio::test]
 async fn oversized_expect_continue_is_rejected_before_body() {
-    let front = TestBalancer::start(&[&Node::named("a").await]).await;
+    let front = TestBalancer::start(&[&Node::replying_with_name("a").await]).await;
     let mut raw = RawClient::connect(front.address).await;
     raw.send(
         "POST / HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nContent-Length: 9999999\r\n\r\n",
@@ -123,7 +123,7 @@ async fn total_buffered_body_bytes_are_bounded(way: Transport) {
 #[test]
 fn incomplete_body_times_out_with_408() {
     simulate(async {
-        let node = Node::named("a").await;
+        let node = Node::replying_with_name("a").await;
         let front = TestBalancer::start(&[&node]).await;
         let mut raw = RawClient::connect(front.address).await;
         raw.send(
@@ -138,7 +138,7 @@ fn incomplete_body_times_out_with_408() {
 #[test]
 fn incomplete_head_times_out_and_closes_connection() {
     simulate(async {
-        let node = Node::named("a").await;
+        let node = Node::replying_with_name("a").await;
         let mut config = test_config(&[&node]);
         config.head_read_timeout = Duration::from_millis(200);
         let front = TestBalancer::with_config(config).await;
@@ -151,7 +151,7 @@ fn incomplete_head_times_out_and_closes_connection() {
 
 #[tokio::test]
 async fn oversized_head_is_rejected() {
-    let node = Node::named("a").await;
+    let node = Node::replying_with_name("a").await;
     let front = TestBalancer::start(&[&node]).await;
     let long = "x".repeat(20 << 10);
     let reply = front.request("GET", "/", &[("x-long", &long)], "").await;
@@ -160,7 +160,7 @@ async fn oversized_head_is_rejected() {
 }
 
 #[test]
-fn connection_over_limit_waits_for_busy_slot() {
+fn connection_over_limit_waits_while_others_are_busy() {
     simulate(async {
         let served = Arc::new(Notify::new());
         let told = Arc::clone(&served);
@@ -192,7 +192,7 @@ fn connection_over_limit_waits_for_busy_slot() {
 #[test]
 fn trickling_client_times_out() {
     simulate(async {
-        let node = Node::named("a").await;
+        let node = Node::replying_with_name("a").await;
         let mut config = test_config(&[&node]);
         config.head_read_timeout = Duration::from_millis(500);
         let front = TestBalancer::with_config(config).await;
@@ -209,7 +209,7 @@ fn trickling_client_times_out() {
 #[test]
 fn idle_connections_are_evicted_for_new_client() {
     simulate(async {
-        let node = Node::named("a").await;
+        let node = Node::replying_with_name("a").await;
         let mut config = test_config(&[&node]);
         config.connections_max = 20;
         config.head_read_timeout = Duration::from_secs(60 * 60);
@@ -285,13 +285,13 @@ async fn invalid_config_is_rejected_at_bind() {
     let nothing = Balancer::bind(BalancerConfig::new(any, Vec::new())).await;
     assert!(matches!(nothing.unwrap_err(), BalancerError::NoNodes));
 
-    let node = Node::named("a").await;
+    let node = Node::replying_with_name("a").await;
     let taken = Balancer::bind(BalancerConfig::new(node.address, vec![any.into()])).await;
     let error = taken.unwrap_err();
     assert!(matches!(error, BalancerError::Listen { .. }));
     assert!(error.to_string().contains(&node.address.to_string()), "{error}");
 
-    let mut stopped = Node::named("b").await;
+    let mut stopped = Node::replying_with_name("b").await;
     stopped.kill().await;
     let address = stopped.address;
     let itself = Balancer::bind(BalancerConfig::new(address, vec![address.into()])).await;
@@ -301,7 +301,7 @@ async fn invalid_config_is_rejected_at_bind() {
 #[test]
 fn rate_limited_client_gets_retry_after() {
     simulate(async {
-        let node = Node::named("a").await;
+        let node = Node::replying_with_name("a").await;
         let mut config = test_config(&[&node]);
         config.protection.rate_limit = Some("3/m".parse().unwrap());
         let front = TestBalancer::with_config(config).await;
@@ -325,7 +325,7 @@ fn rate_limited_client_gets_retry_after() {
 }
 
 #[tokio::test]
-async fn client_that_stops_reading_loses_its_slot() {
+async fn client_that_stops_reading_is_disconnected() {
     let large = "x".repeat(32 << 20);
     let node =
         Node::start(
@@ -345,7 +345,7 @@ async fn client_that_stops_reading_loses_its_slot() {
 
 #[tokio::test]
 async fn connections_per_client_are_limited() {
-    let node = Node::named("a").await;
+    let node = Node::replying_with_name("a").await;
     let mut config = test_config(&[&node]);
     config.protection.connections_per_client = Some(2);
     let front = TestBalancer::with_config(config).await;

@@ -13,7 +13,7 @@ use crate::worlds::simulate;
 /// If another request broke a shared trunk, the outcome of the operation would be unknown.
 #[tokio::test]
 async fn admin_requests_bypass_mux_and_are_sent_once() {
-    let node = Node::named("done").await;
+    let node = Node::replying_with_name("done").await;
     let front = Transport::Mux.start_balancer(&[&node]).await;
     let orders = [
         ("POST", "/v1/cluster/members"),
@@ -38,7 +38,7 @@ async fn admin_requests_bypass_mux_and_are_sent_once() {
 #[test]
 fn unresponsive_mux_costs_one_attempt_and_is_replaced() {
     simulate(async {
-        let node = Node::named("a").await;
+        let node = Node::replying_with_name("a").await;
         let mut config = test_config(&[&node]);
         config.try_timeout = Duration::from_millis(300);
         let front = Transport::Mux.start_with_config(config, &[&node]).await;
@@ -70,7 +70,7 @@ async fn lost_mux_request_is_retried_without_affecting_others() {
         _ => Action::NoResponse,
     })
     .await;
-    let good = Node::named("counted").await;
+    let good = Node::replying_with_name("counted").await;
     let front = Transport::Mux.start_balancer(&[&losing, &good]).await;
     let losing_one = async {
         wait_until("the first to be at the node", || !losing.requests().is_empty()).await;
@@ -87,13 +87,13 @@ async fn lost_mux_request_is_retried_without_affecting_others() {
 }
 
 #[tokio::test]
-async fn broken_mux_retries_each_write_with_own_key() {
+async fn writes_on_broken_mux_retry_with_same_idempotency_keys() {
     let breaking = Node::start(|seen| match seen.target.as_str() {
         "/v1/boards/waits/scores" => Action::Hang,
         _ => Action::Disconnect,
     })
     .await;
-    let good = Node::named("counted").await;
+    let good = Node::replying_with_name("counted").await;
     let front = Transport::Mux.start_balancer(&[&breaking, &good]).await;
     let breaking_it = async {
         wait_until("the first to be at the node", || !breaking.requests().is_empty()).await;

@@ -50,7 +50,7 @@ impl RawClient {
 
 /// Sends the bytes, and expects one refusal and no request at the node.
 async fn assert_refused(bytes: &str) {
-    let node = Node::named("a").await;
+    let node = Node::replying_with_name("a").await;
     let front = TestBalancer::start(&[&node]).await;
     let mut raw = RawClient::connect(front.address).await;
     raw.send(bytes).await;
@@ -66,7 +66,7 @@ const SMUGGLED: &str = "GET /smuggled HTTP/1.1\r\nHost: a\r\n\r\n";
 both_ways![run: smuggled_requests_never_reach_node];
 
 async fn smuggled_requests_never_reach_node(way: Transport) {
-    let node = Node::named("a").await;
+    let node = Node::replying_with_name("a").await;
     let front = way.start_balancer(&[&node]).await;
     for hostile in smuggling_cases() {
         let before = node.requests().len();
@@ -101,7 +101,7 @@ async fn ambiguous_target_or_host_is_rejected() {
 /// This asks the server itself, not a resource (RFC 9110 §9.3.7).
 #[tokio::test]
 async fn options_asterisk_is_answered_by_balancer() {
-    let node = Node::named("a").await;
+    let node = Node::replying_with_name("a").await;
     let front = TestBalancer::start(&[&node]).await;
     let mut raw = RawClient::connect(front.address).await;
     raw.send("OPTIONS * HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").await;
@@ -112,7 +112,7 @@ async fn options_asterisk_is_answered_by_balancer() {
 
 #[tokio::test]
 async fn pipelined_requests_before_malformed_one_are_answered() {
-    let node = Node::named("fine").await;
+    let node = Node::replying_with_name("fine").await;
     let front = TestBalancer::start(&[&node]).await;
     let mut raw = RawClient::connect(front.address).await;
     let good = "POST /one HTTP/1.1\r\nHost: a\r\nContent-Length: 3\r\n\r\nabc\
@@ -132,7 +132,7 @@ async fn pipelined_requests_before_malformed_one_are_answered() {
 
 #[tokio::test]
 async fn connect_and_trace_are_rejected() {
-    let node = Node::named("a").await;
+    let node = Node::replying_with_name("a").await;
     let front = TestBalancer::start(&[&node]).await;
     for method in ["CONNECT a:80", "TRACE /"] {
         let mut raw = RawClient::connect(front.address).await;
@@ -146,7 +146,7 @@ async fn connect_and_trace_are_rejected() {
 
 #[tokio::test]
 async fn garbage_bytes_do_not_affect_other_clients() {
-    let node = Node::named("a").await;
+    let node = Node::replying_with_name("a").await;
     let front = TestBalancer::start(&[&node]).await;
     for bytes in
         ["\0\0\0\0", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", "\x16\x03\x01\x02\0\r\n\r\n", "\r\n\r\n"]

@@ -19,18 +19,18 @@ both_ways![simulate:
     write_to_dying_node_is_retried_with_same_key,
     client_idempotency_key_is_kept_across_retries,
     write_attempts_carry_key_and_reads_do_not,
-    safe_rejection_is_retried_on_next_node,
+    retryable_rejection_is_retried_on_next_node,
     unknown_outcome_is_retried_with_same_key,
-    final_rejection_is_not_retried,
+    permanent_rejection_is_not_retried,
     retries_continue_through_election,
     node_rejection_is_relayed_at_deadline,
     overload_rejection_limits_retries,
-    later_rejection_keeps_outcome_unknown,
-    recorded_rejection_resolves_unknown_outcome,
+    rejected_retry_leaves_outcome_unknown,
+    committed_rejection_resolves_unknown_outcome,
     hung_node_costs_one_attempt_and_counts_as_failure,
     short_request_timeout_leaves_time_for_second_node,
     rejected_head_request_is_retried_on_next_node,
-    request_leaves_node_that_stops_answering_probes,
+    request_fails_over_when_node_stops_answering_probes,
     stopping_node_finishes_in_flight_request,
     request_timeout_bounds_all_attempts,
     minimal_request_timeout_gets_one_attempt,
@@ -41,7 +41,11 @@ both_ways![simulate:
 ];
 
 async fn dead_node_is_skipped_until_restart(way: Transport) {
-    let mut nodes = [Node::named("a").await, Node::named("b").await, Node::named("c").await];
+    let mut nodes = [
+        Node::replying_with_name("a").await,
+        Node::replying_with_name("b").await,
+        Node::replying_with_name("c").await,
+    ];
     let front = way.start_balancer(&nodes.each_ref()).await;
     nodes[1].kill().await;
     for _ in 0..9 {
@@ -65,7 +69,7 @@ async fn dead_node_is_skipped_until_restart(way: Transport) {
 }
 
 async fn unready_node_gets_no_requests(way: Transport) {
-    let nodes = [Node::named("a").await, Node::named("b").await];
+    let nodes = [Node::replying_with_name("a").await, Node::replying_with_name("b").await];
     let front = way.start_balancer(&nodes.each_ref()).await;
     nodes[0].set_probe_reply(ProbeReply::NotReady);
     front.wait_for_health(&[false, true]).await;
@@ -77,7 +81,7 @@ async fn unready_node_gets_no_requests(way: Transport) {
 }
 
 async fn down_node_is_used_as_last_resort(way: Transport) {
-    let node = Node::named("a").await;
+    let node = Node::replying_with_name("a").await;
     node.set_probe_reply(ProbeReply::NotReady);
     let front = way.start_balancer(&[&node]).await;
     front.wait_for_health(&[false]).await;
@@ -86,7 +90,7 @@ async fn down_node_is_used_as_last_resort(way: Transport) {
 
 async fn write_to_dying_node_is_retried_with_same_key(way: Transport) {
     let broken = Node::start(|_| Action::Disconnect).await;
-    let good = Node::named("counted").await;
+    let good = Node::replying_with_name("counted").await;
     let front = way.start_balancer(&[&broken, &good]).await;
     let body = r#"{"player":"alice"}"#;
 
@@ -114,7 +118,7 @@ async fn write_to_dying_node_is_retried_with_same_key(way: Transport) {
 
 async fn client_idempotency_key_is_kept_across_retries(way: Transport) {
     let broken = Node::start(|_| Action::Disconnect).await;
-    let good = Node::named("counted").await;
+    let good = Node::replying_with_name("counted").await;
     let front = way.start_balancer(&[&broken, &good]).await;
     let reply = front.request("POST", "/add_vote", &[("Idempotency-Key", "mine")], "{}").await;
     assert_eq!(reply.text(), "counted");
@@ -164,10 +168,10 @@ async fn unreachable_cluster_reports_not_applied() {
     }
 }
 
-async fn safe_rejection_is_retried_on_next_node(way: Transport) {
+async fn retryable_rejection_is_retried_on_next_node(way: Transport) {
     for status in [503, 504] {
         let refusing = Node::start(move |_| Action::problem(status, "not_applied", "safe")).await;
-        let good = Node::named("counted").await;
+        let good = Node::replying_with_name("counted").await;
         let front = way.start_balancer(&[&refusing, &good]).await;
         assert_eq!(front.post("/add_vote", "{}").await.text(), "counted");
         assert_eq!(refusing.requests()[0].idempotency_key(), good.requests()[0].idempotency_key());
@@ -179,13 +183,13 @@ async fn safe_rejection_is_retried_on_next_node(way: Transport) {
 
 async fn unknown_outcome_is_retried_with_same_key(way: Transport) {
     let unsure = Node::start(|_| Action::problem(504, "unknown", "same_key_only")).await;
-    let good = Node::named("counted once").await;
+    let good = Node::replying_with_name("counted once").await;
     let front = way.start_balancer(&[&unsure, &good]).await;
     assert_eq!(front.post("/add_vote", "{}").await.text(), "counted once");
     assert_eq!(unsure.requests()[0].idempotency_key(), good.requests()[0].idempotency_key());
 }
 
-async fn final_rejection_is_not_retried(way: Transport) {
+async fn permanent_rejection_is_not_retried(way: Transport) {
     let refusals = [
         (503, "never"),
         (504, "never"),
@@ -196,7 +200,7 @@ async fn final_rejection_is_not_retried(way: Transport) {
     ];
     for (status, retry) in refusals {
         let refusing = Node::start(move |_| Action::problem(status, "not_applied", retry)).await;
-        let other = Node::named("not asked").await;
+        let other = Node::replying_with_name("not asked").await;
         let front = way.start_balancer(&[&refusing, &other]).await;
         assert_eq!(front.post("/add_vote", "{}").await.status, status);
         assert_eq!((refusing.requests().len(), other.requests().len()), (1, 0), "{status} {retry}");
@@ -237,7 +241,7 @@ async fn overload_rejection_limits_retries(way: Transport) {
     assert!(nodes.iter().all(|node| node.requests().len() <= 2));
 }
 
-async fn later_rejection_keeps_outcome_unknown(way: Transport) {
+async fn rejected_retry_leaves_outcome_unknown(way: Transport) {
     let passing = [(503, "safe"), (503, "never"), (429, "safe"), (500, "safe"), (408, "safe")];
     let refusals =
         passing.into_iter().chain([400, 404, 409, 412, 422, 501].map(|it| (it, "never")));
@@ -253,7 +257,7 @@ async fn later_rejection_keeps_outcome_unknown(way: Transport) {
     }
 }
 
-async fn recorded_rejection_resolves_unknown_outcome(way: Transport) {
+async fn committed_rejection_resolves_unknown_outcome(way: Transport) {
     let broken = Node::start(|_| Action::Disconnect).await;
     let refusing = Node::start(|_| {
         Action::problem(404, "not_applied", "never").with_header("idempotency-recorded", "true")
@@ -270,7 +274,7 @@ async fn recorded_rejection_resolves_unknown_outcome(way: Transport) {
 
 async fn hung_node_costs_one_attempt_and_counts_as_failure(way: Transport) {
     let hanging = Node::start(|_| Action::Hang).await;
-    let good = Node::named("a").await;
+    let good = Node::replying_with_name("a").await;
     let mut config = test_config(&[&hanging, &good]);
     config.try_timeout = Duration::from_millis(200);
     // A successful probe would bring the node back, so allow none during this test.
@@ -286,7 +290,7 @@ async fn hung_node_costs_one_attempt_and_counts_as_failure(way: Transport) {
 
 async fn short_request_timeout_leaves_time_for_second_node(way: Transport) {
     let hanging = Node::start(|_| Action::Hang).await;
-    let good = Node::named("a").await;
+    let good = Node::replying_with_name("a").await;
     let mut config = test_config(&[&hanging, &good]);
     config.request_timeout = Duration::from_secs(2);
     assert!(config.try_timeout > config.request_timeout);
@@ -297,15 +301,15 @@ async fn short_request_timeout_leaves_time_for_second_node(way: Transport) {
 
 async fn rejected_head_request_is_retried_on_next_node(way: Transport) {
     let refusing = Node::start(|_| Action::problem(503, "not_applied", "safe")).await;
-    let good = Node::named("a").await;
+    let good = Node::replying_with_name("a").await;
     let front = way.start_balancer(&[&refusing, &good]).await;
     assert_eq!(front.request("HEAD", "/", &[], "").await.status, 200);
     assert_eq!((refusing.requests().len(), good.requests().len()), (1, 1));
 }
 
-async fn request_leaves_node_that_stops_answering_probes(way: Transport) {
+async fn request_fails_over_when_node_stops_answering_probes(way: Transport) {
     let hanging = Node::start(|_| Action::Hang).await;
-    let good = Node::named("a").await;
+    let good = Node::replying_with_name("a").await;
     let mut config = test_config(&[&hanging, &good]);
     config.try_timeout = Duration::from_secs(3600);
     config.request_timeout = config.try_timeout;
@@ -320,7 +324,7 @@ async fn stopping_node_finishes_in_flight_request(way: Transport) {
     let told = Arc::new(Notify::new());
     let waiting = Arc::clone(&told);
     let stopping = Node::start(move |_| Action::Wait(Arc::clone(&waiting), "finished")).await;
-    let other = Node::named("not asked").await;
+    let other = Node::replying_with_name("not asked").await;
     let front = way.start_balancer(&[&stopping, &other]).await;
     let asking = front.post("/add_vote", "{}");
     let finishing = async {
@@ -359,7 +363,7 @@ async fn minimal_request_timeout_gets_one_attempt(way: Transport) {
 }
 
 async fn malformed_request_timeout_is_forwarded_unchanged(way: Transport) {
-    let node = Node::named("refused by the node").await;
+    let node = Node::replying_with_name("refused by the node").await;
     let front = way.start_balancer(&[&node]).await;
     for (at, nonsense) in ["soon", "0ms", "61s"].into_iter().enumerate() {
         front.request("GET", "/", &[("Request-Timeout", nonsense)], "").await;
@@ -383,7 +387,7 @@ async fn truncated_response_reaches_client_as_error(way: Transport) {
 /// the cluster since.
 async fn admin_request_with_unknown_outcome_is_not_retried(way: Transport) {
     let broken = Node::start(|_| Action::Disconnect).await;
-    let done = Node::named("done").await;
+    let done = Node::replying_with_name("done").await;
     let operations = [
         ("POST", "/v1/cluster/members"),
         ("POST", "/v1/cluster/members/4:promote"),
@@ -408,7 +412,7 @@ async fn admin_request_with_unknown_outcome_is_not_retried(way: Transport) {
 
 async fn unapplied_admin_request_is_retried_on_next_node(way: Transport) {
     let refusing = Node::start(|_| Action::problem(503, "not_applied", "safe")).await;
-    let done = Node::named("done").await;
+    let done = Node::replying_with_name("done").await;
     let dead = Node::dead().await;
     let front = way.start_balancer(&[&dead, &refusing, &done]).await;
     for _ in 0..3 {

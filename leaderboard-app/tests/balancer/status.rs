@@ -19,8 +19,11 @@ fn cluster_view_reply(seen: &SeenRequest) -> Action {
 
 #[tokio::test]
 async fn overview_aggregates_all_node_views() {
-    let nodes =
-        [Node::start(cluster_view_reply).await, Node::dead().await, Node::named("no JSON").await];
+    let nodes = [
+        Node::start(cluster_view_reply).await,
+        Node::dead().await,
+        Node::replying_with_name("no JSON").await,
+    ];
     let front = TestBalancer::start(&nodes.each_ref()).await;
     front.wait_for_health(&[true, false, true]).await;
     let reply = front.get("/lb/cluster").await;
@@ -60,7 +63,7 @@ fn overview_times_out_on_hung_node() {
 }
 
 #[test]
-fn concurrent_polls_share_one_overview() {
+fn concurrent_overview_requests_are_coalesced() {
     simulate(async {
         let node = Node::start(cluster_view_reply).await;
         let front = Arc::new(TestBalancer::start(&[&node]).await);
@@ -77,7 +80,7 @@ fn concurrent_polls_share_one_overview() {
 
 #[tokio::test]
 async fn status_counts_requests_retries_and_failures() {
-    let nodes = [Node::start(|_| Action::Disconnect).await, Node::named("a").await];
+    let nodes = [Node::start(|_| Action::Disconnect).await, Node::replying_with_name("a").await];
     let front = TestBalancer::start(&nodes.each_ref()).await;
     front.get("/").await;
     let status = front.get("/lb/status").await.json();
@@ -92,7 +95,7 @@ async fn status_counts_requests_retries_and_failures() {
 
 #[tokio::test]
 async fn unknown_lb_path_or_method_returns_problem() {
-    let node = Node::named("a").await;
+    let node = Node::replying_with_name("a").await;
     let front = TestBalancer::start(&[&node]).await;
     front.get("/lb/nothing").await.assert_problem(404, "unknown_path", "not_applied", "never");
     front.get("/lb/refused").await.assert_problem(404, "unknown_path", "not_applied", "never");
@@ -104,7 +107,8 @@ async fn unknown_lb_path_or_method_returns_problem() {
 
 #[tokio::test]
 async fn balancer_metrics_do_not_shadow_node_metrics() {
-    let nodes = [Node::start(|_| Action::Disconnect).await, Node::named("of a node").await];
+    let nodes =
+        [Node::start(|_| Action::Disconnect).await, Node::replying_with_name("of a node").await];
     let front = TestBalancer::start(&nodes.each_ref()).await;
     assert_eq!(front.get("/metrics").await.text(), "of a node");
     let reply = front.get("/lb/metrics").await;
@@ -119,7 +123,7 @@ async fn balancer_metrics_do_not_shadow_node_metrics() {
 
 #[tokio::test]
 async fn request_id_is_propagated_end_to_end() {
-    let nodes = [Node::start(|_| Action::Disconnect).await, Node::named("a").await];
+    let nodes = [Node::start(|_| Action::Disconnect).await, Node::replying_with_name("a").await];
     let front = TestBalancer::start(&nodes.each_ref()).await;
     let given = front.request("GET", "/", &[("x-request-id", "mine")], "").await;
     assert_eq!(given.header("x-request-id"), Some("mine"));

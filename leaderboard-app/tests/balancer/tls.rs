@@ -7,7 +7,7 @@ use crate::tls_client::{https_request, issue_certificate};
 #[tokio::test]
 async fn tls_request_is_forwarded_with_https_proto() {
     let directory = tempfile::tempdir().unwrap();
-    let node = Node::named("a").await;
+    let node = Node::replying_with_name("a").await;
     let mut config = test_config(&[&node]);
     config.protection.tls = Some(issue_certificate(directory.path()));
     let front = TestBalancer::with_config(config).await;

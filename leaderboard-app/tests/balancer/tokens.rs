@@ -406,7 +406,7 @@ async fn node_without_api_keys_checks_or_rejects_tokens() {
 async fn token_travels_on_multiplexed_connection() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), format!("old HS256 {OLD}")).unwrap();
-    let node = fake::Node::named("a").await;
+    let node = fake::Node::replying_with_name("a").await;
     let mut config = test_config(&[&node]);
     config.protection.token_keys = Some(file.path().to_owned());
     let front = Transport::Mux.start_with_config(config, &[&node]).await;

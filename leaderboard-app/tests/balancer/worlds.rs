@@ -11,7 +11,7 @@ pub(crate) fn run(test: impl Future<Output = ()>) {
 
 /// Runs a test, with its balancers and fake nodes, on one simulated machine.
 pub(crate) fn simulate(test: impl Future<Output = ()> + 'static) {
-    World::run(seed(), async |world| in_world(&world, test).await);
+    World::run(seed(), async |world| run_in_simulation(&world, test).await);
 }
 
 /// `SEED=7` runs the tests in another world.
@@ -20,7 +20,7 @@ pub(crate) fn seed() -> u64 {
 }
 
 /// Runs a test on a new machine of this world.
-pub(crate) async fn in_world(world: &World, test: impl Future<Output = ()> + 'static) {
+pub(crate) async fn run_in_simulation(world: &World, test: impl Future<Output = ()> + 'static) {
     let machine = world.machine("front");
     let mut task = machine.spawn(test);
     let end = loop {

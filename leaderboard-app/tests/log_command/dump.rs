@@ -9,13 +9,13 @@ use serde_json::Value;
 
 use crate::fixtures::{
     HEADERS, append, dir_contents, dump, entry, file_name, files_with_prefix, leaderboard_command,
-    open_log, run, temp_log_dir, verify, write_known_log, write_long_log,
+    open_log, run, temp_log_dir, verify, write_long_log, write_sample_log,
 };
 
 #[test]
 fn dump_prints_one_line_per_record() {
     let (_parent, dir) = temp_log_dir();
-    write_known_log(&dir, &[1, 2, 3]);
+    write_sample_log(&dir, &[1, 2, 3]);
     let before = dir_contents(&dir);
     let told = dump(&dir);
     assert_eq!((told.code, told.err.as_str()), (Some(0), ""));
@@ -78,7 +78,7 @@ fn dump_filters_by_segments_and_index_range() {
 #[test]
 fn json_dump_lines_are_typed_objects() {
     let (_parent, dir) = temp_log_dir();
-    write_known_log(&dir, &[1, 2, 3]);
+    write_sample_log(&dir, &[1, 2, 3]);
     let told = run(&["log", "dump", "-o", "json"], &dir);
     assert_eq!(told.code, Some(0));
     let lines: Vec<Value> =
@@ -125,7 +125,7 @@ fn json_dump_lines_are_typed_objects() {
 #[test]
 fn control_characters_in_names_and_contents_are_escaped() {
     let (_parent, dir) = temp_log_dir();
-    write_known_log(&dir, &[1, 2, 3]);
+    write_sample_log(&dir, &[1, 2, 3]);
     fs::write(dir.join("evil\u{1b}[31m\nname"), "").unwrap();
     fs::write(dir.join("segment-\u{1b}]0;title\u{7}"), "").unwrap();
     for told in [dump(&dir), verify(&dir)] {

@@ -116,7 +116,7 @@ pub(crate) fn append(log: &mut Log, vote: Option<u64>, cut: Option<u64>, entries
 }
 
 /// Writes a log of known records.
-pub(crate) fn write_known_log(dir: &Path, ids: &[u64]) {
+pub(crate) fn write_sample_log(dir: &Path, ids: &[u64]) {
     let mut log = open_log(dir, ids);
     append(&mut log, Some(1), None, vec![entry(1, 1, Payload::Noop)]);
     let key = Some("0123456789abcdef0123456789abcdef");

@@ -9,7 +9,7 @@ use std::fs;
 
 use fixtures::{
     add_vote, append, dir_contents, dump, entry, file_name, files_with_prefix, open_log, run,
-    temp_log_dir, verify, verify_json, write_known_log, write_long_log,
+    temp_log_dir, verify, verify_json, write_long_log, write_sample_log,
 };
 
 #[test]
@@ -94,7 +94,7 @@ fn unreadable_segment_exits_4() {
 #[test]
 fn bad_usage_exits_2_and_help_has_examples() {
     let (_parent, dir) = temp_log_dir();
-    write_known_log(&dir, &[1, 2, 3]);
+    write_sample_log(&dir, &[1, 2, 3]);
     for words in [
         &["log", "dump", "--from", "3", "--to", "2"][..],
         &["log", "dump", "--from", "x"],

@@ -9,12 +9,12 @@ use serde_json::Value;
 use crate::fixtures::{
     HEADERS, SECTOR, add_vote, append, collapse_whitespace, dir_contents, dump, entry, file_name,
     files_with_prefix, modify_file, open_log, run, temp_log_dir, verify, verify_json,
-    write_known_log, write_long_log,
+    write_long_log, write_sample_log,
 };
 
 #[test]
 fn intact_log_verifies_and_is_unchanged() {
-    for make in [write_long_log, |dir: &Path| write_known_log(dir, &[1])] {
+    for make in [write_long_log, |dir: &Path| write_sample_log(dir, &[1])] {
         let (_parent, dir) = temp_log_dir();
         make(&dir);
         let before = dir_contents(&dir);
@@ -70,7 +70,7 @@ fn corrupt_third_batch(dir: &Path) -> String {
 #[test]
 fn mid_log_corruption_reports_offset_and_recovery() {
     let (_parent, dir) = temp_log_dir();
-    write_known_log(&dir, &[1, 2, 3]);
+    write_sample_log(&dir, &[1, 2, 3]);
     let segment = corrupt_third_batch(&dir);
     let before = dir_contents(&dir);
     let told = verify(&dir);
@@ -99,7 +99,7 @@ fn mid_log_corruption_reports_offset_and_recovery() {
 }
 
 #[test]
-fn corrupt_sole_voter_needs_accept_data_loss() {
+fn corrupt_sole_voter_requires_data_loss_flag() {
     let (_parent, dir) = temp_log_dir();
     let mut log = open_log(&dir, &[1]);
     for index in 1..=4 {
@@ -133,10 +133,10 @@ fn corrupt_sole_voter_needs_accept_data_loss() {
 }
 
 #[test]
-fn one_corrupt_copy_is_reported_as_repairable() {
+fn corrupt_redundant_header_is_reported_as_repairable() {
     for file in ["IDENTITY", "segment-"] {
         let (_parent, dir) = temp_log_dir();
-        write_known_log(&dir, &[1, 2, 3]);
+        write_sample_log(&dir, &[1, 2, 3]);
         modify_file(&files_with_prefix(&dir, file)[0], |content| content[50] ^= 1);
         let told = verify(&dir);
         assert_eq!(told.code, Some(3), "{}", told.out);
@@ -168,9 +168,9 @@ fn corrupt_snapshot_is_reported() {
 }
 
 #[test]
-fn destroyed_identity_still_allows_dump() {
+fn dump_works_with_corrupt_identity_file() {
     let (_parent, dir) = temp_log_dir();
-    write_known_log(&dir, &[1, 2, 3]);
+    write_sample_log(&dir, &[1, 2, 3]);
     fs::write(dir.join("IDENTITY"), [0xEE; 8192]).unwrap();
     let told = verify(&dir);
     assert_eq!(told.code, Some(3), "{}", told.out);
@@ -188,8 +188,8 @@ fn destroyed_identity_still_allows_dump() {
 fn segment_from_another_directory_is_reported() {
     let (_parent, dir) = temp_log_dir();
     let (_other, other) = temp_log_dir();
-    write_known_log(&dir, &[1, 2, 3]);
-    write_known_log(&other, &[1, 2, 3]);
+    write_sample_log(&dir, &[1, 2, 3]);
+    write_sample_log(&other, &[1, 2, 3]);
     let segment = &files_with_prefix(&dir, "segment-")[0];
     fs::copy(other.join(file_name(segment)), segment).unwrap();
     let told = verify(&dir);

@@ -11,8 +11,8 @@ use serde_json::Value;
 
 use crate::cluster::{ClusterLayout, free_addresses};
 use crate::running::{
-    ChildProcess, TEST_TIMEOUT, leaderboard, run_cli, run_cli_ok, start_single_node, try_request,
-    wait_until_ready,
+    ChildProcess, TEST_TIMEOUT, leaderboard_command, run_cli, run_cli_ok, start_single_node,
+    try_request, wait_until_ready,
 };
 
 /// The number of entries in the snapshot that a joining node gets. The log keeps fewer after it.
@@ -233,7 +233,7 @@ fn interrupted_member_add_leaves_learner() {
     let data = tempfile::tempdir().unwrap();
     let alone = start_single_node(data.path());
     let address = alone.1;
-    let mut adding = leaderboard(&["members", "add", "2", "127.0.0.1:3", "127.0.0.1:2"]);
+    let mut adding = leaderboard_command(&["members", "add", "2", "127.0.0.1:3", "127.0.0.1:2"]);
     adding.args(["--endpoints", &address]);
     let mut adding = ChildProcess::start(adding);
     adding.wait_for_log("waiting: n2 has not caught up yet: it does not answer");

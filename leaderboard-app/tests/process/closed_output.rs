@@ -8,11 +8,11 @@ use std::time::Instant;
 
 use crate::cluster::free_addresses;
 use crate::running::{
-    ChildProcess, TEST_TIMEOUT, leaderboard, node_command, request, wait_until_ready,
+    ChildProcess, TEST_TIMEOUT, leaderboard_command, node_command, request, wait_until_ready,
 };
 
 fn balancer_command(listen: SocketAddr, node: &str) -> Command {
-    leaderboard(&["balancer", "--listen", &listen.to_string(), "--nodes", node])
+    leaderboard_command(&["balancer", "--listen", &listen.to_string(), "--nodes", node])
 }
 
 /// Starts a node or balancer with this log, and waits until it listens.
@@ -33,7 +33,7 @@ fn assert_serves_with_log(log: impl Fn() -> Stdio) {
     let [http, front] = free_addresses();
     let address = http.to_string();
     let directory = tempfile::tempdir().unwrap();
-    let mut command = leaderboard(&["node", "--id", "1", "--http", &address, "--data-dir"]);
+    let mut command = leaderboard_command(&["node", "--id", "1", "--http", &address, "--data-dir"]);
     command.arg(directory.path()).args(["--raft", "127.0.0.1:0", "--peers", "1=127.0.0.1:1"]);
     let mut node = start(command, http, log());
     wait_until_ready(&address);
@@ -95,7 +95,7 @@ fn command_with_closed_stdout_exits_quietly() {
     request(&address, "POST /add_vote?player=a");
     for words in [&["top", "default"][..], &["watch", "default"], &["status"], &["members", "list"]]
     {
-        let mut command = leaderboard(words);
+        let mut command = leaderboard_command(words);
         command.args(["--endpoints", &address]).stdout(pipe().unwrap().1);
         let mut running = ChildProcess::start(command);
         assert_eq!(running.exit_code(), Some(0), "{words:?}");

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::running::{ChildProcess, TEST_TIMEOUT, leaderboard, try_request};
+use crate::running::{ChildProcess, TEST_TIMEOUT, leaderboard_command, try_request};
 
 /// Unused local addresses. On Linux all of 127.0.0.0/8 is this machine.
 pub(crate) fn free_addresses<const N: usize>() -> [SocketAddr; N] {
@@ -43,7 +43,7 @@ impl ClusterLayout {
         let peers: Vec<String> =
             (1..=3).map(|id| format!("{id}={}", self.raft_address(id))).collect();
         let directory = self.data.path().join(id.to_string());
-        let mut command = leaderboard(&["node", "--id", &id.to_string()]);
+        let mut command = leaderboard_command(&["node", "--id", &id.to_string()]);
         command.args(["--http", &self.http_address(id), "--raft", &self.raft_address(id)]);
         command.args(["--peers", &peers.join(","), "--data-dir"]).arg(directory);
         command.args(["--snapshot-after-bytes", "4KiB", "--trailing-bytes-max", "1KiB"]);

@@ -4,7 +4,9 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use crate::running::{ChildProcess, leaderboard, node_command, request, run, wait_until_ready};
+use crate::running::{
+    ChildProcess, leaderboard_command, node_command, request, run, wait_until_ready,
+};
 
 fn file_mode(path: &Path) -> u32 {
     fs::metadata(path).unwrap().permissions().mode() & 0o777
@@ -20,7 +22,7 @@ fn new_data_and_backup_files_are_owner_only() {
     let directory = tempfile::tempdir().unwrap();
     let at = |name: &str| directory.path().join(name);
     let succeeds = |words: &str| {
-        let mut command = leaderboard(&words.split(' ').collect::<Vec<_>>());
+        let mut command = leaderboard_command(&words.split(' ').collect::<Vec<_>>());
         command.current_dir(directory.path());
         let (code, stderr) = run(command);
         assert_eq!(code, Some(0), "{stderr}");
@@ -58,14 +60,15 @@ fn player_erasure_deletes_quarantined_files() {
     }
     for words in [&["players", "remove", "eve"][..], &["snapshot"]] {
         assert!(files.iter().all(|file| file.exists()));
-        let (code, stderr) = run(leaderboard(&[words, &["--endpoints", &address]].concat()));
+        let (code, stderr) =
+            run(leaderboard_command(&[words, &["--endpoints", &address]].concat()));
         assert_eq!(code, Some(0), "{stderr}");
     }
     assert!(!files.iter().any(|file| file.exists()));
 }
 
 #[test]
-fn relative_data_dir_follows_config_unless_data_is_in_cwd() {
+fn relative_data_dir_resolves_against_config_or_cwd() {
     let directory = tempfile::tempdir().unwrap();
     let at = |name: &str| directory.path().canonicalize().unwrap().join(name);
     for dir in ["etc", "work/new", "work/old", "work/both", "etc/both", "work/~/kept"] {
@@ -76,7 +79,8 @@ fn relative_data_dir_follows_config_unless_data_is_in_cwd() {
     }
     let command = |data_dir: &str| {
         fs::write(at("etc/node.toml"), format!("[node]\ndata-dir = '{data_dir}'")).unwrap();
-        let mut command = leaderboard(&["node", "--http", "127.0.0.1:0", "--raft", "127.0.0.1:0"]);
+        let mut command =
+            leaderboard_command(&["node", "--http", "127.0.0.1:0", "--raft", "127.0.0.1:0"]);
         command.arg("--config").arg(at("etc/node.toml"));
         command.current_dir(at("work")).env("HOME", at("home"));
         command

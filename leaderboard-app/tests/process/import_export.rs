@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 use crate::running::{
-    ChildProcess, TEST_TIMEOUT, leaderboard, run, run_cli, run_cli_ok, start_single_node,
+    ChildProcess, TEST_TIMEOUT, leaderboard_command, run, run_cli, run_cli_ok, start_single_node,
     wait_until_ready,
 };
 
@@ -73,7 +73,7 @@ fn import_lists_bad_rows_for_correction() {
 
 /// On this board scores add up, so a row that counts twice shows.
 #[test]
-fn corrected_import_counts_no_row_twice() {
+fn reimport_of_corrected_file_applies_no_row_twice() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
     let (_node, at) = start_single_node(&directory.path().join("data"));
@@ -196,7 +196,7 @@ fn import_resumes_after_client_and_node_crash() {
     let rows: Vec<String> = (0..30_000).rev().map(|n| format!("player-{n},{n}\n")).collect();
     let rows = format!("player,score\n{}", rows.concat());
     fs::write(path("a.csv"), &rows).unwrap();
-    let import = || leaderboard(&["import", "default", &path("a.csv"), "--endpoints", &at]);
+    let import = || leaderboard_command(&["import", "default", &path("a.csv"), "--endpoints", &at]);
     let wait_for_note = |before: Option<Vec<u8>>| {
         let deadline = Instant::now() + TEST_TIMEOUT;
         while fs::read(path("a.csv.import")).ok() == before {
@@ -214,7 +214,8 @@ fn import_resumes_after_client_and_node_crash() {
     wait_for_note(before);
     running.signal("KILL");
     running.exit_code();
-    let mut again = leaderboard(&["node", "--id", "1", "--http", &at, "--raft", "127.0.0.1:0"]);
+    let mut again =
+        leaderboard_command(&["node", "--id", "1", "--http", &at, "--raft", "127.0.0.1:0"]);
     again.args(["--peers", "1=127.0.0.1:1", "--data-dir"]).arg(&data);
     let mut again = ChildProcess::start(again);
     assert_eq!(again.http_address(), at);

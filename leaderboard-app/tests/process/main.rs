@@ -19,7 +19,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use running::{ChildProcess, leaderboard, node_command, request, run, wait_until_ready};
+use running::{ChildProcess, leaderboard_command, node_command, request, run, wait_until_ready};
 
 #[test]
 fn usage_error_exits_2_with_advice() {
@@ -51,7 +51,7 @@ fn usage_error_exits_2_with_advice() {
         (vec!["members", "add", "4", "a:1"], "<HTTP_ADDR>"),
         (vec!["certs", "--out", data, "--nodes", "1", "--cluster", "A B"], "lower-case"),
     ] {
-        let (code, stderr) = run(leaderboard(&words));
+        let (code, stderr) = run(leaderboard_command(&words));
         assert_eq!(code, Some(2), "{words:?}: {stderr}");
         assert!(stderr.contains(told), "{words:?}: {stderr}");
     }
@@ -61,13 +61,13 @@ fn usage_error_exits_2_with_advice() {
     assert_eq!(code, Some(2), "{stderr}");
     assert!(stderr.contains("election_timeout"), "{stderr}");
 
-    let help = leaderboard(&["--help"]).output().unwrap();
+    let help = leaderboard_command(&["--help"]).output().unwrap();
     assert_eq!(help.status.code(), Some(0));
     assert!(String::from_utf8(help.stdout).unwrap().contains("Exit codes: 0 done"));
 }
 
 /// A node that is its whole cluster, with the certificate of node `certified`.
-fn tls_node(directory: &Path, certified: u64) -> Command {
+fn tls_node_command(directory: &Path, certified: u64) -> Command {
     let mut command = node_command(&directory.join("data"));
     let file = |name: String| directory.join("certs").join(name);
     command.arg("--tls-ca").arg(file("ca.pem".into()));
@@ -81,7 +81,7 @@ fn tls_node(directory: &Path, certified: u64) -> Command {
 fn certs_are_not_overwritten_and_node_needs_own_cert() {
     let directory = tempfile::tempdir().unwrap();
     let out = directory.path().join("certs").to_str().unwrap().to_owned();
-    let certs = |nodes| leaderboard(&["certs", "--out", &out, "--nodes", nodes]);
+    let certs = |nodes| leaderboard_command(&["certs", "--out", &out, "--nodes", nodes]);
     let made = certs("1,2").output().unwrap();
     let stdout = String::from_utf8(made.stdout).unwrap();
     assert_eq!(made.status.code(), Some(0));
@@ -90,7 +90,7 @@ fn certs_are_not_overwritten_and_node_needs_own_cert() {
     assert_eq!(code, Some(1), "{stderr}");
     assert!(stderr.contains("n2.pem already exists"), "{stderr}");
 
-    let mut running = ChildProcess::start(tls_node(directory.path(), 1));
+    let mut running = ChildProcess::start(tls_node_command(directory.path(), 1));
     let address = running.http_address();
     wait_until_ready(&address);
     let metrics = request(&address, "GET /metrics");
@@ -98,7 +98,7 @@ fn certs_are_not_overwritten_and_node_needs_own_cert() {
     running.signal("TERM");
     assert_eq!(running.exit_code(), Some(0));
 
-    let (code, stderr) = run(tls_node(directory.path(), 2));
+    let (code, stderr) = run(tls_node_command(directory.path(), 2));
     assert_eq!(code, Some(1), "{stderr}");
     assert!(stderr.contains("n1.leaderboard.raft.internal"), "{stderr}");
 }
@@ -107,7 +107,7 @@ fn certs_are_not_overwritten_and_node_needs_own_cert() {
 fn public_raft_port_requires_tls_or_insecure_flag() {
     let directory = tempfile::tempdir().unwrap();
     let open = |more: &[&str]| {
-        let mut command = leaderboard(&["node", "--id", "1", "--http", "127.0.0.1:0"]);
+        let mut command = leaderboard_command(&["node", "--id", "1", "--http", "127.0.0.1:0"]);
         command.args(["--raft", "0.0.0.0:0", "--peers", "1=127.0.0.1:1", "--data-dir"]);
         command.arg(directory.path()).args(more);
         command
@@ -131,8 +131,9 @@ fn public_http_port_requires_api_keys_or_opt_out() {
     let mut keys = Vec::new();
     let mut lines = Vec::new();
     for scope in ["read", "admin"] {
-        let made =
-            leaderboard(&["key", "new", "--name", scope, "--scope", scope]).output().unwrap();
+        let made = leaderboard_command(&["key", "new", "--name", scope, "--scope", scope])
+            .output()
+            .unwrap();
         let shown = String::from_utf8(made.stderr).unwrap();
         keys.push(shown.lines().last().unwrap().to_owned());
         lines.extend(made.stdout);
@@ -140,7 +141,8 @@ fn public_http_port_requires_api_keys_or_opt_out() {
     }
     std::fs::write(&file, &lines).unwrap();
     let open = |more: &[&str]| {
-        let mut command = leaderboard(&["node", "--id", "1", "--http", "0.0.0.0:0", "--raft"]);
+        let mut command =
+            leaderboard_command(&["node", "--id", "1", "--http", "0.0.0.0:0", "--raft"]);
         command.args(["127.0.0.1:0", "--peers", "1=127.0.0.1:1", "--data-dir"]);
         command.arg(directory.path().join("data")).args(more);
         command
@@ -153,7 +155,8 @@ fn public_http_port_requires_api_keys_or_opt_out() {
         assert_eq!(code, Some(2), "{stderr}");
         assert!(stderr.contains(told) && stderr.contains("--no-api-keys"), "{stderr}");
     }
-    let (code, stderr) = run(leaderboard(&["balancer", "--listen", "0.0.0.0:0", "--nodes", "a:1"]));
+    let (code, stderr) =
+        run(leaderboard_command(&["balancer", "--listen", "0.0.0.0:0", "--nodes", "a:1"]));
     assert_eq!((code, stderr.contains("--no-api-keys")), (Some(2), true), "{stderr}");
     let (code, stderr) = run(open(&["--api-keys", "/no/such/file"]));
     assert_eq!((code, stderr.contains("/no/such/file")), (Some(1), true), "{stderr}");
@@ -162,7 +165,7 @@ fn public_http_port_requires_api_keys_or_opt_out() {
     let address = running.http_address().replace("0.0.0.0", "127.0.0.1");
     wait_until_ready(&address);
     let operate = |words: &[&str], key: Option<&str>| {
-        let mut command = leaderboard(words);
+        let mut command = leaderboard_command(words);
         command.args(["--endpoints", &address]);
         if let Some(key) = key {
             command.env("LEADERBOARD_API_KEY", key);
@@ -185,7 +188,7 @@ fn port_in_use_exits_1_and_names_address() {
     let address = taken.local_addr().unwrap().to_string();
     let directory = tempfile::tempdir().unwrap();
     for flag in ["--http", "--raft"] {
-        let mut command = leaderboard(&["node", "--id", "1", "--peers", "1=127.0.0.1:1"]);
+        let mut command = leaderboard_command(&["node", "--id", "1", "--peers", "1=127.0.0.1:1"]);
         let other = if flag == "--http" { "--raft" } else { "--http" };
         command.args([flag, &address, other, "127.0.0.1:0", "--data-dir"]).arg(directory.path());
         let (code, stderr) = run(command);
@@ -240,7 +243,7 @@ fn foreign_or_locked_data_dir_exits_3() {
     assert_eq!(code, Some(3), "another cluster: {stderr}");
 
     // More configured peers do not change the membership, and the node logs that.
-    let mut other = leaderboard(&["node", "--id", "1", "--http", "127.0.0.1:0", "--raft"]);
+    let mut other = leaderboard_command(&["node", "--id", "1", "--http", "127.0.0.1:0", "--raft"]);
     other.args(["127.0.0.1:0", "--peers", "1=127.0.0.1:1,2=127.0.0.1:2", "--data-dir"]);
     other.arg(directory.path());
     let mut running = ChildProcess::start(other);
@@ -249,7 +252,7 @@ fn foreign_or_locked_data_dir_exits_3() {
     running.signal("TERM");
     assert_eq!(running.exit_code(), Some(0));
 
-    let mut other = leaderboard(&["node", "--id", "2", "--http", "127.0.0.1:0", "--raft"]);
+    let mut other = leaderboard_command(&["node", "--id", "2", "--http", "127.0.0.1:0", "--raft"]);
     other.args(["127.0.0.1:0", "--peers", "1=127.0.0.1:1,2=127.0.0.1:2", "--data-dir"]);
     other.arg(directory.path()).args(["--log-format", "json"]);
     let (code, stderr) = run(other);
@@ -267,7 +270,7 @@ fn option_precedence_is_flag_then_env_then_file() {
     std::fs::write(&file, text).unwrap();
     let ask = |environment: Option<&str>, flag: Option<&str>| {
         let data = tempfile::tempdir().unwrap();
-        let mut command = leaderboard(&["node", "--data-dir"]);
+        let mut command = leaderboard_command(&["node", "--data-dir"]);
         command.arg(data.path()).env("LEADERBOARD_CONFIG", &file);
         if let Some(name) = environment {
             command.env("LEADERBOARD_CLUSTER", name);
@@ -286,7 +289,7 @@ fn option_precedence_is_flag_then_env_then_file() {
 }
 
 #[test]
-fn exit_with_stdin_stops_node_at_eof() {
+fn stdin_eof_stops_node_when_enabled() {
     let directory = tempfile::tempdir().unwrap();
     for yes in ["true", "1", "yes", "on"] {
         let mut command = node_command(directory.path());

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 /// How long a test waits before it fails.
 pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(crate) fn leaderboard(words: &[&str]) -> Command {
+pub(crate) fn leaderboard_command(words: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_leaderboard"));
     command.args(words).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     // The user's own configuration must not affect the tests.
@@ -23,7 +23,7 @@ pub(crate) fn leaderboard(words: &[&str]) -> Command {
 
 /// A cluster of one node, with its data in `directory`.
 pub(crate) fn node_command(directory: &Path) -> Command {
-    let mut command = leaderboard(&["node", "--id", "1", "--http", "127.0.0.1:0"]);
+    let mut command = leaderboard_command(&["node", "--id", "1", "--http", "127.0.0.1:0"]);
     command.args(["--raft", "127.0.0.1:0", "--peers", "1=127.0.0.1:1", "--data-dir"]);
     command.arg(directory);
     command
@@ -102,7 +102,7 @@ impl Drop for ChildProcess {
 }
 
 /// Sends one request on its own connection, with `more` header lines. Returns the whole answer.
-fn exchange(address: &str, head: &str, more: &str) -> io::Result<String> {
+fn send_raw_request(address: &str, head: &str, more: &str) -> io::Result<String> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(TEST_TIMEOUT))?;
     let fixed = "host: a\r\nconnection: close\r\ncontent-length: 0\r\n";
@@ -114,12 +114,12 @@ fn exchange(address: &str, head: &str, more: &str) -> io::Result<String> {
 
 /// Sends one request, and returns the whole answer.
 pub(crate) fn request(address: &str, head: &str) -> String {
-    exchange(address, head, "").unwrap()
+    send_raw_request(address, head, "").unwrap()
 }
 
 /// Sends one request. Returns the status and body if the answer is complete.
 pub(crate) fn try_request(address: &str, head: &str, more: &str) -> Option<(u16, String)> {
-    let answer = exchange(address, head, more).ok()?;
+    let answer = send_raw_request(address, head, more).ok()?;
     let (head, body) = answer.split_once("\r\n\r\n")?;
     Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()))
 }
@@ -141,7 +141,7 @@ pub(crate) fn run(mut command: Command) -> (Option<i32>, String) {
 /// Runs an operator's command. Returns its exit code, standard output and standard error.
 pub(crate) fn run_cli(words: &str, endpoints: &[String]) -> (Option<i32>, String, String) {
     let words: Vec<&str> = words.split(' ').collect();
-    let mut command = leaderboard(&words);
+    let mut command = leaderboard_command(&words);
     command.args(["--endpoints", &endpoints.join(",")]);
     let output = command.output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();

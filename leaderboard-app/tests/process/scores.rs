@@ -7,7 +7,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use crate::running::{
-    ChildProcess, leaderboard, node_command, run_cli, run_cli_ok, start_single_node,
+    ChildProcess, leaderboard_command, node_command, run_cli, run_cli_ok, start_single_node,
     wait_until_ready,
 };
 
@@ -72,7 +72,8 @@ fn watch_survives_node_restart_until_sigint() {
     let data = tempfile::tempdir().unwrap();
     let (mut running, at) = start_single_node(data.path());
     run_cli_ok("submit default alice 10", &at);
-    let mut watch = ChildProcess::start(leaderboard(&["watch", "default", "--endpoints", &at]));
+    let mut watch =
+        ChildProcess::start(leaderboard_command(&["watch", "default", "--endpoints", &at]));
     let mut lines = BufReader::new(watch.child.stdout.take().unwrap()).lines();
     let mut next = || lines.next().unwrap().unwrap();
     assert_eq!(next(), "1\t10\talice");
@@ -81,7 +82,8 @@ fn watch_survives_node_restart_until_sigint() {
 
     running.signal("TERM");
     assert_eq!(running.exit_code(), Some(0));
-    let mut again = leaderboard(&["node", "--id", "1", "--http", &at, "--raft", "127.0.0.1:0"]);
+    let mut again =
+        leaderboard_command(&["node", "--id", "1", "--http", &at, "--raft", "127.0.0.1:0"]);
     again.args(["--peers", "1=127.0.0.1:1", "--data-dir"]).arg(data.path());
     let mut again = ChildProcess::start(again);
     assert_eq!(again.http_address(), at);
@@ -122,7 +124,7 @@ fn backup_restores_into_new_cluster() {
     let restore = |file: &str, cluster: &str, to: &str| {
         let to = path(to);
         let peers = "1=127.0.0.1:1";
-        let mut command = leaderboard(&["backup", "restore", file, "--cluster", cluster]);
+        let mut command = leaderboard_command(&["backup", "restore", file, "--cluster", cluster]);
         command.args(["--id", "1", "--peers", peers, "--data-dir", &to]);
         crate::running::run(command)
     };
@@ -150,7 +152,7 @@ fn backup_restores_into_new_cluster() {
         (path("missing"), "No such file"),
         (path("saved.txt"), "not a leaderboard backup"),
     ] {
-        let (code, stderr) = crate::running::run(leaderboard(&["backup", "verify", &file]));
+        let (code, stderr) = crate::running::run(leaderboard_command(&["backup", "verify", &file]));
         assert_eq!(code, Some(1), "{file}: {stderr}");
         assert!(stderr.contains(told), "{file}: {stderr}");
     }
@@ -160,10 +162,11 @@ fn backup_restores_into_new_cluster() {
 }
 
 /// The output of `leaderboard top` for this body of a 200 response.
-fn run_top_on_response(body: &str, output: &str) -> (Option<i32>, String) {
+fn run_top_with_mock_response(body: &str, output: &str) -> (Option<i32>, String) {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let top = leaderboard(&["top", "b", "-o", output, "--endpoints", &address]).spawn().unwrap();
+    let top =
+        leaderboard_command(&["top", "b", "-o", output, "--endpoints", &address]).spawn().unwrap();
     let (mut stream, _) = listener.accept().unwrap();
     // The request for the board's rules fails.
     drop(listener);
@@ -174,13 +177,13 @@ fn run_top_on_response(body: &str, output: &str) -> (Option<i32>, String) {
 }
 
 #[test]
-fn top_prints_any_metadata_and_rejects_non_json() {
-    assert_eq!(run_top_on_response("<html>", "json"), (Some(1), String::new()));
+fn top_command_accepts_any_metadata_but_only_json() {
+    assert_eq!(run_top_with_mock_response("<html>", "json"), (Some(1), String::new()));
     for metadata in ["1e999", r#""\ud83d""#, &("[".repeat(126) + &"]".repeat(126))] {
         let row = format!(r#"{{"rank":1,"player":"eve","score":9,"metadata":{metadata}}}"#);
         let body = format!(r#"{{"of":1,"rows":[{row}]}}"#);
-        assert_eq!(run_top_on_response(&body, "json"), (Some(0), format!("{body}\n")));
-        assert!(run_top_on_response(&body, "text").1.contains("eve"));
+        assert_eq!(run_top_with_mock_response(&body, "json"), (Some(0), format!("{body}\n")));
+        assert!(run_top_with_mock_response(&body, "text").1.contains("eve"));
     }
 }
 
@@ -188,7 +191,7 @@ fn top_prints_any_metadata_and_rejects_non_json() {
 fn json_output_escapes_terminal_controls() {
     let body = "{\"metadata\":\"\u{9b}2J\u{202e}é\"}";
     let escaped = "{\"metadata\":\"\\u009b2J\\u202eé\"}\n";
-    assert_eq!(run_top_on_response(body, "json"), (Some(0), escaped.to_owned()));
+    assert_eq!(run_top_with_mock_response(body, "json"), (Some(0), escaped.to_owned()));
 }
 
 #[test]
@@ -210,7 +213,7 @@ fn scores_follow_format_and_decimals_except_in_json() {
     assert_eq!(run_cli_ok("top b", &at), "RANK     SCORE  PLAYER\n1     1:11.255  ann\n");
     assert!(run_cli_ok("rank b ann", &at).starts_with("ann has 1:11.255, "));
     assert!(run_cli_ok("top b -o json", &at).contains(r#""score":71255"#));
-    let mut watch = ChildProcess::start(leaderboard(&["watch", "b", "--endpoints", &at]));
+    let mut watch = ChildProcess::start(leaderboard_command(&["watch", "b", "--endpoints", &at]));
     let line = BufReader::new(watch.child.stdout.take().unwrap()).lines().next();
     assert_eq!(line.unwrap().unwrap(), "1\t1:11.255\tann");
 }
@@ -278,7 +281,8 @@ fn misplaced_config_key_is_refused_with_its_table() {
         [("[node]\nlog-format = 'json'", "above the first table"), ("cluster = 'a'", "[node]")]
     {
         std::fs::write(&file, text).unwrap();
-        let command = leaderboard(&["completions", "bash", "--config", file.to_str().unwrap()]);
+        let command =
+            leaderboard_command(&["completions", "bash", "--config", file.to_str().unwrap()]);
         let (code, stderr) = crate::running::run(command);
         assert!(code == Some(2) && stderr.contains(told), "{text}: {stderr}");
     }

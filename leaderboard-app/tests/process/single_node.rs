@@ -1,14 +1,14 @@
 //! `leaderboard node` without options is a cluster of one, and can grow.
 
 use crate::cluster::free_addresses;
-use crate::running::{ChildProcess, leaderboard, request, run, wait_until_ready};
+use crate::running::{ChildProcess, leaderboard_command, request, run, wait_until_ready};
 
 #[test]
 fn default_single_node_cluster_can_add_member() {
     let home = tempfile::tempdir().unwrap();
     let [http, second_http, raft, second_raft] = free_addresses().map(|free| free.to_string());
     let start = |words: &[&str], http: &str, raft: &str| {
-        let mut command = leaderboard(words);
+        let mut command = leaderboard_command(words);
         command.env("XDG_DATA_HOME", home.path());
         // The usual ports may be in use.
         command.env("LEADERBOARD_HTTP", http).env("LEADERBOARD_RAFT", raft);
@@ -26,7 +26,7 @@ fn default_single_node_cluster_can_add_member() {
     let join = ["node", "--id", "2", "--join", "--peers", &peers];
     let mut second = start(&join, &second_http, &second_raft);
     second.http_address();
-    let (code, stderr) = run(leaderboard(&[
+    let (code, stderr) = run(leaderboard_command(&[
         "members",
         "add",
         "2",
@@ -38,7 +38,8 @@ fn default_single_node_cluster_can_add_member() {
     assert_eq!(code, Some(0), "{stderr}");
     let both = format!("{http},{second_http}");
     let agree = || {
-        let (code, stderr) = run(leaderboard(&["status", "--wait", "30s", "--endpoints", &both]));
+        let (code, stderr) =
+            run(leaderboard_command(&["status", "--wait", "30s", "--endpoints", &both]));
         assert_eq!(code, Some(0), "{stderr}");
         let answer = request(&second_http, "GET /player_rankings?player=a");
         assert!(answer.contains(r#""player":"a","score":1,"#), "{answer}");

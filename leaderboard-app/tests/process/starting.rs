@@ -9,7 +9,7 @@ use leaderboard_app::node::{Node, NodeSettings};
 use raft_grpc::{NodeConfig, NodeId};
 
 use crate::cluster::free_addresses;
-use crate::running::{TEST_TIMEOUT, leaderboard, request, run, wait_until_ready};
+use crate::running::{TEST_TIMEOUT, leaderboard_command, request, run, wait_until_ready};
 
 #[test]
 fn starting_node_serves_only_livez() {
@@ -37,7 +37,7 @@ fn starting_node_serves_only_livez() {
             assert!(answer.contains(part), "{answer}");
         }
     }
-    let (code, stderr) = run(leaderboard(&["transfer", "--endpoints", &address]));
+    let (code, stderr) = run(leaderboard_command(&["transfer", "--endpoints", &address]));
     assert_eq!((code, stderr.contains("is starting")), (Some(1), true), "{stderr}");
 
     drop(release);

@@ -8,11 +8,11 @@ use std::time::Instant;
 use serde_json::Value;
 
 use crate::cluster::ClusterLayout;
-use crate::running::{ChildProcess, TEST_TIMEOUT, leaderboard, node_command, request, run};
+use crate::running::{ChildProcess, TEST_TIMEOUT, leaderboard_command, node_command, request, run};
 
 /// Runs a command that must succeed. Returns its output.
 fn run_cli_ok(words: &[&str], at: &str, ca: &Path) -> String {
-    let mut command = leaderboard(words);
+    let mut command = leaderboard_command(words);
     command.args(["--endpoints", at, "--ca"]).arg(ca);
     let output = command.output().unwrap();
     let [stdout, stderr] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
@@ -33,7 +33,7 @@ fn start_balancer(balancer: Command) -> (ChildProcess, String) {
 fn generated_certs_work_for_node_balancer_and_cli() {
     let directory = tempfile::tempdir().unwrap();
     let file = |name: &str| directory.path().join(name);
-    let mut certs = leaderboard(&["certs", "--nodes", "1", "--http", "127.0.0.1", "--out"]);
+    let mut certs = leaderboard_command(&["certs", "--nodes", "1", "--http", "127.0.0.1", "--out"]);
     certs.arg(directory.path());
     assert_eq!(run(certs).0, Some(0));
     let ca = file("ca.pem");
@@ -47,7 +47,8 @@ fn generated_certs_work_for_node_balancer_and_cli() {
     let plain = node.http_address();
     let at = format!("https://{plain}");
     let balancer = || {
-        let mut balancer = leaderboard(&["balancer", "--listen", "127.0.0.1:0", "--nodes", &at]);
+        let mut balancer =
+            leaderboard_command(&["balancer", "--listen", "127.0.0.1:0", "--nodes", &at]);
         balancer.arg("--nodes-ca").arg(&ca);
         balancer
     };
@@ -73,13 +74,13 @@ fn generated_certs_work_for_node_balancer_and_cli() {
     assert!(metrics.contains("\nhttp_certificate_expires_timestamp_seconds "), "{metrics}");
 
     // Each mistake has its own error message.
-    let no_ca = leaderboard(&["top", "default", "--endpoints", &at]);
-    let mut others = leaderboard(&["certs", "--http", "127.0.0.1", "--out"]);
+    let no_ca = leaderboard_command(&["top", "default", "--endpoints", &at]);
+    let mut others = leaderboard_command(&["certs", "--http", "127.0.0.1", "--out"]);
     others.arg(file("others"));
     assert_eq!(run(others).0, Some(0));
-    let mut wrong_ca = leaderboard(&["top", "default", "--endpoints", &at, "--ca"]);
+    let mut wrong_ca = leaderboard_command(&["top", "default", "--endpoints", &at, "--ca"]);
     wrong_ca.arg(file("others").join("ca.pem"));
-    let plaintext = leaderboard(&["top", "default", "--endpoints", &plain]);
+    let plaintext = leaderboard_command(&["top", "default", "--endpoints", &plain]);
     for (command, code, told) in [
         (no_ca, 2, "needs --ca FILE"),
         (wrong_ca, 1, "certificate"),
@@ -100,7 +101,7 @@ fn cli_finds_tls_leader_through_any_node() {
     let plan = ClusterLayout::new();
     let address = plan.http_address(1);
     let host = address.split(':').next().unwrap();
-    let mut certs = leaderboard(&["certs", "--nodes", "1", "--http", host, "--out"]);
+    let mut certs = leaderboard_command(&["certs", "--nodes", "1", "--http", host, "--out"]);
     certs.arg(directory.path());
     assert_eq!(run(certs).0, Some(0));
     let (cert, key) = (file("http.pem"), file("http.key"));
@@ -116,7 +117,8 @@ fn cli_finds_tls_leader_through_any_node() {
     for id in 1..=3 {
         let at = format!("https://{}", plan.http_address(id));
         loop {
-            let mut list = leaderboard(&["members", "list", "-o", "json", "--endpoints", &at]);
+            let mut list =
+                leaderboard_command(&["members", "list", "-o", "json", "--endpoints", &at]);
             let output = list.args(["--ca", &file("ca.pem")]).output().unwrap();
             let said: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
             let members = said["members"].as_array();

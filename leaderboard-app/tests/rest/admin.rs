@@ -127,7 +127,7 @@ async fn learner_add_and_remove_are_idempotent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sole_voter_rejects_transfer_and_takes_snapshot() {
+async fn single_node_can_snapshot_but_not_transfer_leadership() {
     let server = Server::start().await;
     let client = server.client;
     let index = client.vote("a", 1).await.raft_index();

@@ -140,7 +140,7 @@ async fn score_submission_follows_board_rules() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn batch_scores_apply_independently_and_once() {
+async fn score_batch_is_idempotent_and_allows_partial_failure() {
     let server = Server::start().await;
     let client = server.client;
     client.put("/v1/boards/b", &json!({ "bounds": { "min": 0, "max": 9 } })).await;
@@ -230,7 +230,7 @@ async fn integer_score_with_exponent_is_accepted() {
 
 /// Otherwise a late copy of the request might count after the client was told that it did not.
 #[tokio::test(flavor = "multi_thread")]
-async fn rejected_scores_apply_only_under_new_key() {
+async fn rejected_batch_needs_new_idempotency_key() {
     let server = Server::start().await;
     let client = server.client;
     let body = r#"{"scores":[{"player":"a","score":1},{"player":"b","score":2}]}"#;
@@ -250,7 +250,7 @@ async fn rejected_scores_apply_only_under_new_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn batch_without_valid_rows_does_not_consume_key() {
+async fn fully_invalid_batch_does_not_consume_idempotency_key() {
     let server = Server::start().await;
     let scores = r#"{"scores":[{"player":"NAME","score":1}]}"#;
     for (path, media, body) in
@@ -321,7 +321,7 @@ const REFUSED_CHANGES: [(WriteRequest, &str, &[WriteRequest]); 9] = [
 const ONE: &str = r#"{"score":1}"#;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rejected_change_stays_rejected_after_cause_is_gone() {
+async fn retry_with_same_idempotency_key_replays_rejection() {
     let directory = tempfile::tempdir().unwrap();
     let server =
         Server::start_in(directory, |settings| settings.protection.boards_max = Some(2)).await;
@@ -492,7 +492,7 @@ async fn seasons_have_separate_rankings() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn correction_evicts_no_player_from_ended_season() {
+async fn score_edit_in_over_capacity_ended_season_is_rejected() {
     let server = Server::start().await;
     let client = server.client;
     let patch = |change: Value| async move {
@@ -572,7 +572,7 @@ async fn percent_encoded_names_work_in_paths() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn boards_are_paginated_and_limited_by_boards_max() {
+async fn board_list_is_paginated_and_board_count_is_capped() {
     let directory = tempfile::tempdir().unwrap();
     let server =
         Server::start_in(directory, |settings| settings.protection.boards_max = Some(4)).await;

@@ -58,7 +58,7 @@ async fn send_and_await_response(server: &Server, first: &[u8]) -> TcpStream {
 }
 
 /// Sends `first`, keeps sending after the node has answered, and returns the answer.
-async fn response_while_sending(server: &Server, first: &[u8], what: &str) -> String {
+async fn read_response_while_sending(server: &Server, first: &[u8], what: &str) -> String {
     let mut stream = send_and_await_response(server, first).await;
     for _ in 0..LATE_BYTES / PIECE.len() {
         stream.write_all(&PIECE).await.unwrap_or_else(|error| panic!("{what}: {error}"));
@@ -72,7 +72,7 @@ async fn early_response_stays_readable_while_client_sends() {
     let digest = server.client.digest().await;
     for (head, status) in EARLY {
         let head = format!("{head}\r\nhost: a\r\ncontent-length: {LATE_BYTES}\r\n\r\n");
-        let answer = response_while_sending(&server, head.as_bytes(), &head).await;
+        let answer = read_response_while_sending(&server, head.as_bytes(), &head).await;
         assert_complete_response(&answer, status, &head);
     }
     assert_eq!(server.client.digest().await, digest);
@@ -97,7 +97,7 @@ async fn body_error_response_stays_readable_while_client_sends() {
         [(slow.as_bytes(), "408"), (broken.as_bytes(), "400"), (&too_large, "413")]
     {
         assert_complete_response(
-            &response_while_sending(&server, first, status).await,
+            &read_response_while_sending(&server, first, status).await,
             status,
             status,
         );
@@ -112,7 +112,7 @@ async fn header_error_response_stays_readable_while_client_sends() {
     let too_large = format!("GET /livez HTTP/1.1\r\nhost: a\r\nx: {}", "a".repeat(32 << 10));
     let malformed = "GET /livez HTTP/1.1\r\nhost: a\r\nno colon\r\n\r\n";
     for (first, status) in [(&*too_large, "431"), (malformed, "400")] {
-        let answer = response_while_sending(&server, first.as_bytes(), status).await;
+        let answer = read_response_while_sending(&server, first.as_bytes(), status).await;
         assert_complete_response(&answer, status, status);
     }
     server.stop().await;

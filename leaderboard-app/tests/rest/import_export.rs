@@ -13,7 +13,7 @@ async fn import(client: Client, target: &str, file: impl Into<bytes::Bytes>) -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn import_counts_once_and_lists_bad_rows() {
+async fn import_is_idempotent_and_lists_bad_rows() {
     let server = Server::start().await;
     let client = server.client;
     let rows: String = (0..2500).map(|n| format!("p{n};{n}\r\n")).collect();

@@ -66,7 +66,7 @@ const GROWING: [&str; 7] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn full_memory_rejects_only_growth_until_board_deletion() {
+async fn memory_limit_rejects_only_writes_that_grow_state() {
     let server = Server::start_in(tempfile::tempdir().unwrap(), set_memory_limit).await;
     send_ok(server.client, r#"PUT /v1/boards/top {"capacity":1}"#, None).await;
     send_ok(server.client, r#"POST /v1/boards/top/scores {"player":"a","score":1}"#, None).await;
@@ -101,7 +101,7 @@ async fn full_memory_rejects_only_growth_until_board_deletion() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn applied_write_is_replayed_at_full_memory() {
+async fn idempotent_retry_succeeds_at_memory_limit() {
     let server = Server::start_in(tempfile::tempdir().unwrap(), set_memory_limit).await;
     let client = server.client;
     let several = r#"POST /v1/boards/default/scores {"scores":[{"player":"new","score":1},{"player":"n","score":1}]}"#;
@@ -119,7 +119,7 @@ async fn applied_write_is_replayed_at_full_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn full_key_table_rejects_only_large_keyed_batches() {
+async fn full_idempotency_table_rejects_only_large_batches() {
     let tiny = |settings: &mut NodeSettings| settings.protection.memory_max = Some(LIMIT / 2);
     let server = Server::start_in(tempfile::tempdir().unwrap(), tiny).await;
     let scores = vec![json!({ "player": "a", "score": 1 }); 1000];

@@ -58,7 +58,7 @@ async fn cursor_pagination_covers_whole_ranking() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rank_range_and_around_return_requested_rows() {
+async fn rank_range_and_neighbour_queries_return_requested_rows() {
     let server = Server::start().await;
     let client = server.client;
     create_board(client, json!({ "order": "asc" }), (1..=9).map(|n| (n.to_string(), n))).await;

@@ -9,7 +9,7 @@ use crate::client::{Client, Server, resolve_relative};
 const BOARD: &str = "/v1/boards/race";
 
 /// Sends a request below `/v1`, or without a slash below the board. Returns the body.
-async fn call(client: Client, method: &str, path: &str, body: Value) -> Value {
+async fn request_json(client: Client, method: &str, path: &str, body: Value) -> Value {
     let target = match path.strip_prefix('/') {
         Some(path) => format!("/v1/{path}"),
         None => format!("{BOARD}/{path}").trim_end_matches('/').to_owned(),
@@ -18,12 +18,12 @@ async fn call(client: Client, method: &str, path: &str, body: Value) -> Value {
     client.send(method, &target, &[("content-type", "application/json")], body).await.json()
 }
 
-async fn lap(client: Client, player: &str, ms: i64) -> Value {
-    call(client, "POST", "scores", json!({ "player": player, "score": ms })).await
+async fn submit_lap_time(client: Client, player: &str, ms: i64) -> Value {
+    request_json(client, "POST", "scores", json!({ "player": player, "score": ms })).await
 }
 
 /// The rows of all pages.
-async fn rows(client: Client, query: &str) -> Vec<Value> {
+async fn fetch_all_rows(client: Client, query: &str) -> Vec<Value> {
     let (mut target, mut rows) = (format!("{BOARD}/ranks?{query}"), Vec::new());
     loop {
         let page = client.get(&target).await.json();
@@ -34,14 +34,14 @@ async fn rows(client: Client, query: &str) -> Vec<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rank_range_has_all_tied_players_in_pages() {
+async fn paginated_rank_range_includes_all_tied_players() {
     let server = Server::start().await;
     let client = server.client;
     for (ranking, fourth) in [("competition", ""), ("dense", "f")] {
-        call(client, "DELETE", "", Value::Null).await;
-        call(client, "PUT", "", json!({ "order": "asc", "ranking": ranking })).await;
+        request_json(client, "DELETE", "", Value::Null).await;
+        request_json(client, "PUT", "", json!({ "order": "asc", "ranking": ranking })).await;
         for (player, ms) in [("a", 70), ("b", 71), ("c", 72), ("d", 72), ("e", 72), ("f", 73)] {
-            lap(client, player, ms).await;
+            submit_lap_time(client, player, ms).await;
         }
         for (query, players) in [
             ("from=1&to=3", "abcde"),
@@ -50,7 +50,7 @@ async fn rank_range_has_all_tied_players_in_pages() {
             ("from=7&to=9007199254740991", ""),
             ("from=3&to=4&by=position&n=1", "cd"),
         ] {
-            let rows = rows(client, query).await;
+            let rows = fetch_all_rows(client, query).await;
             let found: String = rows.iter().map(|row| row["player"].as_str().unwrap()).collect();
             assert_eq!(found, players, "{ranking} {query}");
         }
@@ -59,13 +59,19 @@ async fn rank_range_has_all_tied_players_in_pages() {
 }
 
 /// The recipe of `docs/seasons.md`. The payer crashes after `payments` of them.
-async fn pay(client: Client, paid: &mut BTreeMap<String, Value>, mut payments: usize) {
-    let seasons = call(client, "GET", "seasons", Value::Null).await;
+async fn pay_season_winners(
+    client: Client,
+    paid: &mut BTreeMap<String, Value>,
+    mut payments: usize,
+) {
+    let seasons = request_json(client, "GET", "seasons", Value::Null).await;
     for season in seasons["seasons"].as_array().unwrap().iter().filter(|it| it["seal"].is_object())
     {
         let name = season["season"].as_str().unwrap();
-        for (position, row) in
-            rows(client, &format!("season={name}&from=1&to=3")).await.into_iter().enumerate()
+        for (position, row) in fetch_all_rows(client, &format!("season={name}&from=1&to=3"))
+            .await
+            .into_iter()
+            .enumerate()
         {
             let key = format!("race/{name}/{}/{position}", season["from_ms"]);
             if !row["player"].is_null() && !paid.contains_key(&key) {
@@ -78,76 +84,97 @@ async fn pay(client: Client, paid: &mut BTreeMap<String, Value>, mut payments: u
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn crashing_payer_pays_each_winner_once() {
+async fn prize_payout_is_exactly_once_across_crashes() {
     let server = Server::start().await;
     let (client, mut paid) = (server.client, BTreeMap::new());
-    call(client, "PUT", "", json!({ "order": "asc", "ranking": "competition", "season": "w1" }))
-        .await;
+    request_json(
+        client,
+        "PUT",
+        "",
+        json!({ "order": "asc", "ranking": "competition", "season": "w1" }),
+    )
+    .await;
     for (player, ms) in [("gus", 70), ("hal", 71), ("ida", 72), ("jon", 72), ("kim", 73)] {
-        lap(client, player, ms).await;
+        submit_lap_time(client, player, ms).await;
     }
-    assert_eq!(call(client, "POST", "seasons/w1:seal", Value::Null).await["code"], "season_state");
-    call(client, "PATCH", "", json!({ "season": "w2" })).await;
-    pay(client, &mut paid, 9).await;
+    assert_eq!(
+        request_json(client, "POST", "seasons/w1:seal", Value::Null).await["code"],
+        "season_state"
+    );
+    request_json(client, "PATCH", "", json!({ "season": "w2" })).await;
+    pay_season_winners(client, &mut paid, 9).await;
     assert!(paid.is_empty(), "nothing is sealed");
-    call(client, "POST", "seasons/w1:seal", Value::Null).await;
-    let seal = call(client, "GET", "seasons", Value::Null).await["seasons"][1]["seal"].clone();
-    pay(client, &mut paid, 2).await;
+    request_json(client, "POST", "seasons/w1:seal", Value::Null).await;
+    let seal =
+        request_json(client, "GET", "seasons", Value::Null).await["seasons"][1]["seal"].clone();
+    pay_season_winners(client, &mut paid, 2).await;
 
-    call(client, "DELETE", "/players/gus", Value::Null).await;
-    call(client, "PATCH", "/players/hal", json!({ "player": "hank" })).await;
-    call(client, "PUT", "/bans/ida", Value::Null).await;
+    request_json(client, "DELETE", "/players/gus", Value::Null).await;
+    request_json(client, "PATCH", "/players/hal", json!({ "player": "hank" })).await;
+    request_json(client, "PUT", "/bans/ida", Value::Null).await;
     for (method, body) in [("PUT", json!({ "score": 1 })), ("DELETE", Value::Null)] {
         assert_eq!(
-            call(client, method, "players/kim?season=w1", body).await["code"],
+            request_json(client, method, "players/kim?season=w1", body).await["code"],
             "season_sealed"
         );
     }
-    call(client, "POST", "/snapshots", Value::Null).await;
+    request_json(client, "POST", "/snapshots", Value::Null).await;
     let server = Server::start_in(server.stop().await, |_| {}).await;
     let client = server.client;
 
     for payments in [1, 9, 9] {
-        pay(client, &mut paid, payments).await;
+        pay_season_winners(client, &mut paid, payments).await;
     }
     let paid = Value::from_iter(paid.into_values());
     assert_eq!(paid, json!([[1, "gus"], [2, "hal"], [3, "ida"], [3, "jon"]]));
-    let first = &rows(client, "season=previous&to=1").await[0];
+    let first = &fetch_all_rows(client, "season=previous&to=1").await[0];
     assert_eq!(first, &json!({ "rank": 1, "player": null, "score": 70 }));
-    assert_eq!(call(client, "GET", "seasons", Value::Null).await["seasons"][1]["seal"], seal);
+    assert_eq!(
+        request_json(client, "GET", "seasons", Value::Null).await["seasons"][1]["seal"],
+        seal
+    );
     server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn repeated_setup_names_what_it_ends_and_can_be_undone() {
+async fn season_ended_by_board_put_is_reported_and_reopenable() {
     let server = Server::start().await;
     let client = server.client;
-    call(client, "PUT", "", json!({ "season": "w1" })).await;
+    request_json(client, "PUT", "", json!({ "season": "w1" })).await;
     for season in ["w2", "w3"] {
-        call(client, "PATCH", "", json!({ "season": season })).await;
-        lap(client, "ann", 1).await;
+        request_json(client, "PATCH", "", json!({ "season": season })).await;
+        submit_lap_time(client, "ann", 1).await;
     }
-    assert_eq!(call(client, "GET", "top?season=w1", Value::Null).await["of"], 0);
-    assert_eq!(call(client, "PATCH", "", json!({ "season": "w1" })).await["code"], "season_over");
-    let again = call(client, "PUT", "", json!({ "seasons_kept": 2 })).await;
+    assert_eq!(request_json(client, "GET", "top?season=w1", Value::Null).await["of"], 0);
+    assert_eq!(
+        request_json(client, "PATCH", "", json!({ "season": "w1" })).await["code"],
+        "season_over"
+    );
+    let again = request_json(client, "PUT", "", json!({ "seasons_kept": 2 })).await;
     assert_eq!((&again["ended"], &again["discarded"]), (&json!(["w3"]), &json!(["w1"])));
-    call(client, "POST", "seasons/w3:reopen", Value::Null).await;
+    request_json(client, "POST", "seasons/w3:reopen", Value::Null).await;
     let late = json!({ "player": "bea", "score": 2, "season": "w3" });
-    assert_eq!(call(client, "POST", "scores", late).await["of"], 2);
-    assert_eq!(call(client, "POST", "seasons/w3:end", Value::Null).await["ended"], json!(["w3"]));
-    assert_eq!(call(client, "POST", "seasons/w3:stop", Value::Null).await["code"], "unknown_path");
+    assert_eq!(request_json(client, "POST", "scores", late).await["of"], 2);
+    assert_eq!(
+        request_json(client, "POST", "seasons/w3:end", Value::Null).await["ended"],
+        json!(["w3"])
+    );
+    assert_eq!(
+        request_json(client, "POST", "seasons/w3:stop", Value::Null).await["code"],
+        "unknown_path"
+    );
     server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn banned_player_is_refused_on_every_way_in() {
+async fn banned_player_is_rejected_by_score_endpoints() {
     let server = Server::start().await;
     let client = server.client;
-    call(client, "PUT", "", json!({})).await;
-    lap(client, "zoë", 9).await;
-    assert_eq!(call(client, "PUT", "/bans/zoe%CC%88", Value::Null).await["boards"], 1);
-    assert_eq!(call(client, "GET", "/bans", Value::Null).await["players"], json!(["zoë"]));
-    assert_eq!(lap(client, "zoe\u{308}", 9).await["code"], "player_banned");
+    request_json(client, "PUT", "", json!({})).await;
+    submit_lap_time(client, "zoë", 9).await;
+    assert_eq!(request_json(client, "PUT", "/bans/zoe%CC%88", Value::Null).await["boards"], 1);
+    assert_eq!(request_json(client, "GET", "/bans", Value::Null).await["players"], json!(["zoë"]));
+    assert_eq!(submit_lap_time(client, "zoe\u{308}", 9).await["code"], "player_banned");
     client.post_json("/add_vote", r#"{"player":"zoë"}"#).await.assert_problem(
         403,
         "player_banned",
@@ -156,13 +183,13 @@ async fn banned_player_is_refused_on_every_way_in() {
     );
     let both =
         json!({ "scores": [{ "player": "zoë", "score": 1 }, { "player": "ann", "score": 1 }] });
-    let results = &call(client, "POST", "scores", both).await["results"];
+    let results = &request_json(client, "POST", "scores", both).await["results"];
     assert_eq!(
         (&results[0]["error"]["code"], &results[1]["of"]),
         (&json!("player_banned"), &json!(1))
     );
-    call(client, "DELETE", "/bans/zoe%CC%88", Value::Null).await;
-    assert_eq!(lap(client, "zoë", 9).await["rank"], 1);
+    request_json(client, "DELETE", "/bans/zoe%CC%88", Value::Null).await;
+    assert_eq!(submit_lap_time(client, "zoë", 9).await["rank"], 1);
     server.stop().await;
 }
 
@@ -172,17 +199,24 @@ async fn new_commands_wait_until_all_members_know_them() {
     let client = server.client;
     // It never starts, so it never says which commands it knows.
     let learner = json!({ "id": 2, "raft": "127.0.0.1:1", "http": "127.0.0.1:1", "learner": true });
-    assert_eq!(call(client, "POST", "/cluster/members", learner).await["kind"], "learner");
-    assert_eq!(call(client, "PUT", "", json!({ "season": "w1" })).await["created"], true);
+    assert_eq!(request_json(client, "POST", "/cluster/members", learner).await["kind"], "learner");
+    assert_eq!(request_json(client, "PUT", "", json!({ "season": "w1" })).await["created"], true);
     for (method, path, body) in [
         ("PATCH", "", json!({ "decimals": 3 })),
         ("POST", "seasons/w1:end", Value::Null),
         ("PUT", "/bans/ann", Value::Null),
     ] {
-        assert_eq!(call(client, method, path, body).await["code"], "nodes_differ", "{path}");
+        assert_eq!(
+            request_json(client, method, path, body).await["code"],
+            "nodes_differ",
+            "{path}"
+        );
     }
-    call(client, "DELETE", "/cluster/members/2", Value::Null).await;
-    assert_eq!(call(client, "POST", "seasons/w1:end", Value::Null).await["ended"], json!(["w1"]));
+    request_json(client, "DELETE", "/cluster/members/2", Value::Null).await;
+    assert_eq!(
+        request_json(client, "POST", "seasons/w1:end", Value::Null).await["ended"],
+        json!(["w1"])
+    );
     server.stop().await;
 }
 

@@ -67,7 +67,7 @@ async fn vote_with_key(client: Client, key: &str, body: &str) -> TestResponse {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keyed_vote_counts_once_across_restart() {
+async fn idempotency_key_deduplicates_vote_across_restart() {
     let server = Server::start().await;
     let first = vote_with_key(server.client, "k1", r#"{"player":"a","score":5}"#).await;
     assert_eq!((first.status, first.header("idempotency-replayed")), (StatusCode::OK, None));
@@ -121,7 +121,7 @@ async fn concurrent_votes_with_same_key_count_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn overflowing_vote_is_rejected_and_rejection_replayed() {
+async fn score_overflow_is_rejected_also_on_retry() {
     const MAX: i64 = 9_007_199_254_740_991;
     let server = Server::start().await;
     let client = server.client;

@@ -117,7 +117,7 @@ impl Rejection {
 /// Whether an answer also holds for the earlier attempts of the same write, which a node may have
 /// applied or may still apply. Only a decision that is recorded under the idempotency key does: any
 /// other refusal is that of one node at one moment.
-pub(crate) fn is_definitive<B>(answer: &Response<B>) -> bool {
+pub(crate) fn is_final_for_all_attempts<B>(answer: &Response<B>) -> bool {
     let recorded = answer.headers().get(IDEMPOTENCY_RECORDED);
     recorded.map_or(answer.status().is_success(), |recorded| recorded == "true")
 }
@@ -140,7 +140,7 @@ where
     remove_hop_by_hop(&mut head.headers);
     head.headers.remove(RAFT_ADDRESS);
     head.version = Version::HTTP_11;
-    if !may_be_rejection(&head) {
+    if !may_be_retryable_rejection(&head) {
         return AttemptResult::Answered(Response::from_parts(head, body.into()));
     }
     let body = match Limited::new(body, REFUSAL_BYTES_MAX).collect().await {
@@ -173,7 +173,7 @@ where
     }
 }
 
-fn may_be_rejection(head: &response::Parts) -> bool {
+fn may_be_retryable_rejection(head: &response::Parts) -> bool {
     let status = head.status;
     let may_be =
         [StatusCode::SERVICE_UNAVAILABLE, StatusCode::GATEWAY_TIMEOUT, StatusCode::BAD_REQUEST];

@@ -84,12 +84,12 @@ impl RetryBudget {
 
     /// Counts a request of a client.
     pub(crate) fn count_request(&self, now: Instant) {
-        self.window().advance(now).requests += 1;
+        self.lock_window().advance(now).requests += 1;
     }
 
     /// Takes one retry from the budget; `false` if none is left.
-    pub(crate) fn take_retry(&self, now: Instant) -> bool {
-        let mut window = self.window();
+    pub(crate) fn try_acquire_retry(&self, now: Instant) -> bool {
+        let mut window = self.lock_window();
         let step = window.advance(now);
         step.retries += 1;
         let fits = window.retries() <= self.retries_max(window.requests());
@@ -101,7 +101,7 @@ impl RetryBudget {
     }
 
     pub(crate) fn snapshot(&self, now: Instant) -> BudgetSnapshot {
-        let mut window = self.window();
+        let mut window = self.lock_window();
         window.advance(now);
         let (requests, retries) = (window.requests(), window.retries());
         let denied = self.denied.load(Ordering::Relaxed);
@@ -112,7 +112,7 @@ impl RetryBudget {
         (requests * u64::from(self.percent) / 100).max(RETRIES_MIN)
     }
 
-    fn window(&self) -> MutexGuard<'_, SlidingWindow> {
+    fn lock_window(&self) -> MutexGuard<'_, SlidingWindow> {
         // Only counters change under the lock, so nothing can be left half done.
         self.window.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     fn drain_retries(budget: &RetryBudget, now: Instant) -> u64 {
-        (0..100_000).take_while(|_| budget.take_retry(now)).count() as u64
+        (0..100_000).take_while(|_| budget.try_acquire_retry(now)).count() as u64
     }
 
     #[test]

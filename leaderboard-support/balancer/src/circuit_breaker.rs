@@ -89,12 +89,12 @@ impl CircuitBreaker {
     }
 
     /// Records an answer without an error.
-    pub(crate) const fn request_answered(&mut self) {
+    pub(crate) const fn on_request_success(&mut self) {
         (self.consecutive_errors, self.is_half_open) = (0, false);
     }
 
     /// Records an answer that reports an error of the node itself; returns whether there were too many.
-    pub(crate) const fn count_error(&mut self) -> bool {
+    pub(crate) const fn count_server_error(&mut self) -> bool {
         self.consecutive_errors = self.consecutive_errors.saturating_add(1);
         self.consecutive_errors >= CONSECUTIVE_ERRORS_MAX
     }

@@ -88,7 +88,7 @@ mod tests {
 
     /// A letter for each node with an id, `-` for one without, `?` for one that was not asked. The
     /// result ends with `?` if it is not confirmed.
-    fn chosen_id(nodes: &str, is_first: bool) -> String {
+    fn chosen_cluster_id(nodes: &str, is_first: bool) -> String {
         let claim = |node| match node {
             b'?' => ClusterClaim::Pending,
             b'-' => ClusterClaim::Nothing,
@@ -100,20 +100,20 @@ mod tests {
     }
 
     #[test]
-    fn first_cluster_choice_needs_majority_or_plurality() {
+    fn initial_cluster_id_needs_majority_or_plurality() {
         for (nodes, id) in [("baa", "a"), ("a?a", "a"), ("a-", "a"), ("-a-", "a?"), ("baa--", "a?")]
         {
-            assert_eq!(chosen_id(nodes, true), id, "{nodes}");
+            assert_eq!(chosen_cluster_id(nodes, true), id, "{nodes}");
         }
         for nodes in ["a??", "ab-", "abc", "---", "aab?-"] {
-            assert_eq!(chosen_id(nodes, true), "", "{nodes}");
+            assert_eq!(chosen_cluster_id(nodes, true), "", "{nodes}");
         }
     }
 
     #[test]
-    fn later_cluster_choice_needs_majority_of_all_nodes() {
+    fn switching_cluster_id_needs_majority_of_all_nodes() {
         for (nodes, id) in [("b--", ""), ("b-", ""), ("bb---", ""), ("bb-", "b"), ("b", "b")] {
-            assert_eq!(chosen_id(nodes, false), id, "{nodes}");
+            assert_eq!(chosen_cluster_id(nodes, false), id, "{nodes}");
         }
     }
 }

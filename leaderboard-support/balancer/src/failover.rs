@@ -51,14 +51,19 @@ pub(crate) struct Successor {
 
 impl Failover {
     /// Polls the nodes whenever a request is slow. Runs for ever.
-    pub(crate) async fn poll(&self, nodes: &Nodes, client: &NodeClient, limit: Duration) {
+    pub(crate) async fn run_leader_polling(
+        &self,
+        nodes: &Nodes,
+        client: &NodeClient,
+        limit: Duration,
+    ) {
         loop {
             if self.views.is_closed() {
                 self.is_needed.notified().await;
                 continue;
             }
             let mut all = nodes.all().to_vec();
-            all.retain(|node| !nodes.is_foreign(node));
+            all.retain(|node| !nodes.is_in_other_cluster(node));
             let unknown = |node: &Arc<Node>| LeaderReport { node: Arc::clone(node), leader: None };
             self.views.send_replace(all.iter().map(unknown).collect());
             let polls = all.iter().enumerate().map(|it| self.poll_node(it, client, limit));
@@ -79,7 +84,7 @@ impl Failover {
         loop {
             let answer = health::send_probe(node, client, limit, true).await;
             let leader = answer.ok().map(|answer| {
-                node.observe_id(answer.headers());
+                node.record_node_id(answer.headers());
                 header_u64(answer.headers(), &RAFT_LEADER).unwrap_or(0)
             });
             self.views.send_if_modified(|views| {
@@ -92,7 +97,7 @@ impl Failover {
     /// Resolves when an attempt at `node` waits in vain: most nodes name a leader, and `node` names
     /// another or none, or it is not the one of the attempt's beginning (`led_by`, 0 if unknown).
     /// Unless `may_leave_stalled`, it waits until `node` gives a sign of life.
-    pub(crate) async fn wait_for_successor(
+    pub(crate) async fn wait_for_new_leader(
         &self,
         node: &Arc<Node>,
         mut led_by: u64,
@@ -101,7 +106,7 @@ impl Failover {
         let mut views = self.views.subscribe();
         self.is_needed.notify_one();
         loop {
-            let found = find_successor(&views.borrow_and_update(), node, &mut led_by);
+            let found = find_new_leader(&views.borrow_and_update(), node, &mut led_by);
             if let Some(found) = found.filter(|it| may_leave_stalled || !it.leaves_stalled) {
                 return found;
             }
@@ -111,7 +116,11 @@ impl Failover {
     }
 }
 
-fn find_successor(views: &[LeaderReport], node: &Arc<Node>, led_by: &mut u64) -> Option<Successor> {
+fn find_new_leader(
+    views: &[LeaderReport],
+    node: &Arc<Node>,
+    led_by: &mut u64,
+) -> Option<Successor> {
     // A deposed leader may still name itself, but no majority does.
     let (id, leader) = views.iter().find_map(|view| {
         let id = view.node.id()?;

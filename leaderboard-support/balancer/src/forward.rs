@@ -50,7 +50,7 @@ use super::nodes::Nodes;
 use super::problem::{Outcome, wrong_cluster};
 use super::reply::ReplyBody;
 use super::request::ClientRequest;
-use crate::attempt::{AttemptResult, classify_response, is_definitive};
+use crate::attempt::{AttemptResult, classify_response, is_final_for_all_attempts};
 use crate::retry_state::RetryState;
 
 /// Log filters depend on this name.
@@ -100,7 +100,7 @@ impl Forwarder {
 
     /// Looks for a new leader whenever a request is slow. Runs for ever.
     pub(crate) async fn watch_leader(&self, probe_timeout: Duration) {
-        self.failover.poll(&self.nodes, &self.client, probe_timeout).await;
+        self.failover.run_leader_polling(&self.nodes, &self.client, probe_timeout).await;
     }
 
     pub(crate) fn nodes(&self) -> &Nodes {
@@ -111,7 +111,7 @@ impl Forwarder {
         &self.client
     }
 
-    pub(crate) fn retries(&self) -> &RetryCounters {
+    pub(crate) fn retry_counters(&self) -> &RetryCounters {
         &self.retries
     }
 
@@ -143,7 +143,7 @@ impl Forwarder {
         let (mut has_cluster, mut successor_id) = (false, None);
         loop {
             let Some(node) = round.next() else {
-                if !attempts.advance_round() {
+                if !attempts.try_next_round() {
                     return attempts.final_error();
                 }
                 sleep(attempts.backoff().min(request.time_left())).await;
@@ -156,7 +156,9 @@ impl Forwarder {
                 return attempts.final_error();
             }
             let budget = self.budgets.for_request(request.is_write());
-            if std::mem::take(&mut attempts.next_counts) && !budget.take_retry(Instant::now()) {
+            if std::mem::take(&mut attempts.next_counts)
+                && !budget.try_acquire_retry(Instant::now())
+            {
                 attempts.budget_is_spent = true;
                 return attempts.final_error();
             }
@@ -179,7 +181,7 @@ impl Forwarder {
             if matches!(&tried, AttemptResult::Answered(answer) if !answer.status().is_server_error())
             {
                 // This node could answer in time, so the late ones have a problem.
-                attempts.late.drain(..).for_each(|late| late.blame_timeout(&node));
+                attempts.late.drain(..).for_each(|late| late.count_as_node_error(&node));
             }
             // Once for each leader, or the rounds would never end.
             if let AttemptResult::LeaderChanged(successor) = &tried
@@ -216,7 +218,7 @@ impl Forwarder {
         let reason = match tried {
             // An earlier attempt may have been applied, and this answer leaves that open.
             AttemptResult::Answered(answer)
-                if attempts.may_be_applied && !is_definitive(&answer) =>
+                if attempts.may_be_applied && !is_final_for_all_attempts(&answer) =>
             {
                 let status = answer.status();
                 attempts.last_error =
@@ -276,7 +278,7 @@ impl Forwarder {
         attempts: &mut RetryState,
     ) -> AttemptResult {
         // It would refuse the request, but should not see the client's API key either.
-        if self.nodes.is_foreign(node) {
+        if self.nodes.is_in_other_cluster(node) {
             return AttemptResult::Unreachable(format!("{}: {FOREIGN}", node.address()));
         }
         let attempt = node.start_attempt();
@@ -288,7 +290,7 @@ impl Forwarder {
         let had_its_time = limit >= self.try_timeout;
         let failed = |error: &str| {
             attempt.record_failure(error);
-            self.nodes.observe_claim(node, ClusterClaim::Nothing);
+            self.nodes.record_reported_cluster(node, ClusterClaim::Nothing);
         };
         let Ok(tried) = tried else {
             let error = format!("no answer within {limit:?}");
@@ -304,8 +306,8 @@ impl Forwarder {
                 self.nodes.record_leader_change(&successor.leader, led_by);
             }
             AttemptResult::Misdirected(claim) => {
-                self.nodes.observe_claim(node, claim.clone());
-                if self.nodes.is_foreign(node) {
+                self.nodes.record_reported_cluster(node, claim.clone());
+                if self.nodes.is_in_other_cluster(node) {
                     node.mark_down(FOREIGN);
                 }
             }
@@ -323,7 +325,7 @@ impl Forwarder {
         }
         match tried {
             AttemptResult::Answered(answer) => {
-                self.nodes.observe_headers(node, answer.headers());
+                self.nodes.record_node_id_and_leader(node, answer.headers());
                 AttemptResult::Answered(answer.map(|body| body.with_attempt(attempt)))
             }
             tried => tried,
@@ -347,7 +349,7 @@ impl Forwarder {
             }
             let may_move = request.is_idempotent() && !request.is_upload();
             let slow = async {
-                let successor = self.failover.wait_for_successor(node, led_by, !stays);
+                let successor = self.failover.wait_for_new_leader(node, led_by, !stays);
                 tokio::select! {
                     biased;
                     tried = sending => tried,
@@ -409,7 +411,7 @@ async fn send_multiplexed(
     if alone || request.body.len() > SHARED_BODY_BYTES_MAX || request.wants_stream() {
         return Err(MuxError::UseSeparate);
     }
-    let mux = node.mux(request.mux_key()).ok_or(MuxError::UseSeparate)?;
+    let mux = node.get_or_connect_mux(request.mux_key()).ok_or(MuxError::UseSeparate)?;
     let ClientRequest { method, target, headers, .. } = request;
     let instead = timeout_header(request, limit).map(|value| (REQUEST_TIMEOUT, value));
     mux.request(&RequestHead { method, target, headers, instead }, &request.body).await

@@ -37,7 +37,7 @@ pub async fn handle_request(request: Request<Incoming>) -> Response {
         ..BalancerConfig::new(client, Vec::new())
     };
     let origin = Origin::new(client, "http", &Proxies::default());
-    match request::admit(
+    match request::validate_and_buffer(
         request,
         &origin,
         &config,

@@ -127,19 +127,19 @@ async fn probe_once(
 ) -> ProbeResult {
     // An open connection would stay with a stranger or a removed node after the name has moved.
     let served = nodes.cluster_id();
-    let is_own = node.claim().id() == served.as_ref();
+    let is_own = node.lock_reported_cluster().id() == served.as_ref();
     let answer = send_probe(node, client, limit, is_own && !node.is_down()).await;
     let claim = answer
         .as_ref()
         .map_or(ClusterClaim::Nothing, |answer| ClusterClaim::from_headers(answer.headers()));
-    nodes.observe_claim(node, claim);
+    nodes.record_reported_cluster(node, claim);
     match answer {
-        _ if nodes.is_foreign(node) => ProbeResult::ForeignCluster,
+        _ if nodes.is_in_other_cluster(node) => ProbeResult::ForeignCluster,
         Err(error) => ProbeResult::Unresponsive(error),
         Ok(response) if response.status() == StatusCode::OK => {
-            node.observe_probe(response.headers());
+            node.record_probe_headers(response.headers());
             if let Some(leader) = header_u64(response.headers(), &RAFT_LEADER) {
-                nodes.observe_leader(leader);
+                nodes.record_leader(leader);
             }
             ProbeResult::Ready
         }

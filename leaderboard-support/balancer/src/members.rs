@@ -61,7 +61,7 @@ impl MemberDiscovery {
             let (mut used, mut left): (Vec<_>, Vec<_>) = (all.to_vec(), Vec::new());
             past.retain(|(address, _)| !all.iter().any(|node| node.address() == address));
             let choice = self.nodes.served_cluster();
-            let told = self.fetch_reports(&all, choice.as_ref()).await;
+            let told = self.fetch_member_lists(&all, choice.as_ref()).await;
             // The members of a stranger would outvote the balancer's own nodes for good.
             let Some(told) = told.filter(|told| self.confirm_cluster(choice.as_ref(), told)) else {
                 let has_id = all.iter().any(|node| node.cluster_id().is_some());
@@ -118,7 +118,7 @@ impl MemberDiscovery {
             return self.nodes.all().iter().all(|node| node.cluster_id().is_none());
         };
         if !is_confirmed {
-            self.nodes.observe_members(&id, |address| told.has_member_at(address));
+            self.nodes.choose_cluster_from_members(&id, |address| told.has_member_at(address));
         }
         self.nodes.served_cluster() == Some(ServedCluster { id, is_confirmed: true })
     }
@@ -139,7 +139,7 @@ impl MemberDiscovery {
             let is_it = |node: &Arc<Node>| node.id() == Some(place.id);
             let is_used = |node: &Arc<Node>| {
                 told.verified_id(node) == Some(place.id)
-                    || node.address().authority().as_str() == authority(&place.http)
+                    || node.address().authority().as_str() == url_authority(&place.http)
             };
             if used.iter().any(is_used) || used.len() >= NODES_MAX {
                 continue;
@@ -174,7 +174,7 @@ impl MemberDiscovery {
     /// Asks all nodes that answer who the members are.
     /// `None` if the nodes will have an id, and none is known yet: a stranger that changed the list
     /// now could be half of it later.
-    async fn fetch_reports(
+    async fn fetch_member_lists(
         &self,
         all: &[Arc<Node>],
         choice: Option<&ServedCluster>,
@@ -285,7 +285,7 @@ struct MemberAddresses {
     raft: String,
 }
 
-fn authority(http: &str) -> &str {
+fn url_authority(http: &str) -> &str {
     http.split_once("://").map_or(http, |(_, authority)| authority)
 }
 
@@ -304,8 +304,11 @@ impl MemberReports {
     /// that has no cluster id yet, and must not take the place of the member with its number.
     fn verified_id(&self, node: &Node) -> Option<u64> {
         let is_known = self.cluster.is_some() || !self.descriptions.is_empty();
-        node.id()
-            .filter(|_| is_known && !node.is_down() && node.claim().id() == self.cluster.as_ref())
+        node.id().filter(|_| {
+            is_known
+                && !node.is_down()
+                && node.lock_reported_cluster().id() == self.cluster.as_ref()
+        })
     }
 
     fn is_majority(&self, count: usize) -> bool {
@@ -338,8 +341,9 @@ impl MemberReports {
 
     /// Whether more than half of the nodes say that a member has this HTTP address.
     fn has_member_at(&self, address: &NodeAddress) -> bool {
-        let is_it =
-            |it: &Member| it.http.as_deref().map(authority) == Some(address.authority().as_str());
+        let is_it = |it: &Member| {
+            it.http.as_deref().map(url_authority) == Some(address.authority().as_str())
+        };
         let has = |it: &&ClusterDescription| it.members.iter().any(is_it);
         self.is_majority(self.descriptions.iter().filter(has).count())
     }

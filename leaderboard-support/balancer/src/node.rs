@@ -90,14 +90,14 @@ impl Node {
 
     /// The id of the node's cluster, if it has told it.
     pub(crate) fn cluster_id(&self) -> Option<String> {
-        self.claim().id().map(cluster::display_id)
+        self.lock_reported_cluster().id().map(cluster::display_id)
     }
 
     pub(crate) fn set_claim(&self, claim: ClusterClaim) {
         if claim.advertises(&self.address) == Some(true) {
             self.mark_advertised();
         }
-        *self.claim() = claim;
+        *self.lock_reported_cluster() = claim;
     }
 
     /// Only for a name: whoever reuses an IP address may advertise it too.
@@ -112,7 +112,7 @@ impl Node {
             && claim.advertises(&self.address) == Some(false)
     }
 
-    pub(crate) fn claim(&self) -> MutexGuard<'_, ClusterClaim> {
+    pub(crate) fn lock_reported_cluster(&self) -> MutexGuard<'_, ClusterClaim> {
         // A claim is always replaced as a whole.
         self.claim.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -129,7 +129,7 @@ impl Node {
 
     /// The multiplexed connection to this node, if it is open. If not, begins to open one with this
     /// key.
-    pub(crate) fn mux(&self, key: Option<&HeaderValue>) -> Option<Arc<MuxClient>> {
+    pub(crate) fn get_or_connect_mux(&self, key: Option<&HeaderValue>) -> Option<Arc<MuxClient>> {
         self.mux_slot.get_or_connect(&self.address, key)
     }
 
@@ -141,7 +141,7 @@ impl Node {
         self.lock_breaker().availability == Availability::Down
     }
 
-    pub(crate) fn availability_and_share(
+    pub(crate) fn availability_and_weight(
         &self,
         now: Instant,
         slow_start: Duration,
@@ -177,7 +177,7 @@ impl Node {
     /// Counts an answer that reports an error of the node itself. Its request began at `begun`.
     fn record_server_error(&self, begun: Instant, error: &str) {
         self.failures.fetch_add(1, Ordering::Relaxed);
-        let is_too_many = self.lock_breaker().count_error();
+        let is_too_many = self.lock_breaker().count_server_error();
         if is_too_many {
             self.trip_breaker(begun, error);
         }
@@ -211,15 +211,15 @@ impl Node {
     }
 
     /// Records the node's number from one of its answers.
-    pub(crate) fn observe_id(&self, headers: &HeaderMap) {
+    pub(crate) fn record_node_id(&self, headers: &HeaderMap) {
         if let Some(id) = header_u64(headers, &RAFT_NODE) {
             self.id.store(id, Ordering::Relaxed);
         }
     }
 
     /// Records the node's number, and whether it knows a leader, from its answer to a probe.
-    pub(crate) fn observe_probe(&self, headers: &HeaderMap) {
-        self.observe_id(headers);
+    pub(crate) fn record_probe_headers(&self, headers: &HeaderMap) {
+        self.record_node_id(headers);
         let has_no_leader = headers.contains_key(RAFT_NODE) && !headers.contains_key(RAFT_LEADER);
         self.has_no_leader.store(has_no_leader, Ordering::Relaxed);
     }
@@ -322,7 +322,7 @@ pub(crate) struct TimedOutAttempt {
 impl TimedOutAttempt {
     /// Counts the late attempt as an error of its node, because `other` has answered the same
     /// request.
-    pub(crate) fn blame_timeout(self, other: &Arc<Node>) {
+    pub(crate) fn count_as_node_error(self, other: &Arc<Node>) {
         if !Arc::ptr_eq(&self.node, other) {
             self.node.record_server_error(
                 self.begun,
@@ -371,7 +371,7 @@ impl Attempt {
 
     /// Records that the node answered as it should.
     pub(crate) fn record_success(&self) {
-        self.node.lock_breaker().request_answered();
+        self.node.lock_breaker().on_request_success();
     }
 }
 

@@ -72,13 +72,13 @@ impl Nodes {
     }
 
     /// Records the node's number and the leader from the headers of its answer.
-    pub(crate) fn observe_headers(&self, node: &Node, headers: &HeaderMap) {
-        node.observe_id(headers);
-        self.observe_leader(header_u64(headers, &RAFT_LEADER).unwrap_or(0));
+    pub(crate) fn record_node_id_and_leader(&self, node: &Node, headers: &HeaderMap) {
+        node.record_node_id(headers);
+        self.record_leader(header_u64(headers, &RAFT_LEADER).unwrap_or(0));
     }
 
     /// Records the leader that a node names; 0 if it knows none.
-    pub(crate) fn observe_leader(&self, leader: u64) {
+    pub(crate) fn record_leader(&self, leader: u64) {
         self.leader.store(leader, Ordering::Relaxed);
         if leader != 0 {
             self.last_leader.store(leader, Ordering::Relaxed);
@@ -92,7 +92,7 @@ impl Nodes {
 
     /// Records that `leader` has replaced the node with the number `former`.
     pub(crate) fn record_leader_change(&self, leader: &Node, former: u64) {
-        self.observe_leader(leader.id().unwrap_or(0));
+        self.record_leader(leader.id().unwrap_or(0));
         let is_deposed = |node: &&Arc<Node>| node.id() == Some(former) && node.id() != leader.id();
         self.all().iter().filter(is_deposed).for_each(|node| node.mark_deposed());
     }
@@ -108,19 +108,19 @@ impl Nodes {
     }
 
     /// Records what a node says about its cluster, and elects the cluster to serve.
-    pub(crate) fn observe_claim(&self, node: &Node, claim: ClusterClaim) {
+    pub(crate) fn record_reported_cluster(&self, node: &Node, claim: ClusterClaim) {
         node.set_claim(claim);
-        self.update_served_cluster(|node| node.claim().clone());
+        self.update_served_cluster(|node| node.lock_reported_cluster().clone());
     }
 
     /// Elects the cluster again, counting the silent nodes that `id` names as its members for it.
-    pub(crate) fn observe_members(
+    pub(crate) fn choose_cluster_from_members(
         &self,
         id: &HeaderValue,
         is_member: impl Fn(&NodeAddress) -> bool,
     ) {
         self.all().iter().filter(|it| is_member(it.address())).for_each(|it| it.mark_advertised());
-        self.update_served_cluster(|node| match node.claim().clone() {
+        self.update_served_cluster(|node| match node.lock_reported_cluster().clone() {
             ClusterClaim::Nothing if is_member(node.address()) => {
                 ClusterClaim::Id(id.clone(), None)
             }
@@ -146,9 +146,12 @@ impl Nodes {
     }
 
     /// Whether the node has named another cluster than the one that the balancer serves.
-    pub(crate) fn is_foreign(&self, node: &Node) -> bool {
+    pub(crate) fn is_in_other_cluster(&self, node: &Node) -> bool {
         let served = self.cluster.read().unwrap_or_else(PoisonError::into_inner);
-        node.claim().id().zip(served.as_ref()).is_some_and(|(its, served)| *its != served.id)
+        node.lock_reported_cluster()
+            .id()
+            .zip(served.as_ref())
+            .is_some_and(|(its, served)| *its != served.id)
     }
 
     /// The leader, if it is known and healthy.
@@ -187,7 +190,7 @@ impl Nodes {
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         let all = self.all();
         let seen: Vec<_> =
-            all.iter().map(|node| node.availability_and_share(now, self.slow_start)).collect();
+            all.iter().map(|node| node.availability_and_weight(now, self.slow_start)).collect();
         let are_in = seen.iter().filter(|(place, _)| *place == Availability::In).count();
         // If fewer than half of the nodes are in, resting nodes get requests too. Otherwise the few
         // others would have to carry the whole load, and might fail next.
@@ -238,7 +241,7 @@ mod tests {
             let is_followed = |id, advertised: &str| {
                 let id = HeaderValue::from_static(id);
                 let claim = ClusterClaim::Id(id.clone(), advertised.parse().ok());
-                nodes.observe_claim(&nodes.all()[0], claim);
+                nodes.record_reported_cluster(&nodes.all()[0], claim);
                 nodes.cluster_id() == Some(id)
             };
             assert!(is_followed("own", listed));
@@ -247,19 +250,19 @@ mod tests {
         }
     }
 
-    fn first_choices(nodes: &Nodes, rounds: usize) -> Vec<String> {
+    fn first_node_per_request(nodes: &Nodes, rounds: usize) -> Vec<String> {
         (0..rounds).map(|_| nodes.attempt_order()[0].address().to_string()).collect()
     }
 
     #[test]
     fn round_robin_stays_even_with_one_node_down() {
         let nodes = test_nodes(3);
-        let choices = first_choices(&nodes, 300);
+        let choices = first_node_per_request(&nodes, 300);
         for node in nodes.all().iter() {
             assert_eq!(choices.iter().filter(|c| *c == node.address().as_str()).count(), 100);
         }
         nodes.all()[1].mark_down("refused");
-        let choices = first_choices(&nodes, 300);
+        let choices = first_node_per_request(&nodes, 300);
         assert_eq!(choices.iter().filter(|c| c.ends_with("9001")).count(), 0);
         assert_eq!(choices.iter().filter(|c| c.ends_with("9002")).count(), 150);
     }
@@ -271,7 +274,7 @@ mod tests {
             let mut headers = HeaderMap::new();
             headers.insert(RAFT_NODE, id.parse().unwrap());
             leader.map(|leader| headers.insert(RAFT_LEADER, leader.parse().unwrap()));
-            nodes.observe_headers(&nodes.all()[node], &headers);
+            nodes.record_node_id_and_leader(&nodes.all()[node], &headers);
         };
         let writes_begin_at = || {
             let begins: Vec<_> = (0..6)
@@ -288,7 +291,7 @@ mod tests {
         assert_eq!(writes_begin_at(), None, "who is node 2?");
         says(1, "2", Some("2"));
         assert_eq!(writes_begin_at().as_deref(), Some("127.0.0.1:9001"));
-        let reads = first_choices(&nodes, 300);
+        let reads = first_node_per_request(&nodes, 300);
         assert_eq!(reads.iter().filter(|read| read.ends_with("9001")).count(), 100);
         nodes.all()[1].mark_down("refused");
         assert!(nodes.leader().is_none());
@@ -301,9 +304,9 @@ mod tests {
         let nodes = test_nodes(4);
         let mut headers = HeaderMap::new();
         headers.insert(RAFT_NODE, 2.into());
-        nodes.all()[1].observe_probe(&headers);
+        nodes.all()[1].record_probe_headers(&headers);
         nodes.all()[2].mark_down("refused");
-        let choices = first_choices(&nodes, 100);
+        let choices = first_node_per_request(&nodes, 100);
         for node in [0, 3] {
             let address = nodes.all()[node].address().to_string();
             assert_eq!(choices.iter().filter(|choice| **choice == address).count(), 50);
@@ -312,8 +315,8 @@ mod tests {
         assert_eq!(round[2].address(), nodes.all()[1].address());
         assert_eq!(round[3].address(), nodes.all()[2].address());
         headers.insert(RAFT_LEADER, 1.into());
-        nodes.all()[1].observe_probe(&headers);
-        assert!(first_choices(&nodes, 3).contains(&nodes.all()[1].address().to_string()));
+        nodes.all()[1].record_probe_headers(&headers);
+        assert!(first_node_per_request(&nodes, 3).contains(&nodes.all()[1].address().to_string()));
     }
 
     #[test]

@@ -17,7 +17,7 @@ use super::node::NodeSnapshot;
 pub(crate) fn render(counters: &Counters, forwarder: &Forwarder, slow_start: Duration) -> Bytes {
     describe_metrics();
     let now = |count: &AtomicU64| count.load(Ordering::Relaxed);
-    let retries = forwarder.retries();
+    let retries = forwarder.retry_counters();
     for (reason, count) in [
         ("unreachable", &retries.unreachable),
         ("broken", &retries.broken),

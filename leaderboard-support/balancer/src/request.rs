@@ -139,7 +139,7 @@ impl ClientRequest {
 ///
 /// # Errors
 /// The refusal, when the request may not be forwarded; no node has seen it.
-pub(crate) async fn admit<B>(
+pub(crate) async fn validate_and_buffer<B>(
     request: Request<B>,
     origin: &Origin,
     config: &BalancerConfig,
@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn body_leases_share_budget_and_release_on_drop() {
+    fn body_buffers_share_memory_budget_until_dropped() {
         let bodies = BodyBudget::new(100);
         let mut first = BodyLease::new(Arc::clone(&bodies));
         let mut second = BodyLease::new(Arc::clone(&bodies));

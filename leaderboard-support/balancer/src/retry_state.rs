@@ -61,7 +61,7 @@ impl RetryState {
     }
 
     /// Ends a round.
-    pub(crate) fn advance_round(&mut self) -> bool {
+    pub(crate) fn try_next_round(&mut self) -> bool {
         self.rounds += 1;
         std::mem::take(&mut self.hope_this_round) || self.rounds < HOPELESS_ROUNDS_MAX
     }

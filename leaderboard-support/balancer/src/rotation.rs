@@ -38,7 +38,7 @@ mod tests {
     }
 
     #[test]
-    fn weighted_shares_hold_from_any_starting_turn() {
+    fn weighted_round_robin_is_proportional_from_any_offset() {
         let shares = [WHOLE, WHOLE / 10, WHOLE];
         for begin in [0, 12_345, usize::MAX - 500] {
             let mut turns = [0_usize; 3];

@@ -197,7 +197,15 @@ async fn handle_request(
     counters.requests.fetch_add(1, Ordering::Relaxed);
     let _counted = GaugeGuard::new(&counters.in_flight);
     let key = request.headers().get(AUTHORIZATION).cloned();
-    match request::admit(request, origin, &shared.config, &shared.bodies, &shared.keys).await {
+    match request::validate_and_buffer(
+        request,
+        origin,
+        &shared.config,
+        &shared.bodies,
+        &shared.keys,
+    )
+    .await
+    {
         Ok(mut request) => {
             if token.is_some() {
                 request.headers.insert(PLAYER_TOKEN_REQUIRED, HeaderValue::from_static("true"));

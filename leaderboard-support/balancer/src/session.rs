@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn cookies_are_lowered_after_cluster_reset() {
+    fn index_cookies_are_lowered_after_cluster_reset() {
         let session = session_with_cookies("lb-seen-1=700; lb-seen-2=30; lb-seen-3=500").unwrap();
         let cookies = cookies_set_by(&session, false, "40", "linearizable");
         assert_eq!(cookies, ["lb-seen-1=40", "lb-seen-3=40"]);

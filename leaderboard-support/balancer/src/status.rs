@@ -168,9 +168,9 @@ impl StatusHandler {
                     .response()
             }
             BalancerPath::Status => json_response(self.render_status(forwarder)),
-            BalancerPath::Cluster => {
-                json_response(self.overview(forwarder, request.headers().get(AUTHORIZATION)).await)
-            }
+            BalancerPath::Cluster => json_response(
+                self.cached_cluster_overview(forwarder, request.headers().get(AUTHORIZATION)).await,
+            ),
             BalancerPath::Metrics => uncached_response(
                 recorder::MEDIA_TYPE,
                 prometheus::render(&self.counters, forwarder, self.slow_start),
@@ -194,7 +194,7 @@ impl StatusHandler {
                 failures: now.failures,
                 last_error: now.ejection.last_error,
                 cluster_id: node.cluster_id(),
-                foreign: forwarder.nodes().is_foreign(node),
+                foreign: forwarder.nodes().is_in_other_cluster(node),
             }
         });
         let document =
@@ -204,7 +204,11 @@ impl StatusHandler {
 
     /// Asks all nodes to describe themselves. Requests with the same key that arrive in the
     /// meantime wait for this overview and share it.
-    async fn overview(&self, forwarder: &Forwarder, key: Option<&HeaderValue>) -> Bytes {
+    async fn cached_cluster_overview(
+        &self,
+        forwarder: &Forwarder,
+        key: Option<&HeaderValue>,
+    ) -> Bytes {
         let mut last = self.overview.lock().await;
         if let Some(made) = &*last
             && made.at.elapsed() < OVERVIEW_AGE_MAX
@@ -230,7 +234,7 @@ impl StatusHandler {
                 reachable: said.is_ok(),
                 healthy: now.is_healthy(),
                 since_ms: saturating_millis(now.since),
-                foreign: forwarder.nodes().is_foreign(node),
+                foreign: forwarder.nodes().is_in_other_cluster(node),
                 error: said.as_ref().err().cloned(),
                 cluster: said.ok(),
             }
@@ -244,7 +248,7 @@ impl StatusHandler {
     }
 
     fn balancer_status(&self, forwarder: &Forwarder) -> BalancerStatus {
-        let retries = forwarder.retries();
+        let retries = forwarder.retry_counters();
         let (budgets, now) = (forwarder.budgets(), Instant::now());
         BalancerStatus {
             cluster_id: forwarder.nodes().cluster_id().as_ref().map(cluster::display_id),

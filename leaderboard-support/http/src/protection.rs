@@ -171,7 +171,9 @@ impl Guard {
         }
         let tls = protection.tls.as_ref().map(Tls::open).transpose()?;
         if let Some(tls) = &tls {
-            watchers.spawn(tls.files().follow(reload_logger("certificate and key for clients")));
+            watchers.spawn(
+                tls.watched_certificate().follow(reload_logger("certificate and key for clients")),
+            );
             watchers.spawn(tls.expiry_warning_loop());
         }
         let limiter = protection.rate_limit.map(RateLimiter::new);
@@ -208,7 +210,7 @@ impl Guard {
     }
 
     /// Reserves one more connection for `peer`, unless it has too many.
-    pub(crate) fn client_permit(&self, peer: IpAddr) -> Option<ClientPermit> {
+    pub(crate) fn try_connection_permit(&self, peer: IpAddr) -> Option<ClientPermit> {
         match &self.client_limit {
             Some(client_limit) if !self.proxies.is_trusted(peer) => client_limit.try_acquire(peer),
             _ => Some(ClientPermit::uncounted()),

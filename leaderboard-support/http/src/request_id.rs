@@ -47,7 +47,7 @@ fn initial_counter() -> u64 {
 mod tests {
     use super::*;
 
-    fn assign_with_headers(given: &[&[u8]]) -> (HeaderValue, HeaderMap) {
+    fn assign_id_with_headers(given: &[&[u8]]) -> (HeaderValue, HeaderMap) {
         let mut headers = HeaderMap::new();
         for id in given {
             headers.append(REQUEST_ID, HeaderValue::from_bytes(id).unwrap());
@@ -58,7 +58,7 @@ mod tests {
     #[test]
     fn valid_request_id_is_kept() {
         for id in ["a", "7f9c2ba4-e88f-827d-6160-45507605853e", "edge/7:3=x", &"x".repeat(128)] {
-            let (settled, headers) = assign_with_headers(&[id.as_bytes()]);
+            let (settled, headers) = assign_id_with_headers(&[id.as_bytes()]);
             assert_eq!((&settled, &headers[REQUEST_ID]), (&id.parse().unwrap(), &settled));
         }
     }
@@ -70,7 +70,7 @@ mod tests {
             [&[], &[b""], &[b"a b"], &[b"a\"b"], &[b"\xff"], &[&long], &[b"one", b"two"]];
         let mut ids = Vec::new();
         for given in nonsense {
-            let (settled, headers) = assign_with_headers(given);
+            let (settled, headers) = assign_id_with_headers(given);
             assert!(is_log_safe(settled.as_bytes()) && !given.contains(&settled.as_bytes()));
             assert_eq!(headers.get_all(REQUEST_ID).iter().collect::<Vec<_>>(), [&settled]);
             ids.push(settled);

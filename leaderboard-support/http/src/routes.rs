@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn unsupported_method_requires_scope_of_path() {
+    fn unsupported_method_still_requires_auth_scope() {
         let scopes = |path: &str| {
             let path = find(path);
             [Method::GET, Method::HEAD, Method::POST, Method::DELETE].map(|it| path.scope(&it))
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn balancer_paths_need_admin_only_for_launcher_actions() {
+    fn only_launcher_routes_of_balancer_need_admin_scope() {
         let scope = |method, path| BalancerPath::find(path).map(|path| path.scope(&method));
         assert_eq!(scope(Method::POST, "/lb/launcher/kill/2"), Some(Admin));
         assert_eq!(scope(Method::GET, "/lb/launcher"), Some(Read));
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn only_reads_and_keyed_writes_are_classified_retryable() {
+    fn only_reads_and_idempotent_writes_are_retryable() {
         let kind = |method, path| find(path).kind(&method);
         assert_eq!(kind(Method::POST, "/add_vote"), Kind::Write);
         assert_eq!(kind(Method::POST, "/v1/boards/b/players:batchGet"), Kind::Read);

@@ -126,7 +126,7 @@ pub async fn serve<H: Handler>(
 
 /// Ends the connection when the other side has not confirmed data for [`VANISHED_TIMEOUT`], or for
 /// as long as a client may pause. By default, systems wait for a quarter of an hour.
-fn set_user_timeout(stream: &TcpStream, pause_max: Duration) -> io::Result<()> {
+fn set_tcp_user_timeout(stream: &TcpStream, pause_max: Duration) -> io::Result<()> {
     let limit = u32::try_from(VANISHED_TIMEOUT.max(pause_max).as_millis()).unwrap_or(u32::MAX);
     #[cfg(target_os = "linux")]
     rustix::net::sockopt::set_tcp_user_timeout(stream, limit)?;
@@ -156,7 +156,7 @@ impl Server {
             while connections.try_join_next().is_some() {}
             match listener.accept().await {
                 Ok((stream, client)) => {
-                    let Some(client_permit) = self.guard.client_permit(client.ip()) else {
+                    let Some(client_permit) = self.guard.try_connection_permit(client.ip()) else {
                         log!(H, debug, %client, "closed a connection: its client has too many");
                         continue;
                     };
@@ -181,7 +181,7 @@ impl Server {
             if let Err(error) = socket.set_nodelay(true) {
                 log!(H, debug, %error, "cannot set TCP_NODELAY");
             }
-            if let Err(error) = set_user_timeout(socket, head_timeout) {
+            if let Err(error) = set_tcp_user_timeout(socket, head_timeout) {
                 log!(H, debug, %error, "cannot set TCP_USER_TIMEOUT");
             }
         }
@@ -202,7 +202,7 @@ impl Server {
                     Some(response) => response,
                     None => {
                         let mut response = handler.answer(exchange.track(request), refusal).await;
-                        exchange.close_if_unfinished(response.headers_mut());
+                        exchange.close_if_request_unread(response.headers_mut());
                         response
                     }
                 };
@@ -260,7 +260,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         for (pause_max, limit) in [(1, 30_000), (120, 120_000)] {
-            set_user_timeout(&client, Duration::from_secs(pause_max)).unwrap();
+            set_tcp_user_timeout(&client, Duration::from_secs(pause_max)).unwrap();
             assert_eq!(rustix::net::sockopt::tcp_user_timeout(&client).unwrap(), limit);
         }
     }

@@ -29,7 +29,7 @@ pub fn validate_and_compact(json: &str) -> Result<Option<String>, MetadataError>
     let json: &RawValue = serde_json::from_str(json).map_err(|_| MetadataError::NotJson)?;
     let (json, depth) = match serde_json::from_str::<String>(json.get()) {
         Ok(text) => (Value::from(text).to_string(), 0),
-        Err(_) => compact(json.get()),
+        Err(_) => minify_json(json.get()),
     };
     if json.len() > usize::from(METADATA_BYTES_MAX) {
         return Err(MetadataError::TooLong);
@@ -42,7 +42,7 @@ pub fn validate_and_compact(json: &str) -> Result<Option<String>, MetadataError>
 }
 
 /// Valid JSON without the white space between its parts, and its depth.
-fn compact(json: &str) -> (String, usize) {
+fn minify_json(json: &str) -> (String, usize) {
     let (mut in_string, mut escaped) = (false, false);
     let (mut depth, mut deepest) = (0, 0);
     let stays = |character: &char| {

@@ -92,7 +92,7 @@ impl RowParser {
         let is_table = is_open(&[Format::Csv, Format::Tsv]);
         if redis != Some(RedisLayout::Terminal)
             && is_table
-            && let Some(table) = Table::with_header(head, hints)?
+            && let Some(table) = Table::detect_with_header(head, hints)?
         {
             return Ok(Self::Table(table));
         }
@@ -104,7 +104,7 @@ impl RowParser {
             }
             return Ok(Self::Redis(redis));
         }
-        let table = if is_table { Table::without_header(head, hints) } else { Ok(None) };
+        let table = if is_table { Table::detect_without_header(head, hints) } else { Ok(None) };
         match (table, &*Lines::candidates(head, hints)) {
             (Ok(Some(table)), []) => Ok(Self::Table(table)),
             (Ok(None), [lines]) => Ok(Self::Lines(*lines)),

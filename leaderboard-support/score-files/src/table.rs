@@ -65,7 +65,7 @@ struct Record {
 
 impl Table {
     /// Finds the columns by their names or numbers. `None` if they are not there.
-    pub(crate) fn with_header(head: &[u8], hints: &Hints) -> Result<Option<Self>, RowError> {
+    pub(crate) fn detect_with_header(head: &[u8], hints: &Hints) -> Result<Option<Self>, RowError> {
         let mut unclear = None;
         for (separator, records) in separator_candidates(head, hints) {
             // The most cells of a row above with something in them.
@@ -112,7 +112,10 @@ impl Table {
     }
 
     /// Finds the columns by what is in them: a text and a number. `None` if the text is no table.
-    pub(crate) fn without_header(head: &[u8], hints: &Hints) -> Result<Option<Self>, RowError> {
+    pub(crate) fn detect_without_header(
+        head: &[u8],
+        hints: &Hints,
+    ) -> Result<Option<Self>, RowError> {
         for (separator, records) in separator_candidates(head, hints) {
             let mut header = u64::from(declared_separator(head).is_some());
             let is_row = |it: &&Record| it.line > header && it.cells.len() > 1;
@@ -122,7 +125,7 @@ impl Table {
                 && !names.iter().any(|name| number::is_number(name));
             header = if is_header { first.line } else { header };
             let rows: Vec<&Record> = records.iter().filter(|it| it.line > header).collect();
-            let Some(mut columns) = columns_by_content(first, &rows)? else { continue };
+            let Some(mut columns) = infer_columns_from_content(first, &rows)? else { continue };
             let split = rows.iter().copied().filter(|row| row.cells.len() > 1);
             let above = split.take_while(|row| !row.has_number(columns.score)).last();
             check_selected_columns(above.unwrap_or(first), &columns, hints)?;
@@ -244,7 +247,10 @@ fn declared_separator(head: &[u8]) -> Option<u8> {
 }
 
 /// The columns of a table without a header: one with texts, and one with numbers.
-fn columns_by_content(first: &Record, rows: &[&Record]) -> Result<Option<Columns>, RowError> {
+fn infer_columns_from_content(
+    first: &Record,
+    rows: &[&Record],
+) -> Result<Option<Columns>, RowError> {
     let used = (0..first.cells.len()).filter(|at| {
         rows.iter().any(|row| row.cells.get(*at).is_some_and(|it| !it.text.is_empty()))
     });

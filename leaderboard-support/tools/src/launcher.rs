@@ -43,6 +43,6 @@ While it runs, these commands are read from standard input:
 pub async fn run(args: &ClusterArgs) -> Result<(), Failure> {
     let failure = |exit_code| move |message| Failure { exit_code, message };
     let plan = Plan::new(args).map_err(failure(BAD_USAGE))?;
-    let _claim = plan.check().map_err(failure(FAILED))?;
+    let _claim = plan.validate_and_lock_data_dir().map_err(failure(FAILED))?;
     supervisor::run(&plan).await
 }

@@ -40,7 +40,7 @@ impl Peer {
         Self { admission, directory: directory(u128::from(number) * 10) }
     }
 
-    fn on_directory(self, number: u128) -> Self {
+    fn with_directory_id(self, number: u128) -> Self {
         Self { directory: directory(number), ..self }
     }
 
@@ -54,7 +54,7 @@ fn member_with_wiped_directory_is_refused() {
     let log = [(2, with_directories(&[1, 2, 3], &[], &[]))];
     let (one, two) = (Peer::new(1, &log), Peer::new(2, &log));
     assert_eq!(one.admits(&two), Ok(()));
-    let wiped = Peer::new(2, &[(0, members(&[1, 2, 3], &[]))]).on_directory(99);
+    let wiped = Peer::new(2, &[(0, members(&[1, 2, 3], &[]))]).with_directory_id(99);
     assert_eq!(one.admits(&wiped), Err(NotAdmitted::OtherDirectory));
     // A directory that was met before counts where the log names none.
     let log = [(2, members(&[1, 2, 3], &[]))];
@@ -70,7 +70,7 @@ fn lagging_node_admits_members_added_meanwhile() {
     let away = Peer::new(2, &[(2, with_directories(&[1, 2, 3], &[], &[]))]);
     let later = [(9, with_directories(&[1, 2, 3, 4], &[], &[(3, 33)]))];
     let newcomer = Peer::new(4, &later);
-    let replaced = Peer::new(3, &later).on_directory(33);
+    let replaced = Peer::new(3, &later).with_directory_id(33);
     assert_eq!((away.admits(&newcomer), away.admits(&replaced)), (Ok(()), Ok(())));
     // A node that has just been added cannot prove it yet.
     let fresh = Peer::new(4, &[(0, members(&[1, 2, 3], &[]))]);
@@ -83,7 +83,7 @@ fn lagging_node_admits_members_added_meanwhile() {
 
 /// After a start, a node knows only that the base of its log is committed.
 #[test]
-fn former_sole_voter_admits_members_added_while_down() {
+fn restarted_node_admits_members_added_during_downtime() {
     let grown = with_directories(&[1, 2, 3], &[], &[]);
     let log = [(0, members(&[1], &[])), (3, with_directories(&[1], &[2], &[])), (9, grown)];
     let away = Peer::new(1, &log);
@@ -92,7 +92,7 @@ fn former_sole_voter_admits_members_added_while_down() {
 }
 
 #[test]
-fn commit_reports_removal_of_readded_member() {
+fn removal_is_reported_even_if_member_was_added_again() {
     let (all, rest) = (members(&[1, 2, 3], &[]), members(&[1, 2], &[]));
     let mut one = Peer::new(1, &[(2, all)]).admission;
     one.on_members(GROUP, LogIndex(5), &rest);
@@ -101,7 +101,7 @@ fn commit_reports_removal_of_readded_member() {
 }
 
 #[test]
-fn recorded_directory_also_binds_earlier_configurations() {
+fn peer_must_match_directory_id_once_log_records_it() {
     let mut one = Peer::new(1, &[(2, members(&[1, 2, 3], &[]))]);
     let again = |number| Some(directory(number));
     assert!(one.admission.may_be(id(3), again(33)));
@@ -117,7 +117,7 @@ fn recorded_directory_also_binds_earlier_configurations() {
 }
 
 #[test]
-fn uncommitted_configuration_locks_out_no_member() {
+fn member_is_admitted_until_its_removal_commits() {
     let mut one = Peer::new(1, &[(2, with_directories(&[1, 2, 3], &[], &[]))]);
     let three = Peer::new(3, &[(2, with_directories(&[1, 2, 3], &[], &[]))]);
     one.admission.on_members(GROUP, LogIndex(5), &with_directories(&[1, 2], &[], &[]));
@@ -151,12 +151,12 @@ fn uncommitted_configuration_locks_out_no_member() {
 /// Two of three nodes have lost their directories, and found a new cluster with the third in their
 /// list.
 #[test]
-fn survivor_refuses_rebootstrapped_cluster() {
+fn old_member_rejects_peers_of_rebootstrapped_cluster() {
     let survivor = [(0, members(&[1, 2, 3], &[])), (2, with_directories(&[1, 2, 3], &[], &[]))];
     let survivor = Peer::new(1, &survivor);
     let anew = members(&[1, 2, 3], &[]);
     let anew = anew.named(Some(directory(22)), [(id(2), directory(22)), (id(3), directory(33))]);
-    let founder = Peer::new(2, &[(2, anew)]).on_directory(22);
+    let founder = Peer::new(2, &[(2, anew)]).with_directory_id(22);
     assert_eq!(survivor.admits(&founder), Err(NotAdmitted::OtherDirectory));
 }
 
@@ -206,7 +206,7 @@ fn bootstrap_requires_matching_initial_members() {
 }
 
 #[test]
-fn bootstrapping_learner_is_refused_with_must_join() {
+fn learner_bootstrapping_as_voter_is_rejected() {
     let one = Peer::new(1, &[(9, members(&[1, 2], &[3]))]);
     let believes = |voters: &[u64]| Peer::new(3, &[(0, members(voters, &[]))]);
     assert_eq!(one.admits(&believes(&[1, 2, 3])), Err(NotAdmitted::MustJoin));
@@ -219,7 +219,7 @@ fn directory_mismatch_in_any_group_refuses_peer() {
     let mut one = Peer::new(1, core::slice::from_ref(&log));
     let again = with_directories(&[1, 2, 3], &[], &[(3, 33)]);
     one.admission.enter(GroupId(5), vec![(LogIndex(8), again.clone())], false);
-    let mut three = Peer::new(3, &[(8, again.clone())]).on_directory(33);
+    let mut three = Peer::new(3, &[(8, again.clone())]).with_directory_id(33);
     three.admission.leave(GROUP);
     three.admission.enter(GroupId(5), vec![(LogIndex(8), again)], false);
     assert_eq!(
@@ -245,7 +245,7 @@ fn replaced_node_is_refused_despite_longer_log() {
 }
 
 #[test]
-fn uncommitted_cluster_id_does_not_refuse_new_member() {
+fn uncommitted_cluster_id_mismatch_is_tolerated() {
     let cut_off =
         Peer::new(1, &[(0, members(&[1, 2, 3], &[])), (2, with_directories(&[1, 2, 3], &[], &[]))]);
     let others = [2, 3, 4].map(|number| (id(number), directory(u128::from(number) * 10)));
@@ -255,7 +255,7 @@ fn uncommitted_cluster_id_does_not_refuse_new_member() {
 
 /// The log of the node that began alone is damaged before the entry that added the others.
 #[test]
-fn damaged_sole_voter_admits_log_recording_its_directory() {
+fn node_with_lost_log_recognizes_cluster_by_directory_id() {
     let mut damaged = Admission::with_directory(id(1), Some(directory(10)));
     damaged.enter(GROUP, vec![(LogIndex(0), members(&[1], &[]))], false);
     let greeting = |members| Peer::new(2, &[(9, members)]).admission.greeting(Some(directory(20)));

@@ -21,7 +21,7 @@ use crate::types::{LogIndex, NodeId};
 /// Whether a state machine that has applied the log up to `applied` has loaded its state. It has if
 /// it lacks no more committed entries than may be in flight to a peer: under load, that many are
 /// never applied yet.
-pub(super) fn is_apply_caught_up(
+pub(super) fn is_apply_lag_within_limit(
     log: &Log,
     commit: LogIndex,
     config: &Config,
@@ -44,23 +44,23 @@ impl Node {
     }
 
     /// Whether this node's own state machine has loaded its state.
-    pub(super) fn apply_caught_up(&self) -> bool {
-        self.apply_caught_up_at(self.applied)
+    pub(super) fn is_state_machine_caught_up(&self) -> bool {
+        self.is_applied_index_caught_up(self.applied)
     }
 
-    fn apply_caught_up_at(&self, applied: LogIndex) -> bool {
-        is_apply_caught_up(&self.log, self.commit_index, &self.config, applied)
+    fn is_applied_index_caught_up(&self, applied: LogIndex) -> bool {
+        is_apply_lag_within_limit(&self.log, self.commit_index, &self.config, applied)
     }
 
     /// The index that a peer has applied, if it is known to be still loading its state.
-    pub(super) fn applied_if_lagging(&self, peer: &Progress) -> Option<LogIndex> {
-        peer.applied.filter(|&applied| !self.apply_caught_up_at(applied))
+    pub(super) fn lagging_peer_applied_index(&self, peer: &Progress) -> Option<LogIndex> {
+        peer.applied.filter(|&applied| !self.is_applied_index_caught_up(applied))
     }
 
     /// Lets one election timeout pass for the other nodes, if this node has not loaded its state.
     /// It campaigns at the next one, or as soon as it has loaded its state.
     pub(super) fn try_defer_campaign(&mut self) -> bool {
-        if self.gave_way || self.apply_caught_up() {
+        if self.gave_way || self.is_state_machine_caught_up() {
             return false;
         }
         self.events.push(Event::GaveWay { applied: self.applied, commit: self.commit_index });
@@ -72,7 +72,7 @@ impl Node {
 
     /// Lets this node campaign as soon as it has loaded its state.
     pub(super) fn resume_deferred_campaign(&mut self) {
-        if self.gave_way && self.apply_caught_up() {
+        if self.gave_way && self.is_state_machine_caught_up() {
             self.election_deadline = self.election_deadline.min(self.now);
         }
     }
@@ -81,7 +81,7 @@ impl Node {
     /// node has them and can win. But a leader that is alive may hold a lease, which relies on the
     /// full election timeout.
     pub(super) fn cancel_campaign_deferral(&mut self) {
-        if !self.apply_caught_up() && !self.leader_is_alive() {
+        if !self.is_state_machine_caught_up() && !self.leader_is_alive() {
             let soon = self.now.after(self.config.heartbeat_interval);
             self.election_deadline = self.election_deadline.min(soon);
             self.gave_way = true;
@@ -91,18 +91,20 @@ impl Node {
     /// Hands leadership to a node that is known to be ready, if this leader has still much to apply
     /// when its first entry is committed. It tries this once: if the target does not take over,
     /// this leader goes on.
-    pub(super) fn transfer_if_apply_lags(&mut self) {
+    pub(super) fn transfer_leadership_on_apply_lag(&mut self) {
         let Role::Leader(leader) = &self.role else {
             return;
         };
         let opening = leader.opening;
-        let behind =
-            self.applied < opening && opening <= self.commit_index && !self.apply_caught_up();
+        let behind = self.applied < opening
+            && opening <= self.commit_index
+            && !self.is_state_machine_caught_up();
         if leader.gave_way || !behind {
             return;
         }
-        let is_ready =
-            |peer: &&Progress| peer.applied.is_some() && self.applied_if_lagging(peer).is_none();
+        let is_ready = |peer: &&Progress| {
+            peer.applied.is_some() && self.lagging_peer_applied_index(peer).is_none()
+        };
         let able = leader.peers.iter().filter(|peer| self.can_take_over(peer));
         let Some(to) = able.filter(is_ready).max_by_key(|peer| peer.match_index) else {
             return;

@@ -5,7 +5,7 @@
 use alloc::vec::Vec;
 
 use super::Node;
-use super::apply_lag::is_apply_caught_up;
+use super::apply_lag::is_apply_lag_within_limit;
 use super::role::{Leader, Role};
 use crate::config::Promotion;
 use crate::entry::{Entry, Payload};
@@ -26,7 +26,7 @@ pub(super) struct PendingChange {
 }
 
 impl Node {
-    pub(super) fn check_change(
+    pub(super) fn check_membership_change(
         &self,
         target: &Membership,
         expected: Option<LogIndex>,
@@ -34,7 +34,7 @@ impl Node {
         let Role::Leader(leader) = &self.role else {
             return Err(ChangeRefusal::NotLeader { hint: self.leader() });
         };
-        if self.is_vote_removed() {
+        if self.is_committed_as_non_voter() {
             return Err(ChangeRefusal::NotLeader { hint: None });
         }
         let (now, index) = (self.membership(), self.configurations.current_index());
@@ -79,7 +79,7 @@ impl Node {
     }
 
     /// Appends the first configuration on the way to `target`.
-    pub(super) fn begin_change(
+    pub(super) fn begin_membership_change(
         &mut self,
         timestamp: Timestamp,
         target: &Membership,
@@ -100,7 +100,7 @@ impl Node {
         position
     }
 
-    pub(super) fn track_change(&mut self, entered: LogPosition) {
+    pub(super) fn track_membership_change(&mut self, entered: LogPosition) {
         // All earlier changes are decided, because an entry of this term is committed.
         debug_assert!(self.change.is_none());
         self.change = Some(PendingChange { entered, begun: false });
@@ -112,7 +112,7 @@ impl Node {
     /// A member that was removed and added again may be another node with the same number: nothing
     /// that the former one acknowledged counts for it.
     pub(super) fn reconcile_peers(&mut self) {
-        self.drop_mismatched_disks();
+        self.reset_replaced_peers();
         let members: Vec<NodeId> = self.configurations.current().nodes().collect();
         let disks = &mut self.disks;
         let Role::Leader(leader) = &mut self.role else {
@@ -151,7 +151,7 @@ impl Node {
     /// After the commit index has risen, reports the fate of a change, limits how long removed
     /// members are told, and ends a joint phase that is committed.
     pub(super) fn advance_membership_change(&mut self) {
-        self.resolve_change();
+        self.resolve_membership_change();
         // The voters may have changed, so a majority may have confirmed already.
         self.answer_confirmed_reads();
         if !self.is_configuration_committed() {
@@ -181,11 +181,11 @@ impl Node {
 
     /// Whether the configuration that takes away this leader's vote is committed. Then it has to
     /// step down (thesis §4.2.2), and starts nothing that would delay that.
-    pub(super) fn is_vote_removed(&self) -> bool {
+    pub(super) fn is_committed_as_non_voter(&self) -> bool {
         self.is_configuration_committed() && !self.membership().is_voter(self.config.id)
     }
 
-    fn resolve_change(&mut self) {
+    fn resolve_membership_change(&mut self) {
         let Some(PendingChange { entered, begun }) = self.change else {
             return;
         };
@@ -193,7 +193,7 @@ impl Node {
             return;
         }
         let fate = if begun || self.log.contains(entered) {
-            let (_, committed) = self.configurations.as_of(self.commit_index);
+            let (_, committed) = self.configurations.membership_at(self.commit_index);
             if committed.is_joint() {
                 self.change = Some(PendingChange { entered, begun: true });
                 return;
@@ -207,7 +207,7 @@ impl Node {
     }
 
     /// Reports the fate of a change whose entry a snapshot replaces, as far as that is known.
-    pub(super) fn resolve_change_by_snapshot(&mut self, snapshot: LogPosition) {
+    pub(super) fn resolve_membership_change_by_snapshot(&mut self, snapshot: LogPosition) {
         let Some(PendingChange { entered, begun }) = self.change else {
             return;
         };
@@ -234,8 +234,9 @@ impl Node {
         let now = self.now;
         let mut ready = leader.peers.iter_mut().filter_map(|peer| {
             let learns = learners.binary_search(&peer.id).is_ok() && peer.is_active(now, within);
-            let loads =
-                |applied| !is_apply_caught_up(&self.log, self.commit_index, &self.config, applied);
+            let loads = |applied| {
+                !is_apply_lag_within_limit(&self.log, self.commit_index, &self.config, applied)
+            };
             let learns = learns && !peer.applied.is_some_and(loads);
             (learns && peer.has_caught_up(last, now, within)).then_some(peer.id)
         });
@@ -243,9 +244,9 @@ impl Node {
             return;
         };
         let target = self.membership().with_voter(learner);
-        if self.check_change(&target, None).is_ok() {
+        if self.check_membership_change(&target, None).is_ok() {
             self.events.push(Event::Promoting { learner });
-            self.begin_change(Timestamp(0), &target);
+            self.begin_membership_change(Timestamp(0), &target);
         }
     }
 }

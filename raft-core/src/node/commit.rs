@@ -17,7 +17,7 @@ impl Node {
         };
         let holds = |id| {
             if id == self.config.id {
-                self.log.durable() // This disk counts like that of any voter.
+                self.log.durable_index() // This disk counts like that of any voter.
             } else {
                 leader.peer(id).map_or(LogIndex(0), |peer| peer.match_index)
             }
@@ -31,7 +31,7 @@ impl Node {
     /// When a leader steps down because its disk hangs: an election timeout after it handed out a
     /// write whose entries are already committed without it. If the other disks are no faster, it
     /// stays.
-    pub(super) fn disk_deadline(&self) -> Instant {
+    pub(super) fn disk_stall_deadline(&self) -> Instant {
         match self.outbox.oldest_write() {
             Some((since, index)) if index <= self.commit_index => {
                 since.after(self.config.election_timeout)
@@ -108,7 +108,7 @@ impl Node {
             let reached = if self.log.contains(end) {
                 end
             } else {
-                self.log.last_at_or_below(end.index, first.term)
+                self.log.find_conflict_by_term(end.index, first.term)
             };
             let fate = Fate::Committed;
             self.proposal_outcomes.push(ProposalOutcome { first, last: reached, fate });
@@ -147,7 +147,7 @@ impl Node {
         let waiting = self.log.bytes_between(self.applied, self.handed_out);
         let room = self.config.unapplied_bytes_max.saturating_sub(waiting);
         let from = self.handed_out.next();
-        if let Some(run) = self.log.exact_last_run(from, self.commit_index, room) {
+        if let Some(run) = self.log.last_batch_if_exact_range(from, self.commit_index, room) {
             self.handed_out = self.commit_index;
             return out.push(run.clone());
         }
@@ -156,7 +156,7 @@ impl Node {
         if next > room && waiting > 0 {
             return;
         }
-        for run in self.log.run_slices(from, self.commit_index, room) {
+        for run in self.log.slices_in_range(from, self.commit_index, room) {
             self.handed_out = LogIndex(self.handed_out.0 + run.len() as u64);
             out.push(run);
         }

@@ -58,7 +58,7 @@ impl Node {
         ballot: Ballot,
         last: LogPosition,
     ) {
-        let refusal = self.vote_refusal(from, origin, ballot.kind, last);
+        let refusal = self.vote_rejection_reason(from, origin, ballot.kind, last);
         match refusal {
             Some(why) => self.events.push(Event::VoteRefused { candidate: from, why }),
             // A pre-vote promises nothing and resets no timer.
@@ -80,7 +80,7 @@ impl Node {
         self.send(from, Message::RequestVoteReply { ballot, granted: refusal.is_none() });
     }
 
-    fn vote_refusal(
+    fn vote_rejection_reason(
         &self,
         from: NodeId,
         origin: Origin,
@@ -108,10 +108,10 @@ impl Node {
             {
                 campaign
             }
-            _ => return self.report_ignored(Some(from), Ignored::StaleReply),
+            _ => return self.report_ignored_input(Some(from), Ignored::StaleReply),
         };
         if !is_voter {
-            return self.report_ignored(Some(from), Ignored::NotAMember);
+            return self.report_ignored_input(Some(from), Ignored::NotAMember);
         }
         if granted {
             campaign.record_vote(from);

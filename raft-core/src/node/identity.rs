@@ -68,7 +68,11 @@ impl Node {
     }
 
     /// Returns why the sender's identity rules out its message.
-    pub(super) fn check_origin(&self, origin: Origin, envelope: &Envelope) -> Option<Ignored> {
+    pub(super) fn check_sender_identity(
+        &self,
+        origin: Origin,
+        envelope: &Envelope,
+    ) -> Option<Ignored> {
         if ids_conflict(self.cluster, origin.cluster) {
             return Some(Ignored::OtherCluster);
         }
@@ -99,7 +103,7 @@ impl Node {
         // A damaged log may have lost the entry that names this node. A candidate that knows the
         // cluster's id has a log that names directories.
         let is_limping = self.log.last() < self.lost;
-        self.configurations.is_same_member(&self.config)
+        self.configurations.matches_node_identity(&self.config)
             || is_limping && candidate.cluster.is_some()
     }
 
@@ -112,7 +116,7 @@ impl Node {
 
     /// Notes the disk of a peer. If that is another one than before, what the peer has acknowledged
     /// no longer counts.
-    pub(super) fn track_peer_disk(
+    pub(super) fn track_peer_incarnation(
         &mut self,
         from: NodeId,
         origin: Origin,
@@ -145,7 +149,7 @@ impl Node {
     }
 
     /// Forgets what other directories have acknowledged before the configuration named these.
-    pub(super) fn drop_mismatched_disks(&mut self) {
+    pub(super) fn reset_replaced_peers(&mut self) {
         let is_other =
             |node: &Self, it: &PeerDisk| node.membership().has_other_directory(it.id, it.directory);
         while let Some(place) = self.disks.iter().position(|it| is_other(self, it)) {

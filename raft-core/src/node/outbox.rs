@@ -127,12 +127,12 @@ impl Outbox {
 
     pub(super) fn normalize_time(&mut self, forgetting: TimeNormalizer, timeout: Duration) {
         for write in &mut self.writes {
-            forgetting.map_timer_start(&mut write.since, timeout, Alarm::Disk);
+            forgetting.normalize_timer_start(&mut write.since, timeout, Alarm::Disk);
         }
     }
 
     /// Notes a receipt. Returns how far the log is durable now, if the oldest writes are complete.
-    fn on_receipt(&mut self, ticket: &Ticket) -> Result<Option<LogIndex>, Ignored> {
+    fn on_write_receipt(&mut self, ticket: &Ticket) -> Result<Option<LogIndex>, Ignored> {
         let known = self.writes.iter_mut().find(|write| {
             Some(self.life) == ticket.life
                 && write.number == ticket.number
@@ -184,14 +184,14 @@ impl Node {
 
     /// Handles the receipt of a durable write.
     pub(super) fn on_written(&mut self, receipt: &Receipt) {
-        match self.outbox.on_receipt(&receipt.ticket) {
+        match self.outbox.on_write_receipt(&receipt.ticket) {
             Ok(Some(index)) => {
-                self.log.set_durable(index);
+                self.log.set_durable_index(index);
                 self.count_own_vote();
                 self.advance_commit_index(); // This disk counts like that of any voter.
             }
             Ok(None) => {} // The receipt waits until the earlier writes are durable too.
-            Err(why) => self.report_ignored(None, why),
+            Err(why) => self.report_ignored_input(None, why),
         }
     }
 }

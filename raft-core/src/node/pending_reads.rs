@@ -88,7 +88,7 @@ pub(super) struct MinIndexRead {
 
 impl MinIndexRead {
     pub(super) fn normalize_time(&mut self, forgetting: TimeNormalizer) {
-        forgetting.map_deadline(&mut self.until, Alarm::Rest);
+        forgetting.normalize_deadline(&mut self.until, Alarm::Rest);
     }
 }
 
@@ -113,13 +113,13 @@ pub(super) struct ReadIndexRequest {
 }
 
 impl FollowerReads {
-    pub(super) fn retry_due(&self) -> Instant {
+    pub(super) fn retry_deadline(&self) -> Instant {
         self.asked.as_ref().map_or(Instant::FAR_FUTURE, |asked| asked.retry_due)
     }
 
     pub(super) fn normalize_time(&mut self, forgetting: TimeNormalizer) {
         if let Some(asked) = &mut self.asked {
-            forgetting.map_deadline(&mut asked.retry_due, Alarm::Heartbeat);
+            forgetting.normalize_deadline(&mut asked.retry_due, Alarm::Heartbeat);
         }
     }
 

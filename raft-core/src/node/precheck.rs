@@ -16,10 +16,10 @@ impl Node {
     /// message to its handler.
     pub(super) fn on_message(&mut self, origin: Origin, envelope: Envelope) {
         if let Some(why) = self.precheck_message(origin, &envelope) {
-            return self.report_ignored(Some(envelope.from), why);
+            return self.report_ignored_input(Some(envelope.from), why);
         }
         let Envelope { group: _, from, to: _, term, incarnation, message } = envelope;
-        self.track_peer_disk(from, origin, incarnation);
+        self.track_peer_incarnation(from, origin, incarnation);
         if term < self.hard_state.term {
             return self.on_stale_term(from, message);
         }
@@ -67,7 +67,7 @@ impl Node {
         if *term > TERM_MAX || term.0 > self.hard_state.term.0.saturating_add(TERM_JUMP_MAX) {
             return Some(Ignored::AbsurdTerm);
         }
-        if let Some(why) = self.check_origin(origin, envelope) {
+        if let Some(why) = self.check_sender_identity(origin, envelope) {
             return Some(why);
         }
         if *incarnation < self.incarnation_of(*from, origin) {
@@ -125,7 +125,7 @@ impl Node {
             | Message::ReadIndexReply { .. }
             | Message::TimeoutNow => {}
         }
-        self.report_ignored(Some(from), Ignored::StaleTerm);
+        self.report_ignored_input(Some(from), Ignored::StaleTerm);
     }
 }
 

@@ -115,7 +115,7 @@ impl Node {
         for read in &mut leader.reads {
             read.question = question;
         }
-        self.start_round();
+        self.start_heartbeat_round();
         self.answer_confirmed_reads(); // A cluster of one node already has its majority.
     }
 
@@ -213,32 +213,32 @@ impl Node {
     pub(super) fn on_read_index(&mut self, from: NodeId, ticket: QuestionId, lease: bool) {
         let asker = Requester::Follower { id: from, ticket };
         let max = self.config.waiting_reads_max;
-        let is_confirmed = lease && self.lease_holds() || self.is_confirmed_by(from);
+        let is_confirmed = lease && self.lease_holds() || self.read_request_completes_quorum(from);
         let why = match &mut self.role {
             Role::Leader(leader) if leader.peer(from).is_none() => Ignored::NotAMember,
             Role::Leader(leader) if is_confirmed => {
-                leader.drop_previous_request(from);
+                leader.drop_previous_read_request(from);
                 return self.answer_read(asker, Ok(self.commit_index));
             }
             Role::Leader(leader) if leader.reads.iter().any(|read| read.asker == asker) => {
                 return; // The follower repeated a request whose round is under way.
             }
             Role::Leader(leader) if leader.reads.len() < max => {
-                leader.drop_previous_request(from);
+                leader.drop_previous_read_request(from);
                 return leader.reads.push_back(PendingRead { asker, question: None });
             }
             Role::Leader(_) => Ignored::Busy,
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => Ignored::NotLeader,
         };
         self.send(from, Message::ReadIndexReply { ticket, index: None });
-        self.report_ignored(Some(from), why);
+        self.report_ignored_input(Some(from), why);
     }
 
     /// Whether the follower's request confirms this leader as a round would. The follower was in this
     /// term after its reads began, and so is the leader. If the two are a majority, no later leader
     /// was elected before these reads. That says nothing about other reads, which may be younger
     /// than the request.
-    fn is_confirmed_by(&self, follower: NodeId) -> bool {
+    fn read_request_completes_quorum(&self, follower: NodeId) -> bool {
         self.config.read_requests_confirm
             && matches!(&self.role, Role::Leader(leader) if self.commit_index >= leader.opening)
             && self.membership().is_quorum(|id| id == self.config.id || id == follower)
@@ -252,12 +252,12 @@ impl Node {
         index: Option<LogIndex>,
     ) {
         let Role::Follower(Follower { leader: Some(leader), reads }) = &mut self.role else {
-            return self.report_ignored(Some(from), Ignored::StaleReply);
+            return self.report_ignored_input(Some(from), Ignored::StaleReply);
         };
         let fresh =
             leader.id == from && reads.asked.as_ref().is_some_and(|asked| asked.ticket == ticket);
         if !fresh {
-            return self.report_ignored(Some(from), Ignored::StaleReply);
+            return self.report_ignored_input(Some(from), Ignored::StaleReply);
         }
         let answered = reads.asked.take().map_or(Vec::new(), |asked| asked.reads);
         for id in answered {
@@ -273,7 +273,7 @@ impl Node {
 impl Leader {
     /// Drops the follower's earlier request. A follower has one at a time, which bounds the
     /// requests that wait here, whatever a peer sends.
-    fn drop_previous_request(&mut self, follower: NodeId) {
+    fn drop_previous_read_request(&mut self, follower: NodeId) {
         let is_its = |read: &PendingRead| match read.asker {
             Requester::Follower { id, .. } => id == follower,
             Requester::Here(_) => false,

@@ -251,7 +251,7 @@ impl Node {
         self.hard_state.term < TERM_MAX
             && !self.is_disk_stalled()
             && self.log.last() >= self.lost
-            && self.configurations.is_same_member(&self.config)
-            && self.configurations.may_need_vote_of(self.config.id, self.commit_index)
+            && self.configurations.matches_node_identity(&self.config)
+            && self.configurations.is_possible_voter(self.config.id, self.commit_index)
     }
 }

@@ -28,9 +28,9 @@ impl Node {
         let timeout = self.config.election_timeout;
         self.now = Alarm::ORIGIN;
         self.random = Random::new(0);
-        forgetting.map_deadline(&mut self.sticky_until, Alarm::Patience);
-        forgetting.map_deadline(&mut self.election_deadline, Alarm::Election);
-        forgetting.map_deadline(&mut self.campaigns_from, Alarm::Election);
+        forgetting.normalize_deadline(&mut self.sticky_until, Alarm::Patience);
+        forgetting.normalize_deadline(&mut self.election_deadline, Alarm::Election);
+        forgetting.normalize_deadline(&mut self.campaigns_from, Alarm::Election);
         self.patient_reads.iter_mut().for_each(|read| read.normalize_time(forgetting));
         self.snapshots.normalize_time(forgetting, timeout);
         self.outbox.normalize_time(forgetting, timeout);
@@ -38,10 +38,10 @@ impl Node {
             Role::Follower(follower) => follower.reads.normalize_time(forgetting),
             Role::PreCandidate(_) | Role::Candidate(_) => {}
             Role::Leader(leader) => {
-                forgetting.map_deadline(&mut leader.heartbeat_due, Alarm::Heartbeat);
+                forgetting.normalize_deadline(&mut leader.heartbeat_due, Alarm::Heartbeat);
                 leader.lease.clear();
                 if let Some(transfer) = &mut leader.transfer {
-                    forgetting.map_deadline(&mut transfer.deadline, Alarm::Transfer);
+                    forgetting.normalize_deadline(&mut transfer.deadline, Alarm::Transfer);
                 }
                 leader.peers.iter_mut().for_each(|peer| peer.normalize_time(forgetting, timeout));
             }

@@ -30,7 +30,7 @@ impl Node {
         };
         let peer = to.ok_or(TransferRefusal::NotAlive)?;
         let to = peer.id;
-        if let Some(applied) = self.applied_if_lagging(peer) {
+        if let Some(applied) = self.lagging_peer_applied_index(peer) {
             return Err(TransferRefusal::Loading { to, applied, commit: self.commit_index });
         }
         let deadline = self.now.after(self.config.election_timeout);
@@ -45,7 +45,8 @@ impl Node {
     /// are.
     fn best_successor<'a>(&self, leader: &'a Leader) -> Option<&'a Progress> {
         let able = leader.peers.iter().filter(|peer| self.can_take_over(peer));
-        let rank = |peer: &Progress| (self.applied_if_lagging(peer).is_none(), peer.match_index);
+        let rank =
+            |peer: &Progress| (self.lagging_peer_applied_index(peer).is_none(), peer.match_index);
         // The first of equals wins, so that the same inputs give the same outputs.
         able.reduce(|a, b| if rank(b) > rank(a) { b } else { a })
     }
@@ -99,7 +100,7 @@ impl Node {
     /// told the others that the configuration without it is committed. If it is no member at all,
     /// nobody sends it the later entries, so it does not learn what becomes of them.
     pub(super) fn step_down_if_not_voter(&mut self) {
-        if !self.is_vote_removed() {
+        if !self.is_committed_as_non_voter() {
             return;
         }
         self.step_down_and_transfer();
@@ -117,7 +118,7 @@ impl Node {
         };
         if let Some(peer) = self.best_successor(leader)
             && peer.match_index >= self.commit_index
-            && self.applied_if_lagging(peer).is_none()
+            && self.lagging_peer_applied_index(peer).is_none()
         {
             let to = peer.id;
             self.events.push(Event::TransferStarted { to });
@@ -134,7 +135,7 @@ impl Node {
                 Ignored::SecondLeader
             }
             Role::Follower(_) | Role::PreCandidate(_)
-                if !self.may_campaign() || !self.apply_caught_up() =>
+                if !self.may_campaign() || !self.is_state_machine_caught_up() =>
             {
                 Ignored::CannotLead
             }
@@ -143,6 +144,6 @@ impl Node {
                 return self.request_votes();
             }
         };
-        self.report_ignored(Some(from), why);
+        self.report_ignored_input(Some(from), why);
     }
 }

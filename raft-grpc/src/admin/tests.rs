@@ -14,7 +14,7 @@ fn members(voters: &[u64], learners: &[u64]) -> Membership {
 }
 
 #[test]
-fn membership_edits_give_expected_target_idempotently() {
+fn membership_edits_are_applied_idempotently() {
     let now = members(&[1, 2, 3], &[4]);
     let after = |edit| target_membership(&now, &edit);
     let add = |number| MembershipEdit::AddLearner {
@@ -73,7 +73,7 @@ fn promotion_requires_active_learner_with_small_lag() {
 }
 
 #[tokio::test]
-async fn shutdown_distinguishes_started_from_queued_requests() {
+async fn shutdown_reports_unknown_outcome_only_for_started_requests() {
     let (queue, mut inbox) = mpsc::channel(ORDERS_MAX);
     let orders = AdminSender::new(queue);
     let deadline = Instant::now() + Duration::from_secs(60);
@@ -106,7 +106,7 @@ async fn shutdown_distinguishes_started_from_queued_requests() {
 
 /// A timeout would tell the operator that the request may still take effect.
 #[tokio::test(start_paused = true)]
-async fn request_refused_until_deadline_returns_refusal_reason() {
+async fn expired_retries_return_last_refusal_not_timeout() {
     let (queue, mut inbox) = mpsc::channel(ORDERS_MAX);
     let orders = AdminSender::new(queue);
     let why = || OrderError::NotCaughtUp { id: id(4), lag: Lag::Silent };

@@ -29,7 +29,7 @@ impl Driver {
                     // Even if the node is a member already: the leader that first got the address
                     // may be gone.
                     if let MembershipEdit::AddLearner { id, address, note } = &edit {
-                        self.identity.book.set(*id, address, note);
+                        self.identity.book.set_operator_address(*id, address, note);
                     }
                     match change {
                         Some(change) => self.state.changes.register(change, answer),
@@ -108,7 +108,7 @@ impl Driver {
             // A node votes only if its own log has its directory, so the directory is recorded
             // first. Only a node of an earlier release needs none.
             if status.membership.directory(id).is_none() {
-                match self.outdated_member(&status.membership) {
+                match self.member_awaiting_upgrade(&status.membership) {
                     Some(older) if older == id => {}
                     Some(older) => return Err(OrderError::OlderMember { id, older }),
                     None => lacks_directory = true,

@@ -87,7 +87,7 @@ struct Batch {
 
 impl Batch {
     /// Skips entries that a later snapshot contains. Their proposers do not learn the responses.
-    fn skip(self) {
+    fn fail_waiters(self) {
         for (_, waiter) in self.waiters {
             waiter.answer(Err(Unknown::LeadershipLost.into()));
         }
@@ -188,7 +188,7 @@ impl ApplyQueue {
     }
 
     /// Captures the state after all pushed entries; the result arrives as [`WorkerResult::Captured`].
-    pub(crate) fn capture(&self) {
+    pub(crate) fn request_state_capture(&self) {
         self.send(Job::Capture);
     }
 
@@ -301,7 +301,7 @@ impl<S: StateMachine> Applier<S> {
                         && stopping.load(Ordering::Acquire)
                         && awaited.load(Ordering::Relaxed) == 0;
                     if is_behind {
-                        batch.skip();
+                        batch.fail_waiters();
                     } else {
                         let begin = Instant::now();
                         let apply = || apply_batch(&self.machine, &mut batch, &self.applied);
@@ -309,19 +309,19 @@ impl<S: StateMachine> Applier<S> {
                         self.seconds.record(begin.elapsed());
                     }
                 }
-                Job::Capture => self.capture()?,
+                Job::Capture => self.capture_state()?,
                 Job::Restore(snapshot, store) => {
                     let restore = || self.restore(&snapshot, &store, stopping);
                     is_behind = room.retry(restore)? != Some(true);
-                    room.retry(|| cluster.map_or(Ok(()), |own| self.save_cluster(own)))?;
+                    room.retry(|| cluster.map_or(Ok(()), |own| self.save_cluster_id(own)))?;
                 }
                 Job::CheckCluster(own) => {
-                    saved_state::check_cluster(self.saved_cluster()?, Some(own))
+                    saved_state::check_cluster_id(self.saved_cluster_id()?, Some(own))
                         .map_err(Fatal::State)?;
                 }
                 Job::SaveCluster(own) => {
                     cluster = Some(own);
-                    room.retry(|| self.save_cluster(own))?;
+                    room.retry(|| self.save_cluster_id(own))?;
                 }
                 Job::Fail(fatal) => return Err(fatal),
             }
@@ -336,19 +336,19 @@ impl<S: StateMachine> Applier<S> {
         self.machine.blocking_read().applied
     }
 
-    fn saved_cluster(&self) -> Result<Option<DirectoryId>, Fatal> {
-        saved_state::saved_cluster(&self.machine.blocking_read().state)
+    fn saved_cluster_id(&self) -> Result<Option<DirectoryId>, Fatal> {
+        saved_state::saved_cluster_id(&self.machine.blocking_read().state)
     }
 
-    fn save_cluster(&self, cluster: DirectoryId) -> Result<(), Fatal> {
-        if self.saved_cluster()?.is_some() {
+    fn save_cluster_id(&self, cluster: DirectoryId) -> Result<(), Fatal> {
+        if self.saved_cluster_id()?.is_some() {
             return Ok(());
         }
         let save = || self.machine.blocking_write().state.save_cluster(cluster);
         catch_panic("save_cluster", save)?.map_err(Fatal::State)
     }
 
-    fn capture(&self) -> Result<(), Fatal> {
+    fn capture_state(&self) -> Result<(), Fatal> {
         // The driver applies nothing while this job is unfinished, so a read lock is enough.
         let machine = self.machine.blocking_read();
         let (index, capture) = (machine.applied.index, Captured::from_state(&machine.state)?);
@@ -470,7 +470,7 @@ fn apply_locked<S: StateMachine>(
         }
         let response = match apply_entry(&mut machine.state, entry) {
             Ok(response) => response,
-            Err(error) => return Err(fail_batch(machine, error)),
+            Err(error) => return Err(poison_unless_disk_full(machine, error)),
         };
         (now, latest) = (position, entry.timestamp);
         if waiters.get(answers.len()).is_some_and(|(index, _)| *index == position.index) {
@@ -483,7 +483,7 @@ fn apply_locked<S: StateMachine>(
             (machine.applied, machine.latest) = (now, latest);
             Ok(())
         }
-        Err(error) => Err(fail_batch(machine, error)),
+        Err(error) => Err(poison_unless_disk_full(machine, error)),
     })??;
     let answers = waiters.drain(..answers.len()).map(|(_, waiter)| waiter).zip(answers);
     // A caller may read from this node as soon as it gets its answer, so the state must be
@@ -496,7 +496,7 @@ fn apply_locked<S: StateMachine>(
 }
 
 /// Keeps readers from a batch that is half applied.
-fn fail_batch<S>(machine: StateWriteGuard<'_, Machine<S>>, error: io::Error) -> Fatal {
+fn poison_unless_disk_full<S>(machine: StateWriteGuard<'_, Machine<S>>, error: io::Error) -> Fatal {
     if !is_disk_full_error(&error) {
         machine.poison();
     }

@@ -51,7 +51,7 @@ impl Bootstrap {
     }
 
     /// Whether the node may receive this message.
-    pub(super) fn admits(&self, envelope: &Envelope) -> bool {
+    pub(super) fn admits_message(&self, envelope: &Envelope) -> bool {
         !self.abstains
             || !matches!(envelope.message, Message::RequestVote { last: LogPosition::ZERO, .. })
     }
@@ -60,9 +60,10 @@ impl Bootstrap {
 impl Driver {
     /// Marks the log as joined if the handshake has found that a cluster adds this node. Call this
     /// before the node gets any input: the log must not have an entry of that cluster before.
-    pub(super) fn join_if_added(&mut self) -> Result<(), Fatal> {
+    pub(super) fn mark_joined_if_added(&mut self) -> Result<(), Fatal> {
         let may_join = self.bootstrap.began_empty && !self.bootstrap.joined;
-        let Some(by) = may_join.then(|| self.identity.added_by().remove(&self.group)).flatten()
+        let Some(by) =
+            may_join.then(|| self.identity.lock_joining_groups().remove(&self.group)).flatten()
         else {
             return Ok(());
         };
@@ -98,7 +99,7 @@ impl Driver {
         let is_unnamed = |id: &NodeId| members.directory(*id).is_none();
         // If another group of this host was added, refusals may be from before that.
         let was_added = |it: &Admission| it.has_joined() && it.is_named();
-        let is_member = self.bootstrap.joined || was_added(&self.identity.admission());
+        let is_member = self.bootstrap.joined || was_added(&self.identity.lock_admission());
         if is_member || !members.voters().iter().any(is_unnamed) {
             self.bootstrap.due = Moment::FAR_FUTURE;
             return Ok(());
@@ -121,7 +122,8 @@ impl Driver {
             tracing::warn!(target: "raft_grpc::driver::members", node = %own, "waits to be added to the cluster of its peers");
         }
         let has_cluster = joining.is_some() || answers.iter().any(|(_, it)| it.has_cluster(group));
-        let disagrees = refusals(answers).find(|(_, refused)| refused.is_bootstrap_mismatch());
+        let disagrees =
+            handshake_refusals(answers).find(|(_, refused)| refused.is_bootstrap_mismatch());
         if let Some((by, refused)) = disagrees.filter(|_| !has_cluster)
             && now >= self.bootstrap.started.after(DISAGREEMENT_GRACE)
         {
@@ -135,7 +137,7 @@ impl Driver {
         let founds =
             |id| answers.iter().any(|(peer, answer)| *peer == id && answer.has_empty_log());
         // A host that has run other groups has met its peers before.
-        let is_founder = self.identity.admission().is_founder();
+        let is_founder = self.identity.lock_admission().is_founder();
         let from = if is_founder { wait.look(now, own, members, founds) } else { now };
         if is_new && from > now {
             tracing::info!(target: "raft_grpc::driver::members", node = %own, "founds a cluster: waiting up to {patience:?} for all \
@@ -154,7 +156,7 @@ impl Driver {
         // A caller counts only for a node without peers to ask: it may have an outdated address.
         let has_peers = !answers.is_empty() && !self.bootstrap.joined;
         let is_displaced = !has_peers && self.identity.displaced_by.get().is_some();
-        let mut excluded = refusals(answers)
+        let mut excluded = handshake_refusals(answers)
             .filter(|(_, it)| it.ends_founder && !it.is_bootstrap_mismatch())
             .peekable();
         let is_excluded = self.bootstrap.joined
@@ -174,11 +176,12 @@ impl Driver {
     ) -> Result<(), Fatal> {
         let is_alone = members.voters() == [self.identity.id];
         let caller = self.identity.displaced_by.get().copied().filter(|_| is_alone);
-        let peer = refusals(answers).find(|(_, refused)| refused.other_directory);
+        let peer = handshake_refusals(answers).find(|(_, refused)| refused.other_directory);
         if let Some(by) = caller.or(peer.map(|(by, _)| by)) {
             return Err(Fatal::LostDirectory { by });
         }
-        let apart = || refusals(answers).filter(|(_, refused)| refused.is_other_cluster());
+        let apart =
+            || handshake_refusals(answers).filter(|(_, refused)| refused.is_other_cluster());
         match apart().next().filter(|_| members.is_quorum(|id| apart().any(|(by, _)| by == id))) {
             Some((by, refused)) => Err(Fatal::NoFounder { by, why: refused.why.clone() }),
             None => Ok(()),
@@ -186,7 +189,9 @@ impl Driver {
     }
 }
 
-fn refusals(answers: &[(NodeId, HandshakeResult)]) -> impl Iterator<Item = (NodeId, &Refused)> {
+fn handshake_refusals(
+    answers: &[(NodeId, HandshakeResult)],
+) -> impl Iterator<Item = (NodeId, &Refused)> {
     answers.iter().filter_map(|(id, answer)| match answer {
         HandshakeResult::Refused(refused) => Some((*id, refused)),
         _ => None,

@@ -45,7 +45,7 @@ impl EventLogger {
                 (RoleKind::Follower, Some(leader)) => {
                     tracing::info!(target: LOG_TARGET, %node, "follows {leader} in term {term}");
                 }
-                (role, _) => self.search.log_role(node, *role, *term, refusal),
+                (role, _) => self.search.log_leaderless_role(node, *role, *term, refusal),
             },
             Event::GaveWay { applied, commit } => tracing::info!(
                 target: LOG_TARGET, %node,
@@ -119,14 +119,14 @@ enum SearchMessage {
 }
 
 impl LeaderSearch {
-    fn log_role(
+    fn log_leaderless_role(
         &mut self,
         node: NodeId,
         role: RoleKind,
         term: Term,
         refusal: impl FnOnce() -> Option<(NodeId, String)>,
     ) {
-        match self.next_message(role, Instant::now()) {
+        match self.choose_log_message(role, Instant::now()) {
             SearchMessage::Role => {
                 tracing::info!(target: LOG_TARGET, %node, "is a {role} in term {term}, without a leader");
             }
@@ -147,7 +147,7 @@ impl LeaderSearch {
     }
 
     /// Logs each role once, then from time to time that the search continues.
-    fn next_message(&mut self, role: RoleKind, now: Instant) -> SearchMessage {
+    fn choose_log_message(&mut self, role: RoleKind, now: Instant) -> SearchMessage {
         let is_quiet = |last| now.saturating_duration_since(last) < SEARCH_INTERVAL;
         let news = if !self.told.contains(&role) {
             self.told.push(role);
@@ -190,7 +190,7 @@ mod tests {
         for half_seconds in 0..600 {
             let now = start + Duration::from_millis(500) * half_seconds;
             let roles = if half_seconds == 9 { [Candidate, Follower] } else { [PreCandidate; 2] };
-            told.extend(roles.map(|role| search.next_message(role, now)));
+            told.extend(roles.map(|role| search.choose_log_message(role, now)));
         }
         told.retain(|news| *news != SearchMessage::Nothing);
         assert_eq!(told[..3], [SearchMessage::Role; 3]);

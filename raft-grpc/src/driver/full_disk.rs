@@ -53,10 +53,13 @@ impl DiskSpace {
     /// Reads the log's free space at the beginning of a turn. A state machine without room counts
     /// as a full log: entries that it cannot apply would pile up in memory.
     pub(crate) fn refresh(&mut self, wal: &Wal, state_lacks_room: bool) {
-        self.begin_turn(if state_lacks_room { Space::Low } else { wal.space() }, wal.room_bytes());
+        self.set_free_space(
+            if state_lacks_room { Space::Low } else { wal.space() },
+            wal.room_bytes(),
+        );
     }
 
-    fn begin_turn(&mut self, space: Space, room: u64) {
+    fn set_free_space(&mut self, space: Space, room: u64) {
         self.is_full.store(space == Space::Low, Ordering::Relaxed);
         self.room = room;
     }
@@ -73,7 +76,7 @@ impl DiskSpace {
     }
 
     /// Shares [`is_full`](Self::is_full) with other tasks.
-    pub(crate) fn shared_flag(&self) -> Arc<AtomicBool> {
+    pub(crate) fn shared_full_flag(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.is_full)
     }
 
@@ -84,7 +87,7 @@ impl DiskSpace {
     }
 
     /// Whether the node may receive this message now.
-    pub(crate) fn admits(&mut self, envelope: &Envelope) -> bool {
+    pub(crate) fn try_admit_message(&mut self, envelope: &Envelope) -> bool {
         // A leader's first entry and membership changes may use the space reserved for votes.
         let is_command = |entry: &Entry| matches!(entry.payload, Payload::Command(_));
         match &envelope.message {
@@ -124,7 +127,7 @@ impl DiskSpace {
 
     /// If the node leads with a full disk, transfers its leadership to the peer with room that has
     /// most of the log.
-    pub(crate) fn transfer_if_full(&mut self, now: Moment, node: &mut Node) {
+    pub(crate) fn transfer_leadership_if_full(&mut self, now: Moment, node: &mut Node) {
         if !self.is_full() || node.role().0 != RoleKind::Leader {
             self.transfer_due = None;
             return;
@@ -188,14 +191,17 @@ mod tests {
     fn full_disk_rejects_commands_but_admits_heartbeats() {
         let mut disk = DiskSpace::new(64 << 10);
         let command = [Bytes::from_static(b"x")];
-        disk.begin_turn(Space::Ample, 32 << 10);
-        assert!(disk.admits(&append_entries(1)) && disk.try_reserve_commands(&command));
+        disk.set_free_space(Space::Ample, 32 << 10);
+        assert!(disk.try_admit_message(&append_entries(1)) && disk.try_reserve_commands(&command));
         assert!(!disk.is_low_on_space());
-        disk.begin_turn(Space::Low, 32 << 10);
-        assert!(!disk.admits(&append_entries(1)) && disk.admits(&append_entries(0)));
+        disk.set_free_space(Space::Low, 32 << 10);
+        assert!(
+            !disk.try_admit_message(&append_entries(1))
+                && disk.try_admit_message(&append_entries(0))
+        );
         assert!(!disk.try_reserve_commands(&command) && !disk.is_low_on_space());
-        disk.begin_turn(Space::Ample, 32 << 10);
-        assert!(disk.admits(&append_entries(1)));
+        disk.set_free_space(Space::Ample, 32 << 10);
+        assert!(disk.try_admit_message(&append_entries(1)));
     }
 
     #[test]
@@ -217,13 +223,13 @@ mod tests {
     }
 
     #[test]
-    fn admitted_bytes_per_turn_are_limited_by_free_space() {
+    fn input_batch_is_limited_by_free_disk_space() {
         let mut disk = DiskSpace::new(64 << 10);
-        disk.begin_turn(Space::Ample, 10 << 10);
+        disk.set_free_space(Space::Ample, 10 << 10);
         assert!(disk.is_low_on_space());
-        let taken = (0..).take_while(|_| disk.admits(&append_entries(10))).count();
+        let taken = (0..).take_while(|_| disk.try_admit_message(&append_entries(10))).count();
         assert!((2..10).contains(&taken), "{taken}");
-        assert!(disk.admits(&append_entries(0)), "heartbeats always");
+        assert!(disk.try_admit_message(&append_entries(0)), "heartbeats always");
         let large = [Bytes::from(vec![0; 40 << 10])];
         assert!(disk.try_reserve_commands(&large), "or it would never get in");
     }

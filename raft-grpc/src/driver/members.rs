@@ -36,7 +36,7 @@ impl Driver {
         members: &Membership,
         target: &Membership,
     ) -> Membership {
-        match self.outdated_member(members) {
+        match self.member_awaiting_upgrade(members) {
             Some(_) => target.clone(),
             None => self.identity.add_directory_ids(target, self.node.cluster_id()),
         }
@@ -45,9 +45,9 @@ impl Driver {
     /// A member that may run an older release. If that release wrote the log, a leader records the
     /// cluster id only when it sees all voters upgraded: no node can then drop the id and choose
     /// another.
-    pub(super) fn outdated_member(&self, members: &Membership) -> Option<NodeId> {
+    pub(super) fn member_awaiting_upgrade(&self, members: &Membership) -> Option<NodeId> {
         let is_upgrade = members.cluster().is_none() && !self.bootstrap.began_empty;
-        self.identity.outdated_member(members, is_upgrade)
+        self.identity.member_awaiting_upgrade(members, is_upgrade)
     }
 }
 
@@ -70,7 +70,7 @@ pub(super) fn update_connections(
             links.set_members(group, &status.membership);
         }
         Event::Role { role, term, .. } => {
-            identity.admission().on_term(group, *term);
+            identity.lock_admission().on_term(group, *term);
             // The next leader may get another address for a newcomer.
             if *role == RoleKind::Follower {
                 let members = node.status().membership;

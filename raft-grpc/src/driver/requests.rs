@@ -6,7 +6,7 @@ use raft_core::{Consistency, Instant as Moment, ProposeRefusal, Proposed, RoleKi
 use super::Driver;
 use crate::error::NotApplied;
 use crate::inbox::Read;
-use crate::inbox::packing::pack;
+use crate::inbox::packing::pack_small_commands;
 use crate::inbox::pending::{Failure, Proposal, ReadFailure, Waiter, answer_reads};
 use crate::queue::ByteSize;
 use crate::trail;
@@ -22,7 +22,7 @@ impl Driver {
         let mut waiters = Vec::with_capacity(queued.len());
         let mut bytes = 0;
         for proposal in queued.drain(..) {
-            if !proposal.waiter.claim() {
+            if !proposal.waiter.claim_if_waiting() {
                 continue; // The caller has given up.
             }
             let size = proposal.size_bytes();
@@ -63,7 +63,7 @@ impl Driver {
                 None => NotApplied::Busy.into(),
             });
         }
-        pack(commands.iter_mut());
+        pack_small_commands(commands.iter_mut());
         let refused = match self.node.propose(now, self.links.time.now(), commands) {
             Ok(proposed) => return Ok(proposed),
             Err(refused) => refused,

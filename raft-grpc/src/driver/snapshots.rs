@@ -15,8 +15,8 @@ use tokio::time::Instant;
 use crate::driver::apply::ApplyQueue;
 use crate::error::{Fatal, catch_panic};
 use crate::inbox::worker_result::{ResultSender, WorkerResult};
-use crate::saved_state::{Captured, MARKER, is_marker};
-use crate::telemetry::meters::snapshot_seconds;
+use crate::saved_state::{Captured, MARKER, is_placeholder_snapshot};
+use crate::telemetry::meters::snapshot_time_histogram;
 
 /// The size of the buffer before the snapshot file.
 const BUFFER_BYTES: usize = 256 << 10;
@@ -159,8 +159,12 @@ impl Snapshots {
     }
 
     /// Sends the node's requests to the threads.
-    pub(crate) fn dispatch(&mut self, chunks: &mut Vec<ChunkOrder>, incoming: &mut Vec<Incoming>) {
-        let without_content = |order: &mut ChunkOrder| is_marker(order.snapshot);
+    pub(crate) fn dispatch_chunk_jobs(
+        &mut self,
+        chunks: &mut Vec<ChunkOrder>,
+        incoming: &mut Vec<Incoming>,
+    ) {
+        let without_content = |order: &mut ChunkOrder| is_placeholder_snapshot(order.snapshot);
         self.copies.awaiting.extend(chunks.extract_if(.., without_content));
         if let Some((reading, storing)) = &self.workers {
             chunks.drain(..).for_each(|order| reading.push(order));
@@ -173,7 +177,7 @@ impl Snapshots {
         let is_idle = matches!(self.cutting, SnapshotProgress::Idle);
         if is_idle {
             self.cutting = SnapshotProgress::CaptureRequested;
-            apply.capture();
+            apply.request_state_capture();
         }
         is_idle
     }
@@ -190,7 +194,7 @@ impl Snapshots {
 
     /// Whether the backoff after a failed copy is over. A copy mostly fails because the disk is
     /// full.
-    pub(crate) fn may_copy(&self) -> bool {
+    pub(crate) fn is_copy_backoff_over(&self) -> bool {
         self.copies.not_before.is_none_or(|moment| Instant::now() >= moment)
     }
 
@@ -233,8 +237,8 @@ impl Snapshots {
         }
         // A marker must not replace a copy of the same state, which a peer may be fetching.
         let same = status.snapshot.filter(|held| held.position.index == index);
-        let wants_copy = self.is_copy_requested() && self.may_copy()
-            || same.is_some_and(|held| !is_marker(held));
+        let wants_copy = self.is_copy_requested() && self.is_copy_backoff_over()
+            || same.is_some_and(|held| !is_placeholder_snapshot(held));
         self.copies.in_progress = wants_copy;
         let job = SnapshotJob {
             id: self.id,
@@ -306,7 +310,7 @@ impl SnapshotJob {
     fn run(self) -> Result<Option<Snapshot>, Fatal> {
         let Self { id, store, base, capture, wants_copy, cancelled } = self;
         let (started, position) = (Instant::now(), base.position);
-        let (capture, has_state) = match capture.sync(position.index, wants_copy) {
+        let (capture, has_state) = match capture.sync_or_copy(position.index, wants_copy) {
             Err(error) if error.is_disk_full() => {
                 tracing::warn!(target: "raft_grpc::snapshots", node = %id, "no snapshot as of {position}, and the log grows: {error}");
                 return Ok(None);
@@ -341,7 +345,7 @@ impl SnapshotJob {
         match written {
             Ok(Some(snapshot)) => {
                 let (length, took) = (snapshot.length, started.elapsed());
-                snapshot_seconds().record(took);
+                snapshot_time_histogram().record(took);
                 tracing::info!(target: "raft_grpc::snapshots", node = %id, "took a snapshot as \
                     of {position}: {length} bytes in {took:.1?}");
                 Ok(Some(snapshot))

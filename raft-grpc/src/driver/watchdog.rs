@@ -94,7 +94,7 @@ impl Watchdog {
 
     /// If the state machine hangs: the nodes that have applied what it waits for, the best
     /// successor first.
-    fn check_apply(&mut self, now: Moment, status: &Status) -> Option<Vec<NodeId>> {
+    fn detect_apply_stall(&mut self, now: Moment, status: &Status) -> Option<Vec<NodeId>> {
         let peers_applied = std::mem::take(&mut self.peers_applied);
         // A restore shows no progress until it ends.
         let is_restoring = status.snapshot.is_some_and(|it| it.position.index > status.applied);
@@ -119,7 +119,7 @@ impl Watchdog {
     }
 
     /// Why the commit index of a leader stands still, if it does.
-    fn check_commit(
+    fn detect_commit_stall(
         &mut self,
         now: Moment,
         status: &Status,
@@ -128,7 +128,7 @@ impl Watchdog {
         let goal = if status.role == RoleKind::Leader { status.last.index } else { status.commit };
         self.commit = StuckIndex::track(self.commit, status.commit, goal, now);
         let standstill = self.commit.filter(|it| now.since(it.since) >= self.stall_timeout())?;
-        let gets_entries = |id| id == status.id || is_active(status, id) && !is_stalled(id);
+        let gets_entries = |id| id == status.id || is_peer_active(status, id) && !is_stalled(id);
         if !status.membership.is_quorum(gets_entries) {
             return Some(Stall::Replication);
         }
@@ -142,7 +142,7 @@ impl Watchdog {
         let others_are = |able: &dyn Fn(NodeId) -> bool| {
             status.membership.is_quorum(|id| id != status.id && able(id))
         };
-        if stall == Stall::Replication && others_are(&|id| is_active(status, id)) {
+        if stall == Stall::Replication && others_are(&|id| is_peer_active(status, id)) {
             return true;
         }
         // The unheard voters may be down, and each step-down interrupts reads.
@@ -151,12 +151,14 @@ impl Watchdog {
         let stores =
             |id| status.peers.iter().any(|it| it.id == id && it.match_index > status.commit);
         is_due
-            && others_are(&|id| stall == Stall::Replication || stores(id) || !is_active(status, id))
+            && others_are(&|id| {
+                stall == Stall::Replication || stores(id) || !is_peer_active(status, id)
+            })
     }
 }
 
 /// Whether this peer answers the heartbeats of the leader.
-fn is_active(leader: &Status, id: NodeId) -> bool {
+fn is_peer_active(leader: &Status, id: NodeId) -> bool {
     leader.peers.iter().any(|peer| peer.id == id && peer.recently_active)
 }
 
@@ -168,12 +170,14 @@ impl Driver {
         }
         self.watchdog.due = now.after(CHECK_INTERVAL);
         let status = self.node.status();
-        let ahead = self.watchdog.check_apply(now, &status);
-        let stall = self.watchdog.check_commit(now, &status, |id| self.links.was_stalled(id));
+        let ahead = self.watchdog.detect_apply_stall(now, &status);
+        let stall = self
+            .watchdog
+            .detect_commit_stall(now, &status, |id| self.links.was_recently_stalled(id));
         let node = status.id;
         let is_unnamed = self.node.cluster_id().is_none();
-        let older = is_unnamed.then(|| self.outdated_member(&status.membership)).flatten();
-        self.publisher.set_awaits_upgrade(older);
+        let older = is_unnamed.then(|| self.member_awaiting_upgrade(&status.membership)).flatten();
+        self.publisher.set_member_awaiting_upgrade(older);
         self.publisher.set_stall(stall.or(ahead.as_ref().map(|_| Stall::Apply)));
 
         if let Some(stall) = stall.filter(|&it| self.watchdog.should_step_down(it, now, &status)) {

@@ -19,7 +19,7 @@ use crate::admin::AdminSender;
 use crate::inbox::pending::{CommandLimits, Proposal};
 use crate::inbox::{Frame, Progress, Senders};
 use crate::queue::Sender;
-use crate::telemetry::meters::undelivered_messages;
+use crate::telemetry::meters::undelivered_messages_counter;
 
 /// How long a stream waits for the full inbox of one group: much less than an election timeout.
 const INBOX_TIMEOUT: Duration = Duration::from_millis(10);
@@ -66,7 +66,7 @@ impl Groups {
     }
 
     /// Whether only one group runs here, so that no other one has to wait.
-    fn is_single(&self) -> bool {
+    fn has_single_group(&self) -> bool {
         self.endpoints.read().unwrap_or_else(PoisonError::into_inner).len() == 1
     }
 
@@ -107,12 +107,14 @@ impl Groups {
             let count = envelopes.len() as u64;
             let own = Frame { origin: origin(group), envelopes };
             let is_delivered = match self.endpoint(group) {
-                Some(endpoint) => endpoint.enqueue(own, || self.is_single(), patience_ends).await,
+                Some(endpoint) => {
+                    endpoint.enqueue(own, || self.has_single_group(), patience_ends).await
+                }
                 None => false,
             };
             if !is_delivered {
                 tracing::debug!(target: "raft_grpc::groups", group = group.0, count, "dropped messages to a group");
-                undelivered_messages().increment(count);
+                undelivered_messages_counter().increment(count);
             }
         }
     }
@@ -208,7 +210,7 @@ mod tests {
         }
     }
 
-    fn open(groups: &Groups, group: u64) -> Inbox {
+    fn register_group(groups: &Groups, group: u64) -> Inbox {
         let (frames, inbox) = mpsc::channel(2);
         let (proposals, _) = queue(1, 1);
         let orders = AdminSender::new(mpsc::channel(1).0);
@@ -230,9 +232,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn messages_reach_own_group_in_order_or_are_dropped() {
+    async fn messages_are_routed_to_their_group_in_order() {
         let groups = Groups::default();
-        let (mut one, mut two) = (open(&groups, 1), open(&groups, 2));
+        let (mut one, mut two) = (register_group(&groups, 1), register_group(&groups, 2));
         let frame = [(1, 1), (3, 2), (2, 3), (1, 4), (2, 5)];
         groups.send(frame.map(|(group, term)| message(group, term)).into()).await;
         assert_eq!(one.recv().await, Some(vec![message(1, 1), message(1, 4)]));
@@ -245,9 +247,9 @@ mod tests {
 
     /// Time is paused here and advances only while tasks wait.
     #[tokio::test(start_paused = true)]
-    async fn full_inbox_delays_stream_only_once() {
+    async fn slow_group_blocks_shared_stream_for_one_timeout() {
         let groups = Groups::default();
-        let (mut slow, mut fast) = (open(&groups, 1), open(&groups, 2));
+        let (mut slow, mut fast) = (register_group(&groups, 1), register_group(&groups, 2));
         let begin = tokio::time::Instant::now();
         for term in 1..=50 {
             groups.send(vec![message(1, term), message(2, term)]).await;
@@ -265,9 +267,9 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn full_inboxes_share_one_timeout() {
+    async fn many_slow_groups_block_stream_for_one_timeout() {
         let groups = Groups::default();
-        let _inboxes: Vec<_> = (0..20).map(|group| open(&groups, group)).collect();
+        let _inboxes: Vec<_> = (0..20).map(|group| register_group(&groups, group)).collect();
         let begin = Instant::now();
         for term in 1..=3 {
             groups.send((0..20).map(|group| message(group, term)).collect()).await;
@@ -291,7 +293,7 @@ mod tests {
     #[tokio::test]
     async fn single_group_applies_backpressure_without_drops() {
         let groups = Groups::default();
-        let mut inbox = open(&groups, 0);
+        let mut inbox = register_group(&groups, 0);
         let all = async {
             for term in 1..=50 {
                 groups.send(vec![message(0, term)]).await;
@@ -308,7 +310,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn full_inbox_does_not_block_newly_started_group() {
         let groups = Arc::new(Groups::default());
-        let _slow = open(&groups, 0);
+        let _slow = register_group(&groups, 0);
         let stream = tokio::spawn({
             let groups = Arc::clone(&groups);
             async move {
@@ -319,7 +321,7 @@ mod tests {
         });
         tokio::time::sleep(Duration::from_secs(60)).await;
         assert!(!stream.is_finished(), "it is the only one");
-        let mut later = open(&groups, 1);
+        let mut later = register_group(&groups, 1);
         let first = tokio::time::timeout(Duration::from_secs(1), later.recv()).await;
         assert_eq!(first, Ok(Some(vec![message(1, 3)])));
     }

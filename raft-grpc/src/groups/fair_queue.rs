@@ -52,14 +52,14 @@ struct GroupQueue<T> {
 }
 
 impl<T> Shared<T> {
-    fn state(&self) -> MutexGuard<'_, State<T>> {
+    fn lock_state(&self) -> MutexGuard<'_, State<T>> {
         // Each statement leaves the state consistent, so a poisoned lock is harmless.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Closes the queue and returns all waiting items.
     fn close(&self) -> BTreeMap<GroupId, GroupQueue<T>> {
-        let mut state = self.state();
+        let mut state = self.lock_state();
         state.closed = true;
         state.turns.clear();
         std::mem::take(&mut state.shares)
@@ -78,7 +78,7 @@ impl<T: HasGroup> Sender<T> {
     /// Sends an item without waiting. Returns the item if its group's share has no space.
     pub(crate) fn try_send(&self, item: T) -> Result<(), SendError<T>> {
         let (group, bytes) = (item.group(), item.size_bytes());
-        let mut state = self.shared.state();
+        let mut state = self.shared.lock_state();
         let State { shares, turns, closed } = &mut *state;
         if *closed {
             return Err(SendError::Closed(item));
@@ -102,7 +102,7 @@ impl<T: HasGroup> Sender<T> {
 
 impl<T> Drop for Sender<T> {
     fn drop(&mut self) {
-        self.shared.state().closed = true;
+        self.shared.lock_state().closed = true;
         self.shared.changed.notify_one();
     }
 }
@@ -126,7 +126,7 @@ impl<T: HasGroup> Receiver<T> {
             if let Some(item) = self.try_recv_matching(&may_send) {
                 return Some(item);
             }
-            if self.shared.state().closed {
+            if self.shared.lock_state().closed {
                 // Items that were sent before the close are visible by now.
                 return self.try_recv_matching(may_send);
             }
@@ -142,7 +142,7 @@ impl<T: HasGroup> Receiver<T> {
 
     /// Returns the next item of a group that may send, if there is one now.
     pub(crate) fn try_recv_matching(&mut self, may_send: impl Fn(GroupId) -> bool) -> Option<T> {
-        let mut state = self.shared.state();
+        let mut state = self.shared.lock_state();
         let State { shares, turns, .. } = &mut *state;
         let turn = turns.iter().position(|group| may_send(*group))?;
         let group = turns.remove(turn)?;
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn blocked_group_keeps_its_turn() {
+    async fn blocked_group_keeps_round_robin_position() {
         let (sender, mut receiver) = fair_queue(3, 10);
         for stone in [Item(1, 1), Item(2, 1), Item(2, 2)] {
             sender.try_send(stone).unwrap();

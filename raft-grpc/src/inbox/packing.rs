@@ -11,7 +11,7 @@ use bytes::{Bytes, BytesMut};
 const LARGE_BYTES: usize = 4 << 10;
 
 /// Copies the small commands into one new buffer.
-pub(crate) fn pack<'a>(commands: impl Iterator<Item = &'a mut Bytes>) {
+pub(crate) fn pack_small_commands<'a>(commands: impl Iterator<Item = &'a mut Bytes>) {
     let small: Vec<&mut Bytes> = commands.filter(|command| command.len() < LARGE_BYTES).collect();
     let mut memory = BytesMut::with_capacity(small.iter().map(|command| command.len()).sum());
     for command in small {
@@ -34,7 +34,7 @@ mod tests {
             frame.slice(200..300),
         ];
         let before = commands.clone();
-        pack(commands.iter_mut());
+        pack_small_commands(commands.iter_mut());
         assert_eq!(commands, before);
         let begin = |at: usize| commands[at].as_ptr() as usize;
         assert_eq!(begin(3), begin(0) + 100);

@@ -111,7 +111,7 @@ pub(crate) enum Waiter {
 impl Waiter {
     /// Whether the caller still waits. Call this before the command can reach a log, here or on
     /// another node.
-    pub(crate) fn claim(&self) -> bool {
+    pub(crate) fn claim_if_waiting(&self) -> bool {
         match self {
             Self::Local { answer, claimed } => {
                 !answer.is_closed() && !claimed.swap(true, Ordering::AcqRel)

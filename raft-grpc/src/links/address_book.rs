@@ -44,34 +44,34 @@ impl AddressBook {
         let contacts = Contacts::new(own, contact, configured.clone(), remembered, now_ms);
         let (saver, changes) = (FileWriter::start(own, file), watch::Sender::new(0));
         let book = Self { contacts: Mutex::new(contacts), given: Mutex::default(), saver, changes };
-        book.save(&book.contacts());
+        book.save(&book.lock_contacts());
         book
     }
 
-    fn contacts(&self) -> MutexGuard<'_, Contacts> {
+    fn lock_contacts(&self) -> MutexGuard<'_, Contacts> {
         // Each statement leaves the addresses consistent, so a poisoned lock is harmless.
         self.contacts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The address and note of a node.
     pub(crate) fn get(&self, id: NodeId) -> Option<Contact> {
-        self.contacts().all().get(&id).cloned()
+        self.lock_contacts().all().get(&id).cloned()
     }
 
     /// The address to try next, after so many failures in a row.
-    pub(crate) fn address(&self, id: NodeId, failures: usize) -> Option<String> {
-        self.contacts().address(id, failures).map(Into::into)
+    pub(crate) fn address_to_dial(&self, id: NodeId, failures: usize) -> Option<String> {
+        self.lock_contacts().address(id, failures).map(Into::into)
     }
 
     /// Records that a node was found at `there` instead of at `before`, unless its address has
     /// changed since.
-    pub(crate) fn record_reached_at(&self, id: NodeId, before: &str, there: &str) {
+    pub(crate) fn record_working_address(&self, id: NodeId, before: &str, there: &str) {
         self.update(|contacts| contacts.found(id, before, there));
     }
 
     /// All known nodes, members or not.
-    pub(crate) fn all(&self) -> BTreeMap<NodeId, Contact> {
-        self.contacts().all().clone()
+    pub(crate) fn all_contacts(&self) -> BTreeMap<NodeId, Contact> {
+        self.lock_contacts().all().clone()
     }
 
     /// A receiver that is notified of every change.
@@ -80,12 +80,12 @@ impl AddressBook {
     }
 
     /// Sets the address and the note that an operator gave for a node.
-    pub(crate) fn set(&self, id: NodeId, address: &str, note: &str) {
+    pub(crate) fn set_operator_address(&self, id: NodeId, address: &str, note: &str) {
         lock(&self.given).insert(id, address.to_owned());
         self.update(|contacts| contacts.set(id, address, note));
     }
 
-    /// The address that was last [set](Self::set) for a node, while it is retained.
+    /// The address that was last [set](Self::set_operator_address) for a node, while it is retained.
     pub(crate) fn operator_address(&self, id: NodeId) -> Option<String> {
         lock(&self.given).get(&id).cloned()
     }
@@ -103,7 +103,7 @@ impl AddressBook {
         let announced = told.iter().find(|it| it.node == from.get() && it.version > 0).cloned();
         self.merge(told);
         if let Some(own) = announced.filter(|own| is_valid_contact(&own.address, &own.note)) {
-            self.contacts().hear_address(from, &own.address);
+            self.lock_contacts().hear_address(from, &own.address);
         }
     }
 
@@ -120,7 +120,7 @@ impl AddressBook {
 
     /// Records the data directory of an accepted node.
     pub(crate) fn record_directory(&self, id: NodeId, directory: Option<DirectoryId>) {
-        let mut contacts = self.contacts();
+        let mut contacts = self.lock_contacts();
         if contacts.note_directory(id, directory) {
             self.save(&contacts);
         }
@@ -128,7 +128,7 @@ impl AddressBook {
 
     /// Forgets the data directories of these nodes, because they may return with new ones.
     pub(crate) fn forget_directories(&self, which: impl Fn(NodeId) -> bool) {
-        let mut contacts = self.contacts();
+        let mut contacts = self.lock_contacts();
         if contacts.forget_directories(which) {
             self.save(&contacts);
         }
@@ -142,12 +142,12 @@ impl AddressBook {
             note: contact.note.clone(),
             version: contact.version,
         };
-        self.contacts().all().iter().map(member).collect()
+        self.lock_contacts().all().iter().map(member).collect()
     }
 
     /// Changes the addresses, then saves them and sends them to the other nodes if anything is new.
     fn update(&self, what: impl FnOnce(&mut Contacts) -> bool) {
-        let mut contacts = self.contacts();
+        let mut contacts = self.lock_contacts();
         if what(&mut contacts) {
             self.save(&contacts);
             self.changes.send_modify(|changes| *changes += 1);
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn merge_prefers_own_and_newest_address() {
+    fn merge_prefers_address_advertised_by_node_itself() {
         let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
         let (one, two) = (open_book(dirs[0].path(), 1, 10), open_book(dirs[1].path(), 2, 20));
         assert_eq!((address(&one, 1), address(&one, 2)), ("own:1".into(), "configured:2".into()));
@@ -261,7 +261,7 @@ mod tests {
         one.merge(two.to_wire());
         assert!(!watch.has_changed().unwrap(), "nothing is new");
         // An operator's address counts until the node sends its own.
-        one.set(id(2), "operator:2", "");
+        one.set_operator_address(id(2), "operator:2", "");
         two.merge(one.to_wire());
         assert_eq!(address(&two, 2), "own:2");
         one.merge(two.to_wire());
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn member_note_is_merged_without_advertised_address() {
+    fn hello_without_address_still_updates_peer_metadata() {
         let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
         let configured = [1, 2].map(|number| (id(number), format!("configured:{number}"))).into();
         let [one, two] = [1, 2].map(|number| {
@@ -289,32 +289,37 @@ mod tests {
     }
 
     #[test]
-    fn failed_connects_alternate_with_configured_address() {
+    fn reconnects_alternate_learned_and_configured_address() {
         let dir = tempfile::tempdir().unwrap();
         let book = open_book(dir.path(), 1, 1000);
-        book.set(id(2), "operator:2", "");
-        book.set(id(3), "operator:3", "");
-        let tried = |number| [0, 1, 2].map(|failures| book.address(id(number), failures).unwrap());
+        book.set_operator_address(id(2), "operator:2", "");
+        book.set_operator_address(id(3), "operator:3", "");
+        let tried =
+            |number| [0, 1, 2].map(|failures| book.address_to_dial(id(number), failures).unwrap());
         assert_eq!(tried(2), ["operator:2", "configured:2", "operator:2"]);
         assert_eq!(tried(3), ["operator:3"; 3]);
-        assert_eq!(book.address(id(4), 1), None);
-        book.record_reached_at(id(2), "operator:2", "configured:2");
-        assert_eq!(book.address(id(2), 0).unwrap(), "configured:2");
-        book.record_reached_at(id(2), "operator:2", "elsewhere:2");
-        assert_eq!(book.address(id(2), 0).unwrap(), "configured:2", "somebody knows better");
+        assert_eq!(book.address_to_dial(id(4), 1), None);
+        book.record_working_address(id(2), "operator:2", "configured:2");
+        assert_eq!(book.address_to_dial(id(2), 0).unwrap(), "configured:2");
+        book.record_working_address(id(2), "operator:2", "elsewhere:2");
+        assert_eq!(
+            book.address_to_dial(id(2), 0).unwrap(),
+            "configured:2",
+            "somebody knows better"
+        );
     }
 
     /// The machine that had the number before answered at the configured address.
     #[test]
-    fn overruled_address_is_retried() {
+    fn operator_address_is_still_dialed_after_fallback() {
         let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
         let (one, three) = (open_book(dirs[0].path(), 1, 1000), open_book(dirs[1].path(), 3, 1000));
         let tries_it = |book: &AddressBook| {
-            (0..4).any(|failures| book.address(id(2), failures).unwrap() == "operator:2")
+            (0..4).any(|failures| book.address_to_dial(id(2), failures).unwrap() == "operator:2")
         };
-        three.set(id(2), "operator:2", "");
+        three.set_operator_address(id(2), "operator:2", "");
         one.merge(three.to_wire());
-        one.record_reached_at(id(2), "operator:2", "configured:2");
+        one.record_working_address(id(2), "operator:2", "configured:2");
         assert!(tries_it(&one));
         drop(one);
         let restarted = open_book(dirs[0].path(), 1, 2000);
@@ -323,20 +328,20 @@ mod tests {
     }
 
     #[test]
-    fn caller_address_is_tried_despite_newer_stale_one() {
+    fn address_from_hello_is_dialed_despite_lower_version() {
         let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
         let (one, two) = (open_book(dirs[0].path(), 1, 1000), open_book(dirs[1].path(), 2, 1000));
         let address = "former:2".into();
         one.merge(vec![wire::Member { node: 2, address, version: 2000, note: String::new() }]);
         one.merge_hello(id(2), two.to_wire());
-        assert!((0..4).any(|failures| one.address(id(2), failures).unwrap() == "own:2"));
+        assert!((0..4).any(|failures| one.address_to_dial(id(2), failures).unwrap() == "own:2"));
     }
 
     #[test]
-    fn restart_keeps_addresses_and_raises_own_version() {
+    fn restart_keeps_addresses_and_bumps_own_address_version() {
         let dir = tempfile::tempdir().unwrap();
         let book = open_book(dir.path(), 1, 1000);
-        book.set(id(3), "operator:3", "as told");
+        book.set_operator_address(id(3), "operator:3", "as told");
         let before = book.get(id(1)).unwrap().version;
         drop(book);
         // The clock was set back before this start.
@@ -354,7 +359,7 @@ mod tests {
         let made = std::process::Command::new("mkfifo").arg(&pipe).status().unwrap();
         assert!(made.success());
         let book = open_book(dir.path(), 1, 1000);
-        book.set(id(3), "operator:3", "");
+        book.set_operator_address(id(3), "operator:3", "");
         let (done, ended) = mpsc::channel();
         std::thread::spawn(move || {
             drop(book);
@@ -382,11 +387,11 @@ mod tests {
             member(6, "there:6", &"x".repeat(crate::config::NOTE_BYTES_MAX + 1)),
             member(8, "there:8", "fine"),
         ]);
-        assert_eq!(book.all().into_keys().collect::<Vec<_>>(), [1, 2, 3, 8].map(id));
+        assert_eq!(book.all_contacts().into_keys().collect::<Vec<_>>(), [1, 2, 3, 8].map(id));
         // A peer that sends invented addresses cannot make the book grow without limit.
         let many = (10..5000).map(|node| member(node, "there:1", "")).collect();
         book.merge(many);
-        assert_eq!(book.all().len(), Contacts::MAX);
-        assert_eq!(parse(&format(&book.all())), book.all());
+        assert_eq!(book.all_contacts().len(), Contacts::MAX);
+        assert_eq!(parse(&format(&book.all_contacts())), book.all_contacts());
     }
 }

@@ -89,11 +89,11 @@ impl LinkError {
 
 /// An error with its causes on one line: tonic's errors have the details only in their sources.
 fn error_chain(error: &dyn Error) -> String {
-    with_causes(error.to_string(), error)
+    append_causes(error.to_string(), error)
 }
 
 /// Appends the causes of an error to a line, unless the line ends with them already.
-fn with_causes(mut line: String, error: &dyn Error) -> String {
+fn append_causes(mut line: String, error: &dyn Error) -> String {
     let mut source = error.source();
     while let Some(error) = source {
         let next = error.to_string();
@@ -106,7 +106,7 @@ fn with_causes(mut line: String, error: &dyn Error) -> String {
 }
 
 fn describe_status(status: &Status) -> String {
-    with_causes(status.message().to_owned(), status)
+    append_causes(status.message().to_owned(), status)
 }
 
 /// Opens a connection to `peer` at its known address. `failures` is the number of failed attempts
@@ -134,7 +134,7 @@ pub(crate) async fn open_peer_stream(
 ) -> Result<(PeerStream, Peer), LinkError> {
     let mut client = connect_to(identity, peer, address, keepalive_timeout).await?;
     let (requests, outgoing) = mpsc::channel(1);
-    let content = Some(wire::peer_request::Content::Hello(identity.hello(peer)));
+    let content = Some(wire::peer_request::Content::Hello(identity.hello_message(peer)));
     // The queue is empty, so this does not wait.
     let _ = requests.send(wire::PeerRequest { content }).await;
     let mut request = tonic::Request::new(ReceiverStream::new(outgoing));
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn peer_exit_needs_prior_connection_and_refused_connect() {
+    async fn refused_reconnect_is_reported_as_peer_exit() {
         let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let nobody = connect_error(free).await;
         let mut exit = PeerExitDetector::default();

@@ -19,7 +19,7 @@ use raft_core::{
     Round, Snapshot, SnapshotId, Term, Timestamp,
 };
 
-use crate::inbox::packing::pack;
+use crate::inbox::packing::pack_small_commands;
 use crate::links::wire;
 
 /// The maximum number of nodes in one list of a membership.
@@ -85,14 +85,14 @@ impl From<Message> for wire::envelope::Message {
     fn from(message: Message) -> Self {
         match message {
             Message::RequestVote { ballot, last } => Self::RequestVote(wire::RequestVote {
-                kind: kind_to_wire(ballot.kind),
+                kind: ballot_kind_to_wire(ballot.kind),
                 campaign: Some(ballot.campaign.into()),
                 last_term: last.term.0,
                 last_index: last.index.0,
             }),
             Message::RequestVoteReply { ballot, granted } => {
                 Self::RequestVoteReply(wire::RequestVoteReply {
-                    kind: kind_to_wire(ballot.kind),
+                    kind: ballot_kind_to_wire(ballot.kind),
                     campaign: Some(ballot.campaign.into()),
                     granted,
                 })
@@ -154,10 +154,12 @@ impl TryFrom<wire::envelope::Message> for Message {
             Wire::AppendEntries(append) => {
                 let entries = append.entries.into_iter().map(TryInto::try_into);
                 let mut entries: Vec<Entry> = entries.collect::<Result<_, _>>()?;
-                pack(entries.iter_mut().filter_map(|entry| match &mut entry.payload {
-                    Payload::Command(command) => Some(command),
-                    Payload::Noop | Payload::Membership(_) => None,
-                }));
+                pack_small_commands(entries.iter_mut().filter_map(
+                    |entry| match &mut entry.payload {
+                        Payload::Command(command) => Some(command),
+                        Payload::Noop | Payload::Membership(_) => None,
+                    },
+                ));
                 Self::AppendEntries {
                     prev: position(append.prev_term, append.prev_index),
                     entries: entries.into(),
@@ -194,7 +196,7 @@ impl TryFrom<wire::envelope::Message> for Message {
     }
 }
 
-fn kind_to_wire(kind: BallotKind) -> i32 {
+fn ballot_kind_to_wire(kind: BallotKind) -> i32 {
     match kind {
         BallotKind::PreVote => wire::BallotKind::PreVote.into(),
         BallotKind::Vote => wire::BallotKind::Vote.into(),

@@ -202,9 +202,9 @@ impl Forwarder {
     async fn open(&mut self) -> Result<Stream, LinkError> {
         let mut client = connect(&self.identity, self.peer, self.backoff.failures()).await?;
         let (requests, outgoing) = mpsc::channel(1);
-        let hello = Request::Hello(self.identity.hello(self.peer));
+        let hello = Request::Hello(self.identity.hello_message(self.peer));
         // The queue is empty, so this does not wait.
-        let _ = requests.send(forward_request(hello)).await;
+        let _ = requests.send(wrap_forward_request(hello)).await;
         with_handshake_timeout(async {
             let replies = client.forward(ReceiverStream::new(outgoing)).await?;
             let mut replies = replies.into_inner();
@@ -229,7 +229,7 @@ impl Forwarder {
     ) -> Result<Infallible, LinkError> {
         let Stream { requests, mut replies, peer } = stream;
         let identity = Arc::clone(&self.identity);
-        let mut refused = std::pin::pin!(identity.until_refused(peer));
+        let mut refused = std::pin::pin!(identity.wait_for_revocation(peer));
         self.backoff.reset();
         tracing::debug!(target: "raft_grpc::forward", node = %self.identity.id, "forwarding to {}", self.peer);
         loop {
@@ -253,7 +253,7 @@ impl Forwarder {
                     let (room, next) = next?;
                     let proposals = self.fill_frame(next, under_way);
                     if !proposals.is_empty() {
-                        room.send(forward_request(Request::Proposals(wire::Proposals { proposals })));
+                        room.send(wrap_forward_request(Request::Proposals(wire::Proposals { proposals })));
                     }
                 }
             }
@@ -266,7 +266,7 @@ impl Forwarder {
         let mut bytes = 0;
         let mut next = Some(first);
         while let Some(Outgoing { group, proposal }) = next {
-            if proposal.waiter.claim() {
+            if proposal.waiter.claim_if_waiting() {
                 bytes += proposal.size_bytes();
                 let Proposal { command, waiter } = proposal;
                 self.last_id += 1;
@@ -315,7 +315,7 @@ fn handle_reply(reply: wire::ForwardReply, under_way: &mut InFlight) -> Result<(
     Ok(())
 }
 
-fn forward_request(content: Request) -> wire::ForwardRequest {
+fn wrap_forward_request(content: Request) -> wire::ForwardRequest {
     let content = Some(content);
     wire::ForwardRequest { content }
 }

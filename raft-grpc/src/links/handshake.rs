@@ -114,12 +114,12 @@ impl Identity {
     }
 
     /// The id of this node's data directory, as recorded in memberships.
-    pub(crate) fn directory(&self) -> Option<DirectoryId> {
+    pub(crate) fn directory_id(&self) -> Option<DirectoryId> {
         DirectoryId::new(self.incarnation)
     }
 
     /// The first request on a stream to `to`.
-    pub(crate) fn hello(&self, to: NodeId) -> wire::Hello {
+    pub(crate) fn hello_message(&self, to: NodeId) -> wire::Hello {
         let mut groups = self.groups_to_wire();
         // The members of group 0 have their own fields, as before there were several groups.
         let first = groups.extract_if(.., |members| members.group == 0).next().unwrap_or_default();
@@ -140,7 +140,7 @@ impl Identity {
     }
 
     /// The first reply on a stream.
-    pub(crate) fn welcome(&self) -> wire::Welcome {
+    pub(crate) fn welcome_message(&self) -> wire::Welcome {
         wire::Welcome {
             node: self.id.get(),
             incarnation: directory_id_to_wire(self.incarnation),
@@ -152,7 +152,12 @@ impl Identity {
     }
 
     fn groups_to_wire(&self) -> Vec<wire::GroupMembers> {
-        self.admission().greeting(self.directory()).groups.into_iter().map(Into::into).collect()
+        self.lock_admission()
+            .greeting(self.directory_id())
+            .groups
+            .into_iter()
+            .map(Into::into)
+            .collect()
     }
 
     /// Checks that the caller's certificate has the name of the node that it claims to be. `names`
@@ -202,7 +207,7 @@ impl Identity {
         self.check_admission(&peer, Admission::admit).inspect_err(|why| {
             let lists = |it: &GroupMembers| it.cluster.is_some() && it.membership.contains(self.id);
             // A removed member knows this node by its directory.
-            let knows = |it: &GroupMembers| it.membership.directory(self.id) == self.directory();
+            let knows = |it: &GroupMembers| it.membership.directory(self.id) == self.directory_id();
             let groups = &peer.greeting.groups;
             let is_listed = *why == Refusal::NonMember(id)
                 && groups.iter().any(lists)
@@ -212,7 +217,10 @@ impl Identity {
             }
         })?;
         // The log of an older program cannot record this node's directory, which it needs to vote.
-        if hello.life == 0 && self.admission().has_joined() && !self.admission().is_named() {
+        if hello.life == 0
+            && self.lock_admission().has_joined()
+            && !self.lock_admission().is_named()
+        {
             return Err(Refusal::Older(id));
         }
         let (visit, is_first) = Sessions::open(&self.visitors, peer)?;
@@ -237,10 +245,10 @@ impl Identity {
         let mut groups: Vec<GroupMembers> = groups.collect::<Result<_, _>>()?;
         groups.sort_by_key(|it| it.group);
         // After a restart, an earlier release omits the cluster's id, which a successor has to show.
-        for (group, ours) in self.admission().groups() {
+        for (group, ours) in self.lock_admission().groups() {
             if let Ok(at) = groups.binary_search_by_key(&group, |it| it.group)
                 && ours.directory(id).is_some_and(|named| Some(named) != directory)
-                && groups[at].membership.directory(self.id) == self.directory()
+                && groups[at].membership.directory(self.id) == self.directory_id()
             {
                 groups[at].cluster = groups[at].cluster.or(ours.cluster());
             }
@@ -258,7 +266,7 @@ impl Identity {
         Peer { process, greeting, .. }: &Peer,
         rule: fn(&Admission, &Greeting, Option<DirectoryId>) -> Result<(), NotAdmitted>,
     ) -> Result<(), Refusal> {
-        let admission = self.admission();
+        let admission = self.lock_admission();
         if admission.groups().next().is_none() {
             return Err(Refusal::NoGroup);
         }
@@ -277,11 +285,11 @@ impl Identity {
         {
             return Err(Refusal::FormerMember(process.id));
         }
-        self.visitors.check(process)
+        self.visitors.check_node_id_conflict(process)
     }
 
     /// Returns when a change of members has ended the admission of a peer, with the reason.
-    pub(crate) async fn until_refused(&self, mut peer: Peer) -> Refusal {
+    pub(crate) async fn wait_for_revocation(&self, mut peer: Peer) -> Refusal {
         loop {
             let _ = peer.changes.changed().await; // The sender is in `self`.
             if matches!(self.check_admission(&peer, Admission::admit), Err(Refusal::NonMember(_))) {
@@ -293,7 +301,7 @@ impl Identity {
             // Only a handshake records the directory of a node that has become a member since.
             let id = peer.process.id;
             let lacks = |it: &Membership| it.contains(id) && it.directory(id).is_none();
-            let is_unnamed = self.admission().groups().any(|(_, members)| lacks(members));
+            let is_unnamed = self.lock_admission().groups().any(|(_, members)| lacks(members));
             if is_unnamed && self.book.get(id).is_some_and(|it| it.directory.is_none()) {
                 return Refusal::NeverMet(id);
             }
@@ -309,7 +317,7 @@ impl Identity {
     /// learner of a group that was to bootstrap here, marks that group as joined.
     fn record_peer(&self, Peer { greeting, .. }: &Peer, members: Vec<wire::Member>) {
         self.book.merge_hello(greeting.from, members);
-        let mut admission = self.admission();
+        let mut admission = self.lock_admission();
         if admission.is_member(greeting.from) {
             self.book.record_directory(greeting.from, greeting.directory);
         }
@@ -319,12 +327,12 @@ impl Identity {
         for GroupMembers { group, .. } in greeting.groups.iter().filter(adds) {
             if admission.is_founder_of(*group) {
                 admission.mark_joined(*group);
-                self.added_by().insert(*group, greeting.from);
+                self.lock_joining_groups().insert(*group, greeting.from);
             }
         }
     }
 
-    pub(crate) fn added_by(&self) -> MutexGuard<'_, BTreeMap<GroupId, NodeId>> {
+    pub(crate) fn lock_joining_groups(&self) -> MutexGuard<'_, BTreeMap<GroupId, NodeId>> {
         self.added_by.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -25,7 +25,7 @@ use tonic::transport::server::Connected;
 use crate::links::throttle::Throttle;
 use crate::links::transport::{Remote, Transport, accept_tls, is_tls_first_byte};
 use crate::security::{CertificateNames, Security};
-use crate::telemetry::meters::refused_peers;
+use crate::telemetry::meters::refused_peers_counter;
 
 /// The maximum number of open connections. A cluster needs up to four for each peer.
 const CONNECTIONS_MAX: usize = 1024;
@@ -114,7 +114,7 @@ struct PendingConnection {
 impl PendingConnection {
     fn refuse(&self, why: impl fmt::Display) {
         let Self { node, address: remote, throttle } = self;
-        refused_peers().increment(1);
+        refused_peers_counter().increment(1);
         if let Some(suppressed) = throttle.allow() {
             tracing::warn!(target: "raft_grpc::listener", %node, %remote, suppressed, "refused a connection: {why}");
         }

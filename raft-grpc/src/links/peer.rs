@@ -139,12 +139,12 @@ impl Links {
         })
     }
 
-    fn links(&self) -> RwLockReadGuard<'_, BTreeMap<NodeId, Link>> {
+    fn read_links(&self) -> RwLockReadGuard<'_, BTreeMap<NodeId, Link>> {
         // Each statement leaves the links consistent, so a poisoned lock is harmless.
         self.links.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn links_mut(&self) -> RwLockWriteGuard<'_, BTreeMap<NodeId, Link>> {
+    fn write_links(&self) -> RwLockWriteGuard<'_, BTreeMap<NodeId, Link>> {
         self.links.write().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -158,12 +158,12 @@ impl Links {
             groups.insert(group, membership.clone());
             // Nodes refuse a new member until they know it. Its links must not stay in their
             // backoff after that: an election would lose its messages.
-            for link in self.links().values().filter(|link| !link.state.is_connected()) {
+            for link in self.read_links().values().filter(|link| !link.state.is_connected()) {
                 link.state.wake.notify_one();
             }
         }
-        let is_peer = |id| are_peers(&groups, own, id);
-        let mut links = self.links_mut();
+        let is_peer = |id| share_any_group(&groups, own, id);
+        let mut links = self.write_links();
         for id in membership.nodes().filter(|&id| is_peer(id)) {
             links.entry(id).or_insert_with(|| self.spawn_link(id));
         }
@@ -186,9 +186,9 @@ impl Links {
         // Without any group nothing calls `set_members`, so links to former members would stay for
         // ever.
         let is_needed = |id: NodeId, link: &Link| {
-            are_peers(&groups, own, id) || link.former_since.is_some() && !groups.is_empty()
+            share_any_group(&groups, own, id) || link.former_since.is_some() && !groups.is_empty()
         };
-        self.links_mut().retain(|&id, link| is_needed(id, link));
+        self.write_links().retain(|&id, link| is_needed(id, link));
     }
 
     fn spawn_link(&self, peer: NodeId) -> Link {
@@ -215,7 +215,7 @@ impl Links {
 
     /// Queues a message, or drops it. Never waits.
     pub(crate) fn send(&self, envelope: Envelope) {
-        let links = self.links();
+        let links = self.read_links();
         let Some(link) = links.get(&envelope.to) else {
             return tracing::debug!(target: "raft_grpc::peer", "there is no link to {}", envelope.to);
         };
@@ -233,14 +233,14 @@ impl Links {
     /// Connects to a peer at once, because it has connected to this node and so is alive. This node
     /// has accepted it, so it may be a member that this node does not know yet.
     pub(crate) fn connect_now(&self, peer: NodeId) {
-        if let Some(link) = self.links_mut().get_mut(&peer) {
+        if let Some(link) = self.write_links().get_mut(&peer) {
             if link.former_since.is_some() {
                 link.former_since = Some(Instant::now());
             }
             return link.state.wake.notify_one();
         }
         let new = || Link { former_since: Some(Instant::now()), ..self.spawn_link(peer) };
-        self.links_mut().entry(peer).or_insert_with(new);
+        self.write_links().entry(peer).or_insert_with(new);
     }
 
     /// Records that a peer has sent a frame, so that its link is kept: it may be a member that this
@@ -248,7 +248,7 @@ impl Links {
     pub(crate) fn on_frame(&self, peer: NodeId, clock_ms: u64) {
         self.time.record_peer_clock(peer, clock_ms);
         let keep = |link: &Link| link.state.heard.store(true, Ordering::Relaxed);
-        let has_link = self.links().get(&peer).map(keep).is_some();
+        let has_link = self.read_links().get(&peer).map(keep).is_some();
         if !has_link {
             self.connect_now(peer); // It was silent for a while, and needs answers now.
         }
@@ -256,27 +256,32 @@ impl Links {
 
     /// A node that refuses this one, and its reason.
     pub(crate) fn any_refusal(&self) -> Option<(NodeId, String)> {
-        self.links().iter().find_map(|(&id, link)| Some((id, link.state.refusal().clone()?.why)))
+        self.read_links()
+            .iter()
+            .find_map(|(&id, link)| Some((id, link.state.lock_refusal().clone()?.why)))
     }
 
     /// The last answer of each peer.
     pub(crate) fn handshake_results(&self) -> Vec<(NodeId, HandshakeResult)> {
-        self.links().iter().map(|(&id, link)| (id, link.state.answer().clone())).collect()
+        self.read_links()
+            .iter()
+            .map(|(&id, link)| (id, link.state.lock_handshake_result().clone()))
+            .collect()
     }
 
     /// Whether the reachable nodes do not know this node as a member, or no longer.
     pub(crate) fn is_rejected_as_non_member(&self) -> bool {
-        let (links, own) = (self.links(), self.identity.id);
+        let (links, own) = (self.read_links(), self.identity.id);
         let excludes = |it: &Refused| {
             it.matches(&Refusal::NonMember(own)) || it.matches(&Refusal::Replaced(own))
         };
-        let calls = |link: &Link| link.state.refusal().as_ref().is_some_and(excludes);
+        let calls = |link: &Link| link.state.lock_refusal().as_ref().is_some_and(excludes);
         links.values().any(calls) && !links.values().any(|link| link.state.is_connected())
     }
 
     /// Whether large data does not get through to this peer: see [`PeerLink::stalled`].
-    pub(crate) fn was_stalled(&self, peer: NodeId) -> bool {
-        self.links().get(&peer).is_some_and(|link| link.state.was_stalled())
+    pub(crate) fn was_recently_stalled(&self, peer: NodeId) -> bool {
+        self.read_links().get(&peer).is_some_and(|link| link.state.was_recently_stalled())
     }
 
     /// The status of all links, in order of the peers' ids.
@@ -289,18 +294,18 @@ impl Links {
                 address: known.address,
                 note: known.note,
                 connected: link.state.is_connected(),
-                error: link.state.error().clone(),
-                stalled: link.state.was_stalled(),
+                error: link.state.lock_error().clone(),
+                stalled: link.state.was_recently_stalled(),
                 dropped: link.state.dropped.load(Ordering::Relaxed),
                 clock_ahead_seconds: clocks.get(&id).map(|ahead| ahead / 1000),
             }
         };
-        self.links().iter().map(status).collect()
+        self.read_links().iter().map(status).collect()
     }
 }
 
 /// Whether both nodes are members of the same group.
-fn are_peers(groups: &BTreeMap<GroupId, Membership>, own: NodeId, id: NodeId) -> bool {
+fn share_any_group(groups: &BTreeMap<GroupId, Membership>, own: NodeId, id: NodeId) -> bool {
     id != own && groups.values().any(|members| members.contains(own) && members.contains(id))
 }
 
@@ -345,9 +350,9 @@ impl LinkTask {
                     self.groups.notify_peer_gone(self.peer);
                 }
                 self.discard_queue();
-                *self.state.refusal() = why.refusal();
-                self.state.answer().record_failure(&why);
-                *self.state.error() = Some(why.to_string());
+                *self.state.lock_refusal() = why.refusal();
+                self.state.lock_handshake_result().record_failure(&why);
+                *self.state.lock_error() = Some(why.to_string());
                 self.state.entries.reset(false);
                 self.report.log_lost(&why);
                 let pause = tokio::time::sleep(self.backoff.next_pause());
@@ -367,13 +372,13 @@ impl LinkTask {
         let state = Arc::clone(&self.state);
         let ((requests, mut replies), peer) =
             self.connect(KEEPALIVE_TIMEOUT, &state.urgent).await?;
-        *self.state.answer() = HandshakeResult::Welcome(peer.greeting.clone());
+        *self.state.lock_handshake_result() = HandshakeResult::Welcome(peer.greeting.clone());
         let identity = Arc::clone(&self.identity);
-        let mut refused = std::pin::pin!(identity.until_refused(peer));
+        let mut refused = std::pin::pin!(identity.wait_for_revocation(peer));
         self.backoff.reset();
         self.report.log_connected();
-        *self.state.refusal() = None;
-        *self.state.error() = None;
+        *self.state.lock_refusal() = None;
+        *self.state.lock_error() = None;
         self.state.connected.send_replace(true);
         loop {
             // A message leaves the queue only when the stream has space for it.
@@ -386,7 +391,7 @@ impl LinkTask {
                 };
                 Ok::<_, LinkError>((room, first))
             };
-            let (room, first) = unless_stream_ends(&mut replies, &state.urgent, next).await??;
+            let (room, first) = race_with_stream_end(&mut replies, &state.urgent, next).await??;
             let content = match first {
                 Some(first) => {
                     let envelopes = self.fill_frame([first]);
@@ -398,7 +403,7 @@ impl LinkTask {
                     Request::Addresses(wire::Addresses { members })
                 }
             };
-            room.send(peer_request(content));
+            room.send(wrap_peer_request(content));
         }
     }
 
@@ -409,11 +414,11 @@ impl LinkTask {
         timer: &ReceiptTimer,
     ) -> Result<(PeerStream, Peer), LinkError> {
         let Self { identity, peer, report, .. } = self;
-        let known = identity.book.address(*peer, 0).unwrap_or_default();
+        let known = identity.book.address_to_dial(*peer, 0).unwrap_or_default();
         let address = identity.address_of(*peer, self.backoff.failures());
         report.address = address.ok_or(LinkError::NoAddress)?;
         let opened = open_peer_stream(identity, *peer, &report.address, keepalive, timer).await?;
-        identity.book.record_reached_at(*peer, &known, &report.address);
+        identity.book.record_working_address(*peer, &known, &report.address);
         Ok(opened)
     }
 
@@ -449,7 +454,7 @@ impl LinkTask {
 }
 
 /// Waits for `next`, but fails if the stream ends first. Receipts reset the timer meanwhile.
-async fn unless_stream_ends<T>(
+async fn race_with_stream_end<T>(
     replies: &mut Streaming<wire::PeerReply>,
     timer: &ReceiptTimer,
     next: impl Future<Output = T>,
@@ -467,7 +472,7 @@ async fn unless_stream_ends<T>(
     }
 }
 
-fn peer_request(content: Request) -> wire::PeerRequest {
+fn wrap_peer_request(content: Request) -> wire::PeerRequest {
     let content = Some(content);
     wire::PeerRequest { content }
 }

@@ -11,7 +11,7 @@ use crate::links::handshake::{Identity, Refusal, Refused};
 use crate::links::receipts::ReceiptTimer;
 
 /// Executes an admin request on this node, unless the request mistakes another node for a member.
-pub(crate) async fn execute_checked(
+pub(crate) async fn probe_then_execute(
     identity: &Identity,
     orders: &AdminSender,
     group: GroupId,
@@ -37,11 +37,12 @@ async fn probe_member(
         LeaderRequest::Change(MembershipEdit::Promote(id)) => (*id, None),
         _ => return Ok(()),
     };
-    let members = identity.admission().groups().find(|it| it.0 == group).map(|it| it.1.clone());
+    let members =
+        identity.lock_admission().groups().find(|it| it.0 == group).map(|it| it.1.clone());
     let recorded = members.as_ref().and_then(|members| members.directory(id));
     // Any node may become a learner whose directory is not recorded yet.
     let is_taken = recorded.is_some() || members.is_some_and(|members| members.is_voter(id));
-    let known = identity.book.address(id, 0);
+    let known = identity.book.address_to_dial(id, 0);
     let Some(address) = given.or(known.as_ref()).filter(|it| is_taken && is_valid_contact(it, ""))
     else {
         return Ok(());

@@ -42,21 +42,21 @@ pub(crate) struct ReceiptTimer(Mutex<Option<Instant>>);
 impl ReceiptTimer {
     /// Starts the timer, unless it runs.
     pub(crate) fn start(&self) {
-        self.since().get_or_insert_with(Instant::now);
+        self.lock_start_time().get_or_insert_with(Instant::now);
     }
 
     /// Starts the timer anew, or stops it.
     pub(crate) fn reset(&self, runs: bool) {
-        *self.since() = runs.then(Instant::now);
+        *self.lock_start_time() = runs.then(Instant::now);
     }
 
     /// Whether this connection is stalled while `other` works. A peer that is gone stalls neither.
     pub(crate) fn is_stalled_relative_to(&self, other: &Self) -> bool {
-        let (own, other) = (*self.since(), *other.since());
+        let (own, other) = (*self.lock_start_time(), *other.lock_start_time());
         own.zip(other).is_some_and(|(own, other)| other >= own + STALLED_AFTER)
     }
 
-    fn since(&self) -> MutexGuard<'_, Option<Instant>> {
+    fn lock_start_time(&self) -> MutexGuard<'_, Option<Instant>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -22,14 +22,14 @@ use crate::links::convert::{admin_outcome_to_wire, admin_request_from_wire, answ
 use crate::links::forward::{FRAME_PROPOSALS_MAX, UNDER_WAY_MAX};
 use crate::links::handshake::{Identity, Peer, Refusal, Session};
 use crate::links::peer::Links;
-use crate::links::probe::execute_checked;
+use crate::links::probe::probe_then_execute;
 use crate::links::receipts::{RECEIPTS, send_receipts};
 use crate::links::throttle::{LogDeduplicator, Throttle};
 use crate::links::transport::Remote;
 use crate::links::wire;
 use crate::links::wire::raft_server::Raft;
 use crate::queue::SendError;
-use crate::telemetry::meters::refused_peers;
+use crate::telemetry::meters::refused_peers_counter;
 
 /// How many replies of a stream may wait to be written to the connection.
 const REPLIES_MAX: usize = 2;
@@ -70,7 +70,7 @@ impl Raft for Service {
         let visit = self.admit(remote.as_ref(), hello)?;
         self.links.time.forget_peer_clock(visit.peer.process.id);
         let (replies, stream) = mpsc::channel(REPLIES_MAX);
-        let welcome = wire::peer_reply::Content::Welcome(self.identity.welcome());
+        let welcome = wire::peer_reply::Content::Welcome(self.identity.welcome_message());
         let content = Some(welcome);
         let _ = replies.send(Ok(wire::PeerReply { content })).await; // The queue has room.
         let (identity, peer) = (Arc::clone(&self.identity), visit.peer.clone());
@@ -95,7 +95,8 @@ impl Raft for Service {
                     never = send_receipts(&has_read, &replies) => match never {},
                 }
             };
-            let ended = stop.run_until_cancelled(while_admitted(&identity, peer, serve)).await;
+            let ended =
+                stop.run_until_cancelled(serve_while_admitted(&identity, peer, serve)).await;
             if let Some(Err(status)) = ended {
                 log_stream_end(&throttle, remote.as_ref(), &status);
                 let _ = replies.send(Err(status)).await; // The caller may be gone.
@@ -120,8 +121,8 @@ impl Raft for Service {
         };
         let visit = self.admit(remote.as_ref(), hello)?;
         let (replies, stream) = mpsc::channel(REPLIES_MAX);
-        let welcome = wire::forward_reply::Content::Welcome(self.identity.welcome());
-        let _ = replies.send(Ok(forward_reply(welcome))).await; // The queue has room.
+        let welcome = wire::forward_reply::Content::Welcome(self.identity.welcome_message());
+        let _ = replies.send(Ok(wrap_forward_reply(welcome))).await; // The queue has room.
         let (identity, peer) = (Arc::clone(&self.identity), visit.peer.clone());
         let forwarding = ProposalStream {
             requests,
@@ -131,8 +132,9 @@ impl Raft for Service {
         };
         let (stop, throttle) = (self.stop.clone(), Arc::clone(&self.throttle));
         self.tasks.spawn(async move {
-            let ended =
-                stop.run_until_cancelled(while_admitted(&identity, peer, forwarding.serve())).await;
+            let ended = stop
+                .run_until_cancelled(serve_while_admitted(&identity, peer, forwarding.serve()))
+                .await;
             if let Some(Err(status)) = ended {
                 log_stream_end(&throttle, remote.as_ref(), &status);
                 let _ = replies.send(Err(status)).await; // The caller may be gone.
@@ -149,7 +151,7 @@ impl Raft for Service {
         let wire::OrderRequest { hello, timeout_ms, order, group, as_of } = request.into_inner();
         let visit = self.admit(remote.as_ref(), hello)?;
         let wanted = admin_request_from_wire(order)
-            .map(|wanted| wanted.with_as_of(as_of.map(LogIndex)))
+            .map(|wanted| wanted.with_expected_membership_index(as_of.map(LogIndex)))
             .map_err(|why| Status::invalid_argument(format!("malformed order: {why}")))?;
         tracing::info!(target: "raft_grpc::service", node = %self.identity.id, "{} forwards an \
             operation: {wanted}", visit.peer.process.id);
@@ -157,7 +159,7 @@ impl Raft for Service {
         // Ends when the driver ends, at the latest.
         let end = match self.groups.endpoint(GroupId(group)) {
             Some(endpoint) => {
-                execute_checked(
+                probe_then_execute(
                     &self.identity,
                     &endpoint.orders,
                     GroupId(group),
@@ -168,7 +170,7 @@ impl Raft for Service {
             }
             None => Err(OrderError::NotLeader { leader: None }),
         };
-        let (welcome, outcome) = (self.identity.welcome(), admin_outcome_to_wire(end));
+        let (welcome, outcome) = (self.identity.welcome_message(), admin_outcome_to_wire(end));
         Ok(Response::new(wire::OrderReply { welcome: Some(welcome), outcome: Some(outcome) }))
     }
 }
@@ -195,7 +197,7 @@ impl Service {
                 if let Refusal::NeverMet(id) = why {
                     self.links.connect_now(id); // The peer may be reachable by now.
                 }
-                refused_peers().increment(1);
+                refused_peers_counter().increment(1);
                 let node = self.identity.id;
                 let remote = remote.map(|remote| tracing::field::display(remote.address));
                 self.refusals.log_once(&why.to_string(), || {
@@ -212,14 +214,14 @@ impl Service {
 }
 
 /// Serves a stream until it ends, or its caller is no longer admitted.
-async fn while_admitted(
+async fn serve_while_admitted(
     identity: &Identity,
     peer: Peer,
     serve: impl Future<Output = Result<(), Status>>,
 ) -> Result<(), Status> {
     tokio::select! {
         biased;
-        _ = identity.until_refused(peer) => Ok(()),
+        _ = identity.wait_for_revocation(peer) => Ok(()),
         end = serve => end,
     }
 }
@@ -376,21 +378,21 @@ fn pack_answers(ready: &mut Vec<(u64, Answer)>) -> Vec<wire::ForwardReply> {
         bytes += response as u64 + raft_core::ENTRY_OVERHEAD_BYTES;
         answers.push(answer_to_wire(id, answer));
         if bytes >= FRAME_BYTES_TARGET {
-            frames.push(answers_reply(std::mem::take(&mut answers)));
+            frames.push(wrap_answers(std::mem::take(&mut answers)));
             bytes = 0;
         }
     }
     if !answers.is_empty() {
-        frames.push(answers_reply(answers));
+        frames.push(wrap_answers(answers));
     }
     frames
 }
 
-fn answers_reply(answers: Vec<wire::Answer>) -> wire::ForwardReply {
-    forward_reply(wire::forward_reply::Content::Answers(wire::Answers { answers }))
+fn wrap_answers(answers: Vec<wire::Answer>) -> wire::ForwardReply {
+    wrap_forward_reply(wire::forward_reply::Content::Answers(wire::Answers { answers }))
 }
 
-fn forward_reply(content: wire::forward_reply::Content) -> wire::ForwardReply {
+fn wrap_forward_reply(content: wire::forward_reply::Content) -> wire::ForwardReply {
     let content = Some(content);
     wire::ForwardReply { content }
 }

@@ -115,7 +115,7 @@ async fn full_disk_rejects_writes_serves_reads_and_recovers() {
 }
 
 #[tokio::test]
-async fn watched_applied_index_is_already_readable() {
+async fn applied_index_is_published_only_after_state_is_readable() {
     let peers = BTreeMap::from([(NodeId::new(1).unwrap(), "localhost:1".to_owned())]);
     let (handle, task) = start_on_disk(&SimDisk::new(1), peers).await;
     let mut applied = handle.watch_applied();

@@ -15,7 +15,7 @@ use crate::admin::{AdminOutcome, AdminSender, LeaderRequest, OrderError};
 use crate::links::connect::connect;
 use crate::links::convert::{admin_outcome_from_wire, admin_request_to_wire};
 use crate::links::handshake::Identity;
-use crate::links::probe::execute_checked;
+use crate::links::probe::probe_then_execute;
 use crate::links::wire;
 use crate::requests::{LeaderUnavailable, PAUSE_MIN, Requests};
 
@@ -68,7 +68,7 @@ async fn send_with_redirects(
             None => requests.wait_for_leader(deadline).await?,
         };
         let end = if leader == identity.id {
-            execute_checked(identity, orders, requests.group, wanted, deadline).await
+            probe_then_execute(identity, orders, requests.group, wanted, deadline).await
         } else {
             forward_once(identity, requests.group, leader, wanted, deadline).await
         };
@@ -107,10 +107,10 @@ async fn forward_once(
     let left = deadline.saturating_duration_since(Instant::now());
     let left = left.saturating_sub(MARGIN_MAX.min(left / 10));
     let request = wire::OrderRequest {
-        hello: Some(identity.hello(leader)),
+        hello: Some(identity.hello_message(leader)),
         timeout_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX),
         order: Some(admin_request_to_wire(wanted)),
-        as_of: wanted.as_of().map(|index| index.0),
+        as_of: wanted.expected_membership_index().map(|index| index.0),
         group: group.0,
     };
     match timeout_at(deadline, client.order(request)).await {

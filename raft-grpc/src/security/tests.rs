@@ -102,7 +102,7 @@ fn tls_error_names_unusable_file() {
 }
 
 #[test]
-fn certificate_loads_at_any_time_and_reports_validity() {
+fn expired_or_future_certificate_loads_and_reports_validity() {
     let dir = tempfile::tempdir().unwrap();
     let authority = Authority::new("ours");
     let now = SystemTime::now();
@@ -155,7 +155,7 @@ fn chain_validity_is_intersection_of_its_certificates() {
 }
 
 #[test]
-fn expiry_warning_starts_in_last_two_weeks_or_last_third() {
+fn expiry_warning_period_depends_on_certificate_lifetime() {
     let day = DAY.unsigned_abs();
     let at = |from, until, now| Validity { from, until }.at(UNIX_EPOCH + Duration::from_secs(now));
     assert_eq!(at(0, 90 * day, 75 * day), Validness::Valid);

@@ -116,19 +116,19 @@ mod tests {
 
     use super::*;
 
-    fn quorum_lost(term: u64) -> Event {
+    fn quorum_lost_event(term: u64) -> Event {
         Event::QuorumLost { term: Term(term) }
     }
 
     #[tokio::test]
     async fn subscriber_gets_later_events_then_end_of_stream() {
         let (mut chronicle, readers) = event_buffer();
-        chronicle.record(&quorum_lost(1));
+        chronicle.record(&quorum_lost_event(1));
         let mut events = readers.subscribe();
         chronicle.record(&Event::Committed { index: LogIndex(7) });
-        chronicle.record(&quorum_lost(2));
+        chronicle.record(&quorum_lost_event(2));
         let told = events.next().await.unwrap();
-        assert_eq!((told.number, told.event), (2, quorum_lost(2)));
+        assert_eq!((told.number, told.event), (2, quorum_lost_event(2)));
         drop(chronicle);
         assert_eq!(events.next().await, None);
         assert_eq!(readers.subscribe().next().await, None);
@@ -140,7 +140,7 @@ mod tests {
         let (mut chronicle, readers) = event_buffer();
         let mut events = readers.subscribe();
         let many = EVENTS_KEPT as u64 + 10;
-        (1..=many).for_each(|term| chronicle.record(&quorum_lost(term)));
+        (1..=many).for_each(|term| chronicle.record(&quorum_lost_event(term)));
         assert_eq!(events.next().await.unwrap().number, 11);
         let last = readers.recent();
         assert_eq!(last.len(), EVENTS_KEPT);

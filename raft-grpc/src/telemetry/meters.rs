@@ -41,8 +41,8 @@ impl StatusGauges {
         let leader_changes = metrics::counter!("raft_leader_changes_total", labels.clone());
         // Creates the metrics before the first event.
         leader_changes.increment(0);
-        missing_logs().increment(0);
-        drop(snapshot_seconds());
+        missing_logs_counter().increment(0);
+        drop(snapshot_time_histogram());
         let gauges = Self {
             term: metrics::gauge!("raft_term", labels.clone()),
             is_leader: metrics::gauge!("raft_is_leader", labels.clone()),
@@ -170,45 +170,45 @@ impl RequestMeters {
 }
 
 /// The time to apply the entries that were committed together.
-pub(crate) fn apply_seconds() -> Histogram {
+pub(crate) fn apply_time_histogram() -> Histogram {
     describe_metrics();
     metrics::histogram!("apply_seconds")
 }
 
 /// The time to write a snapshot.
-pub(crate) fn snapshot_seconds() -> Histogram {
+pub(crate) fn snapshot_time_histogram() -> Histogram {
     describe_metrics();
     metrics::histogram!("snapshot_seconds")
 }
 
 /// Messages to a member that were dropped.
-pub(crate) fn dropped_messages(peer: NodeId) -> Counter {
+pub(crate) fn dropped_messages_counter(peer: NodeId) -> Counter {
     metrics::counter!("raft_messages_dropped_total", "peer" => peer.get().to_string())
 }
 
 /// How many seconds the clock of a peer is ahead of this node's clock.
-pub(crate) fn clock_ahead(peer: NodeId) -> Gauge {
+pub(crate) fn clock_skew_gauge(peer: NodeId) -> Gauge {
     describe_metrics();
     metrics::gauge!("raft_peer_clock_ahead_seconds", "peer" => peer.get().to_string())
 }
 
 /// Refused connections: from non-members, and from nodes that claim a wrong identity.
-pub(crate) fn refused_peers() -> Counter {
+pub(crate) fn refused_peers_counter() -> Counter {
     metrics::counter!("raft_peers_refused_total")
 }
 
 /// Messages to a group that does not run here, or that lags too far.
-pub(crate) fn undelivered_messages() -> Counter {
+pub(crate) fn undelivered_messages_counter() -> Counter {
     metrics::counter!("raft_messages_undelivered_total")
 }
 
 /// Cases in which a member's disk lost entries that it had acknowledged.
-pub(crate) fn peers_lost_entries() -> Counter {
+pub(crate) fn peer_data_loss_counter() -> Counter {
     metrics::counter!("raft_peers_lost_entries_total")
 }
 
 /// Logs whose files went missing while they were open.
-pub(crate) fn missing_logs() -> Counter {
+pub(crate) fn missing_logs_counter() -> Counter {
     metrics::describe_counter!(
         "raft_logs_missing_total",
         "Logs of this node whose files were deleted, moved or replaced while it ran"
@@ -269,17 +269,17 @@ fn describe_metrics() {
             "raft_peers_refused_total",
             "Connections from peers that were refused"
         );
-        refused_peers().increment(0);
+        refused_peers_counter().increment(0);
         describe_counter!(
             "raft_messages_undelivered_total",
             "Messages dropped because their group does not run here or is too far behind"
         );
-        undelivered_messages().increment(0);
+        undelivered_messages_counter().increment(0);
         describe_counter!(
             "raft_peers_lost_entries_total",
             "Times that this leader found a member without entries that it had acknowledged"
         );
-        peers_lost_entries().increment(0);
+        peer_data_loss_counter().increment(0);
         describe_gauge!(
             "raft_certificate_expires_timestamp_seconds",
             "When the certificate of this node expires, in seconds since 1970; only there with TLS"

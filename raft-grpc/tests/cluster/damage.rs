@@ -58,12 +58,12 @@ fn corrupt_closed_segment_is_repaired_while_node_runs() {
     cluster.kill(2);
     cluster.start(2);
     assert!(!is_degraded(&cluster, 2));
-    assert_eq!(cluster.agreed_state(), (commands, commands));
+    assert_eq!(cluster.wait_for_convergence(), (commands, commands));
 }
 
 #[test]
-fn sole_voter_with_corrupt_log_needs_accept_data_loss() {
-    let mut cluster = Cluster::started(1);
+fn sole_voter_with_corrupt_log_needs_data_loss_flag() {
+    let mut cluster = Cluster::start_new(1);
     for _ in 0..20 {
         cluster.propose(1, 1).expect("nothing is broken");
     }
@@ -78,7 +78,7 @@ fn sole_voter_with_corrupt_log_needs_accept_data_loss() {
     cluster.configs[0].accept_data_loss = true;
     cluster.start(1);
     cluster.propose(1, 1).expect("it leads, with what is left");
-    let (_, commands) = cluster.agreed_state();
+    let (_, commands) = cluster.wait_for_convergence();
     assert!(commands <= 20, "{commands}");
     let name = damaged.file_name().and_then(|name| name.to_str()).expect("a name of ours");
     let kept = damaged.with_file_name(format!("{name}.broken"));

@@ -98,7 +98,7 @@ async fn single_node() -> (LocalCluster<Database>, Fault, tempfile::TempDir) {
 }
 
 #[tokio::test]
-async fn full_state_disk_rejects_writes_then_applies_each_once() {
+async fn full_state_machine_disk_rejects_writes_until_freed() {
     for place in ["apply", "end_batch"] {
         let (cluster, fault, _dir) = single_node().await;
         let node = cluster.node(id(1));
@@ -149,7 +149,7 @@ async fn leader_with_full_state_disk_transfers_leadership() {
 }
 
 #[tokio::test]
-async fn state_sync_on_full_disk_fails_only_that_snapshot() {
+async fn snapshot_fails_on_full_disk_and_succeeds_later() {
     let (cluster, fault, _dir) = single_node().await;
     set_fault(&fault, "full", "sync");
     cluster.node(id(1)).snapshot(TEST_TIMEOUT).await.unwrap_err();

@@ -40,9 +40,9 @@ async fn check_health(channel: &Channel, service: &str) -> Result<ServingStatus,
 
 #[test]
 fn health_reports_drain_and_watchers_do_not_delay_shutdown() {
-    let mut cluster = Cluster::started(1);
+    let mut cluster = Cluster::start_new(1);
     cluster.propose(1, 1).expect("it runs");
-    let node = cluster.take(1);
+    let node = cluster.take_node(1);
     cluster.block_on(async {
         let channel = connect(&cluster).await;
         assert_eq!(check_health(&channel, "").await.expect("an answer"), ServingStatus::Serving);
@@ -94,7 +94,7 @@ async fn call_reflection(
 
 #[test]
 fn reflection_lists_and_describes_all_services() {
-    let cluster = Cluster::started(1);
+    let cluster = Cluster::start_new(1);
     cluster.block_on(async {
         let channel = connect(&cluster).await;
         let services = call_reflection(&channel, MessageRequest::ListServices(String::new())).await;
@@ -118,7 +118,7 @@ fn reflection_lists_and_describes_all_services() {
 
 #[test]
 fn oversized_health_and_reflection_requests_are_rejected() {
-    let cluster = Cluster::started(1);
+    let cluster = Cluster::start_new(1);
     cluster.block_on(async {
         let channel = connect(&cluster).await;
         let long = "x".repeat(5 << 10);
@@ -202,7 +202,7 @@ fn reflection_v1alpha_lists_raft_service() {
     use v1alpha::server_reflection_client::ServerReflectionClient;
     use v1alpha::server_reflection_request::MessageRequest;
     use v1alpha::server_reflection_response::MessageResponse;
-    let cluster = Cluster::started(1);
+    let cluster = Cluster::start_new(1);
     cluster.block_on(async {
         let request = v1alpha::ServerReflectionRequest {
             host: String::new(),

@@ -19,11 +19,11 @@ fn move_data_dir(cluster: &Cluster, number: usize) {
 
 #[test]
 fn leader_with_missing_log_rejects_requests_and_fails_over() {
-    let mut cluster = Cluster::started(3);
+    let mut cluster = Cluster::start_new(3);
     cluster.propose(1, 5).unwrap();
     let leader = cluster.leader();
     move_data_dir(&cluster, leader);
-    let hit = cluster.take(leader);
+    let hit = cluster.take_node(leader);
     wait_for_missing_log(&hit.handle);
     let survivor = cluster.leader();
     assert_eq!(cluster.propose(survivor, 1), Ok(6));
@@ -43,7 +43,7 @@ fn leader_with_missing_log_rejects_requests_and_fails_over() {
 
 #[test]
 fn single_node_with_missing_log_survives_snapshot_request() {
-    let cluster = Cluster::started(1);
+    let cluster = Cluster::start_new(1);
     cluster.propose(1, 5).unwrap();
     move_data_dir(&cluster, 1);
     let node = cluster.handle(1);
@@ -54,7 +54,7 @@ fn single_node_with_missing_log_survives_snapshot_request() {
 
 #[test]
 fn single_node_with_missing_log_keeps_unapplied_commands() {
-    let cluster = Cluster::started(1);
+    let cluster = Cluster::start_new(1);
     cluster.propose(1, 5).unwrap();
     move_data_dir(&cluster, 1);
     let error = cluster.propose(1, 2).unwrap_err();
@@ -68,7 +68,7 @@ fn single_node_with_missing_log_keeps_unapplied_commands() {
 }
 
 #[test]
-fn host_with_missing_directory_acknowledges_in_no_group() {
+fn missing_data_directory_fails_writes_in_all_groups() {
     let cluster = Cluster::new(1);
     let config = &cluster.configs[0];
     cluster.block_on(async {
@@ -94,10 +94,10 @@ fn host_with_missing_directory_acknowledges_in_no_group() {
 
 #[test]
 fn missing_log_ends_node_task_but_keeps_state_readable() {
-    let mut cluster = Cluster::started(1);
+    let mut cluster = Cluster::start_new(1);
     cluster.propose(1, 5).unwrap();
     move_data_dir(&cluster, 1);
-    let hit = cluster.take(1);
+    let hit = cluster.take_node(1);
     let end = cluster.block_on(hit.wait_for_exit());
     assert!(matches!(*end, Err(Fatal::Disk(WalError::Missing { .. }))), "{end:?}");
     assert!(hit.handle.missing_log().is_some());

@@ -5,8 +5,8 @@ use raft_grpc::{Inspector, RescueError, rescue_backup, restore_backup};
 use crate::harness::{Cluster, Counter, TEST_TIMEOUT};
 
 #[test]
-fn rescue_of_restarted_survivor_includes_entire_log() {
-    let mut old = Cluster::started(3);
+fn offline_backup_includes_entries_beyond_known_commit() {
+    let mut old = Cluster::start_new(3);
     let survivor = old.leader();
     for round in 0..2 {
         for _ in 0..10 {
@@ -33,13 +33,13 @@ fn rescue_of_restarted_survivor_includes_entire_log() {
         restore_backup(config, backup.position, backup.timestamp, &mut &bytes[..]).unwrap();
     }
     (1..=3).for_each(|number| new.start(number));
-    assert_eq!(new.agreed_state(), (20, 20));
+    assert_eq!(new.wait_for_convergence(), (20, 20));
     assert_eq!(new.handle(1).read_stale().digest, digest);
     assert_eq!(new.propose(1, 1), Ok(21));
 }
 
 #[test]
-fn rescue_of_empty_directory_is_refused() {
+fn offline_backup_of_empty_directory_is_refused() {
     let empty = tempfile::tempdir().unwrap();
     let rescued = rescue_backup(Inspector::open(empty.path()).unwrap(), Counter::default());
     assert!(matches!(rescued, Err(RescueError::NoLog)), "{rescued:?}");

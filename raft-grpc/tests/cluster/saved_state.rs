@@ -60,7 +60,7 @@ impl StateMachine for DiskMachine {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn saved_state_is_neither_restored_nor_reapplied() {
+async fn on_disk_state_skips_restore_and_replay_at_restart() {
     let directory = tempfile::tempdir().unwrap();
     let disk = Arc::<Mutex<Files>>::default();
     let n1 = NodeId::new(1).unwrap();
@@ -91,7 +91,7 @@ async fn saved_state_is_neither_restored_nor_reapplied() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn saved_state_of_another_log_is_refused() {
+async fn on_disk_state_not_matching_log_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     let disk = Arc::<Mutex<Files>>::default();
     let elsewhere = LogPosition::new(Term(99), LogIndex(3));

@@ -13,10 +13,10 @@ use raft_grpc::{
 
 #[test]
 fn shutdown_answers_all_waiters_and_releases_resources() {
-    let mut cluster = Cluster::started(3);
+    let mut cluster = Cluster::start_new(3);
     let leader = cluster.leader();
     cluster.propose(cluster.follower(), 0).expect("nothing is broken");
-    let node = cluster.take(leader);
+    let node = cluster.take_node(leader);
     let outcomes = cluster.block_on(async {
         let mut tasks = tokio::task::JoinSet::new();
         for client in 0..64 {
@@ -65,7 +65,7 @@ fn shutdown_answers_all_waiters_and_releases_resources() {
     drop(TcpListener::bind(config.listen).expect("the port is free"));
     node.kill();
     cluster.start(leader);
-    let (sum, _) = cluster.agreed_state();
+    let (sum, _) = cluster.wait_for_convergence();
     assert!((applied..=applied + unknown as u64).contains(&sum), "{applied} + {unknown}? {sum}");
 }
 
@@ -93,7 +93,9 @@ impl StateMachine for GatedMachine {
     }
 }
 
-fn start_gated_node(cluster: &Cluster) -> (RunningNode<GatedMachine>, Arc<Mutex<()>>) {
+fn start_node_with_pausable_apply(
+    cluster: &Cluster,
+) -> (RunningNode<GatedMachine>, Arc<Mutex<()>>) {
     let gate = Arc::new(Mutex::new(()));
     let machine = GatedMachine { gate: Arc::clone(&gate), applied: 0 };
     let node = RunningNode::start(cluster.configs[0].clone(), machine).expect("the node starts");
@@ -103,7 +105,7 @@ fn start_gated_node(cluster: &Cluster) -> (RunningNode<GatedMachine>, Arc<Mutex<
 #[test]
 fn overload_returns_busy_and_loses_no_accepted_command() {
     let cluster = Cluster::new(1);
-    let (node, gate) = start_gated_node(&cluster);
+    let (node, gate) = start_node_with_pausable_apply(&cluster);
     cluster.block_on(node.handle.propose(Bytes::new())).expect("nothing is broken");
     let closed = gate.lock().expect("nobody panicked");
     let command = Bytes::from(vec![0; 64 << 10]);
@@ -135,7 +137,7 @@ fn overload_returns_busy_and_loses_no_accepted_command() {
 #[test]
 fn state_machine_panic_stops_node_and_answers_callers() {
     let cluster = Cluster::new(1);
-    let (node, _gate) = start_gated_node(&cluster);
+    let (node, _gate) = start_node_with_pausable_apply(&cluster);
     cluster.block_on(async {
         let outcome = node.handle.propose(Bytes::from_static(b"panic")).await;
         assert_eq!(outcome, Err(Unknown::ShuttingDown.into()));
@@ -203,7 +205,7 @@ fn unknown_command_stops_old_node_until_upgrade() {
 
 #[test]
 fn start_fails_if_directory_or_port_is_in_use() {
-    let cluster = Cluster::started(1);
+    let cluster = Cluster::start_new(1);
     let refused = |change: fn(&mut raft_grpc::NodeConfig)| {
         let mut config = cluster.configs[0].clone();
         change(&mut config);

@@ -155,7 +155,7 @@ impl ThreeNodes {
 /// The state is copied only for the node that was away. Nothing is written between the last snapshot
 /// without content and the copy, so both are of the same entry.
 #[tokio::test(flavor = "multi_thread")]
-async fn synced_state_is_copied_only_for_lagging_peer() {
+async fn on_disk_state_is_copied_only_for_lagging_peer() {
     let mut three = ThreeNodes::start(configure_snapshots).await;
     // A follower that lags at a snapshot would need a copy too.
     for _ in 0..50 {
@@ -280,7 +280,7 @@ impl From<Files> for Sum {
 }
 
 #[test]
-fn rescue_with_state_on_disk_applies_each_command_once() {
+fn offline_backup_of_on_disk_state_applies_commands_once() {
     let (cluster, files) = stopped_sole_voter();
     let directory = || Inspector::open(&cluster.configs[0].data_dir).unwrap();
     for found in files {
@@ -295,7 +295,7 @@ fn rescue_with_state_on_disk_applies_each_command_once() {
 }
 
 #[test]
-fn sole_voter_with_state_ahead_of_log_needs_accept_data_loss() {
+fn sole_voter_with_state_ahead_of_log_needs_data_loss_flag() {
     let (mut cluster, [_, whole]) = stopped_sole_voter();
     let segment = crate::damage::segment_paths(&cluster, 1).pop().unwrap();
     let segment = std::fs::OpenOptions::new().write(true).open(segment).unwrap();
@@ -322,7 +322,7 @@ fn sole_voter_with_state_ahead_of_log_needs_accept_data_loss() {
 
 /// The intact part of the log says that the node is alone.
 #[test]
-fn grown_cluster_node_with_corrupt_log_stays_degraded() {
+fn node_that_lost_membership_entries_stays_degraded() {
     let mut cluster = Cluster::new(2);
     let second = cluster.configs[1].id;
     let there = cluster.configs[0].peers.remove(&second).unwrap();
@@ -350,7 +350,7 @@ fn grown_cluster_node_with_corrupt_log_stays_degraded() {
 }
 
 /// Starts a node with each of these files, adds 100, and stops them when all have the sum and an id.
-fn run_with_files(cluster: &Cluster, files: &[Files]) -> Vec<Files> {
+fn run_cluster_on_state_files(cluster: &Cluster, files: &[Files]) -> Vec<Files> {
     let sums: Vec<Sum> = files.iter().copied().map(Sum::from).collect();
     let start =
         |(config, sum): (&NodeConfig, &Sum)| RunningNode::start(config.clone(), sum.clone());
@@ -371,8 +371,10 @@ fn start_with_files_of_another_cluster_is_refused() {
     for size in [1, 3] {
         let [ours, theirs] = [(); 2].map(|()| Cluster::new(size));
         let empty = vec![Files::default(); size];
-        let (mut own, foreign) =
-            (run_with_files(&ours, &empty), run_with_files(&theirs, &empty)[0]);
+        let (mut own, foreign) = (
+            run_cluster_on_state_files(&ours, &empty),
+            run_cluster_on_state_files(&theirs, &empty)[0],
+        );
         let sum = Sum::from(foreign);
         let error = RunningNode::start(ours.configs[0].clone(), sum.clone()).map(drop).unwrap_err();
         assert!(
@@ -390,7 +392,7 @@ fn start_with_files_of_another_cluster_is_refused() {
         let id = own[0].cluster;
         own.rotate_left(1);
         own[size - 1].cluster = None;
-        for files in run_with_files(&ours, &own) {
+        for files in run_cluster_on_state_files(&ours, &own) {
             assert_eq!((files.sum, files.cluster), (200, id));
         }
     }
@@ -399,7 +401,7 @@ fn start_with_files_of_another_cluster_is_refused() {
 #[test]
 fn foreign_state_files_stop_node_after_log_repair() {
     let cluster = Cluster::new(3);
-    let mut files = run_with_files(&cluster, &[Files::default(); 3]);
+    let mut files = run_cluster_on_state_files(&cluster, &[Files::default(); 3]);
     files[0].cluster = DirectoryId::new(7);
     crate::damage::corrupt_segment(crate::damage::segment_paths(&cluster, 1).last().unwrap());
     let sums: Vec<Sum> = files.into_iter().map(Sum::from).collect();

@@ -124,7 +124,7 @@ fn env_number(name: &str) -> Option<u64> {
 }
 
 #[test]
-fn synced_state_stays_consistent_under_kills_and_power_loss() {
+fn on_disk_state_survives_kills_and_power_loss() {
     let seed = env_number("SEED").unwrap_or_else(|| fastrand::u64(..));
     println!("SEED={seed}");
     let mut random = fastrand::Rng::with_seed(seed);

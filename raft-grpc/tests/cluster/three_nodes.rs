@@ -8,19 +8,19 @@ use raft_grpc::{Consistency, LogIndex, NotApplied, ReadError};
 
 #[test]
 fn proposal_at_any_node_is_replicated() {
-    let cluster = Cluster::started(3);
+    let cluster = Cluster::start_new(3);
     let mut sum = 0;
     for addend in 1..=30 {
         let number = 1 + addend as usize % 3;
         sum += addend;
         assert_eq!(cluster.propose(number, addend), Ok(sum), "asked node {number}");
     }
-    assert_eq!(cluster.agreed_state(), (sum, 30));
+    assert_eq!(cluster.wait_for_convergence(), (sum, 30));
 }
 
 #[test]
 fn concurrent_proposals_are_applied_exactly_once() {
-    let cluster = Cluster::started(3);
+    let cluster = Cluster::start_new(3);
     let clients = (0..48).map(|client| {
         let handle = cluster.handle(1 + client % 3);
         async move {
@@ -36,12 +36,12 @@ fn concurrent_proposals_are_applied_exactly_once() {
         }
         tasks.join_all().await;
     });
-    assert_eq!(cluster.agreed_state(), (48 * 50, 48 * 50));
+    assert_eq!(cluster.wait_for_convergence(), (48 * 50, 48 * 50));
 }
 
 #[test]
 fn cluster_survives_leader_crash_and_old_leader_rejoins() {
-    let mut cluster = Cluster::started(3);
+    let mut cluster = Cluster::start_new(3);
     let first = cluster.leader();
     assert_eq!(cluster.propose(first, 1), Ok(1));
     cluster.kill(first);
@@ -49,13 +49,13 @@ fn cluster_survives_leader_crash_and_old_leader_rejoins() {
     // No request is in flight, so even the first proposal succeeds: it waits for the election.
     assert_eq!(cluster.propose(follower, 2), Ok(3));
     cluster.start(first);
-    assert_eq!(cluster.agreed_state(), (3, 2));
+    assert_eq!(cluster.wait_for_convergence(), (3, 2));
     assert_eq!(cluster.propose(first, 3), Ok(6));
 }
 
 #[test]
 fn cluster_recovers_from_logs_after_all_nodes_crash() {
-    let mut cluster = Cluster::started(3);
+    let mut cluster = Cluster::start_new(3);
     for addend in 1..=20 {
         cluster.propose(cluster.leader(), addend).expect("nothing is broken");
     }
@@ -66,12 +66,12 @@ fn cluster_recovers_from_logs_after_all_nodes_crash() {
         cluster.start(number);
     }
     assert_eq!(cluster.propose(2, 0), Ok(210));
-    assert_eq!(cluster.agreed_state(), (210, 21));
+    assert_eq!(cluster.wait_for_convergence(), (210, 21));
 }
 
 #[test]
 fn linearizable_read_on_any_node_sees_acknowledged_write() {
-    let cluster = Cluster::started(3);
+    let cluster = Cluster::start_new(3);
     let (leader, follower) = (cluster.leader(), cluster.follower());
     for round in 1..=100 {
         let writer = if round % 2 == 0 { leader } else { follower };
@@ -87,7 +87,7 @@ fn linearizable_read_on_any_node_sees_acknowledged_write() {
 
 #[test]
 fn thousands_of_concurrent_linearizable_reads_succeed() {
-    let cluster = Cluster::started(3);
+    let cluster = Cluster::start_new(3);
     cluster.propose(1, 5).expect("nothing is broken");
     cluster.block_on(async {
         let mut tasks = tokio::task::JoinSet::new();
@@ -104,7 +104,7 @@ fn thousands_of_concurrent_linearizable_reads_succeed() {
 
 #[test]
 fn read_at_least_waits_for_index() {
-    let cluster = Cluster::started(3);
+    let cluster = Cluster::start_new(3);
     let leader = cluster.handle(cluster.leader());
     let follower = cluster.handle(cluster.follower());
     cluster.block_on(async {
@@ -123,7 +123,7 @@ fn read_at_least_waits_for_index() {
 
 #[test]
 fn command_size_limit_is_exact_on_follower() {
-    let cluster = Cluster::started(3);
+    let cluster = Cluster::start_new(3);
     let follower = cluster.handle(cluster.follower());
     cluster.block_on(async {
         let max = 1 << 20;
@@ -141,13 +141,13 @@ fn command_size_limit_is_exact_on_follower() {
             assert_eq!(applied.expect("it fits").response, "not a number");
         }
     });
-    assert_eq!(cluster.agreed_state(), (0, 0));
+    assert_eq!(cluster.wait_for_convergence(), (0, 0));
 }
 
 /// The lock of the system keeps new readers behind a waiting writer; the simulated one does not.
 #[test]
 fn read_behind_blocked_apply_times_out() {
-    let cluster = Cluster::started(1);
+    let cluster = Cluster::start_new(1);
     assert_eq!(cluster.propose(1, 1), Ok(1));
     let handle = cluster.handle(1);
     let blocks_apply = handle.read_stale();
@@ -165,7 +165,7 @@ fn read_behind_blocked_apply_times_out() {
 /// tool.
 #[test]
 fn forwarding_outlives_runtime_of_first_caller() {
-    let cluster = Cluster::started(3);
+    let cluster = Cluster::start_new(3);
     let handle = cluster.handle(cluster.follower());
     for _ in 0..3 {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

@@ -130,7 +130,7 @@ impl Cluster {
         self.nodes.push(None);
     }
 
-    pub fn started(size: usize) -> Self {
+    pub fn start_new(size: usize) -> Self {
         let mut cluster = Self::new(size);
         for number in 1..=size {
             cluster.start(number);
@@ -145,10 +145,10 @@ impl Cluster {
     }
 
     pub fn kill(&mut self, number: usize) {
-        self.take(number).kill();
+        self.take_node(number).kill();
     }
 
-    pub fn take(&mut self, number: usize) -> RunningNode<Counter> {
+    pub fn take_node(&mut self, number: usize) -> RunningNode<Counter> {
         self.nodes[number - 1].take().expect("it runs")
     }
 
@@ -219,7 +219,7 @@ impl Cluster {
 
     /// Waits until all running nodes have the same state, and returns its sum and its number of
     /// commands.
-    pub fn agreed_state(&self) -> (u64, u64) {
+    pub fn wait_for_convergence(&self) -> (u64, u64) {
         let running = self.running_nodes();
         let leader = self.handle(self.leader());
         let index = self.block_on(async {

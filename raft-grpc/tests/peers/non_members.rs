@@ -38,7 +38,7 @@ fn expect_refusal(cluster: &Cluster, stranger: RunningNode<Counter>, reason: &st
 
 #[test]
 fn node_of_another_cluster_is_refused() {
-    let cluster = Cluster::started(1);
+    let cluster = Cluster::start_new(1);
     cluster.propose(1, 1).expect("nothing is broken");
     let mut one = Cluster::new(2);
     one.configs[1].peers.insert(id(1), cluster.configs[0].listen.to_string());
@@ -48,7 +48,7 @@ fn node_of_another_cluster_is_refused() {
 
 #[test]
 fn non_member_is_refused() {
-    let cluster = Cluster::started(1);
+    let cluster = Cluster::start_new(1);
     cluster.propose(1, 1).expect("nothing is broken");
     let mut others = Cluster::new(2);
     others.configs[1].peers.insert(id(1), cluster.configs[0].listen.to_string());
@@ -78,7 +78,7 @@ fn node_with_wrong_peer_address_is_refused() {
 
 #[test]
 fn member_id_with_another_directory_is_refused() {
-    let cluster = Cluster::started(3);
+    let cluster = Cluster::start_new(3);
     let victim = &cluster.configs[2];
     cluster.propose(1, 1).expect("nothing is broken");
     wait_for("the links", || {
@@ -97,7 +97,7 @@ fn member_id_with_another_directory_is_refused() {
 
 #[test]
 fn non_http2_bytes_are_refused() {
-    let cluster = Cluster::started(3);
+    let cluster = Cluster::start_new(3);
     cluster.propose(1, 1).expect("nothing is broken");
     for garbage in [&b"GET / HTTP/1.1\r\n\r\n"[..], &[0; 4096], b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\r"]
     {
@@ -125,7 +125,7 @@ fn non_http2_bytes_are_refused() {
 
 #[test]
 fn silent_connection_is_closed() {
-    let cluster = Cluster::started(1);
+    let cluster = Cluster::start_new(1);
     let mut connection = TcpStream::connect(cluster.configs[0].listen).expect("it listens");
     connection.set_read_timeout(Some(Duration::from_secs(30))).expect("a timeout");
     let read = connection.read_to_end(&mut Vec::new());

@@ -59,7 +59,7 @@ fn wait_for_links(cluster: &Cluster, number: usize) {
     });
 }
 
-fn wait_for_line(parts: &[&str]) {
+fn wait_for_log_line(parts: &[&str]) {
     wait_for(&format!("{parts:?} in the log"), || (count_lines_with(parts) > 0).then_some(()));
 }
 
@@ -73,7 +73,7 @@ fn nodes_with_certificates_elect_and_commit() {
         let sum = cluster.propose(number, 10).expect("it is committed");
         assert_eq!(sum, 10 * number as u64, "leader {leader}");
     }
-    assert_eq!(cluster.agreed_state(), (30, 3));
+    assert_eq!(cluster.wait_for_convergence(), (30, 3));
 }
 
 #[test]
@@ -98,9 +98,9 @@ fn certificate_of_untrusted_ca_is_refused_in_both_directions() {
     for number in 1..=3 {
         cluster.start(number);
     }
-    wait_for_line(&["refused a connection", "UnknownIssuer"]);
-    wait_for_line(&["no connection to n2", "UnknownIssuer"]);
-    let two = cluster.take(2);
+    wait_for_log_line(&["refused a connection", "UnknownIssuer"]);
+    wait_for_log_line(&["no connection to n2", "UnknownIssuer"]);
+    let two = cluster.take_node(2);
     assert!(two.handle.status().peers.iter().all(|link| !link.connected));
     assert_eq!(two.handle.status().raft.leader, None, "it has heard nothing");
     cluster.propose(1, 1).expect("the cluster goes on");
@@ -115,7 +115,7 @@ fn dialer_rejects_certificate_of_another_node() {
     cluster.start(1);
     cluster.start(3);
     let line = ["node=n1", "no connection to n2", &three, "n2.test.raft.internal"];
-    wait_for_line(&line);
+    wait_for_log_line(&line);
     cluster.propose(3, 1).expect("nodes 1 and 3 are a majority");
 }
 
@@ -129,9 +129,9 @@ fn certificate_of_another_cluster_with_same_ca_is_refused() {
         cluster.start(number);
     }
     // Neither side accepts the other's certificate.
-    wait_for_line(&["node=n2", "no connection to n1", "n1.another.raft.internal"]);
-    wait_for_line(&["no connection to n2", "n2.another.raft.internal"]);
-    cluster.take(2).kill();
+    wait_for_log_line(&["node=n2", "no connection to n1", "n1.another.raft.internal"]);
+    wait_for_log_line(&["no connection to n2", "n2.another.raft.internal"]);
+    cluster.take_node(2).kill();
     cluster.propose(1, 1).expect("the cluster goes on");
 }
 
@@ -144,16 +144,16 @@ fn expired_certificate_is_refused_until_replaced() {
     for number in 1..=3 {
         cluster.start(number);
     }
-    wait_for_line(&["ERROR", "node=n2", "expired 2 days ago"]);
-    wait_for_line(&["refused a connection", "certificate expired"]);
-    wait_for_line(&["no connection to n2", "certificate expired"]);
+    wait_for_log_line(&["ERROR", "node=n2", "expired 2 days ago"]);
+    wait_for_log_line(&["refused a connection", "certificate expired"]);
+    wait_for_log_line(&["no connection to n2", "certificate expired"]);
     cluster.propose(1, 1).expect("the others are a majority");
     assert!(cluster.handle(2).status().peers.iter().all(|link| !link.connected));
     // The new certificate needs no restart.
     issue_certificate(&mut cluster, 2, &authority, name, -9 * DAY..2 * DAY);
     wait_for_links(&cluster, 2);
     assert_eq!(cluster.propose(2, 1), Ok(2));
-    wait_for_line(&["WARN", "node=n2", "expires in"]);
+    wait_for_log_line(&["WARN", "node=n2", "expires in"]);
 }
 
 #[test]
@@ -208,7 +208,7 @@ fn certificate_and_ca_rotation_interrupts_no_writes() {
     let certificate = tls_files(&cluster, 1).certificate;
     std::fs::write(&certificate, "nonsense").expect("a file");
     let file = certificate.display().to_string();
-    wait_for_line(&["ERROR", "node=n1", "cannot be used", &file, "goes on with the old"]);
+    wait_for_log_line(&["ERROR", "node=n1", "cannot be used", &file, "goes on with the old"]);
     cluster.kill(3);
     cluster.start(3);
     wait_for_links(&cluster, 3);
@@ -222,12 +222,30 @@ fn tls_and_plaintext_mismatch_is_logged_on_both_sides() {
     for number in 1..=3 {
         cluster.start(number);
     }
-    wait_for_line(&["WARN", "node=n2", "no TLS between nodes"]);
-    wait_for_line(&["node=n2", "refused a connection", "it speaks TLS, and this node was started"]);
-    wait_for_line(&["node=n2", "no connection to n1", "it speaks TLS, and this node was started"]);
-    wait_for_line(&["node=n1", "refused a connection", "does not speak TLS, as this node does"]);
-    wait_for_line(&["node=n1", "no connection to n2", "speak", "TLS", "was it started without"]);
-    let two = cluster.take(2);
+    wait_for_log_line(&["WARN", "node=n2", "no TLS between nodes"]);
+    wait_for_log_line(&[
+        "node=n2",
+        "refused a connection",
+        "it speaks TLS, and this node was started",
+    ]);
+    wait_for_log_line(&[
+        "node=n2",
+        "no connection to n1",
+        "it speaks TLS, and this node was started",
+    ]);
+    wait_for_log_line(&[
+        "node=n1",
+        "refused a connection",
+        "does not speak TLS, as this node does",
+    ]);
+    wait_for_log_line(&[
+        "node=n1",
+        "no connection to n2",
+        "speak",
+        "TLS",
+        "was it started without",
+    ]);
+    let two = cluster.take_node(2);
     assert!(two.handle.status().peers.iter().all(|link| !link.connected));
     assert_eq!(two.handle.status().raft.leader, None, "it has heard nothing");
     cluster.propose(1, 1).expect("the cluster goes on");
@@ -262,7 +280,7 @@ fn non_tls_bytes_are_refused() {
     ] {
         send_until_closed(address, &garbage).expect("it is closed");
     }
-    wait_for_line(&["refused a connection", "it does not speak TLS"]);
+    wait_for_log_line(&["refused a connection", "it does not speak TLS"]);
     cluster.propose(1, 1).expect("the cluster goes on");
 }
 
@@ -300,7 +318,7 @@ fn client_without_certificate_is_refused() {
     let refused = connect_without_certificate(&authority, "n1.test.raft.internal", address)
         .expect_err("refused");
     assert!(refused.to_string().contains("CertificateRequired"), "{refused}");
-    wait_for_line(&["refused a connection", "peer sent no certificates"]);
+    wait_for_log_line(&["refused a connection", "peer sent no certificates"]);
     cluster.propose(1, 1).expect("the cluster goes on");
 }
 
@@ -313,14 +331,14 @@ fn silent_tls_handshakes_are_limited_and_time_out() {
     }
     let connect = |_| TcpStream::connect(cluster.configs[0].listen).expect("it listens");
     let silent: Vec<TcpStream> = (0..200).map(connect).collect();
-    wait_for_line(&["refused a connection", "128 TLS handshakes are under way"]);
+    wait_for_log_line(&["refused a connection", "128 TLS handshakes are under way"]);
     cluster.propose(1, 1).expect("the cluster goes on");
     for mut connection in silent {
         connection.set_read_timeout(Some(crate::harness::TEST_TIMEOUT)).expect("a timeout");
         let read = connection.read_to_end(&mut Vec::new());
         assert!(!read.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock));
     }
-    wait_for_line(&["refused a connection", "no TLS handshake in time"]);
+    wait_for_log_line(&["refused a connection", "no TLS handshake in time"]);
 }
 
 #[test]
@@ -332,7 +350,7 @@ fn world_readable_private_key_logs_warning() {
     chmod(0o604).expect("it is ours");
     cluster.start(1);
     let file = key.display().to_string();
-    wait_for_line(&["WARN", "every user", &file]);
+    wait_for_log_line(&["WARN", "every user", &file]);
     cluster.kill(1);
     let lines = count_lines_with(&["every user", &file]);
     chmod(0o600).expect("it is ours");

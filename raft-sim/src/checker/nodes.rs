@@ -86,7 +86,7 @@ fn to_usize(index: LogIndex) -> usize {
 }
 
 /// Whether the disk holds this entry, or may have lost it.
-fn holds_or_lost(disk: &Durable, position: LogPosition) -> bool {
+fn has_or_may_have_lost_entry(disk: &Durable, position: LogPosition) -> bool {
     let lost = disk.lost >= position && disk.lost.index >= position.index;
     disk.holds(position) || lost
 }
@@ -220,7 +220,7 @@ impl Checker {
             // node that is gone for good votes for no log at all.
             let on_disk = |id: &NodeId| {
                 self.is_on_member_disk(members, &seen.membership, *id, |it| {
-                    holds_or_lost(it, entry.position())
+                    has_or_may_have_lost_entry(it, entry.position())
                 })
             };
             let have = seen.membership.nodes().filter(on_disk).collect();
@@ -325,7 +325,7 @@ impl Checker {
             // Once the peer knows a newer term, its log may change without the knowledge of a
             // deposed leader.
             if let Some(disk) = disk.filter(|disk| disk.hard_state.term == status.term) {
-                let had = holds_or_lost(disk, matching);
+                let had = has_or_may_have_lost_entry(disk, matching);
                 assert!(had, "match beyond the disk: {id} of {}", peer.id);
             }
         }

@@ -24,11 +24,15 @@ impl fmt::Display for Explanation {
 }
 
 /// Explains a history that `steps` steps of a search have shown to be illegal.
-pub(super) fn explain<M: Model>(model: &M, history: &[OperationOf<M>], steps: u64) -> Explanation {
+pub(super) fn explain_violation<M: Model>(
+    model: &M,
+    history: &[OperationOf<M>],
+    steps: u64,
+) -> Explanation {
     // Each attempt with fewer answers may take a few times as long as the proof itself, because
     // more operations are pending.
     let shrinking = Minimizer { model, budget: steps.saturating_mul(4).saturating_add(10_000) };
-    let prefix = shrinking.shortest_prefix(history);
+    let prefix = shrinking.shortest_illegal_prefix(history);
     let core = shrinking.drop_unneeded_responses(prefix);
     let mut search = Search::new(model, &core);
     // The history is known to be illegal; this run finds the longest order.
@@ -37,7 +41,7 @@ pub(super) fn explain<M: Model>(model: &M, history: &[OperationOf<M>], steps: u6
     let mut contradiction: Vec<usize> =
         (0..core.len()).filter(|&number| core[number].returned.is_some()).collect();
     contradiction.sort_by_key(|&number| core[number].call);
-    let text = render(model, history, &core, &contradiction, &longest_order);
+    let text = format_explanation(model, history, &core, &contradiction, &longest_order);
     Explanation { contradiction, longest_order, text }
 }
 
@@ -53,13 +57,14 @@ impl<M: Model> Minimizer<'_, M> {
 
     /// The history as it was known right after the return that made it illegal. Every prefix of a
     /// linearizable history is linearizable too, so there is one such return.
-    fn shortest_prefix(&self, history: &[OperationOf<M>]) -> Vec<OperationOf<M>> {
+    fn shortest_illegal_prefix(&self, history: &[OperationOf<M>]) -> Vec<OperationOf<M>> {
         let mut times: Vec<u64> =
             history.iter().filter_map(|one| one.returned.as_ref().map(|(time, _)| *time)).collect();
         times.sort_unstable();
-        let legal = times.partition_point(|&time| !self.is_illegal(&prefix_at::<M>(history, time)));
+        let legal =
+            times.partition_point(|&time| !self.is_illegal(&history_until::<M>(history, time)));
         // Only a search that gave up can make every prefix look legal.
-        times.get(legal).map_or_else(|| history.to_vec(), |&time| prefix_at::<M>(history, time))
+        times.get(legal).map_or_else(|| history.to_vec(), |&time| history_until::<M>(history, time))
     }
 
     /// Forgets answers, the oldest first, as long as the rest is still illegal. Forgetting an
@@ -85,7 +90,7 @@ impl<M: Model> Minimizer<'_, M> {
 /// The part of the history that was known at `time`. Operations that had not begun stay in their
 /// places, so that the numbers stay valid, but as pending ones that begin after everything else:
 /// they explain nothing.
-fn prefix_at<M: Model>(history: &[OperationOf<M>], time: u64) -> Vec<OperationOf<M>> {
+fn history_until<M: Model>(history: &[OperationOf<M>], time: u64) -> Vec<OperationOf<M>> {
     let mut known = history.to_vec();
     for operation in &mut known {
         if operation.call > time {
@@ -96,7 +101,7 @@ fn prefix_at<M: Model>(history: &[OperationOf<M>], time: u64) -> Vec<OperationOf
     known
 }
 
-fn render<M: Model>(
+fn format_explanation<M: Model>(
     model: &M,
     history: &[OperationOf<M>],
     core: &[OperationOf<M>],

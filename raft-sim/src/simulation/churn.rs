@@ -28,7 +28,9 @@ impl<W: Workload> Simulation<W> {
             (_, 0) => self.replace_voter_during_outage(leader, &now),
             (_, 1) if !only => {
                 let without = now.without(leader).ok();
-                if without.is_some_and(|target| self.request_change(leader, &target, None)) {
+                if without
+                    .is_some_and(|target| self.request_membership_change(leader, &target, None))
+                {
                     self.count_fault(Kind::LeaderRemoved);
                 }
             }
@@ -67,7 +69,7 @@ impl<W: Workload> Simulation<W> {
                 target = target.with_learner(id).unwrap_or(target);
             }
         }
-        self.request_change(leader, &target, None);
+        self.request_membership_change(leader, &target, None);
     }
 
     /// Removes one node, or all except the leader.
@@ -79,7 +81,7 @@ impl<W: Workload> Simulation<W> {
         for &id in others.iter().skip(if all { 0 } else { first }).take(if all { 99 } else { 1 }) {
             target = target.without(id).unwrap_or(target);
         }
-        self.request_change(leader, &target, None);
+        self.request_membership_change(leader, &target, None);
     }
 
     fn replace_voter_during_outage(&mut self, leader: NodeId, now: &Membership) {
@@ -99,7 +101,7 @@ impl<W: Workload> Simulation<W> {
             without.and_then(|it| it.with_learner(new))
         };
         if self.is_running(leader)
-            && target.is_ok_and(|target| self.request_change(leader, &target, None))
+            && target.is_ok_and(|target| self.request_membership_change(leader, &target, None))
         {
             self.count_fault(Kind::ReplacedWhileDown);
         }

@@ -119,7 +119,7 @@ impl<W: Workload> Simulation<W> {
     }
 
     /// The client that tests for progress in the second phase.
-    pub(super) fn probe_client(&self) -> u64 {
+    pub(super) fn probe_client_id(&self) -> u64 {
         self.options.clients.total_clients()
     }
 
@@ -129,7 +129,7 @@ impl<W: Workload> Simulation<W> {
         let often = self.options.client_interval * times(count);
         let wait = match (self.chaos, self.begin_operations) {
             (true, _) => often * 2,
-            (false, true) => Duration::from_millis(50) * times(self.probe_client()),
+            (false, true) => Duration::from_millis(50) * times(self.probe_client_id()),
             (false, false) => Duration::from_millis(200),
         };
         let wait = self.random_delay(wait);
@@ -147,14 +147,14 @@ impl<W: Workload> Simulation<W> {
     /// Gives a client its turn: it begins an operation, or tries another node if it has waited too
     /// long.
     pub(super) fn step_client(&mut self, client: u64) {
-        let (now, prober) = (self.cluster.now, self.probe_client());
-        let me = &mut self.clients[client_slot(client)];
+        let (now, prober) = (self.cluster.now, self.probe_client_id());
+        let me = &mut self.clients[client_index(client)];
         me.ticks += 1;
         let Some(under_way) = &mut me.under_way else {
             let may_begin = if client == prober {
                 me.seen == LogIndex(0) // Otherwise it has its answer.
             } else {
-                self.begin_operations && self.may_inject()
+                self.begin_operations && self.may_inject_fault()
             };
             if may_begin {
                 self.begin_operation(client);
@@ -176,8 +176,8 @@ impl<W: Workload> Simulation<W> {
     }
 
     fn begin_operation(&mut self, client: u64) {
-        let number = self.clients[client_slot(client)].ticks;
-        let seen = self.clients[client_slot(client)].seen;
+        let number = self.clients[client_index(client)].ticks;
+        let seen = self.clients[client_index(client)].seen;
         let request = match self.workload.next(client, number, &mut self.random) {
             // In a lull clients only read.
             Operation::Write { .. }
@@ -187,14 +187,14 @@ impl<W: Workload> Simulation<W> {
             }
             Operation::Write { command, repeatable } => Request::Write { command, repeatable },
             // Only a write is progress.
-            Operation::Query(_) if client == self.probe_client() => return,
+            Operation::Query(_) if client == self.probe_client_id() => return,
             Operation::Query(query) => Request::Read { query, how: self.random_consistency(seen) },
         };
         self.report.operations += 1;
         let called = self.report.events;
         let operation = self.history.record_call((client, number), request, called);
         let began = self.cluster.now;
-        self.clients[client_slot(client)].under_way = Some(InFlight {
+        self.clients[client_index(client)].under_way = Some(InFlight {
             operation,
             number,
             began,
@@ -220,9 +220,9 @@ impl<W: Workload> Simulation<W> {
     fn send_request(&mut self, client: u64) {
         let mut ids = self.cluster.ids();
         let mut patience = self.options.clients.patience;
-        if client == self.probe_client() {
+        if client == self.probe_client_id() {
             ids.retain(|id| self.good.contains(id));
-            patience = self.timeout().max(Duration::from_millis(100));
+            patience = self.max_election_timeout().max(Duration::from_millis(100));
         }
         let anyone = self.random.usize(..ids.len().max(1));
         let Some(&anyone) = ids.get(anyone) else { return };
@@ -230,7 +230,7 @@ impl<W: Workload> Simulation<W> {
         let knows = self.random.u8(..3) > 0;
         let to = self.pick_leader().filter(|to| knows && ids.contains(to)).unwrap_or(anyone);
         let now = self.cluster.now;
-        let me = &mut self.clients[client_slot(client)];
+        let me = &mut self.clients[client_index(client)];
         let under_way = me.under_way.as_mut().expect("there is something to ask");
         under_way.attempt += 1;
         under_way.refused = false;
@@ -247,33 +247,33 @@ impl<W: Workload> Simulation<W> {
         let request = self.history.operation(caller.operation).request.clone();
         let asked = ClientRequest { caller, request };
         let workload = Rc::clone(&self.workload);
-        self.trace_frequent(&(2_u8, to, &asked), || {
+        self.trace_frequent_event(&(2_u8, to, &asked), || {
             format!("{} → {to}", asked.describe(&*workload))
         });
-        self.send_traffic(Traffic::Request(to, asked));
+        self.send_client_message(Traffic::Request(to, asked));
     }
 
     fn may_retry(&self, client: u64) -> bool {
-        let Some(under_way) = &self.clients[client_slot(client)].under_way else { return false };
+        let Some(under_way) = &self.clients[client_index(client)].under_way else { return false };
         let request = &self.history.operation(under_way.operation).request;
         let repeatable = !matches!(request, Request::Write { repeatable: false, .. });
         let tries = self.options.clients.tries;
         let age = self.cluster.now.since(under_way.began);
         (repeatable || !under_way.doubtful)
-            && (under_way.attempt < tries || client == self.probe_client())
+            && (under_way.attempt < tries || client == self.probe_client_id())
             && age < OPERATION_MAX
     }
 
     fn abandon_operation(&mut self, client: u64) {
-        let under_way = self.clients[client_slot(client)].under_way.take();
+        let under_way = self.clients[client_index(client)].under_way.take();
         let InFlight { operation, number, doubtful, .. } = under_way.expect("there is something");
         let at = self.report.events;
         let end = if doubtful { End::Open } else { End::Refused { at } };
         self.report.given_up += 1;
-        self.trace_frequent(&(3_u8, client, number, doubtful), || {
+        self.trace_frequent_event(&(3_u8, client, number, doubtful), || {
             format!("c{client}#{number} is given up, {}", if doubtful { "open" } else { "refused" })
         });
-        self.history.record_end(operation, end);
+        self.history.record_operation_end(operation, end);
     }
 
     /// Gives an answer to a client. It ignores late answers, except that the prober accepts an
@@ -281,12 +281,13 @@ impl<W: Workload> Simulation<W> {
     pub(super) fn on_client_response(&mut self, caller: Caller, answer: Answer) {
         let (workload, request) =
             (Rc::clone(&self.workload), self.history.operation(caller.operation).request.clone());
-        self.trace_frequent(&(4_u8, caller, &answer), || {
+        self.trace_frequent_event(&(4_u8, caller, &answer), || {
             format!("{caller} hears {}", answer.describe(&request, &*workload))
         });
         let Caller { client, number, attempt, operation, until, .. } = caller;
-        let (now, at_event, prober) = (self.cluster.now, self.report.events, self.probe_client());
-        let me = &mut self.clients[client_slot(client)];
+        let (now, at_event, prober) =
+            (self.cluster.now, self.report.events, self.probe_client_id());
+        let me = &mut self.clients[client_index(client)];
         let this_attempt = |it: &InFlight| it.attempt == attempt && !it.refused && now <= until;
         let late = client == prober && matches!(answer, Answer::Done { .. });
         let heard = |it: &InFlight| it.number == number && (late || this_attempt(it));
@@ -299,7 +300,7 @@ impl<W: Workload> Simulation<W> {
                 me.under_way = None;
                 me.seen = me.seen.max(position.index);
                 let end = End::Answered { at: at_event, position, response };
-                self.history.record_end(operation, end);
+                self.history.record_operation_end(operation, end);
                 self.count_answer(operation);
                 self.schedule_client_step(client);
             }
@@ -328,20 +329,20 @@ impl<W: Workload> Simulation<W> {
     }
 
     /// Sends a message between a client and a node, which may be lost.
-    pub(super) fn send_traffic(&mut self, traffic: Traffic) {
+    pub(super) fn send_client_message(&mut self, traffic: Traffic) {
         let (loss, seed) = (self.random.f64(), self.random.u64(..));
         let calm = Duration::from_millis(5);
         let longest = if self.chaos { self.options.delay_max } else { calm };
         let wait = self.random_delay(longest);
-        if self.chaos && loss < self.options.loss && self.may_inject_for(seed) {
+        if self.chaos && loss < self.options.loss && self.may_inject_fault_with_seed(seed) {
             self.report.lost += 1;
-            return self.trace_frequent(&(5_u8, seed), || format!("lost: {traffic}"));
+            return self.trace_frequent_event(&(5_u8, seed), || format!("lost: {traffic}"));
         }
         self.schedule(wait, SimEvent::Traffic(traffic));
     }
 }
 
 /// The index of a client in the list.
-pub(super) fn client_slot(client: u64) -> usize {
+pub(super) fn client_index(client: u64) -> usize {
     usize::try_from(client).expect("a few clients")
 }

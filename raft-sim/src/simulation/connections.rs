@@ -85,7 +85,7 @@ impl<W: Workload> Simulation<W> {
         let remembered = place.remembered.clone();
         let contacts = Contacts::new(id, contact, configured, remembered, Some(now));
         let patience = if place.founds_beside { FOUNDING_BESIDE } else { FOUNDING };
-        let founding = Founding::new(self.timeout() * patience);
+        let founding = Founding::new(self.max_election_timeout() * patience);
         let (callers, founders, failures) = Default::default();
         let door = Endpoint { admission, contacts, founding, callers, founders, failures };
         self.doors.insert(id, door);
@@ -116,7 +116,7 @@ impl<W: Workload> Simulation<W> {
             }
         }
         let is_alone = others.iter().any(|&other| !self.is_connected(id, other));
-        let wait = self.timeout() / if is_alone { 8 } else { 1 };
+        let wait = self.max_election_timeout() / if is_alone { 8 } else { 1 };
         let wait = wait / 2 + self.random_delay(wait / 2);
         self.schedule(wait, SimEvent::Greet(id, life));
     }
@@ -164,7 +164,7 @@ impl<W: Workload> Simulation<W> {
         let refuses = if is_found && refused.is_none() { refuses() } else { None };
         if !is_found {
             let address = theirs.contacts.address(to, failures).unwrap_or("any address").to_owned();
-            self.trace_frequent(&(12_u8, from, to), || {
+            self.trace_frequent_event(&(12_u8, from, to), || {
                 format!("{from} does not find {to} at {address}")
             });
         }
@@ -177,7 +177,7 @@ impl<W: Workload> Simulation<W> {
                 let may_refuse = *why == NotAdmitted::NeverMet || !self.are_voters([who, by]);
                 assert!(may_refuse, "{by} refuses {who}, and both are voters: {why}");
                 self.count_fault(Kind::NotAdmitted);
-                self.trace_frequent(&(11_u8, who, by), || {
+                self.trace_frequent_event(&(11_u8, who, by), || {
                     format!("{by} does not let {who} in: {why}")
                 });
             }

@@ -61,7 +61,7 @@ impl<W: Workload> Simulation<W> {
                 return self.schedule(wait, SimEvent::Sync(id, life));
             }
             let leads = self.cluster.node(id).role().0 == RoleKind::Leader;
-            if self.chaos && leads && took > self.timeout() {
+            if self.chaos && leads && took > self.max_election_timeout() {
                 self.count_fault(Kind::SlowLeaderDisk);
             }
             if took > Duration::ZERO {
@@ -151,7 +151,7 @@ impl<W: Workload> Simulation<W> {
         }
         let wait = self.random_delay(self.options.disk_fault_interval * 2);
         self.schedule(wait, SimEvent::DiskFault);
-        if !self.may_inject() {
+        if !self.may_inject_fault() {
             return;
         }
         match self.random.u8(..7) {
@@ -162,7 +162,7 @@ impl<W: Workload> Simulation<W> {
         let Some(id) = self.pick_running_node() else { return };
         let soon = self.random.u64(..20);
         let error = |on: Operation| FaultRule::new(Fault::Error).on(&[on]).after(soon / 8);
-        let longer = self.random_delay(self.timeout() * 4);
+        let longer = self.random_delay(self.max_election_timeout() * 4);
         let kind = self.random.u8(..8);
         let sim = self.disk(id).sim.clone();
         match kind {
@@ -199,7 +199,7 @@ impl<W: Workload> Simulation<W> {
     }
 
     /// Counts the case that several disks are full at the same time and have refused an operation.
-    fn count_full_disks(&mut self) {
+    fn count_simultaneous_full_disks(&mut self) {
         let refuses = |(id, before): (&NodeId, &u64)| {
             let member = self.cluster.members.get(id);
             member.is_some_and(|it| it.disk.sim.stats().space_refusals > *before)
@@ -217,7 +217,7 @@ impl<W: Workload> Simulation<W> {
     }
 
     pub(super) fn free_disk_space(&mut self, id: NodeId) {
-        self.count_full_disks();
+        self.count_simultaneous_full_disks();
         self.trouble.full.remove(&id);
         if self.cluster.members.contains_key(&id) {
             self.trace(|| format!("{id} has room again"));
@@ -235,7 +235,7 @@ impl<W: Workload> Simulation<W> {
                 self.report.disks.disks_damaged += 1;
             }
         }
-        let wait = self.random_delay(self.timeout() * 8);
+        let wait = self.random_delay(self.max_election_timeout() * 8);
         let life = self.cluster.members[&victim].lives;
         self.schedule(wait, SimEvent::Crash(victim, life));
     }
@@ -345,7 +345,7 @@ impl<W: Workload> Simulation<W> {
             self.count_fault(Kind::ImageRestored);
             self.trace(|| format!("the disk of {id} is what it was before"));
         }
-        let wait = self.random_delay(self.timeout());
+        let wait = self.random_delay(self.max_election_timeout());
         self.schedule(wait, SimEvent::Restart(id));
     }
 

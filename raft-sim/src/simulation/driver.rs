@@ -15,16 +15,17 @@ impl<W: Workload> Simulation<W> {
         let (from, to) = (envelope.from, envelope.to);
         if self.is_partitioned(from, to) || !self.cluster.is_up(to) {
             self.report.lost += 1;
-            return self.trace_frequent(&(0_u8, &envelope), || format!("lost: {envelope}"));
+            return self.trace_frequent_event(&(0_u8, &envelope), || format!("lost: {envelope}"));
         }
         if !self.admits(from, to) {
             self.report.lost += 1;
-            return self.trace_frequent(&(10_u8, &envelope), || format!("not let in: {envelope}"));
+            return self
+                .trace_frequent_event(&(10_u8, &envelope), || format!("not let in: {envelope}"));
         }
         if self.paused.contains(&to) {
             return self.trouble.held.entry(to).or_default().push(SimEvent::Deliver(envelope));
         }
-        self.trace_frequent(&(1_u8, &envelope), || &envelope);
+        self.trace_frequent_event(&(1_u8, &envelope), || &envelope);
         self.heard.insert((to, from), self.cluster.now);
         self.cluster.hear_clock(from, to);
         if !matches!(envelope.message, Message::AppendEntries { .. }) {
@@ -84,7 +85,7 @@ impl<W: Workload> Simulation<W> {
             events.iter().for_each(|event| self.update_admission(id, event));
             events.iter().for_each(|event| self.check_campaign_deferral(id, event));
         }
-        let silent = self.inject_on_output(id, &events, &messages);
+        let silent = self.inject_faults_on_output(id, &events, &messages);
         events.iter().for_each(|event| self.record_node_event(id, event));
         let life = self.cluster.members[&id].lives;
         for _ in 0..chunks {
@@ -106,7 +107,9 @@ impl<W: Workload> Simulation<W> {
             self.schedule_sync(id);
         }
         if let Some(snapshot) = restore.as_ref().map(Snapshot::id) {
-            self.trace_frequent(&(9_u8, id), || format!("{id} is to restore snapshot {snapshot}"));
+            self.trace_frequent_event(&(9_u8, id), || {
+                format!("{id} is to restore snapshot {snapshot}")
+            });
         }
         let restored = restore.map(|snapshot| snapshot.index());
         if let Some(applied) = committed.last().map(|entry| entry.index).or(restored) {
@@ -123,7 +126,7 @@ impl<W: Workload> Simulation<W> {
         for envelope in messages {
             if silent {
                 self.report.lost += 1;
-                self.trace_frequent(&(0_u8, &envelope), || format!("lost: {envelope}"));
+                self.trace_frequent_event(&(0_u8, &envelope), || format!("lost: {envelope}"));
             } else {
                 self.transmit(envelope);
             }
@@ -137,13 +140,13 @@ impl<W: Workload> Simulation<W> {
     fn record_node_event(&mut self, id: NodeId, event: &Event) {
         let kind = std::mem::discriminant(event);
         if transcript::shows_in_trace(event) {
-            self.trace_frequent(&(id, kind), || transcript::event(id, event));
+            self.trace_frequent_event(&(id, kind), || transcript::event(id, event));
         } else {
             self.trace.add_to_digest(&(id, kind));
         }
         self.report.count(event);
         if matches!(event, Event::Role { role: RoleKind::Leader, .. }) {
-            self.attack_new_leader(id);
+            self.maybe_crash_new_leader(id);
         }
     }
 
@@ -183,20 +186,23 @@ impl<W: Workload> Simulation<W> {
         // nothing else.
         let (loss, duplication) = (self.random.f64(), self.random.f64());
         let (seed, wait) = (self.random.u64(..), self.random_delay(self.options.delay_max * 3));
-        let (late, held) = (self.random.f64(), self.random_delay(self.timeout() * 20));
+        let (late, held) = (self.random.f64(), self.random_delay(self.max_election_timeout() * 20));
         self.record_for_replay(&envelope, self.seed ^ seed);
-        if self.chaos && loss < self.options.loss && self.may_inject_for(seed) {
+        if self.chaos && loss < self.options.loss && self.may_inject_fault_with_seed(seed) {
             self.report.lost += 1;
-            return self.trace_frequent(&(0_u8, &envelope), || format!("lost: {envelope}"));
+            return self.trace_frequent_event(&(0_u8, &envelope), || format!("lost: {envelope}"));
         }
         if self.chaos
             && duplication < self.options.duplication
-            && self.may_inject_for(seed.wrapping_add(1))
+            && self.may_inject_fault_with_seed(seed.wrapping_add(1))
         {
             self.report.duplicated += 1;
             self.schedule(wait, SimEvent::Deliver(envelope.clone()));
         }
-        if self.chaos && late < self.options.late && self.may_inject_for(seed.wrapping_add(2)) {
+        if self.chaos
+            && late < self.options.late
+            && self.may_inject_fault_with_seed(seed.wrapping_add(2))
+        {
             return self.delay_message(envelope, held);
         }
         let calm = Duration::from_millis(5);

@@ -124,9 +124,9 @@ impl<W: Workload> Simulation<W> {
             SimEvent::Partition => self.random_partition(),
             SimEvent::Heal(number) => self.heal_partition(number),
             SimEvent::Flap(flapping) => self.toggle_links(flapping),
-            SimEvent::LeaveBehind(tries) => self.isolate_past_compaction(tries),
+            SimEvent::LeaveBehind(tries) => self.isolate_leader_until_compaction(tries),
             SimEvent::Late(envelope, lives) => self.deliver_late(envelope, lives),
-            SimEvent::Storm(id) => self.crash_in_storm(id),
+            SimEvent::Storm(id) => self.crash_during_restart_storm(id),
             SimEvent::Change => self.reconfigure_during_snapshot(),
             SimEvent::Stranger => self.inject_invalid_message(),
             SimEvent::Greet(id, life) => self.dial_peers(id, life),
@@ -140,7 +140,7 @@ impl<W: Workload> Simulation<W> {
                     self.crash(id);
                 }
             }
-            SimEvent::Traffic(traffic) => self.on_traffic(traffic),
+            SimEvent::Traffic(traffic) => self.on_client_traffic(traffic),
             SimEvent::Fault => self.inject_fault(),
         }
     }

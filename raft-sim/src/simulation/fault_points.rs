@@ -12,7 +12,7 @@ use crate::machine::Workload;
 impl<W: Workload> Simulation<W> {
     /// Finds such moments in the output of a node, and may cause a fault at one of them. Returns
     /// true if none of the node's messages leave it.
-    pub(super) fn inject_on_output(
+    pub(super) fn inject_faults_on_output(
         &mut self,
         id: NodeId,
         events: &[Event],
@@ -72,7 +72,7 @@ impl<W: Workload> Simulation<W> {
         let (chance, seed) = (self.random.f64(), self.random.u64(..));
         let likely = self.options.strike * moment.weight();
         let chosen = self.options.moments.contains(&moment);
-        if !self.chaos || !chosen || chance >= likely || !self.may_inject_for(seed) {
+        if !self.chaos || !chosen || chance >= likely || !self.may_inject_fault_with_seed(seed) {
             return false;
         }
         *self.report.moments.entry(moment).or_default() += 1;
@@ -130,7 +130,7 @@ impl<W: Workload> Simulation<W> {
     /// Lets an operator request a membership change at this moment.
     fn schedule_membership_change(&mut self) {
         let (chance, seed) = (self.random.u8(..4), self.random.u64(..));
-        if chance > 0 || !self.chaos || !self.may_inject_for(seed) {
+        if chance > 0 || !self.chaos || !self.may_inject_fault_with_seed(seed) {
             return;
         }
         let outer = std::mem::replace(&mut self.random, fastrand::Rng::with_seed(seed));
@@ -141,7 +141,7 @@ impl<W: Workload> Simulation<W> {
     /// Requests the change; counts it if a leader accepts it.
     pub(super) fn reconfigure_during_snapshot(&mut self) {
         let before = self.report.changes_taken;
-        self.request_random_change();
+        self.request_random_membership();
         if self.report.changes_taken > before {
             self.count_fault(Kind::ChangeDuringSnapshot);
         }

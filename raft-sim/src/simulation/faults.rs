@@ -75,7 +75,7 @@ impl<W: Workload> Simulation<W> {
         let wait = self.random_delay(self.options.fault_interval * 2);
         self.schedule(wait, SimEvent::Fault);
         let ids = self.cluster.ids();
-        if ids.is_empty() || !self.may_inject() {
+        if ids.is_empty() || !self.may_inject_fault() {
             return; // All nodes may be gone for good.
         }
         let anyone = ids[self.random.usize(..ids.len())];
@@ -99,7 +99,7 @@ impl<W: Workload> Simulation<W> {
             }
             Some(Kind::FalseAlarm) => {}
             Some(Kind::Storm) => self.start_restart_storm(&ids),
-            Some(Kind::LeftBehind) => self.isolate_past_compaction(LEADER_AWAITED_MAX),
+            Some(Kind::LeftBehind) => self.isolate_leader_until_compaction(LEADER_AWAITED_MAX),
             Some(Kind::Flap) => self.start_flapping(&ids, victim),
             Some(Kind::Lull) => self.pause_writes(),
             Some(Kind::SlowLink) => self.slow_down_links(&ids, victim),
@@ -115,9 +115,9 @@ impl<W: Workload> Simulation<W> {
     }
 
     /// Causes trouble for a new leader: it soon crashes, and its messages may be lost before.
-    pub(super) fn attack_new_leader(&mut self, id: NodeId) {
+    pub(super) fn maybe_crash_new_leader(&mut self, id: NodeId) {
         let (curse, seed) = (self.random.f64(), self.random.u64(..));
-        if !self.chaos || curse >= self.options.curse || !self.may_inject_for(seed) {
+        if !self.chaos || curse >= self.options.curse || !self.may_inject_fault_with_seed(seed) {
             return;
         }
         let outer = std::mem::replace(&mut self.random, fastrand::Rng::with_seed(seed));
@@ -141,7 +141,8 @@ impl<W: Workload> Simulation<W> {
             return;
         }
         let at_most = [2, 4, 8, PAUSE_MAX][self.random.usize(..4)];
-        let wait = self.timeout() + self.random_delay(self.timeout() * (at_most - 1));
+        let wait = self.max_election_timeout()
+            + self.random_delay(self.max_election_timeout() * (at_most - 1));
         self.report.pauses += 1;
         self.count_fault(Kind::Pause);
         self.trace(|| format!("{id} pauses"));
@@ -197,7 +198,7 @@ impl<W: Workload> Simulation<W> {
     pub(super) fn broadcast_peer_gone(&mut self, ended: NodeId) {
         for id in self.cluster.ids() {
             if id != ended && self.random.u8(..4) > 0 {
-                let wait = self.random_delay(self.timeout() / 4);
+                let wait = self.random_delay(self.max_election_timeout() / 4);
                 self.schedule(wait, SimEvent::PeerGone(id, ended));
             }
         }
@@ -207,29 +208,33 @@ impl<W: Workload> Simulation<W> {
     fn start_restart_storm(&mut self, ids: &[NodeId]) {
         self.count_fault(Kind::Storm);
         self.trace(|| "a restart storm".to_owned());
-        let wait = self.timeout() + self.random_delay(self.timeout() * 6);
+        let wait = self.max_election_timeout() + self.random_delay(self.max_election_timeout() * 6);
         let until = self.cluster.now.after(wait);
         self.trouble.storm_until = self.trouble.storm_until.max(until);
         for &id in ids {
-            let wait = self.random_delay(self.timeout());
+            let wait = self.random_delay(self.max_election_timeout());
             self.schedule(wait, SimEvent::Storm(id));
         }
     }
 
     /// Crashes a node in a storm.
-    pub(super) fn crash_in_storm(&mut self, id: NodeId) {
+    pub(super) fn crash_during_restart_storm(&mut self, id: NodeId) {
         if !self.chaos || self.cluster.now >= self.trouble.storm_until {
             return;
         }
         self.crash(id);
-        let wait = self.random_delay(self.timeout() * 3);
+        let wait = self.random_delay(self.max_election_timeout() * 3);
         self.schedule(wait, SimEvent::Storm(id));
     }
 
     /// How long a node stays down after a crash.
     pub(super) fn random_downtime(&mut self) -> Duration {
         let storm = self.cluster.now < self.trouble.storm_until;
-        self.random_delay(if storm { self.timeout() } else { self.timeout() * 4 })
+        self.random_delay(if storm {
+            self.max_election_timeout()
+        } else {
+            self.max_election_timeout() * 4
+        })
     }
 
     /// Moves the clock of a node ahead, perhaps several times. With leases only by as much as they
@@ -237,7 +242,7 @@ impl<W: Workload> Simulation<W> {
     /// not fast as well.
     fn jump_clock(&mut self, id: NodeId) {
         let times = if self.random.bool() { 1 } else { self.random.u32(2..=10) };
-        let timeout = self.timeout();
+        let timeout = self.max_election_timeout();
         let mut most = timeout * 20 / times;
         if let Some(ppm) = self.options.lease_clock_drift_ppm {
             let before = self.trouble.jumped.get(&id).copied();
@@ -264,7 +269,7 @@ impl<W: Workload> Simulation<W> {
             self.count_fault(Kind::ClockLeap);
             self.trace(|| format!("the wall clock of {id} leaps"));
             self.set_clock_skew(id, LEAP);
-            let wait = self.random_delay(self.timeout() * 20);
+            let wait = self.random_delay(self.max_election_timeout() * 20);
             self.schedule(wait, SimEvent::ClockRight(id));
         }
     }
@@ -280,7 +285,7 @@ impl<W: Workload> Simulation<W> {
         let drift = self.random_drift();
         if self.options.lease_clock_drift_ppm.is_some()
             && let Some(&jumped) = self.trouble.jumped.get(&id)
-            && self.cluster.now.since(jumped) < self.timeout() * 4
+            && self.cluster.now.since(jumped) < self.max_election_timeout() * 4
         {
             return; // Both together would exceed the drift that leases allow.
         }

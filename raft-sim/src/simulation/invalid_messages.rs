@@ -48,7 +48,7 @@ impl<W: Workload> Simulation<W> {
         }
         let wait = self.random_delay(self.options.stranger_interval * 2);
         self.schedule(wait, SimEvent::Stranger);
-        if !self.may_inject() {
+        if !self.may_inject_fault() {
             return;
         }
         let Some(id) = self.pick_running_node() else { return };
@@ -62,7 +62,7 @@ impl<W: Workload> Simulation<W> {
             6 if self.random.bool() => self.flood_snapshot_requests(id),
             _ => {
                 let times = self.random.usize(1..=4);
-                self.replay_recorded(times, |_| true);
+                self.replay_recorded_messages(times, |_| true);
             }
         }
     }
@@ -98,7 +98,7 @@ impl<W: Workload> Simulation<W> {
 
     fn send_wrong_group(&mut self, to: NodeId) {
         let group = GroupId(self.random.u64(1..));
-        let recorded = self.pick_recorded(|it| it.to == to);
+        let recorded = self.pick_recorded_message(|it| it.to == to);
         let (status, from) = (self.cluster.node(to).status(), self.non_member_id());
         let envelope = recorded.unwrap_or_else(|| {
             let entries = [forge_entry(status.term, status.last.index.next())];
@@ -142,7 +142,7 @@ impl<W: Workload> Simulation<W> {
             1 => forge_envelope(from, to, term, Message::RequestVote { ballot, last }),
             2 => forge_envelope(from, to, term, Message::TimeoutNow),
             // A true message with a damaged term.
-            _ => match self.pick_recorded(|it| it.to == to) {
+            _ => match self.pick_recorded_message(|it| it.to == to) {
                 Some(envelope) => Envelope { term, ..envelope },
                 None => forge_envelope(from, to, term, Message::TimeoutNow),
             },
@@ -154,7 +154,7 @@ impl<W: Workload> Simulation<W> {
     fn send_as_second_leader(&mut self, to: NodeId) {
         let Status { term, leader, last, .. } = self.cluster.node(to).status();
         let from = self.non_member_id();
-        let snapshot = self.pick_recorded(|it| {
+        let snapshot = self.pick_recorded_message(|it| {
             it.term == term && matches!(it.message, Message::InstallSnapshot { .. })
         });
         let choice = self.random.u8(..4);
@@ -191,7 +191,7 @@ impl<W: Workload> Simulation<W> {
         let status = self.cluster.node(to).status();
         let term = Term(status.term.0 + [0, 0, 0, 1, 1_000][self.random.usize(..5)]);
         let last = LogPosition::new(term, LogIndex(1 << 40));
-        let asked = self.pick_recorded(|it| {
+        let asked = self.pick_recorded_message(|it| {
             it.from == to && it.term == term && matches!(it.message, Message::RequestVote { .. })
         });
         let (round, index) = (Round(1 << 40), status.last.index);
@@ -232,7 +232,7 @@ impl<W: Workload> Simulation<W> {
     pub(super) fn send_ack_from_old_disk(&mut self, to: NodeId, peer: NodeId, now: Incarnation) {
         let seed = self.random.u64(..);
         let Some(before) = now.0.checked_sub(1) else { return };
-        if !self.chaos || !self.may_inject_for(seed) {
+        if !self.chaos || !self.may_inject_fault_with_seed(seed) {
             return;
         }
         let status = self.cluster.node(to).status();
@@ -257,19 +257,23 @@ impl<W: Workload> Simulation<W> {
         if gone.is_empty() {
             return;
         }
-        self.replay_recorded(4, |it| gone.contains(&it.from));
+        self.replay_recorded_messages(4, |it| gone.contains(&it.from));
     }
 
-    fn pick_recorded(&mut self, wanted: impl Fn(&Envelope) -> bool) -> Option<Envelope> {
+    fn pick_recorded_message(&mut self, wanted: impl Fn(&Envelope) -> bool) -> Option<Envelope> {
         let some: Vec<&Envelope> = self.trouble.recorded.iter().filter(|it| wanted(it)).collect();
         let place = self.random.usize(..some.len().max(1));
         some.get(place).map(|&it| it.clone())
     }
 
     /// Sends recorded messages again.
-    pub(super) fn replay_recorded(&mut self, times: usize, wanted: impl Fn(&Envelope) -> bool) {
+    pub(super) fn replay_recorded_messages(
+        &mut self,
+        times: usize,
+        wanted: impl Fn(&Envelope) -> bool,
+    ) {
         for _ in 0..times {
-            let Some(envelope) = self.pick_recorded(&wanted) else { return };
+            let Some(envelope) = self.pick_recorded_message(&wanted) else { return };
             self.count_fault(Kind::Replay);
             let (from, to) = (envelope.from, envelope.to);
             let unknown = self.is_destroyed(from)

@@ -23,7 +23,7 @@ impl<W: Workload> Simulation<W> {
     /// committed any more.
     pub(super) fn check_change_has_live_quorum(&self, leader: NodeId, target: &Membership) {
         // With the slowest clocks an election timeout lasts twice as long.
-        let lately = self.timeout() * 3;
+        let lately = self.max_election_timeout() * 3;
         let heard = |&&id: &&NodeId| {
             let last = self.heard.get(&(leader, id));
             id == leader || last.is_some_and(|&last| self.cluster.now.since(last) <= lately)
@@ -56,7 +56,7 @@ impl<W: Workload> Simulation<W> {
     pub(super) fn check_disk_stall_step_down(&self, id: NodeId) {
         let Some(unfinished) = self.unfinished.get(&id) else { return };
         let PendingWrites { of, durable, given, since } = *unfinished;
-        let hangs = self.cluster.clock(id).since(since) >= self.timeout();
+        let hangs = self.cluster.clock(id).since(since) >= self.max_election_timeout();
         if !hangs || self.cluster.node(id).role().0 != RoleKind::Leader {
             return;
         }

@@ -9,7 +9,7 @@ use raft_core::{
 };
 use raft_wal::sim::{Fault, FaultRule, Operation};
 
-use super::clients::{Client, OPERATION_MAX, client_slot};
+use super::clients::{Client, OPERATION_MAX, client_index};
 use super::network::FlappingLinks;
 use super::traffic::Traffic;
 use super::{SimEvent, Simulation};
@@ -113,7 +113,7 @@ impl<W: Workload> Simulation<W> {
         self.inject_permanent_faults(&good);
         let timeout = self.slowest_timeout(&good);
         self.good.clone_from(&good);
-        for client in 0..self.probe_client() {
+        for client in 0..self.probe_client_id() {
             self.schedule_client_tick(client);
         }
         let Some(goal) = self.run_until_progress(&good, timeout) else {
@@ -159,7 +159,7 @@ impl<W: Workload> Simulation<W> {
             }
             if self.next_probe != looked {
                 looked = self.next_probe;
-                if self.catch_up_advanced(good, &mut known) {
+                if self.made_catch_up_progress(good, &mut known) {
                     deadline = self.cluster.now.after(timeout * 10);
                 }
             }
@@ -170,7 +170,7 @@ impl<W: Workload> Simulation<W> {
 
     /// Whether the peers have more of the newest leader's first log than ever before. A new leader
     /// counts as progress, too, but only a few times.
-    fn catch_up_advanced(&self, good: &BTreeSet<NodeId>, known: &mut CatchUpProgress) -> bool {
+    fn made_catch_up_progress(&self, good: &BTreeSet<NodeId>, known: &mut CatchUpProgress) -> bool {
         let stored = std::mem::replace(&mut known.pieces, self.pieces_stored) < self.pieces_stored;
         let running = self.cluster.ids().into_iter().filter(|&id| self.is_running(id));
         let leaders = running.filter(|&id| self.cluster.node(id).role().0 == RoleKind::Leader);
@@ -197,23 +197,23 @@ impl<W: Workload> Simulation<W> {
 
     /// The index of the prober's command, as soon as it is acknowledged.
     fn poll_probe_write(&mut self) -> Option<LogIndex> {
-        let prober = self.probe_client();
+        let prober = self.probe_client_id();
         if self.next_probe <= self.cluster.now {
-            let soon = Duration::from_millis(50).min(self.timeout() / 4);
+            let soon = Duration::from_millis(50).min(self.max_election_timeout() / 4);
             self.next_probe = self.cluster.now.after(soon);
             self.schedule(soon, SimEvent::Traffic(Traffic::Step(prober)));
         }
-        let told = self.clients[client_slot(prober)].highest_seen_index();
+        let told = self.clients[client_index(prober)].highest_seen_index();
         (told > LogIndex(0)).then_some(told)
     }
 
     /// Every client must have its answer, or have given up. No node that is a member may keep a
     /// client waiting.
     fn check_all_answered(&mut self, good: &BTreeSet<NodeId>) {
-        for client in 0..=self.probe_client() {
+        for client in 0..=self.probe_client_id() {
             self.schedule(Duration::ZERO, SimEvent::Traffic(Traffic::Tick(client)));
         }
-        let patience = self.cluster.now.after(OPERATION_MAX + self.timeout() * 100);
+        let patience = self.cluster.now.after(OPERATION_MAX + self.max_election_timeout() * 100);
         let answered = self.run_until(patience, |simulation| {
             let members = simulation.leader_membership()?;
             let good: Vec<NodeId> =
@@ -279,7 +279,7 @@ impl<W: Workload> Simulation<W> {
                     sim.set_capacity(Some(sim.used_bytes()));
                 }
                 Kind::SlowForEver => {
-                    let each = self.timeout() * 4;
+                    let each = self.max_election_timeout() * 4;
                     let slow = FaultRule::new(Fault::Slow(each)).on(&[Operation::Sync]);
                     self.cluster.members[&id].disk.sim.add_fault(slow.always());
                 }
@@ -304,10 +304,10 @@ impl<W: Workload> Simulation<W> {
             .iter()
             .filter_map(|(&id, member)| Some((id, member.node.as_ref()?.status().term)))
             .collect();
-        self.replay_recorded(4, |it| {
+        self.replay_recorded_messages(4, |it| {
             !is_leader_message(it) || terms.get(&it.to).is_some_and(|&term| it.term < term)
         });
-        let wait = self.random_delay(self.timeout());
+        let wait = self.random_delay(self.max_election_timeout());
         self.schedule(wait, SimEvent::Stale);
     }
 
@@ -315,12 +315,12 @@ impl<W: Workload> Simulation<W> {
     fn slowest_timeout(&self, good: &BTreeSet<NodeId>) -> Duration {
         let drift = good.iter().map(|id| self.cluster.members[id].drift_ppm()).min();
         let rate = 1.0 + drift.unwrap_or_default() as f64 / 1e6;
-        self.timeout().div_f64(rate.min(1.0))
+        self.max_election_timeout().div_f64(rate.min(1.0))
     }
 
     /// Counts an event, and fails if there are too many. Nodes that answer each message with another
     /// one, or with two, would fill all the time, so that no deadline ever passes.
-    pub(super) fn count_event(&mut self) {
+    pub(super) fn enforce_event_limit(&mut self) {
         self.report.events += 1;
         let events = self.report.events - self.events_of_chaos;
         assert!(

@@ -23,7 +23,7 @@ pub(super) struct FlappingLinks {
 impl<W: Workload> Simulation<W> {
     pub(super) fn block_links_briefly(&mut self, links: &[(NodeId, NodeId)]) {
         let number = self.block_links(links);
-        let wait = self.random_delay(self.timeout() * 8);
+        let wait = self.random_delay(self.max_election_timeout() * 8);
         self.schedule(wait, SimEvent::Heal(number));
     }
 
@@ -78,7 +78,7 @@ impl<W: Workload> Simulation<W> {
         for (a, &from) in places.iter().enumerate() {
             for (b, &to) in places.iter().enumerate() {
                 let any = self.random.u8(..4) == 0;
-                let cut = shape_blocks_link(shape, a, b, count, &side).unwrap_or(any);
+                let cut = partition_blocks_link(shape, a, b, count, &side).unwrap_or(any);
                 if a != b && cut {
                     links.push((from, to));
                 }
@@ -93,11 +93,11 @@ impl<W: Workload> Simulation<W> {
     /// Cuts the leader off with its uncommitted proposals, until the others have compacted their
     /// logs: then it may never learn their fate. If there is no leader yet, it tries again later,
     /// at most `tries` times.
-    pub(super) fn isolate_past_compaction(&mut self, tries: u32) {
+    pub(super) fn isolate_leader_until_compaction(&mut self, tries: u32) {
         let ids = self.cluster.ids();
         let Some(leader) = self.pick_leader().filter(|_| self.chaos && ids.len() > 1) else {
             if self.chaos && tries > 0 {
-                let wait = self.random_delay(self.timeout());
+                let wait = self.random_delay(self.max_election_timeout());
                 self.schedule(wait, SimEvent::LeaveBehind(tries - 1));
             }
             return;
@@ -106,7 +106,7 @@ impl<W: Workload> Simulation<W> {
         self.count_fault(Kind::LeftBehind);
         let links = others.iter().flat_map(|&id| [(leader, id), (id, leader)]);
         let number = self.block_links(&links.collect::<Vec<_>>());
-        let timeout = self.timeout();
+        let timeout = self.max_election_timeout();
         for id in others {
             let wait = timeout * 3 + self.random_delay(timeout);
             self.schedule(wait, SimEvent::Cut(id, self.boot_count(id)));
@@ -120,7 +120,8 @@ impl<W: Workload> Simulation<W> {
     pub(super) fn pause_writes(&mut self) {
         self.count_fault(Kind::Lull);
         self.trace(|| "a lull: nobody writes".to_owned());
-        let (soon, timeout) = (self.random_delay(self.timeout()), self.timeout());
+        let (soon, timeout) =
+            (self.random_delay(self.max_election_timeout()), self.max_election_timeout());
         let wait = soon + timeout * 2 + self.random_delay(timeout * 2);
         self.trouble.quiet_until = self.cluster.now.after(wait);
         self.schedule(soon, SimEvent::Partition);
@@ -174,7 +175,7 @@ impl<W: Workload> Simulation<W> {
     /// Slows some links down for a while.
     pub(super) fn slow_down_links(&mut self, ids: &[NodeId], one: NodeId) {
         let links = self.random_links(ids, one);
-        let by = self.random_delay(self.timeout() * 2);
+        let by = self.random_delay(self.max_election_timeout() * 2);
         if links.is_empty() {
             return;
         }
@@ -185,7 +186,7 @@ impl<W: Workload> Simulation<W> {
             format!("slow link {number}, by {by:?}: {}", transcript::format_links(&links))
         });
         self.trouble.slow.extend(links.into_iter().map(|link| (link, (number, by))));
-        let wait = self.random_delay(self.timeout() * 8);
+        let wait = self.random_delay(self.max_election_timeout() * 8);
         self.schedule(wait, SimEvent::Heal(number));
     }
 
@@ -199,7 +200,7 @@ impl<W: Workload> Simulation<W> {
     pub(super) fn delay_message(&mut self, envelope: Envelope, wait: Duration) {
         self.count_fault(Kind::Late);
         let lives = (self.boot_count(envelope.from), self.boot_count(envelope.to));
-        self.trace_frequent(&(2_u8, &envelope), || format!("held back: {envelope}"));
+        self.trace_frequent_event(&(2_u8, &envelope), || format!("held back: {envelope}"));
         self.schedule(wait, SimEvent::Late(envelope, lives));
     }
 
@@ -221,7 +222,7 @@ impl<W: Workload> Simulation<W> {
 
 /// Whether this shape cuts the link from place `a` to place `b`, of `count` places. `None` if the
 /// shape does not decide it.
-fn shape_blocks_link(
+fn partition_blocks_link(
     shape: Kind,
     a: usize,
     b: usize,

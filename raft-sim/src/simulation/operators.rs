@@ -23,10 +23,11 @@ impl<W: Workload> Simulation<W> {
             return;
         }
         let busy = self.options.churn > 0.5;
-        let often = if busy { self.timeout() / 2 } else { self.options.operator_interval };
+        let often =
+            if busy { self.max_election_timeout() / 2 } else { self.options.operator_interval };
         let wait = self.random_delay(often.min(self.options.operator_interval) * 2);
         self.schedule(wait, SimEvent::Operator);
-        if !self.may_inject() {
+        if !self.may_inject_fault() {
             return;
         }
         if self.random.f64() < self.options.churn {
@@ -42,7 +43,7 @@ impl<W: Workload> Simulation<W> {
         match self.random.u8(..8) {
             0 => drop(self.add_node()),
             1 => self.destroy_non_members(),
-            2..=4 => self.request_random_change(),
+            2..=4 => self.request_random_membership(),
             5 => self.transfer_leadership(),
             6 => {
                 if let Some(id) = self.pick_running_node() {
@@ -142,7 +143,7 @@ impl<W: Workload> Simulation<W> {
                 if self.advance_rejoin(leader, old, &now) {
                     return;
                 }
-                let wait = self.random_delay(self.timeout() * 2);
+                let wait = self.random_delay(self.max_election_timeout() * 2);
                 return self.schedule(wait, SimEvent::Replace(old, new));
             }
             if !now.contains(old) || !self.cluster.members.contains_key(&new) {
@@ -158,10 +159,10 @@ impl<W: Workload> Simulation<W> {
                 without.and_then(|it| it.with_learner(new))
             };
             if let Ok(target) = target {
-                self.request_change(leader, &target, None);
+                self.request_membership_change(leader, &target, None);
             }
         }
-        let wait = self.random_delay(self.timeout() * 2);
+        let wait = self.random_delay(self.max_election_timeout() * 2);
         self.schedule(wait, SimEvent::Replace(old, new));
     }
 
@@ -181,7 +182,7 @@ impl<W: Workload> Simulation<W> {
             (false, false) => now.with_learner(id),
         };
         if let Ok(target) = target {
-            self.request_change(leader, &target, None);
+            self.request_membership_change(leader, &target, None);
         }
         false
     }
@@ -209,7 +210,7 @@ impl<W: Workload> Simulation<W> {
 
     /// Asks a leader, or a node that believes it is one, for a membership change: of one node, or
     /// to any members.
-    pub(super) fn request_random_change(&mut self) {
+    pub(super) fn request_random_membership(&mut self) {
         let Some(leader) = self.pick_leader() else { return };
         let status = self.cluster.node(leader).status();
         let now = status.membership;
@@ -234,11 +235,11 @@ impl<W: Workload> Simulation<W> {
         };
         let Ok(target) = target else { return };
         let expected = self.random.bool().then_some(status.membership_index);
-        self.request_change(leader, &target, expected);
+        self.request_membership_change(leader, &target, expected);
     }
 
     /// Asks a leader for these members. Returns whether it accepted the change.
-    pub(super) fn request_change(
+    pub(super) fn request_membership_change(
         &mut self,
         leader: NodeId,
         target: &Membership,

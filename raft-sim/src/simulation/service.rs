@@ -96,7 +96,7 @@ impl<W: Workload> Simulation<W> {
     }
 
     /// Handles a message between clients and nodes, or the turn of a client.
-    pub(super) fn on_traffic(&mut self, traffic: Traffic) {
+    pub(super) fn on_client_traffic(&mut self, traffic: Traffic) {
         if let Some(to) = traffic.destination().filter(|to| self.paused.contains(to)) {
             let held = self.trouble.held.entry(to).or_default();
             return held.push(SimEvent::Traffic(traffic)); // Until the node continues.
@@ -110,7 +110,7 @@ impl<W: Workload> Simulation<W> {
             Traffic::Request(to, asked) => self.enqueue_request(to, asked),
             Traffic::Forward(from, to, asked) => {
                 if self.is_partitioned(from, to) || !self.cluster.is_up(to) {
-                    return self.drop_traffic(&Traffic::Forward(from, to, asked));
+                    return self.record_lost_client_message(&Traffic::Forward(from, to, asked));
                 }
                 self.enqueue_request(to, asked);
             }
@@ -124,17 +124,19 @@ impl<W: Workload> Simulation<W> {
             Traffic::Relay(from, to, life, caller, answer) => {
                 let same_life = self.cluster.members.get(&to).is_some_and(|it| it.lives == life);
                 if self.is_partitioned(from, to) || !self.cluster.is_up(to) || !same_life {
-                    return self.drop_traffic(&Traffic::Relay(from, to, life, caller, answer));
+                    return self.record_lost_client_message(&Traffic::Relay(
+                        from, to, life, caller, answer,
+                    ));
                 }
-                self.send_traffic(Traffic::Answer(caller, answer));
+                self.send_client_message(Traffic::Answer(caller, answer));
             }
             Traffic::Answer(caller, answer) => self.on_client_response(caller, answer),
         }
     }
 
-    fn drop_traffic(&mut self, traffic: &Traffic) {
+    fn record_lost_client_message(&mut self, traffic: &Traffic) {
         self.report.lost += 1;
-        self.trace_frequent(&6_u8, || format!("lost: {traffic}"));
+        self.trace_frequent_event(&6_u8, || format!("lost: {traffic}"));
     }
 
     /// Passes a request to a node, which processes it at once or lets more queue up.
@@ -142,7 +144,7 @@ impl<W: Workload> Simulation<W> {
         if !self.cluster.is_up(to) {
             return self.respond(to, asked.caller, Answer::Refused(Refusal::Unreachable));
         }
-        self.trace_frequent(&(7_u8, to, &asked), || format!("{to} gets {}", asked.caller));
+        self.trace_frequent_event(&(7_u8, to, &asked), || format!("{to} gets {}", asked.caller));
         let service = self.service(to);
         service.inbox.push_back(asked);
         if service.inbox.len() > 1 {
@@ -203,7 +205,7 @@ impl<W: Workload> Simulation<W> {
                     self.report.forwarded += 1;
                     caller.via = Some((id, self.cluster.members[&id].lives));
                     let request = Request::Write { command, repeatable: true };
-                    self.send_traffic(Traffic::Forward(
+                    self.send_client_message(Traffic::Forward(
                         id,
                         leader,
                         ClientRequest { caller, request },
@@ -218,7 +220,9 @@ impl<W: Workload> Simulation<W> {
     }
 
     fn track_proposal(&mut self, id: NodeId, position: LogPosition, caller: Caller) {
-        self.trace_frequent(&(8_u8, id, position), || format!("{id} takes {caller} as {position}"));
+        self.trace_frequent_event(&(8_u8, id, position), || {
+            format!("{id} takes {caller} as {position}")
+        });
         self.history.record_proposal(position, caller.operation);
         let age = self.cluster.now.since(caller.began);
         assert!(age <= RETRY_MAX, "{caller} is proposed too late");
@@ -253,7 +257,7 @@ impl<W: Workload> Simulation<W> {
                     self.inject_at_fault_point(id, Moment::ReadRoundOpen);
                 }
             }
-            Err(why) => self.respond(id, caller, Answer::Refused(read_refusal(why))),
+            Err(why) => self.respond(id, caller, Answer::Refused(to_client_refusal(why))),
         }
     }
 
@@ -266,8 +270,10 @@ impl<W: Workload> Simulation<W> {
     /// Sends an answer back on the path of the request.
     fn respond(&mut self, id: NodeId, caller: Caller, answer: Answer) {
         match caller.via {
-            Some((via, life)) => self.send_traffic(Traffic::Relay(id, via, life, caller, answer)),
-            None => self.send_traffic(Traffic::Answer(caller, answer)),
+            Some((via, life)) => {
+                self.send_client_message(Traffic::Relay(id, via, life, caller, answer));
+            }
+            None => self.send_client_message(Traffic::Answer(caller, answer)),
         }
     }
 
@@ -296,7 +302,7 @@ impl<W: Workload> Simulation<W> {
                 Ok(index) => {
                     self.service(id).waiting.entry(index).or_default().push((caller, query));
                 }
-                Err(why) => answers.push((caller, Answer::Refused(read_refusal(why)))),
+                Err(why) => answers.push((caller, Answer::Refused(to_client_refusal(why)))),
             }
         }
         for (caller, answer) in answers {
@@ -340,7 +346,7 @@ impl<W: Workload> Simulation<W> {
     }
 }
 
-fn read_refusal(why: ReadRefused) -> Refusal {
+fn to_client_refusal(why: ReadRefused) -> Refusal {
     match why {
         ReadRefused::Busy => Refusal::Busy,
         ReadRefused::NotReached { .. } => Refusal::NotReached,

@@ -36,7 +36,7 @@ impl Trace {
     }
 
     /// Records a rare event: its line is part of the digest.
-    pub(super) fn record(&mut self, now: Instant, line: impl FnOnce() -> String) {
+    pub(super) fn record_event(&mut self, now: Instant, line: impl FnOnce() -> String) {
         let line = line();
         self.digest.write(line.as_bytes());
         self.digest.write_u64(now.as_nanos());
@@ -45,7 +45,7 @@ impl Trace {
 
     /// Records a common event: its data goes into the digest, and it gets a line only if there is a
     /// listener.
-    pub(super) fn record_frequent<T: Hash, L: Display>(
+    pub(super) fn record_frequent_event<T: Hash, L: Display>(
         &mut self,
         now: Instant,
         what: &T,
@@ -124,7 +124,7 @@ mod tests {
     use crate::cluster::n;
 
     #[test]
-    fn trace_merges_timers_and_ends_with_failed_event() {
+    fn trace_coalesces_timer_lines_and_names_failing_event() {
         let lines = Rc::new(RefCell::new(Vec::new()));
         let told = Rc::clone(&lines);
         let tell = move |line: String| told.borrow_mut().push(line.trim().to_owned());
@@ -133,7 +133,7 @@ mod tests {
         for id in [1, 2, 1, 1] {
             trace.record_timer(now, n(id));
         }
-        trace.record(now, || "n1 crashes".to_owned());
+        trace.record_event(now, || "n1 crashes".to_owned());
         trace.record_timer(now, n(3));
         trace.begin_event(now, || "n2 applies up to 7".to_owned());
         let broken = quietly(move || {

@@ -11,7 +11,7 @@ use raft_core::{
     NodeId, Payload, RoleKind, SnapshotId, Status, Term,
 };
 
-use super::{STEPS_BETWEEN_AUDITS, Spec, SpecResult, Violation, counts_for_member, require};
+use super::{STEPS_BETWEEN_AUDITS, Spec, SpecResult, Violation, matches_member_directory, require};
 use crate::storage::durable::Durable;
 
 /// A node after a step, with its disk as a start would find it after a crash at this moment.
@@ -96,7 +96,7 @@ impl Spec {
     pub fn observe(&mut self, id: NodeId, cause: &Cause, view: View<'_>) {
         self.steps += 1;
         let explained =
-            self.explain_step(id, cause, view).and_then(|()| self.check_state_matches(id, view));
+            self.validate_step(id, cause, view).and_then(|()| self.check_state_matches(id, view));
         if let Err(Violation { action, broken }) = explained {
             panic!(
                 "{action} of {id} has no explanation: {broken}\ncause: {cause:?}\nas far as explained: \
@@ -106,7 +106,7 @@ impl Spec {
         }
     }
 
-    fn explain_step(&mut self, id: NodeId, cause: &Cause, view: View<'_>) -> SpecResult {
+    fn validate_step(&mut self, id: NodeId, cause: &Cause, view: View<'_>) -> SpecResult {
         let after = view.status;
         if let Cause::Receive(envelope) = cause
             && envelope.to == id
@@ -129,25 +129,25 @@ impl Spec {
             "no message has that term",
         )?;
         if after.voted_for != self.server(id).voted_for {
-            self.explain_vote(id, cause, after)?;
+            self.validate_vote(id, cause, after)?;
         }
-        self.explain_role(id, cause, view)?;
+        self.validate_role_change(id, cause, view)?;
         if after.role == RoleKind::Leader {
-            self.explain_commit(id, cause, view)?;
-            self.explain_appended(id, cause, view)?;
+            self.validate_commit(id, cause, view)?;
+            self.validate_leader_append(id, cause, view)?;
         } else {
-            self.explain_received(id, cause, view)?;
-            self.explain_commit(id, cause, view)?;
+            self.validate_follower_log_change(id, cause, view)?;
+            self.validate_commit(id, cause, view)?;
         }
         self.learn_cluster_id(id, view.node.cluster_id())?;
-        self.explain_disk(id, view)
+        self.validate_durability_and_compaction(id, view)
     }
 
     /// Notes the votes and acknowledgements in a message of the current term.
     fn record_reply(&mut self, id: NodeId, envelope: &Envelope) {
         let directory = self.identities.get(&envelope.from).and_then(|(directory, _)| *directory);
         let server = self.server(id);
-        if !counts_for_member(&server.configuration().1, envelope.from, directory) {
+        if !matches_member_directory(&server.configuration().1, envelope.from, directory) {
             return;
         }
         match envelope.message {
@@ -171,7 +171,7 @@ impl Spec {
         }
     }
 
-    fn explain_vote(&mut self, id: NodeId, cause: &Cause, after: &Status) -> SpecResult {
+    fn validate_vote(&mut self, id: NodeId, cause: &Cause, after: &Status) -> SpecResult {
         let Cause::Receive(Envelope { from, term, message, .. }) = cause else {
             return require(false, "HandleRequestVoteRequest", "nobody asked for this vote");
         };
@@ -183,7 +183,7 @@ impl Spec {
         self.handle_request_vote_request(id, *from, *last)
     }
 
-    fn explain_role(&mut self, id: NodeId, cause: &Cause, view: View<'_>) -> SpecResult {
+    fn validate_role_change(&mut self, id: NodeId, cause: &Cause, view: View<'_>) -> SpecResult {
         let after = view.status.role;
         let server = self.server(id);
         if after == RoleKind::PreCandidate && matches!(cause, Cause::Timer) {
@@ -213,7 +213,7 @@ impl Spec {
         }
     }
 
-    fn explain_commit(&mut self, id: NodeId, cause: &Cause, view: View<'_>) -> SpecResult {
+    fn validate_commit(&mut self, id: NodeId, cause: &Cause, view: View<'_>) -> SpecResult {
         let (to, from) = (view.status.commit, self.server(id).commit_index);
         if to == from {
             return Ok(());
@@ -234,7 +234,7 @@ impl Spec {
     }
 
     /// Explains the entries that a leader has appended.
-    fn explain_appended(&mut self, id: NodeId, cause: &Cause, view: View<'_>) -> SpecResult {
+    fn validate_leader_append(&mut self, id: NodeId, cause: &Cause, view: View<'_>) -> SpecResult {
         let last = self.server(id).log.last();
         if last == view.status.last {
             return Ok(());
@@ -248,7 +248,7 @@ impl Spec {
             let gap = Violation { action: "ClientRequest", broken: "a gap in the log" };
             let entry = entry.ok_or(gap)?;
             if let Payload::Membership(next) = &entry.payload {
-                self.explain_members(id, cause, next)?;
+                self.validate_membership_change(id, cause, next)?;
             }
             self.client_request(id, entry, false, asked)?;
         }
@@ -257,7 +257,12 @@ impl Spec {
 
     /// A configuration changes because an operator requested it, because a joint phase ends, or
     /// because a learner has caught up.
-    fn explain_members(&mut self, id: NodeId, cause: &Cause, next: &Membership) -> SpecResult {
+    fn validate_membership_change(
+        &mut self,
+        id: NodeId,
+        cause: &Cause,
+        next: &Membership,
+    ) -> SpecResult {
         let now = self.server(id).configuration().1.clone();
         if now.is_joint() {
             return Ok(()); // `is_valid_transition` checks how a joint phase ends.
@@ -275,7 +280,12 @@ impl Spec {
     }
 
     /// Explains how the log of a node that does not lead has changed.
-    fn explain_received(&mut self, id: NodeId, cause: &Cause, view: View<'_>) -> SpecResult {
+    fn validate_follower_log_change(
+        &mut self,
+        id: NodeId,
+        cause: &Cause,
+        view: View<'_>,
+    ) -> SpecResult {
         let after = view.status;
         if self.server(id).log.last() == after.last {
             return Ok(());
@@ -306,7 +316,7 @@ impl Spec {
     }
 
     /// Explains the durable index and the compaction of a node.
-    fn explain_disk(&mut self, id: NodeId, view: View<'_>) -> SpecResult {
+    fn validate_durability_and_compaction(&mut self, id: NodeId, view: View<'_>) -> SpecResult {
         let after = view.status;
         let server = self.server(id);
         if after.durable != server.durable {

@@ -255,7 +255,7 @@ impl Store {
     /// room.
     fn write_or_requeue(&mut self, batch: Vec<Write>) -> Result<Progress, WalError> {
         let Some(mut batch) = self.write_batch(batch)? else { return Ok(Progress::Done) };
-        let modest = batch.iter().position(is_bulk).unwrap_or_default();
+        let modest = batch.iter().position(has_commands_or_snapshot).unwrap_or_default();
         let rest = batch.split_off(modest);
         rest.into_iter().rev().for_each(|write| self.queue.push_front(Job::Write(write)));
         if batch.is_empty() {
@@ -399,7 +399,7 @@ impl Store {
 
 /// Whether the log counts this write as bulk, which may not use the room that is reserved for
 /// votes.
-fn is_bulk(write: &Write) -> bool {
+fn has_commands_or_snapshot(write: &Write) -> bool {
     let is_command = |entry: &Entry| matches!(entry.payload, Payload::Command(_));
     write.snapshot().is_some() || write.entries().iter().any(is_command)
 }

@@ -75,7 +75,7 @@ fn op(call: u64, input: Request, back: u64, output: Answer) -> Op {
     Operation { client: 1, call, input, returned: Some((back, output)) }
 }
 
-fn pending(call: u64, input: Request) -> Op {
+fn pending_op(call: u64, input: Request) -> Op {
     Operation { client: 2, call, input, returned: None }
 }
 
@@ -84,7 +84,7 @@ fn check_history(history: &[Op]) -> Verdict {
 }
 
 /// The answers that contradict each other.
-fn contradiction(history: &[Op]) -> Vec<usize> {
+fn conflicting_operations(history: &[Op]) -> Vec<usize> {
     match check_history(history) {
         Verdict::Illegal(explanation) => explanation.contradiction,
         other => panic!("{other:?}"),
@@ -111,7 +111,7 @@ fn stale_read_is_illegal() {
     ];
     // The last read is fine. Each of the others is needed: without the answer of the first write it
     // could have been the later one.
-    assert_eq!(contradiction(&history), [0, 1, 2]);
+    assert_eq!(conflicting_operations(&history), [0, 1, 2]);
 }
 
 /// While a write is under way reads may see it or not; but once one has, all later ones must.
@@ -123,16 +123,16 @@ fn non_monotonic_reads_are_illegal() {
     for (first, second) in [(0, 0), (0, 1), (1, 1)] {
         assert_eq!(check_history(&reads(first, second)), Verdict::Linearizable);
     }
-    assert_eq!(contradiction(&reads(1, 0)), [1, 2]);
+    assert_eq!(conflicting_operations(&reads(1, 0)), [1, 2]);
 }
 
 #[test]
 fn lost_update_is_illegal() {
     let history = [op(1, Add(1), 4, Is(1)), op(2, Add(1), 5, Is(1)), op(6, Read, 7, Is(1))];
-    assert_eq!(contradiction(&history), [0, 1]);
+    assert_eq!(conflicting_operations(&history), [0, 1]);
     let history = [op(1, Add(1), 4, Is(1)), op(2, Add(1), 5, Is(2)), op(6, Read, 7, Is(1))];
     // The second answer says that both have happened, whatever was answered to the first one.
-    assert_eq!(contradiction(&history), [1, 2]);
+    assert_eq!(conflicting_operations(&history), [1, 2]);
 }
 
 /// Client and server see one addition, the state has two: the retry was applied again.
@@ -141,25 +141,25 @@ fn retry_applied_twice_is_illegal() {
     let once = [op(1, Add(1), 9, Is(1)), op(10, Read, 11, Is(1))];
     assert_eq!(check_history(&once), Verdict::Linearizable);
     let twice = [op(1, Add(1), 9, Is(1)), op(10, Read, 11, Is(2))];
-    assert_eq!(contradiction(&twice), [1]);
+    assert_eq!(conflicting_operations(&twice), [1]);
     // Also if the client never heard of it: it can have happened once, at most.
-    let pending_once = [pending(1, Add(1)), op(10, Read, 11, Is(1))];
+    let pending_once = [pending_op(1, Add(1)), op(10, Read, 11, Is(1))];
     assert_eq!(check_history(&pending_once), Verdict::Linearizable);
-    let pending_twice = [pending(1, Add(1)), op(10, Read, 11, Is(2))];
-    assert_eq!(contradiction(&pending_twice), [1]);
-    let never = [pending(1, Add(1)), op(10, Read, 11, Is(0)), op(12, Read, 13, Is(0))];
+    let pending_twice = [pending_op(1, Add(1)), op(10, Read, 11, Is(2))];
+    assert_eq!(conflicting_operations(&pending_twice), [1]);
+    let never = [pending_op(1, Add(1)), op(10, Read, 11, Is(0)), op(12, Read, 13, Is(0))];
     assert_eq!(check_history(&never), Verdict::Linearizable);
 }
 
 #[test]
 fn pending_operation_takes_effect_only_after_call() {
-    let late = |from| [op(1, Read, 2, Is(1)), pending(from, Write(1))];
+    let late = |from| [op(1, Read, 2, Is(1)), pending_op(from, Write(1))];
     assert_eq!(check_history(&late(2)), Verdict::Linearizable, "of the same time: at once");
-    assert_eq!(contradiction(&late(3)), [0]);
-    let undone = [op(1, Read, 2, Is(0)), pending(0, Write(1)), op(3, Read, 4, Is(1))];
+    assert_eq!(conflicting_operations(&late(3)), [0]);
+    let undone = [op(1, Read, 2, Is(0)), pending_op(0, Write(1)), op(3, Read, 4, Is(1))];
     assert_eq!(check_history(&undone), Verdict::Linearizable);
-    let back = [op(1, Read, 2, Is(1)), pending(0, Write(1)), op(3, Read, 4, Is(0))];
-    assert_eq!(contradiction(&back), [0, 2]);
+    let back = [op(1, Read, 2, Is(1)), pending_op(0, Write(1)), op(3, Read, 4, Is(0))];
+    assert_eq!(conflicting_operations(&back), [0, 2]);
 }
 
 /// The figure 1 of Herlihy and Wing, told of a number: overlapping, each order is as good.
@@ -171,7 +171,7 @@ fn overlapping_operations_linearize_in_any_order() {
     assert_eq!(check_history(&history(1)), Verdict::Linearizable);
     assert_eq!(check_history(&history(2)), Verdict::Linearizable);
     // One of the two is enough for it.
-    assert_eq!(contradiction(&history(0)), [1, 2]);
+    assert_eq!(conflicting_operations(&history(0)), [1, 2]);
 }
 
 #[test]
@@ -180,7 +180,7 @@ fn explanation_text_lists_conflicting_operations() {
         op(1, Write(3), 2, Done(true)),
         op(3, Write(1), 4, Done(true)),
         op(5, Read, 6, Is(0)),
-        pending(4, Write(2)),
+        pending_op(4, Write(2)),
     ];
     let text = check_history(&history).into_result().unwrap_err();
     let expected = "\

@@ -78,7 +78,7 @@ fn simulate_seeds(crash: Option<fn(&mut Counter)>) {
 }
 
 #[test]
-fn node_machine_adapter_runs_in_simulation() {
+fn production_state_machine_trait_runs_in_simulator() {
     simulate_seeds(None);
 }
 

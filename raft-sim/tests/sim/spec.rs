@@ -31,7 +31,7 @@ impl CheckedNode {
         Self { node: node.expect("an empty disk"), disk, spec }
     }
 
-    fn observe(&mut self, cause: &Cause) {
+    fn check_step_against_spec(&mut self, cause: &Cause) {
         let status = self.node.status();
         let view = View { node: &self.node, status: &status, disk: &self.disk };
         self.spec.observe(n(ID), cause, view);
@@ -49,7 +49,7 @@ impl CheckedNode {
     fn poll(&mut self) -> Output {
         let mut output = Output::default();
         self.node.poll(&mut output);
-        self.observe(&Cause::Poll);
+        self.check_step_against_spec(&Cause::Poll);
         for envelope in &output.messages {
             self.spec.send(envelope, &self.disk);
         }
@@ -61,7 +61,7 @@ impl CheckedNode {
         while let Some(write) = self.poll().write {
             self.disk.write(&write);
             let cause = self.step(Input::Written(write.into_receipt()));
-            self.observe(&cause);
+            self.check_step_against_spec(&cause);
         }
     }
 }
@@ -94,12 +94,12 @@ fn is_leader(id: NodeId, node: &Node) -> bool {
 fn spec_accepts_single_node_election_and_commit() {
     let mut watched = CheckedNode::in_cluster_of(1);
     let cause = watched.step(Input::Timer);
-    watched.observe(&cause);
+    watched.check_step_against_spec(&cause);
     watched.run_until_idle();
     assert!(is_leader(n(ID), &watched.node));
     let command = vec![Bytes::from_static(b"x")];
     watched.node.propose(Instant::default(), Timestamp(0), command).expect("it leads");
-    watched.observe(&Cause::Propose);
+    watched.check_step_against_spec(&Cause::Propose);
     watched.run_until_idle();
     assert_eq!(watched.node.status().commit, LogIndex(2));
 }
@@ -109,11 +109,11 @@ fn spec_accepts_single_node_election_and_commit() {
 fn spec_rejects_leader_without_durable_own_vote() {
     let mut watched = CheckedNode::in_cluster_of(1);
     let cause = watched.step(Input::Timer);
-    watched.observe(&cause);
+    watched.check_step_against_spec(&cause);
     let write = watched.poll().write.expect("a vote");
     // The receipt comes, and the disk has nothing.
     let cause = watched.step(Input::Written(write.into_receipt()));
-    watched.observe(&cause);
+    watched.check_step_against_spec(&cause);
 }
 
 #[test]
@@ -121,11 +121,11 @@ fn spec_rejects_leader_without_durable_own_vote() {
 fn spec_rejects_command_without_proposal() {
     let mut watched = CheckedNode::in_cluster_of(1);
     let cause = watched.step(Input::Timer);
-    watched.observe(&cause);
+    watched.check_step_against_spec(&cause);
     watched.run_until_idle();
     let command = vec![Bytes::from_static(b"x")];
     watched.node.propose(Instant::default(), Timestamp(0), command).expect("it leads");
-    watched.observe(&Cause::Progress);
+    watched.check_step_against_spec(&Cause::Progress);
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn spec_rejects_unrequested_vote() {
     let mut watched = CheckedNode::in_cluster_of(3);
     let _asked = watched.step(Input::Message(vote_request_from(2, 1)));
     let other = vote_request_from(3, 1);
-    watched.observe(&Cause::Receive(other));
+    watched.check_step_against_spec(&Cause::Receive(other));
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn spec_rejects_unrequested_vote() {
 fn spec_rejects_term_increase_without_message() {
     let mut watched = CheckedNode::in_cluster_of(3);
     let _asked = watched.step(Input::Message(vote_request_from(2, 1)));
-    watched.observe(&Cause::Timer);
+    watched.check_step_against_spec(&Cause::Timer);
 }
 
 /// What another node answers to a question of this one.
@@ -159,11 +159,11 @@ fn spec_rejects_counting_stale_pre_vote() {
     let mut watched = CheckedNode::in_cluster_of(3);
     let answers = [1, 2].map(|_| {
         let cause = watched.step(Input::Timer);
-        watched.observe(&cause);
+        watched.check_step_against_spec(&cause);
         grant_vote(&watched.poll())
     });
     let _counted = watched.step(Input::Message(answers[1].clone()));
-    watched.observe(&Cause::Receive(answers[0].clone()));
+    watched.check_step_against_spec(&Cause::Receive(answers[0].clone()));
 }
 
 #[test]
@@ -171,9 +171,9 @@ fn spec_rejects_counting_stale_pre_vote() {
 fn spec_rejects_entries_without_append_message() {
     let mut watched = CheckedNode::in_cluster_of(3);
     let cause = watched.step(Input::Message(vote_request_from(2, 1)));
-    watched.observe(&cause);
+    watched.check_step_against_spec(&cause);
     let _sent = watched.step(Input::Message(append_from(2, 1, 0)));
-    watched.observe(&Cause::Progress);
+    watched.check_step_against_spec(&Cause::Progress);
 }
 
 #[test]
@@ -181,7 +181,7 @@ fn spec_rejects_entries_without_append_message() {
 fn spec_rejects_commit_from_unelected_leader() {
     let mut watched = CheckedNode::in_cluster_of(3);
     let cause = watched.step(Input::Message(append_from(2, 1, 1)));
-    watched.observe(&cause);
+    watched.check_step_against_spec(&cause);
 }
 
 #[test]
@@ -189,10 +189,10 @@ fn spec_rejects_commit_from_unelected_leader() {
 fn spec_rejects_vote_sent_before_durable() {
     let mut watched = CheckedNode::in_cluster_of(3);
     let cause = watched.step(Input::Message(vote_request_from(2, 1)));
-    watched.observe(&cause);
+    watched.check_step_against_spec(&cause);
     let write = watched.poll().write.expect("a vote");
     let cause = watched.step(Input::Written(write.into_receipt()));
-    watched.observe(&cause);
+    watched.check_step_against_spec(&cause);
     watched.poll();
 }
 
@@ -203,7 +203,7 @@ fn spec_rejects_vote_sent_before_durable() {
 fn spec_rejects_restart_that_forgets_sent_vote() {
     let mut watched = CheckedNode::in_cluster_of(3);
     let cause = watched.step(Input::Message(vote_request_from(2, 1)));
-    watched.observe(&cause);
+    watched.check_step_against_spec(&cause);
     watched.run_until_idle();
     watched.disk.hard_state.voted_for = None;
     watched.spec.start(n(ID), &watched.disk);

@@ -45,7 +45,7 @@ impl Workload for WriteWorkload {
 }
 
 #[test]
-fn nondeterministic_machine_is_reported_as_unstable() {
+fn nondeterministic_state_machine_is_detected() {
     let run = |plan: &Plan, watch| simulate(plan, WriteWorkload, watch);
     let outcome = Campaign { stop_at_first: true, ..Campaign::new(1, 100, 2_000) }.run(run, |_| {});
     let failure = outcome.failures.first().expect("no two machines answer the same");
@@ -64,7 +64,7 @@ fn nondeterministic_machine_is_reported_as_unstable() {
 }
 
 #[test]
-fn one_off_failure_is_reported_as_unstable() {
+fn one_off_failure_is_reported_as_nondeterministic() {
     let runs = AtomicU64::new(0);
     let run = |_: &Plan, _: Watch| {
         assert_ne!(runs.fetch_add(1, Ordering::Relaxed), 0, "the first time only");
@@ -78,7 +78,7 @@ fn one_off_failure_is_reported_as_unstable() {
 /// The run fails in the same way while it is shrunk, and in another way when its story is
 /// recorded.
 #[test]
-fn different_failure_under_tracing_is_reported_as_unstable() {
+fn different_failure_on_rerun_is_reported_as_nondeterministic() {
     let runs = AtomicU64::new(0);
     let run = |_: &Plan, mut watch: Watch| {
         if let Some(tell) = &mut watch.lines {

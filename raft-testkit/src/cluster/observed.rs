@@ -45,12 +45,12 @@ impl Records {
 pub(super) struct Journal(Arc<Mutex<Records>>);
 
 impl Journal {
-    pub(super) fn records(&self) -> MutexGuard<'_, Records> {
+    pub(super) fn lock_records(&self) -> MutexGuard<'_, Records> {
         raft_env::sync::lock(&self.0)
     }
 
     fn record_apply(&self, id: NodeId, own: &Record) {
-        let (mut records, position) = (self.records(), own.entry.position);
+        let (mut records, position) = (self.lock_records(), own.entry.position);
         let first = records.commands.entry(position.index).or_insert_with(|| own.clone()).clone();
         if first.entry != own.entry {
             records.record_violation(format!(
@@ -67,7 +67,7 @@ impl Journal {
     }
 
     pub(super) fn record_ack(&self, id: NodeId, command: &Bytes, applied: &Applied) {
-        let (mut records, Applied { position, response }) = (self.records(), applied);
+        let (mut records, Applied { position, response }) = (self.lock_records(), applied);
         records.acknowledged = records.acknowledged.max(position.index);
         let is_same = |it: &Record| {
             (&it.entry.position, &it.entry.command, &it.response) == (position, command, response)
@@ -137,7 +137,7 @@ impl<S: StateMachine> StateMachine for Observed<S> {
             let mut bytes = Vec::new();
             capture.write(&mut bytes).inspect_err(|error| {
                 journal
-                    .records()
+                    .lock_records()
                     .record_violation(format!("{id} cannot write a snapshot: {error}"));
             })?;
             to.write_all(&bytes)

@@ -38,11 +38,11 @@ impl<S: StateMachine> SimCluster<S> {
         view: fn(&S) -> T,
     ) -> Vec<Sample<T>> {
         let (deadline, mut samples) = (self.world.now() + TEST_TIMEOUT, Vec::new());
-        let acknowledged = self.journal.records().acknowledged;
+        let acknowledged = self.journal.lock_records().acknowledged;
         for id in self.members() {
             let sample = loop {
                 self.assert_no_failure();
-                let reading = self.sample(id, Consistency::Linearizable, view);
+                let reading = self.sample_state(id, Consistency::Linearizable, view);
                 if let Some(Some(sample)) = self.world.timeout(TRY_TIME, reading).await {
                     break sample;
                 }
@@ -61,7 +61,7 @@ impl<S: StateMachine> SimCluster<S> {
         samples
     }
 
-    pub(super) async fn sample<T: 'static>(
+    pub(super) async fn sample_state<T: 'static>(
         &self,
         id: NodeId,
         consistency: Consistency,
@@ -83,8 +83,8 @@ impl<S: StateMachine> SimCluster<S> {
     ) {
         self.assert_no_failure();
         samples.sort_by_key(|sample| sample.applied.index);
-        let mut reference = self.new_reference();
-        let mut records = self.journal.records().commands.clone().into_values().peekable();
+        let mut reference = self.new_reference_machine();
+        let mut records = self.journal.lock_records().commands.clone().into_values().peekable();
         for Sample { id, time, applied, view: seen } in samples {
             while let Some(Record { entry, response }) =
                 records.next_if(|it| it.entry.position.index <= applied.index)
@@ -107,16 +107,16 @@ impl<S: StateMachine> SimCluster<S> {
         }
     }
 
-    fn new_reference(&self) -> S {
-        let number = self.journal.records().references;
-        self.journal.records().references += 1;
+    fn new_reference_machine(&self) -> S {
+        let number = self.journal.lock_records().references;
+        self.journal.lock_records().references += 1;
         let id = NodeId::new(u64::MAX - number).expect("it is not zero");
         let disk = Arc::new(SimDisk::new(number));
         self.factory.borrow_mut()(&Boot { id, disk, has_lost_power: false })
     }
 
     pub(super) fn assert_no_failure(&self) {
-        let violation = self.journal.records().violation.clone();
+        let violation = self.journal.lock_records().violation.clone();
         let failure = || self.members().into_iter().find_map(|id| self.failure(id));
         if let Some(failure) = violation.or_else(failure) {
             panic!("{failure}");

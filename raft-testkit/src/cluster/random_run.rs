@@ -39,7 +39,7 @@ impl<S: StateMachine> Client<'_, S> {
     /// If the range is empty.
     #[must_use]
     pub fn random(&self, range: Range<u64>) -> u64 {
-        self.cluster.random(range)
+        self.cluster.random_in(range)
     }
 
     /// Proposes a command.
@@ -90,7 +90,7 @@ impl<S: StateMachine> SimCluster<S> {
         session: impl AsyncFn(&Client<'_, S>),
     ) {
         self.leader().await;
-        let before = self.journal.records().acknowledged;
+        let before = self.journal.lock_records().acknowledged;
         let client = async |id| loop {
             session(&Client { cluster: self, id }).await;
             self.assert_no_failure(); // At once, so that the trace ends with the cause.
@@ -103,7 +103,7 @@ impl<S: StateMachine> SimCluster<S> {
         };
         samples.extend(self.linearizable_samples(view).await);
         self.compare_with_reference(samples, view);
-        assert!(self.journal.records().acknowledged > before, "no command was acknowledged");
+        assert!(self.journal.lock_records().acknowledged > before, "no command was acknowledged");
     }
 
     /// Returns the states that it has seen. Ends with a healed cluster.
@@ -113,10 +113,10 @@ impl<S: StateMachine> SimCluster<S> {
             self.leader().await;
             self.sleep_ms(100..400).await;
             for id in self.members() {
-                let reading = self.sample(id, Consistency::Stale, view);
+                let reading = self.sample_state(id, Consistency::Stale, view);
                 samples.extend(self.world.timeout(CLIENT_TIMEOUT, reading).await.flatten());
             }
-            for _ in 0..self.random(1..4) {
+            for _ in 0..self.random_in(1..4) {
                 self.inject_fault().await;
                 self.sleep_ms(1..500).await;
             }
@@ -127,10 +127,10 @@ impl<S: StateMachine> SimCluster<S> {
 
     async fn inject_fault(&self) {
         self.assert_no_failure(); // A restart would clear it.
-        let leader = self.find_leader().filter(|_| self.random(0..4) == 0);
+        let leader = self.find_leader().filter(|_| self.random_in(0..4) == 0);
         let id = leader.unwrap_or_else(|| self.random_member());
         let machine = self.machine(id);
-        match self.random(0..14) {
+        match self.random_in(0..14) {
             0 | 1 => self.crash(id),
             2..5 => {
                 // The log has just begun to rely on a capture or a sync.
@@ -143,7 +143,7 @@ impl<S: StateMachine> SimCluster<S> {
             5 => self.members().into_iter().for_each(|id| self.crash(id)),
             6 => {
                 tracing::info!("{id} will lose its power while it writes");
-                machine.power_off_after(self.random(0..30) as u32);
+                machine.power_off_after(self.random_in(0..30) as u32);
             }
             7 => self.restart(id),
             8 | 9 => self.isolate(id),
@@ -169,7 +169,7 @@ impl<S: StateMachine> SimCluster<S> {
 
     /// Replaces a random member, in half of all runs.
     async fn replace_member(&self, within: Duration) {
-        if self.random(0..2) == 0 {
+        if self.random_in(0..2) == 0 {
             self.sleep_ms(0..within.as_millis() as u64 / 2 + 1).await;
             let old = self.random_member();
             self.add_member().await;
@@ -177,16 +177,16 @@ impl<S: StateMachine> SimCluster<S> {
         }
     }
 
-    fn random(&self, range: Range<u64>) -> u64 {
+    fn random_in(&self, range: Range<u64>) -> u64 {
         fastrand::Rng::with_seed(self.world.random()).u64(range)
     }
 
     fn random_member(&self) -> NodeId {
         let members = self.members();
-        members[self.random(0..members.len() as u64) as usize]
+        members[self.random_in(0..members.len() as u64) as usize]
     }
 
     async fn sleep_ms(&self, range: Range<u64>) {
-        self.world.sleep(Duration::from_millis(self.random(range))).await;
+        self.world.sleep(Duration::from_millis(self.random_in(range))).await;
     }
 }

@@ -24,11 +24,11 @@ fn is_degraded(cluster: &Cluster, number: usize) -> bool {
 
 /// A cluster that was stopped after some commands.
 fn stopped_cluster(commands: u64) -> Cluster {
-    let mut cluster = Cluster::started(3);
+    let mut cluster = Cluster::start_new(3);
     for _ in 0..commands {
         cluster.propose(1, 1).expect("nothing is broken");
     }
-    cluster.agreed_state();
+    cluster.wait_for_convergence();
     for number in 1..=3 {
         cluster.kill(number);
     }
@@ -45,14 +45,14 @@ fn node_with_corrupt_log_is_degraded_until_repaired() {
         cluster.start(1);
         cluster.start(3);
         wait_until("the damaged node to be whole", || !is_degraded(&cluster, 2));
-        assert_eq!(cluster.agreed_state(), (40, 40));
+        assert_eq!(cluster.wait_for_convergence(), (40, 40));
         // The node is a normal member again, even after another restart.
         cluster.kill(2);
         cluster.start(2);
         assert!(!is_degraded(&cluster, 2));
         cluster.kill(if cluster.leader() == 1 { 1 } else { 3 });
         cluster.propose(2, 1).expect("two of three are a majority");
-        assert_eq!(cluster.agreed_state(), (41, 41));
+        assert_eq!(cluster.wait_for_convergence(), (41, 41));
     });
 }
 
@@ -73,14 +73,14 @@ fn two_corrupt_nodes_of_three_elect_intact_node() {
         cluster.start(2);
         assert_eq!(cluster.leader(), 2, "nobody else has what was acknowledged");
         wait_until("both to be whole", || !is_degraded(&cluster, 1) && !is_degraded(&cluster, 3));
-        assert_eq!(cluster.agreed_state(), (40, 40));
+        assert_eq!(cluster.wait_for_convergence(), (40, 40));
     });
 }
 
 #[test]
 fn follower_with_missing_log_does_not_count_for_quorum() {
     simulate(|| {
-        let mut cluster = Cluster::started(3);
+        let mut cluster = Cluster::start_new(3);
         cluster.propose(1, 5).unwrap();
         cluster.kill(cluster.follower());
         let (leader, follower) = (cluster.leader_node(), cluster.follower());
@@ -119,7 +119,7 @@ fn leader_with_full_disk_hands_over_and_later_catches_up() {
         wait_until("room", || full.status().log.space == Space::Ample);
         let sum = full.propose(0).expect("it has room");
         assert!((acknowledged..=acknowledged + unsure).contains(&sum), "{sum}");
-        assert_eq!(cluster.agreed_state().0, sum);
+        assert_eq!(cluster.wait_for_convergence().0, sum);
     });
 }
 

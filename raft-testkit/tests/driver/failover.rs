@@ -21,7 +21,7 @@ fn leader_process_exit_triggers_election_before_timeout() {
         }
         assert_eq!((cluster.leader(), cluster.propose(2, 1)), (1, Ok(1)));
         // Either of the other nodes can win an election now.
-        assert_eq!(cluster.agreed_state(), (1, 1));
+        assert_eq!(cluster.wait_for_convergence(), (1, 1));
         let killed = world().now();
         cluster.kill(1);
         cluster.leader();
@@ -51,7 +51,7 @@ fn node_without_quorum_serves_only_stale_reads() {
 #[test]
 fn leader_without_quorum_fails_reads_and_writes() {
     simulate(|| {
-        let mut cluster = Cluster::started(3);
+        let mut cluster = Cluster::start_new(3);
         let leader = cluster.leader();
         cluster.propose(leader, 1).expect("nothing is broken");
         for number in cluster.running_nodes() {
@@ -71,7 +71,7 @@ fn leader_without_quorum_fails_reads_and_writes() {
 #[test]
 fn unsent_proposal_at_follower_reaches_new_leader() {
     simulate(|| {
-        let mut cluster = Cluster::started(3);
+        let mut cluster = Cluster::start_new(3);
         let leader = cluster.leader();
         let follower = cluster.follower();
         cluster.propose(follower, 1).expect("the way to the leader is open");
@@ -93,7 +93,7 @@ fn unsent_proposal_at_follower_reaches_new_leader() {
 #[test]
 fn leader_status_shows_peer_connectivity_and_progress() {
     simulate(|| {
-        let mut cluster = Cluster::started(3);
+        let mut cluster = Cluster::start_new(3);
         let leader = cluster.leader();
         cluster.propose(leader, 1).expect("nothing is broken");
         // A published status is slightly old, so the answer may arrive first.

@@ -30,7 +30,7 @@ impl Hosts {
         self.running.insert(number, (host, groups));
     }
 
-    fn take(&mut self, number: usize) -> RunningHost {
+    fn take_host(&mut self, number: usize) -> RunningHost {
         self.running.remove(&number).expect("it runs").0
     }
 
@@ -57,7 +57,7 @@ impl Hosts {
         tasks.into_iter().for_each(block_on);
     }
 
-    fn add(&self, number: usize, group: usize, addend: u64) -> u64 {
+    fn propose_add(&self, number: usize, group: usize, addend: u64) -> u64 {
         self.group(number, group).propose(addend).expect("it is written")
     }
 
@@ -121,30 +121,30 @@ fn both_groups_survive_node_restarts_and_crashes() {
         cluster.set_leaders([1, 2]);
         cluster.write_to_both(4, 25);
         for number in [3, 1] {
-            cluster.take(number).stop();
-            assert_eq!(cluster.add(2, 0, 1), if number == 3 { 101 } else { 102 });
+            cluster.take_host(number).stop();
+            assert_eq!(cluster.propose_add(2, 0, 1), if number == 3 { 101 } else { 102 });
             cluster.restart(number);
         }
         assert_eq!(cluster.sums(), [102, 100]);
 
         // Kills the leader of both groups.
         cluster.set_leaders([2, 2]);
-        cluster.take(2).kill();
-        assert_eq!([cluster.add(1, 0, 3), cluster.add(3, 1, 5)], [105, 105]);
+        cluster.take_host(2).kill();
+        assert_eq!([cluster.propose_add(1, 0, 3), cluster.propose_add(3, 1, 5)], [105, 105]);
         cluster.restart(2);
         assert_eq!(cluster.sums(), [105, 105]);
 
         // Kills all nodes at once.
         for number in 1..=3 {
-            cluster.take(number).kill();
+            cluster.take_host(number).kill();
         }
         (1..=3).for_each(|number| cluster.restart(number));
-        assert_eq!([cluster.add(2, 0, 1), cluster.add(2, 1, 1)], [106, 106]);
+        assert_eq!([cluster.propose_add(2, 0, 1), cluster.propose_add(2, 1, 1)], [106, 106]);
     });
 }
 
 #[test]
-fn group_on_one_host_starts_once_and_disturbs_no_other() {
+fn group_starts_and_stops_independently_of_others() {
     simulate(|| {
         let cluster = Hosts::start();
         let (first, _) = &cluster.running[&1];
@@ -161,7 +161,7 @@ fn group_on_one_host_starts_once_and_disturbs_no_other() {
         // A group can be stopped alone and started again.
         lonely.shutdown();
         first.start_group(9);
-        assert_eq!(cluster.add(1, 0, 1), 61);
+        assert_eq!(cluster.propose_add(1, 0, 1), 61);
     });
 }
 
@@ -178,7 +178,7 @@ fn stuck_group_does_not_starve_forwarding_of_others() {
         // Once a proposal is refused, the group has used its whole share.
         assert_eq!(waiting.pop().map(block_on), Some(Err(NotApplied::Busy.into())));
         for _ in 0..20 {
-            cluster.add(1, 0, 1);
+            cluster.propose_add(1, 0, 1);
         }
         drop(block_apply);
         for error in waiting.into_iter().map(block_on).filter_map(Result::err) {

@@ -15,7 +15,7 @@ const SOON: Duration = Duration::from_secs(5);
 /// Runs `during` with the leader, a follower, and a node that cannot restore its snapshot before
 /// `during` returns.
 fn with_restoring_node(during: impl FnOnce(&mut Cluster, [usize; 3])) -> Cluster {
-    let mut cluster = Cluster::compacting(3).start_all();
+    let mut cluster = Cluster::with_frequent_snapshots(3).start_all();
     cluster.node(1).increment(100);
     let loading = cluster.follower();
     cluster.kill(loading);
@@ -51,7 +51,7 @@ fn transfer_to_restoring_node_is_refused_until_restored() {
         let (at, loaded) = (cluster.leader(), cluster.follower());
         let leads = cluster.node(at).transfer_leadership(id(loaded));
         assert_eq!(leads, Ok(id(loaded)));
-        assert_eq!(cluster.agreed_state(), (1_101, 1_101));
+        assert_eq!(cluster.wait_for_convergence(), (1_101, 1_101));
     });
 }
 
@@ -69,7 +69,7 @@ fn failover_prefers_ready_node_over_restoring_one() {
                 assert!(world().now() - ended < SOON);
                 assert_eq!(cluster.leader(), ready);
             });
-            assert_eq!(cluster.agreed_state(), (1_101, 1_101));
+            assert_eq!(cluster.wait_for_convergence(), (1_101, 1_101));
         });
     }
 }

@@ -14,7 +14,7 @@ use crate::harness::{
 
 /// A cluster of three, and the configuration of a fourth node that can join it.
 fn cluster_with_joiner() -> Cluster {
-    let mut cluster = Cluster::started(3);
+    let mut cluster = Cluster::start_new(3);
     cluster.add_joining(4);
     cluster
 }
@@ -53,7 +53,7 @@ fn add_promote_and_remove_are_effective_and_idempotent() {
         // Two of three voters are needed, so the new node must vote and store entries.
         cluster.kill(2);
         assert_eq!(cluster.propose(4, 1), Ok(101));
-        assert_eq!(cluster.agreed_state(), (101, 101));
+        assert_eq!(cluster.wait_for_convergence(), (101, 101));
     });
 }
 
@@ -129,7 +129,7 @@ fn follower_forwards_admin_requests_to_leader() {
 #[test]
 fn follower_returns_refusal_reason_of_leader() {
     simulate(|| {
-        let cluster = Cluster::started(3);
+        let cluster = Cluster::start_new(3);
         cluster.propose(1, 1).expect("nothing is broken");
         let soon = Duration::from_millis(300);
         for number in [cluster.leader(), cluster.follower()] {
@@ -177,7 +177,7 @@ fn lagging_learner_is_not_promoted() {
 #[test]
 fn leadership_transfer_elects_requested_target() {
     simulate(|| {
-        let cluster = Cluster::started(3);
+        let cluster = Cluster::start_new(3);
         cluster.propose(1, 1).expect("nothing is broken");
         let to = cluster.follower();
         let leads = cluster.leader_node().transfer_leadership(id(to));
@@ -192,11 +192,11 @@ fn leadership_transfer_elects_requested_target() {
 #[test]
 fn requested_snapshot_is_taken_and_used_at_restart() {
     simulate(|| {
-        let mut cluster = Cluster::started(3);
+        let mut cluster = Cluster::start_new(3);
         for _ in 0..10 {
             cluster.propose(1, 1).expect("nothing is broken");
         }
-        cluster.agreed_state();
+        cluster.wait_for_convergence();
         let handle = cluster.node(2);
         let snapshot = handle
             .call(async |node, timeout| node.snapshot(timeout).await)
@@ -215,7 +215,7 @@ fn requested_snapshot_is_taken_and_used_at_restart() {
 #[test]
 fn wiped_voter_is_refused_until_removed_and_added() {
     simulate(|| {
-        let mut cluster = Cluster::started(3);
+        let mut cluster = Cluster::start_new(3);
         cluster.propose(1, 1).expect("nothing is broken");
         cluster.wait_for_cluster_id();
         let wiped = cluster.follower();
@@ -234,14 +234,14 @@ fn wiped_voter_is_refused_until_removed_and_added() {
         at.add_member(number, &there).expect("it is added");
         at.promote(number).expect("it is promoted");
         assert_eq!(cluster.propose(wiped, 1), Ok(2));
-        assert_eq!(cluster.agreed_state(), (2, 2));
+        assert_eq!(cluster.wait_for_convergence(), (2, 2));
     });
 }
 
 #[test]
 fn removed_node_fails_requests_immediately() {
     simulate(|| {
-        let mut cluster = Cluster::started(3);
+        let mut cluster = Cluster::start_new(3);
         cluster.propose(1, 1).expect("nothing is broken");
         let remove = |cluster: &Cluster, gone| {
             cluster.leader_node().remove_member(id(gone)).expect("it is removed");
@@ -280,9 +280,9 @@ fn assert_not_a_member(cluster: &Cluster, number: usize) {
 
 /// The service takes writes without a cluster id only during an upgrade.
 #[test]
-fn new_cluster_without_id_awaits_no_upgrade() {
+fn new_cluster_never_reports_pending_upgrade() {
     simulate(|| {
-        let cluster = Cluster::started(3);
+        let cluster = Cluster::start_new(3);
         let mut has_led_without_id = false;
         wait_until("the cluster's id", || {
             let all: Vec<_> = (1..=3).map(|number| cluster.node(number).status()).collect();
@@ -297,7 +297,7 @@ fn new_cluster_without_id_awaits_no_upgrade() {
 
 /// A voter whose directory the log does not name never votes.
 #[test]
-fn promotion_by_next_leader_records_learner_directory() {
+fn promotion_after_leader_change_records_directory_id() {
     simulate(|| {
         let slow = |it: &mut NodeConfig| it.election_timeout = Duration::from_secs(2);
         let mut cluster = Cluster::new(3).with_config(slow).start_all();
@@ -320,7 +320,7 @@ fn promotion_by_next_leader_records_learner_directory() {
 }
 
 #[test]
-fn stale_conditional_removal_is_refused() {
+fn removal_with_stale_membership_index_is_refused() {
     simulate(|| {
         let cluster = cluster_with_learner();
         cluster.leader_node().promote(id(4)).expect("it is promoted");

@@ -26,14 +26,14 @@ fn black_hole_peer_does_not_delay_cluster() {
         assert!(!link.connected && link.dropped > 0, "{link:?}");
         cluster.machine(3).kill();
         cluster.start(3);
-        assert_eq!(cluster.agreed_state(), (200, 200));
+        assert_eq!(cluster.wait_for_convergence(), (200, 200));
     });
 }
 
 #[test]
 fn half_open_connection_is_detected_and_replaced() {
     simulate(|| {
-        let cluster = Cluster::started(3);
+        let cluster = Cluster::start_new(3);
         cluster.propose(1, 1).expect("nothing is broken");
         let is_connected = |cluster: &Cluster, number: usize| {
             let links = cluster.node(number).status().peers;
@@ -48,7 +48,7 @@ fn half_open_connection_is_detected_and_replaced() {
         assert_eq!(cluster.propose(1, 1), Ok(2), "two are a majority");
         world().heal();
         wait_until("new links", || is_connected(&cluster, 1) && is_connected(&cluster, 2));
-        assert_eq!(cluster.agreed_state(), (2, 2));
+        assert_eq!(cluster.wait_for_convergence(), (2, 2));
     });
 }
 
@@ -58,7 +58,7 @@ fn half_open_connection_is_detected_and_replaced() {
 #[test]
 fn overwritten_proposal_is_answered_as_not_applied() {
     simulate(|| {
-        let cluster = Cluster::started(3);
+        let cluster = Cluster::start_new(3);
         assert_eq!(cluster.propose(1, 1), Ok(1));
         let old = cluster.leader();
         cluster.isolate(old);
@@ -69,7 +69,7 @@ fn overwritten_proposal_is_answered_as_not_applied() {
         }
         world().heal();
         assert_eq!(block_on(waiting).err(), Some(NotApplied::Superseded.into()));
-        assert_eq!(cluster.agreed_state(), (301, 4));
+        assert_eq!(cluster.wait_for_convergence(), (301, 4));
     });
 }
 
@@ -78,7 +78,7 @@ fn overwritten_proposal_is_answered_as_not_applied() {
 #[test]
 fn forwarded_proposal_on_broken_link_has_unknown_outcome() {
     simulate(|| {
-        let cluster = Cluster::started(3);
+        let cluster = Cluster::start_new(3);
         let leader = cluster.leader();
         let follower = cluster.follower();
         assert_eq!(cluster.propose(follower, 1), Ok(1), "the way to the leader is open");
@@ -86,7 +86,7 @@ fn forwarded_proposal_on_broken_link_has_unknown_outcome() {
         let outcome = cluster.propose(follower, 10);
         assert_eq!(outcome, Err(Unknown::ConnectionLost.into()));
         world().heal();
-        assert_eq!(cluster.agreed_state(), (11, 2), "it was applied, once");
+        assert_eq!(cluster.wait_for_convergence(), (11, 2), "it was applied, once");
     });
 }
 

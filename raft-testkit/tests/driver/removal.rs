@@ -8,9 +8,9 @@ use crate::harness::{Cluster, id, simulate, wait_until, world};
 /// request is in the minority; the majority does not know of the request, and elects the node that
 /// was to be removed. Then the partition ends.
 #[test]
-fn member_with_uncommitted_removal_can_lead_all_nodes() {
+fn uncommitted_removal_does_not_stop_member_from_leading() {
     simulate(|| {
-        let mut cluster = Cluster::started(3);
+        let mut cluster = Cluster::start_new(3);
         cluster.propose(1, 1).expect("nothing is broken");
         cluster.wait_for_cluster_id();
         let (old, removed) = (cluster.leader(), cluster.follower());

@@ -78,11 +78,11 @@ fn copy_disk(from: &Machine, to: &Machine) {
 }
 
 /// A cluster with the sum 10 that has grown from one node to three.
-fn grown_cluster() -> Cluster {
-    let mut cluster = Cluster::started(1);
+fn cluster_grown_from_one_node() -> Cluster {
+    let mut cluster = Cluster::start_new(1);
     cluster.node(1).increment(10);
     join_new_voter(&mut cluster, 2);
     join_new_voter(&mut cluster, 3);
-    cluster.agreed_state();
+    cluster.wait_for_convergence();
     cluster
 }

@@ -9,7 +9,7 @@ use crate::harness::{Cluster, block_on, number_command, simulate, wait_until, wo
 #[test]
 fn idle_shutdown_is_immediate() {
     simulate(|| {
-        let node = Cluster::started(1).node(1);
+        let node = Cluster::start_new(1).node(1);
         assert_eq!(node.propose(1), Ok(1));
         let begin = world().now();
         node.shutdown();

@@ -16,7 +16,7 @@ fn term(cluster: &Cluster, number: usize) -> Term {
 #[test]
 fn leader_losing_large_packets_steps_down_and_reports_links() {
     simulate(|| {
-        let cluster = Cluster::started(3);
+        let cluster = Cluster::start_new(3);
         assert_eq!(cluster.propose(1, 1), Ok(1));
         let old = cluster.leader();
         cluster.set_links(Link::with_mtu(1450), |from, _| from == old);
@@ -55,7 +55,7 @@ fn leader_with_alternating_link_stalls_steps_down() {
 #[test]
 fn stalled_leader_without_successor_stays_and_reports_stall() {
     simulate(|| {
-        let mut cluster = Cluster::started(3);
+        let mut cluster = Cluster::start_new(3);
         assert_eq!(cluster.propose(1, 1), Ok(1));
         let leader = cluster.leader();
         cluster.kill(cluster.follower());
@@ -73,7 +73,7 @@ fn stalled_leader_without_successor_stays_and_reports_stall() {
 #[test]
 fn slow_entry_on_throttled_links_causes_no_election() {
     simulate(|| {
-        let cluster = Cluster::started(3);
+        let cluster = Cluster::start_new(3);
         assert_eq!(cluster.propose(1, 1), Ok(1));
         let leader = cluster.leader();
         let before = term(&cluster, leader);
@@ -87,7 +87,7 @@ fn slow_entry_on_throttled_links_causes_no_election() {
 #[test]
 fn leader_with_hung_state_machine_transfers_leadership() {
     simulate(|| {
-        let cluster = Cluster::started(3);
+        let cluster = Cluster::start_new(3);
         assert_eq!(cluster.propose(1, 1), Ok(1));
         let old = cluster.leader();
         let handle = cluster.node(old);
@@ -101,16 +101,16 @@ fn leader_with_hung_state_machine_transfers_leadership() {
             (Some(Stall::Apply), Some(id(new)))
         );
         drop(blocks_apply);
-        assert_eq!(cluster.agreed_state(), (111, 3));
+        assert_eq!(cluster.wait_for_convergence(), (111, 3));
     });
 }
 
 #[test]
 fn slow_apply_on_all_nodes_is_reported_without_election() {
     simulate(|| {
-        let cluster = Cluster::started(3);
+        let cluster = Cluster::start_new(3);
         assert_eq!(cluster.propose(1, 1), Ok(1));
-        assert_eq!(cluster.agreed_state(), (1, 1));
+        assert_eq!(cluster.wait_for_convergence(), (1, 1));
         let leader = cluster.leader();
         let before = term(&cluster, leader);
         let handles = [1, 2, 3].map(|number| cluster.node(number));
@@ -121,7 +121,7 @@ fn slow_apply_on_all_nodes_is_reported_without_election() {
             wait_until("the stall", || handle.status().stall == Some(Stall::Apply));
         }
         drop(block_apply);
-        assert_eq!(cluster.agreed_state(), (11, 2));
+        assert_eq!(cluster.wait_for_convergence(), (11, 2));
         assert_eq!(term(&cluster, leader), before);
     });
 }
@@ -130,7 +130,7 @@ fn slow_apply_on_all_nodes_is_reported_without_election() {
 #[test]
 fn stalled_leader_reaching_one_follower_steps_down() {
     simulate(|| {
-        let cluster = Cluster::started(3);
+        let cluster = Cluster::start_new(3);
         assert_eq!(cluster.propose(1, 1), Ok(1));
         let (old, unheard) = (cluster.leader(), cluster.follower());
         cluster.set_links(Link::with_mtu(1450), |from, _| from == old);

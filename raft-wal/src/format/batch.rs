@@ -35,7 +35,7 @@ const AT_TRAILER_OUTCOME: usize = 16;
 const AT_TRAILER_CHAIN: usize = TRAILER_BYTES - 4;
 
 /// The length of a batch whose records take this many bytes.
-pub(crate) const fn batch_bytes(records: u64) -> u64 {
+pub(crate) const fn batch_encoded_len(records: u64) -> u64 {
     round_up((BATCH_HEADER_BYTES + TRAILER_BYTES) as u64 + records, SECTOR_BYTES)
 }
 
@@ -108,50 +108,50 @@ impl<'b> Encoder<'b> {
         Self { out, frame, records: 0 }
     }
 
-    fn next_record(&mut self) -> (&mut Vec<u8>, ChecksumSeed, u64) {
+    fn begin_record(&mut self) -> (&mut Vec<u8>, ChecksumSeed, u64) {
         self.records += 1;
         let offset = self.frame.offset + self.out.len() as u64;
         (&mut *self.out, self.frame.record_seed(), offset)
     }
 
-    pub(crate) fn hard_state(&mut self, group: GroupId, state: HardState) {
-        let (out, salting, offset) = self.next_record();
+    pub(crate) fn put_hard_state(&mut self, group: GroupId, state: HardState) {
+        let (out, salting, offset) = self.begin_record();
         record::put_hard_state(out, salting, offset, group, state);
     }
 
-    pub(crate) fn truncate(&mut self, group: GroupId, from: LogIndex) {
-        let (out, salting, offset) = self.next_record();
+    pub(crate) fn put_truncate(&mut self, group: GroupId, from: LogIndex) {
+        let (out, salting, offset) = self.begin_record();
         record::put_truncate(out, salting, offset, group, from);
     }
 
-    pub(crate) fn entry(&mut self, group: GroupId, entry: &Entry) {
-        let (out, salting, offset) = self.next_record();
+    pub(crate) fn put_entry(&mut self, group: GroupId, entry: &Entry) {
+        let (out, salting, offset) = self.begin_record();
         record::put_entry(out, salting, offset, group, entry);
     }
 
-    pub(crate) fn seal(&mut self, group: GroupId, next: u64) {
-        let (out, salting, offset) = self.next_record();
+    pub(crate) fn put_seal(&mut self, group: GroupId, next: u64) {
+        let (out, salting, offset) = self.begin_record();
         record::put_seal(out, salting, offset, group, next);
     }
 
-    pub(crate) fn reset(&mut self, group: GroupId, base: &LogBase) {
-        let (out, salting, offset) = self.next_record();
-        record::put_reset(out, salting, offset, group, base);
+    pub(crate) fn put_snapshot_reset(&mut self, group: GroupId, base: &LogBase) {
+        let (out, salting, offset) = self.begin_record();
+        record::put_snapshot_reset_record(out, salting, offset, group, base);
     }
 
-    pub(crate) fn compacted(&mut self, group: GroupId, base: &LogBase) {
-        let (out, salting, offset) = self.next_record();
-        record::put_compacted(out, salting, offset, group, base);
+    pub(crate) fn put_compaction(&mut self, group: GroupId, base: &LogBase) {
+        let (out, salting, offset) = self.begin_record();
+        record::put_compaction_record(out, salting, offset, group, base);
     }
 
-    pub(crate) fn record(&mut self, group: GroupId, record: &Record) {
+    pub(crate) fn put_record(&mut self, group: GroupId, record: &Record) {
         match record {
-            Record::Reset(base) => self.reset(group, base),
-            Record::Compacted(base) => self.compacted(group, base),
-            Record::HardState(state) => self.hard_state(group, *state),
-            Record::Truncate(from) => self.truncate(group, *from),
-            Record::Entry(entry) => self.entry(group, entry),
-            Record::Seal(next) => self.seal(group, *next),
+            Record::Reset(base) => self.put_snapshot_reset(group, base),
+            Record::Compacted(base) => self.put_compaction(group, base),
+            Record::HardState(state) => self.put_hard_state(group, *state),
+            Record::Truncate(from) => self.put_truncate(group, *from),
+            Record::Entry(entry) => self.put_entry(group, entry),
+            Record::Seal(next) => self.put_seal(group, *next),
         }
     }
 
@@ -254,12 +254,13 @@ impl BatchHeader {
     }
 
     /// Whether the lengths in the header agree, as in every batch that was written.
-    pub(crate) fn is_consistent(&self) -> bool {
-        self.length == batch_bytes(self.body) && self.frame.durable_offset <= self.frame.offset
+    pub(crate) fn has_consistent_lengths(&self) -> bool {
+        self.length == batch_encoded_len(self.body)
+            && self.frame.durable_offset <= self.frame.offset
     }
 
     /// The chain value of the batch, if `bytes`, the whole batch, matches it.
-    pub(crate) fn verify(&self, bytes: &[u8]) -> Option<u32> {
+    pub(crate) fn verify_checksum(&self, bytes: &[u8]) -> Option<u32> {
         let end = bytes.len().checked_sub(4)?;
         let chain = crc32c::crc32c_append(self.frame.batch_seed(), &bytes[..end]);
         (u32_at(bytes, end) == chain).then_some(chain)
@@ -312,7 +313,7 @@ mod tests {
     fn patched_header(at: usize, bytes: &[u8]) -> BatchHeader {
         let mut out = Vec::new();
         let mut encoder = Encoder::new(&mut out, FRAME);
-        encoder.truncate(GroupId(0), LogIndex(5));
+        encoder.put_truncate(GroupId(0), LogIndex(5));
         encoder.finish(EndState::default());
         out[at..at + bytes.len()].copy_from_slice(bytes);
         let crc = header_crc(&out, FRAME.salt, FRAME.offset);
@@ -323,17 +324,17 @@ mod tests {
     #[test]
     fn batch_header_needs_consistent_lengths_and_offsets() {
         let of_length =
-            |length: u32| patched_header(AT_LENGTH, &length.to_le_bytes()).is_consistent();
+            |length: u32| patched_header(AT_LENGTH, &length.to_le_bytes()).has_consistent_lengths();
         assert!(of_length(512));
         assert!(![0, 511, 513, 1024, u32::MAX].into_iter().any(of_length));
         // The largest body that fits into one sector with header and trailer.
         let of_body =
-            |body: u32| patched_header(AT_BODY_BYTES, &body.to_le_bytes()).is_consistent();
+            |body: u32| patched_header(AT_BODY_BYTES, &body.to_le_bytes()).has_consistent_lengths();
         assert!([0, 48, 512 - 96 - 56].into_iter().all(of_body));
         assert!(![512 - 96 - 56 + 1, 512, u32::MAX].into_iter().any(of_body));
         // Nothing can be durable before it is written.
         let of_durable =
-            |at: u64| patched_header(AT_DURABLE_OFFSET, &at.to_le_bytes()).is_consistent();
+            |at: u64| patched_header(AT_DURABLE_OFFSET, &at.to_le_bytes()).has_consistent_lengths();
         assert!([0, 2048, FRAME.offset].into_iter().all(of_durable));
         assert!(![FRAME.offset + 1, u64::MAX].into_iter().any(of_durable));
     }

@@ -5,7 +5,7 @@
 
 use raft_core::{HardState, Incarnation, LogBase, LogIndex, LogPosition, NodeId, Term, Timestamp};
 
-use super::record::{decode_membership, encode_membership, membership_bytes};
+use super::record::{decode_membership, encode_membership, membership_encoded_len};
 use super::{
     BLOCK_BYTES, is_supported_version, put_u32, put_u64, round_up, scramble, u32_at, u64_at,
 };
@@ -99,27 +99,27 @@ pub(crate) enum HeaderError {
 
 impl SegmentHeader {
     /// The length of one copy of the header, in whole blocks.
-    fn copy_len(&self) -> u64 {
-        round_up((FIXED_BYTES + membership_bytes(&self.base.membership)) as u64, BLOCK_BYTES)
+    fn single_copy_len(&self) -> u64 {
+        round_up((FIXED_BYTES + membership_encoded_len(&self.base.membership)) as u64, BLOCK_BYTES)
     }
 
     /// The length of both copies: the offset of the first batch.
     pub(crate) fn encoded_len(&self) -> u64 {
-        2 * self.copy_len()
+        2 * self.single_copy_len()
     }
 
     /// The chain value before the first batch. It binds the batches to this header.
-    pub(crate) fn initial_chain(&self) -> u32 {
-        crc32c::crc32c(&self.encode_copy())
+    pub(crate) fn initial_chain_checksum(&self) -> u32 {
+        crc32c::crc32c(&self.encode_single_copy())
     }
 
     /// Encodes both copies.
     pub(crate) fn encode(&self) -> Vec<u8> {
-        self.encode_copy().repeat(2)
+        self.encode_single_copy().repeat(2)
     }
 
-    fn encode_copy(&self) -> Vec<u8> {
-        let length = self.copy_len();
+    fn encode_single_copy(&self) -> Vec<u8> {
+        let length = self.single_copy_len();
         let mut out = vec![0; usize::try_from(length).expect("a membership fits into memory")];
         let LogBase { position, timestamp, membership, membership_index } = &self.base;
         let members = encode_membership(membership);
@@ -156,7 +156,7 @@ impl SegmentHeader {
 
     /// Decodes the header at the start of a segment, and reports whether both copies are intact.
     pub(crate) fn decode(bytes: &[u8]) -> Result<(Self, bool), HeaderError> {
-        let first = match Self::decode_copy(bytes) {
+        let first = match Self::decode_single_copy(bytes) {
             Ok((header, length)) => {
                 let second = bytes.get(length..2 * length);
                 return Ok((header, second == bytes.get(..length)));
@@ -166,7 +166,7 @@ impl SegmentHeader {
         };
         // The length is in the first copy, so try every block as the start of the second.
         for at in (BLOCK_BYTES..bytes.len().min(COPY_LOOKED_FOR_BEFORE)).step_by(BLOCK_BYTES) {
-            match Self::decode_copy(&bytes[at..]) {
+            match Self::decode_single_copy(&bytes[at..]) {
                 Ok((header, length)) if length == at => return Ok((header, false)),
                 Err(version @ HeaderError::Version(_)) => return Err(version),
                 Ok(_) | Err(HeaderError::Invalid(_)) => {}
@@ -175,7 +175,7 @@ impl SegmentHeader {
         Err(HeaderError::Invalid(first))
     }
 
-    fn decode_copy(bytes: &[u8]) -> Result<(Self, usize), HeaderError> {
+    fn decode_single_copy(bytes: &[u8]) -> Result<(Self, usize), HeaderError> {
         use HeaderError::Invalid;
         let fixed = bytes.get(..FIXED_BYTES).ok_or(Invalid("the header is cut off"))?;
         if &fixed[..8] != MAGIC {
@@ -223,24 +223,24 @@ impl SegmentHeader {
                 voted_for: NodeId::new(u64_at(area, AT_VOTED_FOR)),
             },
             base: LogBase {
-                position: position_at(area, AT_BASE_TERM, AT_BASE_INDEX),
+                position: read_log_position(area, AT_BASE_TERM, AT_BASE_INDEX),
                 timestamp: Timestamp(u64_at(area, AT_BASE_TIMESTAMP)),
                 membership: decode_membership(members)?,
                 membership_index: LogIndex(u64_at(area, AT_MEMBERSHIP_INDEX)),
             },
             repairs: LossRecord {
                 incarnation: Incarnation(u64_at(area, AT_LIFE)),
-                lost: position_at(area, AT_LOST_TERM, AT_LOST_INDEX),
+                lost: read_log_position(area, AT_LOST_TERM, AT_LOST_INDEX),
             },
         };
         let sound = header.first_id != 0
             && header.first_id <= header.id
             && header.previous.is_none_or(|previous| previous.id < header.first_id);
-        (sound && header.encode_copy() == area).then_some(header)
+        (sound && header.encode_single_copy() == area).then_some(header)
     }
 }
 
-fn position_at(area: &[u8], term: usize, index: usize) -> LogPosition {
+fn read_log_position(area: &[u8], term: usize, index: usize) -> LogPosition {
     LogPosition::new(Term(u64_at(area, term)), LogIndex(u64_at(area, index)))
 }
 
@@ -261,7 +261,7 @@ mod tests {
     use super::super::{FORMAT_VERSION, SECTOR_BYTES, is_unwritten};
     use super::*;
 
-    fn header(members: u64) -> SegmentHeader {
+    fn header_with_members(members: u64) -> SegmentHeader {
         SegmentHeader {
             version: FORMAT_VERSION,
             salt: 77,
@@ -287,7 +287,7 @@ mod tests {
     #[test]
     fn segment_header_round_trips_with_many_members() {
         for (members, blocks) in [(1, 2), (5, 2), (1000, 6)] {
-            let header = header(members);
+            let header = header_with_members(members);
             let bytes = header.encode();
             assert_eq!(bytes.len() as u64, header.encoded_len());
             assert_eq!(bytes.len(), blocks * BLOCK_BYTES);
@@ -299,7 +299,7 @@ mod tests {
     #[test]
     fn corrupt_header_copy_falls_back_to_other_copy() {
         for members in [3, 1000] {
-            let header = header(members);
+            let header = header_with_members(members);
             let bytes = header.encode();
             for at in (0..bytes.len()).step_by(1 + members as usize / 100) {
                 let mut changed = bytes.clone();
@@ -315,7 +315,7 @@ mod tests {
     /// A valid second copy begins exactly where the first one ends.
     #[test]
     fn misplaced_second_header_copy_is_ignored() {
-        let copy = header(3).encode_copy();
+        let copy = header_with_members(3).encode_single_copy();
         let behind = |blocks: usize| {
             let bytes = [vec![0xA5; blocks * BLOCK_BYTES], copy.clone()].concat();
             SegmentHeader::decode(&bytes).is_ok()
@@ -325,7 +325,7 @@ mod tests {
 
     #[test]
     fn unsupported_header_version_is_reported() {
-        let mut bytes = header(3).encode();
+        let mut bytes = header_with_members(3).encode();
         put_u32(&mut bytes, AT_VERSION, 1);
         let crc = checksum(&bytes[..BLOCK_BYTES]);
         put_u32(&mut bytes, AT_CRC, crc);

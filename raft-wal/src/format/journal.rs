@@ -121,7 +121,7 @@ impl JournalRecord<'_> {
 }
 
 /// The length of a batch with this many bytes of records.
-pub(crate) fn batch_bytes(records: u64) -> u64 {
+pub(crate) fn batch_encoded_len(records: u64) -> u64 {
     round_up(BATCH_HEADER_BYTES as u64 + records, SECTOR_BYTES)
 }
 
@@ -155,7 +155,7 @@ pub(crate) fn encode_batch<'a>(
     let records_bytes = buffer.len() - BATCH_HEADER_BYTES;
     let records_crc =
         crc32c::crc32c_append(checksum_seed(salt, offset, 1), &buffer[BATCH_HEADER_BYTES..]);
-    let bytes = batch_bytes(records_bytes as u64);
+    let bytes = batch_encoded_len(records_bytes as u64);
     let length = |bytes| u32::try_from(bytes).expect("a batch is shorter than a half");
     buffer.resize(usize::try_from(bytes).expect("it is in memory"), 0);
     buffer[..4].copy_from_slice(BATCH_MAGIC);
@@ -259,12 +259,12 @@ mod tests {
     }
 
     #[test]
-    fn journal_batch_decodes_only_intact_at_own_offset() {
+    fn corrupt_or_misplaced_journal_batch_is_rejected() {
         let (salt, offset) = (9, 1536);
         let mut batch = Vec::new();
         encode_batch(&mut batch, salt, offset as u64, RECORDS.into_iter());
         let records = RECORDS.iter().map(JournalRecord::encoded_len).sum();
-        assert_eq!(batch.len() as u64, batch_bytes(records));
+        assert_eq!(batch.len() as u64, batch_encoded_len(records));
         let mut half = vec![0; offset];
         half.extend_from_slice(&batch);
         assert_eq!(decode_batch(&half, salt, offset), Some((RECORDS.to_vec(), half.len())));

@@ -52,7 +52,7 @@ pub enum Record {
 }
 
 /// The length of a record with a payload of this length.
-pub(crate) const fn record_bytes(payload: u64) -> u64 {
+pub(crate) const fn record_encoded_len(payload: u64) -> u64 {
     RECORD_HEADER_BYTES as u64 + round_up(payload, 8)
 }
 
@@ -82,7 +82,7 @@ impl Record {
     }
 
     /// The members, if the record changes them.
-    pub(crate) fn members(&self) -> Option<&Membership> {
+    pub(crate) fn membership_change(&self) -> Option<&Membership> {
         match self {
             Self::Entry(Entry { payload: Payload::Membership(members), .. }) => Some(members),
             Self::Reset(base) => Some(&base.membership),
@@ -93,23 +93,23 @@ impl Record {
     /// The length of the record in a batch.
     pub(crate) fn encoded_len(&self) -> u64 {
         match self {
-            Self::HardState(_) | Self::Seal(_) => record_bytes(8),
-            Self::Truncate(_) => record_bytes(0),
-            Self::Entry(entry) => entry_bytes(entry),
-            Self::Reset(base) | Self::Compacted(base) => base_bytes(base),
+            Self::HardState(_) | Self::Seal(_) => record_encoded_len(8),
+            Self::Truncate(_) => record_encoded_len(0),
+            Self::Entry(entry) => entry_encoded_len(entry),
+            Self::Reset(base) | Self::Compacted(base) => log_base_encoded_len(base),
         }
     }
 }
 
-pub(crate) fn base_bytes(base: &LogBase) -> u64 {
-    record_bytes(8 + membership_bytes(&base.membership) as u64)
+pub(crate) fn log_base_encoded_len(base: &LogBase) -> u64 {
+    record_encoded_len(8 + membership_encoded_len(&base.membership) as u64)
 }
 
-pub(crate) fn entry_bytes(entry: &Entry) -> u64 {
-    record_bytes(match &entry.payload {
+pub(crate) fn entry_encoded_len(entry: &Entry) -> u64 {
+    record_encoded_len(match &entry.payload {
         Payload::Noop => 0,
         Payload::Command(command) => command.len() as u64,
-        Payload::Membership(membership) => membership_bytes(membership) as u64,
+        Payload::Membership(membership) => membership_encoded_len(membership) as u64,
     })
 }
 
@@ -175,28 +175,28 @@ pub(crate) fn put_entry(
 }
 
 /// Appends the record that a snapshot replaced the log.
-pub(crate) fn put_reset(
+pub(crate) fn put_snapshot_reset_record(
     out: &mut Vec<u8>,
     salting: ChecksumSeed,
     offset: u64,
     group: GroupId,
     base: &LogBase,
 ) {
-    put_base(out, salting, offset, group, (KIND_RESET, base));
+    put_log_base_record(out, salting, offset, group, (KIND_RESET, base));
 }
 
 /// Appends the record that the log up to a base is not needed.
-pub(crate) fn put_compacted(
+pub(crate) fn put_compaction_record(
     out: &mut Vec<u8>,
     salting: ChecksumSeed,
     offset: u64,
     group: GroupId,
     base: &LogBase,
 ) {
-    put_base(out, salting, offset, group, (KIND_COMPACTED, base));
+    put_log_base_record(out, salting, offset, group, (KIND_COMPACTED, base));
 }
 
-fn put_base(
+fn put_log_base_record(
     out: &mut Vec<u8>,
     salting: ChecksumSeed,
     offset: u64,
@@ -326,7 +326,7 @@ fn parse_record(header: &[u8], payload: Bytes) -> Option<Record> {
 /// The length of a directory id.
 const DIRECTORY_BYTES: usize = 16;
 
-pub(crate) fn membership_bytes(membership: &Membership) -> usize {
+pub(crate) fn membership_encoded_len(membership: &Membership) -> usize {
     let lists = [membership.voters(), membership.outgoing(), membership.learners()];
     let names = if has_directory_ids(membership) { 1 + membership.nodes().count() } else { 0 };
     16 + 8 * lists.iter().map(|list| list.len()).sum::<usize>() + DIRECTORY_BYTES * names
@@ -343,7 +343,7 @@ fn has_directory_ids(membership: &Membership) -> bool {
 /// zero if unknown.
 pub(crate) fn encode_membership(membership: &Membership) -> Vec<u8> {
     let lists = [membership.voters(), membership.outgoing(), membership.learners()];
-    let mut out = Vec::with_capacity(membership_bytes(membership));
+    let mut out = Vec::with_capacity(membership_encoded_len(membership));
     for list in lists {
         let count = u32::try_from(list.len()).expect("memory holds fewer than 2^32 members");
         out.extend_from_slice(&count.to_le_bytes());
@@ -387,15 +387,16 @@ pub(crate) fn decode_membership(bytes: &[u8]) -> Option<Membership> {
 mod tests {
     use super::*;
 
-    fn nodes(ids: &[u64]) -> Vec<NodeId> {
+    fn node_ids(ids: &[u64]) -> Vec<NodeId> {
         ids.iter().map(|&id| NodeId::new(id).unwrap()).collect()
     }
 
     #[test]
     fn membership_round_trips_only_in_canonical_encoding() {
-        let joint = Membership::from_parts(nodes(&[1, 2, 3]), nodes(&[1, 4]), nodes(&[9])).unwrap();
+        let joint = Membership::from_parts(node_ids(&[1, 2, 3]), node_ids(&[1, 4]), node_ids(&[9]))
+            .unwrap();
         let mut bytes = encode_membership(&joint);
-        assert_eq!(bytes.len(), membership_bytes(&joint));
+        assert_eq!(bytes.len(), membership_encoded_len(&joint));
         assert_eq!(decode_membership(&bytes), Some(joint.clone()));
         bytes.swap(16, 24);
         assert_eq!(decode_membership(&bytes), None, "voters out of order");
@@ -406,7 +407,7 @@ mod tests {
             joint.named(None, name(1, 1 << 100)),
         ] {
             let bytes = encode_membership(&named);
-            assert_eq!(bytes.len(), membership_bytes(&named));
+            assert_eq!(bytes.len(), membership_encoded_len(&named));
             assert_eq!(decode_membership(&bytes), Some(named));
             assert_eq!(decode_membership(&bytes[..bytes.len() - 8]), None);
         }
@@ -426,7 +427,7 @@ mod tests {
             };
             let mut out = Vec::new();
             put_entry(&mut out, salting, 64, GroupId(3), &entry);
-            assert_eq!(out.len() as u64, entry_bytes(&entry));
+            assert_eq!(out.len() as u64, entry_encoded_len(&entry));
             let (group, record, next) = read_record(&out.into(), 0, salting, 64).unwrap();
             assert_eq!((group, next as u64), (GroupId(3), record.encoded_len()));
             assert_eq!(record, Record::Entry(entry));

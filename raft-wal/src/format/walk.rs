@@ -64,7 +64,7 @@ impl<'a> Walker<'a> {
     }
 
     /// The chain value of the last batch.
-    pub(crate) fn chain(&self) -> u32 {
+    pub(crate) fn chain_checksum(&self) -> u32 {
         self.chain
     }
 
@@ -74,7 +74,7 @@ impl<'a> Walker<'a> {
     }
 
     /// Reads the next batch, or decides why there is none. After the end it stays there.
-    pub(crate) fn step(&mut self) -> Step {
+    pub(crate) fn next_batch(&mut self) -> Step {
         let rest = &self.bytes[self.at..];
         let first_sector = &rest[..rest.len().min(SECTOR_BYTES)];
         if is_unwritten(first_sector) {
@@ -82,17 +82,20 @@ impl<'a> Walker<'a> {
         }
         let Some(header) = BatchHeader::read(rest, self.salt, self.segment, self.offset()) else {
             // A sector arrives whole or not at all, and this one arrived: case 4 of `FORMAT.md`.
-            return damaged_end("a batch header does not match its checksum");
+            return corruption_result("a batch header does not match its checksum");
         };
         let frame = header.frame;
         if frame.previous_chain != self.chain || frame.sequence != self.sequence {
-            return damaged_end("a batch does not continue the one before it");
+            return corruption_result("a batch does not continue the one before it");
         }
-        let length = usize::try_from(header.length).ok().filter(|_| header.is_consistent());
+        let length =
+            usize::try_from(header.length).ok().filter(|_| header.has_consistent_lengths());
         let Some(bytes) = length.and_then(|length| rest.get(..length)) else {
-            return damaged_end("a batch header has a valid checksum and an impossible length");
+            return corruption_result(
+                "a batch header has a valid checksum and an impossible length",
+            );
         };
-        let Some(chain) = header.verify(bytes) else {
+        let Some(chain) = header.verify_checksum(bytes) else {
             return Step::End(self.classify_bad_body(&header, bytes));
         };
         match header.decode_records(bytes) {
@@ -102,7 +105,7 @@ impl<'a> Walker<'a> {
                 self.chain = chain;
                 Step::Batch(Batch { header, records })
             }
-            Err(what) => damaged_end(&format!("the batch's checksum is valid, but {what}")),
+            Err(what) => corruption_result(&format!("the batch's checksum is valid, but {what}")),
         }
     }
 
@@ -113,7 +116,7 @@ impl<'a> Walker<'a> {
         }
         match self.find_durability_proof(SECTOR_BYTES) {
             Some(proof) => End::Damaged { what: format!("a batch header is gone; {proof}") },
-            None => self.torn_end(),
+            None => self.torn_write_result(),
         }
     }
 
@@ -125,7 +128,7 @@ impl<'a> Walker<'a> {
             return End::Damaged { what: format!("a batch is damaged: {diagnosis}; {proof}") };
         }
         if bytes.chunks(SECTOR_BYTES).any(is_unwritten) {
-            return self.torn_end();
+            return self.torn_write_result();
         }
         let what = format!(
             "the last batch is damaged: {diagnosis}; all of its sectors were written, so this is \
@@ -137,7 +140,7 @@ impl<'a> Walker<'a> {
     /// The outcome of the last batch of the segment, if it is still known although the batch here
     /// is damaged. It comes from the header or the trailer of the last batch, and counts only if no
     /// batch after them could have lost both.
-    pub(crate) fn salvage_end_state(&self) -> Option<EndState> {
+    pub(crate) fn salvage_vote_and_last_entry(&self) -> Option<EndState> {
         let mut last: Option<(u64, EndState)> = None;
         let mut told = self.at;
         for (n, sector) in self.bytes[self.at..].chunks_exact(SECTOR_BYTES).enumerate() {
@@ -145,7 +148,7 @@ impl<'a> Walker<'a> {
             let header = BatchHeader::read(sector, self.salt, self.segment, at as u64);
             let header = header.and_then(|header| {
                 let end = at.checked_add(usize::try_from(header.length).ok()?)?;
-                let fits = header.is_consistent() && end <= self.bytes.len();
+                let fits = header.has_consistent_lengths() && end <= self.bytes.len();
                 fits.then_some((header.frame.sequence, header.outcome, end))
             });
             let end = at + SECTOR_BYTES;
@@ -170,21 +173,25 @@ impl<'a> Walker<'a> {
         let (mut at, mut members) = (self.at, None);
         while let Some(rest) = self.bytes.get(at..).filter(|rest| rest.len() >= SECTOR_BYTES) {
             let header = BatchHeader::read(rest, self.salt, self.segment, at as u64);
-            let batch = header.filter(BatchHeader::is_consistent).and_then(|header| {
+            let batch = header.filter(BatchHeader::has_consistent_lengths).and_then(|header| {
                 let bytes = rest.get(..usize::try_from(header.length).ok()?)?;
-                header.verify(bytes)?;
+                header.verify_checksum(bytes)?;
                 Some((bytes.len(), header.decode_records(bytes).ok()?))
             });
             let (length, records) = batch.unwrap_or((SECTOR_BYTES, Vec::new()));
-            members =
-                records.iter().filter_map(|(_, it)| it.members()).next_back().cloned().or(members);
+            members = records
+                .iter()
+                .filter_map(|(_, it)| it.membership_change())
+                .next_back()
+                .cloned()
+                .or(members);
             at += length.max(SECTOR_BYTES);
         }
         members
     }
 
     /// Salvages the successor's id from the seal, if that is readable after the damage.
-    pub(crate) fn salvage_seal(&self) -> Option<u64> {
+    pub(crate) fn salvage_next_segment_id(&self) -> Option<u64> {
         let rest = &self.bytes[self.at..];
         rest.chunks_exact(SECTOR_BYTES).enumerate().find_map(|(n, sector)| {
             let at = (self.at + n * SECTOR_BYTES) as u64;
@@ -210,7 +217,7 @@ impl<'a> Walker<'a> {
         None
     }
 
-    fn torn_end(&self) -> End {
+    fn torn_write_result(&self) -> End {
         let rest = &self.bytes[self.at..];
         let mut sectors = rest.chunks(SECTOR_BYTES);
         let written = sectors.rposition(|sector| !is_unwritten(sector)).map_or(0, |n| n + 1);
@@ -218,7 +225,7 @@ impl<'a> Walker<'a> {
     }
 }
 
-fn damaged_end(what: &str) -> Step {
+fn corruption_result(what: &str) -> Step {
     Step::End(End::Damaged { what: what.to_owned() })
 }
 
@@ -250,24 +257,24 @@ mod tests {
             let mut encoder = Encoder::new(&mut out, frame);
             for n in 0..records {
                 let term = Term(n + 1);
-                encoder.hard_state(GroupId(0), HardState { term, voted_for: None });
-                encoder.truncate(GroupId(0), LogIndex(n));
+                encoder.put_hard_state(GroupId(0), HardState { term, voted_for: None });
+                encoder.put_truncate(GroupId(0), LogIndex(n));
             }
-            chain = encoder.finish(end_state(sequence as u64));
+            chain = encoder.finish(sample_end_state(sequence as u64));
             bytes[at..at + out.len()].copy_from_slice(&out);
             at += out.len();
         }
         bytes
     }
 
-    fn end_state(sequence: u64) -> EndState {
+    fn sample_end_state(sequence: u64) -> EndState {
         EndState { last: LogPosition::new(Term(1), LogIndex(sequence)), ..EndState::default() }
     }
 
-    fn walk(bytes: &[u8]) -> (usize, u64, End) {
+    fn scan_batches(bytes: &[u8]) -> (usize, u64, End) {
         let mut walker = Walker::new(bytes, SALT, 1, START, 9);
         for batches in 0.. {
-            match walker.step() {
+            match walker.next_batch() {
                 Step::Batch(_) => {}
                 Step::End(end) => return (batches, walker.offset(), end),
             }
@@ -281,9 +288,9 @@ mod tests {
 
     // The first batch is sector 0, the second the sectors 1 to 4, the third sector 5.
     #[test]
-    fn intact_segment_ends_clean() {
+    fn intact_segment_scans_without_error() {
         assert_eq!(
-            walk(&build_segment(|own| own)),
+            scan_batches(&build_segment(|own| own)),
             (3, (START + 6 * SECTOR_BYTES) as u64, End::Clean)
         );
     }
@@ -294,28 +301,28 @@ mod tests {
             let mut bytes = build_segment(|own| own);
             zero_sector(&mut bytes, 5);
             zero_sector(&mut bytes, sector);
-            let (batches, _, end) = walk(&bytes);
+            let (batches, _, end) = scan_batches(&bytes);
             assert_eq!(batches, 1);
             assert!(matches!(end, End::Torn { .. }), "{sector}: {end:?}");
         }
     }
 
     #[test]
-    fn missing_sector_proven_durable_is_corruption() {
+    fn missing_sector_in_synced_batch_is_corruption() {
         for sector in 0..5 {
             let mut bytes = build_segment(|own| own);
             zero_sector(&mut bytes, sector);
-            let (_, _, end) = walk(&bytes);
+            let (_, _, end) = scan_batches(&bytes);
             assert!(matches!(end, End::Damaged { .. }), "{sector}: {end:?}");
         }
     }
 
     #[test]
-    fn missing_sector_within_last_sync_is_torn_write() {
+    fn missing_sector_in_unsynced_batches_is_torn_write() {
         for sector in 0..5 {
             let mut bytes = build_segment(|_| START as u64);
             zero_sector(&mut bytes, sector);
-            let (_, _, end) = walk(&bytes);
+            let (_, _, end) = scan_batches(&bytes);
             assert!(matches!(end, End::Torn { .. }), "{sector}: {end:?}");
         }
     }
@@ -325,7 +332,7 @@ mod tests {
         for at in (START..START + 6 * SECTOR_BYTES).step_by(3) {
             let mut bytes = build_segment(|_| START as u64);
             bytes[at] ^= 0x10;
-            let (_, _, end) = walk(&bytes);
+            let (_, _, end) = scan_batches(&bytes);
             assert!(matches!(end, End::Damaged { .. }), "{at}: {end:?}");
         }
     }
@@ -334,17 +341,17 @@ mod tests {
     /// both header and trailer destroys it. Only a last batch of a single sector can lose both in
     /// one sector.
     #[test]
-    fn end_state_survives_damage_to_header_or_trailer() {
+    fn vote_and_last_entry_survive_single_byte_corruption() {
         let survivor = |bytes: &[u8]| {
             let mut walker = Walker::new(bytes, SALT, 1, START, 9);
-            while matches!(walker.step(), Step::Batch(_)) {}
-            walker.salvage_end_state()
+            while matches!(walker.next_batch(), Step::Batch(_)) {}
+            walker.salvage_vote_and_last_entry()
         };
         let whole = build_segment(|own| own);
         for at in START..START + 6 * SECTOR_BYTES {
             let mut bytes = whole.clone();
             bytes[at] ^= 4;
-            assert_eq!(survivor(&bytes), Some(end_state(2)), "{at}");
+            assert_eq!(survivor(&bytes), Some(sample_end_state(2)), "{at}");
         }
         let mut bytes = whole.clone();
         bytes[START + 5 * SECTOR_BYTES..][..SECTOR_BYTES].fill(0xA5);
@@ -352,17 +359,18 @@ mod tests {
         let mut bytes = whole;
         bytes[START + 5 * SECTOR_BYTES..][..SECTOR_BYTES].fill(0);
         bytes[START + SECTOR_BYTES + 7] ^= 1;
-        assert_eq!(survivor(&bytes), Some(end_state(1)), "the last batch never arrived");
+        assert_eq!(survivor(&bytes), Some(sample_end_state(1)), "the last batch never arrived");
     }
 
     /// The outcome counts up to the last byte of the file, but not if its batch is truncated.
     #[test]
-    fn end_state_is_salvaged_at_eof_unless_truncated() {
-        let survivor = |bytes: &[u8]| Walker::new(bytes, SALT, 1, START, 9).salvage_end_state();
+    fn batch_trailer_is_salvaged_unless_truncated() {
+        let survivor =
+            |bytes: &[u8]| Walker::new(bytes, SALT, 1, START, 9).salvage_vote_and_last_entry();
         let mut full = build_segment(|own| own);
         full.truncate(START + 6 * SECTOR_BYTES);
         full[START + 5 * SECTOR_BYTES + 10] ^= 1;
-        assert_eq!(survivor(&full), Some(end_state(2)), "the trailer tells");
+        assert_eq!(survivor(&full), Some(sample_end_state(2)), "the trailer tells");
         for sectors in 2..5 {
             let mut cut_off = build_segment(|own| own);
             cut_off.truncate(START + sectors * SECTOR_BYTES);
@@ -371,13 +379,13 @@ mod tests {
     }
 
     #[test]
-    fn batch_with_other_salt_segment_or_chain_is_rejected() {
+    fn stale_or_misplaced_batch_is_rejected() {
         let bytes = build_segment(|own| own);
         let mut other_salt = Walker::new(&bytes, SALT + 1, 1, START, 9);
-        assert!(matches!(other_salt.step(), Step::End(End::Damaged { .. })));
+        assert!(matches!(other_salt.next_batch(), Step::End(End::Damaged { .. })));
         let mut other_segment = Walker::new(&bytes, SALT, 2, START, 9);
-        assert!(matches!(other_segment.step(), Step::End(End::Damaged { .. })));
+        assert!(matches!(other_segment.next_batch(), Step::End(End::Damaged { .. })));
         let mut other_past = Walker::new(&bytes, SALT, 1, START, 8);
-        assert!(matches!(other_past.step(), Step::End(End::Damaged { .. })));
+        assert!(matches!(other_past.next_batch(), Step::End(End::Damaged { .. })));
     }
 }

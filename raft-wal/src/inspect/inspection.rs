@@ -169,13 +169,13 @@ impl IdentitySummary {
 
 impl Inspection {
     /// Adds what a start would do.
-    pub(super) fn record_plan(&mut self, plan: &Plan) {
-        let at_end = plan.log.state.end_base().membership;
+    pub(super) fn annotate_with_recovery_plan(&mut self, plan: &Plan) {
+        let at_end = plan.log.state.next_segment_base().membership;
         if at_end != placeholder_membership() {
             self.members = Some(at_end);
         }
         for file in &mut self.files {
-            file.fate = planned_action(plan, &file.name);
+            file.fate = planned_file_action(plan, &file.name);
         }
     }
 
@@ -188,7 +188,7 @@ impl Inspection {
     }
 
     /// Damage that makes a whole file unusable, except what `known` has already.
-    pub(super) fn whole_file_damages(&self, known: &[Damage]) -> Vec<Damage> {
+    pub(super) fn unusable_file_errors(&self, known: &[Damage]) -> Vec<Damage> {
         let damage = |file: &FileSummary| {
             let what = match &file.kind {
                 FileKind::Snapshot(Err(what)) | FileKind::Unreadable(what) => what.clone(),
@@ -233,7 +233,7 @@ impl Opening {
     }
 }
 
-fn planned_action(plan: &Plan, name: &String) -> Fate {
+fn planned_file_action(plan: &Plan, name: &String) -> Fate {
     if plan.rewritten.as_ref() == Some(name) && !plan.broken.contains(name) {
         Fate::WrittenAgain
     } else if plan.obsolete.contains(name) {

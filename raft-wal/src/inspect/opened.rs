@@ -9,7 +9,7 @@ use rustix::fs::FlockOperation;
 
 use crate::disk::DiskFile;
 use crate::error::{DiskError, OpenError};
-use crate::file_disk::{LOCK_FILE, RealFile, list, open_regular, try_flock, unlock};
+use crate::file_disk::{LOCK_FILE, RealFile, list_file_names, open_regular, try_flock, unlock};
 
 /// All files of a directory at one moment, kept open since then.
 ///
@@ -36,7 +36,7 @@ impl OpenedFiles {
         if let Some(lock) = &lock {
             try_flock(lock, FlockOperation::NonBlockingLockShared, dir)?;
         }
-        let names = list(dir).map_err(failed("list"))?;
+        let names = list_file_names(dir).map_err(failed("list"))?;
         // If a file cannot be opened, a later read tries again and reports the error.
         let open = |name: &String| Some((name.clone(), open_regular(&dir.join(name)).ok()?));
         let files = names.iter().filter_map(open).collect();

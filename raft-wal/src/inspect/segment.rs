@@ -80,7 +80,7 @@ impl SegmentSummary {
         Self {
             name: scan.file.name.clone(),
             id: scan.file.id,
-            first_id: scan.first_id(),
+            first_id: scan.lowest_superseded_id(),
             header_copies: copies,
             base: header.map(|header| header.base.position).unwrap_or_default(),
             hard_state,
@@ -91,7 +91,7 @@ impl SegmentSummary {
             batches: scan.batches.len() as u64,
             records: records().count() as u64,
             entries: first.zip(last),
-            last: scan.end_state().last,
+            last: scan.last_vote_and_entry().last,
             data_end: scan.link.end,
             untouched: scan.untouched,
             torn_bytes: scan.torn_bytes,

@@ -8,7 +8,7 @@ use crate::disk::{remove, sync_directory};
 use crate::error::{WalError, ignore_no_space};
 use crate::format::batch::Encoder;
 use crate::format::header::SegmentHeader;
-use crate::format::record::base_bytes;
+use crate::format::record::log_base_encoded_len;
 
 impl Log {
     /// Log compaction: records that the log up to `base` is no longer needed
@@ -21,18 +21,18 @@ impl Log {
     pub fn compact(&mut self, base: &LogBase) -> Result<(), WalError> {
         self.with_poison_guard(|log| {
             log.state.compact(base).map_err(|reason| WalError::Refused { reason })?;
-            let written = log.append_batch(base_bytes(base), ReserveUse::Urgent, |log| {
+            let written = log.append_batch(log_base_encoded_len(base), ReserveUse::Urgent, |log| {
                 let group = log.state.group();
-                let mut encoder = Encoder::new(&mut log.buffer, log.segment.next_frame());
-                encoder.compacted(group, base);
-                Ok(encoder.finish(log.state.end_state()))
+                let mut encoder = Encoder::new(&mut log.buffer, log.segment.next_batch_position());
+                encoder.put_compaction(group, base);
+                Ok(encoder.finish(log.state.last_vote_and_entry()))
             });
             // On a full disk, compaction is what makes room. Without the record the next start only
             // restores more than it needs.
             ignore_no_space(written)?;
             ignore_no_space(log.sync_segment())?;
-            let needed = base.position.index.min(log.snapshots.fallback_index());
-            ignore_no_space(log.remove_covered_segments(needed).map(drop))
+            let needed = base.position.index.min(log.snapshots.previous_snapshot_index());
+            ignore_no_space(log.remove_snapshotted_segments(needed).map(drop))
         })
     }
 
@@ -47,7 +47,7 @@ impl Log {
     }
 
     /// The number of sealed segments that can be removed if the log up to this index is not needed.
-    pub(super) fn count_obsolete(&self, index: LogIndex) -> usize {
+    pub(super) fn count_obsolete_segments(&self, index: LogIndex) -> usize {
         let could_begin = |is_beginning, header: &SegmentHeader| {
             is_beginning && header.base.position.index <= index
         };
@@ -60,8 +60,11 @@ impl Log {
 
     /// Removes the segments that have no entries after this index, if a snapshot replaces them;
     /// false if there is none.
-    pub(super) fn remove_covered_segments(&mut self, index: LogIndex) -> Result<bool, WalError> {
-        let count = self.count_obsolete(index);
+    pub(super) fn remove_snapshotted_segments(
+        &mut self,
+        index: LogIndex,
+    ) -> Result<bool, WalError> {
+        let count = self.count_obsolete_segments(index);
         if count > 0 && !self.snapshots.ensure_snapshot_durable(index)? {
             return Ok(false);
         }
@@ -77,7 +80,7 @@ impl Log {
         for _ in 0..count {
             // After an error, the log still knows which files it has to remove.
             let Some(SealedSegment { name, .. }) = self.sealed.front() else { break };
-            remove(self.disk.as_ref(), name).map_err(WalError::from_allocation)?;
+            remove(self.disk.as_ref(), name).map_err(WalError::from_allocation_error)?;
             self.sealed.pop_front();
         }
         // If they come back after a power cut, the next start removes them again.

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use raft_core::{Entry, GroupId, LogIndex};
 
 use super::recovered::{SealedSegment, Tail, TailBatch};
-use super::segment::{data_bytes, rewrite_tail};
+use super::segment::{rewrite_tail, total_batch_bytes};
 use super::{Log, WalError};
 use crate::config::SEGMENT_BYTES_MAX;
 use crate::disk::{remove, sync_directory};
 use crate::format::header::SegmentHeader;
-use crate::format::record::{Record, entry_bytes};
+use crate::format::record::{Record, entry_encoded_len};
 use crate::scrub::{ScrubJob, ScrubTarget, Scrubbed};
 use crate::state::LogState;
 
@@ -19,7 +19,7 @@ impl Log {
     /// The next scrub, which checks old data for corruption: each sealed segment and each snapshot
     /// in turn. `None` if there are none.
     pub fn next_scrub(&mut self) -> Option<ScrubJob> {
-        let target = match self.snapshots.next_damaged() {
+        let target = match self.snapshots.next_unreported_damaged() {
             Some(snapshot) => ScrubTarget::Snapshot(snapshot),
             None => self.next_scrub_target()?,
         };
@@ -52,7 +52,7 @@ impl Log {
         let id = match &scrubbed.target {
             ScrubTarget::Snapshot(snapshot) => {
                 tracing::error!(%damage, "a snapshot was damaged at rest");
-                self.snapshots.mark_reported(snapshot.id());
+                self.snapshots.mark_damage_reported(snapshot.id());
                 return Ok(Repair::Snapshot);
             }
             ScrubTarget::Segment { id, .. } => *id,
@@ -62,8 +62,8 @@ impl Log {
         };
         tracing::error!(%damage, "a segment was damaged at rest");
         let base = self.state.base().position.index;
-        if place < self.count_obsolete(base) {
-            return match self.with_poison_guard(|log| log.remove_covered_segments(base)) {
+        if place < self.count_obsolete_segments(base) {
+            return match self.with_poison_guard(|log| log.remove_snapshotted_segments(base)) {
                 Ok(false) => Ok(Repair::Snapshot),
                 Err(error) if !error.is_no_space() => Err(error),
                 _ => Ok(Repair::None),
@@ -94,7 +94,7 @@ impl Log {
         {
             return refused("entries behind a snapshot that is not there");
         }
-        self.with_poison_guard(|log| log.try_rewrite(place, tail))
+        self.with_poison_guard(|log| log.try_rewrite_segments(place, tail))
     }
 
     /// Plans the rewriting of these entries: returns how many sealed segments stay, and what
@@ -105,7 +105,8 @@ impl Log {
     /// before them is not certain, or they do not fit into a segment.
     fn plan_rewrite(&self, entries: &[Entry]) -> Result<(usize, Tail), &'static str> {
         const OTHERS: &str = "entries that are not those of this log";
-        let first = entries.first().map_or(self.state.last().index.next(), |entry| entry.index);
+        let first =
+            entries.first().map_or(self.state.last_position().index.next(), |entry| entry.index);
         let after = first.prev();
         let begins_there =
             |it: &SealedSegment| it.is_beginning && it.header.base.position.index == after;
@@ -119,23 +120,23 @@ impl Log {
             (place, self.sealed[place].header.clone())
         };
         // The new segment keeps the record of losses, even if the old one was written before them.
-        let (id, repairs) = (self.segment.id + 1, self.state.loss_record());
+        let (id, repairs) = (self.segment.id + 1, self.state.data_loss_record());
         let header = SegmentHeader { id, repairs, ..header };
         let mut state = LogState::at_start_of(&header);
         let batches = self.split_into_batches(entries, &mut state, self.state.group());
         let batches = batches.map_err(|_| OTHERS)?;
-        let fits = data_bytes(&batches) <= SEGMENT_BYTES_MAX;
+        let fits = total_batch_bytes(&batches) <= SEGMENT_BYTES_MAX;
         fits.then_some(()).ok_or("more than a segment can be made to hold")?;
-        let is_this = state.end_base() == self.state.end_base()
-            && state.end_state() == self.state.end_state();
+        let is_this = state.next_segment_base() == self.state.next_segment_base()
+            && state.last_vote_and_entry() == self.state.last_vote_and_entry();
         is_this.then_some((place, Tail { header, batches })).ok_or(OTHERS)
     }
 
-    fn try_rewrite(&mut self, place: usize, tail: Tail) -> Result<(), WalError> {
-        let number = self.next_temp_number();
+    fn try_rewrite_segments(&mut self, place: usize, tail: Tail) -> Result<(), WalError> {
+        let number = self.next_temp_file_number();
         let (segment, header) =
             rewrite_tail(&self.disk, self.segment_bytes, tail, number, &mut self.buffer)
-                .map_err(WalError::from_allocation)?;
+                .map_err(WalError::from_allocation_error)?;
         let before = std::mem::replace(&mut self.segment, segment);
         self.header = header;
         self.is_beginning = true;
@@ -160,7 +161,7 @@ impl Log {
             batch.push((group, Record::HardState(self.state.hard_state())));
         }
         for entry in entries {
-            bytes += entry_bytes(entry);
+            bytes += entry_encoded_len(entry);
             batch.push((group, Record::Entry(entry.clone())));
             if bytes >= self.batch_bytes {
                 batches.push(std::mem::take(&mut batch));
@@ -172,7 +173,7 @@ impl Log {
             for (group, record) in &records {
                 state.apply_record(*group, record)?;
             }
-            Ok(TailBatch { outcome: state.end_state(), records })
+            Ok(TailBatch { outcome: state.last_vote_and_entry(), records })
         };
         batches.into_iter().filter(|records| !records.is_empty()).map(with_outcome).collect()
     }

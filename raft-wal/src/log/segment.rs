@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use super::recovered::{Tail, TailBatch};
-use crate::disk::{Disk, NamedFile, random, remove_best_effort, sync_directory};
+use crate::disk::{Disk, NamedFile, random_u64, remove_best_effort, sync_directory};
 use crate::error::{DiskError, WalError};
-use crate::format::batch::{Encoder, EndState, Frame, batch_bytes};
+use crate::format::batch::{Encoder, EndState, Frame, batch_encoded_len};
 use crate::format::header::{SegmentHeader, segment_name};
 use crate::format::{BLOCK_BYTES, FORMAT_VERSION, SMALL_BATCH_BYTES, round_up};
 use crate::spare::{Spare, SpareJob};
@@ -30,7 +30,7 @@ pub(super) struct Segment {
 }
 
 impl Segment {
-    pub(super) fn next_frame(&self) -> Frame {
+    pub(super) fn next_batch_position(&self) -> Frame {
         Frame {
             salt: self.salt,
             segment: self.id,
@@ -44,11 +44,11 @@ impl Segment {
     /// Writes a finished batch to the end.
     pub(super) fn write_batch(&mut self, batch: &[u8], chain: u32) -> Result<(), DiskError> {
         self.file.write(batch, self.end)?;
-        self.advance(batch, chain);
+        self.advance_write_offset(batch, chain);
         Ok(())
     }
 
-    fn advance(&mut self, batch: &[u8], chain: u32) {
+    fn advance_write_offset(&mut self, batch: &[u8], chain: u32) {
         self.end += batch.len() as u64;
         self.sequence += 1;
         self.chain = chain;
@@ -67,7 +67,7 @@ impl Segment {
         } else {
             self.kept.extend_from_slice(batch);
         }
-        self.advance(batch, chain);
+        self.advance_write_offset(batch, chain);
         Ok(())
     }
 
@@ -79,7 +79,7 @@ impl Segment {
     pub(super) fn sync(&mut self) -> Result<(), WalError> {
         if !self.kept.is_empty() {
             let start = self.end - self.kept.len() as u64;
-            self.file.write(&self.kept, start).map_err(WalError::from_allocation)?;
+            self.file.write(&self.kept, start).map_err(WalError::from_allocation_error)?;
             self.kept = Vec::new();
         }
         Ok(self.sync_file()?)
@@ -93,10 +93,10 @@ impl Segment {
 }
 
 /// The bytes that batches take on disk.
-pub(super) fn data_bytes(batches: &[TailBatch]) -> u64 {
+pub(super) fn total_batch_bytes(batches: &[TailBatch]) -> u64 {
     let records =
         |batch: &TailBatch| batch.records.iter().map(|(_, record)| record.encoded_len()).sum();
-    batches.iter().map(|batch| batch_bytes(records(batch))).sum()
+    batches.iter().map(|batch| batch_encoded_len(records(batch))).sum()
 }
 
 /// Writes a header and batches into a new segment, which gets its name once all of it is durable.
@@ -109,12 +109,13 @@ pub(super) fn rewrite_tail(
     buffer: &mut Vec<u8>,
 ) -> Result<(Segment, SegmentHeader), DiskError> {
     let Tail { mut header, batches } = tail;
-    let data = data_bytes(&batches);
-    let needed = header.encoded_len() + data + SMALL_BATCH_BYTES + reserve_bytes(segment_bytes);
+    let data = total_batch_bytes(&batches);
+    let needed =
+        header.encoded_len() + data + SMALL_BATCH_BYTES + vote_reserve_bytes(segment_bytes);
     let bytes = segment_file_bytes(segment_bytes, needed);
     let spare = SpareJob { disk: Arc::clone(disk), number, bytes }.preallocate()?;
     header.version = FORMAT_VERSION;
-    header.salt = random(disk.as_ref())?;
+    header.salt = random_u64(disk.as_ref())?;
     header.file_bytes = bytes;
     let mut segment = init_segment(spare, &header)?;
     let at_start = EndState { hard_state: header.hard_state, last: header.base.position };
@@ -124,8 +125,8 @@ pub(super) fn rewrite_tail(
         // The file gets its name only when all of it is durable, so each batch may record the ones
         // before it as durable. The last, empty batch does so for all.
         segment.durable = segment.end;
-        let mut encoder = Encoder::new(buffer, segment.next_frame());
-        batch.iter().for_each(|(group, record)| encoder.record(*group, record));
+        let mut encoder = Encoder::new(buffer, segment.next_batch_position());
+        batch.iter().for_each(|(group, record)| encoder.put_record(*group, record));
         let chain = encoder.finish(outcome);
         segment.write_batch(buffer, chain)?;
     }
@@ -155,7 +156,7 @@ pub(super) fn activate_segment(
         if error.is_disk_full() {
             remove_best_effort(disk, &prepared);
         }
-        WalError::from_allocation(error)
+        WalError::from_allocation_error(error)
     })
 }
 
@@ -172,14 +173,14 @@ fn init_segment(spare: Spare, header: &SegmentHeader) -> Result<Segment, DiskErr
         end,
         durable: end,
         sequence: 0,
-        chain: header.initial_chain(),
+        chain: header.initial_chain_checksum(),
         marked: false,
         kept: Vec::new(),
     })
 }
 
 /// The reserve for votes on a full disk, in every segment: 4 to 64 votes of 512 bytes.
-pub(super) fn reserve_bytes(segment_bytes: u64) -> u64 {
+pub(super) fn vote_reserve_bytes(segment_bytes: u64) -> u64 {
     (segment_bytes / 64).clamp(4 * SMALL_BATCH_BYTES, 64 * SMALL_BATCH_BYTES)
 }
 

@@ -35,7 +35,7 @@ fn predicted_batch_size_matches_bytes_written() {
     for (term, size) in (2..).zip((0..512).step_by(8)) {
         let (segment, begin) = (log.segment_id(), log.segment.end);
         let entries = vec![entry(1, term, size), entry(2, term, 33)];
-        let said = Log::batch_bytes_of(&entries);
+        let said = Log::batch_encoded_len(&entries);
         log.append(&[Write::detached(Some(vote(term)), Some(LogIndex(1)), entries)]).unwrap();
         if log.segment_id() == segment {
             assert_eq!(log.segment.end - begin, said, "with {size} bytes");
@@ -49,7 +49,7 @@ fn predicted_batch_size_matches_bytes_written() {
 
 /// This holds whether or not the log first writes a mark, and even if the disk is full by then.
 #[test]
-fn reported_free_bytes_and_vote_fit_on_full_disk() {
+fn reported_free_space_is_writable_on_full_disk() {
     for marked in [true, false] {
         let disk = SimDisk::new(2);
         let mut log = open(&disk);
@@ -60,11 +60,11 @@ fn reported_free_bytes_and_vote_fit_on_full_disk() {
         }
         assert_eq!(log.is_marked(), marked);
         disk.set_capacity(Some(disk.used_bytes()));
-        let mut left = log.free_bytes();
+        let mut left = log.writable_bytes_on_full_disk();
         assert!(left > 1000, "{left} bytes are left of {}", log.segment.bytes);
         for index in 2.. {
             let entries = vec![entry(index, 1, 200)];
-            let bytes = Log::batch_bytes_of(&entries);
+            let bytes = Log::batch_encoded_len(&entries);
             if bytes > left {
                 break;
             }
@@ -102,7 +102,7 @@ fn sync_marker_is_not_written_twice() {
 #[test]
 fn write_size_limit_is_exact() {
     let write = entry_write(1, 3000);
-    let bytes = Log::record_bytes_of(&write);
+    let bytes = Log::write_encoded_len(&write);
     for (write_bytes_max, fits) in [(bytes, true), (bytes - 1, false)] {
         let disk = SimDisk::new(1);
         let mut log = open_with(&disk, |config| {
@@ -115,7 +115,7 @@ fn write_size_limit_is_exact() {
 
 #[test]
 fn vote_reserve_grows_with_segment_size() {
-    let votes = |segment_bytes| segment::reserve_bytes(segment_bytes) / SMALL_BATCH_BYTES;
+    let votes = |segment_bytes| segment::vote_reserve_bytes(segment_bytes) / SMALL_BATCH_BYTES;
     let sizes = [crate::SEGMENT_BYTES_MIN, 256 << 10, 1 << 20, 2 << 20, 16 << 20];
     assert_eq!(sizes.map(votes), [4, 8, 32, 64, 64]);
 }
@@ -136,7 +136,7 @@ fn preallocation_is_requested_after_failed_roll() {
 
 /// One more byte takes one more block.
 #[test]
-fn segment_file_size_includes_seal() {
+fn segment_file_size_includes_end_of_segment_record() {
     const BLOCK: u64 = 4096;
     let bytes = |needed| segment_file_bytes(4 * BLOCK, needed);
     assert_eq!(bytes(0), 4 * BLOCK);
@@ -146,7 +146,7 @@ fn segment_file_size_includes_seal() {
 
 /// This holds for any length of the tail that every start writes again.
 #[test]
-fn rewritten_segment_has_space_for_votes_and_seal() {
+fn rewritten_segment_keeps_reserve_for_votes() {
     for size in (15_000..20_000).step_by(256) {
         let disk = SimDisk::new(1);
         let log = open(&disk);

@@ -11,7 +11,7 @@ use crate::error::OpenError;
 use crate::identity::StoredIdentity;
 use crate::recovery::replay::{Contradiction, InvalidLog, Replay};
 use crate::report::{Damage, RecoveryReport};
-use crate::scan::{Scan, segment_files, take_superseded};
+use crate::scan::{Scan, segment_files, take_superseded_segments};
 use crate::snapshots::{CheckedSnapshot, SnapshotFiles};
 
 /// Everything that recovery read.
@@ -54,7 +54,7 @@ impl<'a> DirectoryScan<'a> {
         if files.is_empty() {
             return Ok(None);
         }
-        let replaced = take_superseded(disk, directory, &mut files)?;
+        let replaced = take_superseded_segments(disk, directory, &mut files)?;
         let mut report = RecoveryReport::default();
         let scans = scan_all(disk, files, directory)?;
         for scan in &scans {
@@ -77,13 +77,13 @@ impl<'a> DirectoryScan<'a> {
             report,
         };
         findings.check_snapshots(disk, directory, names)?;
-        findings.find_runs();
+        findings.find_consistent_segment_runs();
         Ok(Some(findings))
     }
 
     /// The current segments, in the order of their numbers. Each goes as far as it is valid and
     /// continues those before it.
-    pub(crate) fn scans(&self) -> &[Scan] {
+    pub(crate) fn segment_scans(&self) -> &[Scan] {
         &self.scans
     }
 
@@ -98,7 +98,7 @@ impl<'a> DirectoryScan<'a> {
     }
 
     /// Every damaged place in the segments, whether needed or not.
-    pub(crate) fn damages(&self) -> Vec<Damage> {
+    pub(crate) fn corruptions(&self) -> Vec<Damage> {
         let mut damages: Vec<Damage> =
             self.scans.iter().filter_map(|scan| scan.fault.clone()).collect();
         for damage in &self.breaks {
@@ -118,7 +118,7 @@ impl<'a> DirectoryScan<'a> {
     ) -> Result<(), OpenError> {
         let mut files = SnapshotFiles::from_names(names);
         let mut first = true;
-        while let Some(judged) = files.next(disk, directory)? {
+        while let Some(judged) = files.verify_next(disk, directory)? {
             let CheckedSnapshot { name, content } = judged.clone();
             match content {
                 Ok(_) if self.snapshots.len() == 2 => self.obsolete.push(name),
@@ -138,23 +138,24 @@ impl<'a> DirectoryScan<'a> {
 
     /// Splits the segments into runs. If a batch contradicts the log before it, marks it as damaged
     /// and starts again.
-    fn find_runs(&mut self) {
+    fn find_consistent_segment_runs(&mut self) {
         loop {
-            self.split_into_runs();
-            let Err((start, Contradiction { segment, batch, what })) = self.replay_runs() else {
+            self.split_at_segment_gaps();
+            let Err((start, Contradiction { segment, batch, what })) = self.replay_segment_runs()
+            else {
                 return;
             };
             let scan = &mut self.scans[start + segment];
             match batch {
                 None => {
-                    scan.set_damage(0, what);
+                    scan.mark_corrupt_at(0, what);
                     scan.header = None;
                     scan.batches.clear();
                 }
                 Some(batch) => {
                     let offset = scan.batches[batch].offset;
                     scan.batches.truncate(batch);
-                    scan.set_damage(offset, what);
+                    scan.mark_corrupt_at(offset, what);
                 }
             }
             scan.surviving = None;
@@ -163,11 +164,11 @@ impl<'a> DirectoryScan<'a> {
 
     /// Replays all runs, until a batch contradicts the log before it. Removes from each run the
     /// segments that it cannot begin with.
-    fn replay_runs(&mut self) -> Result<(), (usize, Contradiction)> {
+    fn replay_segment_runs(&mut self) -> Result<(), (usize, Contradiction)> {
         self.replays.clear();
         for run in &mut self.runs {
             let replay = loop {
-                match Replay::from_run(&self.scans[run.clone()]) {
+                match Replay::from_segments(&self.scans[run.clone()]) {
                     Ok(replay) => break replay,
                     Err(InvalidLog::NoBeginning) => run.start += 1,
                     Err(InvalidLog::Contradiction(found)) => return Err((run.start, found)),
@@ -178,14 +179,14 @@ impl<'a> DirectoryScan<'a> {
         Ok(())
     }
 
-    fn split_into_runs(&mut self) {
+    fn split_at_segment_gaps(&mut self) {
         self.runs.clear();
         self.breaks.clear();
         let mut start = 0;
         let last = self.scans.len() - 1;
         for here in 1..=last {
             let [previous, scan] = [&self.scans[here - 1], &self.scans[here]];
-            if let Some(damage) = scan.discontinuity_after(previous, here == last) {
+            if let Some(damage) = scan.mismatch_with_previous(previous, here == last) {
                 self.runs.push(start..here);
                 self.breaks.push(damage);
                 start = here;

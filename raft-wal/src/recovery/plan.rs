@@ -54,14 +54,14 @@ pub(crate) struct Plan {
 ///
 /// # Errors
 /// The reason why the directory must not be opened.
-pub(crate) fn plan(
+pub(crate) fn plan_recovery(
     disk: &dyn Disk,
     config: &WalConfig,
     stored: &StoredIdentity,
     names: &[String],
 ) -> Result<Plan, OpenError> {
     match DirectoryScan::read(disk, config, stored, names)? {
-        Some(findings) => findings.into_plan(),
+        Some(findings) => findings.into_recovery_plan(),
         None => plan_new_log(config, stored, names),
     }
 }
@@ -112,14 +112,14 @@ impl DirectoryScan<'_> {
     ///
     /// # Errors
     /// The reason why the directory must not be opened.
-    pub(crate) fn into_plan(mut self) -> Result<Plan, OpenError> {
+    pub(crate) fn into_recovery_plan(mut self) -> Result<Plan, OpenError> {
         self.report.torn_bytes = self.scans.iter().map(|scan| scan.torn_bytes).sum();
         let run = self.runs.last().cloned().unwrap_or_default();
-        let end = self.end_of_log()?;
+        let end = self.last_vote_and_entry()?;
         self.check_snapshot_terms(end.hard_state)?;
         let whole = self.scans.last().is_some_and(|scan| scan.fault.is_none());
         if let Some(Some(replay)) = self.replays.last().filter(|_| whole) {
-            match self.coverage(replay) {
+            match self.snapshot_coverage(replay) {
                 Coverage::Complete => {
                     self.quarantine_snapshots(self.snapshots.len());
                     return self.plan_resume(run, None);
@@ -131,18 +131,18 @@ impl DirectoryScan<'_> {
                 }
                 Coverage::SnapshotOnly => {
                     let snapshot = self.snapshots[0].clone();
-                    let repairs = replay.state.loss_record();
+                    let repairs = replay.state.data_loss_record();
                     let group = replay.state.group_or(self.config.group);
                     return Ok(self.plan_from_snapshot(snapshot, end.hard_state, repairs, group));
                 }
                 Coverage::Gap => {}
             }
         }
-        self.plan_repair(end)
+        self.plan_after_corruption(end)
     }
 
     /// The vote and the last entry of the log: the least that a node must know to start again.
-    fn end_of_log(&self) -> Result<EndState, OpenError> {
+    fn last_vote_and_entry(&self) -> Result<EndState, OpenError> {
         let last = self.scans.last().unwrap_or_else(|| unreachable!("there are segments"));
         let lost = |damage: &Damage| {
             let Damage { file, offset, what } = damage;
@@ -156,7 +156,7 @@ impl DirectoryScan<'_> {
         }
         match &last.fault {
             Some(damage) => last.surviving.ok_or_else(|| lost(damage)),
-            None => Ok(last.end_state()),
+            None => Ok(last.last_vote_and_entry()),
         }
     }
 
@@ -177,7 +177,7 @@ impl DirectoryScan<'_> {
     }
 
     /// Finds what makes a log with an intact end complete.
-    fn coverage(&self, replay: &Replay) -> Coverage {
+    fn snapshot_coverage(&self, replay: &Replay) -> Coverage {
         let base = replay.base.position.index;
         for (n, snapshot) in self.snapshots.iter().enumerate() {
             if replay.contains(snapshot.base.position) {
@@ -209,7 +209,7 @@ impl DirectoryScan<'_> {
     ) -> Result<Plan, OpenError> {
         let replay = self.replays.pop().flatten();
         let replay = replay.unwrap_or_else(|| unreachable!("the last run was judged by it"));
-        self.plan_from_run(run, replay, snapshot, None)
+        self.plan_keeping_segments(run, replay, snapshot, None)
     }
 
     /// Plans a log that begins again after a snapshot, without any of the segments.
@@ -220,7 +220,7 @@ impl DirectoryScan<'_> {
         repairs: LossRecord,
         group: GroupId,
     ) -> Plan {
-        let header = self.new_header(snapshot.base.clone(), hard_state, repairs);
+        let header = self.replacement_segment_header(snapshot.base.clone(), hard_state, repairs);
         let mut log = RecoveredLog::from_header(header);
         log.state.set_group(group);
         let restored = Restored {
@@ -247,7 +247,7 @@ impl DirectoryScan<'_> {
     }
 
     /// The header of a segment that replaces all existing ones.
-    fn new_header(
+    fn replacement_segment_header(
         &self,
         base: LogBase,
         hard_state: HardState,
@@ -258,9 +258,9 @@ impl DirectoryScan<'_> {
             version: FORMAT_VERSION,
             salt: 0,
             directory: directory.map_or(0, |header| header.directory),
-            id: self.next_id(),
+            id: self.next_segment_id(),
             file_bytes: 0,
-            first_id: self.scans.iter().map(Scan::first_id).min().unwrap_or(1),
+            first_id: self.scans.iter().map(Scan::lowest_superseded_id).min().unwrap_or(1),
             previous: None,
             hard_state,
             base,
@@ -268,7 +268,7 @@ impl DirectoryScan<'_> {
         }
     }
 
-    fn next_id(&self) -> u64 {
+    fn next_segment_id(&self) -> u64 {
         // Numbers start at 1 and grow by one: the end is never reached.
         self.scans.last().map_or(1, |scan| scan.file.id.saturating_add(1))
     }
@@ -291,7 +291,7 @@ impl DirectoryScan<'_> {
 
     /// Plans a repair, because durable data is lost. If other nodes have it, this one starts
     /// degraded, with the undamaged entries.
-    fn plan_repair(mut self, end: EndState) -> Result<Plan, OpenError> {
+    fn plan_after_corruption(mut self, end: EndState) -> Result<Plan, OpenError> {
         let snapshot = self.snapshots.first().cloned();
         let usable = |replay: &Replay| match &snapshot {
             Some(snapshot) => replay.contains(snapshot.base.position),
@@ -301,10 +301,10 @@ impl DirectoryScan<'_> {
         let mut runs = self.runs.iter().cloned().zip(replays).rev();
         let prefix = runs.find_map(|(run, replay)| Some((run, replay.filter(usable)?)));
         drop(runs);
-        let damage = self.damage_after(prefix.as_ref().map(|(run, _)| run));
-        let before = self.last_header().map(|header| header.repairs).unwrap_or_default();
+        let damage = self.corruption_after_prefix(prefix.as_ref().map(|(run, _)| run));
+        let before = self.last_segment_header().map(|header| header.repairs).unwrap_or_default();
         let kept = match (&prefix, &snapshot) {
-            (Some((_, replay)), _) => Some(replay.state.last()),
+            (Some((_, replay)), _) => Some(replay.state.last_position()),
             (None, snapshot) => snapshot.as_ref().map(|snapshot| snapshot.base.position),
         };
         let nothing_lost = kept == Some(end.last);
@@ -327,7 +327,7 @@ impl DirectoryScan<'_> {
         let group = self.config.group;
         Ok(match (prefix, snapshot) {
             (Some((run, replay)), snapshot) => {
-                self.plan_from_run(run, replay, snapshot, Some((end, repairs)))?
+                self.plan_keeping_segments(run, replay, snapshot, Some((end, repairs)))?
             }
             (None, Some(snapshot)) => {
                 self.plan_from_snapshot(snapshot, end.hard_state, repairs, group)
@@ -343,7 +343,7 @@ impl DirectoryScan<'_> {
     }
 
     /// The damage at the end of the kept entries, for the error message.
-    fn damage_after(&self, prefix: Option<&Range<usize>>) -> Damage {
+    fn corruption_after_prefix(&self, prefix: Option<&Range<usize>>) -> Damage {
         let last = self.scans.last();
         let run = prefix.and_then(|prefix| self.runs.iter().position(|run| run == prefix));
         let at_end = || last.and_then(|scan| scan.fault.clone());
@@ -360,19 +360,19 @@ impl DirectoryScan<'_> {
         .unwrap_or_else(missing)
     }
 
-    fn last_header(&self) -> Option<&SegmentHeader> {
+    fn last_segment_header(&self) -> Option<&SegmentHeader> {
         self.scans.last().and_then(|scan| scan.header.as_ref())
     }
 
     /// Whether no other node could have the entries that are lost here.
     fn is_sole_voter(&self) -> bool {
-        let mut membership = match self.last_header() {
+        let mut membership = match self.last_segment_header() {
             Some(header) => header.base.membership.clone(),
             None => self.config.membership.clone(),
         };
         let batches = self.scans.last().map_or(&[][..], |scan| &scan.batches);
         for (_, record) in batches.iter().flat_map(|batch| &batch.records) {
-            membership = record.members().cloned().unwrap_or(membership);
+            membership = record.membership_change().cloned().unwrap_or(membership);
         }
         let after_damage = self.scans.last().and_then(|scan| scan.surviving_members.clone());
         is_sole_voter(&after_damage.unwrap_or(membership), self.config)
@@ -388,17 +388,17 @@ impl DirectoryScan<'_> {
 
     /// Plans to keep a run, and to write its last segment again. After damage, this also records
     /// the vote at the end of the log.
-    fn plan_from_run(
+    fn plan_keeping_segments(
         mut self,
         run: Range<usize>,
         mut replay: Replay,
         snapshot: Option<Snapshot>,
         repaired: Option<(EndState, LossRecord)>,
     ) -> Result<Plan, OpenError> {
-        let id = self.next_id();
+        let id = self.next_segment_id();
         let unsure = snapshot.clone().filter(|_| self.relies_on_snapshot(&run, &replay));
         let goes_up_to = snapshot.as_ref().map_or(LogIndex(0), Snapshot::index);
-        let forgotten = replay.drop_compacted(goes_up_to);
+        let forgotten = replay.drop_compacted_entries(goes_up_to);
         forgotten.map_err(|what| OpenError::corrupt("the log", 0, what))?;
         // The last segment is empty if the process ended during a roll. The seal before it may not
         // be durable, so the tail is the segment before.
@@ -423,9 +423,9 @@ impl DirectoryScan<'_> {
         let mut header = header.unwrap_or_else(|| unreachable!("a run has headers"));
         header.id = id;
         // Not the repairs in the tail's own header: there may be later ones.
-        let repairs = repaired.map_or(state.loss_record(), |(_, repairs)| repairs);
+        let repairs = repaired.map_or(state.data_loss_record(), |(_, repairs)| repairs);
         header.repairs = repairs;
-        state.set_loss_record(repairs);
+        state.set_data_loss_record(repairs);
         if let Some((end, _)) = repaired
             && state.hard_state() != end.hard_state
         {
@@ -435,7 +435,7 @@ impl DirectoryScan<'_> {
                 OpenError::corrupt(&scan.file.name, 0, format!("behind the damage {what}"))
             })?;
             let records = vec![(group, record)];
-            batches.push(TailBatch { outcome: state.end_state(), records });
+            batches.push(TailBatch { outcome: state.last_vote_and_entry(), records });
         }
         let hard_state = state.hard_state();
         let beginnings = &replay.beginnings;

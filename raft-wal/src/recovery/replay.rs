@@ -42,7 +42,7 @@ pub(crate) struct Contradiction {
 
 impl Replay {
     /// Replays consecutive segments; `None` if none has a header.
-    pub(crate) fn from_run(run: &[Scan]) -> Result<Option<Self>, InvalidLog> {
+    pub(crate) fn from_segments(run: &[Scan]) -> Result<Option<Self>, InvalidLog> {
         let Some(first) = run.first().and_then(|scan| scan.header.as_ref()) else {
             return Ok(None);
         };
@@ -58,7 +58,7 @@ impl Replay {
         for (segment, scan) in run.iter().enumerate() {
             let Some(header) = &scan.header else { break };
             // The first header always continues its own state.
-            if !replay.state.enter_segment(header) {
+            if !replay.state.apply_segment_header(header) {
                 let what = "its header contradicts the segments before it".to_owned();
                 let found = Contradiction { segment, batch: None, what };
                 return Err(InvalidLog::Contradiction(found));
@@ -91,7 +91,7 @@ impl Replay {
                         })
                     })?;
                 }
-                if replay.state.end_state() != scanned.outcome {
+                if replay.state.last_vote_and_entry() != scanned.outcome {
                     let what = "a batch leaves something else behind than it says".to_owned();
                     let found = Contradiction { segment, batch: Some(batch), what };
                     return Err(InvalidLog::Contradiction(found));
@@ -150,7 +150,7 @@ impl Replay {
     }
 
     /// Drops the compacted entries, if the snapshot up to this index replaces them.
-    pub(crate) fn drop_compacted(&mut self, snapshot: LogIndex) -> Result<(), String> {
+    pub(crate) fn drop_compacted_entries(&mut self, snapshot: LogIndex) -> Result<(), String> {
         let Some(compacted) = self.compacted.take_if(|it| it.position.index <= snapshot) else {
             return Ok(());
         };

@@ -10,7 +10,7 @@ use crate::sim::SimDisk;
 const DIRECTORY: u128 = 9;
 const FILE_BYTES: u64 = 4 * 4096;
 
-fn header(id: u64) -> SegmentHeader {
+fn segment_header(id: u64) -> SegmentHeader {
     SegmentHeader {
         version: crate::FORMAT_VERSION,
         salt: 70 + id,
@@ -25,7 +25,7 @@ fn header(id: u64) -> SegmentHeader {
     }
 }
 
-fn file(id: u64) -> SegmentFile {
+fn segment_file(id: u64) -> SegmentFile {
     segment_files(&[segment_name(LogIndex(0), id)]).unwrap().remove(0)
 }
 
@@ -36,7 +36,7 @@ fn vote(term: u64) -> Record {
 /// A segment with these batches, as if each had been synced.
 fn build_segment(header: &SegmentHeader, batches: &[&[Record]]) -> Vec<u8> {
     let mut content = header.encode();
-    let (mut chain, mut buffer) = (header.initial_chain(), Vec::new());
+    let (mut chain, mut buffer) = (header.initial_chain_checksum(), Vec::new());
     let mut outcome = EndState { hard_state: header.hard_state, last: header.base.position };
     for (sequence, records) in batches.iter().enumerate() {
         let offset = content.len() as u64;
@@ -53,7 +53,7 @@ fn build_segment(header: &SegmentHeader, batches: &[&[Record]]) -> Vec<u8> {
             if let Record::HardState(state) = record {
                 outcome.hard_state = *state;
             }
-            encoder.record(GroupId::default(), record);
+            encoder.put_record(GroupId::default(), record);
         }
         chain = encoder.finish(outcome);
         content.extend_from_slice(&buffer);
@@ -64,14 +64,14 @@ fn build_segment(header: &SegmentHeader, batches: &[&[Record]]) -> Vec<u8> {
 
 fn scan(header: &SegmentHeader, content: Vec<u8>) -> Scan {
     let disk = SimDisk::new(1);
-    let file = file(header.id);
+    let file = segment_file(header.id);
     disk.put(&file.name, content);
     Scan::read(&disk, file, DIRECTORY).unwrap()
 }
 
 #[test]
-fn data_after_or_beside_seal_is_corruption() {
-    let header = header(1);
+fn data_after_end_of_segment_record_is_corruption() {
+    let header = segment_header(1);
     let (data, seal) = (header.encoded_len(), header.encoded_len() + 512);
     let whole = build_segment(&header, &[&[vote(1)], &[Record::Seal(2)]]);
     let sealed = scan(&header, whole.clone());
@@ -100,7 +100,7 @@ fn data_after_or_beside_seal_is_corruption() {
 
 #[test]
 fn wrong_segment_length_name_or_directory_is_corruption() {
-    let header = header(3);
+    let header = segment_header(3);
     let content = build_segment(&header, &[&[vote(1)]]);
     let what = |header: &SegmentHeader, content| {
         let scan = scan(header, content);
@@ -122,21 +122,21 @@ fn wrong_segment_length_name_or_directory_is_corruption() {
 /// The header of a segment must match the end of the previous one, and the seal of that must name
 /// it.
 #[test]
-fn segment_link_and_seal_must_match_neighbor() {
-    let first = header(1);
+fn adjacent_segments_must_reference_each_other() {
+    let first = segment_header(1);
     let sealed = |next| scan(&first, build_segment(&first, &[&[vote(1)], &[Record::Seal(next)]]));
     let end = sealed(2).link;
     let successor = |id, first_id, previous, batches: &[&[Record]]| {
         let vote = HardState { term: Term(1), voted_for: NodeId::new(1) };
-        let header = SegmentHeader { first_id, previous, hard_state: vote, ..header(id) };
+        let header = SegmentHeader { first_id, previous, hard_state: vote, ..segment_header(id) };
         scan(&header, build_segment(&header, batches))
     };
     let data: &[&[Record]] = &[&[vote(2)]];
     let next = |id, first_id| successor(id, first_id, Some(end), data);
     let verdict = |scan: &Scan, previous: &Scan, is_last| {
-        scan.discontinuity_after(previous, is_last).map(|it| (it.file, it.offset, it.what))
+        scan.mismatch_with_previous(previous, is_last).map(|it| (it.file, it.offset, it.what))
     };
-    let (here, before) = (|id| file(id).name, file(1).name);
+    let (here, before) = (|id| segment_file(id).name, segment_file(1).name);
 
     assert_eq!(verdict(&next(2, 2), &sealed(2), true), None);
     assert_eq!(verdict(&next(4, 2), &sealed(2), false), None, "a copy of what was number 2 to 4");

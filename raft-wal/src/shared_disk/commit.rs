@@ -25,7 +25,7 @@ pub(super) enum SyncRequest {
 }
 
 impl SyncRequest {
-    pub(super) fn records<'a>(&'a self) -> impl Iterator<Item = JournalRecord<'a>> {
+    pub(super) fn journal_records<'a>(&'a self) -> impl Iterator<Item = JournalRecord<'a>> {
         let (file, pieces, settled) = match self {
             Self::Written { file, pieces, .. } => (file, pieces.as_slice(), None),
             Self::Settled { file } => (file, [].as_slice(), Some(JournalRecord::Settled { file })),
@@ -39,7 +39,7 @@ impl SyncRequest {
     }
 
     pub(super) fn encoded_len(&self) -> u64 {
-        self.records().map(|record| record.encoded_len()).sum()
+        self.journal_records().map(|record| record.encoded_len()).sum()
     }
 }
 
@@ -85,7 +85,7 @@ impl GroupCommit {
     }
 
     /// The longest record worth writing twice: to the journal and to its file.
-    pub(super) fn record_bytes_max(&self) -> u64 {
+    pub(super) fn max_journaled_write_bytes(&self) -> u64 {
         self.batch_bytes_max / 2
     }
 
@@ -95,7 +95,7 @@ impl GroupCommit {
     }
 
     /// Ends all writing, with the reason.
-    pub(super) fn fail(&self, why: &io::Error) {
+    pub(super) fn poison(&self, why: &io::Error) {
         lock(&self.state).failed.get_or_insert_with(|| why.to_string());
         self.changed.notify_all();
     }

@@ -35,7 +35,7 @@ impl CurrentName {
 
     /// The name, if it is durable, so that a replay would find the file under it.
     fn durable_name(&self, shared: &Shared) -> Option<String> {
-        let synced = shared.files().directory_synced;
+        let synced = shared.lock_files().directory_synced;
         let named = lock(&self.0);
         named.name.as_ref().filter(|_| named.since < synced).cloned()
     }
@@ -101,7 +101,7 @@ impl GroupFile {
     }
 
     /// A second handle of the file, for the thread that checkpoints it.
-    fn sync_handle(&self, name: &str) -> io::Result<Arc<SyncHandle>> {
+    fn checkpoint_handle(&self, name: &str) -> io::Result<Arc<SyncHandle>> {
         if let Some(second) = self.second.get() {
             return Ok(Arc::clone(second));
         }
@@ -109,8 +109,8 @@ impl GroupFile {
         Ok(Arc::clone(self.second.get_or_init(|| Arc::new(Mutex::new(file)))))
     }
 
-    fn sync_directly(&self, name: Option<&str>) -> io::Result<()> {
-        let is_mentioned = |name: &&str| self.shared.files().mentioned.contains_key(*name);
+    fn sync_bypassing_journal(&self, name: Option<&str>) -> io::Result<()> {
+        let is_mentioned = |name: &&str| self.shared.lock_files().mentioned.contains_key(*name);
         let Some(name) = name.filter(is_mentioned) else {
             return self.shared.sync_new_file(|| self.file.sync());
         };
@@ -131,7 +131,7 @@ impl DiskFile for GroupFile {
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
         let written = self.shared.with_poison_guard(|| self.file.write_at(bytes, offset))?;
-        let bytes_max = self.shared.commit.record_bytes_max();
+        let bytes_max = self.shared.commit.max_journaled_write_bytes();
         self.unsynced.borrow_mut().record_write(
             &bytes[..written.min(bytes.len())],
             offset,
@@ -144,14 +144,14 @@ impl DiskFile for GroupFile {
         let UnsyncedWrites { pieces, for_real, .. } = self.unsynced.borrow_mut().take();
         let name = self.place.durable_name(&self.shared).filter(|_| !for_real);
         let Some(name) = name.filter(|name| name.len() <= JournalRecord::NAME_BYTES_MAX) else {
-            return self.sync_directly(self.place.name().as_deref());
+            return self.sync_bypassing_journal(self.place.name().as_deref());
         };
         if pieces.is_empty() {
             return self.shared.commit.check_not_failed();
         }
-        let Ok(handle) = self.sync_handle(&name) else {
+        let Ok(handle) = self.checkpoint_handle(&name) else {
             // There may be too many open files. If the disk has failed, this reports it.
-            return self.sync_directly(Some(&name));
+            return self.sync_bypassing_journal(Some(&name));
         };
         self.shared.commit_to_journal(SyncRequest::Written { file: name, pieces, handle })
     }
@@ -159,7 +159,7 @@ impl DiskFile for GroupFile {
 
 impl Drop for GroupFile {
     fn drop(&mut self) {
-        let open = &mut self.shared.files().open;
+        let open = &mut self.shared.lock_files().open;
         if let Some(name) = self.place.name() {
             open.remove(&name);
         }

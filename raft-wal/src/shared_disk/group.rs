@@ -72,7 +72,7 @@ impl Disk for GroupDisk {
         let name = self.physical_name(name);
         // Any earlier file with this name was checkpointed when it was removed or renamed.
         let file = self.shared.with_poison_guard(|| self.shared.disk.create(&name))?;
-        let mut files = self.shared.files();
+        let mut files = self.shared.lock_files();
         let place = Arc::new(CurrentName::new(name.clone(), files.directory_syncs));
         files.open.insert(name, Arc::clone(&place));
         drop(files);
@@ -88,7 +88,7 @@ impl Disk for GroupDisk {
         self.shared.checkpoint_file(&from)?;
         self.shared.checkpoint_file(&to)?;
         self.shared.with_poison_guard(|| self.shared.disk.rename(&from, &to))?;
-        let mut files = self.shared.files();
+        let mut files = self.shared.lock_files();
         let since = files.directory_syncs;
         if let Some(replaced) = files.open.remove(&to) {
             replaced.set(None, since);
@@ -104,7 +104,7 @@ impl Disk for GroupDisk {
         let name = self.physical_name(name);
         self.shared.checkpoint_file(&name)?;
         self.shared.with_poison_guard(|| self.shared.disk.remove(&name))?;
-        let mut files = self.shared.files();
+        let mut files = self.shared.lock_files();
         let since = files.directory_syncs;
         if let Some(removed) = files.open.remove(&name) {
             removed.set(None, since);
@@ -122,12 +122,12 @@ impl Disk for GroupDisk {
     fn sync_directory(&self) -> io::Result<()> {
         let _one_at_a_time = lock(&self.shared.syncing_directory);
         let number = {
-            let mut files = self.shared.files();
+            let mut files = self.shared.lock_files();
             files.directory_syncs += 1;
             files.directory_syncs
         };
         self.shared.sync_file(|| self.shared.disk.sync_directory())?;
-        let mut files = self.shared.files();
+        let mut files = self.shared.lock_files();
         files.directory_synced = files.directory_synced.max(number);
         Ok(())
     }

@@ -6,7 +6,7 @@ use std::io;
 use super::commit::SyncRequest;
 use crate::disk::NamedFile;
 use crate::error::DiskError;
-use crate::format::journal::{HEADERS_BYTES, JournalHeader, batch_bytes, encode_batch};
+use crate::format::journal::{HEADERS_BYTES, JournalHeader, batch_encoded_len, encode_batch};
 use crate::format::splitmix64;
 
 /// The journal, open for writing.
@@ -28,7 +28,7 @@ impl Journal {
     }
 
     /// The offset of the half of this generation in the file.
-    pub(super) fn half_offset(generation: u64, half_bytes: u64) -> u64 {
+    pub(super) fn generation_offset(generation: u64, half_bytes: u64) -> u64 {
         generation % 2 * half_bytes
     }
 
@@ -39,7 +39,7 @@ impl Journal {
         header: &JournalHeader,
     ) -> Result<(), DiskError> {
         let copy = header.encode();
-        file.write(&[copy, copy].concat(), Self::half_offset(header.generation, half_bytes))?;
+        file.write(&[copy, copy].concat(), Self::generation_offset(header.generation, half_bytes))?;
         file.sync()
     }
 
@@ -57,13 +57,13 @@ impl Journal {
     }
 
     pub(super) fn has_space(&self, records: &[SyncRequest]) -> bool {
-        self.end + batch_bytes(records.iter().map(SyncRequest::encoded_len).sum())
+        self.end + batch_encoded_len(records.iter().map(SyncRequest::encoded_len).sum())
             <= self.half_bytes
     }
 
     /// Switches to the other half, which must no longer be needed. Its header is durable before the
     /// first batch is written; until then, the half still has the generation before the last.
-    pub(super) fn switch_half(&mut self) -> io::Result<()> {
+    pub(super) fn rotate_generation(&mut self) -> io::Result<()> {
         let JournalHeader { generation, salt, directory, .. } = self.header;
         self.header = JournalHeader {
             generation: generation + 1,
@@ -79,9 +79,9 @@ impl Journal {
 
     /// Makes these records durable.
     pub(super) fn append(&mut self, records: &[SyncRequest]) -> io::Result<()> {
-        let records = records.iter().flat_map(SyncRequest::records);
+        let records = records.iter().flat_map(SyncRequest::journal_records);
         encode_batch(&mut self.buffer, self.header.salt, self.end, records);
-        let start = Self::half_offset(self.header.generation, self.half_bytes);
+        let start = Self::generation_offset(self.header.generation, self.half_bytes);
         let written = self.file.write(&self.buffer, start + self.end);
         written.and_then(|()| self.file.sync()).map_err(io::Error::other)?;
         self.end += self.buffer.len() as u64;

@@ -15,7 +15,7 @@ use std::io;
 use super::group::{IDENTITY_OF_FIRST, has_group_prefix};
 use super::journal::Journal;
 use super::{JOURNAL_FILE, TEMPORARY_JOURNAL_FILE};
-use crate::disk::{Disk, NamedFile, random, remove, sync_directory};
+use crate::disk::{Disk, NamedFile, random_u64, remove, sync_directory};
 use crate::error::{DiskError, OpenError};
 use crate::format::journal::{
     HEADERS_BYTES, JournalHeader, JournalHeaderError, JournalRecord, decode_batch,
@@ -30,7 +30,10 @@ const JOURNAL_BYTES_MAX: u64 = 1 << 30;
 
 /// Replays the journal of this disk into the files, and begins a new one with halves of this
 /// length.
-pub(super) fn open(disk: &dyn Disk, half_bytes: u64) -> Result<Journal, OpenError> {
+pub(super) fn replay_and_open_journal(
+    disk: &dyn Disk,
+    half_bytes: u64,
+) -> Result<Journal, OpenError> {
     let names = disk.list().map_err(DiskError::context("list", "the directory"))?;
     let has = |name: &str| names.iter().any(|it| it == name);
     if has(TEMPORARY_JOURNAL_FILE) {
@@ -39,29 +42,29 @@ pub(super) fn open(disk: &dyn Disk, half_bytes: u64) -> Result<Journal, OpenErro
     let directory = if has(JOURNAL_FILE) {
         let (content, length) = NamedFile::read(disk, JOURNAL_FILE, JOURNAL_BYTES_MAX)?;
         if length > JOURNAL_BYTES_MAX || !length.is_multiple_of(2 * BLOCK_BYTES as u64) {
-            return Err(corrupt_journal(0, "its length changed"));
+            return Err(corrupt_journal_error(0, "its length changed"));
         }
         let halves = content.split_at(content.len() / 2);
         replay_into_files(disk, [halves.0, halves.1])?.directory
     } else if let Some(file) = names.iter().find(|name| has_group_prefix(name)) {
         let what = format!("it is missing, and there are files of several groups, such as {file}");
-        return Err(corrupt_journal(0, &what));
+        return Err(corrupt_journal_error(0, &what));
     } else if has(IDENTITY_FILE) {
         // The directory of a single log keeps its number, which other nodes may know.
         StoredIdentity::load(disk)?.0.identity.incarnation
     } else {
-        u128::from(random(disk)?) << 64 | u128::from(random(disk)?)
+        u128::from(random_u64(disk)?) << 64 | u128::from(random_u64(disk)?)
     };
     let journal = create_journal(disk, half_bytes, directory)?;
     if has(IDENTITY_FILE) {
-        migrate_single_log(disk, has(IDENTITY_OF_FIRST))?;
+        migrate_single_log_to_group(disk, has(IDENTITY_OF_FIRST))?;
     }
     Ok(journal)
 }
 
 /// Turns a single log into that of group 0. The journal is already durable, so after a crash the
 /// next start continues here. The journal has no data yet that only this log would need.
-fn migrate_single_log(disk: &dyn Disk, is_done: bool) -> Result<(), DiskError> {
+fn migrate_single_log_to_group(disk: &dyn Disk, is_done: bool) -> Result<(), DiskError> {
     if is_done {
         // Both names exist only if the system has restored the old one.
         remove(disk, IDENTITY_FILE)?;
@@ -78,14 +81,15 @@ fn migrate_single_log(disk: &dyn Disk, is_done: bool) -> Result<(), DiskError> {
 fn create_journal(disk: &dyn Disk, half_bytes: u64, directory: u128) -> Result<Journal, DiskError> {
     let mut file = NamedFile::create(disk, TEMPORARY_JOURNAL_FILE.to_owned())?;
     zero_fill(&file, 2 * half_bytes)?;
-    let header = JournalHeader { generation: 1, salt: random(disk)?, directory, previous_end: 0 };
+    let header =
+        JournalHeader { generation: 1, salt: random_u64(disk)?, directory, previous_end: 0 };
     Journal::write_header(&file, half_bytes, &header)?;
     file.rename(disk, JOURNAL_FILE.to_owned())?;
     sync_directory(disk)?;
     Ok(Journal::new(file, half_bytes, header))
 }
 
-fn corrupt_journal(offset: u64, what: &str) -> OpenError {
+fn corrupt_journal_error(offset: u64, what: &str) -> OpenError {
     OpenError::corrupt(JOURNAL_FILE, offset, what)
 }
 
@@ -94,27 +98,27 @@ fn replay_into_files(disk: &dyn Disk, halves: [&[u8]; 2]) -> Result<JournalHeade
     let headers = [find_header(halves[0])?, find_header(halves[1])?];
     let newest = headers.into_iter().flatten().max_by_key(|header| header.generation);
     let newest =
-        newest.ok_or_else(|| corrupt_journal(0, "all copies of its header are damaged"))?;
+        newest.ok_or_else(|| corrupt_journal_error(0, "all copies of its header are damaged"))?;
     let half_of = |generation: u64| halves[(generation % 2) as usize];
     if newest.previous_end == 0 {
         // This is the first generation. If the other half has anything but zeros, its header is
         // damaged.
         let other = half_of(newest.generation + 1);
         if other.iter().take(HEADERS_BYTES as usize).any(|byte| *byte != 0) {
-            let start = Journal::half_offset(newest.generation + 1, halves[0].len() as u64);
-            return Err(corrupt_journal(start, "both copies of a header are damaged"));
+            let start = Journal::generation_offset(newest.generation + 1, halves[0].len() as u64);
+            return Err(corrupt_journal_error(start, "both copies of a header are damaged"));
         }
     }
     let mut wanted = PendingWrites::new();
     if newest.previous_end > 0 {
         let generation = newest.generation - 1;
         let header = headers.into_iter().flatten().find(|it| it.generation == generation);
-        let start = Journal::half_offset(generation, halves[0].len() as u64);
-        let header =
-            header.ok_or_else(|| corrupt_journal(start, "both copies of a header are damaged"))?;
+        let start = Journal::generation_offset(generation, halves[0].len() as u64);
+        let header = header
+            .ok_or_else(|| corrupt_journal_error(start, "both copies of a header are damaged"))?;
         let end = read_batches(half_of(generation), &header, &mut wanted);
         if end as u64 != newest.previous_end {
-            return Err(corrupt_journal(
+            return Err(corrupt_journal_error(
                 start + end as u64,
                 "a batch that was durable does not read",
             ));
@@ -124,8 +128,11 @@ fn replay_into_files(disk: &dyn Disk, halves: [&[u8]; 2]) -> Result<JournalHeade
     let end = read_batches(half, &newest, &mut wanted);
     let mut later = (end..half.len()).step_by(SECTOR_BYTES);
     if later.any(|at| has_batch_header_at(half, newest.salt, at) && at > end) {
-        let start = Journal::half_offset(newest.generation, halves[0].len() as u64);
-        return Err(corrupt_journal(start + end as u64, "a batch that was durable does not read"));
+        let start = Journal::generation_offset(newest.generation, halves[0].len() as u64);
+        return Err(corrupt_journal_error(
+            start + end as u64,
+            "a batch that was durable does not read",
+        ));
     }
     let files = wanted.len();
     for (file, pieces) in wanted {

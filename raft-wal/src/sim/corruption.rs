@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::SimDisk;
-use super::file::{FILE_BYTES_MAX, FileState, bytes_of};
+use super::file::{FILE_BYTES_MAX, FileState, sector_as_bytes};
 use super::state::State;
 use crate::format::{SECTOR_BYTES, splitmix64};
 
@@ -110,21 +110,21 @@ impl SimDisk {
     /// The names of all files, sorted.
     #[must_use]
     pub fn names(&self) -> Vec<String> {
-        self.state().names.keys().cloned().collect()
+        self.lock_state().names.keys().cloned().collect()
     }
 
     /// The content of a file, if it exists. This also reads [unreadable](Damage::Unreadable)
     /// sectors.
     #[must_use]
     pub fn read(&self, name: &str) -> Option<Vec<u8>> {
-        let state = self.state();
+        let state = self.lock_state();
         Some(state.files.get(state.names.get(name)?)?.content())
     }
 
     /// Creates or replaces a file with this content. The capacity does not limit it.
     #[allow(clippy::needless_pass_by_value, reason = "what a test made for this goes with it")]
     pub fn put(&self, name: &str, content: Vec<u8>) {
-        let mut state = self.state();
+        let mut state = self.lock_state();
         state.unlink_durably(name);
         let file = state.add_file(FileState::with_durable_content(&content));
         state.link_durably(name, file);
@@ -133,12 +133,12 @@ impl SimDisk {
     /// Removes a file. Returns whether it existed.
     #[doc(alias = "delete")]
     pub fn take(&self, name: &str) -> bool {
-        self.state().unlink_durably(name).is_some()
+        self.lock_state().unlink_durably(name).is_some()
     }
 
     /// Renames a file, and replaces an existing one. Returns whether there was a file to rename.
     pub fn rename_at_rest(&self, from: &str, to: &str) -> bool {
-        let mut state = self.state();
+        let mut state = self.lock_state();
         let Some(file) = state.names.get(from).copied() else {
             return false;
         };
@@ -150,7 +150,7 @@ impl SimDisk {
 
     /// Copies a file, and replaces an existing one. Returns whether there was a file to copy.
     pub fn duplicate(&self, from: &str, to: &str) -> bool {
-        let mut state = self.state();
+        let mut state = self.lock_state();
         let Some(file) = state.names.get(from).and_then(|file| state.files.get(file)) else {
             return false;
         };
@@ -165,8 +165,8 @@ impl SimDisk {
     /// test campaign should not count it.
     #[doc(alias = "corrupt")]
     pub fn damage(&self, name: &str, damage: &Damage) -> bool {
-        let mut state = self.state();
-        let changed = state.apply_damage(name, damage).unwrap_or(false);
+        let mut state = self.lock_state();
+        let changed = state.inject_corruption(name, damage).unwrap_or(false);
         state.stats.damages += u64::from(changed);
         changed
     }
@@ -175,7 +175,7 @@ impl SimDisk {
     /// misplaced writes, and data that a failed sync dropped.
     #[doc(alias = "drop_caches")]
     pub fn forget_cache(&self) {
-        let mut state = self.state();
+        let mut state = self.lock_state();
         for file in state.files.values_mut().filter(|file| !file.is_fully_durable()) {
             Arc::make_mut(file).drop_cache();
         }
@@ -199,7 +199,7 @@ impl State {
         self.durable_names.insert(name.to_owned(), file);
     }
 
-    fn apply_damage(&mut self, name: &str, damage: &Damage) -> Option<bool> {
+    fn inject_corruption(&mut self, name: &str, damage: &Damage) -> Option<bool> {
         let misplaced = match damage {
             Damage::Misplaced { from, from_sector, .. } => {
                 let other = self.files.get(self.names.get(from)?)?;
@@ -237,12 +237,14 @@ impl State {
             Damage::Stale { sector } => {
                 let at = usize::try_from(*sector).ok()?.saturating_mul(SECTOR_BYTES);
                 let before = file.bytes_at(at, SECTOR_BYTES);
-                file.make_stale(at / SECTOR_BYTES);
+                file.revert_sector(at / SECTOR_BYTES);
                 before != file.bytes_at(at, SECTOR_BYTES)
             }
-            Damage::Misplaced { sector, .. } => {
-                overwrite(file, sector.saturating_mul(SECTOR_BYTES as u64), bytes_of(&misplaced))
-            }
+            Damage::Misplaced { sector, .. } => overwrite(
+                file,
+                sector.saturating_mul(SECTOR_BYTES as u64),
+                sector_as_bytes(&misplaced),
+            ),
             Damage::Unreadable { sector } => file.make_unreadable(usize::try_from(*sector).ok()?),
             Damage::Truncate { bytes } => {
                 let before = file.byte_len();

@@ -178,7 +178,7 @@ impl FaultRule {
     }
 
     /// The fault, if the rule hits this time. `random` draws a number.
-    pub(super) fn try_fire(&mut self, random: impl FnOnce() -> u64) -> Option<Fault> {
+    pub(super) fn maybe_trigger(&mut self, random: impl FnOnce() -> u64) -> Option<Fault> {
         if self.after > 0 {
             self.after -= 1;
             return None;

@@ -68,7 +68,7 @@ impl FileState {
         let mut rest = &mut into[..count];
         for (sector, range) in sector_ranges(start, end) {
             let (piece, behind) = rest.split_at_mut(range.len());
-            piece.copy_from_slice(&bytes_of(&self.sectors[sector].content)[range]);
+            piece.copy_from_slice(&sector_as_bytes(&self.sectors[sector].content)[range]);
             rest = behind;
         }
         Some(count)
@@ -84,7 +84,7 @@ impl FileState {
         let end = offset.saturating_add(count).min(self.bytes);
         let mut bytes = Vec::with_capacity(end - start);
         for (sector, range) in sector_ranges(start, end) {
-            bytes.extend_from_slice(&bytes_of(&self.sectors[sector].content)[range]);
+            bytes.extend_from_slice(&sector_as_bytes(&self.sectors[sector].content)[range]);
         }
         bytes
     }
@@ -103,10 +103,10 @@ impl FileState {
             let (piece, behind) = rest.split_at(range.len());
             let sector = &mut self.sectors[number];
             if let Ok(whole) = piece.try_into() {
-                sector.content = content_of(whole);
+                sector.content = sector_from_bytes(whole);
                 self.unreadable.remove(&number);
             } else {
-                patch(&mut sector.content, piece, range.start);
+                patch_sector(&mut sector.content, piece, range.start);
             }
             if !sector.dirty {
                 sector.dirty = true;
@@ -117,7 +117,7 @@ impl FileState {
     }
 
     /// Whether a write of these bytes would have to read an unreadable sector.
-    pub(super) fn write_hits_unreadable(&self, offset: usize, count: usize) -> bool {
+    pub(super) fn write_needs_unreadable_sector(&self, offset: usize, count: usize) -> bool {
         !self.unreadable.is_empty()
             && sector_ranges(offset, offset + count).any(|(sector, range)| {
                 range.len() < SECTOR_BYTES && self.unreadable.contains(&sector)
@@ -140,7 +140,7 @@ impl FileState {
 
     /// A failed sync: the sectors that do not arrive count as clean and stay readable, but are
     /// lost.
-    pub(super) fn fail_sync(&mut self, mut arrives: impl FnMut() -> bool) {
+    pub(super) fn simulate_failed_sync(&mut self, mut arrives: impl FnMut() -> bool) {
         self.sync_failed = true;
         for sector in self.unsynced_sectors() {
             if arrives() {
@@ -148,7 +148,7 @@ impl FileState {
             }
         }
         for sector in std::mem::take(&mut self.dirty) {
-            self.mark_clean_unpersisted(sector);
+            self.mark_clean_without_persisting(sector);
         }
     }
 
@@ -183,7 +183,7 @@ impl FileState {
     }
 
     /// Marks a sector as clean, although its durable content may differ.
-    fn mark_clean_unpersisted(&mut self, number: usize) {
+    fn mark_clean_without_persisting(&mut self, number: usize) {
         let sector = &mut self.sectors[number];
         sector.dirty = false;
         if !is_same_content(&sector.content, &sector.durable) {
@@ -195,7 +195,7 @@ impl FileState {
     pub(super) fn drop_write_silently(&mut self, sectors: std::ops::Range<usize>) {
         self.dirty.retain(|sector| !sectors.contains(sector));
         for sector in sectors {
-            self.mark_clean_unpersisted(sector);
+            self.mark_clean_without_persisting(sector);
         }
     }
 
@@ -205,14 +205,14 @@ impl FileState {
     }
 
     /// The number of sectors that are durable, at least in part.
-    pub(super) fn durable_sectors(&self) -> usize {
+    pub(super) fn durable_sector_count(&self) -> usize {
         self.durable_bytes.div_ceil(SECTOR_BYTES)
     }
 
     /// Overwrites this durable sector with one that was written to another place. The cache does
     /// not change.
     pub(super) fn apply_misdirected_write(&mut self, number: usize, content: Content) {
-        let cut = self.clip_to_durable(number, content);
+        let cut = self.clip_to_durable_len(number, content);
         let sector = &mut self.sectors[number];
         if !is_same_content(&sector.durable, &cut) {
             sector.older = std::mem::replace(&mut sector.durable, cut);
@@ -221,13 +221,13 @@ impl FileState {
     }
 
     /// Clears the part of the content after the durable end.
-    fn clip_to_durable(&self, sector: usize, mut content: Content) -> Content {
+    fn clip_to_durable_len(&self, sector: usize, mut content: Content) -> Content {
         zero_past_end(&mut content, sector, self.durable_bytes);
         content
     }
 
     /// Cuts the power. `survives` decides for each unsynced sector, in ascending order.
-    pub(super) fn lose_unsynced(&mut self, mut survives: impl FnMut() -> bool) {
+    pub(super) fn apply_power_cut(&mut self, mut survives: impl FnMut() -> bool) {
         for sector in self.unsynced_sectors() {
             if survives() {
                 self.persist_sector(sector);
@@ -269,20 +269,20 @@ impl FileState {
             let (piece, behind) = rest.split_at(range.len());
             let room = self.durable_bytes.saturating_sub(number * SECTOR_BYTES + range.start);
             let sector = &mut self.sectors[number];
-            patch(&mut sector.content, piece, range.start);
-            patch(&mut sector.durable, &piece[..piece.len().min(room)], range.start);
+            patch_sector(&mut sector.content, piece, range.start);
+            patch_sector(&mut sector.durable, &piece[..piece.len().min(room)], range.start);
             // After the durable end, only the cache has the new bytes.
             if !sector.dirty {
-                self.mark_clean_unpersisted(number);
+                self.mark_clean_without_persisting(number);
             }
             rest = behind;
         }
     }
 
     /// At rest: restores the sector from before the last write that changed it.
-    pub(super) fn make_stale(&mut self, number: usize) {
+    pub(super) fn revert_sector(&mut self, number: usize) {
         if number < self.sectors.len() {
-            let older = self.clip_to_durable(number, self.sectors[number].older.clone());
+            let older = self.clip_to_durable_len(number, self.sectors[number].older.clone());
             let sector = &mut self.sectors[number];
             sector.durable = older.clone();
             sector.content = older;
@@ -338,29 +338,29 @@ fn sector_ranges(
     })
 }
 
-fn content_of(bytes: &[u8; SECTOR_BYTES]) -> Content {
+fn sector_from_bytes(bytes: &[u8; SECTOR_BYTES]) -> Content {
     (*bytes != ZEROS).then(|| Arc::new(*bytes))
 }
 
-pub(super) fn bytes_of(content: &Content) -> &[u8; SECTOR_BYTES] {
+pub(super) fn sector_as_bytes(content: &Content) -> &[u8; SECTOR_BYTES] {
     content.as_deref().unwrap_or(&ZEROS)
 }
 
 fn is_same_content(one: &Content, other: &Content) -> bool {
     match (one, other) {
         (Some(one), Some(other)) => Arc::ptr_eq(one, other) || one == other,
-        (one, other) => bytes_of(one) == bytes_of(other),
+        (one, other) => sector_as_bytes(one) == sector_as_bytes(other),
     }
 }
 
 /// Clears the content of this sector after the end of a file of this length.
 fn zero_past_end(content: &mut Content, sector: usize, bytes: usize) {
     let room = bytes.saturating_sub(sector * SECTOR_BYTES).min(SECTOR_BYTES);
-    patch(content, &ZEROS[room..], room);
+    patch_sector(content, &ZEROS[room..], room);
 }
 
-fn patch(content: &mut Content, bytes: &[u8], at: usize) {
-    if bytes_of(content)[at..at + bytes.len()] != *bytes {
+fn patch_sector(content: &mut Content, bytes: &[u8], at: usize) {
+    if sector_as_bytes(content)[at..at + bytes.len()] != *bytes {
         let sector = Arc::make_mut(content.get_or_insert_with(|| Arc::new(ZEROS)));
         sector[at..at + bytes.len()].copy_from_slice(bytes);
     }

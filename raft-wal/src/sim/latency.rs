@@ -12,7 +12,7 @@ pub struct Cost {
 }
 
 impl Cost {
-    pub(super) fn transfer_ns(self, bytes: usize) -> u64 {
+    pub(super) fn transfer_time_ns(self, bytes: usize) -> u64 {
         self.kib_ns.saturating_mul(bytes as u64) / 1024
     }
 }
@@ -38,7 +38,7 @@ pub struct Latency {
 
 impl Latency {
     /// The cost of an operation, without the cost of its bytes.
-    pub(super) fn fixed_ns(&self, operation: Operation) -> u64 {
+    pub(super) fn base_latency_ns(&self, operation: Operation) -> u64 {
         match operation {
             Operation::Read => self.read.operation_ns,
             Operation::Write => self.write.operation_ns,

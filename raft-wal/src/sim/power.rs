@@ -63,14 +63,14 @@ impl PowerCuts {
         subset_count(self.items).is_some_and(|subsets| subsets == self.count)
     }
 
-    fn choose_survivors(&self, number: usize, fork: &mut State) -> Vec<bool> {
+    fn choose_surviving_changes(&self, number: usize, fork: &mut State) -> Vec<bool> {
         if self.is_exhaustive() {
             return (0..self.items).map(|item| number >> item & 1 == 1).collect();
         }
         match number {
             0 => vec![false; self.items],
             1 => vec![true; self.items],
-            _ => fork.draw_survivors(),
+            _ => fork.random_surviving_changes(),
         }
     }
 }
@@ -85,7 +85,7 @@ impl Iterator for PowerCuts {
         let number = self.next;
         self.next += 1;
         let mut fork = self.base.fork(splitmix64(self.seed).wrapping_add(number as u64));
-        let survives = self.choose_survivors(number, &mut fork);
+        let survives = self.choose_surviving_changes(number, &mut fork);
         fork.cut_power(&survives);
         let survived = (0..self.items).filter(|&item| survives[item]).collect();
         let disk = SimDisk { state: Arc::new(Mutex::new(fork)), life: None };
@@ -111,14 +111,14 @@ impl SimDisk {
     /// with the same content, and those of files that no name can lead to.
     #[must_use]
     pub fn unsynced(&self) -> Vec<Unsynced> {
-        self.state().unsynced_changes()
+        self.lock_state().unsynced_changes()
     }
 
     /// A copy of this disk after a power cut. `survives` decides for each index of
     /// [`unsynced`](Self::unsynced) whether that change survives.
     #[must_use]
     pub fn after_power_cut(&self, seed: u64, survives: impl FnMut(usize) -> bool) -> Self {
-        let mut fork = self.state().fork(seed);
+        let mut fork = self.lock_state().fork(seed);
         let survives: Vec<bool> = (0..fork.unsynced_count()).map(survives).collect();
         fork.cut_power(&survives);
         Self { state: Arc::new(Mutex::new(fork)), life: None }
@@ -131,7 +131,7 @@ impl SimDisk {
     #[doc(alias = "crash states")]
     #[must_use]
     pub fn power_cuts(&self, count_max: usize, seed: u64) -> PowerCuts {
-        let base = self.state().fork(seed);
+        let base = self.lock_state().fork(seed);
         let items = base.unsynced_count();
         let count = subset_count(items).unwrap_or(usize::MAX).min(count_max);
         PowerCuts { base, seed, items, next: 0, count }
@@ -146,7 +146,7 @@ impl State {
             NameChange::Remove { name } => Unsynced::Remove { name },
         });
         let mut unsynced: Vec<Unsynced> = changes.collect();
-        for (_, state, name) in self.files_at_risk() {
+        for (_, state, name) in self.files_with_unsynced_data() {
             let sectors = state.unsynced_sectors().into_iter();
             unsynced.extend(
                 sectors.map(|sector| Unsynced::Sector {
@@ -160,38 +160,43 @@ impl State {
 
     /// The files that a power cut could change, each with a name that it has or may get. Files that
     /// no name leads to are lost anyway.
-    fn files_at_risk(&self) -> impl Iterator<Item = (u64, &FileState, &str)> {
+    fn files_with_unsynced_data(&self) -> impl Iterator<Item = (u64, &FileState, &str)> {
         let unsettled = self.files.iter().filter(|(_, state)| !state.is_fully_durable());
-        unsettled
-            .filter_map(|(&file, state)| Some((file, state.as_ref(), self.possible_name(file)?)))
+        unsettled.filter_map(|(&file, state)| {
+            Some((file, state.as_ref(), self.current_or_recoverable_name(file)?))
+        })
     }
 
     /// A name that leads to this file, now or after a power cut.
-    fn possible_name(&self, file: u64) -> Option<&str> {
+    fn current_or_recoverable_name(&self, file: u64) -> Option<&str> {
         let names = self.names.iter().chain(&self.durable_names);
-        let pending = self.name_changes.iter().filter_map(NameChange::target);
+        let pending = self.name_changes.iter().filter_map(NameChange::created_link);
         let all = names.map(|(name, file)| (name.as_str(), *file)).chain(pending);
         all.filter(|(_, named)| *named == file).map(|(name, _)| name).next()
     }
 
     fn unsynced_count(&self) -> usize {
-        let sectors: usize =
-            self.files_at_risk().map(|(_, state, _)| state.unsynced_sectors().len()).sum();
+        let sectors: usize = self
+            .files_with_unsynced_data()
+            .map(|(_, state, _)| state.unsynced_sectors().len())
+            .sum();
         self.name_changes.len() + sectors
     }
 
     /// Decides at random for each unsynced change whether it survives.
-    pub(super) fn draw_survivors(&mut self) -> Vec<bool> {
+    pub(super) fn random_surviving_changes(&mut self) -> Vec<bool> {
         let mut survives = Vec::new();
         // Each name change survives independently, which is harsher than journalling file systems
         // are.
         let keep_in_eight = [0, 4, 8][self.random_below(3)];
         let names = self.name_changes.len();
         survives.extend((0..names).map(|_| self.next_random() % 8 < keep_in_eight));
-        let sectors: Vec<usize> =
-            self.files_at_risk().map(|(_, state, _)| state.unsynced_sectors().len()).collect();
+        let sectors: Vec<usize> = self
+            .files_with_unsynced_data()
+            .map(|(_, state, _)| state.unsynced_sectors().len())
+            .collect();
         for sectors in sectors {
-            let keep_in_eight = self.draw_survival_eighths();
+            let keep_in_eight = self.random_survival_rate();
             survives.extend((0..sectors).map(|_| self.next_random() % 8 < keep_in_eight));
         }
         survives
@@ -201,7 +206,7 @@ impl State {
     pub(super) fn cut_power(&mut self, survives: &[bool]) {
         let mut survives = survives.iter().copied();
         let mut survives = || survives.next().unwrap_or(false);
-        let at_risk: Vec<u64> = self.files_at_risk().map(|(file, ..)| file).collect();
+        let at_risk: Vec<u64> = self.files_with_unsynced_data().map(|(file, ..)| file).collect();
         for change in std::mem::take(&mut self.name_changes) {
             if survives() {
                 change.apply(&mut self.durable_names);
@@ -216,7 +221,7 @@ impl State {
                 continue;
             };
             let (mut kept, mut lost) = (0, 0);
-            Arc::make_mut(state).lose_unsynced(|| {
+            Arc::make_mut(state).apply_power_cut(|| {
                 let survives = survives();
                 *if survives { &mut kept } else { &mut lost } += 1;
                 survives
@@ -226,12 +231,12 @@ impl State {
             self.stats.files_torn += u64::from(kept > 0 && lost > 0);
         }
         self.stats.power_cuts += 1;
-        self.begin_boot();
+        self.reboot();
     }
 }
 
 impl NameChange {
-    fn target(&self) -> Option<(&str, u64)> {
+    fn created_link(&self) -> Option<(&str, u64)> {
         match self {
             Self::Create { name, file } | Self::Rename { to: name, file, .. } => {
                 Some((name, *file))

@@ -58,7 +58,7 @@ pub(super) enum OpOutcome {
 }
 
 impl State {
-    pub(super) fn check_boot(&self, life: Option<u64>) -> io::Result<()> {
+    pub(super) fn check_powered_on(&self, life: Option<u64>) -> io::Result<()> {
         if self.powerless || life.is_some_and(|life| life != self.life) {
             return Err(io::Error::other("the simulated machine is off"));
         }
@@ -81,9 +81,9 @@ impl State {
         }
     }
 
-    pub(super) fn begin_boot(&mut self) {
+    pub(super) fn reboot(&mut self) {
         self.handles.clear();
-        self.collect_garbage();
+        self.drop_unreachable_files();
         self.life += 1;
         self.rules.clear();
         self.powerless = false;
@@ -91,7 +91,7 @@ impl State {
     }
 
     /// Removes files that are not open and that no name leads to, now or after a power cut.
-    pub(super) fn collect_garbage(&mut self) {
+    pub(super) fn drop_unreachable_files(&mut self) {
         let mut used: BTreeSet<u64> = self.handles.keys().copied().collect();
         used.extend(self.names.values());
         used.extend(self.durable_names.values());
@@ -108,7 +108,7 @@ impl State {
         let mut due = None;
         for rule in &mut rules {
             if due.is_none() && rule.matches(operation, target, &self.names) {
-                due = rule.try_fire(|| self.next_random());
+                due = rule.maybe_trigger(|| self.next_random());
             }
         }
         rules.retain(FaultRule::is_active);
@@ -140,11 +140,11 @@ impl State {
         } += 1;
     }
 
-    pub(super) fn add_operation_cost(&mut self, operation: Operation) {
-        self.add_cost(self.latency.fixed_ns(operation));
+    pub(super) fn add_operation_latency(&mut self, operation: Operation) {
+        self.add_latency(self.latency.base_latency_ns(operation));
     }
 
-    pub(super) fn add_cost(&mut self, nanoseconds: u64) {
+    pub(super) fn add_latency(&mut self, nanoseconds: u64) {
         self.cost_ns = self.cost_ns.saturating_add(nanoseconds);
     }
 
@@ -202,11 +202,11 @@ impl State {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let file = self.add_file(FileState::default());
-        self.change_name(NameChange::Create { name: name.to_owned(), file }, fate);
+        self.apply_directory_change(NameChange::Create { name: name.to_owned(), file }, fate);
         Ok(file)
     }
 
-    pub(super) fn change_name(&mut self, change: NameChange, fate: OpOutcome) {
+    pub(super) fn apply_directory_change(&mut self, change: NameChange, fate: OpOutcome) {
         if fate == OpOutcome::Succeeds || self.random_below(2) == 0 {
             change.apply(&mut self.names);
             self.name_changes.push(change);
@@ -227,7 +227,7 @@ impl State {
                 }
             }
         }
-        self.collect_garbage();
+        self.drop_unreachable_files();
     }
 }
 
@@ -291,7 +291,7 @@ impl State {
         let Some(count) = self.file(file)?.read(into, offset) else {
             return Err(self.unreadable_error());
         };
-        self.add_cost(self.latency.read.transfer_ns(count));
+        self.add_latency(self.latency.read.transfer_time_ns(count));
         Ok(count)
     }
 
@@ -321,13 +321,13 @@ impl State {
                 cut => cut,
             };
         }
-        count = self.writable_len(file, offset, count)?;
-        if self.file(file)?.write_hits_unreadable(offset, count) {
+        count = self.write_len_within_capacity(file, offset, count)?;
+        if self.file(file)?.write_needs_unreadable_sector(offset, count) {
             return Err(self.unreadable_error());
         }
         self.stats.short_writes += u64::from(fate != OpOutcome::Fails && count < bytes.len());
         self.file_mut(file)?.write(&bytes[..count], offset);
-        self.add_cost(self.latency.write.transfer_ns(count));
+        self.add_latency(self.latency.write.transfer_time_ns(count));
         if let OpOutcome::Lies(fault) = fate {
             self.inject_silent_write_fault(file, offset, count, fault)?;
         }
@@ -344,7 +344,12 @@ impl State {
 
     /// The number of bytes of a write that find room. Writes that do not make the file longer
     /// always do, except on a copy-on-write disk.
-    fn writable_len(&mut self, file: u64, offset: usize, count: usize) -> io::Result<usize> {
+    fn write_len_within_capacity(
+        &mut self,
+        file: u64,
+        offset: usize,
+        count: usize,
+    ) -> io::Result<usize> {
         let bytes = self.file(file)?.byte_len();
         if count == 0 || offset + count <= bytes {
             if count == 0 || !self.copies || self.free_bytes() > 0 {
@@ -384,8 +389,8 @@ impl State {
             sectors = chosen..chosen + 1;
         }
         let target = match fault {
-            Fault::MisplacedInFile => self.random_other_sector(file, sectors.start)?,
-            Fault::MisplacedInOther => self.random_foreign_sector(file),
+            Fault::MisplacedInFile => self.random_sector_in_same_file(file, sectors.start)?,
+            Fault::MisplacedInOther => self.random_sector_in_other_file(file),
             _ => None,
         };
         let content = self.file(file)?.cached_sector(sectors.start).flatten();
@@ -399,8 +404,12 @@ impl State {
         Ok(())
     }
 
-    fn random_other_sector(&mut self, file: u64, but: usize) -> io::Result<Option<(u64, usize)>> {
-        let sectors = self.file(file)?.durable_sectors();
+    fn random_sector_in_same_file(
+        &mut self,
+        file: u64,
+        but: usize,
+    ) -> io::Result<Option<(u64, usize)>> {
+        let sectors = self.file(file)?.durable_sector_count();
         let others = sectors - usize::from(but < sectors);
         if others == 0 {
             return Ok(None);
@@ -409,9 +418,9 @@ impl State {
         Ok(Some((file, chosen + usize::from(chosen >= but))))
     }
 
-    fn random_foreign_sector(&mut self, file: u64) -> Option<(u64, usize)> {
+    fn random_sector_in_other_file(&mut self, file: u64) -> Option<(u64, usize)> {
         let named = self.names.values().filter(|other| **other != file);
-        let sizes = named.map(|other| (*other, self.files[other].durable_sectors()));
+        let sizes = named.map(|other| (*other, self.files[other].durable_sector_count()));
         let others: Vec<(u64, usize)> = sizes.filter(|(_, sectors)| *sectors > 0).collect();
         let (other, sectors) = *others.get(self.random_below(others.len()))?;
         Some((other, self.random_below(sectors)))
@@ -422,11 +431,11 @@ impl State {
         self.stats.syncs_after_failure += u64::from(again);
         if fate == OpOutcome::Succeeds {
             let sectors = self.file_mut(file)?.sync();
-            self.add_cost(self.latency.sync.transfer_ns(sectors * SECTOR_BYTES));
+            self.add_latency(self.latency.sync.transfer_time_ns(sectors * SECTOR_BYTES));
         } else if !self.powerless {
-            let keep_in_eight = self.draw_survival_eighths();
+            let keep_in_eight = self.random_survival_rate();
             let mut random = self.next_random();
-            self.file_mut(file)?.fail_sync(|| {
+            self.file_mut(file)?.simulate_failed_sync(|| {
                 random = splitmix64(random.wrapping_add(1));
                 random % 8 < keep_in_eight
             });
@@ -435,7 +444,7 @@ impl State {
     }
 
     /// Draws how many eighths of the unsynced changes survive: none, few, half, most or all.
-    pub(super) fn draw_survival_eighths(&mut self) -> u64 {
+    pub(super) fn random_survival_rate(&mut self) -> u64 {
         [0, 1, 4, 7, 8][self.random_below(5)]
     }
 }

@@ -8,14 +8,14 @@ use crate::format::SECTOR_BYTES;
 
 /// Whether two disks share the memory of this file.
 fn shares_memory(disk: &SimDisk, other: &SimDisk, name: &str) -> bool {
-    let (state, others) = (disk.state(), other.state());
+    let (state, others) = (disk.lock_state(), other.lock_state());
     let file = state.names[name];
     Arc::ptr_eq(&state.files[&file], &others.files[&file])
 }
 
 /// Forks and power cuts take no memory for files without unsynced changes.
 #[test]
-fn forks_share_memory_of_unchanged_files() {
+fn forked_disks_share_memory_of_unchanged_files() {
     let disk = SimDisk::new(1);
     for name in ["settled", "synced", "written"] {
         disk.put(name, vec![1; 2 * SECTOR_BYTES]);
@@ -42,7 +42,7 @@ fn forks_share_memory_of_unchanged_files() {
 #[test]
 fn unreachable_files_are_garbage_collected() {
     let disk = SimDisk::new(1);
-    let held = || disk.state().files.len();
+    let held = || disk.lock_state().files.len();
     let file = disk.create("file").unwrap();
     disk.sync_directory().unwrap();
     disk.remove("file").unwrap();

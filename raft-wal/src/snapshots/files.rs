@@ -125,7 +125,7 @@ impl SnapshotFiles {
     }
 
     /// Checks the next snapshot file, from the newest on.
-    pub(crate) fn next(
+    pub(crate) fn verify_next(
         &mut self,
         disk: &dyn Disk,
         directory: u128,
@@ -136,8 +136,8 @@ impl SnapshotFiles {
         Ok(Some(CheckedSnapshot { name, content }))
     }
 
-    /// Like [`Self::next`], but reads only the header and the footer.
-    pub(crate) fn next_metadata(
+    /// Like [`Self::verify_next`], but reads only the header and the footer.
+    pub(crate) fn read_next_metadata(
         &mut self,
         disk: &dyn Disk,
         directory: u128,

@@ -6,7 +6,7 @@ use raft_core::{LogBase, Snapshot};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::SnapshotStore;
-use crate::disk::{Disk, NamedFile, random, remove_best_effort};
+use crate::disk::{Disk, NamedFile, random_u64, remove_best_effort};
 use crate::error::{DiskError, WalError};
 use crate::format::snapshot::{
     CHUNK_BYTES, chunk_crc, chunk_offset, encode_footer, encode_header, footer_offset,
@@ -35,7 +35,7 @@ impl TempSnapshotFile {
         directory: u128,
         name: String,
     ) -> Result<Self, DiskError> {
-        let salt = random(disk)?;
+        let salt = random_u64(disk)?;
         let file = NamedFile::create(disk, name)?;
         let (rest, digest) = (Vec::new(), Xxh3::new());
         let growing = Self { file, salt, rest, length: 0, digest, unsynced: 0 };
@@ -113,7 +113,7 @@ impl SnapshotWriter {
         let Some(file) = &mut self.file else { return Err(WalError::Poisoned) };
         file.write(bytes).map_err(|error| {
             self.abort();
-            self.store.diagnose_error(WalError::from_allocation(error))
+            self.store.diagnose_missing_file(WalError::from_allocation_error(error))
         })
     }
 
@@ -133,12 +133,12 @@ impl SnapshotWriter {
     pub fn finish(mut self) -> Result<Snapshot, WalError> {
         let Some(growing) = self.file.take() else { return Err(WalError::Poisoned) };
         let name = growing.file.name.clone();
-        let finished = growing.finish(self.base.clone()).map_err(WalError::from_allocation);
+        let finished = growing.finish(self.base.clone()).map_err(WalError::from_allocation_error);
         let kept = finished.and_then(|(mut file, snapshot)| {
-            self.store.commit_file(&mut self.store.state(), &mut file, snapshot.clone())?;
+            self.store.commit_file(&mut self.store.lock_state(), &mut file, snapshot.clone())?;
             Ok(snapshot)
         });
-        let kept = kept.map_err(|error| self.store.diagnose_error(error));
+        let kept = kept.map_err(|error| self.store.diagnose_missing_file(error));
         kept.inspect_err(|_| remove_best_effort(self.store.disk(), &name))
     }
 

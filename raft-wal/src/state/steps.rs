@@ -14,8 +14,8 @@ impl<T> Steps<T> {
     }
 
     /// The last change at or before `index`; `None` if the value is still that of the log's base.
-    pub(super) fn as_of(&self, index: LogIndex) -> Option<&(LogIndex, T)> {
-        self.0.get(self.count_through(index).checked_sub(1)?)
+    pub(super) fn last_change_at_or_before(&self, index: LogIndex) -> Option<&(LogIndex, T)> {
+        self.0.get(self.count_at_or_before(index).checked_sub(1)?)
     }
 
     /// Adds a change, which comes after all others.
@@ -24,13 +24,13 @@ impl<T> Steps<T> {
     }
 
     /// Drops the changes after `index`.
-    pub(super) fn keep_through(&mut self, index: LogIndex) {
-        self.0.truncate(self.count_through(index));
+    pub(super) fn truncate_after(&mut self, index: LogIndex) {
+        self.0.truncate(self.count_at_or_before(index));
     }
 
     /// Drops the changes up to and including `index`, the new base.
-    pub(super) fn keep_after(&mut self, index: LogIndex) {
-        self.0.drain(..self.count_through(index));
+    pub(super) fn drop_through(&mut self, index: LogIndex) {
+        self.0.drain(..self.count_at_or_before(index));
     }
 
     #[cfg(test)]
@@ -38,14 +38,14 @@ impl<T> Steps<T> {
         self.0.len()
     }
 
-    fn count_through(&self, index: LogIndex) -> usize {
+    fn count_at_or_before(&self, index: LogIndex) -> usize {
         self.0.partition_point(|(at, _)| *at <= index)
     }
 }
 
 impl<T: PartialEq> Steps<T> {
     /// Adds the value of the next entry, unless the last change has it already.
-    pub(super) fn push_if_new(&mut self, index: LogIndex, value: T) {
+    pub(super) fn push_if_changed(&mut self, index: LogIndex, value: T) {
         if self.0.back().is_none_or(|(_, last)| *last != value) {
             self.push(index, value);
         }

@@ -21,7 +21,7 @@ fn config() -> WalConfig {
     }
 }
 
-fn entry(index: u64) -> Write {
+fn entry_write(index: u64) -> Write {
     let entry = Entry {
         index: LogIndex(index),
         term: Term(0),
@@ -31,17 +31,17 @@ fn entry(index: u64) -> Write {
     Write::detached(None, None, vec![entry])
 }
 
-fn vote(term: u64) -> Write {
+fn vote_write(term: u64) -> Write {
     Write::detached(Some(HardState { term: Term(term), voted_for: None }), None, Vec::new())
 }
 
 /// A log on a full disk, which does not check by itself whether there is room again.
 fn open_on_full_disk(disk: &SimDisk) -> (Wal, Receiver<Completion>) {
-    open_full_with_hook(disk, || {})
+    open_on_full_disk_with_hook(disk, || {})
 }
 
 /// The same, but after each completion the writer first calls `behind`.
-fn open_full_with_hook(
+fn open_on_full_disk_with_hook(
     disk: &SimDisk,
     behind: impl Fn() + Send + 'static,
 ) -> (Wal, Receiver<Completion>) {
@@ -69,7 +69,7 @@ fn wait_until(what: &str, is_so: impl Fn() -> bool) {
 fn submit_until_blocked(wal: &Wal, completions: &Receiver<Completion>) -> u64 {
     for index in 1.. {
         let before = wal.stats().waits_for_space;
-        wal.submit(entry(index));
+        wal.submit(entry_write(index));
         let is_written = || wal.stats().writes == index;
         // It may also find room after a wait.
         let waits = || wal.stats().waits_for_space > before && wal.space() == Space::Low;
@@ -110,25 +110,25 @@ fn close_wakes_writer_waiting_for_space() {
 
 /// A vote that fits into the segment does not prove that there is room for another segment.
 #[test]
-fn space_stays_low_until_segment_fits() {
+fn disk_full_status_persists_until_new_segment_fits() {
     let disk = SimDisk::new(1);
     let gate = Arc::new(Mutex::new(()));
     let pass = Arc::clone(&gate);
-    let (wal, completions) = open_full_with_hook(&disk, move || drop(lock(&pass)));
+    let (wal, completions) = open_on_full_disk_with_hook(&disk, move || drop(lock(&pass)));
     let hear = || {
         let completion = completions.recv_timeout(TIMEOUT).unwrap();
         assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
     };
     // Write until the next segment should be prepared, and cannot be.
     let mut index = 0;
-    while wal.room_bytes() > 2 * Wal::bytes_of(entry(1).entries()) {
+    while wal.room_bytes() > 2 * Wal::bytes_of(entry_write(1).entries()) {
         index += 1;
-        wal.submit(entry(index));
+        wal.submit(entry_write(index));
         hear();
     }
     wait_until("the shortage", || wal.space() == Space::Low);
     let standstill = lock(&gate);
-    wal.submit(vote(1));
+    wal.submit(vote_write(1));
     hear();
     assert_eq!(wal.space(), Space::Low);
     drop(standstill);
@@ -136,7 +136,7 @@ fn space_stays_low_until_segment_fits() {
     assert_eq!(wal.stats().waits_for_space, 0);
     for _ in 0..4 {
         index += 1;
-        wal.submit(entry(index));
+        wal.submit(entry_write(index));
         hear();
     }
     assert_eq!(wal.space(), Space::Ample);
@@ -151,8 +151,8 @@ fn preallocation_io_error_fails_wal() {
     let (wal, completions) = open_on_full_disk(&disk);
     disk.set_capacity(None);
     disk.add_fault(FaultRule::new(Fault::Error).on(&[Operation::Create]).files("spare-"));
-    wal.submit(entry(1));
-    wal.submit(entry(2));
+    wal.submit(entry_write(1));
+    wal.submit(entry_write(2));
     let mut told = completions.iter().filter(|it| !matches!(it, Completion::Durable(_)));
     let failure = told.next().unwrap();
     assert!(matches!(failure, Completion::Failed(WalError::Disk { .. })), "{failure:?}");
@@ -164,12 +164,12 @@ fn preallocation_io_error_fails_wal() {
 fn rewrite_callback_reports_no_space_and_rejection() {
     let disk = SimDisk::new(1);
     let (wal, completions) = open_on_full_disk(&disk);
-    wal.submit(entry(1));
+    wal.submit(entry_write(1));
     let completion = completions.recv_timeout(TIMEOUT).unwrap();
     assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
     let rewrite = |index| {
         let (tell, told) = channel();
-        wal.rewrite_then(entry(index).entries().to_vec(), move |done| drop(tell.send(done)));
+        wal.rewrite_then(entry_write(index).entries().to_vec(), move |done| drop(tell.send(done)));
         told.recv_timeout(TIMEOUT).unwrap()
     };
     let done = rewrite(1);
@@ -182,7 +182,7 @@ fn rewrite_callback_reports_no_space_and_rejection() {
 }
 
 #[test]
-fn sync_over_one_second_is_slow() {
-    assert!(!writer::is_slow(Duration::from_secs(1)));
-    assert!(writer::is_slow(Duration::from_millis(1001)));
+fn slow_sync_threshold_is_one_second() {
+    assert!(!writer::is_slow_sync(Duration::from_secs(1)));
+    assert!(writer::is_slow_sync(Duration::from_millis(1001)));
 }

@@ -45,11 +45,11 @@ impl Timers {
         self.scrub = Some(now + self.scrub_interval);
     }
 
-    pub(super) fn schedule_file_check(&mut self, now: Instant) {
+    pub(super) fn schedule_missing_file_check(&mut self, now: Instant) {
         self.files = Some(now + FILES_INTERVAL);
     }
 
-    pub(super) fn schedule_space_retry(&mut self, now: Instant) {
+    pub(super) fn schedule_disk_full_retry(&mut self, now: Instant) {
         self.space = Some(now + self.space_retry);
     }
 
@@ -60,7 +60,7 @@ impl Timers {
 }
 
 /// Whether the timer is due. If so, this clears it.
-pub(super) fn take_due(timer: &mut Option<Instant>, now: Instant) -> bool {
+pub(super) fn clear_if_expired(timer: &mut Option<Instant>, now: Instant) -> bool {
     timer.take_if(|at| *at <= now).is_some()
 }
 
@@ -77,7 +77,7 @@ mod tests {
 
     const MILLISECOND: Duration = Duration::from_millis(1);
 
-    fn timers(scrub_interval: Duration, now: Instant) -> Timers {
+    fn new_timers(scrub_interval: Duration, now: Instant) -> Timers {
         let node = NodeId::new(1).unwrap();
         let config = WalConfig::new("d", "c", node, Membership::new([node]).unwrap());
         let mark_after = 10 * MILLISECOND;
@@ -87,14 +87,14 @@ mod tests {
     #[test]
     fn timers_fire_once_at_deadline() {
         let now = Instant::now();
-        let mut timers = timers(20 * MILLISECOND, now);
+        let mut timers = new_timers(20 * MILLISECOND, now);
         assert_eq!(timers.next_deadline(), Some(now + 20 * MILLISECOND));
         timers.schedule_sync_marker(now);
         assert_eq!(timers.next_deadline(), Some(now + 10 * MILLISECOND));
-        assert!(!take_due(&mut timers.mark, now + 9 * MILLISECOND));
-        assert!(take_due(&mut timers.mark, now + 10 * MILLISECOND));
-        assert!(!take_due(&mut timers.mark, now + 10 * MILLISECOND));
-        assert!(take_due(&mut timers.scrub, now + 21 * MILLISECOND));
+        assert!(!clear_if_expired(&mut timers.mark, now + 9 * MILLISECOND));
+        assert!(clear_if_expired(&mut timers.mark, now + 10 * MILLISECOND));
+        assert!(!clear_if_expired(&mut timers.mark, now + 10 * MILLISECOND));
+        assert!(clear_if_expired(&mut timers.scrub, now + 21 * MILLISECOND));
         assert_eq!(timers.next_deadline(), None);
         timers.schedule_scrub(now + 21 * MILLISECOND);
         assert_eq!(timers.next_deadline(), Some(now + 41 * MILLISECOND));
@@ -103,10 +103,10 @@ mod tests {
     #[test]
     fn preallocation_backs_off_on_full_disk() {
         let now = Instant::now();
-        let mut timers = timers(Duration::ZERO, now);
+        let mut timers = new_timers(Duration::ZERO, now);
         assert_eq!(timers.next_deadline(), None, "zero is never");
         assert!(timers.may_preallocate(now));
-        timers.schedule_space_retry(now);
+        timers.schedule_disk_full_retry(now);
         assert_eq!(timers.next_deadline(), Some(now + 500 * MILLISECOND));
         assert!(!timers.may_preallocate(now + 499 * MILLISECOND));
         assert!(timers.may_preallocate(now + 500 * MILLISECOND));

@@ -9,12 +9,12 @@ use std::time::Duration;
 use raft_core::{Entry, LogBase, Write};
 use raft_env::now;
 
-use super::timers::{Timers, take_due};
+use super::timers::{Timers, clear_if_expired};
 use super::{Completion, Job, OnCompletion, OnRewritten, Queue, Shared, lock};
 use crate::background::{BackgroundResult, BackgroundThreads};
 use crate::config::WalConfig;
 use crate::error::{WalError, ignore_no_space};
-use crate::format::batch::batch_bytes;
+use crate::format::batch::batch_encoded_len;
 use crate::identity::StoredIdentity;
 use crate::log::{Log, Repair};
 use crate::meters::Meters;
@@ -75,7 +75,7 @@ impl Writer {
         // A panic is a bug, but the waiting callers must still learn of it.
         let outcome = catch_unwind(AssertUnwindSafe(|| self.run()));
         let outcome = outcome.unwrap_or_else(|_| {
-            self.fail(WalError::WriterPanicked);
+            self.report_fatal_error(WalError::WriterPanicked);
             Err(Failed)
         });
         self.helpers.stop();
@@ -88,28 +88,30 @@ impl Writer {
     }
 
     fn run(&mut self) -> Result<(), Failed> {
-        self.timers.schedule_file_check(now());
+        self.timers.schedule_missing_file_check(now());
         loop {
-            let done = match self.next_work() {
-                Work::Writes(mut batch) => self.write_retrying_on_full(&mut batch),
+            let done = match self.wait_for_work() {
+                Work::Writes(mut batch) => self.write_retrying_on_full_disk(&mut batch),
                 Work::Compact(base) => self.compact(&base),
-                Work::Rewrite(entries, then) => self.rewrite(&entries).map(then),
+                Work::Rewrite(entries, then) => self.rewrite_entries(&entries).map(then),
                 Work::MarkJoined => {
-                    StoredIdentity::mark_joined(self.log.disk()).map_err(WalError::from)
+                    StoredIdentity::persist_joined_flag(self.log.disk()).map_err(WalError::from)
                 }
                 Work::Maintenance => Ok(()),
                 Work::End => return Ok(()),
             };
             if let Err(error) = done.and_then(|()| self.run_maintenance()) {
-                self.fail(error.or_missing_file(|| self.log.check_files_present()));
+                self.report_fatal_error(
+                    error.diagnose_missing_file(|| self.log.check_files_present()),
+                );
                 return Err(Failed);
             }
         }
     }
 
     /// Ends the log and reports the failure. No later write becomes durable.
-    fn fail(&mut self, error: WalError) {
-        let mut queue = self.shared.queue();
+    fn report_fatal_error(&mut self, error: WalError) {
+        let mut queue = self.shared.lock_queue();
         queue.failed = true;
         queue.jobs = VecDeque::new();
         drop(queue);
@@ -119,14 +121,14 @@ impl Writer {
 
     /// Waits for work. Group commit: takes queued writes together, so that they share the next
     /// sync.
-    fn next_work(&self) -> Work {
+    fn wait_for_work(&self) -> Work {
         let timeout = self.timers.next_deadline().map(|at| at.saturating_duration_since(now()));
         let ready =
             |queue: &Queue| queue.closed || !queue.jobs.is_empty() || !queue.findings.is_empty();
-        let mut queue = self.shared.wait(timeout, ready);
+        let mut queue = self.shared.wait_for_queue(timeout, ready);
         let (mut batch, mut bytes, mut records) = (Vec::new(), 0, 0);
         while let Some(Job::Write(write)) = queue.jobs.front() {
-            bytes += Log::record_bytes_of(write);
+            bytes += Log::write_encoded_len(write);
             // Besides the entries, a write may have a vote, a truncation and a snapshot.
             records += write.entries().len() + 3;
             let full = bytes > self.batch_bytes
@@ -154,9 +156,9 @@ impl Writer {
     }
 
     /// Writes a batch. On a full disk, the first bulk write and all after it wait for space.
-    fn write_retrying_on_full(&mut self, batch: &mut Vec<Write>) -> Result<(), WalError> {
+    fn write_retrying_on_full_disk(&mut self, batch: &mut Vec<Write>) -> Result<(), WalError> {
         let mut waits = false;
-        while let Err(error) = self.write_fitting_prefix(batch) {
+        while let Err(error) = self.write_until_disk_full(batch) {
             self.wait_for_space(error, &mut waits, batch)?;
         }
         Ok(())
@@ -174,13 +176,13 @@ impl Writer {
             return Err(error);
         }
         lock(&self.shared.stats).waits_for_space += u64::from(!std::mem::replace(waits, true));
-        self.set_space_low(&error);
+        self.set_disk_full(&error);
         let event = |queue: &Queue| queue.closed || !queue.findings.is_empty();
-        let mut queue = self.shared.wait(Some(self.timers.space_retry), event);
+        let mut queue = self.shared.wait_for_queue(Some(self.timers.space_retry), event);
         if queue.closed {
             return Err(error);
         }
-        let compaction = queue.take_compaction_early(batch);
+        let compaction = queue.dequeue_compaction_out_of_order(batch);
         drop(queue);
         if let Some(base) = compaction {
             self.compact(&base)?;
@@ -197,21 +199,21 @@ impl Writer {
 
     fn check_files_if_due(&mut self) -> Result<(), WalError> {
         let now = raft_env::now();
-        if !take_due(&mut self.timers.files, now) {
+        if !clear_if_expired(&mut self.timers.files, now) {
             return Ok(());
         }
-        self.timers.schedule_file_check(now);
+        self.timers.schedule_missing_file_check(now);
         self.log.check_files_present()
     }
 
     /// Writes the batch, or on a full disk the part before the first bulk write. Removes from it
     /// what was written.
-    fn write_fitting_prefix(&mut self, batch: &mut Vec<Write>) -> Result<(), WalError> {
+    fn write_until_disk_full(&mut self, batch: &mut Vec<Write>) -> Result<(), WalError> {
         let error = match self.commit_batch(batch) {
             Err(error) if error.is_no_space() => error,
             done => return done,
         };
-        let modest = batch.iter().position(Log::is_bulk).unwrap_or_default();
+        let modest = batch.iter().position(Log::must_wait_on_full_disk).unwrap_or_default();
         if modest == 0 {
             return Err(error);
         }
@@ -239,13 +241,13 @@ impl Writer {
         let has_rolled = self.log.segment_id() != segment;
         if has_rolled { self.log.check_files_present() } else { self.log.check_segment_present() }?;
         if has_rolled || waited && !self.log.preallocation_failed() {
-            self.clear_space_low();
+            self.clear_disk_full();
         }
         self.timers.schedule_sync_marker(now());
         self.publish_free_bytes();
-        let room = batch.iter().map(|write| batch_bytes(Log::record_bytes_of(write))).sum();
+        let room = batch.iter().map(|write| batch_encoded_len(Log::write_encoded_len(write))).sum();
         self.shared.backlog.fetch_sub(room, Ordering::AcqRel);
-        let bytes: u64 = batch.iter().map(Log::record_bytes_of).sum();
+        let bytes: u64 = batch.iter().map(Log::write_encoded_len).sum();
         let mut stats = lock(&self.shared.stats);
         stats.batches += 1;
         stats.writes += batch.len() as u64;
@@ -257,7 +259,7 @@ impl Writer {
         stats.total_sync += took;
         drop(stats);
         self.meters.record_sync(took, entries);
-        if is_slow(took) {
+        if is_slow_sync(took) {
             tracing::warn!(?took, "the log's disk is slow");
         }
         for write in batch.drain(..) {
@@ -267,12 +269,12 @@ impl Writer {
     }
 
     fn publish_free_bytes(&self) {
-        self.shared.room.store(self.log.free_bytes(), Ordering::Release);
+        self.shared.room.store(self.log.writable_bytes_on_full_disk(), Ordering::Release);
     }
 
     /// Writes these entries again. The outer error ends the log; after the inner one, it goes on as
     /// it was.
-    fn rewrite(&mut self, entries: &[Entry]) -> Result<Result<(), WalError>, WalError> {
+    fn rewrite_entries(&mut self, entries: &[Entry]) -> Result<Result<(), WalError>, WalError> {
         self.log.check_segment_present()?; // As for a compaction.
         let damaged = std::mem::take(&mut self.damaged);
         match self.log.rewrite(entries) {
@@ -303,10 +305,12 @@ impl Writer {
         self.take_background_results()?;
         let now = raft_env::now();
         // On a full disk the remaining room is for votes.
-        if take_due(&mut self.timers.mark, now) && !self.shared.space_low.load(Ordering::Relaxed) {
+        if clear_if_expired(&mut self.timers.mark, now)
+            && !self.shared.space_low.load(Ordering::Relaxed)
+        {
             ignore_no_space(self.log.mark())?;
         }
-        if take_due(&mut self.timers.scrub, now) {
+        if clear_if_expired(&mut self.timers.scrub, now) {
             // The scrub sets the timer again when it is done. If there is nothing to check, try
             // again later.
             self.timers.schedule_scrub(now);
@@ -325,17 +329,17 @@ impl Writer {
     }
 
     fn take_background_results(&mut self) -> Result<(), WalError> {
-        let findings = std::mem::take(&mut self.shared.queue().findings);
+        let findings = std::mem::take(&mut self.shared.lock_queue().findings);
         for finding in findings {
             match finding {
                 BackgroundResult::Spare(Ok(spare)) => {
                     self.log.offer_spare(spare);
-                    self.clear_space_low();
+                    self.clear_disk_full();
                 }
                 BackgroundResult::Spare(Err(error)) if error.is_no_space() => {
                     self.log.spare_failed();
-                    self.timers.schedule_space_retry(now());
-                    self.set_space_low(&error);
+                    self.timers.schedule_disk_full_retry(now());
+                    self.set_disk_full(&error);
                 }
                 // A caller that applies backpressure by free space would otherwise wait forever.
                 BackgroundResult::Spare(Err(error)) => return Err(error),
@@ -357,14 +361,14 @@ impl Writer {
         Ok(())
     }
 
-    fn set_space_low(&self, error: &WalError) {
+    fn set_disk_full(&self, error: &WalError) {
         if !self.shared.space_low.swap(true, Ordering::Relaxed) {
             self.meters.set_space_low(true);
             tracing::error!(%error, "the disk is full: entries wait for room");
         }
     }
 
-    fn clear_space_low(&mut self) {
+    fn clear_disk_full(&mut self) {
         self.timers.space = None;
         if self.shared.space_low.swap(false, Ordering::Relaxed) {
             self.meters.set_space_low(false);
@@ -374,6 +378,6 @@ impl Writer {
 }
 
 /// Whether a batch took so long that it deserves a warning.
-pub(super) fn is_slow(took: Duration) -> bool {
+pub(super) fn is_slow_sync(took: Duration) -> bool {
     took > Duration::from_secs(1)
 }

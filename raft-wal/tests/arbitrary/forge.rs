@@ -33,11 +33,11 @@ impl Forgeable {
 
     /// The bytes with the forced fields.
     pub(crate) fn overridden_bytes(&self) -> Vec<u8> {
-        self.render(|_| {})
+        self.encode_with_overrides(|_| {})
     }
 
     /// The bytes after `set` has computed the dependent fields, with the forced fields.
-    fn render(&self, set: impl FnOnce(&mut [u8])) -> Vec<u8> {
+    fn encode_with_overrides(&self, set: impl FnOnce(&mut [u8])) -> Vec<u8> {
         let mut bytes = self.bytes.clone();
         set(&mut bytes);
         for (at, lie) in &self.lies {
@@ -62,7 +62,7 @@ impl Identity {
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         let copy = |piece: &Forgeable| {
-            let mut bytes = piece.render(|_| {});
+            let mut bytes = piece.encode_with_overrides(|_| {});
             set_checksum(&mut bytes);
             bytes
         };
@@ -121,23 +121,25 @@ impl Segment {
         Some(Self { header: Forgeable::from_bytes(&header), batches, bytes: bytes.len() })
     }
 
-    pub(crate) fn base(&self) -> u64 {
-        u64_at(&self.header.render(|_| {}), 96).unwrap()
+    pub(crate) fn base_index(&self) -> u64 {
+        u64_at(&self.header.encode_with_overrides(|_| {}), 96).unwrap()
     }
 
     pub(crate) fn id(&self) -> u64 {
-        u64_at(&self.header.render(|_| {}), 48).unwrap()
+        u64_at(&self.header.encode_with_overrides(|_| {}), 48).unwrap()
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        self.encode_with_end().0
+        self.encode_with_end_position().0
     }
 
-    fn encode_with_end(&self) -> (Vec<u8>, End) {
+    fn encode_with_end_position(&self) -> (Vec<u8>, End) {
         let batches: usize = self.batches.iter().map(Batch::encoded_len).sum();
         let used = 2 * self.header.bytes.len() + batches;
         let bytes = self.bytes.max(used.next_multiple_of(BLOCK));
-        let mut header = self.header.render(|header| put_u32(header, 124, (bytes / BLOCK) as u32));
+        let mut header = self
+            .header
+            .encode_with_overrides(|header| put_u32(header, 124, (bytes / BLOCK) as u32));
         let (salt, id) = (u64_at(&header, 24).unwrap(), u64_at(&header, 48).unwrap());
         scramble(salt, FIXED, &mut header[FIXED..]);
         set_checksum(&mut header);
@@ -198,7 +200,7 @@ impl Batch {
     fn encode(&self, out: &mut Vec<u8>, salt: u64, id: u64, sequence: u64, chain: u32) -> u32 {
         let (start, length) = (out.len(), self.encoded_len());
         let offset = start as u64;
-        let header = self.header.render(|header| {
+        let header = self.header.encode_with_overrides(|header| {
             put_u32(header, 8, length as u32);
             put_u32(header, 12, self.records.len() as u32);
             put_u64(header, 16, sequence);
@@ -218,7 +220,7 @@ impl Batch {
         let trailer_at = start + length - TRAILER;
         out.resize(trailer_at, 0);
         scramble(salt, start + BATCH_HEADER, &mut out[start + BATCH_HEADER..]);
-        let trailer = self.trailer.render(|trailer| put_u64(trailer, 8, sequence));
+        let trailer = self.trailer.encode_with_overrides(|trailer| put_u64(trailer, 8, sequence));
         out.extend_from_slice(&trailer[..TRAILER - 4]);
         let crc = crc32c_append(checksum_seed(salt, trailer_at as u64, 0), &out[trailer_at + 8..]);
         put_u32(out, trailer_at + 4, crc);
@@ -231,7 +233,8 @@ impl Batch {
 impl Record {
     fn encode(&self, out: &mut Vec<u8>, salt: u64, chain: u32) {
         let seed = checksum_seed(salt, out.len() as u64, chain);
-        let mut header = self.header.render(|it| put_u32(it, 4, self.payload.len() as u32));
+        let mut header =
+            self.header.encode_with_overrides(|it| put_u32(it, 4, self.payload.len() as u32));
         // The checksum covers the forced length, as far as there are bytes.
         let length = u32_at(&header, 4).unwrap() as usize;
         let covered = &self.payload[..length.min(self.payload.len())];
@@ -245,7 +248,7 @@ impl Record {
 }
 
 /// Makes each segment except the first continue the previous one, and each seal name the next one.
-pub(crate) fn relink(segments: &mut [Segment]) {
+pub(crate) fn relink_segments(segments: &mut [Segment]) {
     for n in 1..segments.len() {
         let (before, behind) = segments.split_at_mut(n);
         let (previous, next) = (&mut before[n - 1], &mut behind[0]);
@@ -253,7 +256,7 @@ pub(crate) fn relink(segments: &mut [Segment]) {
         if let Some(record) = seal.and_then(|batch| batch.records.first_mut()) {
             record.payload = next.id().to_le_bytes().to_vec();
         }
-        let (_, End { offset, chain }) = previous.encode_with_end();
+        let (_, End { offset, chain }) = previous.encode_with_end_position();
         let header = &mut next.header.bytes;
         put_u64(header, 64, previous.id());
         put_u64(header, 72, offset);
@@ -290,12 +293,12 @@ impl Snapshot {
 
     /// The term and the index.
     pub(crate) fn position(&self) -> (u64, u64) {
-        let footer = self.footer.render(|_| {});
+        let footer = self.footer.encode_with_overrides(|_| {});
         (u64_at(&footer, 24).unwrap(), u64_at(&footer, 16).unwrap())
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut out = self.header.render(|_| {});
+        let mut out = self.header.encode_with_overrides(|_| {});
         let crc = crc32c_append(crc32c(&out[..12]), &out[16..]);
         put_u32(&mut out, 12, crc);
         let salt = u64_at(&out, 16).unwrap();
@@ -304,7 +307,7 @@ impl Snapshot {
             let crc = crc32c_append(checksum_seed(salt, (n * CHUNK) as u64, 0), chunk);
             out.extend_from_slice(&crc.to_le_bytes());
         }
-        let mut footer = self.footer.render(|footer| {
+        let mut footer = self.footer.encode_with_overrides(|footer| {
             put_u32(footer, 12, (footer.len() - 72) as u32);
             put_u64(footer, 48, self.content.len() as u64);
             if self.digest_follows {

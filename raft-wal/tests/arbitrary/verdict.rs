@@ -57,7 +57,7 @@ pub(crate) fn check_open_result(
     let verdict = if opened.report.limping { Verdict::Limping } else { Verdict::Opened };
     let mut life = OpenLogChecker { disk, config, log: opened.log, restored };
     life.crash_and_reopen();
-    life.write();
+    life.write_vote_and_entries();
     life.crash_and_reopen();
     life.scrub();
     life.snapshot_and_compact();
@@ -68,7 +68,7 @@ pub(crate) fn check_open_result(
 }
 
 /// The content of all files, except temporary ones, which any start may remove.
-pub(crate) fn contents(disk: &SimDisk) -> BTreeMap<String, Vec<u8>> {
+pub(crate) fn file_contents(disk: &SimDisk) -> BTreeMap<String, Vec<u8>> {
     let names = disk.names().into_iter().filter(|name| !name.ends_with(".tmp"));
     names.map(|name| (name.clone(), disk.read(&name).unwrap())).collect()
 }
@@ -125,7 +125,7 @@ impl OpenLogChecker<'_> {
     }
 
     /// Writes a vote, and entries that a leader could append to this log.
-    fn write(&mut self) {
+    fn write_vote_and_entries(&mut self) {
         let (term, index) = self.last_position();
         let term = term.max(self.restored.hard_state.term);
         if let Some(next) = term.0.checked_add(1) {

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::support::{LogModel, Random, command, config, configure, model_of, node, open};
+use crate::support::{
+    LogModel, Random, command_entry, config, configure, model_from_restored, node, open,
+};
 use proptest::prelude::*;
 use raft_core::{Entry, HardState, Incarnation, LogPosition, Term, Write};
 use raft_wal::sim::{Damage, Fault, SimDisk};
@@ -20,7 +22,7 @@ fn build_directory(seed: u64, writes: usize, clean_shutdown: bool) -> (SimDisk, 
     let mut history = vec![twin.clone()];
     let mut log = open(&disk).unwrap().log;
     let vote = HardState { term: Term(3), voted_for: Some(node(2)) };
-    let mut writes_left = vec![Write::detached(Some(vote), None, vec![command(1, 3, 600)])];
+    let mut writes_left = vec![Write::detached(Some(vote), None, vec![command_entry(1, 3, 600)])];
     for n in 0..=writes {
         let write = writes_left.pop().unwrap_or_else(|| twin.random_write(&mut random));
         twin.apply(&write);
@@ -43,7 +45,7 @@ fn build_directory(seed: u64, writes: usize, clean_shutdown: bool) -> (SimDisk, 
 /// The log after each write; the last one is the current log.
 type History = Vec<LogModel>;
 
-fn segments(disk: &SimDisk) -> Vec<String> {
+fn segment_names(disk: &SimDisk) -> Vec<String> {
     let mut names = disk.names();
     names.retain(|name| name.starts_with("segment-"));
     names.sort_by_key(|name| name[name.len() - 20..].to_owned());
@@ -72,7 +74,7 @@ fn open_and_classify(disk: &SimDisk, history: &[LogModel], damage: &str) -> Verd
             return Verdict::Refused;
         }
     };
-    let remembered = model_of(&opened.restored);
+    let remembered = model_from_restored(&opened.restored);
     let last = twin.entries.last().map(Entry::position).unwrap_or_default();
     assert_eq!(remembered.hard_state, twin.hard_state, "{damage}: the vote");
     let verdict = if remembered == *twin {
@@ -91,7 +93,7 @@ fn open_and_classify(disk: &SimDisk, history: &[LogModel], damage: &str) -> Verd
     drop(opened.log);
     disk.crash();
     let again = open(disk).unwrap_or_else(|error| panic!("{damage}: {error}"));
-    assert_eq!(model_of(&again.restored), remembered, "{damage}: later");
+    assert_eq!(model_from_restored(&again.restored), remembered, "{damage}: later");
     assert_eq!(again.restored.lost, opened.restored.lost, "{damage}: later");
     assert!(!again.report.limping && again.report.damage.is_none(), "{damage}: repaired once");
     verdict
@@ -115,7 +117,7 @@ fn byte_flip_after_crash_is_harmless_or_reported() {
 
 fn flip_every_byte(seed: u64, clean_shutdown: bool) {
     let (disk, history) = build_directory(seed, 12, clean_shutdown);
-    assert!(segments(&disk).len() >= 3, "{:?}", disk.names());
+    assert!(segment_names(&disk).len() >= 3, "{:?}", disk.names());
     let mut verdicts = [0_u32; 3];
     for name in disk.names() {
         let bytes = disk.read(&name).unwrap();
@@ -138,7 +140,7 @@ fn flip_every_byte(seed: u64, clean_shutdown: bool) {
 }
 
 #[test]
-fn lost_or_garbled_sector_is_harmless_or_reported() {
+fn sector_corruption_is_harmless_or_reported() {
     let (disk, history) = build_directory(3, 24, true);
     let mut random = Random(3);
     for name in disk.names() {
@@ -162,7 +164,7 @@ fn lost_or_garbled_sector_is_harmless_or_reported() {
 fn missing_segment_is_detected_at_any_position() {
     for (seed, clean_shutdown) in [(4, true), (5, false)] {
         let (disk, history) = build_directory(seed, 40, clean_shutdown);
-        let names = segments(&disk);
+        let names = segment_names(&disk);
         for name in &names {
             let copy = disk.fork(0);
             assert!(copy.take(name));
@@ -184,7 +186,7 @@ fn missing_segment_is_detected_at_any_position() {
 #[test]
 fn renamed_duplicated_and_swapped_segments_are_detected() {
     let (disk, history) = build_directory(6, 40, true);
-    let names = segments(&disk);
+    let names = segment_names(&disk);
     let last_id: u64 = names.last().unwrap()[names[0].len() - 20..].parse().unwrap();
     for (n, name) in names.iter().enumerate() {
         let bytes = disk.read(name).unwrap();
@@ -215,18 +217,18 @@ fn renamed_duplicated_and_swapped_segments_are_detected() {
 fn segment_from_other_directory_is_detected() {
     let (disk, history) = build_directory(7, 40, true);
     let (other, _) = build_directory(8, 40, true);
-    let first = &segments(&disk)[0];
-    disk.put(first, other.read(&segments(&other)[0]).unwrap());
+    let first = &segment_names(&disk)[0];
+    disk.put(first, other.read(&segment_names(&other)[0]).unwrap());
     let verdict = open_and_classify(&disk, &history, "the first segment of another directory");
     assert_eq!(verdict, Verdict::Limping);
 }
 
 #[test]
-fn full_segment_set_from_other_directory_is_rejected() {
+fn segments_of_other_directory_are_rejected() {
     let (disk, _) = build_directory(7, 40, true);
     let (other, _) = build_directory(8, 40, true);
-    segments(&disk).iter().for_each(|name| assert!(disk.take(name)));
-    for name in segments(&other) {
+    segment_names(&disk).iter().for_each(|name| assert!(disk.take(name)));
+    for name in segment_names(&other) {
         disk.put(&name, other.read(&name).unwrap());
     }
     assert_rejected(&disk, "the segments of another directory of the same node");
@@ -234,24 +236,24 @@ fn full_segment_set_from_other_directory_is_rejected() {
 
 /// The header of the successor has the end of the data, even before the seal is written.
 #[test]
-fn data_loss_before_empty_successor_is_detected() {
+fn data_loss_during_segment_roll_is_detected() {
     let disk = SimDisk::new(13);
     let mut log = open(&disk).unwrap().log;
     let mut index = 0;
-    while segments(&disk).len() < 2 {
+    while segment_names(&disk).len() < 2 {
         index += 1;
         // A copy of the disk before the write that rolls. The successor's header is added to it
         // later.
         let before = disk.fork(index);
-        log.append(&[Write::detached(None, None, vec![command(index, 1, 900)])]).unwrap();
+        log.append(&[Write::detached(None, None, vec![command_entry(index, 1, 900)])]).unwrap();
         log.sync().unwrap();
-        if segments(&disk).len() == 2 {
-            let [first, second] = <[String; 2]>::try_from(segments(&disk)).unwrap();
+        if segment_names(&disk).len() == 2 {
+            let [first, second] = <[String; 2]>::try_from(segment_names(&disk)).unwrap();
             let mut successor = disk.read(&second).unwrap();
             successor[HEADERS..].fill(0);
             let unsealed = before.read(&first).unwrap();
             before.put(&second, successor);
-            let history = [model_of(&open(&before.fork(1)).unwrap().restored)];
+            let history = [model_from_restored(&open(&before.fork(1)).unwrap().restored)];
             assert_eq!(history[0].last_index(), index - 1, "the roll alone changes nothing");
             let written = unsealed.chunks(SECTOR).rposition(|sector| sector != [0; SECTOR]);
             let mut lost = unsealed.clone();
@@ -270,17 +272,17 @@ fn stale_copy_of_sealed_segment_is_detected() {
     let mut log = open(&disk).unwrap().log;
     let mut older = None;
     for index in 1..=40 {
-        log.append(&[Write::detached(None, None, vec![command(index, 1, 900)])]).unwrap();
+        log.append(&[Write::detached(None, None, vec![command_entry(index, 1, 900)])]).unwrap();
         log.sync().unwrap();
         if index == 3 {
-            let name = segments(&disk)[0].clone();
+            let name = segment_names(&disk)[0].clone();
             older = Some((name.clone(), disk.read(&name).unwrap()));
         }
     }
     log.close().unwrap();
-    let history = [model_of(&open(&disk.fork(0)).unwrap().restored)];
+    let history = [model_from_restored(&open(&disk.fork(0)).unwrap().restored)];
     let (name, bytes) = older.unwrap();
-    assert_eq!(segments(&disk)[0], name);
+    assert_eq!(segment_names(&disk)[0], name);
     disk.put(&name, bytes);
     assert_eq!(open_and_classify(&disk, &history, "an older copy"), Verdict::Limping);
 }
@@ -294,7 +296,7 @@ fn recycled_sector_from_other_directory_is_ignored() {
         let disk = SimDisk::new(seed);
         let mut log = open(&disk).unwrap().log;
         for index in 1..=entries {
-            log.append(&[Write::detached(None, None, vec![command(index, 1, 100)])]).unwrap();
+            log.append(&[Write::detached(None, None, vec![command_entry(index, 1, 100)])]).unwrap();
             log.sync().unwrap();
         }
         drop(log);
@@ -302,9 +304,9 @@ fn recycled_sector_from_other_directory_is_ignored() {
         disk
     };
     let (disk, other) = (written(1, 3), written(2, 5));
-    let history = [model_of(&open(&disk.fork(1)).unwrap().restored)];
-    let name = segments(&disk)[0].clone();
-    assert_eq!(segments(&other), segments(&disk));
+    let history = [model_from_restored(&open(&disk.fork(1)).unwrap().restored)];
+    let name = segment_names(&disk)[0].clone();
+    assert_eq!(segment_names(&other), segment_names(&disk));
     let used = |disk: &SimDisk| {
         let content = disk.read(&name).unwrap();
         content.chunks(SECTOR).rposition(|sector| sector != [0; SECTOR]).unwrap() + 1
@@ -322,7 +324,7 @@ fn recycled_sector_from_other_directory_is_ignored() {
 #[test]
 fn resized_segment_is_harmless_or_rejected() {
     let (disk, history) = build_directory(10, 24, true);
-    for name in segments(&disk) {
+    for name in segment_names(&disk) {
         let bytes = disk.read(&name).unwrap();
         for length in (0..bytes.len()).step_by(256) {
             let copy = disk.fork(0);
@@ -347,7 +349,7 @@ fn single_damaged_identity_copy_is_repaired() {
         disk.put("IDENTITY", damaged);
         let opened = open(&disk).unwrap();
         assert!(opened.report.identity_repaired);
-        assert_eq!(Some(&model_of(&opened.restored)), history.last());
+        assert_eq!(Some(&model_from_restored(&opened.restored)), history.last());
         assert_eq!(disk.read("IDENTITY").unwrap(), intact);
     }
     disk.put("IDENTITY", vec![0; 8192]);
@@ -364,13 +366,13 @@ fn corruption_error_gives_location_cause_and_advice() {
             Log::open(Arc::new(disk.for_this_life()), &config)
         };
         let mut log = open(false).unwrap().log;
-        let entries = vec![command(1, 3, 600)];
+        let entries = vec![command_entry(1, 3, 600)];
         let vote = HardState { term: Term(3), voted_for: Some(node(1)) };
         log.append(&[Write::detached(Some(vote), None, entries)]).unwrap();
         log.sync().unwrap();
         log.close().unwrap();
         disk.restart();
-        let name = segments(&disk)[0].clone();
+        let name = segment_names(&disk)[0].clone();
         let mut bytes = disk.read(&name).unwrap();
         // The damage is after the headers and the mark of the start.
         match all_of_it {
@@ -411,7 +413,7 @@ fn corruption_error_gives_location_cause_and_advice() {
 }
 
 #[test]
-fn accepted_data_loss_quarantines_later_intact_segments() {
+fn accepting_data_loss_quarantines_later_segments() {
     let disk = SimDisk::new(13);
     let open_on = |disk: &SimDisk, accept_data_loss| {
         let membership = crate::support::members(&[1]);
@@ -425,14 +427,15 @@ fn accepted_data_loss_quarantines_later_intact_segments() {
     let mut log = open(false).unwrap().log;
     let mut vote = Some(HardState { term: Term(1), voted_for: Some(node(1)) });
     let mut index = 0;
-    while segments(&disk).len() < 4 {
+    while segment_names(&disk).len() < 4 {
         index += 1;
-        log.append(&[Write::detached(vote.take(), None, vec![command(index, 1, 600)])]).unwrap();
+        log.append(&[Write::detached(vote.take(), None, vec![command_entry(index, 1, 600)])])
+            .unwrap();
         log.sync().unwrap();
     }
     log.close().unwrap();
     disk.restart();
-    let before = segments(&disk);
+    let before = segment_names(&disk);
     let content = |name: &str| disk.read(name).unwrap();
     let (third, mut second) = (content(&before[2]), content(&before[1]));
     second[HEADERS + 400] ^= 1;
@@ -513,7 +516,7 @@ proptest! {
 fn unreadable_sector_is_treated_as_corruption() {
     let (disk, history) = build_directory(12, 16, true);
     let mut limping = 0;
-    let files = segments(&disk).into_iter().chain(["IDENTITY".to_owned()]);
+    let files = segment_names(&disk).into_iter().chain(["IDENTITY".to_owned()]);
     for name in files {
         let sectors = disk.read(&name).unwrap().len() / SECTOR;
         for sector in (0..sectors as u64).step_by(3) {

@@ -48,7 +48,7 @@ impl Node {
 
     /// Once the log is as new as before the loss, it needs no mark: entries truncated later were
     /// never committed.
-    fn clear_loss_if_caught_up(&mut self) {
+    fn clear_data_loss_if_caught_up(&mut self) {
         if self.last_position() >= self.floor {
             self.floor = LogPosition::ZERO;
         }
@@ -108,10 +108,10 @@ impl Node {
         let held = restored.snapshot.as_ref().map_or(LogIndex(0), Snapshot::index);
         assert!(index == LogIndex(0) || held >= index, "{context}: base {index} and {held}");
         *self = Self { floor, ..Self::from_restored(restored) };
-        self.clear_loss_if_caught_up();
+        self.clear_data_loss_if_caught_up();
     }
 
-    fn random_action(
+    fn run_random_action(
         &mut self,
         log: &mut Log,
         random: &mut Random,
@@ -120,14 +120,14 @@ impl Node {
         match random.below(10) {
             0 => self.take_snapshot(log, random),
             1 => self.compact(log, random),
-            2 if random.one_in(4) => self.install(log, random, counts),
+            2 if random.one_in(4) => self.install_snapshot(log, random, counts),
             3 | 4 => self.scrub(log, counts),
             5 => log.mark(),
-            _ => self.write(log, random),
+            _ => self.append_random_write(log, random),
         }
     }
 
-    fn write(&mut self, log: &mut Log, random: &mut Random) -> Result<(), WalError> {
+    fn append_random_write(&mut self, log: &mut Log, random: &mut Random) -> Result<(), WalError> {
         let fixed = self.base.position.index.max(self.snapshot_index()).0;
         let mut twin = LogModel { hard_state: self.hard_state, entries: self.entries.clone() };
         let write = twin.random_write_after(random, self.base.position, fixed);
@@ -137,7 +137,7 @@ impl Node {
         log.sync()?;
         self.unsure = None;
         (self.hard_state, self.entries) = (twin.hard_state, twin.entries);
-        self.clear_loss_if_caught_up();
+        self.clear_data_loss_if_caught_up();
         Ok(())
     }
 
@@ -164,7 +164,7 @@ impl Node {
         log.compact(&base)
     }
 
-    fn install(
+    fn install_snapshot(
         &mut self,
         log: &mut Log,
         random: &mut Random,
@@ -191,7 +191,7 @@ impl Node {
         self.unsure = None;
         (self.hard_state, self.base, self.entries) = (vote, base, Vec::new());
         self.snapshot = Some(snapshot);
-        self.clear_loss_if_caught_up();
+        self.clear_data_loss_if_caught_up();
         Ok(())
     }
 
@@ -237,7 +237,7 @@ fn inject_bit_rot(disk: &SimDisk, random: &mut Random) {
 }
 
 /// Several lives of one node on one disk.
-fn run_boots(seed: u64, counts: &mut Counts) {
+fn run_restart_cycles(seed: u64, counts: &mut Counts) {
     let disk = SimDisk::new(seed);
     let mut random = Random(seed);
     let mut node: Option<Node> = None;
@@ -269,7 +269,7 @@ fn run_boots(seed: u64, counts: &mut Counts) {
             if random.one_in(60) {
                 inject_bit_rot(&disk, &mut random);
             }
-            match node.random_action(&mut log, &mut random, counts) {
+            match node.run_random_action(&mut log, &mut random, counts) {
                 Ok(()) => {}
                 Err(WalError::Refused { reason }) => panic!("{context}: {reason}"),
                 Err(_) => break,
@@ -286,7 +286,7 @@ fn votes_and_acked_entries_are_kept_or_reported_lost() {
     let first = number("FIRST_SEED").unwrap_or(0);
     let nodes = number("LIVES").unwrap_or(200);
     let mut counts = Counts::default();
-    (first..first + nodes).for_each(|seed| run_boots(seed, &mut counts));
+    (first..first + nodes).for_each(|seed| run_restart_cycles(seed, &mut counts));
     let Counts { limping, refused, rewritten, installed, opened } = counts;
     assert!(limping > nodes / 2 && rewritten > nodes / 2 && installed > nodes, "{counts:?}");
     assert!(refused < opened / 50, "the vote is seldom gone: {counts:?}");

@@ -14,7 +14,7 @@ use raft_wal::inspect::{Fate, FileKind, Inspection, Opening, Start};
 use raft_wal::sim::{Damage, Fault, SimDisk};
 use raft_wal::{Log, OpenedLog, WalConfig};
 
-fn contents(disk: &SimDisk) -> Vec<(String, Option<Vec<u8>>)> {
+fn file_contents(disk: &SimDisk) -> Vec<(String, Option<Vec<u8>>)> {
     disk.names().into_iter().map(|name| (name.clone(), disk.read(&name))).collect()
 }
 
@@ -34,7 +34,7 @@ enum Prediction {
 impl Prediction {
     const ALL: usize = Self::Unreadable as usize + 1;
 
-    fn from_start(start: &Start) -> Self {
+    fn from_recovery_outcome(start: &Start) -> Self {
         match start {
             Start::Begin => Self::Begin,
             Start::Refuse(error) if error.is_disk_failure() => Self::Unreadable,
@@ -50,8 +50,8 @@ impl Prediction {
 }
 
 /// Inspects a directory, opens a copy of it, and compares the results.
-fn check_prediction(disk: &SimDisk, config: &WalConfig, context: &str) -> Prediction {
-    let before = contents(disk);
+fn check_dry_run_matches_recovery(disk: &SimDisk, config: &WalConfig, context: &str) -> Prediction {
+    let before = file_contents(disk);
     let mut inspector = inspector(disk);
     if config.accept_data_loss {
         inspector = inspector.accepting_data_loss();
@@ -59,7 +59,7 @@ fn check_prediction(disk: &SimDisk, config: &WalConfig, context: &str) -> Predic
     let inspection = inspector.inspect().unwrap();
     let fork = disk.fork(7);
     let opened = Log::open(Arc::new(fork.for_this_life()), config);
-    assert_eq!(contents(disk), before, "{context}: looking changed something");
+    assert_eq!(file_contents(disk), before, "{context}: looking changed something");
     match (&inspection.start, opened) {
         (Start::Refuse(foretold), Err(error)) => {
             assert_eq!(foretold.to_string(), error.to_string(), "{context}");
@@ -72,10 +72,10 @@ fn check_prediction(disk: &SimDisk, config: &WalConfig, context: &str) -> Predic
         }
         (Start::Begin, Ok(opened)) => assert!(opened.report.created, "{context}"),
         (Start::Open(opening), Ok(opened)) => {
-            compare_opening(opening, &opened, context);
+            assert_predicted_state(opening, &opened, context);
             let identity = inspection.identity.as_ref().unwrap();
             assert_eq!(identity.identity, opened.identity, "{context}");
-            compare_files(&inspection, &fork.names(), context);
+            assert_predicted_files(&inspection, &fork.names(), context);
             if inspection.is_sound() {
                 assert_eq!(opening.report.damage, None, "{context}");
                 assert_eq!(opening.report.header_copies_damaged, 0, "{context}");
@@ -91,10 +91,10 @@ fn check_prediction(disk: &SimDisk, config: &WalConfig, context: &str) -> Predic
             panic!("{context}: foretold {foretold:?}, but {opened:?}");
         }
     }
-    Prediction::from_start(&inspection.start)
+    Prediction::from_recovery_outcome(&inspection.start)
 }
 
-fn compare_opening(opening: &Opening, opened: &OpenedLog, context: &str) {
+fn assert_predicted_state(opening: &Opening, opened: &OpenedLog, context: &str) {
     let restored = &opened.restored;
     assert_eq!(opening.report, opened.report, "{context}");
     assert_eq!(opening.hard_state, restored.hard_state, "{context}");
@@ -106,7 +106,7 @@ fn compare_opening(opening: &Opening, opened: &OpenedLog, context: &str) {
     assert_eq!(opening.snapshot, restored.snapshot, "{context}");
 }
 
-fn compare_files(inspection: &Inspection, after: &[String], context: &str) {
+fn assert_predicted_files(inspection: &Inspection, after: &[String], context: &str) {
     let is_there = |name: &String| after.contains(name);
     let aside = |name: &str| format!("{name}.broken");
     for file in &inspection.files {
@@ -203,8 +203,9 @@ fn inspection_predicts_recovery() {
     for seed in 0..80 {
         let (closed, alone) = (seed % 3 != 0, seed % 5 == 0);
         let life = Workload { seed, acts: 5 + seed as usize % 11, closed, alone };
-        let (disk, future) = life.build_disk_and_future();
-        foretold[check_prediction(&disk, &life.config(), &format!("seed {seed}")) as usize] += 1;
+        let (disk, future) = life.build_disk_and_later_state();
+        foretold[check_dry_run_matches_recovery(&disk, &life.config(), &format!("seed {seed}"))
+            as usize] += 1;
         let mut random = Random(seed);
         for case in 0..40 {
             let harmed = disk.fork(case);
@@ -214,7 +215,7 @@ fn inspection_predicts_recovery() {
             let accept_data_loss = random.one_in(4);
             let config = configure(life.config(), |it| it.accept_data_loss = accept_data_loss);
             let context = format!("seed {seed}, case {case}: {harm:?}");
-            foretold[check_prediction(&harmed, &config, &context) as usize] += 1;
+            foretold[check_dry_run_matches_recovery(&harmed, &config, &context) as usize] += 1;
         }
     }
     println!("foretold, in the order of the kinds: {foretold:?}");
@@ -231,7 +232,10 @@ fn inspection_predicts_empty_and_new_directories() {
     assert!(disk.names().is_empty(), "nothing was created");
     disk.put("notes", b"hello".to_vec());
     disk.put("spare-1.tmp", vec![0; 9]);
-    assert_eq!(check_prediction(&disk, &config(), "files of others"), Prediction::Begin);
+    assert_eq!(
+        check_dry_run_matches_recovery(&disk, &config(), "files of others"),
+        Prediction::Begin
+    );
     let inspection = inspector(&disk).inspect().unwrap();
     let [notes, spare] = &inspection.files[..] else { panic!("{inspection:?}") };
     assert!(matches!((&notes.kind, notes.fate), (FileKind::Foreign, Fate::Stays)));
@@ -243,14 +247,17 @@ fn inspection_predicts_empty_and_new_directories() {
     assert!(open(&disk).is_err());
     disk.restart();
     assert!(disk.names().contains(&"IDENTITY".to_owned()));
-    assert_eq!(check_prediction(&disk, &config(), "a first start cut short"), Prediction::Clean);
+    assert_eq!(
+        check_dry_run_matches_recovery(&disk, &config(), "a first start cut short"),
+        Prediction::Clean
+    );
     let Start::Open(opening) = inspector(&disk).inspect().unwrap().start else { panic!() };
     assert!(opening.report.created);
 }
 
 /// After the first start the log continues in its new segment, although that has no data yet.
 #[test]
-fn log_resets_to_newer_snapshot_only_once() {
+fn recovery_from_newer_snapshot_happens_only_once() {
     let (disk, log) = log_with_entries(9);
     log.close().unwrap();
     let future = disk.fork(1);
@@ -261,7 +268,7 @@ fn log_resets_to_newer_snapshot_only_once() {
     disk.put(&newest, future.read(&newest).unwrap());
     disk.restart();
     for expected in [Prediction::BehindSnapshot, Prediction::Clean, Prediction::Clean] {
-        assert_eq!(check_prediction(&disk, &config(), "behind a snapshot"), expected);
+        assert_eq!(check_dry_run_matches_recovery(&disk, &config(), "behind a snapshot"), expected);
         let Start::Open(opening) = inspector(&disk).inspect().unwrap().start else { panic!() };
         let at = snapshot(50).base.position;
         assert_eq!((opening.base, opening.last), (at, at));
@@ -291,7 +298,7 @@ proptest! {
         if let Some(bytes) = snapshot {
             disk.put(&format!("snapshot-{:020}-{:020}", 1, 2), bytes);
         }
-        check_prediction(&disk, &config(), "arbitrary files");
+        check_dry_run_matches_recovery(&disk, &config(), "arbitrary files");
         for content in inspector(&disk).segments().unwrap() {
             content.unwrap().into_records().for_each(drop);
         }

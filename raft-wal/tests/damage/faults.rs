@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use crate::support::history::{
-    HEADERS, after_power_cut, append, log_with_entries, persist_vote, segments,
+    HEADERS, append, log_with_entries, persist_vote, restore_after_power_cut, segment_names,
 };
 use crate::support::hooks::{DiskHooks, HookedDisk};
 use crate::support::model::Model;
-use crate::support::snapshots::{CLUSTER, base, content};
-use crate::support::{Random, command, config, open};
+use crate::support::snapshots::{CLUSTER, log_base, snapshot_content};
+use crate::support::{Random, command_entry, config, open};
 use raft_core::{Restored, Write};
 use raft_wal::sim::{Damage, Fault, FaultRule, Operation, SimDisk};
 use raft_wal::{Log, OpenErrorKind, WalError};
@@ -20,16 +20,16 @@ fn build_directory(seed: u64) -> (SimDisk, Restored) {
     let (mut random, mut model) = (Random(seed), Model::new());
     let mut log = open(&disk).unwrap().log;
     while log.snapshots().held().is_empty() || model.current_state().compacted.0 == 0 {
-        model.random_action(&mut log, &mut random).unwrap();
+        model.run_random_action(&mut log, &mut random).unwrap();
     }
-    (0..10).for_each(|_| model.random_action(&mut log, &mut random).unwrap());
+    (0..10).for_each(|_| model.run_random_action(&mut log, &mut random).unwrap());
     log.close().unwrap();
     disk.restart();
     let restored = open(&disk.fork(seed)).unwrap().restored;
     (disk, restored)
 }
 
-fn contents(disk: &SimDisk) -> BTreeMap<String, Vec<u8>> {
+fn file_contents(disk: &SimDisk) -> BTreeMap<String, Vec<u8>> {
     disk.names().into_iter().map(|name| (name.clone(), disk.read(&name).unwrap())).collect()
 }
 
@@ -38,7 +38,7 @@ fn contents(disk: &SimDisk) -> BTreeMap<String, Vec<u8>> {
 fn read_error_fails_open_and_changes_nothing() {
     for seed in 0..4 {
         let (disk, restored) = build_directory(seed);
-        let before = contents(&disk);
+        let before = file_contents(&disk);
         let mut places = 0;
         for place in 0.. {
             let copy = disk.fork(place);
@@ -48,7 +48,10 @@ fn read_error_fails_open_and_changes_nothing() {
                     assert_eq!(error.kind(), OpenErrorKind::DiskFailure, "{place}: {error}");
                     assert!(error.is_disk_failure() && !error.is_safety_refusal());
                     if copy.stats().operations == 0 {
-                        assert!(contents(&copy) == before, "seed {seed}, look {place}: {error}");
+                        assert!(
+                            file_contents(&copy) == before,
+                            "seed {seed}, look {place}: {error}"
+                        );
                     }
                 }
                 Ok(opened) => {
@@ -76,10 +79,10 @@ fn failed_log_rejects_further_writes() {
         let disk = SimDisk::new(1);
         let mut log = open(&disk).unwrap().log;
         disk.add_fault(FaultRule::new(Fault::Error).on(&[operation]).files("segment-"));
-        let append = Write::detached(None, None, vec![command(1, 1, 10)]);
+        let append = Write::detached(None, None, vec![command_entry(1, 1, 10)]);
         let error = log.append(&[append]).and_then(|()| log.sync()).unwrap_err();
         assert!(matches!(error, WalError::Disk { .. }), "{operation:?}: {error}");
-        let again = Write::detached(None, None, vec![command(2, 1, 10)]);
+        let again = Write::detached(None, None, vec![command_entry(2, 1, 10)]);
         let base = raft_core::LogBase::initial(crate::support::members(&[1]));
         for outcome in
             [log.append(&[again]), log.sync(), log.mark(), log.compact(&base), log.rewrite(&[])]
@@ -98,7 +101,7 @@ fn failed_preallocation_is_retried_at_roll() {
     let disk = SimDisk::new(1);
     let mut log = open(&disk).unwrap().log;
     for index in 1..=40 {
-        log.append(&[Write::detached(None, None, vec![command(index, 1, 900)])]).unwrap();
+        log.append(&[Write::detached(None, None, vec![command_entry(index, 1, 900)])]).unwrap();
         log.sync().unwrap();
         if let Some(job) = log.spare_wanted() {
             disk.add_fault(FaultRule::new(Fault::Error).on(&[Operation::Write]).files("spare-"));
@@ -164,8 +167,8 @@ fn directory_sync_failure_on_other_thread_fails_log() {
         let mut log = Log::open(between, &config()).unwrap().log;
         persist_vote(&mut log, 2);
         append(&mut log, 2, 1..=2);
-        let mut writer = log.snapshots().create(base(CLUSTER, 1)).unwrap();
-        writer.write(&content(1)).unwrap();
+        let mut writer = log.snapshots().create(log_base(CLUSTER, 1)).unwrap();
+        writer.write(&snapshot_content(1)).unwrap();
         let failing = disk.clone();
         *meanwhile.0.lock().unwrap() = Some(Box::new(move || {
             failing.add_fault(FaultRule::new(Fault::Error).on(&[Operation::SyncDirectory]));
@@ -173,14 +176,14 @@ fn directory_sync_failure_on_other_thread_fails_log() {
         }));
         let mut acknowledged = 2;
         for index in 3..20 {
-            let write = Write::detached(None, None, vec![command(index, 2, 900)]);
+            let write = Write::detached(None, None, vec![command_entry(index, 2, 900)]);
             if log.append(&[write]).and_then(|()| log.sync()).is_err() {
                 refused += 1;
                 break;
             }
             acknowledged = index;
         }
-        let restored = after_power_cut(&disk);
+        let restored = restore_after_power_cut(&disk);
         assert!(restored.entries.len() as u64 >= acknowledged, "seed {seed}: {acknowledged}");
     }
     assert_eq!(refused, 20);
@@ -195,12 +198,12 @@ fn disk_error_during_compaction_fails_log() {
         persist_vote(&mut log, 2);
         append(&mut log, 2, 1..=30);
         for index in [15, 25] {
-            let mut writer = log.snapshots().create(base(CLUSTER, index)).unwrap();
-            writer.write(&content(index)).unwrap();
+            let mut writer = log.snapshots().create(log_base(CLUSTER, index)).unwrap();
+            writer.write(&snapshot_content(index)).unwrap();
             writer.finish().unwrap();
         }
         disk.add_fault(FaultRule::new(fault).on(&[Operation::Remove]));
-        let outcome = log.compact(&base(CLUSTER, 25));
+        let outcome = log.compact(&log_base(CLUSTER, 25));
         assert_eq!(outcome.is_ok(), goes_on, "{fault:?}: {outcome:?}");
         assert_eq!(log.sync().is_ok(), goes_on, "{fault:?}");
     }
@@ -208,16 +211,16 @@ fn disk_error_during_compaction_fails_log() {
 
 /// A base with another term is not in the log, even if it has the index of the current base.
 #[test]
-fn compaction_to_unknown_base_is_rejected() {
+fn compaction_to_position_not_in_log_is_rejected() {
     for index in [10, 20, 31] {
         let disk = SimDisk::new(1);
         let mut log = open(&disk).unwrap().log;
         persist_vote(&mut log, 2);
         append(&mut log, 2, 1..=30);
-        log.compact(&base(CLUSTER, 10)).unwrap();
-        log.compact(&base(CLUSTER, 10)).unwrap();
-        log.compact(&base(CLUSTER, 9)).unwrap();
-        let mut other = base(CLUSTER, index);
+        log.compact(&log_base(CLUSTER, 10)).unwrap();
+        log.compact(&log_base(CLUSTER, 10)).unwrap();
+        log.compact(&log_base(CLUSTER, 9)).unwrap();
+        let mut other = log_base(CLUSTER, index);
         other.position.term.0 = 1;
         let outcome = log.compact(&other);
         assert!(matches!(outcome, Err(WalError::Refused { .. })), "{index}: {outcome:?}");
@@ -230,7 +233,7 @@ fn interrupted_read_of_bad_sector_is_retried() {
     let (disk, log) = log_with_entries(30);
     log.close().unwrap();
     disk.restart();
-    let name = &segments(&disk)[1];
+    let name = &segment_names(&disk)[1];
     assert!(disk.damage(name, &Damage::Unreadable { sector: 17 }));
     let lost = open(&disk.fork(1)).unwrap().restored.lost;
     let mut interrupted = 0;
@@ -248,11 +251,11 @@ fn interrupted_read_of_bad_sector_is_retried() {
 
 /// The file itself looks intact: only the next one shows that more was written.
 #[test]
-fn lost_segment_tail_is_detected_by_successor() {
+fn lost_segment_tail_is_detected_via_next_segment() {
     let (disk, log) = log_with_entries(30);
     log.close().unwrap();
     disk.restart();
-    let name = &segments(&disk)[1];
+    let name = &segment_names(&disk)[1];
     let content = disk.read(name).unwrap();
     // Keep only the first of its batches, without the seal.
     let second = HEADERS as usize + 1536;

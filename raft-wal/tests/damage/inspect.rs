@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::support::workload::{Workload, inspector};
-use crate::support::{LogModel, Random, command, config, configure, members, model_of, node, open};
+use crate::support::{
+    LogModel, Random, command_entry, config, configure, members, model_from_restored, node, open,
+};
 use raft_core::{
     Entry, HardState, LogIndex, LogPosition, Membership, Payload, Term, Timestamp, Write,
 };
@@ -58,7 +60,7 @@ fn inspection_lists_identity_segments_and_snapshots() {
 }
 
 #[test]
-fn inspection_locates_damage_and_counts_header_copies() {
+fn inspection_locates_corruption() {
     let life = Workload { seed: 5, acts: 12, closed: true, alone: true };
     let disk = life.build_disk();
     let names = disk.names();
@@ -119,7 +121,7 @@ fn unreadable_file_does_not_hide_other_files() {
 
 /// One copy of the identity is enough. Without both, the owner of the directory is unknown.
 #[test]
-fn identity_is_damaged_only_if_both_copies_are() {
+fn identity_file_survives_one_corrupt_copy() {
     let disk = Workload { seed: 5, acts: 12, closed: true, alone: true }.build_disk();
     for (at, whole) in [(100, true), (4096 + 100, false)] {
         assert!(disk.damage("IDENTITY", &Damage::FlipBit { at, bit: 0 }));
@@ -229,13 +231,13 @@ fn inspected_records_replay_to_restored_state() {
             }
             assert_eq!(count, records, "seed {seed}");
         }
-        assert_eq!(told, model_of(&open(&disk).unwrap().restored), "seed {seed}");
+        assert_eq!(told, model_from_restored(&open(&disk).unwrap().restored), "seed {seed}");
         assert_eq!(told, twin, "seed {seed}");
     }
 }
 
 #[test]
-fn records_display_in_core_notation() {
+fn records_display_in_compact_notation() {
     let entry = Entry {
         index: LogIndex(5),
         term: Term(3),
@@ -273,7 +275,7 @@ fn progress_callback_counts_every_byte_read() {
 }
 
 #[test]
-fn inspector_rejects_live_directory_but_never_blocks_start() {
+fn inspection_never_interferes_with_running_node() {
     let parent = tempfile::tempdir().unwrap();
     let dir = parent.path().join("n1");
     let missing = Inspector::open(&dir).err().unwrap();
@@ -301,7 +303,7 @@ fn inspector_rejects_live_directory_but_never_blocks_start() {
     assert_eq!(list(), before, "nothing was created, removed or changed");
     // A start writes the end of the log again, but the inspector continues with the old files.
     let wal = raft_wal::Wal::open(config.clone(), |_| {}).unwrap().wal;
-    wal.submit(Write::detached(None, None, vec![command(1, 0, 100)]));
+    wal.submit(Write::detached(None, None, vec![command_entry(1, 0, 100)]));
     wal.close().unwrap();
     assert_ne!(list(), before);
     let same = inspector.inspect().unwrap();

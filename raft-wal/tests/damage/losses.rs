@@ -3,22 +3,22 @@
 use std::sync::Arc;
 
 use crate::support::history::{
-    HEADERS, after_power_cut, append, corrupt_file, entries_after, log_with_entries, persist_vote,
-    reopen, scrub_and_rewrite, scrub_until_damage, segments, vote,
+    HEADERS, append, corrupt_file, entries_after, log_with_entries, persist_vote, reopen,
+    restore_after_power_cut, scrub_and_rewrite, scrub_until_damage, segment_names, vote,
 };
-use crate::support::snapshots::{ALONE, CLUSTER, base, content};
+use crate::support::snapshots::{ALONE, CLUSTER, log_base, snapshot_content};
 use crate::support::{config, configure, members, open};
 use raft_core::{Incarnation, LogIndex, LogPosition, Term};
 use raft_wal::sim::{Damage, Fault, SimDisk};
 use raft_wal::{Log, OpenedLog, Repair};
 
 /// A log that lost everything after its second segment, and has been filled up again since.
-fn log_after_loss(closed: bool) -> (SimDisk, Log, LogPosition) {
+fn log_after_data_loss(closed: bool) -> (SimDisk, Log, LogPosition) {
     let (disk, log) = log_with_entries(30);
     if closed {
         log.close().unwrap();
     }
-    let damaged = segments(&disk)[2].clone();
+    let damaged = segment_names(&disk)[2].clone();
     assert!(disk.damage(&damaged, &Damage::FlipBit { at: HEADERS + 100, bit: 1 }));
     let OpenedLog { mut log, restored, report, .. } = reopen(&disk);
     let lost = LogPosition::new(Term(2), LogIndex(30));
@@ -31,10 +31,10 @@ fn log_after_loss(closed: bool) -> (SimDisk, Log, LogPosition) {
 }
 
 #[test]
-fn loss_record_survives_rewrite_of_older_segment() {
+fn data_loss_record_survives_segment_rewrite() {
     for (closed, damaged) in [(true, 0), (true, 1), (false, 1)] {
-        let (disk, mut log, lost) = log_after_loss(closed);
-        let name = segments(&disk)[damaged].clone();
+        let (disk, mut log, lost) = log_after_data_loss(closed);
+        let name = segment_names(&disk)[damaged].clone();
         assert!(disk.damage(&name, &Damage::FlipBit { at: HEADERS + 100, bit: 1 }));
         assert_eq!(scrub_and_rewrite(&mut log, &disk, 29), 1);
         for _ in 0..2 {
@@ -47,12 +47,12 @@ fn loss_record_survives_rewrite_of_older_segment() {
 
 /// The log keeps the record of its losses when a segment from before the loss is written again.
 #[test]
-fn degraded_node_stays_degraded_after_rewrite() {
+fn segment_rewrite_keeps_voting_restricted_after_data_loss() {
     let (disk, log) = log_with_entries(60);
     log.close().unwrap();
     disk.restart();
     // The last segment but one has entries; the vote is in the last one.
-    let names = segments(&disk);
+    let names = segment_names(&disk);
     corrupt_file(&disk, &names[names.len() - 2]);
     let OpenedLog { mut log, restored, .. } = open(&disk).unwrap();
     let lost = LogPosition::new(Term(2), LogIndex(60));
@@ -60,22 +60,22 @@ fn degraded_node_stays_degraded_after_rewrite() {
     let kept = restored.entries;
     assert!(kept.len() > 20 && kept.len() < 59, "{}", kept.len());
 
-    corrupt_file(&disk, &segments(&disk)[1]);
+    corrupt_file(&disk, &segment_names(&disk)[1]);
     let Repair::Entries { after } = scrub_until_damage(&mut log) else { panic!("it is needed") };
     assert!(after > LogIndex(0));
     let wanted: Vec<_> = kept.iter().filter(|it| it.index > after).cloned().collect();
     log.rewrite(&wanted).unwrap();
-    let restored = after_power_cut(&disk);
+    let restored = restore_after_power_cut(&disk);
     assert_eq!(restored.entries, kept);
     assert_eq!((restored.lost, restored.incarnation), (lost, Incarnation(1)));
 }
 
 /// The incarnation grows again, and the log keeps the later of the two losses.
 #[test]
-fn second_loss_extends_loss_record() {
-    let (disk, log, lost) = log_after_loss(true);
+fn second_data_loss_keeps_highest_lost_position() {
+    let (disk, log, lost) = log_after_data_loss(true);
     log.close().unwrap();
-    let damaged = segments(&disk)[3].clone();
+    let damaged = segment_names(&disk)[3].clone();
     assert!(disk.damage(&damaged, &Damage::FlipBit { at: HEADERS + 100, bit: 1 }));
     for lives in [2, 2] {
         let OpenedLog { restored, report, .. } = reopen(&disk);
@@ -85,10 +85,10 @@ fn second_loss_extends_loss_record() {
     let OpenedLog { mut log, restored, .. } = reopen(&disk);
     append(&mut log, 2, restored.entries.len() as u64 + 1..=40);
     log.close().unwrap();
-    let last = segments(&disk).pop().unwrap();
+    let last = segment_names(&disk).pop().unwrap();
     assert!(disk.damage(&last, &Damage::FlipBit { at: 8, bit: 1 }), "one copy of two");
     assert!(!reopen(&disk).report.limping);
-    let second = segments(&disk)[1].clone();
+    let second = segment_names(&disk)[1].clone();
     assert!(disk.damage(&second, &Damage::Zeros { at: HEADERS, bytes: 2048 }));
     let restored = reopen(&disk).restored;
     let farther = LogPosition::new(Term(2), LogIndex(40));
@@ -96,12 +96,12 @@ fn second_loss_extends_loss_record() {
 }
 
 #[test]
-fn loss_record_survives_rolls_snapshots_and_compaction() {
-    let (disk, mut log, lost) = log_after_loss(true);
+fn data_loss_record_survives_compaction() {
+    let (disk, mut log, lost) = log_after_data_loss(true);
     for index in 30..=60 {
         append(&mut log, 2, index..=index);
         if index % 10 == 0 {
-            let base = base(CLUSTER, index - 3);
+            let base = log_base(CLUSTER, index - 3);
             log.snapshots().create(base.clone()).unwrap().finish().unwrap();
             log.compact(&base).unwrap();
         }
@@ -113,7 +113,7 @@ fn loss_record_survives_rolls_snapshots_and_compaction() {
         assert_eq!(restored.entries, entries_after(LogIndex(57), 60));
     }
     // The last segment alone, with a snapshot before it, has the record too.
-    for name in segments(&disk).iter().rev().skip(1) {
+    for name in segment_names(&disk).iter().rev().skip(1) {
         assert!(disk.take(name));
     }
     let restored = reopen(&disk).restored;
@@ -127,13 +127,13 @@ fn damaged_disks() -> Vec<SimDisk> {
         assert!(disk.damage(name, &Damage::FlipBit { at: HEADERS + 700, bit: 1 }));
     };
     let middle = log_with_entries(30).0;
-    spoil(&middle, &segments(&middle)[2]);
+    spoil(&middle, &segment_names(&middle)[2]);
     let last = log_with_entries(31).0;
-    spoil(&last, segments(&last).last().unwrap());
+    spoil(&last, segment_names(&last).last().unwrap());
     let (snapshots, mut log) = log_with_entries(30);
     for index in [14, 28] {
-        log.snapshots().create(base(CLUSTER, index)).unwrap().finish().unwrap();
-        log.compact(&base(CLUSTER, index)).unwrap();
+        log.snapshots().create(log_base(CLUSTER, index)).unwrap().finish().unwrap();
+        log.compact(&log_base(CLUSTER, index)).unwrap();
         let name = format!("snapshot-{:020}-{index:020}", 2);
         assert!(snapshots.damage(&name, &Damage::FlipBit { at: 520, bit: 1 }));
     }
@@ -181,7 +181,7 @@ fn interrupted_repair_reaches_same_result() {
 
 /// The only voter refuses to start after a loss, but entries in its snapshot are not lost.
 #[test]
-fn damage_fully_covered_by_snapshot_is_no_loss() {
+fn corruption_covered_by_snapshot_is_not_data_loss() {
     let disk = SimDisk::new(9);
     let open = || {
         let config = configure(config(), |it| it.membership = members(ALONE));
@@ -190,13 +190,13 @@ fn damage_fully_covered_by_snapshot_is_no_loss() {
     let mut log = open().unwrap().log;
     persist_vote(&mut log, 2);
     append(&mut log, 2, 1..=30);
-    let base = base(ALONE, 30);
+    let base = log_base(ALONE, 30);
     let mut writer = log.snapshots().create(base.clone()).unwrap();
-    writer.write(&content(30)).unwrap();
+    writer.write(&snapshot_content(30)).unwrap();
     let snapshot = writer.finish().unwrap();
     log.close().unwrap();
     disk.restart();
-    let names = segments(&disk);
+    let names = segment_names(&disk);
     corrupt_file(&disk, &names[names.len() - 1]);
     let OpenedLog { restored, report, .. } = open().unwrap();
     assert_eq!((restored.base, restored.snapshot), (base, Some(snapshot)));
@@ -208,7 +208,7 @@ fn damage_fully_covered_by_snapshot_is_no_loss() {
 /// Other nodes accept a node that returns with a new directory, even if its old one had been
 /// repaired.
 #[test]
-fn new_directory_keeps_configured_first_incarnation() {
+fn initial_disk_epoch_applies_only_to_new_directory() {
     let disk = SimDisk::new(3);
     let open = |first| {
         let config = configure(config(), |it| it.first_incarnation = Incarnation(first));
@@ -224,6 +224,6 @@ fn new_directory_keeps_configured_first_incarnation() {
     assert_eq!(restored.incarnation, Incarnation(1_000), "it is not new any more");
     drop(log);
     disk.restart();
-    corrupt_file(&disk, &segments(&disk)[2]);
+    corrupt_file(&disk, &segment_names(&disk)[2]);
     assert_eq!(open(2_000).restored.incarnation, Incarnation(1_001));
 }

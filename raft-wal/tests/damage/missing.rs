@@ -36,8 +36,8 @@ impl RunningWal {
         };
         let wal = opened.unwrap().wal;
         let mut running = Self { wal, completions, last: 0, dir, _shared: shared, _parent: parent };
-        while files(&running.dir, "segment-").len() < 3 {
-            assert!(matches!(running.write(), Completion::Durable(_)));
+        while files_with_prefix(&running.dir, "segment-").len() < 3 {
+            assert!(matches!(running.append_and_wait(), Completion::Durable(_)));
         }
         running.take_snapshot(1);
         running
@@ -51,14 +51,14 @@ impl RunningWal {
 
     /// Writes until a segment begins, at which the log looks for all its files.
     fn fill_segment(&mut self) {
-        let before = files(&self.dir, "segment-").pop();
-        while files(&self.dir, "segment-").pop() == before {
-            let completion = self.write();
+        let before = files_with_prefix(&self.dir, "segment-").pop();
+        while files_with_prefix(&self.dir, "segment-").pop() == before {
+            let completion = self.append_and_wait();
             assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
         }
     }
 
-    fn write(&mut self) -> Completion {
+    fn append_and_wait(&mut self) -> Completion {
         self.last += 1;
         let payload = Payload::Command(vec![7; 3000].into());
         let (index, term, timestamp) = (LogIndex(self.last), Term(0), Timestamp(0));
@@ -68,7 +68,7 @@ impl RunningWal {
     }
 }
 
-fn files(dir: &Path, prefix: &str) -> Vec<PathBuf> {
+fn files_with_prefix(dir: &Path, prefix: &str) -> Vec<PathBuf> {
     let all = fs::read_dir(dir).unwrap().map(Result::unwrap);
     let chosen = all.filter(|file| file.file_name().to_string_lossy().starts_with(prefix));
     let mut paths: Vec<_> = chosen.map(|file| file.path()).collect();
@@ -76,18 +76,18 @@ fn files(dir: &Path, prefix: &str) -> Vec<PathBuf> {
     paths
 }
 
-fn move_away(dir: &Path) {
+fn move_directory_away(dir: &Path) {
     fs::rename(dir, dir.with_extension("old")).unwrap();
 }
 
-fn replace_by_empty(dir: &Path) {
-    move_away(dir);
+fn replace_with_empty_directory(dir: &Path) {
+    move_directory_away(dir);
     fs::create_dir(dir).unwrap();
 }
 
-fn replace_by_copy(dir: &Path) {
-    replace_by_empty(dir);
-    for file in files(&dir.with_extension("old"), "") {
+fn replace_with_directory_copy(dir: &Path) {
+    replace_with_empty_directory(dir);
+    for file in files_with_prefix(&dir.with_extension("old"), "") {
         fs::copy(&file, dir.join(file.file_name().unwrap())).unwrap();
     }
 }
@@ -97,22 +97,24 @@ type FileFault = (&'static str, fn(&Path));
 /// Whatever takes the current segment away.
 const OF_CURRENT_SEGMENT: [FileFault; 5] = [
     ("deleted", |dir| fs::remove_dir_all(dir).unwrap()),
-    ("moved", move_away),
-    ("replaced by an empty one", replace_by_empty),
-    ("replaced by a copy", replace_by_copy),
-    ("current segment", |dir| fs::remove_file(files(dir, "segment-").last().unwrap()).unwrap()),
+    ("moved", move_directory_away),
+    ("replaced by an empty one", replace_with_empty_directory),
+    ("replaced by a copy", replace_with_directory_copy),
+    ("current segment", |dir| {
+        fs::remove_file(files_with_prefix(dir, "segment-").last().unwrap()).unwrap();
+    }),
 ];
 
 const OF_OTHER_FILES: [FileFault; 3] = [
     // The snapshot may replace the first one.
-    ("sealed segment", |dir| fs::remove_file(&files(dir, "segment-")[1]).unwrap()),
-    ("snapshot", |dir| fs::remove_file(&files(dir, "snapshot-")[0]).unwrap()),
+    ("sealed segment", |dir| fs::remove_file(&files_with_prefix(dir, "segment-")[1]).unwrap()),
+    ("snapshot", |dir| fs::remove_file(&files_with_prefix(dir, "snapshot-")[0]).unwrap()),
     ("identity", |dir| fs::remove_file(dir.join("IDENTITY")).unwrap()),
 ];
 
 const JOURNAL: FileFault = ("journal", |dir| fs::remove_file(dir.join("JOURNAL")).unwrap());
 
-fn assert_missing(what: &str, completion: &Completion) {
+fn assert_missing_file_error(what: &str, completion: &Completion) {
     let is_missing = matches!(completion, Completion::Failed(WalError::Missing { .. }));
     assert!(is_missing, "{what}: {completion:?}");
 }
@@ -123,7 +125,7 @@ fn write_after_file_loss_is_not_acknowledged() {
     for ((what, harm), is_shared) in both.chain([(JOURNAL, true)]) {
         let mut running = RunningWal::start(is_shared);
         harm(&running.dir);
-        assert_missing(what, &running.write());
+        assert_missing_file_error(what, &running.append_and_wait());
     }
 }
 
@@ -135,7 +137,7 @@ fn idle_log_fails_on_missing_file() {
         (what, running)
     });
     for (what, running) in harmed.collect::<Vec<_>>() {
-        assert_missing(what, &running.completions.recv_timeout(TIMEOUT).unwrap());
+        assert_missing_file_error(what, &running.completions.recv_timeout(TIMEOUT).unwrap());
     }
 }
 
@@ -152,7 +154,7 @@ fn missing_files_covered_by_snapshot_are_tolerated() {
     let mut running = RunningWal::start(false);
     let newest = running.take_snapshot(running.last);
     for prefix in ["snapshot-", "segment-"] {
-        fs::remove_file(&files(&running.dir, prefix)[0]).unwrap();
+        fs::remove_file(&files_with_prefix(&running.dir, prefix)[0]).unwrap();
     }
     running.fill_segment();
     running.wal.close().unwrap();
@@ -169,21 +171,21 @@ fn missing_older_snapshot_is_not_served() {
     let running = RunningWal::start(false);
     let older = running.wal.snapshots().held().remove(0);
     let newest = running.take_snapshot(running.last);
-    fs::remove_file(&files(&running.dir, "snapshot-")[0]).unwrap();
+    fs::remove_file(&files_with_prefix(&running.dir, "snapshot-")[0]).unwrap();
     assert!(running.wal.snapshots().open(older.id()).unwrap().is_none());
     assert_eq!(running.wal.snapshots().held(), [newest]);
 }
 
 #[test]
-fn missing_older_snapshot_is_replaced_by_next() {
+fn snapshotting_continues_after_old_snapshot_is_deleted() {
     for is_shared in [false, true] {
         let mut running = RunningWal::start(is_shared);
         running.take_snapshot(running.last);
-        running.write();
-        fs::remove_file(&files(&running.dir, "snapshot-")[0]).unwrap();
+        running.append_and_wait();
+        fs::remove_file(&files_with_prefix(&running.dir, "snapshot-")[0]).unwrap();
         running.take_snapshot(running.last);
         running.fill_segment();
-        assert_eq!(files(&running.dir, "snapshot-").len(), 2);
+        assert_eq!(files_with_prefix(&running.dir, "snapshot-").len(), 2);
     }
 }
 
@@ -191,7 +193,7 @@ fn missing_older_snapshot_is_replaced_by_next() {
 fn missing_snapshot_temp_file_reports_disk_failure() {
     let running = RunningWal::start(false);
     let writer = running.wal.snapshots().create(LogBase::initial(members(&[1]))).unwrap();
-    fs::remove_file(&files(&running.dir, "incomplete-")[0]).unwrap();
+    fs::remove_file(&files_with_prefix(&running.dir, "incomplete-")[0]).unwrap();
     let finished = writer.finish();
     assert!(matches!(finished, Err(WalError::Disk { .. })), "{finished:?}");
 }
@@ -200,7 +202,7 @@ fn missing_snapshot_temp_file_reports_disk_failure() {
 fn directory_move_during_snapshot_reports_missing_file() {
     let running = RunningWal::start(false);
     let writer = running.wal.snapshots().create(LogBase::initial(members(&[1]))).unwrap();
-    move_away(&running.dir);
+    move_directory_away(&running.dir);
     let finished = writer.finish();
     assert!(matches!(finished, Err(WalError::Missing { .. })), "{finished:?}");
 }

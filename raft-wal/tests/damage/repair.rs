@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use crate::support::history::{
-    HEADERS, after_power_cut, append, corrupt_file, entries_after, log_with_entries,
-    newest_snapshot, persist_vote, reopen, scrub_all, scrub_and_rewrite, scrub_until_damage,
-    segments, take_snapshot, vote,
+    HEADERS, append, corrupt_file, entries_after, log_with_entries, newest_snapshot, persist_vote,
+    reopen, restore_after_power_cut, scrub_all, scrub_and_rewrite, scrub_until_damage,
+    segment_names, take_snapshot, vote,
 };
-use crate::support::snapshots::{CLUSTER, base, snapshot};
+use crate::support::snapshots::{CLUSTER, log_base, snapshot};
 use crate::support::workload::inspector;
-use crate::support::{command, configure, members, node, open};
+use crate::support::{command_entry, configure, members, node, open};
 use raft_core::{
     ChunkOrder, Entry, HardState, LogIndex, LogPosition, Payload, Snapshot, Term, Write,
 };
@@ -29,14 +29,14 @@ fn damage_in_any_sealed_segment_is_found_and_rewritten() {
     for place in 0..4 {
         for kind in &kinds {
             let (disk, mut log) = log_with_entries(30);
-            let name = segments(&disk)[place].clone();
+            let name = segment_names(&disk)[place].clone();
             match kind {
                 Some(damage) => assert!(disk.damage(&name, damage)),
                 None => assert!(disk.take(&name)),
             }
             let context = format!("segment {place}, {kind:?}");
             assert_eq!(scrub_and_rewrite(&mut log, &disk, 30), 1, "{context}");
-            assert!(!segments(&disk).contains(&name), "{context}");
+            assert!(!segment_names(&disk).contains(&name), "{context}");
             assert!(scrub_all(&mut log, &disk).iter().all(|it| it.damage().is_none()), "{context}");
             append(&mut log, 2, 31..=31);
             let OpenedLog { restored, report, .. } = reopen(&disk);
@@ -50,7 +50,7 @@ fn damage_in_any_sealed_segment_is_found_and_rewritten() {
 #[test]
 fn scrub_finds_lost_segment_tail() {
     let (disk, mut log) = log_with_entries(30);
-    let name = segments(&disk)[1].clone();
+    let name = segment_names(&disk)[1].clone();
     let content = disk.read(&name).unwrap();
     let used = content.chunks(512).rposition(|sector| sector != [0; 512]).unwrap();
     for sectors in [1, 3] {
@@ -68,17 +68,17 @@ fn scrub_finds_lost_segment_tail() {
 fn damaged_obsolete_segment_is_removed_not_repaired() {
     let (disk, mut log) = log_with_entries(30);
     for index in [10, 28] {
-        log.snapshots().create(base(CLUSTER, index)).unwrap().finish().unwrap();
-        log.compact(&base(CLUSTER, index)).unwrap();
+        log.snapshots().create(log_base(CLUSTER, index)).unwrap().finish().unwrap();
+        log.compact(&log_base(CLUSTER, index)).unwrap();
     }
-    let needed_by_older = segments(&disk);
+    let needed_by_older = segment_names(&disk);
     assert!(needed_by_older.len() > 2);
     assert!(disk.damage(&needed_by_older[0], &Damage::FlipBit { at: HEADERS + 700, bit: 1 }));
     let found = scrub_all(&mut log, &disk);
     let damaged: Vec<&Scrubbed> = found.iter().filter(|it| it.damage().is_some()).collect();
     assert_eq!(damaged.len(), 1);
     assert_eq!(log.scrubbed(damaged[0]).unwrap(), Repair::None);
-    assert!(segments(&disk).len() < needed_by_older.len());
+    assert!(segment_names(&disk).len() < needed_by_older.len());
     assert_eq!(log.scrubbed(damaged[0]).unwrap(), Repair::None, "it is gone already");
     let restored = reopen(&disk).restored;
     assert_eq!(restored.entries, entries_after(LogIndex(28), 30));
@@ -88,7 +88,7 @@ fn damaged_obsolete_segment_is_removed_not_repaired() {
 fn scrub_takes_damaged_snapshot_out_of_use() {
     let (disk, mut log) = log_with_entries(30);
     for index in [10, 20] {
-        log.snapshots().create(base(CLUSTER, index)).unwrap().finish().unwrap();
+        log.snapshots().create(log_base(CLUSTER, index)).unwrap().finish().unwrap();
     }
     let newest = "snapshot-00000000000000000002-00000000000000000020";
     assert!(disk.damage(newest, &Damage::FlipBit { at: 600, bit: 1 }));
@@ -99,7 +99,7 @@ fn scrub_takes_damaged_snapshot_out_of_use() {
     let held: Vec<LogIndex> = log.snapshots().held().iter().map(Snapshot::index).collect();
     assert_eq!(held, [LogIndex(10)]);
     // Another snapshot replaces it under the same name.
-    log.snapshots().create(base(CLUSTER, 20)).unwrap().finish().unwrap();
+    log.snapshots().create(log_base(CLUSTER, 20)).unwrap().finish().unwrap();
     assert!(scrub_all(&mut log, &disk).iter().all(|it| it.damage().is_none()));
     let OpenedLog { restored, report, .. } = reopen(&disk);
     assert_eq!(restored.snapshot.as_ref().map(Snapshot::index), Some(LogIndex(20)));
@@ -107,12 +107,12 @@ fn scrub_takes_damaged_snapshot_out_of_use() {
 }
 
 #[test]
-fn scrub_finds_snapshot_swapped_for_valid_one() {
+fn scrub_detects_swapped_snapshot_file() {
     let (disk, mut log) = log_with_entries(30);
-    log.snapshots().create(base(CLUSTER, 10)).unwrap().finish().unwrap();
+    log.snapshots().create(log_base(CLUSTER, 10)).unwrap().finish().unwrap();
     let name = "snapshot-00000000000000000002-00000000000000000010";
     let empty = disk.read(name).unwrap();
-    let mut writer = log.snapshots().create(base(CLUSTER, 10)).unwrap();
+    let mut writer = log.snapshots().create(log_base(CLUSTER, 10)).unwrap();
     writer.write(b"something").unwrap();
     writer.finish().unwrap();
     disk.put(name, empty);
@@ -124,7 +124,7 @@ fn scrub_finds_snapshot_swapped_for_valid_one() {
 /// A snapshot that cannot be sent to a peer must be replaced at once, without waiting for the log
 /// to grow.
 #[test]
-fn next_scrub_reports_snapshot_damage_found_by_reader() {
+fn snapshot_read_error_is_reported_by_next_scrub() {
     let (disk, mut log) = log_with_entries(2);
     take_snapshot(&log, 2);
     let snapshot = snapshot(2);
@@ -138,18 +138,18 @@ fn next_scrub_reports_snapshot_damage_found_by_reader() {
 }
 
 #[test]
-fn scrub_is_cancellable_and_idle_in_new_log() {
+fn scrub_can_be_cancelled() {
     let disk = SimDisk::new(1);
     let mut log = open(&disk).unwrap().log;
     assert!(log.next_scrub().is_none());
     let (disk, mut log) = log_with_entries(30);
     for index in [10, 20] {
-        let mut writer = log.snapshots().create(base(CLUSTER, index)).unwrap();
+        let mut writer = log.snapshots().create(log_base(CLUSTER, index)).unwrap();
         writer.write(b"something").unwrap();
         writer.finish().unwrap();
     }
     // An odd number of files, so that each check is once abandoned and once completed.
-    let places = segments(&disk).len() - 1 + 2;
+    let places = segment_names(&disk).len() - 1 + 2;
     assert_eq!(places % 2, 1);
     for _ in 0..places {
         assert!(log.next_scrub().unwrap().run(|_| false).is_none());
@@ -163,9 +163,9 @@ fn scrub_is_cancellable_and_idle_in_new_log() {
 }
 
 #[test]
-fn full_disk_defers_rewrite() {
+fn full_disk_defers_segment_repair() {
     let (disk, mut log) = log_with_entries(30);
-    let second = segments(&disk)[1].clone();
+    let second = segment_names(&disk)[1].clone();
     assert!(disk.damage(&second, &Damage::FlipBit { at: HEADERS + 700, bit: 1 }));
     disk.set_capacity(Some(disk.used_bytes() + 1000));
     let found = scrub_all(&mut log, &disk);
@@ -183,9 +183,9 @@ fn full_disk_defers_rewrite() {
 
 /// All entries of the damaged segment were replaced or dropped while the entries were fetched.
 #[test]
-fn rewrite_with_stale_entries_is_rejected_harmlessly() {
+fn segment_repair_rejects_stale_entries() {
     let (disk, mut log) = log_with_entries(30);
-    let damaged = segments(&disk)[2].clone();
+    let damaged = segment_names(&disk)[2].clone();
     assert!(disk.damage(&damaged, &Damage::FlipBit { at: HEADERS + 100, bit: 1 }));
     let mut repairs = scrub_all(&mut log, &disk).into_iter().map(|it| log.scrubbed(&it).unwrap());
     let Some(Repair::Entries { after }) = repairs.find(|it| *it != Repair::None) else {
@@ -193,14 +193,14 @@ fn rewrite_with_stale_entries_is_rejected_harmlessly() {
     };
     drop(repairs);
     let vote = HardState { term: Term(3), voted_for: None };
-    let cut = Write::detached(Some(vote), Some(LogIndex(2)), vec![command(2, 3, 10)]);
+    let cut = Write::detached(Some(vote), Some(LogIndex(2)), vec![command_entry(2, 3, 10)]);
     log.append(&[cut]).unwrap();
     log.sync().unwrap();
-    for entries in [entries_after(after, 30), Vec::new(), vec![command(1, 2, 900)]] {
+    for entries in [entries_after(after, 30), Vec::new(), vec![command_entry(1, 2, 900)]] {
         let refusal = log.rewrite(&entries).unwrap_err();
         assert!(matches!(refusal, WalError::Refused { .. }), "{refusal}");
     }
-    log.append(&[Write::detached(None, None, vec![command(3, 3, 10)])]).unwrap();
+    log.append(&[Write::detached(None, None, vec![command_entry(3, 3, 10)])]).unwrap();
     log.close().unwrap();
     // The damage is still there.
     let OpenedLog { restored, report, .. } = reopen(&disk);
@@ -210,9 +210,9 @@ fn rewrite_with_stale_entries_is_rejected_harmlessly() {
 }
 
 #[test]
-fn rewrite_with_mismatched_entries_is_rejected_harmlessly() {
+fn segment_repair_rejects_mismatched_entries() {
     let (disk, mut log) = log_with_entries(60);
-    let entries = |last| (1..=last).map(|index| command(index, 2, 900)).collect::<Vec<_>>();
+    let entries = |last| (1..=last).map(|index| command_entry(index, 2, 900)).collect::<Vec<_>>();
     for wrong in [Vec::new(), entries(59), entries(60).split_off(7), {
         let mut entries = entries(60);
         entries[3].payload = Payload::Membership(members(&[1, 2]));
@@ -223,15 +223,15 @@ fn rewrite_with_mismatched_entries_is_rejected_harmlessly() {
     }
     append(&mut log, 2, 61..=62);
     log.rewrite(&entries(62)).unwrap();
-    assert_eq!(after_power_cut(&disk).entries, entries(62));
+    assert_eq!(restore_after_power_cut(&disk).entries, entries(62));
 }
 
 /// If a rewriting could not remove old segments, an inspection skips them, and the next start
 /// removes them.
 #[test]
-fn rewrite_leftovers_are_listed_and_removed_at_start() {
+fn segments_left_over_by_repair_are_removed_at_startup() {
     let (disk, mut log) = log_with_entries(30);
-    let before = segments(&disk);
+    let before = segment_names(&disk);
     assert_eq!(inspector(&disk).segments().unwrap().replaced(), &[] as &[String]);
     corrupt_file(&disk, &before[1]);
     let Repair::Entries { after } = scrub_until_damage(&mut log) else { panic!("it is needed") };
@@ -255,23 +255,23 @@ fn rewrite_leftovers_are_listed_and_removed_at_start() {
     }
     let OpenedLog { restored, .. } = open(&disk).unwrap();
     assert_eq!(restored.entries, entries_after(LogIndex(0), 30));
-    assert!(segments(&disk).iter().all(|name| !replaced.contains(name)));
+    assert!(segment_names(&disk).iter().all(|name| !replaced.contains(name)));
 }
 
 /// The rewriting begins after a compaction, and has more than one batch.
 #[test]
-fn rewrite_starts_after_compacted_entries() {
+fn segment_repair_skips_compacted_entries() {
     let disk = SimDisk::new(1);
     let config = configure(crate::support::config(), |it| it.batch_bytes = 3000);
     let open = || Log::open(Arc::new(disk.for_this_life()), &config).unwrap();
     let mut log = open().log;
     persist_vote(&mut log, 2);
     append(&mut log, 2, 1..=30);
-    log.snapshots().create(base(CLUSTER, 10)).unwrap().finish().unwrap();
-    log.compact(&base(CLUSTER, 10)).unwrap();
+    log.snapshots().create(log_base(CLUSTER, 10)).unwrap().finish().unwrap();
+    log.compact(&log_base(CLUSTER, 10)).unwrap();
     persist_vote(&mut log, 3);
     log.rewrite(&entries_after(LogIndex(10), 30)).unwrap();
-    assert_eq!(segments(&disk).len(), 1);
+    assert_eq!(segment_names(&disk).len(), 1);
     // Each entry has more than 900 bytes, so four fill a batch.
     let written = inspector(&disk).segments().unwrap().next().unwrap().unwrap().summary;
     assert_eq!((written.batches, written.damage), (20 / 4, None));
@@ -281,7 +281,7 @@ fn rewrite_starts_after_compacted_entries() {
     append(&mut log, 2, 31..=31);
     disk.crash();
     let OpenedLog { restored, report, .. } = open();
-    assert_eq!((restored.hard_state, restored.base), (vote(3), base(CLUSTER, 10)));
+    assert_eq!((restored.hard_state, restored.base), (vote(3), log_base(CLUSTER, 10)));
     assert_eq!(restored.entries, entries_after(LogIndex(10), 31));
     assert_eq!(report.damage, None);
 }
@@ -289,11 +289,11 @@ fn rewrite_starts_after_compacted_entries() {
 /// The newest snapshot is damaged, so the node starts from the previous one, with the log since
 /// then.
 #[test]
-fn rewrite_keeps_entries_needed_by_fallback_snapshot() {
+fn segment_repair_keeps_entries_after_older_snapshot() {
     let (disk, mut log) = log_with_entries(90);
     take_snapshot(&log, 10);
     take_snapshot(&log, 50);
-    log.compact(&base(CLUSTER, 50)).unwrap();
+    log.compact(&log_base(CLUSTER, 50)).unwrap();
     log.close().unwrap();
     disk.restart();
     corrupt_file(&disk, &newest_snapshot(&disk));
@@ -301,7 +301,7 @@ fn rewrite_keeps_entries_needed_by_fallback_snapshot() {
     assert_eq!(restored.snapshot, Some(snapshot(10)));
     assert!(restored.base.position.index <= LogIndex(10));
     // This segment has some of the entries between the two snapshots.
-    let first = segments(&disk)[0].clone();
+    let first = segment_names(&disk)[0].clone();
     corrupt_file(&disk, &first);
     let Repair::Entries { after } = scrub_until_damage(&mut log) else {
         panic!("{first} is needed")
@@ -309,7 +309,7 @@ fn rewrite_keeps_entries_needed_by_fallback_snapshot() {
     assert!(after <= LogIndex(10), "{after}");
     let wanted: Vec<_> = restored.entries.iter().filter(|it| it.index > after).cloned().collect();
     log.rewrite(&wanted).unwrap();
-    let again = after_power_cut(&disk);
+    let again = restore_after_power_cut(&disk);
     assert_eq!((again.lost, again.snapshot), (LogPosition::ZERO, restored.snapshot));
     assert_eq!(again.entries.last(), restored.entries.last());
     assert!(again.base.position.index <= LogIndex(10));
@@ -317,22 +317,22 @@ fn rewrite_keeps_entries_needed_by_fallback_snapshot() {
 
 /// No snapshot replaces the compacted entries, because the newest one is damaged.
 #[test]
-fn entries_covered_only_by_damaged_snapshot_are_kept() {
+fn corrupt_snapshot_does_not_allow_dropping_entries() {
     let (disk, mut log) = log_with_entries(90);
     take_snapshot(&log, 10);
     take_snapshot(&log, 50);
-    log.compact(&base(CLUSTER, 50)).unwrap();
+    log.compact(&log_base(CLUSTER, 50)).unwrap();
     corrupt_file(&disk, &newest_snapshot(&disk));
     while log.snapshots().held().len() == 2 {
         scrub_until_damage(&mut log);
     }
     // Only one copy of a header is damaged, so nothing is lost yet.
-    assert!(disk.damage(&segments(&disk)[0], &Damage::FlipBit { at: 100, bit: 1 }));
+    assert!(disk.damage(&segment_names(&disk)[0], &Damage::FlipBit { at: 100, bit: 1 }));
     let found = scrub_until_damage(&mut log);
     assert_eq!(found, Repair::Snapshot, "that is what has to come first");
-    let entries: Vec<_> = (51..=90).map(|index| command(index, 2, 900)).collect();
+    let entries: Vec<_> = (51..=90).map(|index| command_entry(index, 2, 900)).collect();
     drop(log.rewrite(&entries));
-    let restored = after_power_cut(&disk);
+    let restored = restore_after_power_cut(&disk);
     assert_eq!(restored.lost, LogPosition::ZERO);
     assert_eq!(
         restored.entries.last().map(Entry::position),

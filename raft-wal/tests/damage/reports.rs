@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use crate::support::history::{
     HEADERS, append, corrupt_file, entries_after, log_with_entries, persist_vote, reopen,
-    scrub_until_damage, segments, take_snapshot, vote,
+    scrub_until_damage, segment_names, take_snapshot, vote,
 };
-use crate::support::snapshots::{CLUSTER, base};
+use crate::support::snapshots::{CLUSTER, log_base};
 use crate::support::workload::inspector;
-use crate::support::{command, config, configure, members, open};
+use crate::support::{command_entry, config, configure, members, open};
 use raft_core::{Entry, Incarnation, LogIndex, LogPosition, Payload, Restored, Term, Write};
 use raft_wal::inspect::Inspection;
 use raft_wal::sim::{Damage, Fault, SimDisk};
@@ -19,7 +19,7 @@ fn closed_log(entries: u64) -> (SimDisk, Vec<String>) {
     let (disk, log) = log_with_entries(entries);
     log.close().unwrap();
     disk.restart();
-    let names = segments(&disk);
+    let names = segment_names(&disk);
     (disk, names)
 }
 
@@ -32,7 +32,7 @@ fn expected_report(segments: &[String], entries: u64) -> RecoveryReport {
     report
 }
 
-fn position(term: u64, index: u64) -> LogPosition {
+fn log_position(term: u64, index: u64) -> LogPosition {
     LogPosition::new(Term(term), LogIndex(index))
 }
 
@@ -45,7 +45,7 @@ fn flip_bit(disk: &SimDisk, name: &str, at: u64) {
 }
 
 #[test]
-fn intact_log_report_gives_sizes() {
+fn recovery_report_of_intact_log_has_correct_sizes() {
     let (disk, names) = closed_log(30);
     assert_eq!(names.len(), 10);
     let looking = inspector(&disk);
@@ -54,7 +54,7 @@ fn intact_log_report_gives_sizes() {
         assert_eq!((summary.id, summary.first_id), (id, id), "it stands for itself only");
     }
     assert_eq!(open(&disk).unwrap().report, expected_report(&names, 30));
-    let names = segments(&disk);
+    let names = segment_names(&disk);
     let looking = inspector(&disk);
     let copy = looking.segments().unwrap().last().unwrap().unwrap().summary;
     assert_eq!((copy.name.as_str(), copy.id, copy.first_id), (names[9].as_str(), 11, 10));
@@ -87,7 +87,7 @@ fn each_corruption_is_reported_once() {
 #[test]
 fn unrelated_snapshots_are_counted_and_quarantined() {
     let (disk, log) = log_with_entries(30);
-    let mut foreign = base(CLUSTER, 10);
+    let mut foreign = log_base(CLUSTER, 10);
     foreign.position.term = Term(1);
     log.snapshots().create(foreign).unwrap().finish().unwrap();
     take_snapshot(&log, 20);
@@ -97,7 +97,7 @@ fn unrelated_snapshots_are_counted_and_quarantined() {
         [(1, 10), (2, 20)].map(|(term, index)| format!("snapshot-{term:020}-{index:020}{ending}"))
     };
     corrupt_file(&disk, &snapshots("")[1]);
-    let mut expected = expected_report(&segments(&disk), 30);
+    let mut expected = expected_report(&segment_names(&disk), 30);
     expected.snapshots_damaged = 2;
     let OpenedLog { log, restored, report, .. } = open(&disk).unwrap();
     assert_eq!(report, expected);
@@ -111,25 +111,25 @@ fn unrelated_snapshots_are_counted_and_quarantined() {
 /// A snapshot with another term has the index at which the log begins. Nobody knows whether it
 /// replaces the missing part, so the entries of the log are lost, and recorded as lost.
 #[test]
-fn snapshot_with_other_term_does_not_cover_log_base() {
+fn snapshot_with_wrong_term_cannot_replace_missing_segment() {
     let (disk, mut log) = log_with_entries(3);
     let mut term = 2;
-    while segments(&disk).len() < 2 {
+    while segment_names(&disk).len() < 2 {
         term += 1;
         persist_vote(&mut log, term);
     }
-    let mut other = base(CLUSTER, 3);
+    let mut other = log_base(CLUSTER, 3);
     other.position.term = Term(3);
     let snapshot = log.snapshots().create(other.clone()).unwrap().finish().unwrap();
     log.close().unwrap();
     disk.restart();
-    let names = segments(&disk);
+    let names = segment_names(&disk);
     assert!(disk.take(&names[0]));
     let OpenedLog { restored, report, .. } = open(&disk).unwrap();
     let expected = Restored {
         hard_state: vote(term),
         incarnation: Incarnation(1),
-        lost: position(2, 3),
+        lost: log_position(2, 3),
         base: other,
         entries: Vec::new(),
         snapshot: Some(snapshot),
@@ -161,16 +161,17 @@ fn sole_voter_check_uses_latest_membership() {
         let open = || Log::open(Arc::new(disk.for_this_life()), &config);
         let mut log = open().unwrap().log;
         persist_vote(&mut log, 2);
-        let change = Entry { payload: Payload::Membership(members(after)), ..command(1, 2, 0) };
+        let change =
+            Entry { payload: Payload::Membership(members(after)), ..command_entry(1, 2, 0) };
         log.append(&[Write::detached(None, None, vec![change])]).unwrap();
         append(&mut log, 2, 2..=2);
         log.close().unwrap();
         disk.restart();
-        flip_bit(&disk, &segments(&disk)[0], HEADERS + batch * 512 + 200);
+        flip_bit(&disk, &segment_names(&disk)[0], HEADERS + batch * 512 + 200);
         match open() {
             Ok(OpenedLog { restored, report, .. }) => {
                 assert!(!alone && report.limping);
-                assert_eq!((restored.entries.len(), restored.lost), (left, position(2, 2)));
+                assert_eq!((restored.entries.len(), restored.lost), (left, log_position(2, 2)));
             }
             Err(OpenError::Corrupt { what, advice, .. }) => {
                 assert!(alone && advice.contains("--accept-data-loss"), "{what}: {advice}");
@@ -181,24 +182,24 @@ fn sole_voter_check_uses_latest_membership() {
 }
 
 /// A log whose last segment was prepared and named, but the previous one is not sealed yet.
-fn log_interrupted_before_seal() -> (SimDisk, Vec<String>) {
+fn log_crashed_during_segment_roll() -> (SimDisk, Vec<String>) {
     for place in 0..20 {
         let (disk, mut log) = log_with_entries(6);
         take_snapshot(&log, 5);
-        let before = segments(&disk).len();
+        let before = segment_names(&disk).len();
         disk.inject(Fault::Error, place);
-        let outcome = log.append(&[Write::detached(None, None, vec![command(7, 2, 900)])]);
+        let outcome = log.append(&[Write::detached(None, None, vec![command_entry(7, 2, 900)])]);
         disk.restart();
         let looking = inspector(&disk);
         let last: Vec<_> = looking.segments().unwrap().map(|it| it.unwrap().summary).collect();
         let [.., previous, last] = last.as_slice() else { continue };
         if outcome.is_err()
-            && segments(&disk).len() > before
+            && segment_names(&disk).len() > before
             && previous.sealed_for.is_none()
             && last.untouched
         {
-            assert_eq!(last.base, position(2, 6));
-            let names = segments(&disk);
+            assert_eq!(last.base, log_position(2, 6));
+            let names = segment_names(&disk);
             return (disk, names);
         }
     }
@@ -207,13 +208,13 @@ fn log_interrupted_before_seal() -> (SimDisk, Vec<String>) {
 
 /// The seal may not be durable, so both segments are written again, as one.
 #[test]
-fn empty_last_segment_is_rewritten_with_predecessor() {
-    let (disk, names) = log_interrupted_before_seal();
+fn interrupted_segment_roll_is_merged_on_recovery() {
+    let (disk, names) = log_crashed_during_segment_roll();
     let count = names.len();
     let OpenedLog { mut log, restored, report, .. } = open(&disk).unwrap();
     assert_eq!(report, self::expected_report(&names, 6));
     assert_eq!(restored.entries, entries_after(LogIndex(0), 6));
-    let after = segments(&disk);
+    let after = segment_names(&disk);
     assert_eq!(after[..count - 2], names[..count - 2]);
     assert_eq!(after.len(), count - 1);
     let looking = inspector(&disk);
@@ -228,8 +229,8 @@ fn empty_last_segment_is_rewritten_with_predecessor() {
 
 /// The same without any earlier segment, because a snapshot replaces those.
 #[test]
-fn empty_last_segment_suffices_after_snapshot() {
-    let (disk, mut names) = log_interrupted_before_seal();
+fn log_recovers_from_snapshot_and_empty_segment() {
+    let (disk, mut names) = log_crashed_during_segment_roll();
     let (fork, last) = (disk.fork(1), names.pop().unwrap());
     let log = open(&fork).unwrap().log;
     let newest = take_snapshot(&log, 6);
@@ -239,7 +240,7 @@ fn empty_last_segment_suffices_after_snapshot() {
     names.iter().for_each(|name| assert!(disk.take(name)));
     let OpenedLog { mut log, restored, report, .. } = open(&disk).unwrap();
     assert_eq!(report, self::expected_report(&[last], 0));
-    assert_eq!((restored.base, restored.snapshot), (base(CLUSTER, 6), Some(newest)));
+    assert_eq!((restored.base, restored.snapshot), (log_base(CLUSTER, 6), Some(newest)));
     assert_eq!((restored.lost, restored.hard_state), (LogPosition::ZERO, vote(2)));
     append(&mut log, 2, 7..=20);
     let restored = reopen(&disk).restored;
@@ -249,24 +250,24 @@ fn empty_last_segment_suffices_after_snapshot() {
 /// A snapshot replaces the damaged segment. The intact segments after it certainly belong to the
 /// log. So each can be removed when it is not needed, and a repair can begin with any of them.
 #[test]
-fn segments_after_corruption_covered_by_snapshot_stay_usable() {
+fn corruption_below_snapshot_keeps_later_segments() {
     let damaged = || {
         let (disk, log) = log_with_entries(30);
         take_snapshot(&log, 8);
         log.close().unwrap();
         disk.restart();
-        let names = segments(&disk);
+        let names = segment_names(&disk);
         flip_bit(&disk, &names[1], HEADERS + 700);
         let opened = open(&disk).unwrap();
         assert_eq!(opened.report, expected_report(&names, 24));
         assert_eq!(opened.restored.entries, entries_after(LogIndex(6), 30));
-        assert_eq!(segments(&disk)[..7], names[2..9]);
+        assert_eq!(segment_names(&disk)[..7], names[2..9]);
         (disk, opened.log)
     };
     // Damage one of the last two.
     for place in [6, 5] {
         let (disk, mut log) = damaged();
-        corrupt_file(&disk, &segments(&disk)[place]);
+        corrupt_file(&disk, &segment_names(&disk)[place]);
         let Repair::Entries { after } = scrub_until_damage(&mut log) else { panic!("{place}") };
         assert_eq!(after, LogIndex(6 + 3 * place as u64));
         log.rewrite(&entries_after(after, 30)).unwrap();
@@ -275,6 +276,6 @@ fn segments_after_corruption_covered_by_snapshot_stay_usable() {
     let (disk, mut log) = damaged();
     // Both snapshots end in the last segment.
     [28, 29].iter().for_each(|&index| drop(take_snapshot(&log, index)));
-    log.compact(&base(CLUSTER, 29)).unwrap();
-    assert_eq!(segments(&disk).len(), 1);
+    log.compact(&log_base(CLUSTER, 29)).unwrap();
+    assert_eq!(segment_names(&disk).len(), 1);
 }

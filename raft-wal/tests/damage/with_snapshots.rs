@@ -3,9 +3,9 @@
 use std::io::Read as _;
 use std::sync::Arc;
 
-use crate::support::snapshots::{ALONE, CLUSTER, VOTE, base, content, snapshot};
+use crate::support::snapshots::{ALONE, CLUSTER, VOTE, log_base, snapshot, snapshot_content};
 use crate::support::workload::inspector;
-use crate::support::{command, config, configure, members, node};
+use crate::support::{command_entry, config, configure, members, node};
 use raft_core::{ChunkOrder, Entry, Incarnation, LogIndex, LogPosition, Term, Write};
 use raft_wal::sim::{Damage, Fault, FaultRule, Operation, SimDisk};
 use raft_wal::{Log, OpenError, OpenedLog, WalConfig, WalError};
@@ -25,12 +25,12 @@ impl Storage {
         let mut log = Log::open(Arc::new(disk.for_this_life()), &config).unwrap().log;
         log.append(&[Write::detached(Some(VOTE), None, Vec::new())]).unwrap();
         for index in 1..=LAST {
-            log.append(&[Write::detached(None, None, vec![command(index, 2, 900)])]).unwrap();
+            log.append(&[Write::detached(None, None, vec![command_entry(index, 2, 900)])]).unwrap();
             log.sync().unwrap();
             if index == 15 || index == 25 {
-                let base = base(voters, index - 5);
+                let base = log_base(voters, index - 5);
                 let mut writer = log.snapshots().create(base.clone()).unwrap();
-                writer.write(&content(index - 5)).unwrap();
+                writer.write(&snapshot_content(index - 5)).unwrap();
                 writer.finish().unwrap();
                 log.compact(&base).unwrap();
             }
@@ -48,7 +48,7 @@ impl Storage {
         Log::open(Arc::new(self.disk.for_this_life()), &self.config)
     }
 
-    fn files(&self, prefix: &str) -> Vec<String> {
+    fn files_with_prefix(&self, prefix: &str) -> Vec<String> {
         let mut names = self.disk.names();
         names.retain(|name| name.starts_with(prefix));
         names
@@ -67,7 +67,7 @@ impl Storage {
         assert_eq!(restored.hard_state, VOTE, "{damage}");
         let first = restored.base.position.index.0 + 1;
         let last = first - 1 + restored.entries.len() as u64;
-        let known: Vec<Entry> = (first..=last).map(|index| command(index, 2, 900)).collect();
+        let known: Vec<Entry> = (first..=last).map(|index| command_entry(index, 2, 900)).collect();
         assert!(restored.entries == known, "{damage}: silently another log");
         let held = restored.snapshot.as_ref().map_or(0, |snapshot| snapshot.index().0);
         assert!([0, 10, 20].contains(&held) && first <= held + 1, "{damage}: {held}, {first}");
@@ -75,7 +75,7 @@ impl Storage {
             let mut reader = opened.log.snapshots().open(snapshot.id()).unwrap().unwrap();
             let mut read = Vec::new();
             reader.read_to_end(&mut read).unwrap();
-            assert!(read == content(held), "{damage}: another snapshot");
+            assert!(read == snapshot_content(held), "{damage}: another snapshot");
         }
         let verdict = match (last, held) {
             (LAST, 20) => Verdict::Same,
@@ -89,7 +89,11 @@ impl Storage {
             false => (LogPosition::ZERO, 0),
         };
         assert_eq!((restored.lost, restored.incarnation), (lost, Incarnation(lives)), "{damage}");
-        let aside = self.files("snapshot-").iter().filter(|name| name.ends_with(".broken")).count();
+        let aside = self
+            .files_with_prefix("snapshot-")
+            .iter()
+            .filter(|name| name.ends_with(".broken"))
+            .count();
         assert_eq!(opened.report.snapshots_damaged, aside as u64, "{damage}");
         drop(opened.log);
         self.disk.crash();
@@ -109,11 +113,11 @@ enum Verdict {
 }
 
 #[test]
-fn byte_flip_with_snapshots_is_harmless_or_reported() {
+fn byte_flip_in_snapshotted_log_is_harmless_or_reported() {
     for voters in [CLUSTER, ALONE] {
         let storage = Storage::with_voters(voters);
-        assert_eq!(storage.files("snapshot-").len(), 2);
-        assert!(storage.files("segment-").len() > 2);
+        assert_eq!(storage.files_with_prefix("snapshot-").len(), 2);
+        assert!(storage.files_with_prefix("segment-").len() > 2);
         let mut verdicts = [0; 4];
         for name in storage.disk.names() {
             let bytes = storage.disk.read(&name).unwrap();
@@ -138,9 +142,9 @@ fn byte_flip_with_snapshots_is_harmless_or_reported() {
 }
 
 #[test]
-fn damaged_or_missing_snapshot_falls_back_or_is_reported() {
+fn unusable_snapshot_falls_back_to_older_or_is_reported() {
     let storage = Storage::with_voters(CLUSTER);
-    let [older, newest] = <[String; 2]>::try_from(storage.files("snapshot-")).unwrap();
+    let [older, newest] = <[String; 2]>::try_from(storage.files_with_prefix("snapshot-")).unwrap();
     let damaged = |what: &str, damage: &dyn Fn(&SimDisk)| {
         let copy = storage.fork();
         damage(&copy.disk);
@@ -205,7 +209,7 @@ fn damaged_or_missing_snapshot_falls_back_or_is_reported() {
 #[test]
 fn compacted_log_without_snapshots_is_data_loss() {
     let spoil = |storage: &Storage| {
-        for name in storage.files("snapshot-") {
+        for name in storage.files_with_prefix("snapshot-") {
             assert!(storage.disk.damage(&name, &Damage::FlipBit { at: 600, bit: 1 }));
         }
     };
@@ -223,14 +227,14 @@ fn compacted_log_without_snapshots_is_data_loss() {
     let mut alone = Storage::with_voters(ALONE);
     spoil(&alone);
     assert_eq!(alone.open_and_classify("both snapshots"), Verdict::Refused);
-    let segments = alone.files("segment-");
+    let segments = alone.files_with_prefix("segment-");
     alone.config.accept_data_loss = true;
     let opened = alone.open().unwrap();
     assert_eq!(opened.restored.lost, LogPosition::ZERO, "it may lead: there is nobody else");
     assert_eq!(opened.restored.incarnation, Incarnation(1));
     assert_eq!(opened.restored.hard_state, VOTE);
-    assert_eq!(alone.files("snapshot-").len(), 2, "kept aside");
-    assert!(alone.files("snapshot-").iter().all(|name| name.ends_with(".broken")));
+    assert_eq!(alone.files_with_prefix("snapshot-").len(), 2, "kept aside");
+    assert!(alone.files_with_prefix("snapshot-").iter().all(|name| name.ends_with(".broken")));
     assert!(segments.iter().all(|name| !alone.disk.names().contains(name)));
 }
 
@@ -238,7 +242,7 @@ fn compacted_log_without_snapshots_is_data_loss() {
 #[test]
 fn new_quarantine_replaces_earlier_quarantined_files() {
     let storage = Storage::with_voters(CLUSTER);
-    let [older, newest] = <[String; 2]>::try_from(storage.files("snapshot-")).unwrap();
+    let [older, newest] = <[String; 2]>::try_from(storage.files_with_prefix("snapshot-")).unwrap();
     storage.disk.put("notes.broken", vec![1]);
     for name in [&newest, &older] {
         storage.disk.damage(name, &Damage::FlipBit { at: 0, bit: 0 });
@@ -258,7 +262,7 @@ fn snapshot_chunks_are_served_until_found_damaged() {
     let order =
         |offset, bytes_max| ChunkOrder { to: node(2), snapshot: newest.id(), offset, bytes_max };
     let read = |offset, bytes_max| store.read_chunk(&order(offset, bytes_max)).unwrap();
-    let content = content(20);
+    let content = snapshot_content(20);
     assert_eq!(read(0, 1 << 40).unwrap(), content);
     assert_eq!(read(65_000, 700).unwrap(), content[65_000..65_700]);
     assert_eq!(read(65_900, 700).unwrap(), content[65_900..]);
@@ -268,7 +272,7 @@ fn snapshot_chunks_are_served_until_found_damaged() {
     let reader = store.open(newest.id()).unwrap().unwrap();
     assert!(format!("{reader:?}").contains("0 of 66000 bytes"), "{reader:?}");
 
-    let [_, name] = <[String; 2]>::try_from(storage.files("snapshot-")).unwrap();
+    let [_, name] = <[String; 2]>::try_from(storage.files_with_prefix("snapshot-")).unwrap();
     storage.disk.add_fault(FaultRule::new(Fault::Error).on(&[Operation::Read]).after(1));
     let failed = store.read_chunk(&order(0, 9)).unwrap_err();
     assert!(matches!(failed, WalError::Disk { .. }), "{failed}");
@@ -278,7 +282,7 @@ fn snapshot_chunks_are_served_until_found_damaged() {
     assert_eq!(read(0, 10), None);
     assert_eq!(store.held().len(), 1, "it is out of use");
     // Damage the header of the other snapshot.
-    let [name, _] = <[String; 2]>::try_from(storage.files("snapshot-")).unwrap();
+    let [name, _] = <[String; 2]>::try_from(storage.files_with_prefix("snapshot-")).unwrap();
     storage.disk.damage(&name, &Damage::FlipBit { at: 20, bit: 1 });
     assert!(store.open(store.held()[0].id()).unwrap().is_none());
     assert_eq!(store.held(), []);
@@ -288,7 +292,7 @@ fn snapshot_chunks_are_served_until_found_damaged() {
 #[test]
 fn misplaced_snapshot_footer_is_corruption() {
     let storage = Storage::with_voters(CLUSTER);
-    let newest = storage.files("snapshot-").pop().unwrap();
+    let newest = storage.files_with_prefix("snapshot-").pop().unwrap();
     let whole = storage.disk.read(&newest).unwrap();
     let footer = whole.windows(8).rposition(|it| it == b"SNAPDONE").unwrap();
     let [before, behind] = [&whole[..footer], &whole[footer..]];

@@ -3,13 +3,13 @@
 
 use std::time::Instant;
 
-use crate::history::space::{FullDiskWal, entry};
-use crate::support::{LogModel, Random, TIMEOUT, model_of, open};
+use crate::history::space::{FullDiskWal, entry_write};
+use crate::support::{LogModel, Random, TIMEOUT, model_from_restored, open};
 use raft_wal::sim::SimDisk;
 use raft_wal::{Space, WalError};
 
 /// Whether the operation succeeded. The only possible error is lack of space.
-fn has_succeeded(outcome: &Result<(), WalError>) -> bool {
+fn succeeded_unless_disk_full(outcome: &Result<(), WalError>) -> bool {
     assert!(outcome.as_ref().err().is_none_or(WalError::is_no_space), "{outcome:?}");
     outcome.is_ok()
 }
@@ -19,11 +19,11 @@ fn recover_model(disk: &SimDisk) -> LogModel {
     disk.set_capacity(None);
     let opened = open(disk).unwrap();
     assert_eq!((opened.report.damage, opened.report.limping), (None, false));
-    model_of(&opened.restored)
+    model_from_restored(&opened.restored)
 }
 
 #[test]
-fn write_on_full_disk_is_completed_later_or_absent() {
+fn write_on_full_disk_is_atomic() {
     let (mut kept, mut rolled) = (0, 0);
     for seed in 0..200 {
         let mut random = Random(seed);
@@ -38,15 +38,15 @@ fn write_on_full_disk_is_completed_later_or_absent() {
             }
             let last = states.last().unwrap();
             let write = last.random_write(&mut random);
-            if has_succeeded(&log.append(std::slice::from_ref(&write))) {
+            if succeeded_unless_disk_full(&log.append(std::slice::from_ref(&write))) {
                 let mut next = last.clone();
                 next.apply(&write);
                 states.push(next);
             }
             let synced = match random.below(4) {
                 0 => continue,
-                1 => has_succeeded(&log.mark()),
-                _ => has_succeeded(&log.sync()),
+                1 => succeeded_unless_disk_full(&log.mark()),
+                _ => succeeded_unless_disk_full(&log.sync()),
             };
             if synced {
                 states.drain(..states.len() - 1);
@@ -71,13 +71,13 @@ fn write_on_full_disk_is_completed_later_or_absent() {
 }
 
 #[test]
-fn write_waits_and_space_is_low_until_freed() {
+fn write_blocks_on_full_disk_until_space_is_freed() {
     let disk = SimDisk::new(1);
     disk.copy_on_write();
     let mut full = FullDiskWal::new(disk, 1);
     full.disk.set_capacity(Some(0));
     full.last += 1;
-    full.wal.submit(entry(full.last));
+    full.wal.submit(entry_write(full.last));
     assert!(full.is_waiting_for_space());
     assert_eq!(full.wal.space(), Space::Low);
     full.disk.set_capacity(None);

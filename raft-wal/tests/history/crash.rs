@@ -1,7 +1,7 @@
 //! Power cuts and failing disks at every single operation: the log has every acknowledged write,
 //! only submitted writes, and keeps them.
 
-use crate::support::{LogModel, Random, model_of, open};
+use crate::support::{LogModel, Random, model_from_restored, open};
 use raft_core::Write;
 use raft_wal::SpareJob;
 use raft_wal::sim::{Fault, SimDisk};
@@ -21,7 +21,7 @@ impl Run {
 
     /// One life: opens the log, checks what it remembers, and writes until it is done or fails.
     /// Returns whether it got through.
-    fn run_boot(
+    fn run_until_failure(
         &mut self,
         disk: &SimDisk,
         random: &mut Random,
@@ -30,7 +30,7 @@ impl Run {
     ) -> bool {
         let mut log = match open(disk) {
             Ok(opened) => {
-                self.check_recovered(&model_of(&opened.restored), context);
+                self.check_recovered(&model_from_restored(&opened.restored), context);
                 opened.log
             }
             Err(error) => {
@@ -96,10 +96,10 @@ fn inject_at_every_operation(seed: u64, fault: Fault) -> u64 {
         let mut random = Random(seed);
         let mut run = Run::new();
         disk.inject(fault, place);
-        let done = run.run_boot(&disk, &mut random, 9, &context) && {
+        let done = run.run_until_failure(&disk, &mut random, 9, &context) && {
             disk.restart();
             disk.inject(fault, place.saturating_sub(disk.stats().operations));
-            run.run_boot(&disk, &mut random, 4, &context)
+            run.run_until_failure(&disk, &mut random, 4, &context)
         };
         if done && disk.stats().operations <= place {
             return place;
@@ -112,11 +112,11 @@ fn inject_at_every_operation(seed: u64, fault: Fault) -> u64 {
         }
         // The recovering life is interrupted at a random operation, and the next one is not.
         disk.inject(Fault::PowerCut, random.below(40));
-        run.run_boot(&disk, &mut random, 2, &context);
+        run.run_until_failure(&disk, &mut random, 2, &context);
         disk.crash();
-        assert!(run.run_boot(&disk, &mut random, 2, &context), "{context}");
+        assert!(run.run_until_failure(&disk, &mut random, 2, &context), "{context}");
         disk.crash();
-        assert!(run.run_boot(&disk, &mut random, 0, &context), "{context}");
+        assert!(run.run_until_failure(&disk, &mut random, 0, &context), "{context}");
     }
     unreachable!("a script ends")
 }
@@ -154,9 +154,9 @@ fn recovery_rewrites_cached_data_after_failed_sync() {
         assert_eq!(disk.stats().syncs_after_failure, 0);
         disk.restart();
         let opened = open(&disk).unwrap();
-        assert_eq!(model_of(&opened.restored), twin, "seed {seed}");
+        assert_eq!(model_from_restored(&opened.restored), twin, "seed {seed}");
         disk.crash();
-        assert_eq!(model_of(&open(&disk).unwrap().restored), twin, "seed {seed}");
+        assert_eq!(model_from_restored(&open(&disk).unwrap().restored), twin, "seed {seed}");
     }
 }
 
@@ -167,10 +167,10 @@ fn torn_batches_are_dropped_whole() {
     for seed in 0..400 {
         let disk = SimDisk::new(seed);
         let mut log = open(&disk).unwrap().log;
-        let first = crate::support::command(1, 1, 3000);
+        let first = crate::support::command_entry(1, 1, 3000);
         log.append(&[Write::detached(None, None, vec![first.clone()])]).unwrap();
         log.sync().unwrap();
-        let second = crate::support::command(2, 1, 5000);
+        let second = crate::support::command_entry(2, 1, 5000);
         log.append(&[Write::detached(None, None, vec![second.clone()])]).unwrap();
         disk.crash();
         let opened = open(&disk).unwrap();
@@ -186,9 +186,11 @@ fn torn_batches_are_dropped_whole() {
 fn torn_bytes_are_reported_in_whole_sectors() {
     let disk = SimDisk::new(1);
     let mut log = open(&disk).unwrap().log;
-    log.append(&[Write::detached(None, None, vec![crate::support::command(1, 1, 3000)])]).unwrap();
+    log.append(&[Write::detached(None, None, vec![crate::support::command_entry(1, 1, 3000)])])
+        .unwrap();
     log.sync().unwrap();
-    log.append(&[Write::detached(None, None, vec![crate::support::command(2, 1, 1800)])]).unwrap();
+    log.append(&[Write::detached(None, None, vec![crate::support::command_entry(2, 1, 1800)])])
+        .unwrap();
     drop(log);
     let sectors = disk.unsynced().len();
     assert!(sectors >= 3, "{sectors}");

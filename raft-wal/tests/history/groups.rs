@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::support::history::HEADERS;
-use crate::support::{command, config, configure, members, node};
+use crate::support::{command_entry, config, configure, members, node};
 use raft_core::{
     Config, GroupId, Input, Instant, LogBase, LogIndex, LogPosition, Node, Output, Restored, Term,
     Timestamp, Write,
@@ -19,7 +19,7 @@ fn open(disk: &SimDisk) -> OpenedLog {
 
 /// Makes a node of this group the leader, as the only voter: writes its vote, and the first entry
 /// of its term.
-fn write_as_leader(log: &mut Log, group: u64) {
+fn write_first_leader_entry(log: &mut Log, group: u64) {
     let mut config = Config::new(node(1), 1);
     config.group = GroupId(group);
     let mut now = Instant::from_nanos(1);
@@ -47,7 +47,7 @@ fn write_as_leader(log: &mut Log, group: u64) {
 
 /// The group stays the same after rolls, compactions and restarts.
 #[test]
-fn write_of_other_group_is_rejected_across_restarts() {
+fn write_for_other_raft_group_is_rejected() {
     let base = LogBase {
         position: LogPosition::new(Term(1), LogIndex(1)),
         timestamp: Timestamp(0),
@@ -57,7 +57,7 @@ fn write_of_other_group_is_rejected_across_restarts() {
     for compacted in [false, true] {
         let disk = SimDisk::new(1);
         let mut log = open(&disk).log;
-        write_as_leader(&mut log, 7);
+        write_first_leader_entry(&mut log, 7);
         if compacted {
             log.compact(&base).unwrap();
         }
@@ -66,7 +66,7 @@ fn write_of_other_group_is_rejected_across_restarts() {
         let OpenedLog { mut log, restored, report, .. } = open(&disk);
         assert_eq!((restored.hard_state.term, report.damage), (Term(1), None));
         // Writes of a cluster with a single group belong to group 0.
-        let outcome = log.append(&[Write::detached(None, None, vec![command(2, 1, 10)])]);
+        let outcome = log.append(&[Write::detached(None, None, vec![command_entry(2, 1, 10)])]);
         let Err(WalError::Refused { reason }) = outcome else { panic!("{outcome:?}") };
         assert!(reason.contains("in a log of"), "{reason}");
     }
@@ -74,12 +74,12 @@ fn write_of_other_group_is_rejected_across_restarts() {
 
 /// Also if the damage takes all of its records.
 #[test]
-fn repaired_log_uses_configured_group() {
+fn repaired_log_uses_configured_raft_group() {
     let config = configure(config(), |it| it.group = GroupId(7));
     let disk = SimDisk::new(1);
     let open = || Log::open(Arc::new(disk.for_this_life()), &config).unwrap();
     let mut log = open().log;
-    write_as_leader(&mut log, 7);
+    write_first_leader_entry(&mut log, 7);
     log.close().unwrap();
     disk.restart();
     // The vote, which follows on the mark of the start.
@@ -89,7 +89,7 @@ fn repaired_log_uses_configured_group() {
         let OpenedLog { mut log, restored, report, .. } = open();
         assert_eq!((restored.hard_state.term, report.damage.is_some()), (Term(1), is_damaged));
         if is_damaged {
-            write_as_leader(&mut log, 7);
+            write_first_leader_entry(&mut log, 7);
         }
         log.close().unwrap();
         disk.restart();
@@ -98,10 +98,10 @@ fn repaired_log_uses_configured_group() {
 
 /// A snapshot that replaces the whole log belongs to the same group.
 #[test]
-fn log_reset_by_snapshot_keeps_group() {
+fn snapshot_install_keeps_raft_group_id() {
     let disk = SimDisk::new(1);
     let mut log = open(&disk).log;
-    write_as_leader(&mut log, 7);
+    write_first_leader_entry(&mut log, 7);
     let base = LogBase {
         position: LogPosition::new(Term(1), LogIndex(9)),
         timestamp: Timestamp(0),
@@ -113,7 +113,7 @@ fn log_reset_by_snapshot_keeps_group() {
     disk.restart();
     let OpenedLog { mut log, restored, .. } = open(&disk);
     assert_eq!((restored.base, restored.entries), (base, Vec::new()));
-    let outcome = log.append(&[Write::detached(None, None, vec![command(10, 1, 10)])]);
+    let outcome = log.append(&[Write::detached(None, None, vec![command_entry(10, 1, 10)])]);
     let Err(WalError::Refused { reason }) = outcome else { panic!("{outcome:?}") };
     assert!(reason.contains("in a log of"), "{reason}");
 }

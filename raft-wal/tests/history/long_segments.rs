@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use crate::support::{LogModel, Random, config, configure, model_of};
+use crate::support::{LogModel, Random, config, configure, model_from_restored};
 use raft_core::Write;
 use raft_wal::sim::{Fault, FaultRule, Operation, SimDisk};
 use raft_wal::{Log, OpenError, OpenedLog};
@@ -15,7 +15,7 @@ fn open(disk: &SimDisk) -> Result<OpenedLog, OpenError> {
     Log::open(Arc::new(disk.for_this_life()), &config)
 }
 
-fn segments(disk: &SimDisk) -> Vec<String> {
+fn segment_names(disk: &SimDisk) -> Vec<String> {
     disk.names().into_iter().filter(|name| name.starts_with("segment-")).collect()
 }
 
@@ -24,7 +24,7 @@ fn write_long_segments(disk: &SimDisk) -> LogModel {
     let mut random = Random(5);
     let mut twin = LogModel::default();
     let mut log = open(disk).unwrap().log;
-    while segments(disk).len() < SEGMENTS {
+    while segment_names(disk).len() < SEGMENTS {
         let mut batch = Vec::new();
         for _ in 0..50 {
             let write: Write = twin.random_write(&mut random);
@@ -44,7 +44,7 @@ fn parallel_scan_restores_entries_in_order() {
     let disk = SimDisk::new(1);
     let twin = write_long_segments(&disk);
     let opened = open(&disk).unwrap();
-    assert!(model_of(&opened.restored) == twin);
+    assert!(model_from_restored(&opened.restored) == twin);
     assert_eq!(opened.report.segments, SEGMENTS as u64);
     assert!(opened.report.bytes >= (SEGMENTS as u64) << 20);
 }
@@ -53,7 +53,7 @@ fn parallel_scan_restores_entries_in_order() {
 fn parallel_scan_reports_first_unreadable_segment() {
     let disk = SimDisk::new(2);
     write_long_segments(&disk);
-    let names = segments(&disk);
+    let names = segment_names(&disk);
     // Each file is opened once to see which segments it replaces, from the last to the first, and
     // once to be read.
     for first in 0..SEGMENTS {
@@ -74,7 +74,7 @@ fn parallel_scan_ends_log_at_corruption() {
     let disk = SimDisk::new(3);
     let twin = write_long_segments(&disk);
     // The last segment is not full.
-    for (number, name) in segments(&disk)[..SEGMENTS - 1].iter().enumerate() {
+    for (number, name) in segment_names(&disk)[..SEGMENTS - 1].iter().enumerate() {
         let disk = disk.fork(number as u64);
         let mut content = disk.read(name).unwrap();
         content[300_000] ^= 1;
@@ -101,7 +101,10 @@ fn oversized_write_gets_large_enough_segment() {
     for bytes in (20_000..30_000).step_by(100) {
         let disk = SimDisk::new(1);
         let mut log = crate::support::open(&disk).unwrap().log;
-        let entries = [crate::support::command(1, 1, bytes), crate::support::command(2, 1, 12_000)];
+        let entries = [
+            crate::support::command_entry(1, 1, bytes),
+            crate::support::command_entry(2, 1, 12_000),
+        ];
         for entry in &entries {
             log.append(&[Write::detached(None, None, vec![entry.clone()])]).unwrap();
             log.sync().unwrap();

@@ -4,17 +4,17 @@
 use std::sync::Arc;
 
 use crate::support::history::{
-    append, corrupt_file, log_with_entries, persist_vote, scrub_all, scrub_until_damage, segments,
-    take_snapshot,
+    append, corrupt_file, log_with_entries, persist_vote, scrub_all, scrub_until_damage,
+    segment_names, take_snapshot,
 };
 use crate::support::recording::RecordingDisk;
-use crate::support::snapshots::{CLUSTER, base, content, snapshot};
+use crate::support::snapshots::{CLUSTER, log_base, snapshot, snapshot_content};
 use crate::support::{config, node, open};
 use raft_core::{ChunkOrder, Incoming};
 use raft_wal::sim::{Damage, Fault, FaultRule, Operation, SimDisk};
 use raft_wal::{Log, Repair, WalError};
 
-fn open_recorded(disk: &SimDisk) -> (Arc<RecordingDisk>, Log) {
+fn open_on_recording_disk(disk: &SimDisk) -> (Arc<RecordingDisk>, Log) {
     let watched = RecordingDisk::wrap(disk);
     let log = Log::open(watched.clone(), &config()).unwrap().log;
     (watched, log)
@@ -22,8 +22,8 @@ fn open_recorded(disk: &SimDisk) -> (Arc<RecordingDisk>, Log) {
 
 /// Everything is durable before the name, the name before the seal, and the seal before new data.
 #[test]
-fn append_sync_and_roll_keep_safe_operation_order() {
-    let (disk, mut log) = open_recorded(&SimDisk::new(1));
+fn disk_operations_happen_in_crash_safe_order() {
+    let (disk, mut log) = open_on_recording_disk(&SimDisk::new(1));
     assert_eq!(
         disk.take_operations(),
         [
@@ -102,19 +102,19 @@ const SNAPSHOT_WRITTEN_AGAIN: [&str; 8] = [
 /// After a restart, the names of these snapshots may exist only in memory. So the log writes one of
 /// them again before it removes segments because of it, but not if it removes nothing.
 #[test]
-fn compaction_without_removal_skips_snapshot_rewrite() {
+fn compaction_rewrites_snapshot_only_to_delete_segments() {
     let (twin, log) = log_with_entries(2);
     (1..=2).for_each(|index| drop(take_snapshot(&log, index)));
     drop(log);
     twin.restart();
-    let (disk, mut log) = open_recorded(&twin);
+    let (disk, mut log) = open_on_recording_disk(&twin);
     disk.take_operations();
-    log.compact(&base(CLUSTER, 2)).unwrap();
+    log.compact(&log_base(CLUSTER, 2)).unwrap();
     assert_eq!(disk.take_operations(), ["write 512 at 12288 of segment 2", "sync segment 2"]);
 
-    let (disk, mut log) = open_recorded(&closed_log_with_snapshots(&[10, 20]));
+    let (disk, mut log) = open_on_recording_disk(&closed_log_with_snapshots(&[10, 20]));
     disk.take_operations();
-    log.compact(&base(CLUSTER, 20)).unwrap();
+    log.compact(&log_base(CLUSTER, 20)).unwrap();
     let record = ["write 512 at 13312 of segment 11", "sync segment 11"];
     let removed =
         ["remove segment 1", "remove segment 2", "remove segment 3", "sync the directory"];
@@ -123,14 +123,14 @@ fn compaction_without_removal_skips_snapshot_rewrite() {
 
 /// Snapshots that this life has taken are certainly on disk.
 #[test]
-fn snapshot_taken_this_boot_is_not_rewritten() {
+fn compaction_does_not_rewrite_fresh_snapshot() {
     let sim = closed_log_with_snapshots(&[]);
-    let (disk, mut log) = open_recorded(&sim);
+    let (disk, mut log) = open_on_recording_disk(&sim);
     for index in [8, 16, 24] {
         take_snapshot(&log, index);
     }
     disk.take_operations();
-    log.compact(&base(CLUSTER, 24)).unwrap();
+    log.compact(&log_base(CLUSTER, 24)).unwrap();
     assert_eq!(
         disk.take_operations(),
         [
@@ -150,13 +150,13 @@ fn snapshot_taken_this_boot_is_not_rewritten() {
 /// segment is removed because of it, and only the read error ends the log.
 #[test]
 fn failed_snapshot_rewrite_keeps_segments() {
-    let kept = segments(&closed_log_with_snapshots(&[10, 20])).len();
+    let kept = segment_names(&closed_log_with_snapshots(&[10, 20])).len();
     let compact = |meddle: &dyn Fn(&SimDisk)| {
         let disk = closed_log_with_snapshots(&[10, 20]);
         let mut log = open(&disk).unwrap().log;
         meddle(&disk);
-        let outcome = log.compact(&base(CLUSTER, 20));
-        assert_eq!(segments(&disk).len(), kept);
+        let outcome = log.compact(&log_base(CLUSTER, 20));
+        assert_eq!(segment_names(&disk).len(), kept);
         (disk, log, outcome)
     };
     let newest = "snapshot-00000000000000000002-00000000000000000020";
@@ -188,27 +188,27 @@ fn damaged_obsolete_segment_is_removed_when_possible() {
     let compacted = || {
         let sim = closed_log_with_snapshots(&[10, 20]);
         let mut log = open(&sim).unwrap().log;
-        log.compact(&base(CLUSTER, 20)).unwrap();
+        log.compact(&log_base(CLUSTER, 20)).unwrap();
         log.close().unwrap();
         sim.restart();
-        let (disk, mut log) = open_recorded(&sim);
-        corrupt_file(&sim, &segments(&sim)[0]);
+        let (disk, mut log) = open_on_recording_disk(&sim);
+        corrupt_file(&sim, &segment_names(&sim)[0]);
         let found = scrub_all(&mut log, &sim).into_iter().find(|it| it.damage().is_some()).unwrap();
         disk.take_operations();
         (sim, disk, log, found)
     };
     let (sim, disk, mut log, found) = compacted();
-    let before = segments(&sim).len();
+    let before = segment_names(&sim).len();
     assert_eq!(log.scrubbed(&found).unwrap(), Repair::None);
     let removed =
         ["remove segment 4", "remove segment 5", "remove segment 6", "sync the directory"];
     assert_eq!(disk.take_operations(), [&SNAPSHOT_WRITTEN_AGAIN[..], &removed].concat());
-    assert!(segments(&sim).len() < before);
+    assert!(segment_names(&sim).len() < before);
 
     let (sim, _, mut log, found) = compacted();
     sim.set_capacity(Some(sim.used_bytes()));
     assert_eq!(log.scrubbed(&found).unwrap(), Repair::None);
-    assert_eq!(segments(&sim).len(), before);
+    assert_eq!(segment_names(&sim).len(), before);
     persist_vote(&mut log, 3);
 
     let (sim, _, mut log, found) = compacted();
@@ -221,7 +221,7 @@ fn damaged_obsolete_segment_is_removed_when_possible() {
 /// It is reported even if another snapshot is taken meanwhile, but not if the same one is taken
 /// again.
 #[test]
-fn snapshot_damage_found_by_reader_is_reported_until_replaced() {
+fn corrupt_snapshot_is_reported_until_replaced() {
     for again in [10, 20] {
         let (disk, mut log) = log_with_entries(30);
         let damaged = take_snapshot(&log, 10);
@@ -241,7 +241,7 @@ fn oversized_or_misplaced_snapshot_chunk_is_dropped() {
     let (store, snapshot) = (log.snapshots(), snapshot(10));
     let id = snapshot.id();
     store.store(Incoming::Begin(snapshot)).unwrap();
-    let bytes = content(10);
+    let bytes = snapshot_content(10);
     for (offset, piece, held) in [
         (0, &bytes[..100], 100),
         (0, &bytes[..100], 100),

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use crate::support::hooks::{DiskHooks, HookedDisk};
-use crate::support::{TIMEOUT, command, config, configure, wait_until};
+use crate::support::{TIMEOUT, command_entry, config, configure, wait_until};
 use raft_core::Write;
 use raft_wal::sim::SimDisk;
 use raft_wal::{Completion, Opened, SEGMENT_BYTES_MIN, Space, Wal};
@@ -53,7 +53,7 @@ impl Fixture {
 
     fn append(&mut self) {
         self.last += 1;
-        self.wal.submit(Write::detached(None, None, vec![command(self.last, 1, 900)]));
+        self.wal.submit(Write::detached(None, None, vec![command_entry(self.last, 1, 900)]));
         let completion = self.completions.recv_timeout(TIMEOUT).unwrap();
         assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
     }
@@ -67,7 +67,7 @@ impl Fixture {
 /// so the segment does not become full enough to request the next one. The log must request it
 /// anyway.
 #[test]
-fn late_preallocation_failure_does_not_keep_space_low() {
+fn disk_full_status_clears_after_late_preallocation_error() {
     let test = Fixture::new();
     test.end.send(Err(io::ErrorKind::StorageFull.into())).unwrap();
     wait_until("the shortage", || test.wal.space() == Space::Low);

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::support::{LogModel, Random, command, config, configure, model_of, node, open};
+use crate::support::{
+    LogModel, Random, command_entry, config, configure, model_from_restored, node, open,
+};
 use proptest::prelude::*;
 use raft_core::{HardState, Term, Write};
 use raft_wal::sim::SimDisk;
@@ -75,7 +77,7 @@ proptest! {
                 Action::Close => log.close().unwrap(),
             }
             let opened = open(&disk).unwrap();
-            prop_assert_eq!(&model_of(&opened.restored), &twin);
+            prop_assert_eq!(&model_from_restored(&opened.restored), &twin);
             prop_assert_eq!(opened.report.torn_bytes, 0);
             log = opened.log;
         }
@@ -89,7 +91,7 @@ fn vote_survives_segment_roll() {
     let vote = HardState { term: Term(7), voted_for: Some(node(2)) };
     log.append(&[Write::detached(Some(vote), None, Vec::new())]).unwrap();
     for index in 1..=60 {
-        log.append(&[Write::detached(None, None, vec![command(index, 7, 700)])]).unwrap();
+        log.append(&[Write::detached(None, None, vec![command_entry(index, 7, 700)])]).unwrap();
     }
     log.sync().unwrap();
     disk.crash();
@@ -107,12 +109,15 @@ fn oversized_write_gets_longer_segment() {
     let mut log = open(&disk).unwrap().log;
     let large = 5 * SEGMENT_BYTES_MIN as usize;
     for (index, bytes) in [(1, 10), (2, large), (3, 10)] {
-        log.append(&[Write::detached(None, None, vec![command(index, 1, bytes)])]).unwrap();
+        log.append(&[Write::detached(None, None, vec![command_entry(index, 1, bytes)])]).unwrap();
     }
     log.close().unwrap();
     disk.crash();
     let entries = open(&disk).unwrap().restored.entries;
-    assert_eq!(entries, [command(1, 1, 10), command(2, 1, large), command(3, 1, 10)]);
+    assert_eq!(
+        entries,
+        [command_entry(1, 1, 10), command_entry(2, 1, large), command_entry(3, 1, 10)]
+    );
 }
 
 #[test]
@@ -120,7 +125,7 @@ fn idle_restarts_do_not_grow_directory() {
     let disk = SimDisk::new(3);
     let mut log = open(&disk).unwrap().log;
     for index in 1..=30 {
-        log.append(&[Write::detached(None, None, vec![command(index, 1, 900)])]).unwrap();
+        log.append(&[Write::detached(None, None, vec![command_entry(index, 1, 900)])]).unwrap();
     }
     log.close().unwrap();
     let size = |disk: &SimDisk| {
@@ -139,14 +144,14 @@ fn idle_restarts_do_not_grow_directory() {
 
 #[test]
 fn invalid_write_poisons_log_and_is_not_persisted() {
-    let write = |index| Write::detached(None, None, vec![command(index, 2, 5)]);
+    let write = |index| Write::detached(None, None, vec![command_entry(index, 2, 5)]);
     for wrong in [
         write(3),
         write(1),
-        Write::detached(None, None, vec![command(2, 1, 5)]),
+        Write::detached(None, None, vec![command_entry(2, 1, 5)]),
         Write::detached(None, Some(raft_core::LogIndex(9)), Vec::new()),
         Write::detached(None, Some(raft_core::LogIndex(0)), Vec::new()),
-        Write::detached(None, None, vec![command(2, 2, 300 << 20)]),
+        Write::detached(None, None, vec![command_entry(2, 2, 300 << 20)]),
     ] {
         let disk = SimDisk::new(4);
         let mut log = open(&disk).unwrap().log;
@@ -157,7 +162,7 @@ fn invalid_write_poisons_log_and_is_not_persisted() {
         assert!(matches!(log.append(&[write(2)]), Err(WalError::Poisoned)));
         assert!(matches!(log.sync(), Err(WalError::Poisoned)));
         disk.restart();
-        assert_eq!(open(&disk).unwrap().restored.entries, [command(1, 2, 5)]);
+        assert_eq!(open(&disk).unwrap().restored.entries, [command_entry(1, 2, 5)]);
     }
 }
 
@@ -168,7 +173,7 @@ fn full_disk_accepts_votes_and_resumes_when_freed() {
     disk.set_capacity(Some(disk.used_bytes()));
     let mut written = 0;
     let append = |log: &mut Log, index| {
-        let write = Write::detached(None, None, vec![command(index, 1, 900)]);
+        let write = Write::detached(None, None, vec![command_entry(index, 1, 900)]);
         log.append(&[write]).and_then(|()| log.sync())
     };
     loop {

@@ -5,7 +5,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use crate::support::{Random, TIMEOUT, command, config, configure, members, node, open};
+use crate::support::{Random, TIMEOUT, command_entry, config, configure, members, node, open};
 use bytes::Bytes;
 use raft_core::{
     HardState, Incoming, LogBase, LogIndex, LogPosition, Snapshot, Term, Timestamp, Write,
@@ -14,7 +14,7 @@ use raft_wal::sim::{Fault, FaultRule, Operation, SimDisk};
 use raft_wal::{Completion, Opened, Space, Wal};
 use xxhash_rust::xxh3::xxh3_128;
 
-fn base(index: u64) -> LogBase {
+fn log_base(index: u64) -> LogBase {
     LogBase {
         position: LogPosition::new(Term(1), LogIndex(index)),
         timestamp: Timestamp(1000 + index),
@@ -23,11 +23,11 @@ fn base(index: u64) -> LogBase {
     }
 }
 
-pub(crate) fn entry(index: u64) -> Write {
-    Write::detached(None, None, vec![command(index, 1, 900)])
+pub(crate) fn entry_write(index: u64) -> Write {
+    Write::detached(None, None, vec![command_entry(index, 1, 900)])
 }
 
-fn vote(term: u64) -> Write {
+fn vote_write(term: u64) -> Write {
     let state = HardState { term: Term(term), voted_for: Some(node(2)) };
     Write::detached(Some(state), None, Vec::new())
 }
@@ -62,13 +62,13 @@ impl FullDiskWal {
         let opened = Wal::open_on(Arc::new(disk.for_this_life()), config, tell).unwrap();
         let Opened { wal, .. } = opened;
         let full = Self { disk, wal, completions, gate, last: 0 };
-        full.submit_and_wait(vote(1));
+        full.submit_and_wait(vote_write(1));
         full
     }
 
     pub(crate) fn append(&mut self) {
         self.last += 1;
-        self.submit_and_wait(entry(self.last));
+        self.submit_and_wait(entry_write(self.last));
     }
 
     fn submit_and_wait(&self, write: Write) {
@@ -86,7 +86,7 @@ impl FullDiskWal {
         self.disk.set_capacity(Some(0));
         loop {
             self.last += 1;
-            self.wal.submit(entry(self.last));
+            self.wal.submit(entry_write(self.last));
             if self.is_waiting_for_space() {
                 return;
             }
@@ -121,7 +121,7 @@ impl FullDiskWal {
     }
 
     fn take_snapshot(&self, index: u64) {
-        let mut writer = self.wal.snapshots().create(base(index)).unwrap();
+        let mut writer = self.wal.snapshots().create(log_base(index)).unwrap();
         writer.write(&[7; 100]).unwrap();
         writer.finish().unwrap();
     }
@@ -136,7 +136,7 @@ fn compaction_overtakes_write_waiting_for_space() {
     full.fill_until_blocked();
     // The capacity is the used space: only removing files frees some.
     full.disk.set_capacity(Some(full.disk.used_bytes()));
-    full.wal.compact(base(25));
+    full.wal.compact(log_base(25));
     full.expect_durable();
     let last = full.last;
     full.wal.close().unwrap();
@@ -147,7 +147,7 @@ fn compaction_overtakes_write_waiting_for_space() {
 
 /// Votes that find no room wait like other writes, and do not fail the log.
 #[test]
-fn vote_waits_when_reserve_is_exhausted() {
+fn vote_waits_when_reserved_space_is_exhausted() {
     let mut waited = 0;
     for votes in 1.. {
         let disk = SimDisk::new(2);
@@ -155,15 +155,15 @@ fn vote_waits_when_reserve_is_exhausted() {
         let full = FaultRule::new(Fault::Full).on(&[Operation::Create]).files("spare-").after(1);
         disk.add_fault(full);
         let full = FullDiskWal::new(disk, 0);
-        (1..votes).for_each(|term| full.submit_and_wait(vote(1 + term)));
+        (1..votes).for_each(|term| full.submit_and_wait(vote_write(1 + term)));
         // The other two writes wait for the first, and so share a batch.
         let gate = full.gate.lock().unwrap();
-        full.wal.submit(vote(1 + votes));
+        full.wal.submit(vote_write(1 + votes));
         if !full.has_written_votes(votes) {
             break; // The votes have used up the reserve.
         }
-        full.wal.submit(vote(2 + votes));
-        full.wal.submit(entry(1));
+        full.wal.submit(vote_write(2 + votes));
+        full.wal.submit(entry_write(1));
         drop(gate);
         full.expect_durable();
         let waits = full.is_waiting_for_space();
@@ -178,12 +178,12 @@ fn vote_waits_when_reserve_is_exhausted() {
 
 /// A snapshot that replaces the log waits for room, and its vote is written only once.
 #[test]
-fn blocked_snapshot_install_preserves_vote_reserve() {
+fn snapshot_install_on_full_disk_leaves_space_for_votes() {
     let disk = SimDisk::new(3);
     let mut log = open(&disk).unwrap().log;
     let content = vec![5; 10];
     let snapshot =
-        Snapshot { base: base(50), length: content.len() as u64, digest: xxh3_128(&content) };
+        Snapshot { base: log_base(50), length: content.len() as u64, digest: xxh3_128(&content) };
     let store = log.snapshots().clone();
     store.store(Incoming::Begin(snapshot.clone())).unwrap();
     let bytes = Bytes::from(content);
@@ -195,14 +195,14 @@ fn blocked_snapshot_install_preserves_vote_reserve() {
         assert!(log.append(&writes).unwrap_err().is_no_space());
     }
     for term in 8..12 {
-        log.append(&[vote(term)]).and_then(|()| log.sync()).unwrap();
+        log.append(&[vote_write(term)]).and_then(|()| log.sync()).unwrap();
     }
 }
 
 /// If the caller submits only as much as there is room for, votes never wait, however the disk
 /// fills up; and the log notices by itself when there is room again.
 #[test]
-fn votes_never_wait_if_caller_respects_free_bytes() {
+fn votes_never_block_if_caller_applies_backpressure() {
     for seed in 0..6 {
         let mut random = Random(seed);
         let mut full = FullDiskWal::with_sync_markers(SimDisk::new(seed), Duration::from_millis(1));
@@ -213,7 +213,7 @@ fn votes_never_wait_if_caller_respects_free_bytes() {
                 let room = random.below(3) * config().segment_bytes;
                 full.disk.set_capacity(Some(full.disk.used_bytes() + room));
             }
-            let command = command(full.last + 1, 1, random.below(1500) as usize);
+            let command = command_entry(full.last + 1, 1, random.below(1500) as usize);
             if full.wal.room_bytes() >= Wal::bytes_of(std::slice::from_ref(&command)) {
                 full.wal.submit(Write::detached(None, None, vec![command]));
                 (full.last, pending, refused) = (full.last + 1, pending + 1, 0);
@@ -232,7 +232,7 @@ fn votes_never_wait_if_caller_respects_free_bytes() {
         (0..pending).for_each(|_| full.expect_durable());
         for _ in 0..4 {
             term += 1;
-            full.submit_and_wait(vote(term));
+            full.submit_and_wait(vote_write(term));
         }
         assert_eq!(full.wal.stats().waits_for_space, 0, "seed {seed}");
         full.disk.set_capacity(None);

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use crate::support::hooks::{DiskHooks, HookedDisk};
 use crate::support::recording::RecordingDisk;
-use crate::support::{TIMEOUT, command, config, configure, wait_until};
+use crate::support::{TIMEOUT, command_entry, config, configure, wait_until};
 use metrics::{
     Counter, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder,
     SharedString, Unit,
@@ -19,8 +19,8 @@ use raft_wal::sim::{Damage, Fault, FaultRule, SimDisk};
 use raft_wal::{Completion, Disk, Opened, Repair, Space, Wal, WalConfig, WalError, WalStats};
 
 /// An entry; all have the same size.
-fn entry(index: u64) -> Write {
-    Write::detached(None, None, vec![command(index, 1, 300)])
+fn entry_write(index: u64) -> Write {
+    Write::detached(None, None, vec![command_entry(index, 1, 300)])
 }
 
 /// The counts of a log that acknowledges one write, and then finds this many in its queue.
@@ -36,14 +36,14 @@ fn stats_after_queueing(config: WalConfig, queued: u64) -> WalStats {
     };
     let disk = Arc::new(SimDisk::new(1));
     let Opened { wal, .. } = Wal::open_on(disk, config, tell).unwrap();
-    wal.submit(entry(1));
+    wal.submit(entry_write(1));
     // A write is counted before it is acknowledged.
     let deadline = Instant::now() + TIMEOUT;
     while wal.stats().writes == 0 {
         assert!(Instant::now() < deadline, "it is not written");
         std::thread::yield_now();
     }
-    (2..=queued + 1).for_each(|index| wal.submit(entry(index)));
+    (2..=queued + 1).for_each(|index| wal.submit(entry_write(index)));
     open_gate.send(()).unwrap();
     for _ in 0..=queued {
         let completion = completions.recv_timeout(TIMEOUT).unwrap();
@@ -89,13 +89,13 @@ fn io_error_is_not_handled_as_full_disk() {
     // A mark that became due at the gate would be the write that fails.
     let config = configure(config(), |it| it.mark_after = 100 * TIMEOUT);
     let Opened { wal, .. } = Wal::open_on(watched.clone(), config, tell).unwrap();
-    wal.submit(entry(1));
+    wal.submit(entry_write(1));
     expect_durable(&completions);
     watched.take_operations();
     disk.add_fault(FaultRule::new(Fault::Error).files("segment-").always());
     let vote = HardState { term: Term(2), voted_for: None };
     wal.submit(Write::detached(Some(vote), None, Vec::new()));
-    wal.submit(entry(2));
+    wal.submit(entry_write(2));
     drop(open_gate);
     let told = completions.recv_timeout(TIMEOUT).unwrap();
     assert!(matches!(told, Completion::Failed(WalError::Disk { .. })), "{told:?}");
@@ -231,9 +231,9 @@ fn metrics_exist_at_start_and_count_syncs() {
     described.sort_unstable();
     assert_eq!(described, expected);
     assert_eq!(collector.gauge("wal_space_low"), [0.0]);
-    wal.submit(Write::detached(None, None, vec![command(1, 1, 10), command(2, 1, 10)]));
+    wal.submit(Write::detached(None, None, vec![command_entry(1, 1, 10), command_entry(2, 1, 10)]));
     expect_durable(&completions);
-    wal.submit(entry(3));
+    wal.submit(entry_write(3));
     expect_durable(&completions);
     assert_eq!(collector.histogram("wal_batch_entries"), [2.0, 1.0]);
     let took: f64 = collector.histogram("wal_sync_seconds").iter().sum();
@@ -258,7 +258,7 @@ impl DiskHooks for BlockedPreallocation {
 
 /// The log reports it only once, however often there is no room.
 #[test]
-fn low_space_and_recovery_are_reported_once() {
+fn disk_full_gauge_changes_once_per_transition() {
     let ((begun, begins), (end, ends)) = (sync_channel(9), channel());
     let disk = HookedDisk::wrap(
         &SimDisk::new(1),
@@ -267,7 +267,7 @@ fn low_space_and_recovery_are_reported_once() {
     let (done, completions) = channel();
     let tell = move |it| drop(done.send(it));
     let (collector, wal) = open_with(disk, config(), tell);
-    wal.submit(entry(1));
+    wal.submit(entry_write(1));
     expect_durable(&completions);
     let told = |expected: &[f64]| {
         wait_until("what is told", || collector.gauge("wal_space_low").len() >= expected.len());
@@ -289,7 +289,7 @@ fn low_space_and_recovery_are_reported_once() {
     // Write into the next segment, and the one after it.
     drop(end);
     for index in 2..20 {
-        wal.submit(entry(index));
+        wal.submit(entry_write(index));
         expect_durable(&completions);
     }
     wal.close().unwrap();
@@ -316,7 +316,7 @@ fn damage_and_repair_are_counted() {
     let opened = Instant::now();
     wait_until("the first time", || opened.elapsed() > Duration::from_millis(2));
     for index in 1..=LAST {
-        wal.submit(entry(index));
+        wal.submit(entry_write(index));
         expect_durable(&completions);
         if index < LAST {
             open_gate.send(()).unwrap();
@@ -342,8 +342,8 @@ fn damage_and_repair_are_counted() {
     let found = completions.recv_timeout(TIMEOUT).unwrap();
     let Completion::Damaged(Repair::Entries { after }) = found else { panic!("{found:?}") };
     assert!(same(1, 0) > 0);
-    wal.rewrite((after.0 + 1..=LAST).map(|index| command(index, 1, 300)).collect());
-    wal.submit(entry(LAST + 1));
+    wal.rewrite((after.0 + 1..=LAST).map(|index| command_entry(index, 1, 300)).collect());
+    wal.submit(entry_write(LAST + 1));
     open_gate.send(()).unwrap();
     expect_durable(&completions);
     same(1, 1);
@@ -362,7 +362,7 @@ fn idle_log_writes_sync_marker() {
     let tell = move |completion| drop(done.send(completion));
     let Opened { wal, .. } = Wal::open_on(watched.clone(), config, tell).unwrap();
     watched.take_operations();
-    wal.submit(entry(1));
+    wal.submit(entry_write(1));
     expect_durable(&completions);
     let seen = Mutex::new(Vec::new());
     wait_until("a mark", || {

@@ -9,7 +9,7 @@ use raft_wal::sim::{Fault, SimDisk};
 
 /// Runs one life: opens the log, checks its state, and runs this many actions until it is done or
 /// fails. Returns whether it succeeded.
-fn run_boot(
+fn run_until_failure(
     model: &mut Model,
     disk: &SimDisk,
     random: &mut Random,
@@ -28,13 +28,13 @@ fn run_boot(
         }
     };
     let segments = || disk.names().iter().filter(|name| name.starts_with("segment-")).count();
-    (0..acts).all(|_| match (segments(), model.random_action(&mut log, random)) {
+    (0..acts).all(|_| match (segments(), model.run_random_action(&mut log, random)) {
         (before, Ok(())) => {
             if segments() > before {
-                model.count("roll");
+                model.count_action("roll");
             }
             if segments() < before {
-                model.count("drop");
+                model.count_action("drop");
             }
             true
         }
@@ -74,10 +74,10 @@ fn inject_at_every_operation(seed: u64, fault: Fault) -> (u64, ActionCounts) {
         let mut random = Random(seed);
         let mut model = Model::new();
         disk.inject(fault, place);
-        let done = run_boot(&mut model, &disk, &mut random, 25, &context) && {
+        let done = run_until_failure(&mut model, &disk, &mut random, 25, &context) && {
             disk.restart();
             disk.inject(fault, place.saturating_sub(disk.stats().operations));
-            run_boot(&mut model, &disk, &mut random, 8, &context)
+            run_until_failure(&mut model, &disk, &mut random, 8, &context)
         };
         if done && disk.stats().operations <= place {
             return (place, model.done);
@@ -90,11 +90,11 @@ fn inject_at_every_operation(seed: u64, fault: Fault) -> (u64, ActionCounts) {
         }
         // The recovering life is interrupted at a random operation, and the next one is not.
         disk.inject(Fault::PowerCut, random.below(60));
-        run_boot(&mut model, &disk, &mut random, 5, &context);
+        run_until_failure(&mut model, &disk, &mut random, 5, &context);
         disk.crash();
-        assert!(run_boot(&mut model, &disk, &mut random, 5, &context), "{context}");
+        assert!(run_until_failure(&mut model, &disk, &mut random, 5, &context), "{context}");
         disk.crash();
-        assert!(run_boot(&mut model, &disk, &mut random, 0, &context), "{context}");
+        assert!(run_until_failure(&mut model, &disk, &mut random, 0, &context), "{context}");
     }
     unreachable!("a script ends")
 }
@@ -102,7 +102,7 @@ fn inject_at_every_operation(seed: u64, fault: Fault) -> (u64, ActionCounts) {
 /// Cuts the power at every operation of a script, with every subset of the unsynced changes, or
 /// very many subsets if there are more. Returns the number of futures, the number of operations
 /// with all subsets, and the actions of the script.
-fn crash_with_every_subset(seed: u64, subsets_max: usize) -> (usize, usize, ActionCounts) {
+fn crash_with_every_unsynced_subset(seed: u64, subsets_max: usize) -> (usize, usize, ActionCounts) {
     let (mut futures, mut exhausted) = (0, 0);
     for place in 0.. {
         let disk = SimDisk::new(seed ^ place << 32);
@@ -110,7 +110,7 @@ fn crash_with_every_subset(seed: u64, subsets_max: usize) -> (usize, usize, Acti
         let mut model = Model::new();
         disk.inject(Fault::PowerCut, place);
         let context = format!("seed {seed}, power cut at operation {place}");
-        if run_boot(&mut model, &disk, &mut random, 14, &context) {
+        if run_until_failure(&mut model, &disk, &mut random, 14, &context) {
             return (futures, exhausted, model.done);
         }
         let cuts = disk.power_cuts(subsets_max, seed);
@@ -120,7 +120,10 @@ fn crash_with_every_subset(seed: u64, subsets_max: usize) -> (usize, usize, Acti
             let context = format!("{context}, with {:?} of {:?}", cut.survived, disk.unsynced());
             // Every start restores the same state.
             for _ in 0..2 {
-                assert!(run_boot(&mut model, &cut.disk, &mut random, 0, &context), "{context}");
+                assert!(
+                    run_until_failure(&mut model, &cut.disk, &mut random, 0, &context),
+                    "{context}"
+                );
                 cut.disk.crash();
             }
             futures += 1;
@@ -132,8 +135,8 @@ fn crash_with_every_subset(seed: u64, subsets_max: usize) -> (usize, usize, Acti
 #[test]
 fn acked_writes_survive_any_subset_of_unsynced_sectors() {
     let mut touched = ActionCounts::new();
-    for seed in seeds(4) {
-        let (futures, exhausted, done) = crash_with_every_subset(seed, 128);
+    for seed in seeds_from_env(4) {
+        let (futures, exhausted, done) = crash_with_every_unsynced_subset(seed, 128);
         assert!(futures > 1000 && exhausted > 30, "seed {seed}: {futures}, {exhausted}");
         add_counts(&mut touched, &done);
     }
@@ -141,7 +144,7 @@ fn acked_writes_survive_any_subset_of_unsynced_sectors() {
 }
 
 /// The number of scripts: `SCRIPTS=n`, from `FIRST_SEED=n` on.
-fn seeds(default: u64) -> std::ops::Range<u64> {
+fn seeds_from_env(default: u64) -> std::ops::Range<u64> {
     let number = |name| std::env::var(name).ok().and_then(|value| value.parse::<u64>().ok());
     let first = number("FIRST_SEED").unwrap_or(0);
     first..first + number("SCRIPTS").unwrap_or(default)
@@ -150,7 +153,7 @@ fn seeds(default: u64) -> std::ops::Range<u64> {
 #[test]
 fn power_cuts_after_every_operation_lose_nothing_acknowledged() {
     let mut touched = ActionCounts::new();
-    for seed in seeds(12) {
+    for seed in seeds_from_env(12) {
         let (places, done) = inject_at_every_operation(seed, Fault::PowerCut);
         assert!(places > 30, "seed {seed}: {places}");
         add_counts(&mut touched, &done);
@@ -161,7 +164,7 @@ fn power_cuts_after_every_operation_lose_nothing_acknowledged() {
 #[test]
 fn errors_at_every_operation_lose_nothing_acknowledged() {
     let mut touched = ActionCounts::new();
-    for seed in seeds(8) {
+    for seed in seeds_from_env(8) {
         add_counts(&mut touched, &inject_at_every_operation(seed, Fault::Error).1);
     }
     assert_all_actions_covered(&touched);

@@ -8,27 +8,29 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use crate::support::hooks::{DiskHooks, HookedDisk};
-use crate::support::{LogModel, Random, TIMEOUT, command, config, configure, model_of};
+use crate::support::{
+    LogModel, Random, TIMEOUT, command_entry, config, configure, model_from_restored,
+};
 use raft_core::{HardState, LogBase, LogIndex, LogPosition, Term, Timestamp, Write};
 use raft_wal::sim::{Damage, Fault, FaultRule, SimDisk};
 use raft_wal::{Completion, OpenError, OpenErrorKind, Opened, Repair, Wal, WalError};
 
-fn open_in(dir: &std::path::Path) -> Result<(Opened, Receiver<Completion>), OpenError> {
+fn open_in_directory(dir: &std::path::Path) -> Result<(Opened, Receiver<Completion>), OpenError> {
     let (done, completions) = channel();
     let config = configure(config(), |it| it.dir = dir.to_owned());
     let opened = Wal::open(config, move |completion| drop(done.send(completion)))?;
     Ok((opened, completions))
 }
 
-fn open_on(disk: &SimDisk) -> (Opened, Receiver<Completion>) {
+fn open_on_sim_disk(disk: &SimDisk) -> (Opened, Receiver<Completion>) {
     let (done, completions) = channel();
     let tell = move |completion| drop(done.send(completion));
     let opened = Wal::open_on(Arc::new(disk.for_this_life()), config(), tell).unwrap();
     (opened, completions)
 }
 
-fn append(index: u64) -> Write {
-    Write::detached(None, None, vec![command(index, 1, 300)])
+fn entry_write(index: u64) -> Write {
+    Write::detached(None, None, vec![command_entry(index, 1, 300)])
 }
 
 #[test]
@@ -76,22 +78,22 @@ fn queued_writes_share_sync_and_are_acked_in_order() {
     wal.close().unwrap();
     assert!(completions.recv().is_err(), "the callback is gone, nothing comes any more");
     let Opened { restored, .. } = Wal::open(config, |_| {}).unwrap();
-    assert!(model_of(&restored) == twin);
+    assert!(model_from_restored(&restored) == twin);
 }
 
 #[test]
 fn close_and_drop_flush_submitted_writes() {
     for close in [true, false] {
         let dir = tempfile::tempdir().unwrap();
-        let (opened, completions) = open_in(dir.path()).unwrap();
-        (1..=500).for_each(|index| opened.wal.submit(append(index)));
+        let (opened, completions) = open_in_directory(dir.path()).unwrap();
+        (1..=500).for_each(|index| opened.wal.submit(entry_write(index)));
         if close {
             opened.wal.close().unwrap();
         } else {
             drop(opened);
         }
         assert_eq!(completions.iter().count(), 500);
-        let (opened, _) = open_in(dir.path()).unwrap();
+        let (opened, _) = open_in_directory(dir.path()).unwrap();
         assert_eq!(opened.restored.entries.len(), 500);
         assert_eq!(opened.report.torn_bytes, 0);
     }
@@ -101,7 +103,7 @@ fn close_and_drop_flush_submitted_writes() {
 fn failure_is_reported_once_as_last_completion() {
     for seed in 0..40 {
         let disk = SimDisk::new(seed);
-        let (opened, completions) = open_on(&disk);
+        let (opened, completions) = open_on_sim_disk(&disk);
         disk.inject(Fault::Error, seed);
         let mut index = 0;
         let error = loop {
@@ -111,7 +113,7 @@ fn failure_is_reported_once_as_last_completion() {
                 disk.inject(Fault::Error, 0);
             }
             assert!(index < 10_000, "seed {seed}: no fault ever reached the log");
-            opened.wal.submit(append(index));
+            opened.wal.submit(entry_write(index));
             match completions.recv_timeout(TIMEOUT).unwrap() {
                 Completion::Durable(_) => {}
                 Completion::Failed(error) => break error,
@@ -119,12 +121,12 @@ fn failure_is_reported_once_as_last_completion() {
             }
         };
         assert!(matches!(error, WalError::Disk { .. }), "seed {seed}: {error}");
-        opened.wal.submit(append(index + 1));
+        opened.wal.submit(entry_write(index + 1));
         assert!(matches!(opened.wal.close(), Err(WalError::Poisoned)), "seed {seed}");
         assert!(completions.recv().is_err(), "seed {seed}");
         assert_eq!(disk.stats().syncs_after_failure, 0, "seed {seed}");
         disk.crash();
-        let (opened, _) = open_on(&disk);
+        let (opened, _) = open_on_sim_disk(&disk);
         let entries = opened.restored.entries.len() as u64;
         assert!(entries == index - 1 || entries == index, "seed {seed}: {entries} of {index}");
     }
@@ -133,14 +135,14 @@ fn failure_is_reported_once_as_last_completion() {
 #[test]
 fn segment_is_preallocated_in_background_and_used() {
     let dir = tempfile::tempdir().unwrap();
-    let (opened, completions) = open_in(dir.path()).unwrap();
+    let (opened, completions) = open_in_directory(dir.path()).unwrap();
     for index in 1..=400 {
-        opened.wal.submit(append(index));
+        opened.wal.submit(entry_write(index));
         let completion = completions.recv_timeout(TIMEOUT).unwrap();
         assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
     }
     opened.wal.close().unwrap();
-    let (opened, _) = open_in(dir.path()).unwrap();
+    let (opened, _) = open_in_directory(dir.path()).unwrap();
     assert!(opened.report.segments > 5, "{:?}", opened.report);
     assert_eq!(opened.report.entries, 400);
 }
@@ -150,7 +152,7 @@ fn callback_panic_does_not_hang_owner() {
     let disk = SimDisk::new(1);
     let panics = |_| panic!("this panic is part of the test");
     let opened = Wal::open_on(Arc::new(disk), config(), panics).unwrap();
-    opened.wal.submit(append(1));
+    opened.wal.submit(entry_write(1));
     assert!(matches!(opened.wal.close(), Err(WalError::WriterPanicked)));
 }
 
@@ -168,18 +170,18 @@ fn invalid_config_leaves_disk_untouched() {
 }
 
 #[test]
-fn file_at_directory_path_is_disk_failure() {
+fn file_in_place_of_directory_is_disk_failure() {
     let parent = tempfile::tempdir().unwrap();
     let dir = parent.path().join("file");
     std::fs::write(&dir, "not a directory").unwrap();
-    let error = open_in(&dir).err().unwrap();
+    let error = open_in_directory(&dir).err().unwrap();
     assert_eq!(error.kind(), OpenErrorKind::DiskFailure, "{error}");
 }
 
 /// A scrub reads the file with the entries again, finds the damage, and the log writes it again
 /// from memory.
 #[test]
-fn background_scrub_reports_damage_and_rewrite_repairs() {
+fn background_scrub_finds_corruption_for_repair() {
     let disk = SimDisk::new(1);
     let (done, completions) = channel();
     let tell = move |completion| drop(done.send(completion));
@@ -188,12 +190,12 @@ fn background_scrub_reports_damage_and_rewrite_repairs() {
     let Opened { wal, .. } = Wal::open_on(handle, often, tell).unwrap();
     for index in 1..=100 {
         // Submit one at a time, so that the entries do not share one long segment.
-        wal.submit(append(index));
+        wal.submit(entry_write(index));
         let completion = completions.recv_timeout(TIMEOUT).unwrap();
         assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
     }
     // These entries belong to another log or come too late, so this changes nothing.
-    wal.rewrite(vec![command(7, 9, 1)]);
+    wal.rewrite(vec![command_entry(7, 9, 1)]);
     let mut names = disk.names();
     names.sort_by_key(|name| name[name.len().saturating_sub(20)..].to_owned());
     let second = names.iter().filter(|name| name.starts_with("segment-")).nth(1).unwrap();
@@ -202,15 +204,15 @@ fn background_scrub_reports_damage_and_rewrite_repairs() {
     else {
         panic!("something else came first");
     };
-    wal.rewrite((after.0 + 1..=100).map(|index| command(index, 1, 300)).collect());
+    wal.rewrite((after.0 + 1..=100).map(|index| command_entry(index, 1, 300)).collect());
     // This write comes after it in the queue.
-    wal.submit(append(101));
+    wal.submit(entry_write(101));
     while !matches!(completions.recv_timeout(TIMEOUT).unwrap(), Completion::Durable(_)) {}
     let stats = wal.stats();
     assert!(stats.damages >= 1 && stats.scrubbed_bytes >= 16 << 10, "{stats:?}");
     wal.close().unwrap();
     disk.crash();
-    let (opened, _) = open_on(&disk);
+    let (opened, _) = open_on_sim_disk(&disk);
     assert_eq!(opened.restored.entries.len(), 101);
     assert_eq!(opened.report.damage, None);
 }
@@ -234,7 +236,7 @@ fn queued_compaction_drops_snapshotted_entries() {
     wal.submit(Write::detached(Some(vote), None, Vec::new()));
     completions.recv_timeout(TIMEOUT).unwrap();
     for index in 1..=200 {
-        wal.submit(append(index));
+        wal.submit(entry_write(index));
         completions.recv_timeout(TIMEOUT).unwrap();
         if index % 50 == 0 {
             wal.snapshots().create(base(index)).unwrap().finish().unwrap();
@@ -243,7 +245,7 @@ fn queued_compaction_drops_snapshotted_entries() {
     }
     wal.close().unwrap();
     disk.crash();
-    let (opened, _) = open_on(&disk);
+    let (opened, _) = open_on_sim_disk(&disk);
     assert_eq!((opened.restored.base, opened.restored.entries.len()), (base(200), 0));
     assert!(opened.report.segments < 12, "{:?}", opened.report);
 }
@@ -252,9 +254,9 @@ fn queued_compaction_drops_snapshotted_entries() {
 #[test]
 fn dropping_failed_wal_does_not_panic() {
     let disk = SimDisk::new(1);
-    let (opened, completions) = open_on(&disk);
+    let (opened, completions) = open_on_sim_disk(&disk);
     disk.add_fault(FaultRule::new(Fault::Error).files("segment-"));
-    opened.wal.submit(append(1));
+    opened.wal.submit(entry_write(1));
     assert!(matches!(completions.recv_timeout(TIMEOUT).unwrap(), Completion::Failed(_)));
     drop(opened);
 }
@@ -269,9 +271,9 @@ fn child_process() {
     let Some(dir) = std::env::var_os(CHILD_DIRECTORY) else {
         return;
     };
-    let (opened, completions) = open_in(dir.as_ref()).unwrap();
+    let (opened, completions) = open_in_directory(dir.as_ref()).unwrap();
     for index in 1.. {
-        opened.wal.submit(append(index));
+        opened.wal.submit(entry_write(index));
         let completion = completions.recv_timeout(TIMEOUT).unwrap();
         assert!(matches!(completion, Completion::Durable(_)), "{completion:?}");
         // Write the line at once, so that the reader never gets a part of a number.
@@ -298,7 +300,7 @@ fn killed_process_keeps_acked_writes_and_releases_lock() {
         acknowledged
     };
     while note(lines.next().expect("the child writes until it is killed")) < 100 {}
-    let error = open_in(dir.path()).err().unwrap();
+    let error = open_in_directory(dir.path()).err().unwrap();
     assert!(matches!(error, OpenError::Locked { .. }), "{error}");
     assert!(error.is_safety_refusal());
     child.kill().unwrap();
@@ -306,7 +308,7 @@ fn killed_process_keeps_acked_writes_and_releases_lock() {
     lines.for_each(|line| {
         note(line);
     });
-    let (opened, _) = open_in(dir.path()).unwrap();
+    let (opened, _) = open_in_directory(dir.path()).unwrap();
     let entries = opened.restored.entries.len() as u64;
     assert!(entries >= acknowledged, "{entries} of {acknowledged} acknowledged");
     assert!(entries <= acknowledged + 1);
@@ -331,13 +333,13 @@ fn writer_panic_is_reported_and_stops_queueing() {
     let tell = move |completion| drop(done.send(completion));
     let Opened { wal, .. } = Wal::open_on(disk, config(), tell).unwrap();
     let next = || completions.recv_timeout(TIMEOUT).unwrap();
-    wal.submit(append(1));
+    wal.submit(entry_write(1));
     assert!(matches!(next(), Completion::Durable(_)));
     bug.0.store(true, Ordering::Relaxed);
-    wal.submit(append(2));
+    wal.submit(entry_write(2));
     assert!(matches!(next(), Completion::Failed(WalError::WriterPanicked)));
     let backlog = wal.backlog_bytes();
-    wal.submit(append(3));
+    wal.submit(entry_write(3));
     assert_eq!(wal.backlog_bytes(), backlog);
     assert!(matches!(wal.close(), Err(WalError::Poisoned)));
 }

@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::child::{ChildProcess, Plan, Script, payload_bytes};
-use super::order::{CALLS, Change, changes};
+use super::order::{CALLS, Change, segment_changes_from_trace};
 use super::strace::{self, Call};
 use crate::scratch_dir;
 use crate::support::LogModel;
@@ -18,12 +18,12 @@ pub(crate) fn run() {
         let plan = Plan { dir: log, seed: SEED, segment_bytes: 64 << 10, burst_max, writes };
         let trace = dir.join("trace");
         // Trace all `write` calls; only those to the pipe matter.
-        let strace = strace::command(&trace, &format!("write,{CALLS}"), &[]);
+        let strace = strace::strace_command_line(&trace, &format!("write,{CALLS}"), &[]);
         let said = ChildProcess::start(&plan, &strace).finish();
         assert!(said.done && said.acknowledged == writes, "{said:?}");
 
         let calls = strace::parse(&fs::read_to_string(&trace).unwrap());
-        let changes = changes(&calls);
+        let changes = segment_changes_from_trace(&calls);
         let names = changes.iter().filter(|change| change.bytes == 0).count();
         assert!(names > 3, "the log went over to {names} segments only");
         let mut script = Script::new(SEED, LogModel::default());
@@ -38,7 +38,7 @@ pub(crate) fn run() {
             calls.iter().find(|call| call.first_quoted_arg().starts_with("ack ")).unwrap();
         let mut syncs = calls.iter().filter(|call| call.name == "fsync" && call.result == Some(0));
         let above = syncs
-            .any(|call| call.file() == dir.to_str().unwrap() && call.ended < acknowledged.began);
+            .any(|call| call.fd_path() == dir.to_str().unwrap() && call.ended < acknowledged.began);
         assert!(above, "the directory above a new one was not synced; see {}", trace.display());
         fs::remove_dir_all(&dir).unwrap();
     }
@@ -99,7 +99,7 @@ fn check_acks_follow_syncs(
 }
 
 /// The check finds each of these faults in a trace, and none in a correct trace.
-pub(crate) fn checker_detects_faults() {
+pub(crate) fn assert_checker_detects_faults() {
     let fine = [
         r#"7 pwrite64(5</d/spare-0.tmp>, "\0"..., 4096, 0) = 4096"#,
         r#"7 fdatasync(5</d/spare-0.tmp>) = 0"#,
@@ -120,7 +120,7 @@ pub(crate) fn checker_detects_faults() {
             .enumerate()
             .map(|(at, line)| line.replacen(' ', &format!(" 1.{at:06} "), 1));
         let calls = strace::parse(&timed.collect::<Vec<_>>().join("\n"));
-        check_acks_follow_syncs(&calls, &changes(&calls), &[900])
+        check_acks_follow_syncs(&calls, &segment_changes_from_trace(&calls), &[900])
     };
     assert_eq!(judge(&fine), Ok(1));
     let changed = |change: fn(&mut Vec<&'static str>)| {

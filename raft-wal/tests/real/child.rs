@@ -19,7 +19,7 @@ use std::sync::mpsc::{Receiver, channel};
 use raft_core::{Payload, Write};
 use raft_wal::{Completion, Opened, Wal, WalConfig};
 
-use crate::support::{LogModel, Random, command, config, configure, model_of};
+use crate::support::{LogModel, Random, command_entry, config, configure, model_from_restored};
 
 /// The first argument that makes this program the child.
 pub(crate) const RUN_CHILD: &str = "run-child";
@@ -39,11 +39,11 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    pub(crate) fn config(&self) -> WalConfig {
-        configure(config_in(&self.dir), |it| it.segment_bytes = self.segment_bytes)
+    pub(crate) fn wal_config(&self) -> WalConfig {
+        configure(config_for_directory(&self.dir), |it| it.segment_bytes = self.segment_bytes)
     }
 
-    pub(crate) fn arguments(&self) -> Vec<String> {
+    pub(crate) fn to_cli_args(&self) -> Vec<String> {
         let Self { dir, seed, segment_bytes, burst_max, writes } = self;
         let dir = dir.to_str().unwrap().to_owned();
         let numbers = [seed, segment_bytes, burst_max, writes].map(ToString::to_string);
@@ -60,7 +60,7 @@ impl Plan {
     }
 }
 
-pub(crate) fn config_in(dir: &Path) -> WalConfig {
+pub(crate) fn config_for_directory(dir: &Path) -> WalConfig {
     configure(config(), |it| it.dir = dir.to_owned())
 }
 
@@ -81,7 +81,7 @@ impl Script {
             // Some layer splits long writes.
             let (index, term) = (self.twin.last_index() + 1, self.twin.hard_state.term.0);
             let bytes = 5000 << self.random.below(8);
-            Write::detached(None, None, vec![command(index, term, bytes)])
+            Write::detached(None, None, vec![command_entry(index, term, bytes)])
         } else {
             self.twin.random_write(&mut self.random)
         };
@@ -118,7 +118,7 @@ pub(crate) fn run(arguments: &[String]) -> ExitCode {
         Completion::Failed(error) => print_line(format_args!("failed {error}")),
         Completion::Damaged(repair) => print_line(format_args!("damaged {repair:?}")),
     };
-    let Opened { wal, restored, .. } = match Wal::open(plan.config(), on_completion) {
+    let Opened { wal, restored, .. } = match Wal::open(plan.wal_config(), on_completion) {
         Ok(opened) => opened,
         Err(error) => {
             print_line(format_args!("refused {error}"));
@@ -126,7 +126,7 @@ pub(crate) fn run(arguments: &[String]) -> ExitCode {
         }
     };
     print_line("opened");
-    let script = Script::new(plan.seed, model_of(&restored));
+    let script = Script::new(plan.seed, model_from_restored(&restored));
     submit_all(&plan, script, &wal, &told);
     match wal.close() {
         Ok(()) => {
@@ -190,7 +190,7 @@ impl ChildProcess {
                 command
             }
         };
-        command.args(plan.arguments()).stdin(Stdio::null()).stdout(Stdio::piped());
+        command.args(plan.to_cli_args()).stdin(Stdio::null()).stdout(Stdio::piped());
         let mut child = command.spawn().unwrap();
         let lines = BufReader::new(child.stdout.take().unwrap());
         Self { child, lines, said: ChildReport::default() }
@@ -262,7 +262,7 @@ impl Drop for ChildProcess {
 
 /// The number of writes after which the log equals the restored one: at least the acknowledged
 /// ones, at most the submitted ones. `None` if there is no such number.
-pub(crate) fn matching_prefix_len(
+pub(crate) fn matching_write_count(
     seed: u64,
     start: &LogModel,
     said: &ChildReport,

@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 use raft_core::{HardState, Term, Write};
 use raft_wal::{Completion, FileDisk, Log, OpenError, Opened, Space, Wal, WalConfig};
 
-use super::child::config_in;
+use super::child::config_for_directory;
 use super::loop_device::FileSystem;
 use crate::scratch_dir;
-use crate::support::{LogModel, command, configure, model_of, node};
+use crate::support::{LogModel, command_entry, configure, model_from_restored, node};
 
 const FILE_SYSTEM_BYTES: u64 = 16 << 20;
 const SEGMENT_BYTES: u64 = 64 << 10;
@@ -29,7 +29,9 @@ pub(crate) fn run() {
     let dir = scratch_dir("full_disk");
     let mut file_system = FileSystem::create(&dir, FILE_SYSTEM_BYTES);
     let mounted = file_system.mount().to_owned();
-    let config = configure(config_in(&mounted.join("log")), |it| it.segment_bytes = SEGMENT_BYTES);
+    let config = configure(config_for_directory(&mounted.join("log")), |it| {
+        it.segment_bytes = SEGMENT_BYTES;
+    });
     let filler = mounted.join("filler");
 
     let mut node = Node::start(&config);
@@ -47,9 +49,9 @@ pub(crate) fn run() {
     // The log may refuse to start on a full disk, if it reports that and loses nothing.
     fill_disk(&filler);
     node.write_until_blocked();
-    let acknowledged = node.stop();
+    let acknowledged = node.stop_and_return_model();
     match Log::open(Arc::new(FileDisk::open(&config.dir).unwrap()), &config) {
-        Ok(opened) => assert!(model_of(&opened.restored) == acknowledged),
+        Ok(opened) => assert!(model_from_restored(&opened.restored) == acknowledged),
         Err(OpenError::Io { source, .. }) => assert_eq!(source.kind(), ErrorKind::StorageFull),
         Err(error) => panic!("{error}"),
     }
@@ -61,7 +63,7 @@ pub(crate) fn run() {
     fill_disk(&filler);
     node.write_until_blocked();
     file_system.power_switch().cut_power();
-    let acknowledged = node.stop();
+    let acknowledged = node.stop_and_return_model();
     file_system.unmount();
     file_system.mount();
     // The file was never synced, so the cut may have removed it.
@@ -105,14 +107,20 @@ impl Node {
         let opened = Wal::open(config.clone(), on_completion).unwrap();
         let Opened { wal, restored, report, .. } = opened;
         assert!(report.damage.is_none(), "{report:?}");
-        Self { wal, completions, twin: model_of(&restored), submitted: 0, acknowledged: 0 }
+        Self {
+            wal,
+            completions,
+            twin: model_from_restored(&restored),
+            submitted: 0,
+            acknowledged: 0,
+        }
     }
 
     /// Submits a vote in a new term and an entry of that term, at once.
     fn submit_vote_and_entry(&mut self) {
         let term = self.twin.hard_state.term.0 + 1;
         let state = HardState { term: Term(term), voted_for: Some(node(2)) };
-        let entry = command(self.twin.last_index() + 1, term, ENTRY_BYTES);
+        let entry = command_entry(self.twin.last_index() + 1, term, ENTRY_BYTES);
         for write in [
             Write::detached(Some(state), None, Vec::new()),
             Write::detached(None, None, vec![entry]),
@@ -169,7 +177,7 @@ impl Node {
     }
 
     /// Drops the waiting entry, and returns the log without it.
-    fn stop(self) -> LogModel {
+    fn stop_and_return_model(self) -> LogModel {
         let Self { wal, mut twin, submitted, acknowledged, .. } = self;
         assert_eq!(acknowledged + 1, submitted);
         assert!(wal.close().is_err(), "something was not done");

@@ -28,19 +28,19 @@ pub(crate) fn skip_reason() -> Option<String> {
         return Some("power cuts need Linux".to_owned());
     }
     let attempt = || -> Result<(), String> {
-        if output_of("id", &["-u"])? != "0\n" {
+        if command_output("id", &["-u"])? != "0\n" {
             return Err("power cuts need root".to_owned());
         }
-        output_of("mkfs.ext4", &["-V"])?;
-        output_of("perl", &["-v"])?;
-        output_of("unshare", &["--mount", "--propagation", "private", "true"])?;
-        output_of("losetup", &["--find"]).map(drop)
+        command_output("mkfs.ext4", &["-V"])?;
+        command_output("perl", &["-v"])?;
+        command_output("unshare", &["--mount", "--propagation", "private", "true"])?;
+        command_output("losetup", &["--find"]).map(drop)
     };
     attempt().err()
 }
 
 /// The output of a program, or the reason why it failed.
-fn output_of(program: &str, arguments: &[&str]) -> Result<String, String> {
+fn command_output(program: &str, arguments: &[&str]) -> Result<String, String> {
     let output = Command::new(program).args(arguments).stdin(Stdio::null()).output();
     let output = output.map_err(|error| format!("power cuts need `{program}`: {error}"))?;
     let Output { status, stdout, stderr } = output;
@@ -52,7 +52,7 @@ fn output_of(program: &str, arguments: &[&str]) -> Result<String, String> {
 }
 
 fn run_or_panic(program: &str, arguments: &[&str]) {
-    output_of(program, arguments).unwrap_or_else(|error| panic!("{error}"));
+    command_output(program, arguments).unwrap_or_else(|error| panic!("{error}"));
 }
 
 /// An ext4 in a file, mounted from [`FileSystem::mount`] to the next cut or drop.
@@ -98,7 +98,7 @@ impl FileSystem {
     /// that still hold files.
     pub(crate) fn unmount(&mut self) {
         let deadline = Instant::now() + UNMOUNT_TIMEOUT;
-        while let Err(error) = output_of("umount", &[self.mount_point.to_str().unwrap()]) {
+        while let Err(error) = command_output("umount", &[self.mount_point.to_str().unwrap()]) {
             assert!(Instant::now() < deadline, "{error}");
             sleep(Duration::from_millis(1));
         }
@@ -110,7 +110,7 @@ impl Drop for FileSystem {
     fn drop(&mut self) {
         if self.mounted {
             // Unmount lazily, because a test that panics may leave files open.
-            let _ = output_of("umount", &["--lazy", self.mount_point.to_str().unwrap()]);
+            let _ = command_output("umount", &["--lazy", self.mount_point.to_str().unwrap()]);
         }
     }
 }

@@ -39,13 +39,13 @@ struct Pending {
 }
 
 /// All changes of segments in a trace.
-pub(crate) fn changes(calls: &[Call]) -> Vec<Change> {
+pub(crate) fn segment_changes_from_trace(calls: &[Call]) -> Vec<Change> {
     let mut files = Files::default();
     let mut pending: Vec<Pending> = Vec::new();
     for call in calls {
         if call.name.starts_with("pwrite") {
             let bytes = call.result.and_then(|bytes| u64::try_from(bytes).ok()).unwrap_or(0);
-            let (what, file) = (format!("{} bytes to {}", bytes, call.file_name()), call.file());
+            let (what, file) = (format!("{} bytes to {}", bytes, call.file_name()), call.fd_path());
             let file = files.file_id(file);
             pending.push(Pending::new(call, what, bytes, file));
         } else if call.name.starts_with("rename") && call.result == Some(0) {
@@ -58,7 +58,7 @@ pub(crate) fn changes(calls: &[Call]) -> Vec<Change> {
                 pending.push(Pending::new(call, format!("the name {to}"), 0, file));
             }
         } else if matches!(call.name.as_str(), "fsync" | "fdatasync") && call.result == Some(0) {
-            let file = files.file_id(call.file());
+            let file = files.file_id(call.fd_path());
             let covered = pending.iter_mut().filter(|it| it.file == file && it.ended < call.began);
             for Pending { change, .. } in covered {
                 // The sync that returns first counts; the calls are in the order of their

@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 use raft_wal::{FileDisk, Log, RecoveryReport};
 use rustix::fs::{Advice, fadvise};
 
-use super::child::{ChildProcess, Plan, matching_prefix_len};
+use super::child::{ChildProcess, Plan, matching_write_count};
 use super::loop_device::FileSystem;
 use crate::scratch_dir;
-use crate::support::{LogModel, Random, model_of};
+use crate::support::{LogModel, Random, model_from_restored};
 
 const FILE_SYSTEM_BYTES: u64 = 64 << 20;
 /// A log is replaced after this many lives or bytes, because it is never compacted here.
@@ -47,7 +47,7 @@ pub(crate) fn run() {
     let dir = scratch_dir("power_cuts");
     let (mut random, mut seen, started) = (Random(seed), CutEffects::default(), Instant::now());
     while seen.cuts < cuts {
-        run_on_new_file_system(&dir, &mut random, &mut seen, cuts);
+        run_power_cuts_on_new_fs(&dir, &mut random, &mut seen, cuts);
     }
     eprintln!("{seen:?} in {:.1} s", started.elapsed().as_secs_f64());
     assert!(seen.lost > 0, "no cut ever lost anything, so none was one: {seen:?}");
@@ -56,7 +56,7 @@ pub(crate) fn run() {
 }
 
 /// Tests a new log through several lives that all end with a power cut.
-fn run_on_new_file_system(dir: &Path, random: &mut Random, seen: &mut CutEffects, cuts: u64) {
+fn run_power_cuts_on_new_fs(dir: &Path, random: &mut Random, seen: &mut CutEffects, cuts: u64) {
     let mut file_system = FileSystem::create(dir, FILE_SYSTEM_BYTES);
     let segment_bytes = SEGMENT_BYTES[random.below(4) as usize];
     let mut log = LogModel::default();
@@ -86,7 +86,7 @@ fn run_on_new_file_system(dir: &Path, random: &mut Random, seen: &mut CutEffects
 
         let context = || format!("cut {}: {plan:?} {moment:?} {said:?}", seen.cuts + 1);
         let (restored, report) = recover_copy(&plan, &dir.join("copy"), &context);
-        let Some(number) = matching_prefix_len(plan.seed, &log, &said, &restored) else {
+        let Some(number) = matching_write_count(plan.seed, &log, &said, &restored) else {
             let (term, entries) = (restored.hard_state.term, restored.entries.len());
             panic!("{}: restored {entries} entries, {term}, {report:?}", context());
         };
@@ -143,7 +143,7 @@ impl Flusher {
         let (stopped, log) = (Arc::clone(&stop), log.to_owned());
         let flush = move || {
             while !stopped.load(Ordering::Relaxed) {
-                flush_newest(&log);
+                flush_newest_segment(&log);
             }
         };
         Self { stop, thread: Some(thread::spawn(flush)) }
@@ -158,7 +158,7 @@ impl Drop for Flusher {
 }
 
 /// Starts writing out the dirty pages of the newest segment, without waiting for it.
-fn flush_newest(log: &Path) {
+fn flush_newest_segment(log: &Path) {
     const TIMES: u32 = 50;
     let newest = fs::read_dir(log).ok().and_then(|files| {
         let names = files.filter_map(|file| file.ok()?.file_name().into_string().ok());
@@ -188,10 +188,10 @@ fn recover_copy(
         }
     }
     let disk = Arc::new(FileDisk::open(copy).unwrap());
-    let opened = Log::open(disk, &plan.config());
+    let opened = Log::open(disk, &plan.wal_config());
     let opened = opened.unwrap_or_else(|error| panic!("{}: {error}", context()));
     let RecoveryReport { damage, limping, snapshots_damaged, .. } = &opened.report;
     // A power cut damages nothing that was durable.
     assert!(damage.is_none() && !limping && *snapshots_damaged == 0, "{}", context());
-    (model_of(&opened.restored), opened.report)
+    (model_from_restored(&opened.restored), opened.report)
 }

@@ -23,7 +23,7 @@ pub(crate) fn skip_reason() -> Option<String> {
 
 /// The command line before the program: it traces these system calls of all threads to a file, with
 /// the paths of file descriptors; `options` may inject errors.
-pub(crate) fn command(trace: &Path, calls: &str, options: &[&str]) -> Vec<String> {
+pub(crate) fn strace_command_line(trace: &Path, calls: &str, options: &[&str]) -> Vec<String> {
     let (trace, calls) = (&trace.to_string_lossy(), format!("trace={calls}"));
     let fixed = ["strace", "-f", "-yy", "-ttt", "-T", "-s", "64", "-o", trace, "-e", &calls];
     fixed.iter().chain(options).map(|&word| word.to_owned()).collect()
@@ -47,7 +47,7 @@ pub(crate) struct Call {
 
 impl Call {
     /// The path or connection of the first argument, a file descriptor.
-    pub(crate) fn file(&self) -> &str {
+    pub(crate) fn fd_path(&self) -> &str {
         let first = self.arguments.split_once('<').map_or("", |(_, rest)| rest);
         // No path here contains a `>`, but connections do: `TCP:[a->b]`.
         let end = first.find(">,").or_else(|| first.rfind('>'));
@@ -56,7 +56,7 @@ impl Call {
 
     /// The file name of the first argument.
     pub(crate) fn file_name(&self) -> &str {
-        self.file().rsplit('/').next().unwrap_or_default()
+        self.fd_path().rsplit('/').next().unwrap_or_default()
     }
 
     /// The first quoted argument as printed, escapes and all, without the quotes.

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use raft_wal::{FileDisk, Log};
 
-use super::child::{ChildProcess, ChildReport, Plan, matching_prefix_len};
+use super::child::{ChildProcess, ChildReport, Plan, matching_write_count};
 use super::order::CALLS;
 use super::strace::{self, Call};
 use crate::scratch_dir;
-use crate::support::{LogModel, model_of};
+use crate::support::{LogModel, model_from_restored};
 
 /// The syncs of each thread that fail, by number; a run has some hundred of the first kind.
 const FDATASYNCS: [u64; 10] = [1, 2, 3, 4, 5, 8, 13, 21, 34, 55];
@@ -27,7 +27,8 @@ pub(crate) fn run() {
             Plan { dir: log, seed: number, segment_bytes: 16 << 10, burst_max: 4, writes: 200 };
         let inject = format!("inject={call}:error=EIO:when={number}");
         let trace = dir.join("trace");
-        let strace = strace::command(&trace, &format!("write,{CALLS}"), &["-e", &inject]);
+        let strace =
+            strace::strace_command_line(&trace, &format!("write,{CALLS}"), &["-e", &inject]);
         let said = ChildProcess::start(&plan, &strace).finish();
         let calls = strace::parse(&fs::read_to_string(&trace).unwrap());
         let context = format!("{inject}: {said:?}; see {}", trace.display());
@@ -36,9 +37,14 @@ pub(crate) fn run() {
         refusals += usize::from(said.refused.is_some());
 
         let disk = Arc::new(FileDisk::open(&plan.dir).unwrap());
-        let restored = Log::open(disk, &plan.config()).expect(&context).restored;
-        matching_prefix_len(plan.seed, &LogModel::default(), &said, &model_of(&restored))
-            .expect(&context);
+        let restored = Log::open(disk, &plan.wal_config()).expect(&context).restored;
+        matching_write_count(
+            plan.seed,
+            &LogModel::default(),
+            &said,
+            &model_from_restored(&restored),
+        )
+        .expect(&context);
         fs::remove_dir_all(&dir).unwrap();
     }
     eprintln!("{failures} logs failed, {refusals} were not opened");
@@ -51,12 +57,14 @@ fn check_stop_after_failed_sync(calls: &[Call], said: &ChildReport, context: &st
     for failed in &injected {
         // The name identifies the file, because an unsynced file is not renamed.
         let again = calls.iter().find(|call| {
-            call.name.ends_with("sync") && call.began > failed.ended && call.file() == failed.file()
+            call.name.ends_with("sync")
+                && call.began > failed.ended
+                && call.fd_path() == failed.fd_path()
         });
         assert_eq!(again, None, "synced again: {context}");
     }
     // The log does not need a segment whose preparation in the background failed.
-    let fatal = injected.iter().find(|call| !is_preallocated(call.file()));
+    let fatal = injected.iter().find(|call| !is_preallocated_file(call.fd_path()));
     match fatal {
         Some(fatal) => {
             let acknowledged = calls.iter().find(|call| {
@@ -76,6 +84,6 @@ fn check_stop_after_failed_sync(calls: &[Call], said: &ChildReport, context: &st
     }
 }
 
-fn is_preallocated(path: &str) -> bool {
+fn is_preallocated_file(path: &str) -> bool {
     Path::new(path).extension().is_some_and(|extension| extension == "tmp")
 }

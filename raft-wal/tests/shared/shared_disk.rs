@@ -84,7 +84,7 @@ struct Boot {
     shared: SharedDisk,
 }
 
-fn stamped_block(number: u64, unit: usize, version: u64) -> [u8; UNIT_BYTES] {
+fn versioned_block(number: u64, unit: usize, version: u64) -> [u8; UNIT_BYTES] {
     let mut bytes = [version as u8; UNIT_BYTES];
     for (place, word) in [number + 1, unit as u64, version].into_iter().enumerate() {
         bytes[place * 8..][..8].copy_from_slice(&word.to_le_bytes());
@@ -128,7 +128,7 @@ impl Model {
         self.versions += 1;
         let version = self.versions;
         let bytes: Vec<u8> =
-            units.clone().flat_map(|unit| stamped_block(open.number, unit, version)).collect();
+            units.clone().flat_map(|unit| versioned_block(open.number, unit, version)).collect();
         let start = units.start * UNIT_BYTES;
         // The data may be there whether or not the write fails.
         self.contents[open.number as usize].write(units, version);
@@ -142,7 +142,7 @@ impl Model {
     }
 
     /// Runs a random operation of a log.
-    fn step(&mut self, life: &mut Boot) -> io::Result<()> {
+    fn run_random_operation(&mut self, life: &mut Boot) -> io::Result<()> {
         let name = self.random_name();
         let disk = Arc::clone(&life.disks[&name.0]);
         match self.random.below(24) {
@@ -257,7 +257,7 @@ impl Model {
         for (unit, at) in units() {
             let version = word(at + 16);
             let expected =
-                if version > 0 { stamped_block(number, unit, version) } else { [0; UNIT_BYTES] };
+                if version > 0 { versioned_block(number, unit, version) } else { [0; UNIT_BYTES] };
             assert!(bytes[at..at + UNIT_BYTES] == expected, "{context}: unit {unit} of {name}");
         }
         let sectors = self.contents[number as usize].0.iter_mut().enumerate();
@@ -276,7 +276,7 @@ impl Model {
     }
 }
 
-fn begin_boot(disk: &SimDisk) -> Result<Boot, OpenError> {
+fn open_shared_disk(disk: &SimDisk) -> Result<Boot, OpenError> {
     let shared = SharedDisk::on(Arc::new(disk.for_this_life()), JOURNAL_HALF_BYTES_MIN)?;
     let disks = GROUPS.map(|group| (group, shared.group(GroupId(group)).unwrap()));
     Ok(Boot { disks: disks.into(), open: BTreeMap::new(), shared })
@@ -284,7 +284,7 @@ fn begin_boot(disk: &SimDisk) -> Result<Boot, OpenError> {
 
 /// Lives end by a power cut, a failure or a normal stop, and starts are interrupted too.
 #[test]
-fn synced_data_survives_any_shutdown_in_right_file() {
+fn synced_file_data_survives_any_shutdown() {
     let (mut syncs, mut file_syncs) = (0, 0);
     for seed in 0..400 {
         let disk = SimDisk::new(seed);
@@ -294,7 +294,7 @@ fn synced_data_survives_any_shutdown_in_right_file() {
         for number in 0..8 {
             let context = format!("seed {seed}, life {number}");
             let mut life = loop {
-                match begin_boot(&disk) {
+                match open_shared_disk(&disk) {
                     Ok(life) => break life,
                     Err(error) => assert!(error.is_disk_failure(), "{context}: {error}"),
                 }
@@ -314,7 +314,7 @@ fn synced_data_survives_any_shutdown_in_right_file() {
             let synced_before = disk.stats().syncs_after_failure;
             let fault = if model.random.one_in(3) { Fault::Error } else { Fault::PowerCut };
             disk.inject(fault, model.random.below(600));
-            let failed = (0..300).any(|_| model.step(&mut life).is_err());
+            let failed = (0..300).any(|_| model.run_random_operation(&mut life).is_err());
             let stats = life.shared.stats();
             (syncs, file_syncs) = (syncs + stats.syncs, file_syncs + stats.file_syncs);
             let after_failure = disk.stats().syncs_after_failure - synced_before;
@@ -401,7 +401,7 @@ fn disk_with_journaled_file(disk: &SimDisk) -> (SharedDisk, Box<dyn DiskFile>) {
 
 /// Otherwise the first half would count as the whole journal.
 #[test]
-fn damaged_second_generation_header_is_rejected() {
+fn corrupt_header_after_journal_rotation_is_rejected() {
     let disk = SimDisk::new(1);
     let (_shared, file) = disk_with_journaled_file(&disk);
     // The second generation is in the first half.

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use crate::support::hooks::{DiskHooks, HookedDisk};
-use crate::support::{LogModel, Random, command, config, configure, model_of};
+use crate::support::{LogModel, Random, command_entry, config, configure, model_from_restored};
 use raft_core::{GroupId, Write};
 use raft_wal::sim::{Fault, SimDisk};
 use raft_wal::{
@@ -67,7 +67,7 @@ impl Run {
 }
 
 /// Runs one life of all groups until it is done or something fails. Returns whether it succeeded.
-fn run_boot(
+fn run_until_failure(
     disk: &SimDisk,
     runs: &mut [Run; 2],
     random: &mut Random,
@@ -88,7 +88,7 @@ fn run_boot(
             Ok(opened) => {
                 assert_eq!(opened.report.damage, None, "{context}");
                 run.check_recovered(
-                    &model_of(&opened.restored),
+                    &model_from_restored(&opened.restored),
                     &format!("{context}, group {group}"),
                 );
                 logs.push(opened.log);
@@ -114,10 +114,10 @@ fn inject_at_every_operation(seed: u64, fault: Fault) -> u64 {
         let mut random = Random(seed);
         let mut runs = [Run::new(), Run::new()];
         disk.inject(fault, place);
-        let done = run_boot(&disk, &mut runs, &mut random, 16, &context) && {
+        let done = run_until_failure(&disk, &mut runs, &mut random, 16, &context) && {
             disk.restart();
             disk.inject(fault, place.saturating_sub(disk.stats().operations));
-            run_boot(&disk, &mut runs, &mut random, 8, &context)
+            run_until_failure(&disk, &mut runs, &mut random, 8, &context)
         };
         if done && disk.stats().operations <= place {
             return place;
@@ -129,17 +129,17 @@ fn inject_at_every_operation(seed: u64, fault: Fault) -> u64 {
             _ => disk.restart(),
         }
         disk.inject(Fault::PowerCut, random.below(60));
-        run_boot(&disk, &mut runs, &mut random, 4, &context);
+        run_until_failure(&disk, &mut runs, &mut random, 4, &context);
         disk.crash();
-        assert!(run_boot(&disk, &mut runs, &mut random, 4, &context), "{context}");
+        assert!(run_until_failure(&disk, &mut runs, &mut random, 4, &context), "{context}");
         disk.crash();
-        assert!(run_boot(&disk, &mut runs, &mut random, 0, &context), "{context}");
+        assert!(run_until_failure(&disk, &mut runs, &mut random, 0, &context), "{context}");
     }
     unreachable!("a script ends")
 }
 
 #[test]
-fn power_cut_at_any_operation_keeps_acks_of_all_groups() {
+fn power_cut_loses_no_acked_write_in_any_group() {
     for seed in 0..12 {
         let places = inject_at_every_operation(seed, Fault::PowerCut);
         assert!(places > 100, "seed {seed}: {places}");
@@ -147,7 +147,7 @@ fn power_cut_at_any_operation_keeps_acks_of_all_groups() {
 }
 
 #[test]
-fn error_at_any_operation_keeps_acks_of_all_groups() {
+fn io_error_loses_no_acked_write_in_any_group() {
     for seed in 100..108 {
         inject_at_every_operation(seed, Fault::Error);
     }
@@ -188,7 +188,7 @@ fn concurrent_logs_share_syncs() {
             let Opened { wal, .. } = opened.unwrap();
             scope.spawn(move || {
                 for index in 1..=BATCHES {
-                    wal.submit(Write::detached(None, None, vec![command(index, 1, 20)]));
+                    wal.submit(Write::detached(None, None, vec![command_entry(index, 1, 20)]));
                     assert!(matches!(completions.recv().unwrap(), Completion::Durable(_)));
                 }
                 assert_eq!(wal.stats().batches, BATCHES);
@@ -281,7 +281,7 @@ fn failed_group_open_does_not_affect_others() {
 
 /// The log behaves as on its own disk: it abandons the file that it prepares, and continues.
 #[test]
-fn no_space_at_sync_of_new_file_fails_no_group() {
+fn full_disk_during_preallocation_fails_no_group() {
     let hooks = Arc::new(SlowSync::default());
     let disk = HookedDisk::wrap(&SimDisk::new(1), Arc::clone(&hooks));
     let shared = SharedDisk::on(disk, JOURNAL_HALF_BYTES_MIN).unwrap();
@@ -300,7 +300,7 @@ fn no_space_at_sync_of_new_file_fails_no_group() {
 /// A single log becomes that of group 0, even if this is interrupted anywhere. From then on it
 /// needs the journal: a program that does not know the journal, or has lost it, is refused.
 #[test]
-fn single_log_migration_survives_any_interruption() {
+fn migration_to_shared_disk_is_crash_safe() {
     let on =
         |disk: &SimDisk| SharedDisk::on(Arc::new(disk.for_this_life()), JOURNAL_HALF_BYTES_MIN);
     for fault in [Fault::PowerCut, Fault::Error] {
@@ -323,7 +323,7 @@ fn single_log_migration_survives_any_interruption() {
             for _ in 0..2 {
                 let shared = on(&disk).unwrap();
                 let opened = Log::open(shared.group(GroupId(0)).unwrap(), &config()).unwrap();
-                run.check_recovered(&model_of(&opened.restored), &context);
+                run.check_recovered(&model_from_restored(&opened.restored), &context);
                 let mut log = opened.log;
                 (0..5).for_each(|_| run.write(&mut log, &mut random).unwrap());
                 disk.crash();

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::support::{LogModel, Random, config, model_of};
+use crate::support::{LogModel, Random, config, model_from_restored};
 use raft_core::Write;
 use raft_wal::sim::{
     Cost, Damage, Fault, FaultRule, Latency, Operation, SimDisk, SimStats, Unsynced,
@@ -20,14 +20,14 @@ fn put_numbered_sectors(disk: &SimDisk, name: &str, first: u8, sectors: usize) {
 }
 
 /// The first byte of each sector. All other bytes of the sector must be equal to it.
-fn sector_fills(disk: &SimDisk, name: &str) -> Vec<u8> {
+fn first_byte_of_each_sector(disk: &SimDisk, name: &str) -> Vec<u8> {
     let content = disk.read(name).unwrap();
     let whole = |sector: &[u8]| sector.iter().all(|byte| *byte == sector[0]);
     assert!(content.chunks(SECTOR).all(whole), "a mixed sector");
     content.chunks(SECTOR).map(|sector| sector[0]).collect()
 }
 
-fn write(file: &dyn DiskFile, fill: u8, first: usize, sectors: usize) {
+fn fill_sectors(file: &dyn DiskFile, fill: u8, first: usize, sectors: usize) {
     let bytes = vec![fill; sectors * SECTOR];
     assert_eq!(file.write_at(&bytes, (first * SECTOR) as u64).unwrap(), bytes.len());
 }
@@ -122,14 +122,14 @@ fn same_seed_gives_same_bytes() {
 }
 
 #[test]
-fn power_cuts_enumerate_each_unsynced_subset_once() {
+fn power_cuts_enumerate_every_crash_state_once() {
     let disk = SimDisk::new(1);
     put_numbered_sectors(&disk, "old", 1, 3);
     let old = disk.open("old").unwrap();
-    write(old.as_ref(), 9, 1, 2);
-    write(old.as_ref(), 1, 0, 1); // Writes the byte that is already there.
+    fill_sectors(old.as_ref(), 9, 1, 2);
+    fill_sectors(old.as_ref(), 1, 0, 1); // Writes the byte that is already there.
     let new = disk.create("new").unwrap();
-    write(new.as_ref(), 7, 0, 2);
+    fill_sectors(new.as_ref(), 7, 0, 2);
     disk.rename("old", "older").unwrap();
     let unsynced = disk.unsynced();
     let sector = |name: &str, sector| Unsynced::Sector { name: name.to_owned(), sector };
@@ -150,22 +150,22 @@ fn power_cuts_enumerate_each_unsynced_subset_once() {
         let kept = |item: usize| cut.survived.contains(&item);
         let name = if kept(1) { "older" } else { "old" };
         let fill = |item, old| if kept(item) { 9 } else { old };
-        assert_eq!(sector_fills(&cut.disk, name), [1, fill(2, 2), fill(3, 3)]);
+        assert_eq!(first_byte_of_each_sector(&cut.disk, name), [1, fill(2, 2), fill(3, 3)]);
         let created =
             [&[][..], &[7], &[0, 7], &[7, 7]][usize::from(kept(4)) + 2 * usize::from(kept(5))];
-        let left = kept(0).then(|| sector_fills(&cut.disk, "new"));
+        let left = kept(0).then(|| first_byte_of_each_sector(&cut.disk, "new"));
         assert_eq!(left, kept(0).then(|| created.to_vec()));
         assert_eq!(cut.disk.unsynced(), []);
         let stats = cut.disk.stats();
         assert_eq!(stats.names_kept + stats.sectors_kept, cut.survived.len() as u64);
         assert_eq!(stats.names_lost + stats.sectors_lost, 6 - cut.survived.len() as u64);
-        outcomes.insert((cut.disk.names(), sector_fills(&cut.disk, name), left));
+        outcomes.insert((cut.disk.names(), first_byte_of_each_sector(&cut.disk, name), left));
         chosen.insert(cut.survived);
     }
     assert_eq!((chosen.len(), outcomes.len()), (64, 2 * 4 * (1 + 4)));
     let cut = disk.after_power_cut(1, |item| item == 1 || item == 3);
     assert_eq!(
-        (cut.names(), sector_fills(&cut, "older")),
+        (cut.names(), first_byte_of_each_sector(&cut, "older")),
         (vec!["older".to_owned()], vec![1, 2, 9])
     );
     assert_eq!(disk.unsynced(), expected, "the disk itself still has its power");
@@ -175,16 +175,17 @@ fn power_cuts_enumerate_each_unsynced_subset_once() {
 fn appended_zeros_count_as_unsynced() {
     let disk = SimDisk::new(1);
     disk.put("file", Vec::new());
-    write(disk.open("file").unwrap().as_ref(), 0, 0, 2);
-    let lengths = disk.power_cuts(99, 1).map(|cut| sector_fills(&cut.disk, "file").len());
+    fill_sectors(disk.open("file").unwrap().as_ref(), 0, 0, 2);
+    let lengths =
+        disk.power_cuts(99, 1).map(|cut| first_byte_of_each_sector(&cut.disk, "file").len());
     assert_eq!(lengths.collect::<Vec<_>>(), [0, 1, 2, 2]);
 }
 
 #[test]
-fn too_many_subsets_are_sampled_with_none_and_all() {
+fn crash_states_are_sampled_when_too_many() {
     let disk = SimDisk::new(1);
     put_numbered_sectors(&disk, "file", 1, 100);
-    write(disk.open("file").unwrap().as_ref(), 200, 0, 100);
+    fill_sectors(disk.open("file").unwrap().as_ref(), 200, 0, 100);
     let cuts = disk.power_cuts(50, 3);
     assert!(!cuts.is_exhaustive());
     let survived: Vec<Vec<usize>> = cuts.map(|cut| cut.survived).collect();
@@ -200,7 +201,7 @@ fn unreachable_file_has_no_unsynced_sectors() {
     put_numbered_sectors(&disk, "file", 1, 2);
     let file = disk.open("file").unwrap();
     disk.remove("file").unwrap();
-    write(file.as_ref(), 9, 0, 1);
+    fill_sectors(file.as_ref(), 9, 0, 1);
     let remove = Unsynced::Remove { name: "file".to_owned() };
     let sector = Unsynced::Sector { name: "file".to_owned(), sector: 0 };
     assert_eq!(disk.unsynced(), [remove, sector]);
@@ -211,10 +212,10 @@ fn unreachable_file_has_no_unsynced_sectors() {
 
 /// The file has no name any more, but a power cut may restore one.
 #[test]
-fn removed_file_stays_unsynced_under_former_name() {
+fn power_cut_may_restore_removed_file() {
     let disk = SimDisk::new(1);
     put_numbered_sectors(&disk, "other", 1, 1);
-    write(disk.create("file").unwrap().as_ref(), 9, 0, 1);
+    fill_sectors(disk.create("file").unwrap().as_ref(), 9, 0, 1);
     let open = disk.open("file").unwrap();
     disk.rename("file", "renamed").unwrap();
     disk.remove("renamed").unwrap();
@@ -222,14 +223,14 @@ fn removed_file_stays_unsynced_under_former_name() {
     assert_eq!(disk.unsynced()[3..], [sector]);
     let after = |kept: &[usize]| disk.after_power_cut(1, |item| kept.contains(&item));
     assert_eq!(after(&[0, 3]).names(), ["file", "other"]);
-    assert_eq!(sector_fills(&after(&[0, 3]), "file"), [9]);
-    assert_eq!(sector_fills(&after(&[0, 1, 3]), "renamed"), [9]);
+    assert_eq!(first_byte_of_each_sector(&after(&[0, 3]), "file"), [9]);
+    assert_eq!(first_byte_of_each_sector(&after(&[0, 1, 3]), "renamed"), [9]);
     assert_eq!(after(&[0, 1, 2, 3]).names(), ["other"]);
     drop(open);
 }
 
 #[test]
-fn errors_hit_chosen_operations_of_chosen_files_only() {
+fn injected_errors_hit_only_selected_operations() {
     use Operation::{Create, List, Open, Read, Remove, Rename, Sync, SyncDirectory};
     let all = [&[List, Open, Read], Operation::CHANGES].concat();
     assert_eq!(BTreeSet::from_iter(all.clone()).len(), 9);
@@ -271,7 +272,7 @@ fn errors_hit_chosen_operations_of_chosen_files_only() {
 }
 
 #[test]
-fn fault_rules_count_hits_and_end_at_restart() {
+fn injected_faults_expire_by_count_or_restart() {
     let disk = SimDisk::new(1);
     put_numbered_sectors(&disk, "file", 1, 1);
     let file = disk.open("file").unwrap();
@@ -294,7 +295,7 @@ fn fault_rules_count_hits_and_end_at_restart() {
 }
 
 #[test]
-fn file_rules_skip_directory_and_full_fault_is_clearable() {
+fn injected_faults_can_be_scoped_and_cleared() {
     let disk = SimDisk::new(1);
     let of_files = FaultRule::new(Fault::Error).files("f");
     disk.add_fault(of_files.on(&[Operation::List, Operation::SyncDirectory]));
@@ -308,7 +309,7 @@ fn file_rules_skip_directory_and_full_fault_is_clearable() {
 }
 
 #[test]
-fn read_operations_are_not_counted() {
+fn reads_do_not_count_toward_fault_injection() {
     let disk = SimDisk::new(1);
     put_numbered_sectors(&disk, "file", 1, 1);
     disk.inject(Fault::Error, 0);
@@ -332,7 +333,8 @@ fn injected_power_cut_fails_all_later_operations() {
         assert!(file.write_at(&[9; 4 * SECTOR], 0).is_err());
         assert!(disk.list().is_err() && file.read_at(&mut [0; 9], 0).is_err());
         disk.crash();
-        let changed = sector_fills(&disk, "file").iter().filter(|fill| **fill == 9).count();
+        let changed =
+            first_byte_of_each_sector(&disk, "file").iter().filter(|fill| **fill == 9).count();
         halves.insert(changed);
         let stats = disk.stats();
         assert_eq!((stats.operations_cut, stats.power_cuts), (1, 1));
@@ -348,20 +350,27 @@ fn data_lost_by_failed_sync_is_readable_until_cache_drop() {
         let disk = SimDisk::new(seed);
         put_numbered_sectors(&disk, "file", 1, 3);
         let file = disk.open("file").unwrap();
-        write(file.as_ref(), 9, 0, 3);
+        fill_sectors(file.as_ref(), 9, 0, 3);
         disk.inject(Fault::Error, 0);
         assert!(file.sync().is_err());
-        assert_eq!(sector_fills(&disk, "file"), [9, 9, 9]);
+        assert_eq!(first_byte_of_each_sector(&disk, "file"), [9, 9, 9]);
         file.sync().unwrap();
         assert_eq!(disk.stats().syncs_after_failure, 1);
         let crashed = disk.after_power_cut(1, |_| true);
         disk.forget_cache();
-        assert_eq!(sector_fills(&disk, "file"), sector_fills(&crashed, "file"));
-        dropped += usize::from(sector_fills(&disk, "file") == [1, 2, 3]);
-        write(file.as_ref(), 8, 0, 3);
+        assert_eq!(
+            first_byte_of_each_sector(&disk, "file"),
+            first_byte_of_each_sector(&crashed, "file")
+        );
+        dropped += usize::from(first_byte_of_each_sector(&disk, "file") == [1, 2, 3]);
+        fill_sectors(file.as_ref(), 8, 0, 3);
         file.sync().unwrap();
         disk.crash();
-        assert_eq!(sector_fills(&disk, "file"), [8, 8, 8], "writing it again is what helps");
+        assert_eq!(
+            first_byte_of_each_sector(&disk, "file"),
+            [8, 8, 8],
+            "writing it again is what helps"
+        );
     }
     assert!((5..35).contains(&dropped), "{dropped}");
 }
@@ -373,29 +382,35 @@ fn lost_write_leaves_stale_sectors_despite_sync() {
         put_numbered_sectors(&disk, "file", 1, 5);
         let file = disk.open("file").unwrap();
         disk.add_fault(FaultRule::new(fault).files("file"));
-        write(file.as_ref(), 9, 1, 3);
+        fill_sectors(file.as_ref(), 9, 1, 3);
         file.sync().unwrap();
-        assert_eq!(sector_fills(&disk, "file"), [1, 9, 9, 9, 5], "the cache has it");
+        assert_eq!(first_byte_of_each_sector(&disk, "file"), [1, 9, 9, 9, 5], "the cache has it");
         assert_eq!(disk.unsynced(), []);
         let later = disk.fork(1);
         disk.crash();
-        let stale =
-            [2, 3, 4].iter().filter(|fill| sector_fills(&disk, "file").contains(fill)).count();
+        let stale = [2, 3, 4]
+            .iter()
+            .filter(|fill| first_byte_of_each_sector(&disk, "file").contains(fill))
+            .count();
         assert_eq!(stale, lost_sectors);
         assert_eq!(
-            sector_fills(&disk, "file").iter().filter(|fill| **fill == 9).count(),
+            first_byte_of_each_sector(&disk, "file").iter().filter(|fill| **fill == 9).count(),
             3 - stale
         );
         assert_eq!((disk.stats().lost_writes, disk.stats().misplaced_writes), (1, 0));
-        write(later.open("file").unwrap().as_ref(), 9, 1, 3);
+        fill_sectors(later.open("file").unwrap().as_ref(), 9, 1, 3);
         later.open("file").unwrap().sync().unwrap();
         later.crash();
-        assert_eq!(sector_fills(&later, "file"), [1, 9, 9, 9, 5], "writing it again heals it");
+        assert_eq!(
+            first_byte_of_each_sector(&later, "file"),
+            [1, 9, 9, 9, 5],
+            "writing it again heals it"
+        );
     }
 }
 
 #[test]
-fn misplaced_write_leaves_stale_sector_and_corrupts_another() {
+fn misdirected_write_corrupts_another_sector() {
     for seed in 0..20 {
         let disk = SimDisk::new(seed);
         put_numbered_sectors(&disk, "file", 1, 4);
@@ -404,13 +419,21 @@ fn misplaced_write_leaves_stale_sector_and_corrupts_another() {
         for (fault, spoilt) in
             [(Fault::MisplacedInFile, "file"), (Fault::MisplacedInOther, "other")]
         {
-            let before = [sector_fills(&disk, "file"), sector_fills(&disk, "other")].concat();
+            let before = [
+                first_byte_of_each_sector(&disk, "file"),
+                first_byte_of_each_sector(&disk, "other"),
+            ]
+            .concat();
             disk.add_fault(FaultRule::new(fault));
             let fill = if spoilt == "file" { 101 } else { 102 };
-            write(file.as_ref(), fill, 0, 1);
+            fill_sectors(file.as_ref(), fill, 0, 1);
             file.sync().unwrap();
             disk.forget_cache();
-            let after = [sector_fills(&disk, "file"), sector_fills(&disk, "other")].concat();
+            let after = [
+                first_byte_of_each_sector(&disk, "file"),
+                first_byte_of_each_sector(&disk, "other"),
+            ]
+            .concat();
             assert_eq!(after[0], before[0], "seed {seed}");
             let changed: Vec<usize> = (0..8).filter(|at| after[*at] != before[*at]).collect();
             assert_eq!(changed.len(), 1, "seed {seed}");
@@ -422,18 +445,18 @@ fn misplaced_write_leaves_stale_sector_and_corrupts_another() {
     put_numbered_sectors(&disk, "only", 1, 1);
     disk.add_fault(FaultRule::new(Fault::MisplacedInFile));
     disk.add_fault(FaultRule::new(Fault::MisplacedInOther));
-    (0..2).for_each(|_| write(disk.open("only").unwrap().as_ref(), 9, 0, 1));
+    (0..2).for_each(|_| fill_sectors(disk.open("only").unwrap().as_ref(), 9, 0, 1));
     assert_eq!((disk.stats().lost_writes, disk.stats().misplaced_writes), (2, 0), "no other place");
 }
 
 #[test]
-fn misplaced_write_is_clipped_at_end_of_file() {
+fn misdirected_write_is_clipped_at_end_of_file() {
     for seed in 0..20 {
         let disk = SimDisk::new(seed);
         put_numbered_sectors(&disk, "file", 1, 1);
         disk.put("short", vec![11; 100]);
         disk.add_fault(FaultRule::new(Fault::MisplacedInOther));
-        write(disk.open("file").unwrap().as_ref(), 9, 0, 1);
+        fill_sectors(disk.open("file").unwrap().as_ref(), 9, 0, 1);
         disk.forget_cache();
         assert_eq!(disk.read("short").unwrap(), [9; 100]);
         assert_eq!(disk.open("short").unwrap().write_at(&[1], 200).unwrap(), 1);
@@ -452,7 +475,7 @@ fn bounded_disk_fills_up_and_reclaims_space() {
     assert_eq!(file.write_at(&[2; 5 * SECTOR], 0).unwrap(), 2 * SECTOR, "what fits");
     assert!(full(file.write_at(&[2; SECTOR], 2 * SECTOR as u64)));
     assert!(full(file.write_at(&[2; 1], 9999)));
-    write(file.as_ref(), 3, 0, 2);
+    fill_sectors(file.as_ref(), 3, 0, 2);
     assert_eq!(file.write_at(&[3; 100], 2 * SECTOR as u64).unwrap(), 100, "to the last byte");
     assert_eq!(disk.create("c").err().unwrap().kind(), ErrorKind::StorageFull);
     assert_eq!(disk.stats().space_refusals, 3);
@@ -463,7 +486,7 @@ fn bounded_disk_fills_up_and_reclaims_space() {
     drop(open);
     assert_eq!(disk.used_bytes(), 2 * SECTOR as u64 + 100);
     let grown = disk.create("c").unwrap();
-    write(grown.as_ref(), 1, 0, 4);
+    fill_sectors(grown.as_ref(), 1, 0, 4);
     disk.rename("c", "b").unwrap();
     assert_eq!(disk.used_bytes(), 6 * SECTOR as u64 + 100, "b is replaced, but open");
     disk.set_capacity(Some(1));
@@ -474,22 +497,22 @@ fn bounded_disk_fills_up_and_reclaims_space() {
     let file = disk.open("b").unwrap();
     assert!(full(file.write_at(&[2; 1], 4 * SECTOR as u64)), "no larger in the next life");
     disk.set_capacity(None);
-    write(file.as_ref(), 1, 4, 4);
+    fill_sectors(file.as_ref(), 1, 4, 4);
     disk.inject(Fault::Full, 1);
-    write(file.as_ref(), 1, 8, 1);
+    fill_sectors(file.as_ref(), 1, 8, 1);
     assert!(full(file.write_at(&[2; SECTOR], 9 * SECTOR as u64)));
     disk.restart();
-    write(disk.open("b").unwrap().as_ref(), 1, 9, 1);
+    fill_sectors(disk.open("b").unwrap().as_ref(), 1, 9, 1);
     let error = disk.open("b").unwrap().write_at(&[1], u64::MAX - 1).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::FileTooLarge);
 }
 
 #[test]
-fn latency_accumulates_and_is_taken_once() {
+fn simulated_latency_accumulates_per_operation() {
     let disk = SimDisk::new(1);
     put_numbered_sectors(&disk, "file", 1, 4);
     let file = disk.open("file").unwrap();
-    write(file.as_ref(), 2, 0, 4);
+    fill_sectors(file.as_ref(), 2, 0, 4);
     file.sync().unwrap();
     assert_eq!(disk.take_cost(), Duration::ZERO, "nothing costs anything unless it is said");
     disk.set_latency(Latency {
@@ -503,7 +526,7 @@ fn latency_accumulates_and_is_taken_once() {
         act();
         disk.take_cost().as_nanos()
     };
-    assert_eq!(cost(&|| write(file.as_ref(), 2, 0, 4)), 2_010_000);
+    assert_eq!(cost(&|| fill_sectors(file.as_ref(), 2, 0, 4)), 2_010_000);
     assert_eq!(cost(&|| file.sync().unwrap()), 2100);
     assert_eq!(cost(&|| file.sync().unwrap()), 100, "nothing was dirty");
     assert_eq!(cost(&|| drop(file.read_at(&mut [0; 100], 0))), 101);
@@ -544,17 +567,17 @@ fn injected_damage_is_exact_and_durable() {
         put_numbered_sectors(&disk, "other", 51, 3);
         let file = disk.open("file").unwrap();
         assert!(disk.damage("file", &damage), "{damage:?}");
-        assert_eq!(sector_fills(&disk, "file"), expected, "{damage:?}");
+        assert_eq!(first_byte_of_each_sector(&disk, "file"), expected, "{damage:?}");
         assert_eq!(disk.stats().damages, 1);
         file.sync().unwrap();
         disk.crash();
-        assert_eq!(sector_fills(&disk, "file"), expected, "{damage:?} is durable");
-        assert_eq!(sector_fills(&disk, "other"), [51, 52, 53]);
+        assert_eq!(first_byte_of_each_sector(&disk, "file"), expected, "{damage:?} is durable");
+        assert_eq!(first_byte_of_each_sector(&disk, "other"), [51, 52, 53]);
     }
 }
 
 #[test]
-fn bit_flips_and_garbage_depend_only_on_arguments() {
+fn injected_corruption_is_deterministic() {
     let disk = SimDisk::new(1);
     put_numbered_sectors(&disk, "file", 1, 3);
     let before = disk.read("file").unwrap();
@@ -602,13 +625,13 @@ fn stale_sector_reverts_to_previous_content() {
     let disk = SimDisk::new(1);
     let file = disk.create("file").unwrap();
     for fill in [1, 2, 2] {
-        write(file.as_ref(), fill, 0, 2);
+        fill_sectors(file.as_ref(), fill, 0, 2);
         file.sync().unwrap();
     }
-    write(file.as_ref(), 3, 1, 1); // This write is not durable.
+    fill_sectors(file.as_ref(), 3, 1, 1); // This write is not durable.
     assert!(disk.damage("file", &Damage::Stale { sector: 0 }));
     assert!(!disk.damage("file", &Damage::Stale { sector: 0 }), "it has no deeper memory");
-    assert_eq!(sector_fills(&disk, "file"), [1, 3]);
+    assert_eq!(first_byte_of_each_sector(&disk, "file"), [1, 3]);
 }
 
 #[test]
@@ -624,12 +647,12 @@ fn unreadable_sector_fails_reads_until_overwritten() {
     assert!(read(SECTOR - 1, 2).is_err() && read(0, 3 * SECTOR).is_err());
     assert!(file.write_at(&[9; 3], SECTOR as u64).is_err(), "the rest of it would be needed");
     assert_eq!(disk.stats().unreadable_hits, 3);
-    write(file.as_ref(), 9, 1, 1);
+    fill_sectors(file.as_ref(), 9, 1, 1);
     assert_eq!(read(0, 3 * SECTOR).unwrap(), 3 * SECTOR);
 }
 
 #[test]
-fn offline_file_moves_override_unsynced_changes() {
+fn offline_rename_and_delete_survive_power_cut() {
     for seed in 0..30 {
         let disk = SimDisk::new(seed);
         for (name, fill) in [("a", 1), ("b", 2), ("c", 3), ("d", 4)] {
@@ -647,25 +670,28 @@ fn offline_file_moves_override_unsynced_changes() {
         assert!(disk.rename_at_rest("d", "b") && disk.rename_at_rest("b", "b"));
         disk.crash();
         assert_eq!(disk.names(), ["b", "c", "newer"], "seed {seed}");
-        assert_eq!([sector_fills(&disk, "b"), sector_fills(&disk, "c")], [[4], [2]]);
-        write(disk.open("b").unwrap().as_ref(), 9, 0, 1);
-        assert_eq!(sector_fills(&disk, "c"), [2], "a copy is a file of its own");
+        assert_eq!(
+            [first_byte_of_each_sector(&disk, "b"), first_byte_of_each_sector(&disk, "c")],
+            [[4], [2]]
+        );
+        fill_sectors(disk.open("b").unwrap().as_ref(), 9, 0, 1);
+        assert_eq!(first_byte_of_each_sector(&disk, "c"), [2], "a copy is a file of its own");
     }
 }
 
 #[test]
-fn fork_is_independent_of_origin() {
+fn forked_disk_is_independent_of_original() {
     let disk = SimDisk::new(1);
     put_numbered_sectors(&disk, "file", 1, 2);
     let file = disk.open("file").unwrap();
-    write(file.as_ref(), 9, 0, 1);
+    fill_sectors(file.as_ref(), 9, 0, 1);
     let fork = disk.fork(1);
     assert_eq!(fork.unsynced(), disk.unsynced());
-    write(file.as_ref(), 8, 1, 1);
-    write(fork.open("file").unwrap().as_ref(), 7, 1, 1);
+    fill_sectors(file.as_ref(), 8, 1, 1);
+    fill_sectors(fork.open("file").unwrap().as_ref(), 7, 1, 1);
     fork.create("other").unwrap();
     assert_eq!(
-        (sector_fills(&disk, "file"), sector_fills(&fork, "file")),
+        (first_byte_of_each_sector(&disk, "file"), first_byte_of_each_sector(&fork, "file")),
         (vec![9, 8], vec![9, 7])
     );
     assert_eq!((disk.names().len(), fork.names().len()), (1, 2));
@@ -674,7 +700,7 @@ fn fork_is_independent_of_origin() {
 
 /// Unsynced changes of other names may still happen, but none that would change this name.
 #[test]
-fn offline_name_change_cancels_unsynced_changes_of_name() {
+fn offline_file_replacement_overrides_unsynced_rename() {
     let mut others = BTreeSet::new();
     for seed in 0..30 {
         let disk = SimDisk::new(seed);
@@ -693,7 +719,7 @@ fn offline_name_change_cancels_unsynced_changes_of_name() {
             put_numbered_sectors(&disk, name, fill, 1);
         }
         disk.crash();
-        let content = ["to", "c", "new"].map(|name| sector_fills(&disk, name));
+        let content = ["to", "c", "new"].map(|name| first_byte_of_each_sector(&disk, name));
         assert_eq!(content, [[5], [6], [7]], "seed {seed}");
         let names = disk.names();
         let is_there = |name: &str| names.iter().any(|it| it == name);
@@ -722,17 +748,17 @@ fn offline_truncate_and_overwrite_affect_only_their_range() {
     put_numbered_sectors(&disk, "file", 1, 4);
     let file = disk.open("file").unwrap();
     disk.add_fault(FaultRule::new(Fault::LostWrite).on(&[Operation::Write]).always());
-    write(file.as_ref(), 7, 0, 4);
+    fill_sectors(file.as_ref(), 7, 0, 4);
     file.sync().unwrap();
     disk.clear_faults();
-    write(file.as_ref(), 8, 1, 3);
+    fill_sectors(file.as_ref(), 8, 1, 3);
     let (bytes, last) = (2 * SECTOR as u64 + 100, 2);
     assert!(disk.damage("file", &Damage::Truncate { bytes }));
     let unsynced = |sector| Unsynced::Sector { name: "file".to_owned(), sector };
     assert_eq!(disk.unsynced(), [unsynced(1), unsynced(last)]);
-    assert_eq!(sector_fills(&disk, "file"), [7, 8, 8]);
+    assert_eq!(first_byte_of_each_sector(&disk, "file"), [7, 8, 8]);
     disk.forget_cache();
-    assert_eq!(sector_fills(&disk, "file"), [1, 8, 8]);
+    assert_eq!(first_byte_of_each_sector(&disk, "file"), [1, 8, 8]);
     // The content after the cut does not return when the file grows again.
     let at = 3 * SECTOR as u64;
     assert_eq!(file.write_at(&[9; SECTOR], at).unwrap(), SECTOR);
@@ -746,20 +772,20 @@ fn offline_truncate_and_overwrite_affect_only_their_range() {
     // Data that never reached the disk is overwritten only in the cache.
     let disk = SimDisk::new(1);
     put_numbered_sectors(&disk, "file", 1, 2);
-    write(disk.open("file").unwrap().as_ref(), 9, 2, 2);
+    fill_sectors(disk.open("file").unwrap().as_ref(), 9, 2, 2);
     let (at, bytes) = (2 * SECTOR as u64, vec![77; SECTOR]);
     assert!(disk.damage("file", &Damage::Overwrite { at, bytes }));
-    assert_eq!(sector_fills(&disk, "file"), [1, 2, 77, 9]);
+    assert_eq!(first_byte_of_each_sector(&disk, "file"), [1, 2, 77, 9]);
     assert_eq!(disk.unsynced().len(), 2);
     let cut = disk.after_power_cut(1, |item| item == 1);
-    assert_eq!(sector_fills(&cut, "file"), [1, 2, 0, 9]);
+    assert_eq!(first_byte_of_each_sector(&cut, "file"), [1, 2, 0, 9]);
 }
 
 #[test]
-fn partly_surviving_file_counts_as_torn() {
+fn partly_persisted_write_counts_as_torn() {
     let disk = SimDisk::new(1);
     put_numbered_sectors(&disk, "file", 1, 4);
-    write(disk.open("file").unwrap().as_ref(), 9, 0, 4);
+    fill_sectors(disk.open("file").unwrap().as_ref(), 9, 0, 4);
     let torn = |survives: &dyn Fn(usize) -> bool| {
         let stats = disk.after_power_cut(1, survives).stats();
         (stats.sectors_kept, stats.sectors_lost, stats.files_torn)
@@ -828,7 +854,7 @@ fn log_tolerates_interrupted_and_short_io() {
         let often = FaultRule::new(Fault::Interrupted).always().one_in(3);
         disk.add_fault(often.on(&[Operation::Read, Operation::Write]));
         let opened = Log::open(Arc::new(disk.for_this_life()), &config()).unwrap();
-        assert!(model_of(&opened.restored) == twin);
+        assert!(model_from_restored(&opened.restored) == twin);
         let mut log = opened.log;
         for _ in 0..20 {
             let write: Write = twin.random_write(&mut random);

@@ -27,7 +27,7 @@ fn assert_distribution<T: Ord + std::fmt::Debug>(
 }
 
 /// The name of this proportion, for probabilities of 0, 1, 4, 7 and 8 in eight.
-fn survival_bucket(kept: usize) -> &'static str {
+fn survival_rate_label(kept: usize) -> &'static str {
     match kept {
         0 => "nothing",
         1..13 => "little",
@@ -66,8 +66,8 @@ fn power_cut_sector_survival_matches_distribution() {
         drop((file_with_unsynced_writes(&disk, "one"), file_with_unsynced_writes(&disk, "other")));
         disk.crash();
         let parts = [
-            survival_bucket(surviving_sectors(&disk, "one")),
-            survival_bucket(surviving_sectors(&disk, "other")),
+            survival_rate_label(surviving_sectors(&disk, "one")),
+            survival_rate_label(surviving_sectors(&disk, "other")),
         ];
         *one.entry(parts[0]).or_default() += 1;
         *other.entry(parts[1]).or_default() += 1;
@@ -91,13 +91,13 @@ fn failed_sync_sector_survival_matches_distribution() {
         disk.inject(Fault::Error, 0);
         assert!(file.sync().is_err());
         disk.forget_cache();
-        *outcomes.entry(survival_bucket(surviving_sectors(&disk, "file"))).or_default() += 1;
+        *outcomes.entry(survival_rate_label(surviving_sectors(&disk, "file"))).or_default() += 1;
     }
     assert_distribution(&outcomes, &FIFTHS);
 }
 
 #[test]
-fn power_cut_keeps_none_some_or_all_name_changes() {
+fn power_cut_keeps_random_subset_of_directory_changes() {
     let (mut outcomes, mut halves) = (BTreeMap::new(), 0);
     for seed in 0..900 {
         let disk = SimDisk::new(seed);
@@ -113,7 +113,7 @@ fn power_cut_keeps_none_some_or_all_name_changes() {
         assert!(fork.sync_directory().is_err());
         assert_eq!((fork.names().len(), fork.unsynced()), (SECTORS, vec![]));
         fork.crash();
-        halves += usize::from(survival_bucket(fork.names().len()) == "half");
+        halves += usize::from(survival_rate_label(fork.names().len()) == "half");
     }
     assert_distribution(&outcomes, &[((false, false), 1), ((true, false), 1), ((true, true), 1)]);
     assert!(halves > 850, "{halves}");
@@ -121,7 +121,7 @@ fn power_cut_keeps_none_some_or_all_name_changes() {
 
 /// A failed change of a name happened in half of all cases.
 #[test]
-fn failed_name_change_applies_half_the_time() {
+fn failed_directory_change_takes_effect_half_the_time() {
     let mut outcomes = BTreeMap::new();
     for seed in 0..1000 {
         let disk = SimDisk::new(seed);
@@ -187,7 +187,7 @@ fn short_read_returns_any_nonzero_length() {
 /// A device can lose or misplace only writes. Other operations work as usual, and the rule does not
 /// count them.
 #[test]
-fn lost_and_misplaced_faults_affect_only_writes() {
+fn lost_write_faults_do_not_affect_other_operations() {
     use Fault::{LostSector, LostWrite, MisplacedInFile, MisplacedInOther};
     for fault in [LostSector, LostWrite, MisplacedInFile, MisplacedInOther] {
         let disk = SimDisk::new(1);
@@ -219,7 +219,7 @@ fn lost_and_misplaced_faults_affect_only_writes() {
 /// A write that makes the file longer can be misplaced too. It then overwrites one of the existing
 /// sectors.
 #[test]
-fn misplaced_append_overwrites_any_existing_sector() {
+fn misdirected_append_can_hit_any_existing_sector() {
     for sectors in 1..4 {
         let mut outcomes = BTreeMap::new();
         for seed in 0..600 {
@@ -240,7 +240,7 @@ fn misplaced_append_overwrites_any_existing_sector() {
 }
 
 #[test]
-fn sampled_power_cuts_include_all_kept_and_count_down() {
+fn sampled_crash_states_include_both_extremes() {
     for seed in 0..20 {
         let disk = SimDisk::new(seed);
         drop(file_with_unsynced_writes(&disk, "file"));

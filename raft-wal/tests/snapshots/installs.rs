@@ -1,11 +1,11 @@
 //! Snapshots from another node that replace the log.
 
 use crate::support::history::{
-    after_power_cut, append, corrupt_file, entries_after, install_snapshot, log_with_entries,
-    persist_vote, receive_snapshot, reopen, scrub_until_damage, segments, vote,
+    append, corrupt_file, entries_after, install_snapshot, log_with_entries, persist_vote,
+    receive_snapshot, reopen, restore_after_power_cut, scrub_until_damage, segment_names, vote,
 };
-use crate::support::snapshots::{ALONE, CLUSTER, base, snapshot};
-use crate::support::{command, open};
+use crate::support::snapshots::{ALONE, CLUSTER, log_base, snapshot};
+use crate::support::{command_entry, open};
 use raft_core::{Incoming, LogIndex, LogPosition, Snapshot, Term, Write};
 use raft_wal::sim::{Damage, Fault, SimDisk};
 use raft_wal::{Log, Repair};
@@ -27,8 +27,8 @@ fn installed_snapshot_replaces_longer_log() {
         receive_snapshot(log.snapshots(), &snapshot(50));
         install_snapshot(&mut log, &snapshot(50));
         append(&mut log, 2, 51..=50 + more);
-        let restored = after_power_cut(&disk);
-        assert_eq!(restored.base, base(CLUSTER, 50));
+        let restored = restore_after_power_cut(&disk);
+        assert_eq!(restored.base, log_base(CLUSTER, 50));
         assert_eq!(restored.snapshot, Some(snapshot(50)));
         assert_eq!(restored.entries, entries_after(LogIndex(50), 50 + more));
         assert_eq!(restored.hard_state, vote(2));
@@ -36,7 +36,7 @@ fn installed_snapshot_replaces_longer_log() {
 }
 
 #[test]
-fn rewrite_starts_at_installed_snapshot() {
+fn segment_repair_starts_at_installed_snapshot() {
     // With these numbers of entries, the old log is shorter or longer than a segment.
     for (before, index, restart) in [(9, 5, true), (60, 50, false), (60, 50, true)] {
         let (disk, mut log) = uncommitted_log(before);
@@ -48,15 +48,15 @@ fn rewrite_starts_at_installed_snapshot() {
             drop(log);
             let opened = reopen(&disk);
             assert_eq!(opened.report.damage, None);
-            assert_eq!(opened.restored.base, base(CLUSTER, index));
+            assert_eq!(opened.restored.base, log_base(CLUSTER, index));
             assert_eq!(opened.restored.entries, entries);
             log = opened.log;
         }
-        corrupt_file(&disk, &segments(&disk)[0]);
+        corrupt_file(&disk, &segment_names(&disk)[0]);
         assert_eq!(scrub_until_damage(&mut log), Repair::Entries { after: LogIndex(index) });
         log.rewrite(&entries).unwrap();
-        let restored = after_power_cut(&disk);
-        assert_eq!((restored.base, restored.lost), (base(CLUSTER, index), LogPosition::ZERO));
+        let restored = restore_after_power_cut(&disk);
+        assert_eq!((restored.base, restored.lost), (log_base(CLUSTER, index), LogPosition::ZERO));
         assert_eq!(restored.entries, entries);
     }
 }
@@ -81,13 +81,13 @@ fn received_snapshot_is_installable_while_next_arrives() {
     install_snapshot(&mut log, &second);
     assert_eq!(store.held(), [first, second.clone()]);
     drop(log);
-    assert_eq!(after_power_cut(&disk).snapshot, Some(second));
+    assert_eq!(restore_after_power_cut(&disk).snapshot, Some(second));
     assert!(disk.names().iter().all(|name| !name.starts_with("incomplete-")), "all is tidy");
 }
 
 /// The node heard that nothing is here, asks for the first piece, and waits for an answer.
 #[test]
-fn chunk_is_answered_after_snapshot_hit_full_disk() {
+fn snapshot_chunk_gets_reply_after_disk_full_error() {
     let disk = SimDisk::new(1);
     let log = open(&disk).unwrap().log;
     let store = log.snapshots().clone();
@@ -105,7 +105,7 @@ fn chunk_is_answered_after_snapshot_hit_full_disk() {
 
 /// A snapshot that the node has accepted waits for its write, while the next one begins to arrive.
 #[test]
-fn pending_snapshots_are_kept_when_next_begins() {
+fn new_transfer_keeps_snapshots_awaiting_install() {
     let (disk, mut log) = log_with_entries(10);
     let (first, second) = (snapshot(50), snapshot(70));
     let store = log.snapshots().clone();
@@ -118,7 +118,7 @@ fn pending_snapshots_are_kept_when_next_begins() {
     }
     assert_eq!(store.held(), [first, second.clone()]);
     drop(log);
-    assert_eq!(after_power_cut(&disk).snapshot, Some(second));
+    assert_eq!(restore_after_power_cut(&disk).snapshot, Some(second));
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn snapshot_in_middle_of_batch_is_rejected() {
     let disk = SimDisk::new(1);
     let mut log = open(&disk).unwrap().log;
     receive_snapshot(log.snapshots(), &snapshot(10));
-    let before = Write::detached(Some(vote(2)), None, vec![command(1, 2, 10)]);
+    let before = Write::detached(Some(vote(2)), None, vec![command_entry(1, 2, 10)]);
     let install = Write::detached_snapshot(None, snapshot(10), Vec::new());
     let refusal = log.append(&[before, install]).unwrap_err();
     assert!(refusal.to_string().contains("in the middle of a batch"), "{refusal}");
@@ -138,7 +138,7 @@ fn sole_voter_check_uses_installed_snapshot_membership() {
     for (members_then, is_alone) in [(ALONE, true), (CLUSTER, false)] {
         let disk = SimDisk::new(1);
         let mut log = open(&disk).unwrap().log;
-        let snapshot = Snapshot { base: base(members_then, 20), ..snapshot(20) };
+        let snapshot = Snapshot { base: log_base(members_then, 20), ..snapshot(20) };
         receive_snapshot(log.snapshots(), &snapshot);
         install_snapshot(&mut log, &snapshot);
         append(&mut log, 2, 21..=23);
@@ -168,7 +168,7 @@ fn snapshot_install_is_atomic_under_power_cuts() {
         persist_vote(&mut log, 2);
         append(&mut log, 2, 1..=1);
         receive_snapshot(log.snapshots(), &snapshot(20));
-        let write = Write::detached_snapshot(None, snapshot(20), vec![command(21, 2, 10)]);
+        let write = Write::detached_snapshot(None, snapshot(20), vec![command_entry(21, 2, 10)]);
         disk.inject(Fault::PowerCut, place);
         if log.append(&[write]).and_then(|()| log.sync()).is_ok() {
             break;

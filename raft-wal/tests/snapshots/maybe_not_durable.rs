@@ -6,18 +6,18 @@ use std::io::Write as _;
 
 use crate::support::history::{
     append, corrupt_file, entries_after, install_snapshot, newest_snapshot, persist_vote,
-    receive_snapshot, segments, take_snapshot,
+    receive_snapshot, segment_names, take_snapshot,
 };
 use crate::support::open;
-use crate::support::snapshots::{CLUSTER, base, content, snapshot};
+use crate::support::snapshots::{CLUSTER, log_base, snapshot, snapshot_content};
 use raft_wal::sim::{Fault, FaultRule, Operation, SimDisk};
 use raft_wal::{OpenedLog, WalError};
 
 /// A life that ends just after it has renamed a snapshot.
 fn snapshot_with_failed_dir_sync(disk: &SimDisk, index: u64) {
     let log = open(disk).unwrap().log;
-    let mut writer = log.snapshots().create(base(CLUSTER, index)).unwrap();
-    writer.write_all(&content(index)).unwrap();
+    let mut writer = log.snapshots().create(log_base(CLUSTER, index)).unwrap();
+    writer.write_all(&snapshot_content(index)).unwrap();
     disk.add_fault(FaultRule::new(Fault::Error).on(&[Operation::SyncDirectory]));
     assert!(matches!(writer.finish(), Err(WalError::Disk { .. })));
     disk.restart();
@@ -49,7 +49,7 @@ fn segment_quarantine_requires_durable_snapshot() {
         append(&mut log, 2, 1..=25);
         drop(log);
         snapshot_with_failed_dir_sync(&disk, 20);
-        corrupt_file(&disk, &segments(&disk)[0]);
+        corrupt_file(&disk, &segment_names(&disk)[0]);
         lost += usize::from(power_cut_loses_entries(&disk));
         assert_survives_power_cuts(&disk, 25, &format!("seed {seed}"));
     }
@@ -110,10 +110,10 @@ fn start_on_full_disk_keeps_old_snapshots() {
     }
     drop(log);
     // This snapshot has 66,000 bytes.
-    let big = base(CLUSTER, 40);
+    let big = log_base(CLUSTER, 40);
     let log = open(&disk).unwrap().log;
     let mut writer = log.snapshots().create(big).unwrap();
-    writer.write_all(&content(20)).unwrap();
+    writer.write_all(&snapshot_content(20)).unwrap();
     disk.add_fault(FaultRule::new(Fault::Error).on(&[Operation::SyncDirectory]));
     assert!(writer.finish().is_err());
     drop(log);
@@ -152,7 +152,7 @@ fn segment_removal_requires_durable_snapshot() {
         let cut = disk.after_power_cut(seed, |_| true);
         let is_snapshot = |name: &&String| name.starts_with("snapshot-");
         forgotten += usize::from(cut.names().iter().filter(is_snapshot).count() == 0);
-        log.compact(&base(CLUSTER, 20)).unwrap();
+        log.compact(&log_base(CLUSTER, 20)).unwrap();
         disk.crash();
         assert_survives_power_cuts(&disk, 25, &format!("seed {seed}"));
     }

@@ -2,8 +2,8 @@
 
 use std::io::{Read as _, Write as _};
 
-use crate::support::snapshots::{CLUSTER, VOTE, base, content, snapshot};
-use crate::support::{command, open};
+use crate::support::snapshots::{CLUSTER, VOTE, log_base, snapshot, snapshot_content};
+use crate::support::{command_entry, open};
 use bytes::Bytes;
 use raft_core::{
     Entry, HardState, Incoming, LogBase, LogIndex, LogPosition, Snapshot, Term, Write,
@@ -18,7 +18,7 @@ fn open_store(disk: &SimDisk) -> (Log, SnapshotStore) {
     (log, store)
 }
 
-fn chunk(snapshot: &Snapshot, offset: u64, bytes: Vec<u8>) -> Incoming {
+fn incoming_chunk(snapshot: &Snapshot, offset: u64, bytes: Vec<u8>) -> Incoming {
     Incoming::Chunk { snapshot: snapshot.id(), offset, bytes: Bytes::from(bytes) }
 }
 
@@ -26,7 +26,7 @@ fn temp_file_count(disk: &SimDisk) -> usize {
     disk.names().iter().filter(|name| name.ends_with(".tmp")).count()
 }
 
-fn install_write(snapshot: &Snapshot) -> Write {
+fn snapshot_install_write(snapshot: &Snapshot) -> Write {
     Write::detached_snapshot(Some(VOTE), snapshot.clone(), Vec::new())
 }
 
@@ -34,26 +34,26 @@ fn install_write(snapshot: &Snapshot) -> Write {
 fn chunked_snapshot_is_usable_only_when_complete() {
     let disk = SimDisk::new(1);
     let (mut log, store) = open_store(&disk);
-    let (snapshot, content) = (snapshot(20), content(20));
+    let (snapshot, content) = (snapshot(20), snapshot_content(20));
     let held = |incoming| store.store(incoming).unwrap().map(|(_, held)| held);
-    assert_eq!(held(chunk(&snapshot, 0, vec![1])), Some(0), "of none that was begun");
+    assert_eq!(held(incoming_chunk(&snapshot, 0, vec![1])), Some(0), "of none that was begun");
     assert_eq!(held(Incoming::Begin(snapshot.clone())), Some(0));
-    assert_eq!(held(chunk(&snapshot, 5, vec![1])), Some(0), "it does not follow");
-    assert_eq!(held(chunk(&snapshot, 0, vec![1; 66_001])), Some(0), "more than there is");
-    assert_eq!(held(chunk(&snapshot, 0, content[..40_000].to_vec())), Some(40_000));
+    assert_eq!(held(incoming_chunk(&snapshot, 5, vec![1])), Some(0), "it does not follow");
+    assert_eq!(held(incoming_chunk(&snapshot, 0, vec![1; 66_001])), Some(0), "more than there is");
+    assert_eq!(held(incoming_chunk(&snapshot, 0, content[..40_000].to_vec())), Some(40_000));
     assert_eq!(held(Incoming::Begin(snapshot.clone())), Some(40_000), "it goes on where it was");
     assert!(store.open(snapshot.id()).unwrap().is_none(), "not yet");
-    assert_eq!(held(chunk(&snapshot, 40_000, content[40_000..].to_vec())), Some(66_000));
-    assert_eq!(held(chunk(&snapshot, 66_000, Vec::new())), Some(66_000));
+    assert_eq!(held(incoming_chunk(&snapshot, 40_000, content[40_000..].to_vec())), Some(66_000));
+    assert_eq!(held(incoming_chunk(&snapshot, 66_000, Vec::new())), Some(66_000));
     let mut read = Vec::new();
     store.open(snapshot.id()).unwrap().unwrap().read_to_end(&mut read).unwrap();
     assert!(read == content, "complete, and readable before it is installed");
-    log.append(&[install_write(&snapshot)]).unwrap();
+    log.append(&[snapshot_install_write(&snapshot)]).unwrap();
     log.sync().unwrap();
     assert_eq!(store.held(), std::slice::from_ref(&snapshot));
     assert_eq!(temp_file_count(&disk), 0);
     // A snapshot that is already here is not stored twice.
-    log.append(&[Write::detached(None, None, vec![command(21, 2, 10)])]).unwrap();
+    log.append(&[Write::detached(None, None, vec![command_entry(21, 2, 10)])]).unwrap();
     log.close().unwrap();
     disk.crash();
     let restored = open(&disk).unwrap().restored;
@@ -66,12 +66,12 @@ fn snapshot_received_corrupt_is_discarded() {
     let (mut log, store) = open_store(&disk);
     let snapshot = snapshot(10);
     store.store(Incoming::Begin(snapshot.clone())).unwrap();
-    let mut wrong = content(10);
+    let mut wrong = snapshot_content(10);
     wrong[7] ^= 1;
-    let told = store.store(chunk(&snapshot, 0, wrong)).unwrap();
+    let told = store.store(incoming_chunk(&snapshot, 0, wrong)).unwrap();
     assert_eq!(told, Some((snapshot.id(), 0)));
     assert_eq!(temp_file_count(&disk), 0);
-    let refusal = log.append(&[install_write(&snapshot)]).unwrap_err();
+    let refusal = log.append(&[snapshot_install_write(&snapshot)]).unwrap_err();
     assert!(matches!(refusal, WalError::Refused { .. }), "{refusal}");
     assert_eq!(store.held(), []);
 }
@@ -82,7 +82,7 @@ fn empty_snapshot_completes_immediately() {
     let (mut log, store) = open_store(&disk);
     let empty = Snapshot { length: 0, digest: xxh3_128(&[]), ..snapshot(10) };
     store.store(Incoming::Begin(empty.clone())).unwrap();
-    log.append(&[install_write(&empty)]).unwrap();
+    log.append(&[snapshot_install_write(&empty)]).unwrap();
     log.close().unwrap();
     disk.crash();
     assert_eq!(open(&disk).unwrap().restored.snapshot, Some(empty));
@@ -102,10 +102,10 @@ fn abandoned_or_replaced_snapshot_leaves_no_files() {
     assert_eq!(temp_file_count(&disk), 0);
     // This snapshot is complete, and then abandoned.
     store.store(Incoming::Begin(snapshot(10))).unwrap();
-    store.store(chunk(&snapshot(10), 0, content(10))).unwrap();
+    store.store(incoming_chunk(&snapshot(10), 0, snapshot_content(10))).unwrap();
     store.store(Incoming::Abandon(snapshot(10).id())).unwrap();
     assert_eq!(temp_file_count(&disk), 0);
-    let mut writer = store.create(base(CLUSTER, 1)).unwrap();
+    let mut writer = store.create(log_base(CLUSTER, 1)).unwrap();
     std::io::Write::write_all(&mut writer, &[1; 100_000]).unwrap();
     writer.flush().unwrap();
     assert_eq!(temp_file_count(&disk), 1);
@@ -120,7 +120,8 @@ fn full_disk_aborts_snapshot_and_keeps_log() {
         for room in [0, 1, 512, 1024, 50_000, 66_000, 66_600] {
             let disk = SimDisk::new(1);
             let (mut log, store) = open_store(&disk);
-            log.append(&[Write::detached(Some(VOTE), None, vec![command(1, 2, 10)])]).unwrap();
+            log.append(&[Write::detached(Some(VOTE), None, vec![command_entry(1, 2, 10)])])
+                .unwrap();
             log.sync().unwrap();
             disk.set_capacity(Some(disk.used_bytes() + room));
             let outcome = if arriving {
@@ -128,13 +129,13 @@ fn full_disk_aborts_snapshot_and_keeps_log() {
                 let mut pieces = [(0, 40_000), (40_000, 66_000)].into_iter();
                 begun.and_then(|_| {
                     pieces.try_for_each(|(from, to)| {
-                        let bytes = content(20)[from..to].to_vec();
-                        store.store(chunk(&snapshot(20), from as u64, bytes)).map(drop)
+                        let bytes = snapshot_content(20)[from..to].to_vec();
+                        store.store(incoming_chunk(&snapshot(20), from as u64, bytes)).map(drop)
                     })
                 })
             } else {
-                store.create(base(CLUSTER, 1)).and_then(|mut writer| {
-                    let written = writer.write(&content(20));
+                store.create(log_base(CLUSTER, 1)).and_then(|mut writer| {
+                    let written = writer.write(&snapshot_content(20));
                     if written.is_err() {
                         assert!(matches!(writer.write(&[1]), Err(WalError::Poisoned)));
                         assert!(std::io::Write::write(&mut writer, &[1]).is_err());
@@ -147,7 +148,7 @@ fn full_disk_aborts_snapshot_and_keeps_log() {
             let error = outcome.expect_err("there is no room");
             assert!(error.is_no_space(), "{room}: {error}");
             assert_eq!((temp_file_count(&disk), store.held().len()), (0, 0), "{room}");
-            log.append(&[Write::detached(None, None, vec![command(2, 2, 10)])]).unwrap();
+            log.append(&[Write::detached(None, None, vec![command_entry(2, 2, 10)])]).unwrap();
             log.close().unwrap();
             disk.set_capacity(None);
             disk.crash();
@@ -163,7 +164,7 @@ fn disk_failure_aborts_snapshot_with_cause() {
         let (_log, store) = open_store(&disk);
         let fault = FaultRule::new(Fault::Error).on(&[operation]).files("incomplete-");
         disk.add_fault(fault);
-        let cut = store.create(base(CLUSTER, 1)).and_then(|mut writer| {
+        let cut = store.create(log_base(CLUSTER, 1)).and_then(|mut writer| {
             writer.write(&[1; 70_000])?;
             writer.finish()
         });
@@ -178,7 +179,7 @@ fn disk_failure_aborts_snapshot_with_cause() {
         let twice =
             FaultRule::new(Fault::Error).on(&[Operation::Write, Operation::Remove]).times(2);
         disk.add_fault(twice);
-        assert!(store.create(base(CLUSTER, 1)).is_err());
+        assert!(store.create(log_base(CLUSTER, 1)).is_err());
         let left = temp_file_count(&disk);
         disk.restart();
         open(&disk).unwrap();
@@ -194,13 +195,13 @@ fn disk_failure_aborts_snapshot_with_cause() {
 fn log_older_than_snapshot_is_rejected() {
     let disk = SimDisk::new(1);
     let (mut log, store) = open_store(&disk);
-    log.append(&[Write::detached(Some(VOTE), None, vec![command(1, 2, 10)])]).unwrap();
+    log.append(&[Write::detached(Some(VOTE), None, vec![command_entry(1, 2, 10)])]).unwrap();
     log.sync().unwrap();
     let before = disk.fork(1);
     let later = HardState { term: Term(3), voted_for: None };
-    log.append(&[Write::detached(Some(later), None, vec![command(2, 3, 10)])]).unwrap();
+    log.append(&[Write::detached(Some(later), None, vec![command_entry(2, 3, 10)])]).unwrap();
     log.sync().unwrap();
-    let mut base = base(CLUSTER, 2);
+    let mut base = log_base(CLUSTER, 2);
     base.position.term = Term(3);
     store.create(base).unwrap().finish().unwrap();
     let name = "snapshot-00000000000000000003-00000000000000000002";
@@ -216,9 +217,9 @@ fn two_snapshots_are_kept() {
     let (mut log, store) = open_store(&disk);
     log.append(&[Write::detached(Some(VOTE), None, Vec::new())]).unwrap();
     for index in 1..=5 {
-        log.append(&[Write::detached(None, None, vec![command(index, 2, 10)])]).unwrap();
+        log.append(&[Write::detached(None, None, vec![command_entry(index, 2, 10)])]).unwrap();
         log.sync().unwrap();
-        let mut writer = store.create(base(CLUSTER, index)).unwrap();
+        let mut writer = store.create(log_base(CLUSTER, index)).unwrap();
         writer.write(&[index as u8]).unwrap();
         writer.finish().unwrap();
         let held: Vec<u64> = store.held().iter().map(|held| held.index().0).collect();
@@ -244,12 +245,12 @@ fn compaction_frees_space_on_full_disk() {
     let (mut log, store) = open_store(&disk);
     log.append(&[Write::detached(Some(VOTE), None, Vec::new())]).unwrap();
     let append = |log: &mut Log, index| {
-        let write = Write::detached(None, None, vec![command(index, 2, 900)]);
+        let write = Write::detached(None, None, vec![command_entry(index, 2, 900)]);
         log.append(&[write]).and_then(|()| log.sync())
     };
     (1..=40).for_each(|index| append(&mut log, index).unwrap());
     for index in [20, 30] {
-        store.create(base(CLUSTER, index)).unwrap().finish().unwrap();
+        store.create(log_base(CLUSTER, index)).unwrap().finish().unwrap();
     }
     disk.set_capacity(Some(disk.used_bytes()));
     let full = (41..).find(|index| append(&mut log, *index).is_err()).unwrap();
@@ -260,7 +261,7 @@ fn compaction_frees_space_on_full_disk() {
         term += 1;
     }
     let names = disk.names().len();
-    log.compact(&base(CLUSTER, 30)).unwrap();
+    log.compact(&log_base(CLUSTER, 30)).unwrap();
     assert!(disk.names().len() + 1 < names);
     append(&mut log, full).unwrap();
     log.close().unwrap();
@@ -276,10 +277,10 @@ fn compaction_frees_space_on_full_disk() {
 fn install_of_stored_snapshot_needs_no_transfer() {
     let disk = SimDisk::new(1);
     let (mut log, store) = open_store(&disk);
-    log.append(&[Write::detached(Some(VOTE), None, vec![command(1, 2, 10)])]).unwrap();
+    log.append(&[Write::detached(Some(VOTE), None, vec![command_entry(1, 2, 10)])]).unwrap();
     log.sync().unwrap();
-    let held = store.create(base(CLUSTER, 1)).unwrap().finish().unwrap();
-    log.append(&[install_write(&held)]).unwrap();
+    let held = store.create(log_base(CLUSTER, 1)).unwrap().finish().unwrap();
+    log.append(&[snapshot_install_write(&held)]).unwrap();
     log.close().unwrap();
     disk.crash();
     let restored = open(&disk).unwrap().restored;
@@ -289,7 +290,7 @@ fn install_of_stored_snapshot_needs_no_transfer() {
 /// The log cannot begin with a segment whose base was truncated later. So the segment before it
 /// stays as long as the older snapshot may be needed.
 #[test]
-fn fallback_snapshot_keeps_log_across_truncation() {
+fn older_snapshot_stays_usable_after_log_truncation() {
     let disk = SimDisk::new(1);
     let (mut log, store) = open_store(&disk);
     let segments = || disk.names().iter().filter(|name| name.starts_with("segment-")).count();
@@ -297,27 +298,27 @@ fn fallback_snapshot_keeps_log_across_truncation() {
         log.append(&[Write::detached(vote, cut, vec![entry])]).unwrap();
         log.sync().unwrap();
     };
-    append(&mut log, Some(VOTE), None, command(1, 2, 900));
+    append(&mut log, Some(VOTE), None, command_entry(1, 2, 900));
     let mut last = 1;
     while segments() == 1 {
         last += 1;
-        append(&mut log, None, None, command(last, 2, 900));
+        append(&mut log, None, None, command_entry(last, 2, 900));
     }
     // The base of the second segment is the entry before the last. From the entry before that on,
     // another leader replaces the log.
     let vote = HardState { term: Term(3), voted_for: None };
-    append(&mut log, Some(vote), Some(LogIndex(last - 2)), command(last - 2, 3, 10));
+    append(&mut log, Some(vote), Some(LogIndex(last - 2)), command_entry(last - 2, 3, 10));
     for index in last - 1..=last {
-        append(&mut log, None, None, command(index, 3, 10));
+        append(&mut log, None, None, command_entry(index, 3, 10));
         let position = LogPosition::new(Term(3), LogIndex(index));
-        let base = LogBase { position, ..base(CLUSTER, index) };
+        let base = LogBase { position, ..log_base(CLUSTER, index) };
         store.create(base.clone()).unwrap().finish().unwrap();
         log.compact(&base).unwrap();
     }
     let newest = format!("snapshot-{:020}-{last:020}", 3);
     while segments() < 4 {
         last += 1;
-        append(&mut log, None, None, command(last, 3, 900));
+        append(&mut log, None, None, command_entry(last, 3, 900));
     }
     log.close().unwrap();
     disk.restart();

@@ -7,8 +7,8 @@ use raft_core::{Entry, HardState, Incoming, LogIndex, Restored, Snapshot, Term, 
 use raft_wal::sim::{Damage, SimDisk};
 use raft_wal::{Log, OpenedLog, Repair, Scrubbed, SnapshotStore};
 
-use super::snapshots::{CLUSTER, base, content};
-use super::{command, node, open};
+use super::snapshots::{CLUSTER, log_base, snapshot_content};
+use super::{command_entry, node, open};
 
 /// The length of both copies of a segment header.
 pub(crate) const HEADERS: u64 = 2 * 4096;
@@ -25,7 +25,7 @@ pub(crate) fn persist_vote(log: &mut Log, term: u64) {
 /// Appends these entries, with one sync each.
 pub(crate) fn append(log: &mut Log, term: u64, indexes: RangeInclusive<u64>) {
     for index in indexes {
-        log.append(&[Write::detached(None, None, vec![command(index, term, 900)])]).unwrap();
+        log.append(&[Write::detached(None, None, vec![command_entry(index, term, 900)])]).unwrap();
         log.sync().unwrap();
     }
 }
@@ -40,11 +40,11 @@ pub(crate) fn log_with_entries(entries: u64) -> (SimDisk, Log) {
 }
 
 pub(crate) fn entries_after(after: LogIndex, last: u64) -> Vec<Entry> {
-    (after.0 + 1..=last).map(|index| command(index, 2, 900)).collect()
+    (after.0 + 1..=last).map(|index| command_entry(index, 2, 900)).collect()
 }
 
 /// The segments, in the order of their numbers.
-pub(crate) fn segments(disk: &SimDisk) -> Vec<String> {
+pub(crate) fn segment_names(disk: &SimDisk) -> Vec<String> {
     let mut names = disk.names();
     names.retain(|name| name.starts_with("segment-") && !name.ends_with(".broken"));
     names.sort_by_key(|name| name[name.len() - 20..].to_owned());
@@ -64,7 +64,7 @@ pub(crate) fn corrupt_file(disk: &SimDisk, name: &str) {
 
 /// Checks every file once.
 pub(crate) fn scrub_all(log: &mut Log, disk: &SimDisk) -> Vec<Scrubbed> {
-    let places = segments(disk).len() - 1 + log.snapshots().held().len();
+    let places = segment_names(disk).len() - 1 + log.snapshots().held().len();
     (0..places).map(|_| log.next_scrub().unwrap().run(|_| true).unwrap()).collect()
 }
 
@@ -98,7 +98,7 @@ pub(crate) fn reopen(disk: &SimDisk) -> OpenedLog {
 }
 
 /// The state after a power cut, which must be undamaged.
-pub(crate) fn after_power_cut(disk: &SimDisk) -> Restored {
+pub(crate) fn restore_after_power_cut(disk: &SimDisk) -> Restored {
     let OpenedLog { restored, report, .. } = reopen(disk);
     assert_eq!(report.damage, None);
     restored
@@ -106,15 +106,15 @@ pub(crate) fn after_power_cut(disk: &SimDisk) -> Restored {
 
 /// Takes a snapshot of the node's own state machine.
 pub(crate) fn take_snapshot(log: &Log, index: u64) -> Snapshot {
-    let mut writer = log.snapshots().create(base(CLUSTER, index)).unwrap();
-    writer.write(&content(index)).unwrap();
+    let mut writer = log.snapshots().create(log_base(CLUSTER, index)).unwrap();
+    writer.write(&snapshot_content(index)).unwrap();
     writer.finish().unwrap()
 }
 
 /// Receives a whole snapshot from another node.
 pub(crate) fn receive_snapshot(store: &SnapshotStore, snapshot: &Snapshot) {
     store.store(Incoming::Begin(snapshot.clone())).unwrap();
-    let bytes = Bytes::from(content(snapshot.index().0));
+    let bytes = Bytes::from(snapshot_content(snapshot.index().0));
     let chunk = Incoming::Chunk { snapshot: snapshot.id(), offset: 0, bytes };
     assert_eq!(store.store(chunk).unwrap(), Some((snapshot.id(), snapshot.length)));
 }

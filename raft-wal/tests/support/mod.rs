@@ -141,7 +141,7 @@ impl LogModel {
     }
 }
 
-pub(crate) fn command(index: u64, term: u64, bytes: usize) -> Entry {
+pub(crate) fn command_entry(index: u64, term: u64, bytes: usize) -> Entry {
     Entry {
         index: LogIndex(index),
         term: Term(term),
@@ -165,7 +165,7 @@ fn random_entry(random: &mut Random, index: u64, term: Term) -> Entry {
 }
 
 /// The same as [`Restored`], without the fields that are constant here.
-pub(crate) fn model_of(restored: &Restored) -> LogModel {
+pub(crate) fn model_from_restored(restored: &Restored) -> LogModel {
     assert_eq!(restored.base, raft_core::LogBase::initial(members(&[1, 2, 3])));
     LogModel { hard_state: restored.hard_state, entries: restored.entries.clone() }
 }

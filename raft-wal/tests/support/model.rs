@@ -57,7 +57,7 @@ impl Model {
         }
     }
 
-    pub(crate) fn count(&mut self, what: &'static str) {
+    pub(crate) fn count_action(&mut self, what: &'static str) {
         *self.done.entry(what).or_default() += 1;
     }
 
@@ -65,7 +65,7 @@ impl Model {
         self.states.last().unwrap()
     }
 
-    fn acknowledge(&mut self) {
+    fn acknowledge_all_writes(&mut self) {
         self.states.drain(..self.states.len() - 1);
     }
 
@@ -80,7 +80,7 @@ impl Model {
     }
 
     /// Runs a random action on the log, and records it.
-    pub(crate) fn random_action(
+    pub(crate) fn run_random_action(
         &mut self,
         log: &mut Log,
         random: &mut Random,
@@ -88,21 +88,21 @@ impl Model {
         match random.below(12) {
             0 => self.take_snapshot(log, random),
             1 => self.compact(log, random),
-            2 if random.one_in(3) => self.install(log, random),
+            2 if random.one_in(3) => self.install_snapshot(log, random),
             3 => {
                 let was_marked = log.is_marked();
                 log.mark()?;
                 if !was_marked {
-                    self.count("mark");
+                    self.count_action("mark");
                 }
                 Ok(())
             }
-            4 if random.one_in(3) => self.rewrite(log),
+            4 if random.one_in(3) => self.rewrite_log(log),
             5 => {
                 match log.spare_wanted().map(raft_wal::SpareJob::run) {
                     Some(Ok(spare)) => {
                         log.offer_spare(spare);
-                        self.count("spare");
+                        self.count_action("spare");
                     }
                     Some(Err(_)) => log.spare_failed(),
                     None => {}
@@ -110,11 +110,11 @@ impl Model {
                 Ok(())
             }
             6 => self.scrub(log),
-            _ => self.write(log, random),
+            _ => self.append_random_write(log, random),
         }
     }
 
-    fn write(&mut self, log: &mut Log, random: &mut Random) -> Result<(), WalError> {
+    fn append_random_write(&mut self, log: &mut Log, random: &mut Random) -> Result<(), WalError> {
         let writes: Vec<Write> = (0..1 + random.below(3))
             .map(|_| {
                 let mut state = self.current_state().clone();
@@ -133,9 +133,9 @@ impl Model {
                 ("truncate", write.truncate_from().is_some()),
                 ("append", !write.entries().is_empty()),
             ];
-            kinds.iter().filter(|(_, there)| *there).for_each(|(kind, _)| self.count(kind));
+            kinds.iter().filter(|(_, there)| *there).for_each(|(kind, _)| self.count_action(kind));
         }
-        self.acknowledge();
+        self.acknowledge_all_writes();
         Ok(())
     }
 
@@ -147,7 +147,7 @@ impl Model {
             return Ok(());
         }
         let base = state.base_at(LogIndex(newest + 1 + random.below(new)));
-        let content = content(&base);
+        let content = snapshot_content(&base);
         let snapshot = snapshot(base.clone(), &content);
         self.unsure = Some(snapshot.clone());
         let mut writer = log.snapshots().create(base)?;
@@ -155,7 +155,7 @@ impl Model {
             writer.write(piece)?;
         }
         assert_eq!(writer.finish()?, snapshot);
-        self.count("cut");
+        self.count_action("cut");
         self.snapshots.extend(self.unsure.take());
         Ok(())
     }
@@ -169,13 +169,13 @@ impl Model {
         self.committed = self.committed.max(state.compacted);
         self.states.push(state);
         log.compact(&base)?;
-        self.count("compact");
-        self.acknowledge();
+        self.count_action("compact");
+        self.acknowledge_all_writes();
         Ok(())
     }
 
     /// Replaces the log with a leader's snapshot.
-    fn install(&mut self, log: &mut Log, random: &mut Random) -> Result<(), WalError> {
+    fn install_snapshot(&mut self, log: &mut Log, random: &mut Random) -> Result<(), WalError> {
         let state = self.current_state().clone();
         let term = state.twin.hard_state.term.next();
         // It replaces entries that were not committed, and may go less far than they do.
@@ -184,7 +184,7 @@ impl Model {
         let index = first + 1 + random.below(last.saturating_sub(first) + 9);
         let mut base = state.base_at(LogIndex(index.min(last)));
         base.position = LogPosition::new(term, LogIndex(index));
-        let content = content(&base);
+        let content = snapshot_content(&base);
         let snapshot = snapshot(base.clone(), &content);
         let store = log.snapshots().clone();
         store.store(Incoming::Begin(snapshot.clone()))?;
@@ -208,21 +208,21 @@ impl Model {
         self.states.push(State { compacted: base.position.index, base, twin });
         log.append(&[write])?;
         log.sync()?;
-        self.count("install");
+        self.count_action("install");
         self.snapshots.extend(self.unsure.take());
-        self.acknowledge();
+        self.acknowledge_all_writes();
         Ok(())
     }
 
     /// Writes the log again, as after damage to the oldest segment.
-    fn rewrite(&mut self, log: &mut Log) -> Result<(), WalError> {
+    fn rewrite_log(&mut self, log: &mut Log) -> Result<(), WalError> {
         let state = self.current_state();
         if state.compacted < self.committed {
             return Ok(()); // The log may know of the compaction or not.
         }
         let above = |entry: &&Entry| entry.index > state.compacted;
         log.rewrite(&state.twin.entries.iter().filter(above).cloned().collect::<Vec<_>>())?;
-        self.count("rewrite");
+        self.count_action("rewrite");
         Ok(())
     }
 
@@ -235,7 +235,7 @@ impl Model {
                 damage => assert_eq!(damage, None),
             }
             assert_eq!(log.scrubbed(&scrubbed)?, raft_wal::Repair::None);
-            self.count("scrub");
+            self.count_action("scrub");
         }
         Ok(())
     }
@@ -261,7 +261,10 @@ impl Model {
             let mut read = Vec::new();
             let mut reader = store.open(snapshot.id()).unwrap().unwrap();
             reader.read_to_end(&mut read).unwrap();
-            assert!(read == content(&snapshot.base), "{context}: the content of {snapshot:?}");
+            assert!(
+                read == snapshot_content(&snapshot.base),
+                "{context}: the content of {snapshot:?}"
+            );
         }
         self.possible.retain(|possible| found.as_ref() == Some(possible));
         let held = found.as_ref().map_or(LogIndex(0), Snapshot::index);
@@ -336,7 +339,7 @@ impl State {
 }
 
 /// The content of a snapshot: it depends only on the position, and has any length.
-fn content(base: &LogBase) -> Vec<u8> {
+fn snapshot_content(base: &LogBase) -> Vec<u8> {
     let LogPosition { term: Term(term), index: LogIndex(index) } = base.position;
     let mut random = Random(term << 32 | index);
     let length = random.below(4) * random.below(50_000);

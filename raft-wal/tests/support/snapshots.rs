@@ -10,11 +10,11 @@ pub(crate) const CLUSTER: &[u64] = &[1, 2, 3];
 pub(crate) const ALONE: &[u64] = &[1];
 
 /// The content of a snapshot. That for index 20 takes more than one chunk.
-pub(crate) fn content(index: u64) -> Vec<u8> {
+pub(crate) fn snapshot_content(index: u64) -> Vec<u8> {
     vec![index as u8; if index == 20 { 66_000 } else { 300 }]
 }
 
-pub(crate) fn base(voters: &[u64], index: u64) -> LogBase {
+pub(crate) fn log_base(voters: &[u64], index: u64) -> LogBase {
     LogBase {
         position: LogPosition::new(Term(2), LogIndex(index)),
         timestamp: Timestamp(1000 + index),
@@ -24,7 +24,7 @@ pub(crate) fn base(voters: &[u64], index: u64) -> LogBase {
 }
 
 pub(crate) fn snapshot(index: u64) -> Snapshot {
-    let content = content(index);
+    let content = snapshot_content(index);
     let digest = xxh3_128(&content);
-    Snapshot { base: base(&[1, 2, 3], index), length: content.len() as u64, digest }
+    Snapshot { base: log_base(&[1, 2, 3], index), length: content.len() as u64, digest }
 }

@@ -8,7 +8,7 @@ use raft_wal::sim::{Fault, SimDisk};
 use raft_wal::{Log, OpenError, OpenedLog, WalConfig};
 
 use super::model::Model;
-use super::{Random, command, config, configure, members, node};
+use super::{Random, command_entry, config, configure, members, node};
 
 /// The parameters of a storage after random use.
 #[derive(Clone, Copy)]
@@ -34,11 +34,11 @@ impl Workload {
 
     /// The resulting directory.
     pub(crate) fn build_disk(self) -> SimDisk {
-        self.build_disk_and_future().0
+        self.build_disk_and_later_state().0
     }
 
     /// The resulting directory, and a possible later state of it.
-    pub(crate) fn build_disk_and_future(self) -> (SimDisk, SimDisk) {
+    pub(crate) fn build_disk_and_later_state(self) -> (SimDisk, SimDisk) {
         let disk = SimDisk::new(self.seed);
         let mut random = Random(self.seed);
         let mut model = Model::new();
@@ -53,7 +53,7 @@ impl Workload {
                     log.append(&[sole_voter_write(run * self.acts + n)])?;
                     log.sync()
                 }
-                false => model.random_action(&mut log, &mut random),
+                false => model.run_random_action(&mut log, &mut random),
             });
             match done.and_then(|()| log.close()) {
                 Ok(()) => disk.restart(),
@@ -63,7 +63,7 @@ impl Workload {
         let future = disk.fork(self.seed);
         let mut log = self.open(&future).unwrap().log;
         if !self.alone && self.closed {
-            (0..30).for_each(|_| model.random_action(&mut log, &mut random).unwrap());
+            (0..30).for_each(|_| model.run_random_action(&mut log, &mut random).unwrap());
         }
         (disk, future)
     }
@@ -72,7 +72,7 @@ impl Workload {
 /// A write of a node that is the only voter: its members never change.
 fn sole_voter_write(n: usize) -> Write {
     let vote = HardState { term: Term(3), voted_for: Some(node(1)) };
-    Write::detached((n == 0).then_some(vote), None, vec![command(n as u64 + 1, 3, 600)])
+    Write::detached((n == 0).then_some(vote), None, vec![command_entry(n as u64 + 1, 3, 600)])
 }
 
 pub(crate) fn inspector(disk: &SimDisk) -> Inspector {

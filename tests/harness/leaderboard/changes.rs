@@ -22,7 +22,7 @@ const OPERATORS: [Operator; 6] = [
 ];
 
 /// The next change, encoded as a command.
-pub fn random_change(key: Option<&str>, random: &mut fastrand::Rng) -> Bytes {
+pub fn random_board_command(key: Option<&str>, random: &mut fastrand::Rng) -> Bytes {
     let key = key.map(|key| IdempotencyKey::new(key).expect("a short key"));
     let board = one_of(random, &BOARDS);
     let change = match random.u8(..16) {

@@ -118,7 +118,7 @@ impl Workload for VotingWorkload {
         let keyed = random.u8(..8) < self.keyed;
         let key = format!("{client}-{number}");
         if random.u8(..16) < self.elsewhere {
-            let command = changes::random_change(keyed.then_some(&key), random);
+            let command = changes::random_board_command(keyed.then_some(&key), random);
             return Operation::Write { command, repeatable: keyed };
         }
         // Scores have bounds, which a few votes try to exceed. The other votes differ so much that
@@ -180,7 +180,7 @@ impl Workload for VotingWorkload {
     fn check(&self, history: &History) -> Result<(), String> {
         let observed: Vec<Observed> =
             history.operations().iter().filter_map(to_observation).collect();
-        registers::check(&observed)
+        registers::check_linearizable(&observed)
     }
 }
 

@@ -54,7 +54,7 @@ const BUDGET: u64 = 20_000_000;
 /// # Errors
 /// If there is no such order, or the search found none within its budget. The text shows the
 /// answers that contradict each other.
-pub fn check(history: &[Observed]) -> Result<(), String> {
+pub fn check_linearizable(history: &[Observed]) -> Result<(), String> {
     for (player, observed) in by_key(history, |one| one.player.as_str()) {
         // Operations that did not happen say nothing about the others.
         let happened = observed

@@ -13,27 +13,29 @@ use raft_core::{
 /// default).
 pub fn parse_envelope(text: &str) -> Result<Envelope, String> {
     let text = text.trim();
-    let (plain, extra) = split_extra(text);
+    let (plain, extra) = split_extra_fields(text);
     let words: Vec<&str> = plain.split_whitespace().collect();
     let [from, "→", to, name, rest @ ..] = words.as_slice() else {
         return Err(format!("a message is like `n2@1 → n1 RequestVote last=0@0`, not `{text}`"));
     };
     let (from, term) = from.split_once('@').ok_or("the sender is like n2@1")?;
-    let life = extra_number(&extra, "life")?.unwrap_or(1);
-    let campaign = QuestionId { life, number: extra_number(&extra, "campaign")?.unwrap_or(1) };
+    let life = parse_extra_field(&extra, "life")?.unwrap_or(1);
+    let campaign = QuestionId { life, number: parse_extra_field(&extra, "campaign")?.unwrap_or(1) };
     let envelope = Envelope {
-        group: GroupId(extra_number(&extra, "group")?.unwrap_or(0)),
+        group: GroupId(parse_extra_field(&extra, "group")?.unwrap_or(0)),
         from: parse_node(from)?,
         to: parse_node(to)?,
         term: Term(parse_number(term)?),
-        incarnation: Incarnation(extra_number(&extra, "incarnation")?.unwrap_or(0)),
+        incarnation: Incarnation(parse_extra_field(&extra, "incarnation")?.unwrap_or(0)),
         message: parse_message(
             name,
             rest,
             &ExtraFields {
                 campaign,
-                digest: extra_number(&extra, "digest")?.unwrap_or(0).into(),
-                membership_index: LogIndex(extra_number(&extra, "membership_index")?.unwrap_or(0)),
+                digest: parse_extra_field(&extra, "digest")?.unwrap_or(0).into(),
+                membership_index: LogIndex(
+                    parse_extra_field(&extra, "membership_index")?.unwrap_or(0),
+                ),
             },
         )?,
     };
@@ -53,14 +55,14 @@ struct ExtraFields {
 }
 
 /// Separates the message in the core's notation from the added fields.
-fn split_extra(text: &str) -> (String, Vec<&str>) {
+fn split_extra_fields(text: &str) -> (String, Vec<&str>) {
     let (extra, plain): (Vec<&str>, Vec<&str>) = text.split_whitespace().partition(|word| {
         EXTRA.iter().any(|key| word.split_once('=').is_some_and(|(name, _)| name == *key))
     });
     (plain.join(" "), extra)
 }
 
-fn extra_number(extra: &[&str], key: &str) -> Result<Option<u64>, String> {
+fn parse_extra_field(extra: &[&str], key: &str) -> Result<Option<u64>, String> {
     let value = extra.iter().find_map(|word| word.strip_prefix(key)?.strip_prefix('='));
     value.map(parse_number).transpose()
 }

@@ -5,7 +5,10 @@ use std::error::Error;
 use raft_core::{Config, Promotion};
 
 /// Sets these fields and validates the configuration.
-pub fn apply(config: &mut Config, settings: &[(String, String)]) -> Result<(), Box<dyn Error>> {
+pub fn apply_settings(
+    config: &mut Config,
+    settings: &[(String, String)],
+) -> Result<(), Box<dyn Error>> {
     for (name, value) in settings {
         match name.as_str() {
             "append_bytes_max" => config.append_bytes_max = value.parse()?,

@@ -45,13 +45,13 @@ pub struct Stage {
 impl Stage {
     pub fn start(&mut self, size: u64, settings: &[(String, String)]) -> Outcome {
         let settings = settings.to_vec();
-        settings::apply(&mut Config::new(n(1), 0), &settings)?;
+        settings::apply_settings(&mut Config::new(n(1), 0), &settings)?;
         *self = Self::default();
         self.cluster = Some(Cluster::in_memory(size, move |id, life| {
             // The seeds are fixed and far apart, so that a script gives the same result in every
             // run.
             let mut config = Config::new(id, id.get() * 1000 + life);
-            settings::apply(&mut config, &settings).expect("checked above");
+            settings::apply_settings(&mut config, &settings).expect("checked above");
             config
         }));
         Ok(())
@@ -126,7 +126,7 @@ impl Stage {
         Ok(())
     }
 
-    pub fn fire_until_role_change(&mut self, id: NodeId) -> Outcome {
+    pub fn fire_timer_until_role_change(&mut self, id: NodeId) -> Outcome {
         for _ in 0..STEPS_MAX {
             let deadline = deadline(self.cluster()?, id);
             if deadline == Instant::FAR_FUTURE {

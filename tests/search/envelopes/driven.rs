@@ -169,7 +169,7 @@ impl TestNode {
                 node.step(*now, Input::Written(receipt));
             }
             Step::Written(_) => {}
-            Step::ForeignReceipt => node.step(*now, Input::Written(foreign_receipt())),
+            Step::ForeignReceipt => node.step(*now, Input::Written(receipt_for_unknown_write())),
             Step::Restart(reached) => self.restart(reached),
         }
         self.node.check_invariants();
@@ -210,7 +210,7 @@ pub fn election_steps() -> Vec<Step> {
     vec![Step::Deadline, pre_vote, Step::Poll, Step::Written(0), vote, Step::Poll]
 }
 
-fn foreign_receipt() -> Receipt {
+fn receipt_for_unknown_write() -> Receipt {
     Write::detached(Some(HardState { term: Term(1), voted_for: None }), None, Vec::new())
         .into_receipt()
 }

@@ -15,7 +15,7 @@ use super::life::Scenario;
 
 /// A whole life.
 pub fn any_scenario() -> impl Strategy<Value = Scenario> {
-    let steps = proptest::collection::vec(step(), 1..30);
+    let steps = proptest::collection::vec(any_step(), 1..30);
     (any_restored_state(), steps, any::<(bool, bool, bool, bool)>()).prop_map(
         |(restored, steps, (tight, leads, lease, promotes))| Scenario {
             restored,
@@ -43,20 +43,20 @@ fn members(
     Membership::from_parts(voters, outgoing, []).expect("voters, and no learner who votes")
 }
 
-fn node_id() -> impl Strategy<Value = NodeId> {
+fn any_node_id() -> impl Strategy<Value = NodeId> {
     prop_oneof![
         1 => Just(n(1)), 8 => Just(n(2)), 4 => Just(n(3)), 1 => Just(n(9)), 1 => Just(n(u64::MAX)),
     ]
 }
 
-fn position() -> impl Strategy<Value = LogPosition> {
+fn any_position() -> impl Strategy<Value = LogPosition> {
     let any = (any_number(), any_number());
     let any = any.prop_map(|(term, index)| LogPosition::new(Term(term), LogIndex(index)));
     prop_oneof![1 => Just(LogPosition::default()), 2 => any]
 }
 
-fn payload() -> impl Strategy<Value = Payload> {
-    let members = (node_id(), proptest::collection::vec(node_id(), 0..3))
+fn any_payload() -> impl Strategy<Value = Payload> {
+    let members = (any_node_id(), proptest::collection::vec(any_node_id(), 0..3))
         .prop_map(|(one, outgoing)| Payload::Membership(members([one], outgoing)));
     prop_oneof![
         4 => Just(Payload::Noop),
@@ -66,9 +66,9 @@ fn payload() -> impl Strategy<Value = Payload> {
 }
 
 /// Entries after `prev`, most of them valid.
-fn entries(prev: LogPosition) -> impl Strategy<Value = Vec<Entry>> {
+fn any_entries_after(prev: LogPosition) -> impl Strategy<Value = Vec<Entry>> {
     let entry = (
-        payload(),
+        any_payload(),
         0..2u64,
         proptest::option::weighted(0.02, (any_number(), any_number(), any_number())),
     );
@@ -100,8 +100,8 @@ fn any_membership() -> impl Strategy<Value = Membership> {
     })
 }
 
-fn snapshot() -> impl Strategy<Value = Snapshot> {
-    (position(), any_membership(), any_number(), any_number(), 0..3u128).prop_map(
+fn any_snapshot() -> impl Strategy<Value = Snapshot> {
+    (any_position(), any_membership(), any_number(), any_number(), 0..3u128).prop_map(
         |(position, membership, membership_index, length, digest)| Snapshot {
             base: LogBase {
                 position,
@@ -128,15 +128,15 @@ fn common_snapshot() -> Snapshot {
     }
 }
 
-fn snapshots() -> impl Strategy<Value = Snapshot> {
-    prop_oneof![3 => Just(common_snapshot()), 1 => snapshot()]
+fn common_or_any_snapshot() -> impl Strategy<Value = Snapshot> {
+    prop_oneof![3 => Just(common_snapshot()), 1 => any_snapshot()]
 }
 
-fn chunk() -> impl Strategy<Value = Option<Bytes>> {
+fn any_chunk() -> impl Strategy<Value = Option<Bytes>> {
     proptest::option::weighted(0.9, (0..6usize).prop_map(|length| Bytes::from(vec![0; length])))
 }
 
-fn consistency() -> impl Strategy<Value = Consistency> {
+fn any_consistency() -> impl Strategy<Value = Consistency> {
     prop_oneof![
         Just(Consistency::Linearizable),
         Just(Consistency::Lease),
@@ -144,7 +144,7 @@ fn consistency() -> impl Strategy<Value = Consistency> {
     ]
 }
 
-fn message() -> impl Strategy<Value = Message> {
+fn any_message() -> impl Strategy<Value = Message> {
     let question = || {
         (prop_oneof![3 => Just(SEED), 1 => any_number()], 0..8u64)
             .prop_map(|(life, number)| QuestionId { life, number })
@@ -158,20 +158,20 @@ fn message() -> impl Strategy<Value = Message> {
         durable: LogIndex(durable),
         received: LogIndex(received.unwrap_or(durable)),
     });
-    let refused = (any_number(), position())
+    let refused = (any_number(), any_position())
         .prop_map(|(prev, hint)| AppendOutcome::Refused { prev: LogIndex(prev), hint });
-    let append = position().prop_flat_map(|prev| {
-        (entries(prev), any_number(), any_number()).prop_map(move |(entries, commit, round)| {
-            Message::AppendEntries {
+    let append = any_position().prop_flat_map(|prev| {
+        (any_entries_after(prev), any_number(), any_number()).prop_map(
+            move |(entries, commit, round)| Message::AppendEntries {
                 prev,
                 entries: entries.into(),
                 commit: LogIndex(commit),
                 round: Round(round),
-            }
-        })
+            },
+        )
     });
     prop_oneof![
-        2 => (ballot(), position())
+        2 => (ballot(), any_position())
             .prop_map(|(ballot, last)| Message::RequestVote { ballot, last }),
         4 => (ballot(), prop::bool::weighted(0.8))
             .prop_map(|(ballot, granted)| Message::RequestVoteReply { ballot, granted }),
@@ -180,11 +180,11 @@ fn message() -> impl Strategy<Value = Message> {
             .prop_map(|(round, outcome)| Message::AppendEntriesReply { round, outcome }),
         1 => (question(), any::<bool>())
             .prop_map(|(ticket, lease)| Message::ReadIndex { ticket, lease }),
-        2 => snapshots().prop_map(|snapshot| Message::InstallSnapshot { snapshot }),
-        1 => (snapshots(), any_number()).prop_map(|(snapshot, offset)| {
+        2 => common_or_any_snapshot().prop_map(|snapshot| Message::InstallSnapshot { snapshot }),
+        1 => (common_or_any_snapshot(), any_number()).prop_map(|(snapshot, offset)| {
             Message::SnapshotRequest { snapshot: snapshot.id(), offset }
         }),
-        1 => (snapshots(), any_number(), chunk()).prop_map(|(snapshot, offset, bytes)| {
+        1 => (common_or_any_snapshot(), any_number(), any_chunk()).prop_map(|(snapshot, offset, bytes)| {
             Message::SnapshotChunk { snapshot: snapshot.id(), offset, bytes }
         }),
         1 => Just(Message::TimeoutNow),
@@ -194,11 +194,11 @@ fn message() -> impl Strategy<Value = Message> {
     ]
 }
 
-fn envelope() -> impl Strategy<Value = Envelope> {
+fn any_envelope() -> impl Strategy<Value = Envelope> {
     let group = prop_oneof![20 => Just(0), 1 => any_number()].prop_map(GroupId);
-    let to = prop_oneof![20 => Just(n(1)), 1 => node_id()];
+    let to = prop_oneof![20 => Just(n(1)), 1 => any_node_id()];
     let incarnation = prop_oneof![20 => Just(0), 1 => any_number()].prop_map(Incarnation);
-    (group, node_id(), to, any_number(), incarnation, message()).prop_map(
+    (group, any_node_id(), to, any_number(), incarnation, any_message()).prop_map(
         |(group, from, to, term, incarnation, message)| Envelope {
             group,
             from,
@@ -211,26 +211,26 @@ fn envelope() -> impl Strategy<Value = Envelope> {
 }
 
 /// One input.
-pub fn step() -> impl Strategy<Value = Step> {
+pub fn any_step() -> impl Strategy<Value = Step> {
     prop_oneof![
-        5 => envelope().prop_map(Step::Message),
-        8 => envelope().prop_map(Step::Timely),
+        5 => any_envelope().prop_map(Step::Message),
+        8 => any_envelope().prop_map(Step::Timely),
         1 => any_number().prop_map(Step::Timer),
         3 => Just(Step::Deadline),
-        1 => node_id().prop_map(Step::PeerGone),
+        1 => any_node_id().prop_map(Step::PeerGone),
         1 => any_number().prop_map(Step::Applied),
         2 => proptest::collection::vec(0..100u8, 0..4).prop_map(Step::Propose),
-        2 => consistency().prop_map(Step::Read),
+        2 => any_consistency().prop_map(Step::Read),
         1 => (any_membership(), proptest::option::of(any_number()))
             .prop_map(|(target, expected)| Step::Change(target, expected)),
-        1 => proptest::option::of(node_id()).prop_map(Step::Transfer),
+        1 => proptest::option::of(any_node_id()).prop_map(Step::Transfer),
         2 => Just(Step::Cut),
-        1 => snapshots().prop_map(Step::ForeignCut),
+        1 => common_or_any_snapshot().prop_map(Step::ForeignCut),
         2 => proptest::option::of(0..4u8).prop_map(Step::ChunkRead),
-        1 => (snapshots(), any_number())
+        1 => (common_or_any_snapshot(), any_number())
             .prop_map(|(snapshot, offset)| Step::ForeignChunkRead(snapshot.id(), offset)),
         3 => (0..5u64).prop_map(Step::Held),
-        1 => (snapshots(), any_number())
+        1 => (common_or_any_snapshot(), any_number())
             .prop_map(|(snapshot, bytes)| Step::ForeignHeld(snapshot.id(), bytes)),
         4 => Just(Step::Poll),
         1 => Just(Step::Glance),

@@ -49,7 +49,7 @@ impl Bounds {
     }
 
     /// Allows `cost` to happen `count` times, at most 15, on all nodes together.
-    pub const fn with(mut self, cost: Cost, count: u8) -> Self {
+    pub const fn with_limit(mut self, cost: Cost, count: u8) -> Self {
         assert!(count < 16, "four bits for each");
         self.counts[cost as usize] = count;
         self

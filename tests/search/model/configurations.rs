@@ -145,12 +145,13 @@ fn setup_replaced_node(model: &mut Model) -> Vec<u32> {
     let row = model.force_action(&row, 0, &Action::Crash(0));
     let row = model.force_action(&row, 1, &Action::Ring(Alarm::Election));
     let row = model.run_until_idle(&row, &[0, 2]);
-    assert!(model.site_at(&row, 1).is_leader(), "the new node 3 votes");
+    assert!(model.node_state_at(&row, 1).is_leader(), "the new node 3 votes");
     row
 }
 
-pub fn e1_elections(size: Size) -> Configuration {
-    let bounds = Bounds::new(1, size.pick(3, 4)).with(Cost::Election, 2).with(Cost::Crash, 1);
+pub fn elections_scenario(size: Size) -> Configuration {
+    let bounds =
+        Bounds::new(1, size.pick(3, 4)).with_limit(Cost::Election, 2).with_limit(Cost::Crash, 1);
     Configuration {
         name: "E1 elections, crashes that lose what is not synced",
         cluster: cluster(3, &[1, 2], bounds),
@@ -160,12 +161,12 @@ pub fn e1_elections(size: Size) -> Configuration {
     }
 }
 
-pub fn e2_replication(size: Size) -> Configuration {
+pub fn replication_scenario(size: Size) -> Configuration {
     let bounds = Bounds::new(2, 2)
-        .with(Cost::Election, 1)
-        .with(Cost::Proposal, size.pick(1, 2))
-        .with(Cost::Duplicate, 1)
-        .with(Cost::Crash, 1);
+        .with_limit(Cost::Election, 1)
+        .with_limit(Cost::Proposal, size.pick(1, 2))
+        .with_limit(Cost::Duplicate, 1)
+        .with_limit(Cost::Crash, 1);
     Configuration {
         name: "E2 replication, messages dropped and duplicated, a torn write",
         cluster: cluster(3, &[1, 2], bounds),
@@ -185,11 +186,11 @@ pub fn e2_replication(size: Size) -> Configuration {
     }
 }
 
-pub fn e3_joint_change(size: Size) -> Configuration {
+pub fn joint_consensus_scenario(size: Size) -> Configuration {
     let bounds = Bounds::new(2, 2)
-        .with(Cost::Election, 1)
-        .with(Cost::Proposal, size.pick(0, 1))
-        .with(Cost::Change, 1);
+        .with_limit(Cost::Election, 1)
+        .with_limit(Cost::Proposal, size.pick(0, 1))
+        .with_limit(Cost::Change, 1);
     let mut cluster = cluster(4, &[], bounds);
     cluster.target = Some(members(&[1, 2, 4]));
     Configuration {
@@ -206,13 +207,13 @@ pub fn e3_joint_change(size: Size) -> Configuration {
     }
 }
 
-pub fn e4_snapshot(size: Size) -> Configuration {
+pub fn snapshot_scenario(size: Size) -> Configuration {
     let bounds = Bounds::new(2, size.pick(2, 3))
-        .with(Cost::Election, size.pick(0, 1))
-        .with(Cost::Heartbeat, 1)
-        .with(Cost::Proposal, 1)
-        .with(Cost::Cut, size.pick(1, 0))
-        .with(Cost::Crash, 1);
+        .with_limit(Cost::Election, size.pick(0, 1))
+        .with_limit(Cost::Heartbeat, 1)
+        .with_limit(Cost::Proposal, 1)
+        .with_limit(Cost::Cut, size.pick(1, 0))
+        .with_limit(Cost::Crash, 1);
     let mut cluster = cluster(3, &[3], bounds);
     cluster.nodes.iter_mut().for_each(|config| config.trailing_bytes_max = 0);
     Configuration {
@@ -224,12 +225,12 @@ pub fn e4_snapshot(size: Size) -> Configuration {
     }
 }
 
-pub fn e5_transfer(size: Size) -> Configuration {
+pub fn leadership_transfer_scenario(size: Size) -> Configuration {
     let bounds = Bounds::new(3, size.pick(2, 3))
-        .with(Cost::Election, 1)
-        .with(Cost::Proposal, 1)
-        .with(Cost::Transfer, 1)
-        .with(Cost::QuorumLoss, 1);
+        .with_limit(Cost::Election, 1)
+        .with_limit(Cost::Proposal, 1)
+        .with_limit(Cost::Transfer, 1)
+        .with_limit(Cost::QuorumLoss, 1);
     Configuration {
         name: "E5 pre-votes, check-quorum and transfer of leadership",
         cluster: cluster(3, &[], bounds),
@@ -244,11 +245,11 @@ pub fn e5_transfer(size: Size) -> Configuration {
     }
 }
 
-pub fn e6_reads(size: Size) -> Configuration {
+pub fn reads_scenario(size: Size) -> Configuration {
     let bounds = Bounds::new(2, size.pick(2, 3))
-        .with(Cost::Election, 1)
-        .with(Cost::Proposal, 1)
-        .with(Cost::Read, 1);
+        .with_limit(Cost::Election, 1)
+        .with_limit(Cost::Proposal, 1)
+        .with_limit(Cost::Read, 1);
     Configuration {
         name: "E6 reads, while the leader sleeps and is replaced",
         cluster: cluster(3, &[], bounds),
@@ -265,8 +266,8 @@ pub fn e6_reads(size: Size) -> Configuration {
 }
 
 /// The same without a round for the reads of followers.
-pub fn e6_reads_confirmed_by_request(size: Size) -> Configuration {
-    let mut reads = e6_reads(size);
+pub fn reads_without_heartbeat_scenario(size: Size) -> Configuration {
+    let mut reads = reads_scenario(size);
     reads.cluster.nodes.iter_mut().for_each(|node| node.read_requests_confirm = true);
     Configuration {
         name: "E6 reads whose requests confirm the leader",
@@ -275,11 +276,11 @@ pub fn e6_reads_confirmed_by_request(size: Size) -> Configuration {
     }
 }
 
-pub fn e7_reordered_receipts(size: Size) -> Configuration {
+pub fn reordered_writes_scenario(size: Size) -> Configuration {
     let bounds = Bounds::new(2, size.pick(2, 3))
-        .with(Cost::Election, 1)
-        .with(Cost::Proposal, size.pick(1, 2))
-        .with(Cost::DiskHang, size.pick(1, 0));
+        .with_limit(Cost::Election, 1)
+        .with_limit(Cost::Proposal, size.pick(1, 2))
+        .with_limit(Cost::DiskHang, size.pick(1, 0));
     Configuration {
         name: "E7 receipts in any order, of a log that is overwritten meanwhile",
         cluster: cluster(3, &[1], bounds),
@@ -295,8 +296,9 @@ pub fn e7_reordered_receipts(size: Size) -> Configuration {
     }
 }
 
-pub fn e8_reelected_leader(size: Size) -> Configuration {
-    let bounds = Bounds::new(3, size.pick(2, 4)).with(Cost::Election, 1).with(Cost::Read, 1);
+pub fn reelected_leader_scenario(size: Size) -> Configuration {
+    let bounds =
+        Bounds::new(3, size.pick(2, 4)).with_limit(Cost::Election, 1).with_limit(Cost::Read, 1);
     Configuration {
         name: "E8 a former leader leads again, while an answer to its former leadership is on its way",
         cluster: cluster(3, &[], bounds),
@@ -311,11 +313,11 @@ pub fn e8_reelected_leader(size: Size) -> Configuration {
     }
 }
 
-pub fn e9_node_id_reuse(size: Size) -> Configuration {
+pub fn node_id_reuse_scenario(size: Size) -> Configuration {
     let bounds = Bounds::new(3, size.pick(2, 3))
-        .with(Cost::Election, 1)
-        .with(Cost::Proposal, size.pick(0, 1))
-        .with(Cost::QuorumLoss, 1);
+        .with_limit(Cost::Election, 1)
+        .with_limit(Cost::Proposal, size.pick(0, 1))
+        .with_limit(Cost::QuorumLoss, 1);
     let mut cluster = cluster(3, &[], bounds);
     cluster.members = members(&[1]);
     // The new node gets one entry at a time, so it passes through every earlier configuration.
@@ -331,11 +333,11 @@ pub fn e9_node_id_reuse(size: Size) -> Configuration {
     }
 }
 
-pub fn e10_return_of_replaced_node_is_safe(size: Size) -> Configuration {
+pub fn replaced_node_returns_scenario(size: Size) -> Configuration {
     let bounds = Bounds::new(3, size.pick(2, 3))
-        .with(Cost::Election, size.pick(1, 2))
-        .with(Cost::Proposal, 1)
-        .with(Cost::Read, 1);
+        .with_limit(Cost::Election, size.pick(1, 2))
+        .with_limit(Cost::Proposal, 1)
+        .with_limit(Cost::Read, 1);
     let mut cluster = cluster(4, &[], bounds);
     for (number, config) in (1..).zip(&mut cluster.nodes) {
         (config.directory, config.read_requests_confirm) = (DirectoryId::new(number), true);

@@ -147,7 +147,7 @@ impl Ghost {
     }
 
     /// Checks the invariants between a node and the history.
-    pub fn check(&self, site: &Site) -> Result<(), String> {
+    pub fn check_node_invariants(&self, site: &Site) -> Result<(), String> {
         let (status, id) = (site.node.status(), site.id());
         if status.commit > self.commit_index() {
             return Err(format!("{id} takes {} to be committed, which is not", status.commit));
@@ -176,7 +176,7 @@ fn is_durable_on_quorum(members: &Membership, position: LogPosition, sites: &[&S
 }
 
 /// Checks the invariants between two nodes.
-pub fn check_pair(a: &Site, b: &Site) -> Result<(), String> {
+pub fn check_pairwise_invariants(a: &Site, b: &Site) -> Result<(), String> {
     check_log_matching(a, b)?;
     check_match_index(a, b)?;
     check_match_index(b, a)

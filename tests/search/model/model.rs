@@ -12,7 +12,7 @@ use raft_core::{Config, Envelope, Membership, Origin, RoleKind, Term};
 use super::action::{Action, Delivery, is_obsolete};
 use super::bounds::{Bounds, Cost, EventCounts};
 use super::effects::{Coverage, Effects};
-use super::ghost::{Ghost, check_pair};
+use super::ghost::{Ghost, check_pairwise_invariants};
 use super::interned::{FastHash, Interned};
 use super::rows::{Row, Rows};
 use super::site::Site;
@@ -132,7 +132,7 @@ impl Model {
         let mut row = Vec::new();
         for (config, slow) in cluster.nodes.into_iter().zip(cluster.slow) {
             let site = Site::new(config, cluster.members.clone(), !slow);
-            row.push(self.intern_site(site));
+            row.push(self.intern_node_state(site));
         }
         row.push(self.ghosts.intern(Ghost::default(), Ghost::default).0);
         row.extend([0, 0]);
@@ -148,11 +148,11 @@ impl Model {
         told: Membership,
     ) -> Vec<u32> {
         let mut row = row.to_vec();
-        row[node] = self.intern_site(Site::new(config, told, true));
+        row[node] = self.intern_node_state(Site::new(config, told, true));
         row
     }
 
-    fn intern_site(&mut self, site: Site) -> u32 {
+    fn intern_node_state(&mut self, site: Site) -> u32 {
         let (role, term) = site.node.role();
         let glance = SiteSummary { role, term, disk_term: site.disk.hard_state.term };
         let twin = (self.twins.len() < self.twins_wanted).then(|| site.clone());
@@ -165,7 +165,7 @@ impl Model {
         number
     }
 
-    pub fn site_at(&self, row: &Row, node: usize) -> &Site {
+    pub fn node_state_at(&self, row: &Row, node: usize) -> &Site {
         &self.sites.values[row[node] as usize]
     }
 
@@ -192,7 +192,7 @@ impl Model {
                     .iter()
                     .flat_map(|it| self.intern_message(origin.unwrap_or_default(), it))
                     .collect();
-                let (site, seen) = (self.intern_site(after), effects.seen);
+                let (site, seen) = (self.intern_node_state(after), effects.seen);
                 let matters = !Ghost::is_unaffected_by(&effects);
                 effects.events.clear();
                 let effects = matters.then(|| Box::new(effects));
@@ -375,7 +375,7 @@ impl Model {
 
     /// Checks the invariants of a state, except those that were checked in another state with the
     /// same parts.
-    pub fn check(&mut self, row: &Row) -> Result<(), String> {
+    pub fn check_invariants(&mut self, row: &Row) -> Result<(), String> {
         let size = self.node_count();
         let mut leaders = 0;
         for a in 0..size {
@@ -383,11 +383,14 @@ impl Model {
             // Histories and sites have separate numbers, which the highest bit distinguishes.
             if self.checked.insert((row[a], row[size] | 1 << 31)) {
                 let ghost = &self.ghosts.values[row[size] as usize];
-                ghost.check(&self.sites.values[row[a] as usize])?;
+                ghost.check_node_invariants(&self.sites.values[row[a] as usize])?;
             }
             for b in a + 1..size {
                 if self.checked.insert((row[a], row[b])) {
-                    check_pair(self.site_at(row, a), self.site_at(row, b))?;
+                    check_pairwise_invariants(
+                        self.node_state_at(row, a),
+                        self.node_state_at(row, b),
+                    )?;
                 }
             }
         }
@@ -400,7 +403,7 @@ impl Model {
     /// Compares sites that were equated although they were reached in different ways: both must
     /// react in the same way to every known message and every other event. Returns how many were
     /// compared, and how many of those differ in irrelevant details.
-    pub fn check_merged_sites(&self) -> (usize, usize) {
+    pub fn check_merged_node_states(&self) -> (usize, usize) {
         let mut differ = 0;
         for (number, twin) in &self.twins {
             let site = &self.sites.values[*number as usize];

@@ -27,7 +27,7 @@ pub struct Report {
     pub bytes: usize,
     pub seen: u64,
     /// The number of compared sites that were reached in two ways, and how many of them differ in
-    /// irrelevant details: see `Model::check_merged_sites`.
+    /// irrelevant details: see `Model::check_merged_node_states`.
     pub twins: (usize, usize),
     pub broken: Option<Violation>,
 }
@@ -73,7 +73,7 @@ pub fn explore(cluster: &Cluster, prologue: Prologue) -> Report {
     let begun = Instant::now();
     let mut search = Search::new(cluster, prologue, false);
     let stop = search.run();
-    let twins = if stop.is_none() { search.model.check_merged_sites() } else { (0, 0) };
+    let twins = if stop.is_none() { search.model.check_merged_node_states() } else { (0, 0) };
     let broken = stop.map(|stop| {
         if stop.by.is_none() {
             return Violation { what: stop.what, path: Vec::new() };
@@ -112,7 +112,7 @@ impl Search {
         now.push(&self.first);
         self.table.insert(fingerprint(&self.first), 0);
         let first = self.first.clone();
-        if let Err(what) = self.model.check(&first) {
+        if let Err(what) = self.model.check_invariants(&first) {
             let what = format!("in the first state: {what}");
             return Some(FailedState { row: first, by: None, what });
         }
@@ -154,7 +154,7 @@ impl Search {
                 if !self.table.insert(key, from) {
                     continue;
                 }
-                if let Err(what) = self.model.check(successor) {
+                if let Err(what) = self.model.check_invariants(successor) {
                     return Err(FailedState { row: row.to_vec(), by: Some(by), what });
                 }
                 next.push(successor);

@@ -10,7 +10,7 @@ use super::rows::{Row, Rows};
 impl Model {
     /// Describes a move and the messages that the node then sends.
     pub fn describe_move(&mut self, row: &Row, by: Move) -> Vec<String> {
-        let (mut lines, outcome) = self.line_and_outcome(row, by);
+        let (mut lines, outcome) = self.script_line_and_outcome(row, by);
         let step = outcome.and_then(|it| self.outcomes[it as usize].as_ref().ok());
         if let Some(step) = step {
             lines.extend(step.sends.iter().map(|&mail| format!("    {}", self.envelope(mail))));
@@ -23,7 +23,7 @@ impl Model {
     /// Describes the messages that are lost at once in the move from `row` to `next`: there was no
     /// room for them, or they answer a question that has ended.
     pub fn describe_lost_messages(&mut self, row: &Row, by: Move, next: &Row) -> Vec<String> {
-        let (_, outcome) = self.line_and_outcome(row, by);
+        let (_, outcome) = self.script_line_and_outcome(row, by);
         let step = outcome.and_then(|it| self.outcomes[it as usize].as_ref().ok());
         let sends = step.map_or(&[][..], |step| &step.sends);
         let on_the_way = &next[self.node_count() + 3..];
@@ -31,7 +31,7 @@ impl Model {
         lost.map(|&mail| format!("drop  # {}", self.envelope(mail))).collect()
     }
 
-    fn line_and_outcome(&mut self, row: &Row, by: Move) -> (Vec<String>, Option<u32>) {
+    fn script_line_and_outcome(&mut self, row: &Row, by: Move) -> (Vec<String>, Option<u32>) {
         match by {
             Move::Mail { carried, mail } => {
                 let envelope = self.envelope(mail).clone();
@@ -86,7 +86,7 @@ impl Model {
         let mut row = row.to_vec();
         loop {
             let written = (0..size).find_map(|node| {
-                self.site_at(&row, node).unacked_writes().next().map(|place| (node, place))
+                self.node_state_at(&row, node).unacked_writes().next().map(|place| (node, place))
             });
             if let Some((node, place)) = written {
                 row = self.force_action(&row, node, &Action::Written(place));

@@ -10,12 +10,12 @@ const SCRIPT: &str = "node_modules/axe-core/axe.min.js";
 
 /// The script of axe, or why it is missing. Tests that run at the same time wait for one
 /// installation.
-pub(crate) fn script() -> Result<String, String> {
-    static SCRIPT: LazyLock<Result<String, String>> = LazyLock::new(load);
+pub(crate) fn cached_axe_script() -> Result<String, String> {
+    static SCRIPT: LazyLock<Result<String, String>> = LazyLock::new(load_axe_script);
     SCRIPT.clone()
 }
 
-fn load() -> Result<String, String> {
+fn load_axe_script() -> Result<String, String> {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("axe");
     let script = directory.join(SCRIPT);
     if !script.is_file() {

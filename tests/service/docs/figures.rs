@@ -14,7 +14,7 @@ const MEASURED: &str = "docs/benchmarks.md";
 const HEADLINE: &str = "README.md";
 
 /// Fails if another page repeats a figure.
-pub(crate) fn check(pages: &[PathBuf]) -> Result<()> {
+pub(crate) fn check_figures_not_repeated(pages: &[PathBuf]) -> Result<()> {
     let measured = extract_figures(&read_to_string(repo_root().join(MEASURED))?);
     let others =
         pages.iter().filter(|page| ![MEASURED, HEADLINE].map(Path::new).contains(&page.as_path()));

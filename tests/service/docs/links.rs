@@ -23,7 +23,7 @@ fn compile_regex(text: &str) -> Regex {
 }
 
 /// Returns all errors in the links of these pages.
-pub(crate) fn check(pages: &[PathBuf]) -> Result<()> {
+pub(crate) fn check_all_links(pages: &[PathBuf]) -> Result<()> {
     let mut wrong = Vec::new();
     for page in pages {
         let text = read_to_string(repo_root().join(page))?;

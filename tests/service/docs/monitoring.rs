@@ -30,7 +30,7 @@ const ELSEWHERE: [&str; 3] = [
 /// The timeout for nodes to compare their states, which some metrics need.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(crate) fn check() -> Result<()> {
+pub(crate) fn check_alerts_and_dashboard() -> Result<()> {
     let mut asked = BTreeSet::new();
     for question in alert_expressions()?.iter().chain(&panel_expressions()?) {
         asked.extend(metrics_of(question)?);
@@ -45,11 +45,11 @@ pub(crate) fn check() -> Result<()> {
         let cluster = Cluster::start(keep.path()).await?;
         let client = Client::new();
         let vote = Vote { player: "alice".to_owned(), score: 1, key: None };
-        client.add_score(cluster.address(), &vote).await?;
-        client.score(cluster.address(), "alice", "10s").await?;
+        client.add_score(cluster.balancer_address(), &vote).await?;
+        client.score(cluster.balancer_address(), "alice", "10s").await?;
         let deadline = Instant::now() + METRICS_TIMEOUT;
         loop {
-            let mut told = client.get_text(cluster.address(), "/lb/metrics").await?;
+            let mut told = client.get_text(cluster.balancer_address(), "/lb/metrics").await?;
             for id in cluster.ids() {
                 told += &client.get_text(cluster.address_of(id), "/metrics").await?;
             }

@@ -31,7 +31,7 @@ const EVERY_COMMAND: &str = "every command";
 const CLIENTS: &str = "clients";
 
 /// Checks that the page is up to date, or updates it on request.
-pub(crate) fn check() -> Result<()> {
+pub(crate) fn check_command_reference() -> Result<()> {
     check_generated(PAGE, &render_page()?)
 }
 
@@ -42,8 +42,8 @@ fn render_page() -> Result<String> {
     collect_commands(&root, "", &mut commands);
     let mut users: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (name, command) in &commands {
-        for arg in options(command) {
-            check_variable_name(arg)?;
+        for arg in visible_options(command) {
+            check_env_var_name(arg)?;
             users.entry(option_row(arg)).or_default().push(name);
         }
     }
@@ -53,11 +53,11 @@ fn render_page() -> Result<String> {
     for (_, command) in &commands {
         let (mut names, mut links) = (Vec::new(), Vec::new());
         let mut is_client = false;
-        for arg in options(command) {
+        for arg in visible_options(command) {
             let row = option_row(arg);
             let Some(section) = section_of(arg, &users[&row], commands.len()) else {
                 // The usage shows the required ones.
-                names.extend((!arg.is_required_set()).then(|| format!("`{}`", flag(arg))));
+                names.extend((!arg.is_required_set()).then(|| format!("`{}`", flag_name(arg))));
                 continue;
             };
             if section == CLIENTS {
@@ -94,11 +94,13 @@ fn section_of(arg: &Arg, users: &[&str], command_count: usize) -> Option<String>
 }
 
 /// The page gives a rule for the names of variables, in place of the names.
-fn check_variable_name(arg: &Arg) -> Result<()> {
+fn check_env_var_name(arg: &Arg) -> Result<()> {
     let name = arg.get_long().unwrap_or_default().to_uppercase().replace('-', "_");
     let expected = format!("LEADERBOARD_{name}");
     if arg.get_env().is_some_and(|variable| variable != expected.as_str()) {
-        return Err(format!("{PAGE} says that the variable of {} is {expected}", flag(arg)).into());
+        return Err(
+            format!("{PAGE} says that the variable of {} is {expected}", flag_name(arg)).into()
+        );
     }
     Ok(())
 }
@@ -121,7 +123,7 @@ fn collect_commands<'c>(command: &'c Command, path: &str, found: &mut Vec<(Strin
     }
 }
 
-fn options(command: &Command) -> impl Iterator<Item = &Arg> {
+fn visible_options(command: &Command) -> impl Iterator<Item = &Arg> {
     let is_help = |arg: &Arg| matches!(arg.get_id().as_str(), "help" | "version");
     let is_listed = move |arg: &&Arg| !arg.is_positional() && !arg.is_hide_set() && !is_help(arg);
     command.get_arguments().filter(is_listed)
@@ -129,7 +131,7 @@ fn options(command: &Command) -> impl Iterator<Item = &Arg> {
 
 /// The row of an option in a table: its syntax, its meaning and its default.
 fn option_row(arg: &Arg) -> String {
-    let (mut syntax, mut about) = (flag(arg), vec![summary(&help_text(arg.get_help()))]);
+    let (mut syntax, mut about) = (flag_name(arg), vec![help_summary(&help_text(arg.get_help()))]);
     if arg.get_action().takes_values() {
         let values = arg.get_value_names().unwrap_or_default().iter();
         syntax.extend(values.map(|name| format!(" <{name}>")));
@@ -146,7 +148,7 @@ fn option_row(arg: &Arg) -> String {
 }
 
 /// The first sentence of an option's help, and the `[default: …]` at its end.
-fn summary(help: &str) -> String {
+fn help_summary(help: &str) -> String {
     let (text, default) = help.split_at(help.find(" [default: ").unwrap_or(help.len()));
     // "e.g. 3s" does not end a sentence.
     let begins_sentence = |next: char| next.is_uppercase() || next == '`';
@@ -156,7 +158,7 @@ fn summary(help: &str) -> String {
 }
 
 /// The long name of an option, or else the short one.
-fn flag(arg: &Arg) -> String {
+fn flag_name(arg: &Arg) -> String {
     let short = || arg.get_short().map(|short| format!("-{short}"));
     arg.get_long().map(|long| format!("--{long}")).or_else(short).unwrap_or_default()
 }

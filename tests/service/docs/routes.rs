@@ -15,7 +15,7 @@ const TABLE_HEAD: &str = "| route | scope | purpose |\n|---|---|---|\n";
 
 /// Checks that the table is up to date, or updates it on request. A route without a purpose fails
 /// in both cases.
-pub(crate) fn check() -> Result<()> {
+pub(crate) fn check_route_table() -> Result<()> {
     let old = std::fs::read_to_string(repo_root().join(PAGE))?;
     let (before, rest) = old.split_once(TABLE_HEAD).ok_or("the page has no table of routes")?;
     let (rows, after) = rest.split_once("\n\n").ok_or("no blank line ends the table of routes")?;

@@ -32,7 +32,7 @@ pub(crate) fn check_page(path: &Path) -> Result<()> {
     let page = std::fs::read_to_string(path)?;
     let home = tempfile::tempdir()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (_cluster, ports) = runtime.block_on(start(home.path()))?;
+    let (_cluster, ports) = runtime.block_on(start_cluster(home.path()))?;
     let nodes = ports.to_real("127.0.0.1:8081,127.0.0.1:8082,127.0.0.1:8083");
     let work = home.path().join("work");
     std::fs::create_dir(&work)?;
@@ -44,7 +44,7 @@ pub(crate) fn check_page(path: &Path) -> Result<()> {
     for block in parse_blocks(&page).iter().filter(|block| block.not_run.is_none()) {
         for (at, command) in block.commands.iter().enumerate() {
             let old = &lines[command.output.clone()];
-            let done = run(&mut shell, &ports, command, old)?;
+            let done = run_transcript_command(&mut shell, &ports, command, old)?;
             let next = block.commands.get(at + 1).map(|next| next.text.as_str());
             if done.exit_code != 0 && next != Some("echo $?") && old.last() != Some(&INTERRUPT) {
                 let (line, CommandOutput { printed, exit_code }) = (command.line, done);
@@ -76,7 +76,12 @@ pub(crate) fn check_page(path: &Path) -> Result<()> {
 }
 
 /// Runs a command. Returns its output with the ports that pages show.
-fn run(shell: &mut Shell, ports: &Ports, command: &Command, old: &[&str]) -> Result<CommandOutput> {
+fn run_transcript_command(
+    shell: &mut Shell,
+    ports: &Ports,
+    command: &Command,
+    old: &[&str],
+) -> Result<CommandOutput> {
     let text = ports.to_real(&command.text);
     let Some((&INTERRUPT, until)) = old.split_last() else {
         let done = shell.run(&text, None)?;
@@ -104,7 +109,7 @@ fn matching_prefix(page: &[&str], printed: &str) -> Option<String> {
 }
 
 /// Starts a cluster on two ranges of ten free ports.
-async fn start(keep: &Path) -> Result<(Cluster, Ports)> {
+async fn start_cluster(keep: &Path) -> Result<(Cluster, Ports)> {
     let address = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     let are_free = |ten: u16| (0..10).all(|one| TcpListener::bind(address(ten + one)).is_ok());
     // Below the ports that the system assigns, and those of the pages, which would be replaced twice.
@@ -132,16 +137,18 @@ async fn start(keep: &Path) -> Result<(Cluster, Ports)> {
 impl Ports {
     /// Replaces the ports of the page by the real ones.
     fn to_real(&self, text: &str) -> String {
-        self.pairs().fold(text.to_owned(), |text, (told, real)| text.replace(&told, &real))
+        self.address_prefix_pairs()
+            .fold(text.to_owned(), |text, (told, real)| text.replace(&told, &real))
     }
 
     /// Replaces the real ports by those of the page.
     fn to_documented(&self, text: &str) -> String {
-        self.pairs().fold(text.to_owned(), |text, (told, real)| text.replace(&real, &told))
+        self.address_prefix_pairs()
+            .fold(text.to_owned(), |text, (told, real)| text.replace(&real, &told))
     }
 
     /// The beginnings of addresses, on the page and in reality.
-    fn pairs(&self) -> impl Iterator<Item = (String, String)> {
+    fn address_prefix_pairs(&self) -> impl Iterator<Item = (String, String)> {
         let hosts = ["127.0.0.1", "localhost"].into_iter();
         let tens = [(808, self.http / 10), (708, self.raft / 10)];
         hosts.flat_map(move |host| {

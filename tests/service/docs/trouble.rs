@@ -41,7 +41,7 @@ const CASES: &[(&str, &str, Case)] = cases! {
     "a data directory was deleted" => status_reports_deleted_data_directory,
     "a node logs damage" => wal_damage_at_startup_shows_in_status_and_metrics,
     "writes fail with `disk_full`" => status_reports_full_disk,
-    "new players get `memory_full`" => status_reports_full_memory_but_allows_restart,
+    "new players get `memory_full`" => status_reports_memory_limit_but_allows_restart,
     "an upgrade is not complete" => status_notes_mixed_versions,
     "the same `APPLIED`, but different `DIGEST`" => status_reports_diverged_state,
     "two nodes lead" => status_reports_two_clusters,
@@ -50,7 +50,9 @@ const CASES: &[(&str, &str, Case)] = cases! {
 
 pub(super) fn trials() -> Vec<Trial> {
     let mut trials = vec![
-        Trial::test("docs::trouble::every_symptom_has_test_case_and_alert", || Ok(check_rows()?)),
+        Trial::test("docs::trouble::every_symptom_has_test_case_and_alert", || {
+            Ok(check_symptom_table()?)
+        }),
         crate::trial("docs::trouble", "status_via_balancer_reports_paused_node", |keep| {
             Box::pin(status_via_balancer_reports_paused_node(keep))
         }),
@@ -58,7 +60,10 @@ pub(super) fn trials() -> Vec<Trial> {
     trials.extend(CASES.iter().map(|&(symptom, name, case)| {
         crate::trial("docs::trouble", name, move |keep| {
             Box::pin(async move {
-                let row = rows()?.into_iter().find(|row| row[0] == symptom).ok_or("no such row")?;
+                let row = symptom_rows()?
+                    .into_iter()
+                    .find(|row| row[0] == symptom)
+                    .ok_or("no such row")?;
                 let mut lab = ProxiedCluster::start(keep, 3).await?;
                 let outcome = case(&mut lab, row[1].trim_matches('`')).await;
                 lab.shut_down().await.and(outcome)
@@ -69,15 +74,15 @@ pub(super) fn trials() -> Vec<Trial> {
 }
 
 /// The cells of the table.
-fn rows() -> Result<Vec<Vec<String>>> {
+fn symptom_rows() -> Result<Vec<Vec<String>>> {
     let page = fs::read_to_string(repo_root().join("docs/trouble.md"))?;
     let lines = page.lines().skip_while(|line| !line.starts_with("| symptom |")).skip(2);
     let cells = |line: &str| line.split('|').skip(1).map(|it| it.trim().to_owned()).collect();
     Ok(lines.take_while(|line| line.starts_with('|')).map(cells).collect())
 }
 
-fn check_rows() -> Result<()> {
-    let (alerts, rows) = (fs::read_to_string(repo_root().join(ALERTS))?, rows()?);
+fn check_symptom_table() -> Result<()> {
+    let (alerts, rows) = (fs::read_to_string(repo_root().join(ALERTS))?, symptom_rows()?);
     assert!(rows.iter().map(|row| &row[0]).eq(CASES.iter().map(|case| case.0)), "{rows:#?}");
     for row in rows {
         assert!(alerts.contains(&format!("- alert: {}\n", row[2].trim_matches('`'))), "{row:?}");
@@ -86,7 +91,7 @@ fn check_rows() -> Result<()> {
 }
 
 /// Runs a command. Returns whether it has succeeded, and all its output.
-async fn run(words: &[&str], at: &[SocketAddr]) -> Result<(bool, String)> {
+async fn run_cli(words: &[&str], at: &[SocketAddr]) -> Result<(bool, String)> {
     let endpoints: Vec<String> = at.iter().map(ToString::to_string).collect();
     let mut command = Command::new(std::env::current_exe()?);
     command.arg(RUN_LEADERBOARD).args(words).args(["--endpoints", &endpoints.join(",")]);
@@ -98,7 +103,7 @@ async fn run(words: &[&str], at: &[SocketAddr]) -> Result<(bool, String)> {
 async fn wait_for_status_text(text: &str, at: &[SocketAddr]) -> Result<()> {
     let (polling, pattern) = (Polling::start(), format!("…{text}…"));
     loop {
-        let (succeeds, said) = run(&["status"], at).await?;
+        let (succeeds, said) = run_cli(&["status"], at).await?;
         if said.lines().any(|line| matches_output(&[&pattern], &[line]))
             && succeeds == text.starts_with("note:")
         {
@@ -113,7 +118,7 @@ async fn expect_status(text: &str, at: SocketAddr) -> Result<()> {
     wait_for_status_text(text, &[at]).await?;
     let is_note = text.starts_with("note:");
     let (succeeds, said) =
-        run(&["status", "--wait", if is_note { "30s" } else { "300ms" }], &[at]).await?;
+        run_cli(&["status", "--wait", if is_note { "30s" } else { "300ms" }], &[at]).await?;
     assert_eq!(succeeds, is_note, "{said}");
     Ok(())
 }
@@ -135,7 +140,7 @@ async fn expect_mocked_status(
     expect_status(text, start_stub_server(&answer).await?).await
 }
 
-async fn readiness(at: SocketAddr, level: &str) -> Result<Value> {
+async fn fetch_readiness(at: SocketAddr, level: &str) -> Result<Value> {
     let said = Client::new().get_text(at, &format!("/readyz?level={level}")).await?;
     let said: Value = serde_json::from_str(&said)?;
     Ok(said.get("code").unwrap_or(&said["status"]).clone())
@@ -154,16 +159,22 @@ async fn wait_until_unhealthy(lab: &ProxiedCluster, number: u64) -> Result<()> {
 
 async fn status_via_balancer_reports_paused_node(keep: &Path) -> Result<()> {
     let (cluster, polling) = (Cluster::start(keep).await?, Polling::start());
-    while let (false, said) = run(&["status", "--wait", "5s"], &[cluster.address()]).await? {
+    while let (false, said) =
+        run_cli(&["status", "--wait", "5s"], &[cluster.balancer_address()]).await?
+    {
         polling.sleep_or_fail(said).await?;
     }
     // A node that answers twice is not two nodes.
-    let twice =
-        [cluster.address(), cluster.address_of(1), cluster.address_of(2), cluster.address_of(3)];
-    let (succeeds, said) = run(&["status", "--wait", "30s"], &twice).await?;
+    let twice = [
+        cluster.balancer_address(),
+        cluster.address_of(1),
+        cluster.address_of(2),
+        cluster.address_of(3),
+    ];
+    let (succeeds, said) = run_cli(&["status", "--wait", "30s"], &twice).await?;
     assert!(succeeds && !said.contains("note:"), "{said}");
     cluster.pause(3)?;
-    expect_status("node 3 is down or cut off", cluster.address()).await
+    expect_status("node 3 is down or cut off", cluster.balancer_address()).await
 }
 
 async fn status_via_follower_reports_stopped_voter(
@@ -174,7 +185,7 @@ async fn status_via_follower_reports_stopped_voter(
     lab.stop(gone).await?;
     expect_status(text, lab.address_of(asked)).await?;
     lab.restart(gone).await?;
-    let (succeeds, said) = run(&["status", "--wait", "30s"], &[lab.address_of(asked)]).await?;
+    let (succeeds, said) = run_cli(&["status", "--wait", "30s"], &[lab.address_of(asked)]).await?;
     assert!(succeeds, "{said}");
     Ok(())
 }
@@ -219,10 +230,10 @@ async fn leader_unable_to_commit_is_not_ready(lab: &mut ProxiedCluster, text: &s
     lab.spawn_large_write(leader);
     expect_status(text, lab.address_of(one)).await?;
     let polling = Polling::start();
-    while readiness(lab.address_of(leader), "linearizable").await? != "stalled" {
+    while fetch_readiness(lab.address_of(leader), "linearizable").await? != "stalled" {
         polling.sleep_or_fail("the leader is ready").await?;
     }
-    assert_eq!(readiness(lab.address_of(leader), "stale").await?, "ready");
+    assert_eq!(fetch_readiness(lab.address_of(leader), "stale").await?, "ready");
     Ok(())
 }
 
@@ -235,7 +246,7 @@ async fn node_with_hung_state_machine_is_not_ready(
     lab.spawn_large_write(leader);
     expect_status(text, lab.address_of(leader)).await?;
     for level in ["linearizable", "stale"] {
-        assert_eq!(readiness(lab.address_of(one), level).await?, "stalled");
+        assert_eq!(fetch_readiness(lab.address_of(one), level).await?, "stalled");
     }
     wait_until_unhealthy(lab, one).await
 }
@@ -288,7 +299,7 @@ async fn status_reports_full_disk(lab: &mut ProxiedCluster, text: &str) -> Resul
     expect_mocked_status(lab, text, |view| view["log"]["space"] = json!("low")).await
 }
 
-async fn status_reports_full_memory_but_allows_restart(
+async fn status_reports_memory_limit_but_allows_restart(
     lab: &mut ProxiedCluster,
     text: &str,
 ) -> Result<()> {

@@ -40,7 +40,7 @@ pub(crate) async fn run_under_load(
 ) -> Result<()> {
     let wires = Bridge::new(NODES)?;
     let cluster = Cluster::start_in_networks(keep, &wires.networks(), (HERE, 8080).into()).await?;
-    let mut doors = vec![cluster.address(); NODES];
+    let mut doors = vec![cluster.balancer_address(); NODES];
     doors.extend(cluster.ids().map(|id| cluster.address_of(id)));
     let clients = LocalSet::new();
     let (load, tasks) = Load::start(&clients, doors);
@@ -244,7 +244,7 @@ impl World {
     /// The leader that a majority reports.
     async fn leader(&self) -> Result<usize> {
         let find = async || {
-            let states = self.states().await;
+            let states = self.fetch_node_states().await;
             let leaders = states.iter().filter_map(|state| state["leader"].as_u64());
             let leaders: Vec<u64> = leaders.collect();
             let by_many = |id: u64| 2 * leaders.iter().filter(|&&it| it == id).count() > NODES;
@@ -256,7 +256,7 @@ impl World {
 
     async fn wait_for_new_leader(&self, than: usize) -> Result<()> {
         let another = async || {
-            let states = self.states_of(&other_nodes(than)).await;
+            let states = self.fetch_states_of(&other_nodes(than)).await;
             let leads = |state: &serde_json::Value| state["role"] == "leader";
             Ok(states.iter().any(leads).then_some(()))
         };
@@ -279,16 +279,17 @@ impl World {
     }
 
     async fn term(&self) -> Result<u64> {
-        let terms = self.states().await.into_iter().filter_map(|state| state["term"].as_u64());
+        let terms =
+            self.fetch_node_states().await.into_iter().filter_map(|state| state["term"].as_u64());
         Ok(terms.max().ok_or("nobody answers")?)
     }
 
-    async fn states(&self) -> Vec<serde_json::Value> {
-        self.states_of(&self.cluster.ids().collect::<Vec<_>>()).await
+    async fn fetch_node_states(&self) -> Vec<serde_json::Value> {
+        self.fetch_states_of(&self.cluster.ids().collect::<Vec<_>>()).await
     }
 
     /// The states of the nodes that answer in time.
-    async fn states_of(&self, ids: &[usize]) -> Vec<serde_json::Value> {
+    async fn fetch_states_of(&self, ids: &[usize]) -> Vec<serde_json::Value> {
         let client = Client::new();
         let mut states = Vec::new();
         for &id in ids {
@@ -302,7 +303,7 @@ impl World {
     /// Waits until all nodes have the same index and digest.
     async fn wait_for_convergence(&self) -> Result<()> {
         let same = async || {
-            let states = self.states().await;
+            let states = self.fetch_node_states().await;
             let is_same = |state: &serde_json::Value| {
                 ["applied_index", "digest"].iter().all(|field| state[*field] == states[0][*field])
             };

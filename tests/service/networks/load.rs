@@ -76,7 +76,7 @@ impl Load {
             task.await?;
         }
         let seen = self.seen.borrow();
-        registers::check(&seen)?;
+        registers::check_linearizable(&seen)?;
         Ok(seen.len())
     }
 
@@ -93,7 +93,7 @@ impl Load {
         let asked = timeout(ANSWER_MAX, http.score(door, &player, ATTEMPT));
         let Ok(Ok(score)) = asked.await else { return false };
         let answered = Some((self.now(), Answer::Score(score)));
-        self.record(Observed { client, player, call, asked: Asked::Read, answered });
+        self.record_operation(Observed { client, player, call, asked: Asked::Read, answered });
         self.read.set(self.read.get() + 1);
         true
     }
@@ -102,7 +102,7 @@ impl Load {
         u64::try_from(self.begin.elapsed().as_nanos()).expect("a short test")
     }
 
-    fn record(&self, observed: Observed) {
+    fn record_operation(&self, observed: Observed) {
         self.seen.borrow_mut().push(observed);
     }
 
@@ -154,6 +154,6 @@ impl Load {
         }
         let answered = answer.map(|answer| (self.now(), answer));
         let (player, asked) = (vote.player.clone(), Asked::Add(vote.score));
-        self.record(Observed { client, player, call, asked, answered });
+        self.record_operation(Observed { client, player, call, asked, answered });
     }
 }

@@ -59,21 +59,23 @@ pub(crate) const HERE: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 254);
 impl Bridge {
     /// Creates the networks. The namespaces that `ip` names on this machine stay hidden and whole.
     pub(crate) fn new(nodes: usize) -> Result<Self> {
-        run("mkdir -p /run/netns")?;
-        run("mount -t tmpfs tmpfs /run/netns")?;
-        run("ip link set lo up")?;
-        run("ip link add bridge0 type bridge")?;
-        run(&format!("ip addr add {HERE}/24 dev bridge0"))?;
-        run("ip link set bridge0 up")?;
+        run_command_line("mkdir -p /run/netns")?;
+        run_command_line("mount -t tmpfs tmpfs /run/netns")?;
+        run_command_line("ip link set lo up")?;
+        run_command_line("ip link add bridge0 type bridge")?;
+        run_command_line(&format!("ip addr add {HERE}/24 dev bridge0"))?;
+        run_command_line("ip link set bridge0 up")?;
         let wires = Self { nodes };
         for id in 1..=nodes {
             let ip = wires.ip(id);
-            run(&format!("ip netns add n{id}"))?;
-            run(&format!("ip link add wire{id} type veth peer name eth0 netns n{id}"))?;
-            run(&format!("ip link set wire{id} master bridge0 up"))?;
-            run(&format!("ip -n n{id} link set lo up"))?;
-            run(&format!("ip -n n{id} addr add {ip}/24 dev eth0"))?;
-            run(&format!("ip -n n{id} link set eth0 up"))?;
+            run_command_line(&format!("ip netns add n{id}"))?;
+            run_command_line(&format!(
+                "ip link add wire{id} type veth peer name eth0 netns n{id}"
+            ))?;
+            run_command_line(&format!("ip link set wire{id} master bridge0 up"))?;
+            run_command_line(&format!("ip -n n{id} link set lo up"))?;
+            run_command_line(&format!("ip -n n{id} addr add {ip}/24 dev eth0"))?;
+            run_command_line(&format!("ip -n n{id} link set eth0 up"))?;
         }
         Ok(wires)
     }
@@ -92,33 +94,40 @@ impl Bridge {
     /// had lost it.
     pub(crate) fn cut(&self, from: usize, to: usize) -> Result<()> {
         let ip = self.ip(to);
-        run(&format!("ip -n n{from} neigh replace {ip} lladdr {NOBODY} dev eth0 nud permanent"))
+        run_command_line(&format!(
+            "ip -n n{from} neigh replace {ip} lladdr {NOBODY} dev eth0 nud permanent"
+        ))
     }
 
     pub(crate) fn heal(&self, from: usize, to: usize) -> Result<()> {
-        run(&format!("ip -n n{from} neigh flush to {} dev eth0 nud permanent", self.ip(to)))
+        run_command_line(&format!(
+            "ip -n n{from} neigh flush to {} dev eth0 nud permanent",
+            self.ip(to)
+        ))
     }
 
     /// Limits what this node receives to a rate that `tc` understands, such as `1mbit`.
     pub(crate) fn throttle(&self, id: usize, pace: &str) -> Result<()> {
-        run(&format!("tc qdisc add dev wire{id} root tbf rate {pace} burst 16kb latency 200ms"))
+        run_command_line(&format!(
+            "tc qdisc add dev wire{id} root tbf rate {pace} burst 16kb latency 200ms"
+        ))
     }
 
     pub(crate) fn unthrottle(&self, id: usize) -> Result<()> {
-        run(&format!("tc qdisc del dev wire{id} root"))
+        run_command_line(&format!("tc qdisc del dev wire{id} root"))
     }
 
     /// Cuts a node off from all other nodes and from clients.
     pub(crate) fn unplug(&self, id: usize) -> Result<()> {
-        run(&format!("ip link set wire{id} down"))
+        run_command_line(&format!("ip link set wire{id} down"))
     }
 
     pub(crate) fn plug_in(&self, id: usize) -> Result<()> {
-        run(&format!("ip link set wire{id} up"))
+        run_command_line(&format!("ip link set wire{id} up"))
     }
 }
 
-fn run(line: &str) -> Result<()> {
+fn run_command_line(line: &str) -> Result<()> {
     let mut words = line.split(' ');
     let program = words.next().expect("a program");
     let output = Command::new(program).args(words).output()?;

@@ -41,7 +41,7 @@ impl Ledger {
     }
 
     /// Checks that the totals contain all acknowledged votes, and each doubtful vote at most once.
-    fn check(&self, totals: &BTreeMap<String, i64>) -> Result<()> {
+    fn check_totals(&self, totals: &BTreeMap<String, i64>) -> Result<()> {
         let doubtful = self.doubtful.borrow();
         for (player, &acknowledged) in self.totals.borrow().iter() {
             let extra = totals.get(player).copied().unwrap_or_default() - acknowledged;
@@ -77,7 +77,9 @@ pub(crate) async fn acknowledged_scores_count_once_despite_kills(
     let clients = LocalSet::new();
     let started = Instant::now();
     let tasks: Vec<_> = (0..CLIENTS)
-        .map(|client| clients.spawn_local(run_client(cluster.address(), client, ledger.clone())))
+        .map(|client| {
+            clients.spawn_local(run_client(cluster.balancer_address(), client, ledger.clone()))
+        })
         .collect();
     clients
         .run_until(async {
@@ -125,7 +127,7 @@ pub(crate) async fn killing_all_nodes_loses_no_scores(cluster: &mut Cluster) -> 
     // The nodes also remember the keys: a retry from before the crash does not count again.
     let key = Some("before-0".to_owned());
     let again = Vote { player: "player-0".to_owned(), score: 3, key };
-    let answered = client.add_score(cluster.address(), &again).await?;
+    let answered = client.add_score(cluster.balancer_address(), &again).await?;
     if answered != Outcome::Acknowledged {
         return Err(format!("a retry after the restart: {answered:?}").into());
     }
@@ -139,7 +141,7 @@ async fn add_until_acknowledged(
     ledger: &Ledger,
 ) -> Result<()> {
     let polling = Polling::start();
-    while client.add_score(cluster.address(), vote).await? != Outcome::Acknowledged {
+    while client.add_score(cluster.balancer_address(), vote).await? != Outcome::Acknowledged {
         polling.sleep_or_fail(format!("never acknowledged: {vote:?}")).await?;
     }
     ledger.acknowledge(vote);
@@ -217,7 +219,7 @@ pub(super) async fn wait_for_convergence(cluster: &Cluster, ledger: &Ledger) -> 
     let client = Client::new();
     let polling = Polling::start();
     loop {
-        let seen = states(&client, cluster).await;
+        let seen = fetch_applied_digests(&client, cluster).await;
         if seen.as_ref().is_ok_and(|seen| seen.iter().all(|state| *state == seen[0])) {
             break;
         }
@@ -232,13 +234,13 @@ pub(super) async fn wait_for_convergence(cluster: &Cluster, ledger: &Ledger) -> 
         };
         let totals: Option<BTreeMap<_, _>> = rows.iter().map(total).collect();
         let totals = totals.ok_or_else(|| format!("odd rankings: {rankings}"))?;
-        ledger.check(&totals).map_err(|error| format!("node {id}: {error}"))?;
+        ledger.check_totals(&totals).map_err(|error| format!("node {id}: {error}"))?;
     }
     Ok(())
 }
 
 /// The applied index and the digest of each node.
-async fn states(client: &Client, cluster: &Cluster) -> Result<Vec<(u64, String)>> {
+async fn fetch_applied_digests(client: &Client, cluster: &Cluster) -> Result<Vec<(u64, String)>> {
     let mut states = Vec::new();
     for id in cluster.ids() {
         // A read makes the node catch up with all acknowledged writes.

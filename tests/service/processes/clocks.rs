@@ -32,7 +32,7 @@ fn clock_ahead_prefix() -> Vec<String> {
 }
 
 /// Node 1 has a wrong clock, and leads.
-pub(crate) async fn one_fast_clock_does_not_advance_day(keep: &Path) -> Result<()> {
+pub(crate) async fn one_fast_clock_does_not_advance_cluster_date(keep: &Path) -> Result<()> {
     let under = |id| if id == 1 { clock_ahead_prefix() } else { Vec::new() };
     let cluster = Cluster::start_with_prefix(keep, ALL.len(), under).await?;
     let words = "the clock of node 1 is 40 days ahead of that of most nodes";
@@ -47,7 +47,7 @@ pub(crate) async fn one_fast_clock_does_not_advance_day(keep: &Path) -> Result<(
 }
 
 /// If all clocks are ahead, no node can notice it.
-pub(crate) async fn reset_time_recovers_from_all_clocks_ahead(keep: &Path) -> Result<()> {
+pub(crate) async fn time_reset_recovers_from_cluster_wide_clock_jump(keep: &Path) -> Result<()> {
     let mut cluster = Cluster::start_with_prefix(keep, ALL.len(), |_| clock_ahead_prefix()).await?;
     cluster.run_command(&["status", "--wait", "30s"], &ALL).await?;
     cluster.run_command(&["boards", "set", "arcade", "--windows", "day"], &ALL).await?;
@@ -77,7 +77,7 @@ async fn expect_status_failure(cluster: &Cluster, words: &str) -> Result<()> {
 
 /// The seasons of the board: name, whether it is open, and number of players.
 async fn seasons(cluster: &Cluster) -> Result<Vec<Value>> {
-    let said = Client::new().get(cluster.address(), "/v1/boards/arcade/seasons").await?;
+    let said = Client::new().get(cluster.balancer_address(), "/v1/boards/arcade/seasons").await?;
     let seasons = said["seasons"].as_array().ok_or("no seasons")?.iter();
     Ok(seasons.map(|it| json!([it["season"], it["open"], it["players"]])).collect())
 }

@@ -24,7 +24,8 @@ pub(crate) async fn backup_after_deleting_all_directories_is_complete(
     for (players, ids) in [(["a", "b"], &[1][..]), (["c", "d"], &[2, 3])] {
         for player in players {
             let polling = Polling::start();
-            while client.add_score(cluster.address(), &vote(player)).await? != Outcome::Acknowledged
+            while client.add_score(cluster.balancer_address(), &vote(player)).await?
+                != Outcome::Acknowledged
             {
                 polling.sleep_or_fail("no acknowledgement").await?;
             }

@@ -64,7 +64,7 @@ pub(crate) async fn cluster_restarts_at_new_addresses(cluster: &mut Cluster) -> 
     let ledger = Ledger::default();
     for _ in 0..2 {
         add_scores(cluster, &ledger, 20).await?;
-        cluster.move_nodes().await?;
+        cluster.restart_at_new_addresses().await?;
     }
     add_scores(cluster, &ledger, 20).await?;
     wait_for_convergence(cluster, &ledger).await

@@ -29,7 +29,7 @@ const OPERATORS: [&str; 6] = ["best", "latest", "sum", "min", "max", "first"];
 type Ledger = BTreeMap<(&'static str, u64), (Vec<Value>, Vec<Value>)>;
 
 pub(crate) async fn scores_count_once_on_every_board_kind(cluster: &mut Cluster) -> Result<()> {
-    let address = cluster.address();
+    let address = cluster.balancer_address();
     for operator in OPERATORS {
         // On some boards low scores are the best, which affects only `best`.
         let order = if operator == "best" { "asc" } else { "desc" };

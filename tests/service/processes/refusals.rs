@@ -33,7 +33,7 @@ pub(crate) async fn data_directory_rejects_second_node(
 
 /// A node whose durable entries are damaged keeps its vote and gets the entries back from the
 /// others. A node whose vote may be lost reports that and does not start.
-pub(crate) async fn damaged_log_is_repaired_but_lost_vote_is_fatal(
+pub(crate) async fn damaged_log_is_repaired_but_lost_hard_state_is_fatal(
     cluster: &mut Cluster,
     keep: &Path,
 ) -> Result<()> {
@@ -186,7 +186,7 @@ async fn wait_until_repaired(cluster: &Cluster, id: usize) -> Result<()> {
 
 async fn add_score(cluster: &Cluster, player: &str) -> Result<()> {
     let vote = Vote { player: player.to_owned(), score: 1, key: Some(format!("key-{player}")) };
-    match Client::new().add_score(cluster.address(), &vote).await? {
+    match Client::new().add_score(cluster.balancer_address(), &vote).await? {
         Outcome::Acknowledged => Ok(()),
         other => Err(format!("{vote:?}: {other:?}").into()),
     }

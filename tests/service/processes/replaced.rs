@@ -26,7 +26,7 @@ pub(crate) async fn replacing_all_members_stays_linearizable(
         .run_until(async {
             for _ in 0..members.len() {
                 wait_for_progress(&load).await?;
-                let new = cluster.join(&members, keep).await?;
+                let new = cluster.start_joining_node(&members, keep).await?;
                 let (id, raft) = (new.to_string(), cluster.raft_address_of(new).to_string());
                 let http = cluster.address_of(new).to_string();
                 cluster.run_command(&["members", "add", &id, &raft, &http], &members).await?;

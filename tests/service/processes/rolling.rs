@@ -22,7 +22,7 @@ const RESTARTS: usize = 6;
 pub(crate) async fn rolling_restart_fails_no_request(cluster: &mut Cluster) -> Result<()> {
     let ledger = Rc::new(Ledger::default());
     let enough = Rc::new(Cell::new(false));
-    let balancer = cluster.address();
+    let balancer = cluster.balancer_address();
     let clients = LocalSet::new();
     let tasks: Vec<_> = (0..CLIENTS)
         .map(|number| {

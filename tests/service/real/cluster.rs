@@ -119,7 +119,7 @@ impl Cluster {
     ) -> Result<Option<Self>> {
         let data = tempfile::tempdir()?;
         let nodes = (0..http.len()).map(|at| {
-            let directory = directory(data.path(), at + 1);
+            let directory = node_directory(data.path(), at + 1);
             let arguments = node_arguments(at, &directory, http, raft);
             let log = keep.join(format!("node-{}.log", at + 1));
             Process::start(http[at], &under(at + 1), arguments, log)
@@ -149,7 +149,7 @@ impl Cluster {
     }
 
     /// The address of the balancer.
-    pub(crate) fn address(&self) -> SocketAddr {
+    pub(crate) fn balancer_address(&self) -> SocketAddr {
         self.balancer.address
     }
 
@@ -165,7 +165,7 @@ impl Cluster {
 
     /// The data directory of a node.
     pub(crate) fn directory_of(&self, id: usize) -> PathBuf {
-        directory(self.data.path(), id)
+        node_directory(self.data.path(), id)
     }
 
     /// The URL of the page through the balancer.
@@ -206,7 +206,7 @@ impl Cluster {
 
     /// Kills all nodes, and starts them at other addresses, which they tell each other.
     #[allow(dead_code, reason = "not every test moves nodes")]
-    pub(crate) async fn move_nodes(&mut self) -> Result<()> {
+    pub(crate) async fn restart_at_new_addresses(&mut self) -> Result<()> {
         let ids: Vec<usize> = self.ids().collect();
         let free = free_addresses(2 * ids.len())?;
         let (http, raft) = free.split_at(ids.len());
@@ -277,7 +277,11 @@ impl Cluster {
 
     /// Starts another node, which knows these members and waits to become one. Returns its id.
     #[allow(dead_code, reason = "not every test has nodes that join")]
-    pub(crate) async fn join(&mut self, members: &[usize], keep: &Path) -> Result<usize> {
+    pub(crate) async fn start_joining_node(
+        &mut self,
+        members: &[usize],
+        keep: &Path,
+    ) -> Result<usize> {
         let id = self.nodes.len() + 1;
         let free = free_addresses(2)?;
         let known = members.iter().map(|&id| format!("{id}={}", self.raft[id - 1]));
@@ -369,7 +373,7 @@ impl Cluster {
     }
 }
 
-fn directory(data: &Path, id: usize) -> PathBuf {
+fn node_directory(data: &Path, id: usize) -> PathBuf {
     data.join(format!("node-{id}"))
 }
 

@@ -64,7 +64,7 @@ impl Campaign {
 
     /// The kinds that have never happened.
     #[must_use]
-    pub fn missing_kinds(&self) -> Vec<Kind> {
+    pub fn uncovered_event_kinds(&self) -> Vec<Kind> {
         Kind::ALL.iter().filter(|kind| !self.kinds.contains_key(kind)).copied().collect()
     }
 }

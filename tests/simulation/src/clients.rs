@@ -147,7 +147,7 @@ impl History {
         }
     }
 
-    fn new_key(&self) -> String {
+    fn new_idempotency_key(&self) -> String {
         format!("{}k{}", self.prefix, self.tick())
     }
 
@@ -179,7 +179,7 @@ impl History {
         shared.violation.get_or_insert(text);
     }
 
-    fn count(&self, name: &'static str) {
+    fn increment_stat(&self, name: &'static str) {
         *self.shared.borrow_mut().counts.entry(name).or_default() += 1;
     }
 }

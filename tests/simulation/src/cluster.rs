@@ -67,7 +67,7 @@ impl Cluster {
         });
         let members: Servers = ids.iter().map(|&id| cluster.new_server(id)).collect();
         for member in &members {
-            cluster.configure(member, &members, false);
+            cluster.set_command_line(member, &members, false);
         }
         cluster.listed.replace(members.clone());
         cluster.members.replace(members);
@@ -76,15 +76,15 @@ impl Cluster {
 
     /// A new machine for the node with this number, or for a balancer.
     pub(crate) fn new_server(&self, id: u64) -> Rc<Server> {
-        self.server_at(id, None)
+        self.create_server(id, None)
     }
 
     /// A new machine that has the name of `old`, or its address if the cluster uses no names.
     pub(crate) fn replacement_for(&self, id: u64, old: &Server) -> Rc<Server> {
-        self.server_at(id, Some(old))
+        self.create_server(id, Some(old))
     }
 
-    fn server_at(&self, id: u64, old: Option<&Server>) -> Rc<Server> {
+    fn create_server(&self, id: u64, old: Option<&Server>) -> Rc<Server> {
         let RunContext { world, servers, .. } = &*self.site;
         // A letter for each machine, since numbers are reused.
         let count = servers.borrow().len();
@@ -105,14 +105,15 @@ impl Cluster {
     }
 
     /// Writes the command line of a node.
-    pub(crate) fn configure(&self, node: &Server, peers: &[Rc<Server>], joins: bool) {
+    pub(crate) fn set_command_line(&self, node: &Server, peers: &[Rc<Server>], joins: bool) {
         let Self { name, options, .. } = self;
-        let (id, raft, http) = (node.id, node.raft(), node.http());
+        let (id, raft, http) = (node.id, node.raft_address(), node.http_address());
         let mut line = format!("node --id {id} --cluster {name} --peers {}", peer_list(peers));
         if joins || self.site.one_in(2) {
             line += &format!(" --advertise {raft} --advertise-http {http}");
         } else {
-            let peers: Vec<_> = peers.iter().map(|it| format!("{}={}", it.id, it.http())).collect();
+            let peers: Vec<_> =
+                peers.iter().map(|it| format!("{}={}", it.id, it.http_address())).collect();
             line += &format!(" --http-peers {}", peers.join(","));
         }
         let join = if joins { " --join" } else { "" };
@@ -171,7 +172,7 @@ impl Cluster {
 
     /// The members that one may ask directly. Unlike a balancer, a client cannot tell when a node of
     /// another cluster answers.
-    pub(crate) fn trusted_members(&self) -> Servers {
+    pub(crate) fn directly_queryable_members(&self) -> Servers {
         let is_trusted = |it: &&Rc<Server>| !it.is_lost.get() && it.impostors.get() == 0;
         self.members.borrow().iter().filter(is_trusted).cloned().collect()
     }
@@ -183,7 +184,7 @@ impl Cluster {
             let endpoints = Rc::new(move || {
                 let Some(cluster) = cluster.upgrade() else { return Vec::new() };
                 let servers = if is_direct {
-                    cluster.trusted_members()
+                    cluster.directly_queryable_members()
                 } else {
                     cluster.balancers.borrow().clone()
                 };
@@ -213,12 +214,12 @@ impl Cluster {
 
 /// The value of `--peers`.
 pub(crate) fn peer_list(peers: &[Rc<Server>]) -> String {
-    peers.iter().map(|it| format!("{}={}", it.id, it.raft())).collect::<Vec<_>>().join(",")
+    peers.iter().map(|it| format!("{}={}", it.id, it.raft_address())).collect::<Vec<_>>().join(",")
 }
 
 /// The value of `--nodes` and `--endpoints`.
 pub(crate) fn endpoints(servers: &[Rc<Server>]) -> String {
-    servers.iter().map(|it| it.http()).collect::<Vec<_>>().join(",")
+    servers.iter().map(|it| it.http_address()).collect::<Vec<_>>().join(",")
 }
 
 /// Whether these servers are a majority of the voters.

@@ -69,7 +69,7 @@ fn run_campaign(args: &Args) -> bool {
     let bar = ProgressBar::new(args.seeds).with_style(style.expect("the template is valid"));
     let is_over = |campaign: &Campaign| {
         !args.keep_going && !campaign.failures.is_empty()
-            || args.until_all_kinds && campaign.missing_kinds().is_empty()
+            || args.until_all_kinds && campaign.uncovered_event_kinds().is_empty()
     };
     let seeds = args.from..args.from + args.seeds;
     let campaign = Campaign::run(seeds, threads, is_over, |seed, report| {
@@ -95,7 +95,7 @@ fn run_campaign(args: &Args) -> bool {
         failures.len(),
         time.as_secs() / 60
     ));
-    let missing = campaign.missing_kinds();
+    let missing = campaign.uncovered_event_kinds();
     if args.until_all_kinds && !missing.is_empty() {
         print_line(&format!("these have never happened: {missing:?}; run more seeds"));
         return false;

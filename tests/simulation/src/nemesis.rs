@@ -35,7 +35,7 @@ pub(crate) struct Nemesis {
 
 impl Nemesis {
     pub(crate) fn new(site: &Rc<RunContext>, strangers: Servers) -> Self {
-        let (kinds, is_lasting) = (site.swarm_subset(Kind::FAULTS), site.one_in(3));
+        let (kinds, is_lasting) = (site.random_event_mix(Kind::FAULTS), site.one_in(3));
         Self {
             site: Rc::clone(site),
             kinds,
@@ -101,7 +101,7 @@ impl Nemesis {
         self.power_off_all(&nodes);
         self.heal_servers(minority);
         self.site.retired_with_data().iter().for_each(|it| it.is_enabled.set(true));
-        self.site.count(Kind::MinorityAlone);
+        self.site.count_event(Kind::MinorityAlone);
     }
 
     pub(crate) fn heal_all(&mut self) {
@@ -166,8 +166,8 @@ impl Nemesis {
             hit.iter().filter(|_| !site.one_in(6)).for_each(|it| self.power_off(kind, it));
         }
         if self.faults.len() > before {
-            site.count(kind);
-            leader.inspect(|_| site.count(Kind::LeaderHit));
+            site.count_event(kind);
+            leader.inspect(|_| site.count_event(Kind::LeaderHit));
         }
     }
 
@@ -328,7 +328,7 @@ impl Nemesis {
             && site.world.now() >= self.passes_from
             && nodes.contains(victim)
             && cluster.next_members.borrow().is_none()
-            && cluster.trusted_members().len() == nodes.len();
+            && cluster.directly_queryable_members().len() == nodes.len();
         match kind {
             Kind::SlowDns if cluster.uses_dns => {
                 let dns = Dns::Slow(site.random_duration(200..=6400));

@@ -27,7 +27,7 @@ pub(crate) struct Operator {
 
 impl Operator {
     pub(crate) fn new(site: &Rc<RunContext>) -> Self {
-        let kinds = site.swarm_subset(Kind::PROCEDURES);
+        let kinds = site.random_event_mix(Kind::PROCEDURES);
         Self { site: Rc::clone(site), kinds, is_frozen: false.into() }
     }
 
@@ -45,9 +45,9 @@ impl Operator {
         let site = &self.site;
         if cluster.members.borrow().len() == 1 {
             self.pause(100..=3000).await;
-            self.add(cluster, None).await;
-            self.add(cluster, None).await;
-            site.count(Kind::GrowFromOne);
+            self.provision_and_add_node(cluster, None).await;
+            self.provision_and_add_node(cluster, None).await;
+            site.count_event(Kind::GrowFromOne);
         }
         loop {
             self.pause(200..=8000).await;
@@ -58,14 +58,14 @@ impl Operator {
             let (Some(kind), Some(node)) = (site.pick(&self.kinds), site.pick(&members)) else {
                 continue;
             };
-            if self.perform(kind, cluster, &node).await? {
-                site.count(kind);
+            if self.try_procedure(kind, cluster, &node).await? {
+                site.count_event(kind);
             }
         }
     }
 
     /// Returns whether the procedure was done.
-    async fn perform(
+    async fn try_procedure(
         &self,
         kind: Kind,
         cluster: &Cluster,
@@ -75,19 +75,21 @@ impl Operator {
         let is_whole = members.iter().all(|it| it.is_sound.get() && it.impostors.get() == 0);
         let may_change = is_whole && site.has_free_addresses();
         match kind {
-            Kind::Add if may_change && members.len() < VOTERS_MAX => self.add(cluster, None).await,
+            Kind::Add if may_change && members.len() < VOTERS_MAX => {
+                self.provision_and_add_node(cluster, None).await;
+            }
             Kind::Migrate if may_change && members.len() < VOTERS_MAX => {
                 let count = site.random_in(1..=3) as usize;
                 for node in site.shuffled(members).iter().take(count) {
-                    self.migrate(cluster, node).await;
+                    self.migrate_node(cluster, node).await;
                 }
             }
             Kind::Remove if may_change && members.len() >= 3 => {
-                self.remove(cluster, node).await;
+                self.remove_member(cluster, node).await;
                 self.decommission(node);
                 if members.len() == 3 {
                     self.pause(100..=5000).await;
-                    self.add(cluster, None).await;
+                    self.provision_and_add_node(cluster, None).await;
                 }
             }
             Kind::LoseMachine | Kind::Wipe | Kind::DeleteDirectory | Kind::DamageDisk
@@ -95,7 +97,7 @@ impl Operator {
             {
                 self.inject_data_loss(kind, node);
                 self.pause(100..=12_000).await;
-                self.replace(cluster, node).await;
+                self.replace_node(cluster, node).await;
             }
             Kind::Move if may_change && cluster.uses_dns => {
                 let ip = site.allocate_address();
@@ -147,12 +149,12 @@ impl Operator {
     }
 
     /// "Replace a node" of the manual.
-    pub(crate) async fn replace(&self, cluster: &Cluster, old: &Rc<Server>) {
-        self.remove(cluster, old).await;
+    pub(crate) async fn replace_node(&self, cluster: &Cluster, old: &Rc<Server>) {
+        self.remove_member(cluster, old).await;
         if !old.is_empty.get() || self.site.one_in(2) {
             self.decommission(old);
             self.pause(10..=3000).await;
-            return self.add(cluster, Some(old)).await;
+            return self.provision_and_add_node(cluster, Some(old)).await;
         }
         // The same machine. It may be waiting already, unless it has founded a cluster or has
         // stopped.
@@ -160,28 +162,28 @@ impl Operator {
         if !old.command_line.borrow().contains(',') || !old.is_enabled.get() || old.is_deleted.get()
         {
             old.machine.wipe();
-            cluster.configure(old, &all, true);
+            cluster.set_command_line(old, &all, true);
         }
         old.is_sound.set(true);
         old.is_lost.set(false);
         old.is_empty.set(false);
         old.is_foreign.set(false);
         old.is_deleted.set(false);
-        self.site.count(Kind::ReplaceSameNumber);
+        self.site.count_event(Kind::ReplaceSameNumber);
         self.add_member(cluster, old, all).await;
     }
 
-    async fn migrate(&self, cluster: &Cluster, old: &Rc<Server>) {
+    async fn migrate_node(&self, cluster: &Cluster, old: &Rc<Server>) {
         self.site.world.until(|| !self.is_frozen.get()).await;
         let is_whole = cluster.members.borrow().iter().all(|it| it.impostors.get() == 0);
         if is_whole && self.site.has_free_addresses() {
-            self.add(cluster, None).await;
-            self.remove(cluster, old).await;
+            self.provision_and_add_node(cluster, None).await;
+            self.remove_member(cluster, old).await;
             self.decommission(old);
         }
     }
 
-    async fn remove(&self, cluster: &Cluster, node: &Rc<Server>) {
+    async fn remove_member(&self, cluster: &Cluster, node: &Rc<Server>) {
         let rest = cluster.members.borrow().iter().filter(|it| *it != node).cloned().collect();
         self.change_voters(cluster, rest, &format!("members remove {}", node.id)).await;
     }
@@ -191,22 +193,22 @@ impl Operator {
         if node.is_retired.get() || node.is_empty.get() || !self.site.one_in(3) {
             return node.retire();
         }
-        self.site.count(Kind::RemovedKeepsRunning);
+        self.site.count_event(Kind::RemovedKeepsRunning);
         node.is_retired.set(true);
     }
 
-    async fn add(&self, cluster: &Cluster, old: Option<&Rc<Server>>) {
+    async fn provision_and_add_node(&self, cluster: &Cluster, old: Option<&Rc<Server>>) {
         let (site, members) = (&self.site, cluster.members.borrow().clone());
         let unused: Vec<u64> = (1..=6).filter(|&id| members.iter().all(|it| it.id != id)).collect();
         let same = old.map(|old| old.id).filter(|_| !site.one_in(4));
         let id = same.or_else(|| site.pick(&unused)).expect("there are more numbers than voters");
-        same.inspect(|_| site.count(Kind::ReplaceSameNumber));
+        same.inspect(|_| site.count_event(Kind::ReplaceSameNumber));
         let node = match old.filter(|old| old.impostors.get() == 0 && site.one_in(2)) {
             Some(old) => cluster.replacement_for(id, old),
             None => cluster.new_server(id),
         };
         let all = [members, vec![Rc::clone(&node)]].concat();
-        cluster.configure(&node, &all, !site.one_in(3));
+        cluster.set_command_line(&node, &all, !site.one_in(3));
         self.add_member(cluster, &node, all).await;
     }
 
@@ -221,7 +223,8 @@ impl Operator {
             double.holds.update(|holds| holds + 1);
         }
         node.is_enabled.set(true);
-        let line = format!("members add {} {} {}", node.id, node.raft(), node.http());
+        let line =
+            format!("members add {} {} {}", node.id, node.raft_address(), node.http_address());
         self.change_voters(cluster, all, &line).await;
         doubles.iter().for_each(|it| it.holds.update(|holds| holds - 1));
     }
@@ -244,7 +247,7 @@ impl Operator {
         let servers = if site.one_in(2) {
             cluster.balancers.borrow().clone()
         } else {
-            cluster.trusted_members()
+            cluster.directly_queryable_members()
         };
         let line = format!("{line} --endpoints {}", endpoints(&site.shuffled(servers)));
         site.run_command(&site.office, &line).await.exit_code == 0

@@ -35,11 +35,11 @@ pub(crate) async fn can_write_within(
     time: Duration,
 ) -> bool {
     let write_at = |server: &Rc<Server>| {
-        let endpoint = address(server);
+        let endpoint = http_ip_address(server);
         Box::pin(async move {
             for timeout in PROBE_TIMEOUTS.into_iter().cycle() {
                 let (history, endpoint) = (cluster.history.clone(), endpoint.clone());
-                let probe = async move { history.probe_large(&endpoint, timeout).await };
+                let probe = async move { history.probe_large_write(&endpoint, timeout).await };
                 if site.observer.spawn(probe).await == Some(true) {
                     return;
                 }
@@ -51,7 +51,7 @@ pub(crate) async fn can_write_within(
     site.world.timeout(time, any).await.is_some()
 }
 
-fn address(server: &Server) -> String {
+fn http_ip_address(server: &Server) -> String {
     format!("{}:{HTTP_PORT}", server.home.get())
 }
 
@@ -86,7 +86,7 @@ pub(crate) async fn check_liveness(
         balancers.iter().for_each(|it| nemesis.heal_link(it, &node));
     }
     nemesis.heal_servers(&balancers);
-    site.count(Kind::LivenessCheck);
+    site.count_event(Kind::LivenessCheck);
     let mut nodes = cluster.nodes();
     nodes.retain(|it| !it.is_lost.get() && it.holds.get() == 0);
     if !can_write_within(site, cluster, &nodes, LIVENESS_BOUND).await {
@@ -108,9 +108,10 @@ pub(crate) async fn check_status_shows_faults(
     cluster: &Cluster,
     nemesis: &Nemesis,
 ) -> Result<(), Violation> {
-    let servers = [cluster.trusted_members(), cluster.balancers.borrow().clone()].concat();
+    let servers =
+        [cluster.directly_queryable_members(), cluster.balancers.borrow().clone()].concat();
     let Some(asked) = site.pick(&servers) else { return Ok(()) };
-    let status = format!("status --endpoints {}", address(&asked));
+    let status = format!("status --endpoints {}", http_ip_address(&asked));
     let is_gone = |node: &Rc<Server>| {
         cluster.voter_sets().iter().all(|voters| voters.contains(node))
             && (node.is_empty.get()
@@ -119,17 +120,20 @@ pub(crate) async fn check_status_shows_faults(
                 || nemesis.is_unresponsive(node))
     };
     if let Some(gone) = cluster.nodes().into_iter().find(is_gone) {
-        site.count(Kind::GoneVoterCheck);
+        site.count_event(Kind::GoneVoterCheck);
         site.world.sleep(DETECTION_TIME).await;
         if site.run_command(&site.observer, &status).await.exit_code == 0 && is_gone(&gone) {
             return Err(format!("honesty: {gone} is gone, but `{status}` succeeds"));
         }
-    } else if cluster.trusted_members().len() < cluster.nodes().len() {
+    } else if cluster.directly_queryable_members().len() < cluster.nodes().len() {
         // The leader may be among those that cannot be asked.
-    } else if !can_write_within(site, cluster, &cluster.trusted_members(), OUTAGE).await {
-        site.count(Kind::OutageCheck);
+    } else if !can_write_within(site, cluster, &cluster.directly_queryable_members(), OUTAGE).await
+    {
+        site.count_event(Kind::OutageCheck);
         let is_well = site.run_command(&site.observer, &status).await.exit_code == 0;
-        if is_well && !can_write_within(site, cluster, &cluster.trusted_members(), OUTAGE).await {
+        if is_well
+            && !can_write_within(site, cluster, &cluster.directly_queryable_members(), OUTAGE).await
+        {
             return Err(format!("honesty: no write succeeds, but `{status}` does"));
         }
     }
@@ -191,8 +195,10 @@ async fn check_convergence(
     for _ in 0..5 {
         states.clear();
         for node in nodes {
-            let (history, endpoint) = (history.clone(), address(node));
-            states.push(site.observer.spawn(async move { history.dump(&endpoint).await }).await);
+            let (history, endpoint) = (history.clone(), http_ip_address(node));
+            states.push(
+                site.observer.spawn(async move { history.dump_node_state(&endpoint).await }).await,
+            );
         }
         if states.iter().all(|state| matches!(state, Some(Ok(_))) && *state == states[0]) {
             return Ok(());
@@ -210,7 +216,7 @@ pub(crate) async fn check_replicas(
     during: Option<(u64, u64)>,
 ) -> Result<(), Violation> {
     for node in nodes {
-        let (history, endpoint) = (history.clone(), address(node));
+        let (history, endpoint) = (history.clone(), http_ip_address(node));
         let read = site.observer.spawn(async move { history.read_all(&endpoint, during).await });
         read.await.unwrap_or(Ok(())).map_err(|why| format!("the last reads at {node}: {why}"))?;
     }

@@ -89,7 +89,7 @@ async fn run_scenario(site: &Rc<RunContext>, history: &History) -> Result<(), Vi
     let cluster = Cluster::new(site, "game", &Vec::from_iter(1..=size), history.clone());
     let mut strangers = Vec::new();
     if site.one_in(3) {
-        site.count(Kind::SecondCluster);
+        site.count_event(Kind::SecondCluster);
         let ids = if site.one_in(4) { vec![1, 2, 3] } else { vec![site.random_in(1..=3)] };
         strangers = Cluster::new(site, "game", &ids, History::new("x")).members.take();
         for stranger in &strangers {
@@ -115,7 +115,7 @@ async fn launch(site: &RunContext, cluster: &Rc<Cluster>) -> Result<(), Violatio
     }
     (0..site.random_in(1..=2)).for_each(|_| cluster.add_balancer());
     cluster.start_clients();
-    if cluster.trusted_members().len() == cluster.nodes().len() {
+    if cluster.directly_queryable_members().len() == cluster.nodes().len() {
         // Until then, a founder that loses its disk or its place is no member to replace.
         check_status(site, &cluster.nodes()).await?;
     }
@@ -190,7 +190,7 @@ async fn restore_backup(
     operator: &Operator,
 ) -> Result<Rc<Cluster>, Violation> {
     let first = ("first", save_backup(site, old, "first").await?);
-    can_write_within(site, old, &old.trusted_members(), LIVENESS_BOUND).await;
+    can_write_within(site, old, &old.directly_queryable_members(), LIVENESS_BOUND).await;
     site.sleep_random(100..=2000).await;
     let second = ("second", save_backup(site, old, "second").await?);
     let ((right, taken), (wrong, _)) =
@@ -198,7 +198,7 @@ async fn restore_backup(
     check_final_state(site, old).await?;
     old.servers().iter().for_each(|it| it.retire());
     site.retired_servers().iter().for_each(|it| it.is_foreign.set(true));
-    site.count(Kind::Restore);
+    site.count_event(Kind::Restore);
     let name = "second";
     let new = Cluster::new(site, name, &[1, 2, 3], History::new("b").without_default_board());
     let nodes = new.nodes();
@@ -209,7 +209,7 @@ async fn restore_backup(
         node.is_lost.set(is_odd);
         node.is_foreign.set(is_odd);
         if is_odd {
-            site.count(Kind::RestoreFromOtherBackup);
+            site.count_event(Kind::RestoreFromOtherBackup);
         }
         if is_odd && site.one_in(3) {
             node.is_empty.set(true);
@@ -228,13 +228,14 @@ async fn restore_backup(
     check_liveness(site, &new, nemesis).await?;
     nemesis.heal_all();
     site.world.sleep(Duration::from_secs(5)).await;
-    check_replicas(site, &old.history, &new.trusted_members(), Some(taken)).await?;
+    check_replicas(site, &old.history, &new.directly_queryable_members(), Some(taken)).await?;
     // It should answer nothing.
     let _ = check_replicas(site, &old.history, odd.as_slice(), Some(taken)).await;
     check_history(&old.history).map_err(|why| format!("after the restore: {why}"))?;
     if let Some(odd) = odd {
         check_status_shows_faults(site, &new, nemesis).await?;
-        let replaced = site.world.timeout(3 * LIVENESS_BOUND, operator.replace(&new, &odd)).await;
+        let replaced =
+            site.world.timeout(3 * LIVENESS_BOUND, operator.replace_node(&new, &odd)).await;
         replaced.ok_or("liveness: a node that was restored wrongly cannot be replaced")?;
     }
     Ok(new)

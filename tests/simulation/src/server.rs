@@ -86,11 +86,11 @@ impl Server {
         })
     }
 
-    pub(crate) fn http(&self) -> String {
+    pub(crate) fn http_address(&self) -> String {
         format!("{}:{HTTP_PORT}", self.host)
     }
 
-    pub(crate) fn raft(&self) -> String {
+    pub(crate) fn raft_address(&self) -> String {
         format!("{}:{RAFT_PORT}", self.host)
     }
 

@@ -50,7 +50,7 @@ impl RunContext {
         }
     }
 
-    pub(crate) fn count(&self, kind: Kind) {
+    pub(crate) fn count_event(&self, kind: Kind) {
         *self.counts.borrow_mut().entry(kind).or_default() += 1;
     }
 
@@ -84,7 +84,7 @@ impl RunContext {
 
     /// Swarm testing: a run has only some kinds, and some of those more often. It reaches states
     /// that an even mix of all would keep undoing.
-    pub(crate) fn swarm_subset(&self, kinds: &[Kind]) -> Vec<Kind> {
+    pub(crate) fn random_event_mix(&self, kinds: &[Kind]) -> Vec<Kind> {
         let left_out = self.random_in(0..=3);
         let times =
             || if self.random_in(0..=4) < left_out { 0 } else { 1 << self.random_in(0..=2) };

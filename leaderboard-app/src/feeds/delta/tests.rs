@@ -53,7 +53,7 @@ pub(crate) fn event_data(event: &[u8]) -> Value {
 }
 
 pub(crate) fn rows(list: &TopList) -> Vec<Row> {
-    let told = event_data(&messages::snapshot(LogIndex(1), list));
+    let told = event_data(&messages::encode_snapshot(LogIndex(1), list));
     Vec::deserialize(&told["rows"]).unwrap()
 }
 
@@ -63,7 +63,7 @@ fn apply(state: &mut Leaderboard, index: u64, change: &Change<'_>) {
 }
 
 /// Scores of players; `None` removes the player.
-fn arb_steps() -> impl Strategy<Value = Vec<(String, Option<i64>)>> {
+fn arb_score_changes() -> impl Strategy<Value = Vec<(String, Option<i64>)>> {
     let score = prop_oneof![4 => (-4_i64..=4).prop_map(Some), 1 => Just(None)];
     prop::collection::vec(("[a-l]", score), 0..40)
 }
@@ -75,8 +75,8 @@ proptest! {
     fn delta_applied_to_old_list_yields_new_list(
         ranking in prop::sample::select(&RANKINGS[..]),
         size in 1_usize..=8,
-        before in arb_steps(),
-        after in arb_steps(),
+        before in arb_score_changes(),
+        after in arb_score_changes(),
     ) {
         let wanted = Subscription { board: BoardId::new("b").unwrap(), season: None, rows: size, with_metadata: false };
         let mut state = Leaderboard::default();
@@ -97,25 +97,25 @@ proptest! {
                 };
                 apply(state, index, &change);
             }
-            let (origin, scores) = wanted.find(state).unwrap();
+            let (origin, scores) = wanted.find_ranking(state).unwrap();
             (LogIndex(index), TopList::from_scores(origin, scores, &wanted))
         };
         let (was_at, old) = go(&mut state, &before);
         let (is_at, new) = go(&mut state, &after);
         let mut client = rows(&old);
-        match diff(old.places(), &new.lines) {
+        match diff(old.player_sort_keys(), &new.lines) {
             None => prop_assert_eq!(&old, &new),
             Some(delta) => {
                 prop_assert!(delta.rows.len() <= after.len(), "who moved nobody is not named");
-                apply_delta(&mut client, ranking.unwrap(), &event_data(&messages::delta(is_at, &delta)));
+                apply_delta(&mut client, ranking.unwrap(), &event_data(&messages::encode_delta(is_at, &delta)));
             }
         }
         prop_assert_eq!(client, rows(&new));
 
-        let (_, scores) = wanted.find(&state).unwrap();
+        let (_, scores) = wanted.find_ranking(&state).unwrap();
         let remembered = scores.top_at(was_at, size).unwrap();
         let remembered = remembered.into_iter().map(|(name, place)| (name, (place, None)));
-        prop_assert_eq!(diff(remembered, &new.lines), diff(old.places(), &new.lines));
+        prop_assert_eq!(diff(remembered, &new.lines), diff(old.player_sort_keys(), &new.lines));
     }
 }
 
@@ -131,7 +131,7 @@ fn new_top_player_yields_single_row_delta() {
             rows: 100,
             with_metadata: false,
         };
-        let (origin, scores) = wanted.find(&state).unwrap();
+        let (origin, scores) = wanted.find_ranking(&state).unwrap();
         TopList::from_scores(origin, scores, &wanted)
     };
     let mut before = None;
@@ -139,8 +139,8 @@ fn new_top_player_yields_single_row_delta() {
         before = Some(submit(place, &format!("player {place}"), 1000 - place.cast_signed()));
     }
     let (before, after) = (before.unwrap(), submit(101, "zoë", 5000));
-    let delta = diff(before.places(), &after.lines).unwrap();
-    let message = messages::delta(LogIndex(101), &delta);
+    let delta = diff(before.player_sort_keys(), &after.lines).unwrap();
+    let message = messages::encode_delta(LogIndex(101), &delta);
     let expected = "event: delta\nid: 101\ndata: {\"index\":101,\"gone\":[\"player 100\"],\
                     \"rows\":[{\"at\":0,\"player\":\"zoë\",\"score\":5000}]}\n\n";
     assert_eq!(std::str::from_utf8(&message).unwrap(), expected);

@@ -85,7 +85,7 @@ async fn capture_after_full_replay(
     })
 }
 
-pub(crate) fn describe(document: &mut Document) {
+pub(crate) fn add_to_openapi(document: &mut Document) {
     document
         .operation(&routes::TAKE_BACKUP, "takeBackup", "Download a backup")
         .with_description("Start a new cluster from it with `leaderboard backup restore`.")

@@ -372,7 +372,7 @@ pub(crate) async fn readyz(api: Arc<Api>, request: Request) -> Result<Response, 
     Ok(json(&Ready { status: "ready", node: api.node.get(), level }))
 }
 
-pub(crate) fn describe(document: &mut Document) {
+pub(crate) fn add_to_openapi(document: &mut Document) {
     document
         .operation(&routes::CLUSTER, "cluster", "State of the cluster")
         .with_description("Answers at once, with or without a leader.")

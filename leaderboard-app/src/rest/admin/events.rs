@@ -135,7 +135,7 @@ pub(crate) fn is_event_stream(response: &Response) -> bool {
 }
 
 /// The same answer, but it ends with `end`.
-pub(crate) fn end_stream_on(
+pub(crate) fn end_stream_when(
     response: Response,
     end: impl Future<Output = ()> + Send + 'static,
 ) -> Response {
@@ -175,7 +175,7 @@ fn timestamp_ms(event: &NodeEvent) -> u64 {
 
 /// An object with `number`, `timestamp_ms`, `event`, and the details of this kind of event.
 fn event_json(event: &NodeEvent) -> Value {
-    let (name, mut what) = name_and_details(&event.event);
+    let (name, mut what) = event_name_and_details(&event.event);
     what["event"] = name.into();
     what["number"] = event.number.into();
     what["timestamp_ms"] = timestamp_ms(event).into();
@@ -183,7 +183,7 @@ fn event_json(event: &NodeEvent) -> Value {
 }
 
 /// The name of an event, which never changes, and its details.
-fn name_and_details(event: &Event) -> (&'static str, Value) {
+fn event_name_and_details(event: &Event) -> (&'static str, Value) {
     let ids = |ids: &[NodeId]| ids.iter().map(|id| id.get()).collect::<Vec<_>>();
     match event {
         Event::Role { role, term, leader } => {
@@ -242,7 +242,7 @@ fn snapshot_json(snapshot: &SnapshotId) -> Value {
     json!({ "index": snapshot.position.index.0, "bytes": snapshot.length })
 }
 
-pub(crate) fn describe_route(document: &mut Document) {
+pub(crate) fn add_to_openapi(document: &mut Document) {
     let id = serde_json::json!({ "type": "string" });
     document
         .operation(&routes::CLUSTER_EVENTS, "clusterEvents", "Events of the cluster")

@@ -39,7 +39,7 @@ fn write_board_metrics(text: &mut String, state: &Leaderboard) {
     recorder::append_metric(text, ("board_players", "gauge", help), "board", players);
 }
 
-pub(crate) fn describe(document: &mut Document) {
+pub(crate) fn add_to_openapi(document: &mut Document) {
     document
         .operation(&routes::METRICS, "metrics", "Metrics")
         .with_description("Of this process, in the text format of Prometheus.")

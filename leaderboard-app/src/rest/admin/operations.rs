@@ -87,7 +87,7 @@ pub(crate) async fn read_new_member(
 }
 
 /// `POST /v1/cluster/members/{id}:promote`: makes a learner a voter, once it has caught up.
-pub(crate) async fn promote(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn promote_learner(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let member = path::member(&request)?;
     let id = member.strip_suffix(":promote").and_then(parse_node_id).ok_or_else(no_such_path)?;
     let (_, deadline) = read_params(api.request_timeout, request, &[]).await?;
@@ -127,7 +127,10 @@ struct Leads {
 }
 
 /// `POST /v1/cluster/leader:transfer`: transfers leadership to another node.
-pub(crate) async fn transfer(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn transfer_leadership(
+    api: Arc<Api>,
+    request: Request,
+) -> Result<Response, Problem> {
     let (mut params, deadline) = read_params(api.request_timeout, request, &["to"]).await?;
     refuse_if_stopping(&api)?;
     let to = node_id_param(&mut params, "to")?;
@@ -153,7 +156,7 @@ pub(crate) async fn take_snapshot(api: Arc<Api>, request: Request) -> Result<Res
     refuse_if_stopping(&api)?;
     let removal = api
         .erasure
-        .pending_removal(deadline.remaining())
+        .last_unerased_removal(deadline.remaining())
         .await
         .map_err(Problem::from_read_error)?;
     let mut snapshot = api
@@ -281,7 +284,7 @@ fn admin_error_to_problem(error: &OrderError) -> Problem {
     }
 }
 
-pub(crate) fn describe(document: &mut Document) {
+pub(crate) fn add_to_openapi(document: &mut Document) {
     let id = json!({ "type": "integer", "minimum": 1 });
     let address = json!({ "type": "string", "examples": ["127.0.0.1:7084"] });
     let addition = json!({
@@ -315,11 +318,11 @@ pub(crate) fn describe(document: &mut Document) {
         .error_codes(&[Code::UnknownPath, Code::UnknownMember, Code::LostDirectory])
         .json_response(StatusCode::OK, "The node is a voter", &Added { id: 4, kind: "voter" })
         .finish();
-    describe_removal(document, refusals);
-    describe_transfer_and_snapshot(document, &id);
+    add_removal_to_openapi(document, refusals);
+    add_transfer_and_snapshot_to_openapi(document, &id);
 }
 
-fn describe_removal(document: &mut Document, refusals: &[Code]) {
+fn add_removal_to_openapi(document: &mut Document, refusals: &[Code]) {
     let about = "Refuse if the members have changed after this `last_index` of `/v1/cluster`. \
         Then a request that arrives late cannot remove a replacement with the same number.";
     let removal = json!({
@@ -341,7 +344,7 @@ fn describe_removal(document: &mut Document, refusals: &[Code]) {
         .finish();
 }
 
-fn describe_transfer_and_snapshot(document: &mut Document, id: &Value) {
+fn add_transfer_and_snapshot_to_openapi(document: &mut Document, id: &Value) {
     let to = json!({
         "type": "object",
         "properties": { "to": id },

@@ -29,7 +29,7 @@ struct Reset {
 }
 
 /// Requires the leader, which knows the clocks of all nodes, and clocks that agree.
-pub(crate) async fn reset(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn reset_board_time(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let (_, deadline) = read_params(api.request_timeout, request, &[]).await?;
     refuse_if_stopping(&api)?;
     let status = api.raft.status();
@@ -75,7 +75,7 @@ pub(crate) async fn reset(api: Arc<Api>, request: Request) -> Result<Response, P
     Ok(json(&Reset { ahead_seconds: ahead.as_secs() }))
 }
 
-pub(crate) fn describe(document: &mut Document) {
+pub(crate) fn add_to_openapi(document: &mut Document) {
     document
         .operation(&routes::RESET_TIME, "resetTime", "Correct the boards' time")
         .with_description(

@@ -42,7 +42,8 @@ struct Bans<'a> {
 pub(super) async fn list_bans(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let mut params = Params::from_query(request.uri().query(), &["cursor", PARAMETER])?;
     let reading = ReadOptions::from_request(&request, &mut params, api.request_timeout)?;
-    let (after, in_link) = (params.text("cursor")?.unwrap_or_default(), reading.link_param());
+    let (after, in_link) =
+        (params.text("cursor")?.unwrap_or_default(), reading.consistency_query_param());
     let page = |state: &Leaderboard| {
         let mut banned = state.banned_after(&after);
         let players: Vec<_> = banned.by_ref().take(PAGE).collect();
@@ -52,18 +53,18 @@ pub(super) async fn list_bans(api: Arc<Api>, request: Request) -> Result<Respons
         json(&Bans { players, next })
     };
     // The tag is that of the boards.
-    reading.unconditional().read_all_boards(&api, page).await
+    reading.ignoring_if_none_match().read_all_boards(&api, page).await
 }
 
 /// `PUT /v1/bans/{player}`
 pub(super) async fn ban(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
     let player = path::player(&mut request)?;
     let (_, writing) = WriteOptions::parse(request, &[], api.request_timeout).await?;
-    let player = names::resolve_one(&api, writing.deadline, player).await?;
+    let player = names::normalize_name(&api, writing.deadline, player).await?;
     let player = player.as_str();
     let decided = writing.propose_admin(&api, &AdminChange::Ban { player }, None).await?;
     let full = format!("There are {BANS_MAX} bans; lift one first.");
-    let decided = decided.unless_refused(Refusal::TooManyToDrop, Code::TooManyPlayers, &full)?;
+    let decided = decided.fail_on_refusal(Refusal::TooManyToDrop, Code::TooManyPlayers, &full)?;
     let boards = decided.single_outcome(&BoardId::default(), |outcome| match outcome {
         Outcome::PlayerRemoved { boards } => Ok(boards),
         refusal => Err(refusal),
@@ -82,17 +83,17 @@ struct Unbanned<'a> {
 pub(super) async fn unban(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
     let player = path::player(&mut request)?;
     let (_, writing) = WriteOptions::parse(request, &[], api.request_timeout).await?;
-    let player = names::resolve_one(&api, writing.deadline, player).await?;
+    let player = names::normalize_name(&api, writing.deadline, player).await?;
     let player = player.as_str();
     let decided = writing.propose_admin(&api, &AdminChange::Unban { player }, None).await?;
     let detail = "The player is not banned.";
-    let decided = decided.unless_refused(Refusal::UnknownPlayer, Code::UnknownPlayer, detail)?;
+    let decided = decided.fail_on_refusal(Refusal::UnknownPlayer, Code::UnknownPlayer, detail)?;
     let lifted = |it| if it == Outcome::BoardChanged { Ok(()) } else { Err(it) };
     decided.single_outcome(&BoardId::default(), lifted)?;
     Ok(decided.respond(&Unbanned { player }))
 }
 
-pub(super) fn describe(document: &mut Document) {
+pub(super) fn add_to_openapi(document: &mut Document) {
     document
         .operation(&routes::LIST_BANS, "listBans", "List the banned players")
         .query("cursor", "From the previous page's `next`.", &json!({ "type": "string" }))

@@ -19,7 +19,7 @@ use serde_json::json;
 
 use super::names;
 use super::scores::{ParsedScore, Receipt};
-use super::view::{ALL, describe_season};
+use super::view::{ALL, with_season_param};
 use crate::rest::support::api::Api;
 use crate::rest::support::path;
 use crate::rest::support::problem::{Code, Problem};
@@ -33,8 +33,8 @@ pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Res
     let only_new = request.headers().get_all(IF_NONE_MATCH).iter().any(|tags| tags == "*");
     let (season, mut params, writing) =
         WriteOptions::parse_with_season(request, allowed, api.request_timeout).await?;
-    let sent = ParsedScore::read_for_player(player, &mut params)?
-        .resolve_player(&api, writing.deadline)
+    let sent = ParsedScore::from_params_for_player(player, &mut params)?
+        .normalize_player_name(&api, writing.deadline)
         .await?;
     let season = season.as_deref().filter(|season| *season != ALL);
     let mut veto = None;
@@ -47,15 +47,15 @@ pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Res
             exists.flatten().or_else(|| veto_eviction(board, season?))
         });
     }
-    let change = Change::SetScore { board: board.as_str(), season, score: sent.submission() };
-    let decided = writing.propose_with_veto(&api, &change, veto).await?;
-    let decided = unless_sealed(decided)?;
-    Ok(decided.respond(&sent.receipt_of(&decided, &board)?))
+    let change = Change::SetScore { board: board.as_str(), season, score: sent.to_submission() };
+    let decided = writing.propose_with_local_veto(&api, &change, veto).await?;
+    let decided = fail_if_season_sealed(decided)?;
+    Ok(decided.respond(&sent.receipt_or_problem(&decided, &board)?))
 }
 
-fn unless_sealed(decided: WriteResult) -> Result<WriteResult, Problem> {
+fn fail_if_season_sealed(decided: WriteResult) -> Result<WriteResult, Problem> {
     let detail = "The ranks of a sealed season are final.";
-    decided.unless_refused(Refusal::SeasonOver, Code::SeasonSealed, detail)
+    decided.fail_on_refusal(Refusal::SeasonOver, Code::SeasonSealed, detail)
 }
 
 /// Vetoes a score for a player who has one in this ranking.
@@ -119,7 +119,7 @@ pub(super) async fn remove_from_board(
 }
 
 /// `DELETE /v1/players/{player}`: removes the player from all boards.
-pub(super) async fn remove_from_all(
+pub(super) async fn remove_from_all_boards(
     api: Arc<Api>,
     mut request: Request,
 ) -> Result<Response, Problem> {
@@ -137,7 +137,7 @@ async fn propose_removal(
     player: &str,
     change: &Change<'_>,
 ) -> Result<Response, Problem> {
-    let decided = unless_sealed(writing.propose(api, change).await?)?;
+    let decided = fail_if_season_sealed(writing.propose(api, change).await?)?;
     let boards = decided.single_outcome(board, |outcome| match outcome {
         Outcome::PlayerRemoved { boards } => Ok(boards),
         refusal => Err(refusal),
@@ -156,11 +156,14 @@ struct Renamed<'a> {
 }
 
 /// `PATCH /v1/players/{player}`: renames the player on all boards.
-pub(super) async fn rename(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
+pub(super) async fn rename_player(
+    api: Arc<Api>,
+    mut request: Request,
+) -> Result<Response, Problem> {
     let player = path::player(&mut request)?;
     let (mut params, writing) =
         WriteOptions::parse(request, &["player"], api.request_timeout).await?;
-    let to = names::resolve_one(&api, writing.deadline, params.player("player")?).await?;
+    let to = names::normalize_name(&api, writing.deadline, params.player("player")?).await?;
     let change = Change::RenamePlayer { player: player.as_str(), to: to.as_str() };
     let decided = writing.propose(&api, &change).await?;
     let boards = decided.single_outcome(&BoardId::default(), |outcome| match outcome {
@@ -170,7 +173,7 @@ pub(super) async fn rename(api: Arc<Api>, mut request: Request) -> Result<Respon
     Ok(decided.respond(&Renamed { player: to.as_str(), boards }))
 }
 
-pub(super) fn describe(document: &mut Document) {
+pub(super) fn add_to_openapi(document: &mut Document) {
     let name = json!({ "$ref": "#/components/schemas/Name" });
     let score = json!({
         "type": "object",
@@ -182,7 +185,7 @@ pub(super) fn describe(document: &mut Document) {
         "additionalProperties": false,
     });
     let set = document.operation(&routes::SET_SCORE, "setScore", "Set a player's score");
-    describe_season(set)
+    with_season_param(set)
         .with_description(
             "Whatever the `operator` of the board is, in one ranking: that of all time, or that of \
              `season`, which may have ended. The others stay as they are.",

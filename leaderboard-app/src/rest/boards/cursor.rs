@@ -20,7 +20,7 @@ const BYTES: usize = 1 + 8 + 8 + 8 + 8 + 4;
 
 /// Up to `count` rows of these `positions`, after a place, and the place of the last one if more
 /// follow.
-pub(super) fn page(
+pub(super) fn paginate(
     scores: Scores<'_>,
     positions: Range<u64>,
     count: u64,
@@ -56,7 +56,7 @@ impl Cursor {
     }
 
     /// The place, if the cursor is for that season.
-    pub(crate) fn place_in(self, season: Option<&str>) -> Option<Place> {
+    pub(crate) fn sort_key_for_season(self, season: Option<&str>) -> Option<Place> {
         (self.season == season_hash(season)).then_some(self.place)
     }
 }
@@ -127,7 +127,7 @@ mod tests {
             let given = Cursor::new(place, Some("s"), LogIndex(index));
             let cursor = encode(&board, given);
             prop_assert_eq!(decode(&board, &cursor), Some(given));
-            let places = [Some("s"), Some("t"), None].map(|season| given.place_in(season));
+            let places = [Some("s"), Some("t"), None].map(|season| given.sort_key_for_season(season));
             prop_assert_eq!(places, [Some(place), None, None]);
             prop_assert_eq!(decode(&BoardId::new("other").unwrap(), &cursor), None);
             prop_assert_eq!(decode(&board, &cursor[1..]), None);

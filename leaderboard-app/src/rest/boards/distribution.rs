@@ -13,7 +13,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
 
-use super::view::{Head, RankingQuery, RankingView, describe_season};
+use super::view::{Head, RankingQuery, RankingView, with_season_param};
 use crate::rest::support::api::Api;
 use crate::rest::support::params::Params;
 use crate::rest::support::path;
@@ -65,19 +65,19 @@ pub(super) async fn distribution(api: Arc<Api>, request: Request) -> Result<Resp
     let spread = |view: RankingView<'_>| {
         let order = view.board.rules().order;
         Ok(json(&Distribution {
-            head: view.head(),
-            buckets: buckets(view.scores, order, count),
+            head: view.common_response_fields(),
+            buckets: histogram_buckets(view.scores, order, count),
             percentiles: percentiles(view.scores),
         }))
     };
-    looking.respond(&api, &board, spread).await
+    looking.read_ranking(&api, &board, spread).await
 }
 
 fn score_at(scores: Scores<'_>, position: u64) -> Option<i64> {
     scores.rows_at(position).next().map(|row| row.place.score.get())
 }
 
-fn buckets(scores: Scores<'_>, order: Order, count: i64) -> Vec<Bucket> {
+fn histogram_buckets(scores: Scores<'_>, order: Order, count: i64) -> Vec<Bucket> {
     let ends = [score_at(scores, 0), score_at(scores, scores.len().saturating_sub(1))];
     let [Some(best), Some(worst)] = ends else { return Vec::new() };
     let (lowest, highest) = (best.min(worst), best.max(worst));
@@ -111,11 +111,11 @@ fn percentiles(scores: Scores<'_>) -> Vec<Percentile> {
     PERCENTILES.into_iter().filter_map(percentile).collect()
 }
 
-pub(super) fn describe(document: &mut Document) {
+pub(super) fn add_to_openapi(document: &mut Document) {
     let spread =
         document.operation(&routes::DISTRIBUTION, "distribution", "Get the distribution of scores");
     let most = json!({ "type": "integer", "minimum": 1, "maximum": BUCKETS_MAX });
-    describe_season(spread)
+    with_season_param(spread)
         .query("buckets", "Maximum number of buckets; default 10.", &most)
         .board_read()
         .json_response(

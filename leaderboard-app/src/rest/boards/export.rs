@@ -15,7 +15,7 @@ use leaderboard_app_state::ranking::standings::Lines;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::json;
 
-use super::view::{RankingQuery, RankingView, describe_season};
+use super::view::{RankingQuery, RankingView, with_season_param};
 use crate::rest::support::api::Api;
 use crate::rest::support::download::DownloadPermit;
 use crate::rest::support::params::Params;
@@ -56,8 +56,8 @@ pub(super) async fn export(api: Arc<Api>, request: Request) -> Result<Response, 
     let slot = DownloadPermit::acquire(&api, &api.exports, EXPORTS_MAX, "exports")?;
     let file = |view: RankingView<'_>| {
         let scores = view.scores.capture();
-        let body =
-            slot.stream_body(move |to| write(&scores.into_lines(), format, for_spreadsheet, to));
+        let body = slot
+            .stream_body(move |to| write_export(&scores.into_lines(), format, for_spreadsheet, to));
         let name = view.season.map(|season| format!("-{season}")).unwrap_or_default();
         let name = format!("{}{name}.{extension}", view.board.id());
         // `curl -OJ` knows only the plain name.
@@ -72,10 +72,10 @@ pub(super) async fn export(api: Arc<Api>, request: Request) -> Result<Response, 
         headers.insert(EXPORT_ROWS, view.scores.len().into());
         Ok(response)
     };
-    looking.respond(&api, &board, file).await
+    looking.read_ranking(&api, &board, file).await
 }
 
-fn write(
+fn write_export(
     lines: &Lines,
     format: Format,
     for_spreadsheet: bool,
@@ -117,10 +117,10 @@ pub(super) fn enum_param<T: ValueEnum>(
     })
 }
 
-pub(super) fn describe(document: &mut Document) {
+pub(super) fn add_to_openapi(document: &mut Document) {
     let formats = json!({ "enum": ["csv", "tsv", "json", "jsonl"], "default": "csv" });
     let export = document.operation(&routes::EXPORT, "exportBoard", "Download a ranking as a file");
-    describe_season(export)
+    with_season_param(export)
         .with_description("All players at one moment, best first. `import` reads the file.")
         .query("format", "The format of the file.", &formats)
         .query(

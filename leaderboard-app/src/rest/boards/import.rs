@@ -21,13 +21,15 @@ use tokio::task::yield_now;
 
 use super::export::{enum_param, flag};
 use super::names;
-use super::scores::check_season;
+use super::scores::validate_season_name;
 use crate::rest::support::api::Api;
 use crate::rest::support::params::Params;
 use crate::rest::support::problem::{Code, Problem};
 use crate::rest::support::request::Deadline;
 use crate::rest::support::response::json as json_response;
-use crate::rest::support::write::{WriteOptions, mark_unrecorded, score_refusal_to_problem};
+use crate::rest::support::write::{
+    WriteOptions, mark_idempotency_unrecorded, score_refusal_to_problem,
+};
 use crate::rest::support::{path, request};
 
 /// The media types of files. A page of another site cannot send any of them unasked.
@@ -107,10 +109,10 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     let (head, body) = request.into_parts();
     let writing = WriteOptions::from_head(&head, api.request_timeout)?;
     let mut params = Params::from_query(head.uri.query(), PARAMETERS)?;
-    let hints = hints(&mut params, charset(&head.headers)?)?;
+    let hints = hints(&mut params, parse_upload_charset(&head.headers)?)?;
     let (is_dry_run, is_strict) = (flag(&mut params, "dry_run")?, flag(&mut params, "strict")?);
     let season = params.text("season")?;
-    season.as_deref().map_or(Ok(()), check_season)?;
+    season.as_deref().map_or(Ok(()), validate_season_name)?;
     let file = request::read_body(&head.headers, body, writing.deadline).await?;
     let slot = api.memory.acquire_import_slot()?;
     // The slot goes along, because the parser runs on if the client leaves.
@@ -119,7 +121,7 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
         Problem::client_error(Code::Internal, format!("The file could not be parsed: {error}."))
     })?;
     let (mut rows, bad, Survey { reading, .. }) = parsed?;
-    let refused = resolve_players(&api, writing.deadline, &mut rows).await?;
+    let refused = normalize_player_names(&api, writing.deadline, &mut rows).await?;
     let bad = bad.merge(refused);
     bad.check(rows.len(), is_strict)?;
     if is_dry_run {
@@ -139,12 +141,12 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
         });
         let (name, season) = (board.as_str(), season.as_deref());
         let change = Change::Submit { board: name, season, scores: scores.collect() };
-        let decided = writing.for_part(part).propose(&api, &change).await;
+        let decided = writing.for_sub_request(part).propose(&api, &change).await;
         let decided =
             decided.map_err(|problem| partial_import_problem(problem, counted, has_key))?;
         if let Some(refusal) = decided.replies.single() {
             // The same request would be refused again, or count twice.
-            return Err(decided.annotate_problem(partial_import_problem(
+            return Err(decided.add_position_to_problem(partial_import_problem(
                 score_refusal_to_problem(refusal, &board),
                 counted,
                 false,
@@ -163,10 +165,12 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     }
     let refused = bad.merge(refused);
     let Some(last) = last else {
-        return Ok(mark_unrecorded(json_response(&refused.into_result(0, reading, None))));
+        return Ok(mark_idempotency_unrecorded(json_response(
+            &refused.into_result(0, reading, None),
+        )));
     };
     refused.check(counted, is_strict).map_err(|problem| {
-        last.annotate_problem(partial_import_problem(problem, counted, false))
+        last.add_position_to_problem(partial_import_problem(problem, counted, false))
     })?;
     Ok(last.respond(&refused.into_result(counted, reading, None)))
 }
@@ -188,7 +192,7 @@ fn hints(params: &mut Params, charset: Option<String>) -> Result<Hints, Problem>
 
 /// Gives each row the player that its sender means, and takes out those whose names are refused.
 /// It works in place, because the rows take many times the memory of their file.
-async fn resolve_players(
+async fn normalize_player_names(
     api: &Api,
     deadline: Deadline,
     rows: &mut Vec<Row>,
@@ -197,7 +201,7 @@ async fn resolve_players(
     for first in (0..rows.len()).step_by(NAMES_AT_ONCE) {
         let player = |row: &Row| Player::new(&row.player).expect("the reader has checked it");
         let players = rows[first..].iter().take(NAMES_AT_ONCE).map(player).collect();
-        let players = names::resolve_all(api, deadline, players).await?;
+        let players = names::normalize_names(api, deadline, players).await?;
         for (at, player) in (first..).zip(players) {
             match player {
                 Ok(player) => {
@@ -249,7 +253,7 @@ fn unclear_file(why: &str) -> Problem {
 }
 
 /// Checks that the body is declared as a file, and returns its encoding if that is declared too.
-fn charset(headers: &HeaderMap) -> Result<Option<String>, Problem> {
+fn parse_upload_charset(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     let declared = request::single_header(headers, &CONTENT_TYPE)?.unwrap_or_default();
     let mut parts = declared.split(';').map(|part| part.trim().to_ascii_lowercase());
     let is_file = parts.next().is_some_and(|essence| MEDIA_TYPES.contains(&&*essence));
@@ -302,7 +306,7 @@ impl RefusedRows {
     }
 }
 
-pub(super) fn describe(document: &mut Document) {
+pub(super) fn add_to_openapi(document: &mut Document) {
     let text = json!({ "type": "string" });
     let content: Value = MEDIA_TYPES
         .iter()
@@ -382,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn import_counts_all_bad_rows_and_lists_the_first() {
+    fn import_counts_all_bad_rows_but_caps_their_list() {
         let file = format!("player,score\n{}a,1\n", "x,\n".repeat(2 * LISTED_MAX));
         let (rows, bad, _) = parse_rows(file.as_bytes(), Hints::default()).unwrap();
         assert_eq!((rows.len(), bad.count, bad.listed.len()), (1, 2 * LISTED_MAX, LISTED_MAX));

@@ -23,7 +23,7 @@ pub(crate) fn find_row<'a>(scores: Scores<'a>, player: &Player) -> Option<Row<'a
 ///
 /// # Errors
 /// If this node cannot learn whether there are such players.
-pub(crate) async fn resolve_all(
+pub(crate) async fn normalize_names(
     api: &Api,
     deadline: Deadline,
     players: Vec<Player>,
@@ -34,10 +34,10 @@ pub(crate) async fn resolve_all(
     // All nodes must understand a name alike, also those that lag.
     let state = api.raft.read_within(Consistency::Linearizable, deadline.remaining()).await;
     let state = state.map_err(Problem::from_read_error)?;
-    Ok(players.into_iter().map(|player| resolve_in_state(&state, player)).collect())
+    Ok(players.into_iter().map(|player| normalize_name_if_new(&state, player)).collect())
 }
 
-fn resolve_in_state(state: &Leaderboard, player: Player) -> Result<Player, Problem> {
+fn normalize_name_if_new(state: &Leaderboard, player: Player) -> Result<Player, Problem> {
     if confusable_reason(player.as_str()).is_none() || state.has_player(&player) {
         return Ok(player);
     }
@@ -52,7 +52,7 @@ fn resolve_in_state(state: &Leaderboard, player: Player) -> Result<Player, Probl
 }
 
 /// The same for one player.
-pub(crate) async fn resolve_one(
+pub(crate) async fn normalize_name(
     api: &Api,
     deadline: Deadline,
     player: Player,
@@ -60,7 +60,7 @@ pub(crate) async fn resolve_one(
     if confusable_reason(player.as_str()).is_none() {
         return Ok(player);
     }
-    Box::pin(resolve_all(api, deadline, vec![player])).await?.remove(0)
+    Box::pin(normalize_names(api, deadline, vec![player])).await?.remove(0)
 }
 
 /// Why a new board or player cannot have this name, though it is valid.

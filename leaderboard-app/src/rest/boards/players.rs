@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::names;
-use super::view::{Head, RankingQuery, RankingView, RowJson, describe_season};
+use super::view::{Head, RankingQuery, RankingView, RowJson, with_season_param};
 use crate::rest::support::api::Api;
 use crate::rest::support::params::{Params, parse_player};
 use crate::rest::support::path;
@@ -68,9 +68,9 @@ pub(super) async fn get_player(api: Arc<Api>, mut request: Request) -> Result<Re
     let line = |view: RankingView<'_>| {
         let row = view.row_of(&player)?;
         let percentile = view.percentile_of(row.place.score);
-        Ok(json(&PlayerJson { head: view.head(), row: row.into(), percentile }))
+        Ok(json(&PlayerJson { head: view.common_response_fields(), row: row.into(), percentile }))
     };
-    looking.respond(&api, &board, line).await
+    looking.read_ranking(&api, &board, line).await
 }
 
 /// One of the requested players.
@@ -116,9 +116,9 @@ pub(super) async fn batch_get_players(
         let (rows, unknown): (Vec<_>, Vec<_>) = found.partition(Result::is_ok);
         let players = rank_within_group(view, rows.into_iter().flatten().collect());
         let unknown = unknown.into_iter().filter_map(Result::err).collect();
-        Ok(json(&Group { head: view.head(), players, unknown }))
+        Ok(json(&Group { head: view.common_response_fields(), players, unknown }))
     };
-    looking.respond(&api, &board, group).await
+    looking.read_ranking(&api, &board, group).await
 }
 
 fn read_players(mut params: Params) -> Result<Vec<Player>, Problem> {
@@ -150,10 +150,10 @@ fn rank_within_group<'a>(view: RankingView<'a>, mut rows: Vec<Row<'a>>) -> Vec<A
     (0..).zip(rows).map(among).collect()
 }
 
-pub(super) fn describe(document: &mut Document) {
+pub(super) fn add_to_openapi(document: &mut Document) {
     let one = document.operation(&routes::GET_PLAYER, "getPlayer", "Get a player's rank");
     let line = PlayerJson { head: Head::EXAMPLE, row: RowJson::EXAMPLE, percentile: 100.0 };
-    describe_season(one)
+    with_season_param(one)
         .board_read()
         .json_response(StatusCode::OK, "The player's rank and score", &line)
         .finish();
@@ -174,7 +174,7 @@ pub(super) fn describe(document: &mut Document) {
         players: vec![Among { row: RowJson::EXAMPLE, rank_among: 1 }],
         unknown: vec!["bob"],
     };
-    describe_season(group)
+    with_season_param(group)
         .with_description("Their ranks on the board, and among each other. A repeated name counts once. Changes nothing.")
         .json_body(
             true,

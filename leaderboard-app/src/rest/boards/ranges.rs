@@ -16,7 +16,7 @@ use serde_json::json;
 
 use super::cursor;
 use super::cursor::Cursor;
-use super::view::{Head, RankingQuery, RankingView, RowJson, describe_season};
+use super::view::{Head, RankingQuery, RankingView, RowJson, with_season_param};
 use crate::rest::support::api::Api;
 use crate::rest::support::params::Params;
 use crate::rest::support::path;
@@ -45,7 +45,7 @@ struct Window<'a> {
 
 impl<'a> Window<'a> {
     fn from_rows(view: RankingView<'a>, rows: impl Iterator<Item = Row<'a>>) -> Self {
-        Self { head: view.head(), rows: rows.map(RowJson::from).collect() }
+        Self { head: view.common_response_fields(), rows: rows.map(RowJson::from).collect() }
     }
 }
 
@@ -88,15 +88,16 @@ async fn respond_with_page(
 ) -> Result<Response, Problem> {
     let cursor = params.text("cursor")?.map(|text| cursor::decode(board, &text));
     let cursor = cursor.map(|cursor| cursor.ok_or_else(invalid_cursor)).transpose()?;
-    let in_link = looking.link_param();
+    let in_link = looking.consistency_query_param();
     let looking = match cursor {
         None => looking,
         Some(cursor) => looking.with_min_index(cursor.index),
     };
     let page = |view: RankingView<'_>| {
-        let after = cursor.map(|cursor| cursor.place_in(view.season).ok_or_else(invalid_cursor));
+        let after =
+            cursor.map(|cursor| cursor.sort_key_for_season(view.season).ok_or_else(invalid_cursor));
         let (page, end) =
-            cursor::page(view.scores, positions(view.scores), rows, after.transpose()?);
+            cursor::paginate(view.scores, positions(view.scores), rows, after.transpose()?);
         let next = end.map(|end| {
             // By the season's own name, so that the next page still exists when another week has begun.
             let season =
@@ -109,7 +110,7 @@ async fn respond_with_page(
         response.headers_mut().extend(next.as_deref().map(cursor::next_link_header));
         Ok(response)
     };
-    looking.respond(api, board, page).await
+    looking.read_ranking(api, board, page).await
 }
 
 /// `GET /v1/boards/{board}/ranks`: the rows from one rank to another, both included.
@@ -153,14 +154,14 @@ pub(super) async fn get_neighbours(
         let count = usize::try_from(before - first + 1 + below).expect("at most 1001");
         Ok(json(&Window::from_rows(view, view.scores.rows_at(first).take(count))))
     };
-    looking.respond(&api, &board, window).await
+    looking.read_ranking(&api, &board, window).await
 }
 
-pub(super) fn describe(document: &mut Document) {
+pub(super) fn add_to_openapi(document: &mut Document) {
     let rows = || Window { head: Head::EXAMPLE, rows: vec![RowJson::EXAMPLE] };
     let number = |min: i64, max: i64| json!({ "type": "integer", "minimum": min, "maximum": max });
     let top = document.operation(&routes::TOP, "top", "Get the top, in pages");
-    describe_season(top)
+    with_season_param(top)
         .with_description("`next` and the header `Link` lead to the next page, on any node.")
         .query("n", "Players per page; default 10.", &number(1, ROWS_MAX))
         .query("cursor", "End of the previous page, from its `next`.", &json!({ "type": "string" }))
@@ -170,7 +171,7 @@ pub(super) fn describe(document: &mut Document) {
         .json_response(StatusCode::OK, "A page", &Page { window: rows(), next: None })
         .finish();
     let ranks = document.operation(&routes::RANKS, "ranks", "Get a range of ranks");
-    describe_season(ranks)
+    with_season_param(ranks)
         .with_description("Both ranks are included, with all players who share them. `next` leads to the next page.")
         .query("from", "First rank; default 1.", &number(1, Score::MAX.get()))
         .query("to", "Last rank; default 9 more than `from`.", &number(1, Score::MAX.get()))
@@ -185,7 +186,7 @@ pub(super) fn describe(document: &mut Document) {
     let around =
         document.operation(&routes::AROUND, "around", "Get a player and the neighbouring ranks");
     let most = number(0, ROWS_MAX / 2);
-    describe_season(around)
+    with_season_param(around)
         .query("above", "Number of better players; default 5.", &most)
         .query("below", "Number of worse players; default 5.", &most)
         .board_read()

@@ -76,7 +76,7 @@ pub(crate) fn parse_top_request(
 /// The whole ranking page by page, or one player's line.
 pub(crate) async fn player_rankings(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let (asked, reading) = parse_rankings_request(&request, api.request_timeout)?;
-    let in_link = reading.link_param();
+    let in_link = reading.consistency_query_param();
     let look = |board: Board<'_>, index| match asked {
         RankingsRequest::Player(player) => player_response(board, &player),
         RankingsRequest::Page { rows, after } => {
@@ -119,7 +119,9 @@ pub(crate) fn parse_rankings_request(
         return Ok((RankingsRequest::Page { rows, after: None }, reading));
     };
     let cursor = cursor::decode(&BoardId::default(), &text);
-    let Some((place, index)) = cursor.and_then(|it| Some((it.place_in(None)?, it.index))) else {
+    let Some((place, index)) =
+        cursor.and_then(|it| Some((it.sort_key_for_season(None)?, it.index)))
+    else {
         return Err(Problem::client_error(
             Code::InvalidCursor,
             "Take the cursor from the previous page's Link header, unchanged, or leave it out \
@@ -129,7 +131,7 @@ pub(crate) fn parse_rankings_request(
     Ok((RankingsRequest::Page { rows, after: Some(place) }, reading.with_min_index(index)))
 }
 
-/// One page, and a link to the next one, which contains `link_param`.
+/// One page, and a link to the next one, which contains `consistency_query_param`.
 fn page_response(
     board: Board<'_>,
     index: LogIndex,
@@ -137,7 +139,7 @@ fn page_response(
     after: Option<Place>,
     in_link: &str,
 ) -> Response {
-    let (page, end) = cursor::page(board.all_time(), 0..u64::MAX, rows as u64, after);
+    let (page, end) = cursor::paginate(board.all_time(), 0..u64::MAX, rows as u64, after);
     let mut response = json(&page.into_iter().map(RowJson::from).collect::<Vec<_>>());
     response.headers_mut().extend(end.map(|end| {
         let cursor = cursor::encode(board.id(), Cursor::new(end, None, index));
@@ -158,7 +160,7 @@ fn row_count_param(params: &mut Params, name: &str, default: i64) -> Result<usiz
     Ok(usize::try_from(rows).expect("it was checked against 1 to 1000"))
 }
 
-pub(crate) fn describe(document: &mut Document) {
+pub(crate) fn add_to_openapi(document: &mut Document) {
     let alice = || RowJson { rank: 1, player: "alice", score: 10 };
     let rows = json!({ "type": "integer", "minimum": 1, "maximum": ROWS_MAX });
     document

@@ -41,9 +41,9 @@ pub(super) const NAMES: &[&str] = &[
 ];
 
 /// Parses the rules that are given.
-pub(super) fn read(params: &mut Params) -> Result<RulesChange, Problem> {
-    let capacity =
-        nullable(params, "capacity", 1..=Score::MAX.get())?.map(|it| NonZeroU64::new(it?));
+pub(super) fn parse_rules(params: &mut Params) -> Result<RulesChange, Problem> {
+    let capacity = nullable_u64_param(params, "capacity", 1..=Score::MAX.get())?
+        .map(|it| NonZeroU64::new(it?));
     let season = if params.take_null("season") {
         Some(None)
     } else {
@@ -57,7 +57,7 @@ pub(super) fn read(params: &mut Params) -> Result<RulesChange, Problem> {
         order: enum_param(params, "order")?,
         ranking: enum_param(params, "ranking")?,
         capacity,
-        bounds: bounds(params, "bounds")?,
+        bounds: bounds_param(params, "bounds")?,
         metadata_bytes_max: u16_param(params, "metadata_bytes_max", METADATA_BYTES_MAX)?,
         windows: windows.transpose()?,
         season,
@@ -66,22 +66,22 @@ pub(super) fn read(params: &mut Params) -> Result<RulesChange, Problem> {
 }
 
 /// Parses the extra rules that are given.
-pub(super) fn read_extra(params: &mut Params) -> Result<ExtraRulesChange, Problem> {
+pub(super) fn parse_extra_rules(params: &mut Params) -> Result<ExtraRulesChange, Problem> {
     let mut change = ExtraRulesChange::default();
     change.utc_offset_minutes =
         params.integer("utc_offset_minutes", UTC_OFFSETS)?.map(|it| it as i16);
     change.week_start = enum_param(params, "week_start")?;
-    change.season_until_ms = nullable(params, "season_until_ms", 0..=Score::MAX.get())?;
-    let seconds = nullable(params, "seal_after_seconds", 0..=SEAL_AFTER_MAX)?;
+    change.season_until_ms = nullable_u64_param(params, "season_until_ms", 0..=Score::MAX.get())?;
+    let seconds = nullable_u64_param(params, "seal_after_seconds", 0..=SEAL_AFTER_MAX)?;
     change.seal_after_seconds = seconds.map(|it| it.map(|seconds| seconds as u32));
-    change.submission_bounds = bounds(params, "submission_bounds")?;
+    change.submission_bounds = bounds_param(params, "submission_bounds")?;
     change.format = enum_param(params, "format")?;
     change.decimals = params.integer("decimals", 0..=DECIMALS_MAX)?.map(|it| it as u8);
     Ok(change)
 }
 
 /// A number that is not negative, or `null`.
-fn nullable(
+fn nullable_u64_param(
     params: &mut Params,
     name: &str,
     range: RangeInclusive<i64>,
@@ -111,7 +111,7 @@ fn u16_param(params: &mut Params, name: &str, max: u16) -> Result<Option<u16>, P
 }
 
 /// A missing end is no limit.
-fn bounds(params: &mut Params, name: &'static str) -> Result<Option<Bounds>, Problem> {
+fn bounds_param(params: &mut Params, name: &'static str) -> Result<Option<Bounds>, Problem> {
     if params.take_null(name) {
         return Ok(Some(Bounds::default()));
     }
@@ -200,7 +200,7 @@ pub(super) fn schema() -> Value {
     json!({ "type": "object", "properties": Value::from_iter(properties), "additionalProperties": false })
 }
 
-pub(super) fn examples() -> Value {
+pub(super) fn openapi_examples() -> Value {
     json!({
         "best of the week": { "value": { "windows": ["week"] } },
         "race": { "value": { "order": "asc", "bounds": { "min": 0 }, "format": "time", "decimals": 3 } },
@@ -227,10 +227,10 @@ mod tests {
         let mut params = Params::new(NAMES);
         params.add_json(rules.to_string().as_bytes()).unwrap();
         assert_eq!(
-            read(&mut params).unwrap(),
+            parse_rules(&mut params).unwrap(),
             (&Rules::default()).into(),
             "what is told can be sent"
         );
-        assert_eq!(read_extra(&mut params).unwrap(), ExtraRules::default().into());
+        assert_eq!(parse_extra_rules(&mut params).unwrap(), ExtraRules::default().into());
     }
 }

@@ -24,7 +24,8 @@ use crate::rest::support::problem::{Code, Problem};
 use crate::rest::support::request::Deadline;
 use crate::rest::support::response::json;
 use crate::rest::support::write::{
-    WriteOptions, WriteResult, mark_unrecorded, refusal_to_problem, score_refusal_to_problem,
+    WriteOptions, WriteResult, mark_idempotency_unrecorded, refusal_to_problem,
+    score_refusal_to_problem,
 };
 
 /// The result of a submitted score.
@@ -126,7 +127,7 @@ impl InvalidScore {
         Self { player, problem }
     }
 
-    fn to_result(&self) -> Settled<'_> {
+    fn to_batch_result(&self) -> Settled<'_> {
         let Self { player, problem } = self;
         Settled::Refused(Refused {
             player: player.as_deref(),
@@ -138,12 +139,12 @@ impl InvalidScore {
 impl ParsedScore {
     const NAMES: &'static [&'static str] = &["player", "score", "metadata"];
 
-    fn read(params: &mut Params) -> Result<Self, Problem> {
+    fn from_params(params: &mut Params) -> Result<Self, Problem> {
         let player = params.player("player")?;
-        Self::read_for_player(player, params)
+        Self::from_params_for_player(player, params)
     }
 
-    /// Parses a valid score in its usual form, several times faster than [`Self::read`], which
+    /// Parses a valid score in its usual form, several times faster than [`Self::from_params`], which
     /// knows all other forms and can say what is wrong.
     fn parse_fast(json: &str) -> Option<Self> {
         #[derive(Deserialize)]
@@ -159,35 +160,39 @@ impl ParsedScore {
     }
 
     /// Parses the score of a player whose name is known.
-    pub(super) fn read_for_player(player: Player, params: &mut Params) -> Result<Self, Problem> {
+    pub(super) fn from_params_for_player(
+        player: Player,
+        params: &mut Params,
+    ) -> Result<Self, Problem> {
         let score = params.score("score")?.ok_or_else(|| params.missing_error("score"))?;
         let metadata = params.metadata("metadata")?;
         Ok(Self { player, score, metadata })
     }
 
     /// The score, for the player that its sender means.
-    pub(super) async fn resolve_player(
+    pub(super) async fn normalize_player_name(
         self,
         api: &Api,
         deadline: Deadline,
     ) -> Result<Self, Problem> {
-        let player = names::resolve_one(api, deadline, self.player).await?;
+        let player = names::normalize_name(api, deadline, self.player).await?;
         Ok(Self { player, ..self })
     }
 
-    pub(super) fn submission(&self) -> Submission<'_> {
+    pub(super) fn to_submission(&self) -> Submission<'_> {
         let Self { player, score, metadata } = self;
         Submission { player: player.as_str(), score: *score, metadata: metadata.as_deref() }
     }
 
     /// The receipt if this was the only score.
-    pub(super) fn receipt_of(
+    pub(super) fn receipt_or_problem(
         &self,
         decided: &WriteResult,
         board: &BoardId,
     ) -> Result<Receipt<'_>, Problem> {
-        self.to_receipt(decided.outcome(), decided.position())
-            .map_err(|refusal| decided.annotate_problem(score_refusal_to_problem(refusal, board)))
+        self.to_receipt(decided.outcome(), decided.position()).map_err(|refusal| {
+            decided.add_position_to_problem(score_refusal_to_problem(refusal, board))
+        })
     }
 
     fn to_receipt(&self, outcome: Outcome, position: LogPosition) -> Result<Receipt<'_>, Outcome> {
@@ -209,7 +214,12 @@ impl ParsedScore {
     }
 
     /// The result for one of several scores.
-    fn to_result(&self, outcome: Outcome, position: LogPosition, board: &BoardId) -> Settled<'_> {
+    fn to_batch_result(
+        &self,
+        outcome: Outcome,
+        position: LogPosition,
+        board: &BoardId,
+    ) -> Settled<'_> {
         match self.to_receipt(outcome, position) {
             Ok(receipt) => Settled::Counted(receipt),
             Err(refusal) => {
@@ -228,22 +238,24 @@ pub(super) async fn submit(api: Arc<Api>, request: Request) -> Result<Response, 
     let (mut params, writing) = WriteOptions::parse(request, allowed, api.request_timeout).await?;
     let season = params.text("season")?;
     if let Some(season) = &season {
-        check_season(season)?;
+        validate_season_name(season)?;
     }
     if let Some(rows) = read_batch(&mut params)? {
-        let rows = resolve_players(&api, &writing, rows).await?;
+        let rows = normalize_player_names(&api, &writing, rows).await?;
         return submit_batch(&api, &writing, &board, season.as_deref(), &rows).await;
     }
-    let sent = ParsedScore::read(&mut params)?.resolve_player(&api, writing.deadline).await?;
-    let scores = vec![sent.submission()];
+    let sent = ParsedScore::from_params(&mut params)?
+        .normalize_player_name(&api, writing.deadline)
+        .await?;
+    let scores = vec![sent.to_submission()];
     let change = Change::Submit { board: board.as_str(), season: season.as_deref(), scores };
     let decided = writing.propose(&api, &change).await?;
-    let receipt = sent.receipt_of(&decided, &board)?;
+    let receipt = sent.receipt_or_problem(&decided, &board)?;
     Ok(decided.respond(&Told::One(receipt)))
 }
 
 /// The scores that can be read, each for the player that its sender means.
-async fn resolve_players(
+async fn normalize_player_names(
     api: &Api,
     writing: &WriteOptions,
     mut rows: Vec<Result<ParsedScore, InvalidScore>>,
@@ -252,7 +264,7 @@ async fn resolve_players(
         return Ok(rows); // As for most requests, without copying the names.
     }
     let players = rows.iter().flatten().map(|sent| sent.player.clone()).collect();
-    let mut players = names::resolve_all(api, writing.deadline, players).await?.into_iter();
+    let mut players = names::normalize_names(api, writing.deadline, players).await?.into_iter();
     for row in &mut rows {
         let Ok(sent) = row else { continue };
         match players.next().expect("there is one for each score") {
@@ -273,23 +285,26 @@ async fn submit_batch(
     season: Option<&str>,
     rows: &[Result<ParsedScore, InvalidScore>],
 ) -> Result<Response, Problem> {
-    let scores: Vec<_> = rows.iter().flatten().map(ParsedScore::submission).collect();
+    let scores: Vec<_> = rows.iter().flatten().map(ParsedScore::to_submission).collect();
     if scores.is_empty() {
-        let results = rows.iter().filter_map(|row| row.as_ref().err()).map(InvalidScore::to_result);
-        return Ok(mark_unrecorded(json(&Told::Several(Results { results: results.collect() }))));
+        let results =
+            rows.iter().filter_map(|row| row.as_ref().err()).map(InvalidScore::to_batch_result);
+        return Ok(mark_idempotency_unrecorded(json(&Told::Several(Results {
+            results: results.collect(),
+        }))));
     }
     let decided =
         writing.propose(api, &Change::Submit { board: board.as_str(), season, scores }).await?;
     if let Some(refusal) = decided.replies.single() {
-        return Err(decided.annotate_problem(refusal_to_problem(refusal, board)));
+        return Err(decided.add_position_to_problem(refusal_to_problem(refusal, board)));
     }
     let mut outcomes = decided.replies.per_score().iter().copied();
     let results = rows.iter().map(|row| match row {
         Ok(sent) => {
             let outcome = outcomes.next().unwrap_or(Outcome::Unreadable);
-            sent.to_result(outcome, decided.position(), board)
+            sent.to_batch_result(outcome, decided.position(), board)
         }
-        Err(unfit) => unfit.to_result(),
+        Err(unfit) => unfit.to_batch_result(),
     });
     Ok(decided.respond(&Told::Several(Results { results: results.collect() })))
 }
@@ -312,7 +327,7 @@ fn read_batch(
         SCORES_MAX,
         ParsedScore::NAMES,
         ParsedScore::parse_fast,
-        ParsedScore::read,
+        ParsedScore::from_params,
         InvalidScore::new,
     )?;
     if rows.is_some() && ParsedScore::NAMES.iter().any(|name| params.has(name)) {
@@ -326,7 +341,7 @@ fn read_batch(
 
 /// Checks the name of a season that must still be open. An alias such as `week` is refused, because
 /// it always means an open season.
-pub(super) fn check_season(name: &str) -> Result<(), Problem> {
+pub(super) fn validate_season_name(name: &str) -> Result<(), Problem> {
     let detail = match SeasonName::new(name) {
         Ok(_) => return Ok(()),
         Err(SeasonNameError::Name(error)) => format!("`season` {error}."),
@@ -343,7 +358,7 @@ pub(super) fn check_season(name: &str) -> Result<(), Problem> {
     Err(Problem::client_error(Code::InvalidName, detail))
 }
 
-pub(super) fn describe(document: &mut Document) {
+pub(super) fn add_to_openapi(document: &mut Document) {
     let name = json!({ "$ref": "#/components/schemas/Name" });
     let score = json!({
         "player": name,
@@ -407,8 +422,8 @@ mod tests {
                 let mut params = Params::new(ParsedScore::NAMES);
                 params.add_json(json.as_bytes()).unwrap();
                 assert_eq!(
-                    plain.submission(),
-                    ParsedScore::read(&mut params).unwrap().submission()
+                    plain.to_submission(),
+                    ParsedScore::from_params(&mut params).unwrap().to_submission()
                 );
                 taken += 1;
             }

@@ -94,7 +94,7 @@ pub(super) async fn list_seasons(api: Arc<Api>, request: Request) -> Result<Resp
         Ok(json(&Seasons { board: board.id().as_str(), seasons }))
     };
     // The tag does not change with the times of the seasons.
-    reading.unconditional().read_board(&api, &board, all).await
+    reading.ignoring_if_none_match().read_board(&api, &board, all).await
 }
 
 /// The seasons that a change has ended or discarded. A list is missing if it is empty.
@@ -109,7 +109,7 @@ pub(super) struct EffectsJson<'a> {
 }
 
 impl<'a> EffectsJson<'a> {
-    pub(super) fn of(decided: &'a WriteResult) -> Self {
+    pub(super) fn from_write_result(decided: &'a WriteResult) -> Self {
         let Some(effects) = &decided.effects else { return Self::default() };
         let texts = |names: &'a [Arc<str>]| names.iter().map(|name| &**name).collect();
         Self { ended: texts(&effects.ended), discarded: texts(&effects.discarded) }
@@ -161,14 +161,14 @@ pub(super) async fn change_season(api: Arc<Api>, request: Request) -> Result<Res
     let (_, writing) = WriteOptions::parse(request, &[], api.request_timeout).await?;
     let change = AdminChange::Season { board: board.as_str(), season: &season, action };
     let decided = writing.propose_admin(&api, &change, None).await?;
-    let decided = decided.unless_refused(Refusal::SeasonOver, Code::SeasonState, needs)?;
+    let decided = decided.fail_on_refusal(Refusal::SeasonOver, Code::SeasonState, needs)?;
     decided
         .single_outcome(&board, |it| if it == Outcome::BoardChanged { Ok(()) } else { Err(it) })?;
-    let effects = EffectsJson::of(&decided);
+    let effects = EffectsJson::from_write_result(&decided);
     Ok(decided.respond(&SeasonChanged { board: board.as_str(), season: &season, effects }))
 }
 
-pub(super) fn describe(document: &mut Document) {
+pub(super) fn add_to_openapi(document: &mut Document) {
     let week = SeasonJson {
         season: "2026-W51",
         kind: "week",

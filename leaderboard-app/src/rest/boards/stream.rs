@@ -16,7 +16,7 @@ use raft_grpc::{Consistency, LogIndex, LogPosition, RaftHandle};
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::describe_season;
+use super::with_season_param;
 use crate::feeds::feed::ResumePoint;
 use crate::feeds::list::{NotFound, Subscription};
 use crate::rest::admin::events::{EVENTS, SubscriberGuard};
@@ -61,7 +61,7 @@ struct StreamRequest {
 
 /// Sends the list, or the changes since the client's list, and then each change, until either side
 /// ends.
-pub(crate) async fn stream(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+pub(crate) async fn stream_ranking(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
     let StreamRequest { wanted, seen, least, deadline } =
         parse_request(board, &request, api.request_timeout)?;
@@ -70,13 +70,13 @@ pub(crate) async fn stream(api: Arc<Api>, request: Request) -> Result<Response, 
         return Err(Problem::retryable(Code::ShuttingDown, detail));
     }
     let streams = &api.streams;
-    let Some(place) = streams.acquire_slot() else {
+    let Some(place) = streams.try_subscriber_permit() else {
         let max = streams.places_max;
         let detail = format!("{max} clients already follow boards at this node; use another one.");
         return Err(Problem::retryable(Code::Overloaded, detail));
     };
     let (position, level, had) = wait_for_applied(&api.raft, seen, least, deadline).await?;
-    let missing = |missing| not_found(&wanted, missing).read_at(position, level);
+    let missing = |missing| not_found(&wanted, missing).with_read_position(position, level);
     let (feed, steps) = {
         let state = api.raft.read_within(Consistency::Stale, deadline.remaining()).await;
         streams
@@ -183,12 +183,12 @@ fn not_found(wanted: &Subscription, missing: NotFound) -> Problem {
     }
 }
 
-pub(crate) fn describe(document: &mut Document) {
+pub(crate) fn add_to_openapi(document: &mut Document) {
     let stream =
         document.operation(&routes::FOLLOW_BOARD, "followBoard", "Stream a board's changes");
     let rows = json!({ "type": "integer", "minimum": 1, "maximum": ROWS_MAX });
     let index = json!({ "type": "integer", "minimum": 0 });
-    describe_season(stream)
+    with_season_param(stream)
         .with_description(
             "An endless stream of server-sent events: `snapshot`, `delta`, `bookmark` and \
              `resync` ([details](/docs/stream.md)). A client that reconnects with its last `id`, at any node, continues from there.",

@@ -44,12 +44,12 @@ impl RankingQuery {
     }
 
     /// The parameter for links that should be answered in the same way.
-    pub(super) fn link_param(&self) -> String {
-        self.reading.link_param()
+    pub(super) fn consistency_query_param(&self) -> String {
+        self.reading.consistency_query_param()
     }
 
     /// Responds with the result of `look` for the ranking.
-    pub(super) async fn respond(
+    pub(super) async fn read_ranking(
         self,
         api: &Api,
         board: &BoardId,
@@ -89,7 +89,7 @@ impl<'a> RankingView<'a> {
     }
 
     /// The first fields of every response.
-    pub(super) fn head(self) -> Head<'a> {
+    pub(super) fn common_response_fields(self) -> Head<'a> {
         let Self { board, season, scores, .. } = self;
         Head { board: board.id().as_str(), season: season.unwrap_or(ALL), of: scores.len() }
     }
@@ -130,7 +130,7 @@ impl RowJson<'static> {
 }
 
 /// Describes the parameter `season`.
-pub(in crate::rest) fn describe_season(operation: Operation<'_>) -> Operation<'_> {
+pub(in crate::rest) fn with_season_param(operation: Operation<'_>) -> Operation<'_> {
     let description = "`all` (default), `day`, `week`, `month`, `current` for the season that \
         was started by name, `previous` for the last that ended (or `previous-day`, `previous-week`, \
         `previous-month`), or a season's name.";

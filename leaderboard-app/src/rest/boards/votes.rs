@@ -44,7 +44,7 @@ pub(crate) async fn add_vote(api: Arc<Api>, request: Request) -> Result<Response
         return Err(Problem::client_error(Code::ConditionFailed, detail));
     }
     let (mut vote, writing) = read_vote(request, api.request_timeout).await?;
-    vote.player = names::resolve_one(&api, writing.deadline, vote.player).await?;
+    vote.player = names::normalize_name(&api, writing.deadline, vote.player).await?;
     let fingerprint = vote.fingerprint();
     if let Some(idempotency) = &mut vote.idempotency {
         idempotency.fingerprint = fingerprint;
@@ -52,7 +52,7 @@ pub(crate) async fn add_vote(api: Arc<Api>, request: Request) -> Result<Response
     let score = Submission { player: vote.player.as_str(), score: vote.delta, metadata: None };
     let change = Change::Submit { board: vote.board.as_str(), season: None, scores: vec![score] };
     let command = Command::AddVote(vote.clone()).encode();
-    let decided = writing.propose_as(&api, &change, command, true).await?;
+    let decided = writing.reserve_memory_and_propose(&api, &change, command, true).await?;
     match decided.outcome() {
         Outcome::Added(Receipt { score, rank, .. }) => Ok(decided.respond(&Added {
             player: vote.player.as_str(),
@@ -60,7 +60,7 @@ pub(crate) async fn add_vote(api: Arc<Api>, request: Request) -> Result<Response
             rank,
             index: decided.position().index.0,
         })),
-        refusal => Err(decided.annotate_problem(refusal_to_problem(&vote.player, refusal))),
+        refusal => Err(decided.add_position_to_problem(refusal_to_problem(&vote.player, refusal))),
     }
 }
 
@@ -136,7 +136,7 @@ fn refusal_to_problem(player: &Player, why: Outcome) -> Problem {
     Problem::client_error(code, detail)
 }
 
-pub(crate) fn describe(document: &mut Document) {
+pub(crate) fn add_to_openapi(document: &mut Document) {
     let schema = json!({
         "type": "object",
         "properties": {

@@ -13,7 +13,11 @@ use super::api::Api;
 use super::problem::{Code, Problem};
 
 /// Refuses a request that names a cluster, unless it is this node's.
-pub(crate) fn check(api: &Api, request: &Request, path: &routes::Path) -> Result<(), Problem> {
+pub(crate) fn check_cluster_header(
+    api: &Api,
+    request: &Request,
+    path: &routes::Path,
+) -> Result<(), Problem> {
     let Some(meant) = request.headers().get(RAFT_CLUSTER) else { return Ok(()) };
     // Operators need these most while there is no leader.
     let is_about_node = || {
@@ -25,7 +29,8 @@ pub(crate) fn check(api: &Api, request: &Request, path: &routes::Path) -> Result
     match api.cluster_id() {
         Some(own) if own == meant => Ok(()),
         Some(own)
-            if presumed == Some(own.as_bytes()) && (is_about_node() || is_weak_read(request)) =>
+            if presumed == Some(own.as_bytes())
+                && (is_about_node() || is_stale_or_session_read(request)) =>
         {
             Ok(())
         }
@@ -35,7 +40,7 @@ pub(crate) fn check(api: &Api, request: &Request, path: &routes::Path) -> Result
         }
         None if is_about_node() => Ok(()),
         None if meant == UNKNOWN_CLUSTER
-            && (is_weak_read(request) || operates_without_cluster_id(api)) =>
+            && (is_stale_or_session_read(request) || operates_without_cluster_id(api)) =>
         {
             Ok(())
         }
@@ -48,7 +53,7 @@ pub(crate) fn check(api: &Api, request: &Request, path: &routes::Path) -> Result
 }
 
 /// Whether the request is a read that needs no leader.
-fn is_weak_read(request: &Request) -> bool {
+fn is_stale_or_session_read(request: &Request) -> bool {
     let parameters = request.uri().query().into_iter().flat_map(|query| query.split('&'));
     let in_query = parameters.filter_map(|parameter| parameter.strip_prefix("consistency="));
     let in_header = request.headers().get(CONSISTENCY).and_then(|level| level.to_str().ok());

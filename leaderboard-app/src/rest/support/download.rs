@@ -38,7 +38,7 @@ impl DownloadPermit {
     ) -> Result<Self, Problem> {
         let busy = max - slots.available_permits();
         let detail = match Arc::clone(slots).try_acquire_owned() {
-            Ok(slot) if api.memory.can_fit_copies(busy) => return Ok(Self(slot)),
+            Ok(slot) if api.memory.can_fit_state_copies(busy) => return Ok(Self(slot)),
             Ok(_) => format!("This node has no memory for more {what} at once than {busy}."),
             Err(_) => format!("{max} {what} are in progress at this node."),
         };
@@ -67,7 +67,7 @@ fn body_with_deadline(
     let writing = raft_env::task::spawn_blocking(move || write(&mut ChunkWriter(to_relay)));
     let (complete, is_complete) = oneshot::channel();
     tokio::spawn(async move {
-        if relay(written, to_client, grace).await && matches!(writing.await, Ok(Ok(()))) {
+        if forward_chunks(written, to_client, grace).await && matches!(writing.await, Ok(Ok(()))) {
             let _ = complete.send(());
         }
     });
@@ -80,7 +80,11 @@ fn body_with_deadline(
 }
 
 /// Passes on all pieces. Returns false if the client has left, or is too slow.
-async fn relay(mut from: mpsc::Receiver<Bytes>, to: mpsc::Sender<Bytes>, grace: Duration) -> bool {
+async fn forward_chunks(
+    mut from: mpsc::Receiver<Bytes>,
+    to: mpsc::Sender<Bytes>,
+    grace: Duration,
+) -> bool {
     let mut deadline = Instant::now() + grace;
     while let Some(piece) = from.recv().await {
         deadline += Duration::from_secs(piece.len() as u64) / BYTES_PER_SECOND_MIN;

@@ -64,7 +64,7 @@ impl Usage {
     }
 
     /// Whether there is room for a write, beside others that will need `pending` bytes.
-    const fn admits(self, growth: Growth, pending: u64) -> bool {
+    const fn has_capacity_for(self, growth: Growth, pending: u64) -> bool {
         match growth {
             Growth::None => true,
             // These may take a part of the room for copies.
@@ -104,7 +104,7 @@ impl Drop for Reservation<'_> {
 
 /// The memory that boards of this size need: a snapshot that is written or received can be a second
 /// copy, and a backup a third.
-const fn bytes_with_copies(bytes: u64) -> u64 {
+const fn peak_bytes_for_state(bytes: u64) -> u64 {
     bytes * 3
 }
 
@@ -155,21 +155,21 @@ impl MemoryBudget {
     }
 
     /// Whether old idempotency keys should go. That begins well before writes are refused.
-    fn should_trim_keys(&self) -> bool {
+    fn should_trim_idempotency_keys(&self) -> bool {
         let (usage, Footprint { keys, large_keys, .. }) = *self.lock_measurement();
         keys - large_keys > usage.max_bytes / 32 && usage.free_bytes() < usage.max_bytes / 8
     }
 
     /// Whether idempotency keys have taken the room of a copy of the boards. Those of large requests
     /// are never trimmed, so they stop only other large requests.
-    fn keys_exceed_budget(&self, is_large: bool) -> bool {
+    fn idempotency_keys_over_budget(&self, is_large: bool) -> bool {
         let (Usage { used_bytes, max_bytes, .. }, footprint) = *self.lock_measurement();
         let keys = footprint.keys - if is_large { 0 } else { footprint.large_keys };
         keys > max_bytes / 8 && used_bytes - footprint.boards >= max_bytes
     }
 
     /// Whether the free memory holds this many more copies of the boards.
-    pub(crate) fn can_fit_copies(&self, copies: usize) -> bool {
+    pub(crate) fn can_fit_state_copies(&self, copies: usize) -> bool {
         let (usage, footprint) = *self.lock_measurement();
         footprint.boards * copies as u64 <= usage.free_bytes()
     }
@@ -185,7 +185,7 @@ fn update_usage(api: &Api, footprint: Footprint) -> Usage {
     let (after, before) = log_size_limits(max_bytes);
     let log = memory.log_bytes.min(after + before) * 3 / 2;
     let base = BASE_BYTES.min(max_bytes / 2);
-    let used_bytes = base + log + bytes_with_copies(footprint.boards) + footprint.keys;
+    let used_bytes = base + log + peak_bytes_for_state(footprint.boards) + footprint.keys;
     let usage = Usage { used_bytes, max_bytes, full: used_bytes >= max_bytes };
     *memory.lock_measurement() = (usage, footprint);
     let free = usage.free_bytes().saturating_sub(memory.pending.load(Relaxed));
@@ -195,13 +195,13 @@ fn update_usage(api: &Api, footprint: Footprint) -> Usage {
 
 /// Lets a write proceed, unless it needs memory that is not there. Keep the result until the write
 /// is decided.
-pub(crate) async fn admit<'a>(
+pub(crate) async fn reserve_for_write<'a>(
     api: &'a Api,
     change: &Change<'_>,
     key: Option<&IdempotencyKey>,
     deadline: Deadline,
 ) -> Result<Reservation<'a>, Problem> {
-    let (memory, bytes) = (&api.memory, bytes_with_copies(max_growth_bytes(change) as u64));
+    let (memory, bytes) = (&api.memory, peak_bytes_for_state(max_growth_bytes(change) as u64));
     let admitted = |bytes| {
         memory.pending.fetch_add(bytes, Relaxed);
         Ok(Reservation { memory, bytes })
@@ -219,7 +219,7 @@ pub(crate) async fn admit<'a>(
     let adds_key =
         key.is_some() && matches!(change, Change::Submit { .. } | Change::SetScore { .. });
     let is_large = matches!(change, Change::Submit { scores, .. } if scores.len() > SMALL_MAX);
-    let lacks_room_for_key = || adds_key && memory.keys_exceed_budget(is_large);
+    let lacks_room_for_key = || adds_key && memory.idempotency_keys_over_budget(is_large);
     if memory.usage().full
         && !lacks_room_for_key()
         && read(Consistency::Stale).await?.growth_by(change) == Growth::None
@@ -237,9 +237,10 @@ pub(crate) async fn admit<'a>(
         (state.growth_by(change), if is_costly { last } else { state.footprint() })
     };
     let usage = update_usage(api, footprint);
-    let fits = usage.admits(growth, memory.pending.load(Relaxed));
+    let fits = usage.has_capacity_for(growth, memory.pending.load(Relaxed));
     let (what, advice) = if !fits
-        && (footprint.keys <= bytes_with_copies(footprint.boards) || !memory.should_trim_keys())
+        && (footprint.keys <= peak_bytes_for_state(footprint.boards)
+            || !memory.should_trim_idempotency_keys())
     {
         let has_many_keys = footprint.keys > usage.max_bytes / 8;
         (if has_many_keys { "boards and idempotency keys" } else { "boards" }, "Delete a board")
@@ -270,7 +271,7 @@ fn max_growth_bytes(change: &Change<'_>) -> usize {
 }
 
 /// Measures the state regularly, reports the result and has old keys trimmed, until the node stops.
-pub(crate) async fn monitor(api: Arc<Api>) {
+pub(crate) async fn monitor_usage(api: Arc<Api>) {
     describe_metrics();
     let (mut stopping, mut was_full) = (api.stopping.subscribe(), false);
     let mut ages = keys::EntryAges::default();
@@ -294,8 +295,8 @@ pub(crate) async fn monitor(api: Arc<Api>) {
                 }
                 _ => {}
             }
-            if let Some(old) = ages.observe(Instant::now(), applied.index) {
-                keys::trim(&api, old).await;
+            if let Some(old) = ages.advance_trim_horizon(Instant::now(), applied.index) {
+                keys::propose_key_trim(&api, old).await;
             }
         }
         if tokio::time::timeout(INTERVAL, stopping.wait_for(|stopping| *stopping)).await.is_ok() {
@@ -361,11 +362,14 @@ mod tests {
             (0..60).flat_map(|b| (0..200).flat_map(move |s| [0, 20, 64].map(|l| (b, s, l))))
         {
             let footprint = Footprint { boards, keys: small + large_keys, large_keys };
-            let used_bytes = 76 + bytes_with_copies(boards) + footprint.keys;
+            let used_bytes = 76 + peak_bytes_for_state(boards) + footprint.keys;
             *memory.lock_measurement() =
                 (Usage { used_bytes, max_bytes: 200, full: false }, footprint);
-            assert!(!memory.keys_exceed_budget(false) || memory.should_trim_keys());
-            assert!(!memory.should_trim_keys() || used_bytes > 175 && small > 6);
+            assert!(
+                !memory.idempotency_keys_over_budget(false)
+                    || memory.should_trim_idempotency_keys()
+            );
+            assert!(!memory.should_trim_idempotency_keys() || used_bytes > 175 && small > 6);
         }
     }
 }

@@ -35,7 +35,7 @@ pub(crate) fn file_handler(
     move |request| file_response(media_type, content, &tag, request.headers())
 }
 
-pub(crate) fn describe(document: &mut Document) {
+pub(crate) fn add_to_openapi(document: &mut Document) {
     for (path, media_type, id, summary) in [
         ("/", HTML, "page", "Page for players"),
         ("/cluster", HTML, "clusterPage", "Page for operators"),

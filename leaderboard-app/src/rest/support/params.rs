@@ -96,7 +96,7 @@ impl Params {
 
     /// Adds the query of the URL.
     pub(crate) fn add_query(&mut self, query: Option<&str>) -> Result<(), Problem> {
-        query.map_or(Ok(()), |query| self.add_pairs(query, "query"))
+        query.map_or(Ok(()), |query| self.add_urlencoded(query, "query"))
     }
 
     /// Adds a body of `application/x-www-form-urlencoded`.
@@ -112,10 +112,10 @@ impl Params {
                  `Content-Type: application/json` with it.",
             ));
         }
-        self.add_pairs(form, "form")
+        self.add_urlencoded(form, "form")
     }
 
-    fn add_pairs(&mut self, text: &str, place: &str) -> Result<(), Problem> {
+    fn add_urlencoded(&mut self, text: &str, place: &str) -> Result<(), Problem> {
         for pair in text.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let name = percent_decode(name, place)?;
@@ -193,7 +193,7 @@ impl Params {
         match self.take(name) {
             None => Ok(None),
             Some(Value::Text(text) | Value::String(text)) => Ok(Some(text)),
-            Some(other) => Err(self.wrong_type(name, "a string", &other)),
+            Some(other) => Err(self.wrong_type_error(name, "a string", &other)),
         }
     }
 
@@ -202,7 +202,7 @@ impl Params {
         match self.take(name) {
             None => Ok(None),
             Some(Value::Boolean(value)) => Ok(Some(value)),
-            Some(other) => Err(self.wrong_type(name, "true or false", &other)),
+            Some(other) => Err(self.wrong_type_error(name, "true or false", &other)),
         }
     }
 
@@ -222,10 +222,10 @@ impl Params {
         let number = match number {
             Ok(number) => number,
             Err(IntegerError::NotANumber) => {
-                return Err(self.wrong_type(name, "a whole number", &given));
+                return Err(self.wrong_type_error(name, "a whole number", &given));
             }
             Err(IntegerError::Fraction) => {
-                let problem = self.wrong_type(name, "a whole number", &given);
+                let problem = self.wrong_type_error(name, "a whole number", &given);
                 return Err(
                     problem.append_detail("Use a smaller unit, such as milliseconds for seconds.")
                 );
@@ -265,8 +265,8 @@ impl Params {
         Problem::client_error(Code::MissingParameter, detail)
     }
 
-    fn wrong_type(&self, name: &str, wanted: &str, given: &Value) -> Problem {
-        wrong_type(&self.qualified_name(name), wanted, given)
+    fn wrong_type_error(&self, name: &str, wanted: &str, given: &Value) -> Problem {
+        wrong_type_error(&self.qualified_name(name), wanted, given)
     }
 }
 
@@ -281,7 +281,7 @@ pub(crate) fn parse_player(called: &str, name: &str) -> Result<Player, Problem> 
         .map_err(|error| Problem::client_error(Code::InvalidName, format!("`{called}` {error}.")))
 }
 
-fn wrong_type(name: &str, wanted: &str, given: &Value) -> Problem {
+fn wrong_type_error(name: &str, wanted: &str, given: &Value) -> Problem {
     let detail = match given {
         Value::Text(text) | Value::Number(text) => {
             format!("`{name}` must be {wanted}, not `{}`.", truncate_for_error(text))

@@ -14,20 +14,20 @@ use super::problem::{Code, Problem};
 
 /// The segment `{board}` of a path.
 pub(crate) fn board(request: &Request) -> Result<BoardId, Problem> {
-    segment(request, "board", BoardId::new)
+    parse_segment(request, "board", BoardId::new)
 }
 
 /// The segment `{player}` of a path.
 pub(crate) fn player(request: &mut Request) -> Result<Player, Problem> {
-    let in_path = segment(request, "player", Player::new)?;
+    let in_path = parse_segment(request, "player", Player::new)?;
     let in_query =
-        if in_path.as_str() == ELSEWHERE { take_player(request.uri_mut())? } else { None };
+        if in_path.as_str() == ELSEWHERE { take_player_param(request.uri_mut())? } else { None };
     Ok(in_query.unwrap_or(in_path))
 }
 
 /// The segment `{member}` of a path.
 pub(crate) fn member(request: &Request) -> Result<String, Problem> {
-    segment(request, "member", |text| Ok(text.to_owned()))
+    parse_segment(request, "member", |text| Ok(text.to_owned()))
 }
 
 /// The segment `{season}` of a path, and the number of the suffix behind it.
@@ -35,7 +35,7 @@ pub(crate) fn season_and_suffix(
     request: &Request,
     suffixes: &[&str],
 ) -> Result<(String, usize), Problem> {
-    let text = segment(request, "season", |text| Ok(text.to_owned()))?;
+    let text = parse_segment(request, "season", |text| Ok(text.to_owned()))?;
     let split = suffixes.iter().enumerate().find_map(|(at, it)| Some((text.strip_suffix(it)?, at)));
     let (season, at) = split.ok_or_else(Problem::unknown_path)?;
     let season = checked(season).map_err(|error| {
@@ -48,7 +48,7 @@ pub(crate) fn season_and_suffix(
 const ELSEWHERE: &str = "-";
 
 /// Takes the parameter `player` out of the query, so that handlers need not know it.
-fn take_player(uri: &mut Uri) -> Result<Option<Player>, Problem> {
+fn take_player_param(uri: &mut Uri) -> Result<Option<Player>, Problem> {
     let is_it = |pair: &&str| pair.starts_with("player=");
     let (own, others): (Vec<_>, Vec<_>) =
         uri.query().unwrap_or_default().split('&').partition(is_it);
@@ -62,7 +62,7 @@ fn take_player(uri: &mut Uri) -> Result<Option<Player>, Problem> {
     Ok(Some(player))
 }
 
-fn segment<T>(
+fn parse_segment<T>(
     request: &Request,
     name: &str,
     read: fn(&str) -> Result<T, NameError>,

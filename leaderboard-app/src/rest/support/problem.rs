@@ -70,19 +70,19 @@ impl Problem {
     }
 
     /// The same, refused by the state right after the entry at `position`.
-    pub(crate) fn decided_at(self, position: LogPosition, replayed: bool) -> Self {
+    pub(crate) fn with_write_position(self, position: LogPosition, replayed: bool) -> Self {
         Self { position: Some(position), replayed, ..self }
     }
 
     /// The same, from a command that records its refusal under a key, if `records`.
-    pub(crate) fn recorded_if(self, records: bool) -> Self {
+    pub(crate) fn with_idempotency_recorded(self, records: bool) -> Self {
         // The record of a reused key is that of another request.
         let is_own = self.outcome == Outcome::NotApplied && self.code != Code::IdempotencyKeyReused;
         Self { recorded: records && is_own, ..self }
     }
 
     /// The same, refused because of the state that was read.
-    pub(crate) fn read_at(self, position: LogPosition, level: Level) -> Self {
+    pub(crate) fn with_read_position(self, position: LogPosition, level: Level) -> Self {
         Self { position: Some(position), level, ..self }
     }
 

@@ -121,12 +121,12 @@ impl ReadOptions {
     }
 
     /// The same, but always with a body: the tag of the board does not cover all of it.
-    pub(crate) fn unconditional(self) -> Self {
+    pub(crate) fn ignoring_if_none_match(self) -> Self {
         Self { known: IfNoneMatch::default(), ..self }
     }
 
     /// The parameter for links that should be answered in the same way.
-    pub(crate) fn link_param(&self) -> String {
+    pub(crate) fn consistency_query_param(&self) -> String {
         match self.level {
             Level::Linearizable => String::new(),
             level => format!("&{PARAMETER}={}", level.name()),
@@ -188,7 +188,7 @@ impl ReadOptions {
             let board = state.board(board).ok_or_else(missing)?;
             Ok((look(board, index)?, etag::for_board(board)))
         };
-        self.read_tagged(api, look).await
+        self.read_with_etag(api, look).await
     }
 
     /// Responds with the result of `look` for all boards.
@@ -197,10 +197,10 @@ impl ReadOptions {
         api: &Api,
         look: impl FnOnce(&Leaderboard) -> Response,
     ) -> Result<Response, Problem> {
-        self.read_tagged(api, |state, _| Ok((look(state), etag::for_all_boards(state)))).await
+        self.read_with_etag(api, |state, _| Ok((look(state), etag::for_all_boards(state)))).await
     }
 
-    async fn read_tagged(
+    async fn read_with_etag(
         self,
         api: &Api,
         look: impl FnOnce(&Leaderboard, LogIndex) -> Result<(Response, HeaderValue), Problem>,
@@ -208,7 +208,8 @@ impl ReadOptions {
         let (state, level) = self.read_state(api).await?;
         let position = state.applied();
         let looked = look(&state, position.index);
-        let (mut response, tag) = looked.map_err(|problem| problem.read_at(position, level))?;
+        let (mut response, tag) =
+            looked.map_err(|problem| problem.with_read_position(position, level))?;
         // Only now is it certain that the resource exists (RFC 9110 §13.2.1).
         if self.known.matches(&tag) {
             *response.status_mut() = StatusCode::NOT_MODIFIED;

@@ -89,7 +89,7 @@ impl WriteOptions {
 
     /// The options for one of several changes that a request makes, each with a key of its own. The
     /// condition is for the first only, because that changes the board.
-    pub(crate) fn for_part(&self, number: usize) -> Self {
+    pub(crate) fn for_sub_request(&self, number: usize) -> Self {
         if number == 0 {
             return self.clone();
         }
@@ -122,11 +122,11 @@ impl WriteOptions {
         change: &Change<'_>,
     ) -> Result<WriteResult, Problem> {
         let (command, records_refusal) = self.encode_command(api, change)?;
-        self.propose_as(api, change, command, records_refusal).await
+        self.reserve_memory_and_propose(api, change, command, records_refusal).await
     }
 
     /// Proposes a `command` that encodes the change.
-    pub(crate) async fn propose_as(
+    pub(crate) async fn reserve_memory_and_propose(
         &self,
         api: &Api,
         change: &Change<'_>,
@@ -137,13 +137,14 @@ impl WriteOptions {
         if let (Some(token), Change::Submit { scores, .. }) = (&self.token, change) {
             token.authorize_players(scores.iter().map(|it| it.player)).map_err(Problem::denied)?;
         }
-        let _admitted = memory::admit(api, change, self.key.as_ref(), self.deadline).await?;
+        let _admitted =
+            memory::reserve_for_write(api, change, self.key.as_ref(), self.deadline).await?;
         self.propose_encoded(api, command, records_refusal).await
     }
 
     /// The same, unless this node has a `veto`. That goes through the log too: another node may
     /// have accepted a copy of the request, or may still get one.
-    pub(crate) async fn propose_with_veto(
+    pub(crate) async fn propose_with_local_veto(
         &self,
         api: &Api,
         change: &Change<'_>,
@@ -156,27 +157,27 @@ impl WriteOptions {
         let command = change.encode_v3(self.key.as_ref(), &self.condition, Some(refusal));
         self.propose_encoded(api, command, true)
             .await?
-            .unless_vetoed(Some(Veto { refusal, problem }))
+            .fail_if_vetoed(Some(Veto { refusal, problem }))
     }
 
-    /// Proposes a change of version 5, like [`Self::propose_with_veto`].
+    /// Proposes a change of version 5, like [`Self::propose_with_local_veto`].
     pub(crate) async fn propose_admin(
         &self,
         api: &Api,
         change: &AdminChange<'_>,
         veto: Option<Veto>,
     ) -> Result<WriteResult, Problem> {
-        if !self.supports_admin(api).await? {
-            return Err(nodes_differ());
+        if !self.all_support_admin_commands(api).await? {
+            return Err(version_skew_problem());
         }
         let command =
             change.encode(self.key.as_ref(), &self.condition, veto.as_ref().map(|it| it.refusal));
-        self.propose_encoded(api, command, true).await?.unless_vetoed(veto)
+        self.propose_encoded(api, command, true).await?.fail_if_vetoed(veto)
     }
 
     /// Whether all members know version 5. They do if it is in use, also if this node has not
     /// heard from all of them since it started.
-    pub(crate) async fn supports_admin(&self, api: &Api) -> Result<bool, Problem> {
+    pub(crate) async fn all_support_admin_commands(&self, api: &Api) -> Result<bool, Problem> {
         if api.all_members_support(admin::VERSION.into()) {
             return Ok(true);
         }
@@ -224,11 +225,11 @@ impl WriteOptions {
         if change.is_of_v1() && self.condition == Condition::Always {
             return Ok((change.encode(key), true));
         }
-        Err(nodes_differ())
+        Err(version_skew_problem())
     }
 }
 
-fn nodes_differ() -> Problem {
+fn version_skew_problem() -> Problem {
     let detail = "Not all nodes have said that they know this request. Upgrade them all, and \
             start those that are down.";
     Problem::client_error(Code::NodesDiffer, detail)
@@ -279,22 +280,22 @@ impl WriteResult {
         self.replies.position
     }
 
-    fn unless_vetoed(self, veto: Option<Veto>) -> Result<Self, Problem> {
+    fn fail_if_vetoed(self, veto: Option<Veto>) -> Result<Self, Problem> {
         match veto.filter(|veto| self.outcome() == Outcome::Refused(veto.refusal)) {
-            Some(veto) => Err(self.annotate_problem(veto.problem)),
+            Some(veto) => Err(self.add_position_to_problem(veto.problem)),
             None => Ok(self),
         }
     }
 
     /// Fails with this problem if the change was refused with a `refusal` that has another meaning
     /// for other changes.
-    pub(crate) fn unless_refused(
+    pub(crate) fn fail_on_refusal(
         self,
         refusal: Refusal,
         code: Code,
         detail: &str,
     ) -> Result<Self, Problem> {
-        self.unless_vetoed(Some(Veto { refusal, problem: Problem::client_error(code, detail) }))
+        self.fail_if_vetoed(Some(Veto { refusal, problem: Problem::client_error(code, detail) }))
     }
 
     /// The outcome of a change that submits at most one score.
@@ -310,14 +311,14 @@ impl WriteResult {
         take: impl FnOnce(Outcome) -> Result<T, Outcome>,
     ) -> Result<T, Problem> {
         take(self.outcome())
-            .map_err(|refusal| self.annotate_problem(refusal_to_problem(refusal, board)))
+            .map_err(|refusal| self.add_position_to_problem(refusal_to_problem(refusal, board)))
     }
 
     /// The refusal, with its log position.
-    pub(crate) fn annotate_problem(&self, problem: Problem) -> Problem {
+    pub(crate) fn add_position_to_problem(&self, problem: Problem) -> Problem {
         problem
-            .decided_at(self.replies.position, self.replies.replayed)
-            .recorded_if(self.is_recorded)
+            .with_write_position(self.replies.position, self.replies.replayed)
+            .with_idempotency_recorded(self.is_recorded)
     }
 
     /// The response with this value, if nothing was refused.
@@ -431,7 +432,7 @@ fn explain_refusal(refusal: Refusal, board: &BoardId) -> (Code, String) {
 
 /// Marks an answer that refuses every row without an entry in the log: a copy of the request may
 /// have found other names acceptable.
-pub(crate) fn mark_unrecorded(mut answer: Response) -> Response {
+pub(crate) fn mark_idempotency_unrecorded(mut answer: Response) -> Response {
     answer.headers_mut().insert(IDEMPOTENCY_RECORDED, HeaderValue::from_static("false"));
     answer
 }

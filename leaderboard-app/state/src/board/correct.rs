@@ -1,9 +1,9 @@
 //! Corrections by an administrator: each affects one ranking or one player, and nothing else.
 
-use super::{ApplyContext, BoardState, SeasonState, Submission, apply_score, place_of};
+use super::{ApplyContext, BoardState, SeasonState, Submission, apply_score, player_place};
 use crate::bans::Bans;
 use crate::ranking::names::Names;
-use crate::ranking::standings::{Standings, placeholder};
+use crate::ranking::standings::{Standings, erased_player_name};
 use crate::reply::{Outcome, Refusal};
 use crate::rules::{Operator, Rules};
 
@@ -24,7 +24,7 @@ impl BoardState {
         let rules = Rules { operator: Operator::Latest, ..self.rules.clone() };
         let (standings, is_open) = match season {
             None => (&mut self.all_time, true),
-            Some(name) => match self.season_to_correct(name) {
+            Some(name) => match self.unsealed_season_mut(name) {
                 Err(refusal) => return Outcome::Refused(refusal),
                 Ok(season) => {
                     let is_open = !season.has_ended();
@@ -34,7 +34,7 @@ impl BoardState {
         };
         let mut found = names.look_up(player);
         if !rules.bounds.hold(score) {
-            let before = place_of(standings, found.number).map(|place| place.score);
+            let before = player_place(standings, found.number).map(|place| place.score);
             return Outcome::OutOfBounds { score: before.unwrap_or_default(), delta: score };
         }
         let outcome = apply_score(standings, &rules, names, submission, &mut found, by.index);
@@ -50,7 +50,7 @@ impl BoardState {
         name: &str,
         by: ApplyContext,
     ) -> Outcome {
-        let season = match self.season_to_correct(season) {
+        let season = match self.unsealed_season_mut(season) {
             Ok(season) => season,
             Err(refusal) => return Outcome::Refused(refusal),
         };
@@ -65,7 +65,7 @@ impl BoardState {
 
     /// Whether the player is in any ranking, including those of ended seasons.
     pub(crate) fn has_player(&self, player: u32) -> bool {
-        self.all_rankings().any(|standings| standings.place(player).is_some())
+        self.all_rankings().any(|standings| standings.player_place(player).is_some())
     }
 
     /// Gives a player another name in all rankings; there, nobody has it yet.
@@ -88,10 +88,10 @@ impl BoardState {
     ) -> bool {
         let mut was_there = self.remove_from_open_rankings(number, name, by);
         for SeasonState { standings, seal, .. } in &mut self.ended {
-            let Some(place) = standings.place(number) else { continue };
+            let Some(place) = standings.player_place(number) else { continue };
             was_there = true;
             if seal.is_some() {
-                let placeholder = placeholder(place);
+                let placeholder = erased_player_name(place);
                 standings.set_metadata(number, name, None);
                 standings.rename(
                     (number, name),
@@ -111,7 +111,7 @@ impl BoardState {
         if !std::mem::take(&mut self.has_reopened) {
             return;
         }
-        for name in bans.after("") {
+        for name in bans.iter_after("") {
             if let Some(number) = names.number_of(name) {
                 self.remove_from_open_rankings(number, name, by);
             }
@@ -130,7 +130,7 @@ impl BoardState {
         rankings.fold(false, |was_there, it| it.remove(number, name, by.index) | was_there)
     }
 
-    fn season_to_correct(&mut self, name: &str) -> Result<&mut SeasonState, Refusal> {
+    fn unsealed_season_mut(&mut self, name: &str) -> Result<&mut SeasonState, Refusal> {
         let mut seasons = self.open.iter_mut().chain(&mut self.ended);
         let season = seasons.find(|season| season.matches_name_or_alias(name));
         let season = season.ok_or(Refusal::UnknownSeason)?;
@@ -157,7 +157,7 @@ mod tests {
 
     const DAY: u64 = 86_400_000;
 
-    fn context(index: u64) -> ApplyContext {
+    fn apply_context(index: u64) -> ApplyContext {
         ApplyContext { index: LogIndex(index), now: Timestamp(index * DAY) }
     }
 
@@ -172,11 +172,13 @@ mod tests {
         let mut board = BoardState::new(id, Rules::default(), LogIndex(1));
         let windows = [Window::Day].into_iter().collect();
         let rules = Rules { windows, ..rules };
-        board.change_rules(&names, &RulesChange::from(&rules), None, u64::MAX, context(1)).unwrap();
+        board
+            .change_rules(&names, &RulesChange::from(&rules), None, u64::MAX, apply_context(1))
+            .unwrap();
         for day in 1..4 {
-            board.roll_over_seasons(context(day));
+            board.roll_over_seasons(apply_context(day));
             for player in ["ann", "bea", "cat"] {
-                board.submit(&mut names, &submission(player, 5), None, context(day));
+                board.submit(&mut names, &submission(player, 5), None, apply_context(day));
             }
         }
         (board, names)
@@ -198,17 +200,19 @@ mod tests {
     }
 
     #[test]
-    fn set_score_overrides_operator_in_one_ranking() {
+    fn set_score_overwrites_in_one_ranking_only() {
         for operator in [Operator::Sum, Operator::Best, Operator::First, Operator::Latest] {
             let (mut board, mut names) = sample_board(Rules { operator, ..Rules::default() });
             let before = all_rows(&board, &names);
             for (at, season) in [None, Some("day"), Some("1970-01-02")].into_iter().enumerate() {
                 let at = if season == Some("1970-01-02") { 3 } else { at };
-                let told = board.set_score(&mut names, season, &submission("ann", 2), context(3));
+                let told =
+                    board.set_score(&mut names, season, &submission("ann", 2), apply_context(3));
                 assert!(matches!(told, Outcome::NotImproved(receipt) if receipt.rank == 3));
                 let mut after = all_rows(&board, &names);
                 assert_eq!(after[at][2], (3, "ann".to_owned(), 2), "{operator:?} {season:?}");
-                let told = board.set_score(&mut names, season, &submission("ann", 100), context(3));
+                let told =
+                    board.set_score(&mut names, season, &submission("ann", 100), apply_context(3));
                 assert!(matches!(told, Outcome::Added(receipt) if receipt.rank == 1));
                 after = all_rows(&board, &names);
                 assert_eq!(after[at][0], (1, "ann".to_owned(), 100));
@@ -218,7 +222,7 @@ mod tests {
                 }
             }
             let unknown =
-                board.set_score(&mut names, Some("week"), &submission("ann", 1), context(3));
+                board.set_score(&mut names, Some("week"), &submission("ann", 1), apply_context(3));
             assert_eq!(unknown, Outcome::Refused(Refusal::UnknownSeason));
         }
     }
@@ -228,12 +232,12 @@ mod tests {
         let (mut board, names) = sample_board(Rules::default());
         let before = all_rows(&board, &names);
         let ann = names.number_of("ann");
-        let removed = board.remove_from_season("day", ann, "ann", context(3));
+        let removed = board.remove_from_season("day", ann, "ann", apply_context(3));
         assert_eq!(removed, Outcome::PlayerRemoved { boards: 1 });
         let after = all_rows(&board, &names);
         assert_eq!(after[1].len(), 2);
         assert_eq!((&after[0], &after[2..]), (&before[0], &before[2..]));
-        let again = board.remove_from_season("day", ann, "ann", context(3));
+        let again = board.remove_from_season("day", ann, "ann", apply_context(3));
         assert_eq!(again, Outcome::Refused(Refusal::UnknownPlayer));
     }
 
@@ -243,7 +247,7 @@ mod tests {
             let (mut board, mut names) = sample_board(Rules { order, ranking, ..Rules::default() });
             let mut expected = all_rows(&board, &names);
             let (from, to) = (names.number_of("bea").unwrap(), names.intern("zoë"));
-            board.rename_player((from, "bea"), (to, "zoë"), context(3));
+            board.rename_player((from, "bea"), (to, "zoë"), apply_context(3));
             for rows in &mut expected {
                 assert_eq!(rows[1].1, "bea");
                 rows[1].1 = "zoë".to_owned();

@@ -65,7 +65,7 @@ impl Extension {
         let mut digest = Digest::default();
         let put = |bytes: &mut &mut [u8]| {
             bytes.put_u8(b'e');
-            codec::put_short_text(bytes, board.as_str());
+            codec::put_short_string(bytes, board.as_str());
             self.encode_into(bytes);
         };
         codec::with_stack_buffer(put, |bytes| digest.add(bytes));
@@ -87,16 +87,16 @@ impl BoardState {
             |season| matches!(season.until, SeasonEnd::Planned(end) if end <= now),
             now,
         );
-        self.begin_seasons(by);
+        self.open_missing_seasons(by);
         let rules = self.extra_rules();
         let is_due =
-            |season: &&mut SeasonState| seal_time(season, &rules).is_some_and(|at| at <= now);
+            |season: &&mut SeasonState| auto_seal_time(season, &rules).is_some_and(|at| at <= now);
         self.ended.iter_mut().filter(is_due).for_each(|season| season.seal(by.index));
-        self.next_end = self.compute_next_end();
+        self.next_end = self.compute_season_deadline();
     }
 
     /// The earliest time at which a season ends or is sealed.
-    pub(crate) const fn next_end(&self) -> Timestamp {
+    pub(crate) const fn next_season_deadline(&self) -> Timestamp {
         self.next_end
     }
 
@@ -106,13 +106,13 @@ impl BoardState {
         of_calendar.map(|season| season.from).max().unwrap_or_default()
     }
 
-    pub(super) fn compute_next_end(&self) -> Timestamp {
+    pub(super) fn compute_season_deadline(&self) -> Timestamp {
         let ends = self.open.iter().filter_map(|season| match season.until {
             SeasonEnd::Planned(end) => Some(end),
             SeasonEnd::Open | SeasonEnd::Ended(_) => None,
         });
         let rules = self.extra_rules();
-        let seals = self.ended.iter().filter_map(|season| seal_time(season, &rules));
+        let seals = self.ended.iter().filter_map(|season| auto_seal_time(season, &rules));
         ends.chain(seals).min().unwrap_or(Timestamp(u64::MAX))
     }
 
@@ -133,7 +133,7 @@ impl BoardState {
         let is_empty = |season: &SeasonState| lists_empty && season.standings.len() == 0;
         let rules = self.extra_rules();
         for kind in SeasonKind::ALL {
-            let counts = |it: &SeasonState| it.kind == kind && seal_time(it, &rules).is_none();
+            let counts = |it: &SeasonState| it.kind == kind && auto_seal_time(it, &rules).is_none();
             let of_kind = self.ended.iter().filter(|season| counts(season));
             let mut later_with_players = of_kind.clone().filter(|it| !is_empty(it)).count();
             let mut later = of_kind.count();
@@ -150,13 +150,13 @@ impl BoardState {
     }
 
     /// The day, week or month of this moment.
-    pub(super) fn span_at(&self, window: Window, now: Timestamp) -> Span {
+    pub(super) fn calendar_span_at(&self, window: Window, now: Timestamp) -> Span {
         let rules = self.extra_rules();
         window.local_span_at(now, rules.utc_offset_minutes, rules.week_start)
     }
 
     /// Begins the seasons that the rules ask for.
-    pub(super) fn begin_seasons(&mut self, by: ApplyContext) {
+    pub(super) fn open_missing_seasons(&mut self, by: ApplyContext) {
         for window in self.rules.windows.iter() {
             if !self.open.iter().any(|season| season.kind == SeasonKind::Calendar(window)) {
                 self.begin_calendar_season(window, by);
@@ -171,11 +171,11 @@ impl BoardState {
             let season = SeasonState::new(&self.id, &self.rules, kind, name, by.now, until);
             self.begin_season(season, by.index);
         }
-        self.next_end = self.compute_next_end();
+        self.next_end = self.compute_season_deadline();
     }
 
     fn begin_calendar_season(&mut self, window: Window, by: ApplyContext) {
-        let span = self.span_at(window, by.now);
+        let span = self.calendar_span_at(window, by.now);
         let until = SeasonEnd::Planned(span.until);
         // A season that was sealed before its time was over stays, and the rest gets a number.
         let mut name = span.label.clone();
@@ -209,7 +209,7 @@ impl BoardState {
     }
 
     /// The extra rules after a change that leads to `rules`.
-    pub(super) fn next_extra_rules(
+    pub(super) fn extra_rules_after_change(
         &self,
         rules: &Rules,
         change: ExtraRulesChange,
@@ -236,12 +236,13 @@ impl BoardState {
             return;
         }
         for window in Window::ALL {
-            let (span, kind) = (self.span_at(window, by.now), SeasonKind::Calendar(window));
+            let (span, kind) =
+                (self.calendar_span_at(window, by.now), SeasonKind::Calendar(window));
             let Some(at) = self.open.iter().position(|season| season.kind == kind) else {
                 continue;
             };
             let season = &mut self.open[at];
-            if season.has_label(&span.label) {
+            if season.has_calendar_label(&span.label) {
                 (season.from, season.until) = (span.from, SeasonEnd::Planned(span.until));
             } else if *season.name < *span.label {
                 self.end_seasons(|season| season.kind == kind, by.now);
@@ -303,13 +304,13 @@ impl BoardState {
             }
             _ => return Err(Refusal::SeasonOver),
         }
-        self.next_end = self.compute_next_end();
+        self.next_end = self.compute_season_deadline();
         self.roll_over_seasons(by);
         Ok(())
     }
 
     /// Makes a change of version 5, and records the seasons that it ends or discards.
-    pub(crate) fn record_effects(
+    pub(crate) fn track_season_changes(
         &mut self,
         by: ApplyContext,
         change: impl FnOnce(&mut Self) -> Result<(), Refusal>,
@@ -332,7 +333,7 @@ impl BoardState {
     }
 
     /// The effects of the entry at `index`, unless those of a later one have replaced them.
-    pub(crate) fn effects_of(&self, index: LogIndex) -> Option<Effects> {
+    pub(crate) fn season_changes_at(&self, index: LogIndex) -> Option<Effects> {
         let (last, effects) = &self.extension.as_ref()?.effects;
         (self.created <= index && *last <= index)
             .then(|| if *last == index { Effects::clone(effects) } else { Effects::default() })
@@ -340,7 +341,7 @@ impl BoardState {
 }
 
 /// When the rules seal a season that has ended, and has no seal.
-fn seal_time(season: &SeasonState, rules: &ExtraRules) -> Option<Timestamp> {
+fn auto_seal_time(season: &SeasonState, rules: &ExtraRules) -> Option<Timestamp> {
     let SeasonEnd::Ended(end) = season.until else { return None };
     let grace = rules.seal_after_seconds.filter(|_| season.seal.is_none())?;
     Some(Timestamp(end.0.saturating_add(u64::from(grace) * 1000)))

@@ -95,7 +95,7 @@ impl SeasonState {
     }
 
     /// Whether the calendar gave the season this label, perhaps with a number behind it.
-    pub(crate) fn has_label(&self, label: &str) -> bool {
+    pub(crate) fn has_calendar_label(&self, label: &str) -> bool {
         self.name.strip_prefix(label).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
     }
 

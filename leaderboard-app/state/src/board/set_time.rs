@@ -1,7 +1,8 @@
 //! Corrects the seasons of a board when its time is set, perhaps back, because a clock was ahead.
 
 use super::{
-    ApplyContext, BoardState, SeasonEnd, SeasonKind, SeasonState, Submission, apply_score, place_of,
+    ApplyContext, BoardState, SeasonEnd, SeasonKind, SeasonState, Submission, apply_score,
+    player_place,
 };
 use crate::calendar::Window;
 use crate::discard::drop_in_background;
@@ -22,15 +23,15 @@ impl BoardState {
         if early.is_empty() {
             return self.roll_over_seasons(by);
         }
-        let labels = Window::ALL.map(|window| self.span_at(window, by.now).label);
+        let labels = Window::ALL.map(|window| self.calendar_span_at(window, by.now).label);
         for season in self.ended.iter_mut().filter(|season| season.seal.is_none()) {
             if let SeasonKind::Calendar(window) = season.kind
-                && season.has_label(&labels[window as usize])
+                && season.has_calendar_label(&labels[window as usize])
             {
                 season.until = SeasonEnd::Ended(by.now);
             }
         }
-        self.begin_seasons(by);
+        self.open_missing_seasons(by);
         for season in early {
             let now = self.open.iter_mut().find(|open| open.kind == season.kind);
             let now = now.expect("one of each kind that the rules ask for is open");
@@ -48,12 +49,12 @@ fn merge_scores(
     names: &mut Names,
     by: ApplyContext,
 ) {
-    let texts = names.texts().clone();
+    let texts = names.name_store().clone();
     let mut rows: Vec<_> = gathered.rows_after(&texts, 0).collect();
     rows.sort_unstable_by_key(|row| row.place.seq);
     for row in rows {
         let mut player = names.look_up(row.player);
-        let previous = place_of(into, player.number).map(|place| place.score);
+        let previous = player_place(into, player.number).map(|place| place.score);
         let score = row.place.score;
         // Two valid sums may be out of bounds together.
         let next = rules.next_score(previous, score).filter(|next| rules.bounds.hold(*next));
@@ -91,20 +92,20 @@ mod tests {
             let mut life = Self { board, names: Names::default(), index: 1 };
             let windows = Window::ALL.into_iter().collect();
             let rules = Rules { operator, windows, seasons_kept: 400, ..Rules::default() };
-            let by = life.context(0);
+            let by = life.next_apply_context(0);
             life.board
                 .change_rules(&life.names, &RulesChange::from(&rules), None, DROPPED_AT_ONCE, by)
                 .unwrap();
             life
         }
 
-        fn context(&mut self, now: u64) -> ApplyContext {
+        fn next_apply_context(&mut self, now: u64) -> ApplyContext {
             self.index += 1;
             ApplyContext { index: LogIndex(self.index), now: Timestamp(now) }
         }
 
         fn submit(&mut self, now: u64, player: &str, score: i64) {
-            let by = self.context(now);
+            let by = self.next_apply_context(now);
             let score = Score::new(score).unwrap();
             let submission = Submission { player, score, metadata: None };
             self.board.roll_over_seasons(by);
@@ -112,7 +113,7 @@ mod tests {
         }
 
         fn set_time(&mut self, now: u64) {
-            let by = self.context(now);
+            let by = self.next_apply_context(now);
             self.board.set_time(&mut self.names, by);
         }
 
@@ -127,13 +128,13 @@ mod tests {
         }
     }
 
-    fn season(name: &str, open: bool, rows: &[(&str, i64)]) -> SeasonSummary {
+    fn season_summary(name: &str, open: bool, rows: &[(&str, i64)]) -> SeasonSummary {
         let rows = rows.iter().map(|(player, score)| ((*player).to_owned(), *score));
         (name.to_owned(), open, rows.collect())
     }
 
     #[test]
-    fn time_reset_merges_future_scores_into_current_seasons() {
+    fn clock_rewind_moves_future_scores_to_current_season() {
         for (operator, ann) in [(Operator::Sum, 150), (Operator::Latest, 50), (Operator::Best, 100)]
         {
             let mut life = TestBoard::new(operator);
@@ -147,10 +148,10 @@ mod tests {
             best_first.sort_by_key(|(_, score)| -score);
             let with_old = [&best_first[..], &[("old", 1)]].concat();
             let seasons = [
-                season("1970-01-03", true, &best_first),
-                season("1970-W01", true, &with_old),
-                season("1970-01", true, &with_old),
-                season("1970-01-02", false, &[("old", 1)]),
+                season_summary("1970-01-03", true, &best_first),
+                season_summary("1970-W01", true, &with_old),
+                season_summary("1970-01", true, &with_old),
+                season_summary("1970-01-02", false, &[("old", 1)]),
             ];
             assert_eq!(life.seasons(), seasons, "{operator:?}");
             // The next day begins when it should.
@@ -162,20 +163,20 @@ mod tests {
     }
 
     #[test]
-    fn ended_future_season_is_replaced_when_its_day_arrives() {
+    fn season_ended_by_wrong_clock_restarts_on_its_real_day() {
         let mut life = TestBoard::new(Operator::Sum);
         life.submit(0, "ann", 1);
         life.submit(2 * DAY, "bea", 2);
         life.submit(3 * DAY, "cat", 3);
         life.set_time(1);
-        let early = season("1970-01-03", false, &[("bea", 2)]);
+        let early = season_summary("1970-01-03", false, &[("bea", 2)]);
         assert!(life.seasons().contains(&early), "it has ended, and stays");
         life.submit(2 * DAY, "dan", 4);
-        assert!(life.seasons().contains(&season("1970-01-03", true, &[("dan", 4)])));
+        assert!(life.seasons().contains(&season_summary("1970-01-03", true, &[("dan", 4)])));
     }
 
     #[test]
-    fn time_reset_with_overflowing_sums_does_not_panic() {
+    fn clock_rewind_survives_score_overflow() {
         let mut life = TestBoard::new(Operator::Sum);
         let most = Score::MAX.get();
         life.submit(0, "ann", most);

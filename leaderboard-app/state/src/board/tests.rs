@@ -20,7 +20,7 @@ fn submission(player: &str, points: i64) -> Submission<'_> {
     Submission { player, score: score(points), metadata: None }
 }
 
-fn context(index: u64, now: u64) -> ApplyContext {
+fn apply_context(index: u64, now: u64) -> ApplyContext {
     ApplyContext { index: LogIndex(index), now: Timestamp(now) }
 }
 
@@ -29,7 +29,7 @@ fn new_board(rules: &Rules) -> (BoardState, Names) {
     let id = BoardId::new("b").unwrap();
     let mut board = BoardState::new(id, Rules::default(), LogIndex(1));
     board
-        .change_rules(&names, &RulesChange::from(rules), None, DROPPED_AT_ONCE, context(1, 0))
+        .change_rules(&names, &RulesChange::from(rules), None, DROPPED_AT_ONCE, apply_context(1, 0))
         .unwrap();
     (board, names)
 }
@@ -79,7 +79,7 @@ proptest! {
     /// Every score counts in exactly one day, one week and one month, and in the ranking of all
     /// time.
     #[test]
-    fn each_score_counts_in_one_season_of_each_kind(
+    fn score_counts_once_per_season_kind(
         rules in arb_rules(),
         steps in prop::collection::vec((0..60 * HOUR, "[a-d]", -3_i64..=3), 1..60),
     ) {
@@ -88,8 +88,8 @@ proptest! {
         let mut now = 0;
         for (index, (pause, player, points)) in (2..).zip(steps) {
             now += pause;
-            board.roll_over_seasons(context(index, now));
-            board.submit(&mut names, &submission(&player, points), None, context(index, now));
+            board.roll_over_seasons(apply_context(index, now));
+            board.submit(&mut names, &submission(&player, points), None, apply_context(index, now));
             submitted.push((now, player, points));
         }
         let board = board.view(&names);
@@ -119,8 +119,8 @@ proptest! {
         let (mut free, mut other_names) = self::new_board(&Rules::default());
         for (index, (player, points)) in (2..).zip(&steps) {
             let submission = submission(player, *points);
-            let outcome = board.submit(&mut names, &submission, None, context(index, 0));
-            free.submit(&mut other_names, &submission, None, context(index, 0));
+            let outcome = board.submit(&mut names, &submission, None, apply_context(index, 0));
+            free.submit(&mut other_names, &submission, None, apply_context(index, 0));
             let kept = board.view(&names).all_time();
             prop_assert!(kept.len() <= capacity);
             let (Outcome::Added(receipt) | Outcome::NotImproved(receipt)) = outcome else {
@@ -143,7 +143,7 @@ fn receipt_reports_whether_score_improved() {
     let (mut board, mut names) =
         new_board(&Rules { operator: Operator::Latest, ..Rules::default() });
     let mut submit =
-        |points| board.submit(&mut names, &submission("a", points), None, context(2, 0));
+        |points| board.submit(&mut names, &submission("a", points), None, apply_context(2, 0));
     assert!(matches!(submit(5), Outcome::Added(Receipt { previous: None, rank: 1, of: 1, .. })));
     let receipt = Receipt { previous: Some(score(5)), score: score(3), rank: 1, of: 1 };
     assert_eq!(submit(3), Outcome::NotImproved(receipt));
@@ -191,12 +191,21 @@ fn new_named_season_ends_previous_one() {
         ..RulesChange::default()
     };
     let (mut board, mut names) = new_board(&Rules::default());
-    board.change_rules(&names, &season("winter"), None, DROPPED_AT_ONCE, context(2, 5)).unwrap();
-    board.submit(&mut names, &submission("a", 5), board.find_open_season("winter"), context(3, 6));
-    board.change_rules(&names, &season("spring"), None, DROPPED_AT_ONCE, context(4, 9)).unwrap();
+    board
+        .change_rules(&names, &season("winter"), None, DROPPED_AT_ONCE, apply_context(2, 5))
+        .unwrap();
+    board.submit(
+        &mut names,
+        &submission("a", 5),
+        board.find_open_season("winter"),
+        apply_context(3, 6),
+    );
+    board
+        .change_rules(&names, &season("spring"), None, DROPPED_AT_ONCE, apply_context(4, 9))
+        .unwrap();
     let number = board.find_open_season("spring");
     assert_eq!((board.find_open_season("winter"), number), (None, Some(0)));
-    let outcome = board.submit(&mut names, &submission("a", 3), number, context(5, 10));
+    let outcome = board.submit(&mut names, &submission("a", 3), number, apply_context(5, 10));
     let Outcome::Added(receipt) = outcome else { panic!("{outcome:?}") };
     assert_eq!((receipt.previous, receipt.score), (None, score(3)), "it is about the season");
     let view = board.view(&names);
@@ -206,7 +215,7 @@ fn new_named_season_ends_previous_one() {
     assert!(!winter.is_open() && view.season("current").unwrap().is_open());
     assert_eq!(winter.scores().len(), 1);
     assert_eq!(
-        board.change_rules(&names, &season("winter"), None, DROPPED_AT_ONCE, context(6, 11)),
+        board.change_rules(&names, &season("winter"), None, DROPPED_AT_ONCE, apply_context(6, 11)),
         Err(Refusal::SeasonOver)
     );
 }
@@ -214,18 +223,26 @@ fn new_named_season_ends_previous_one() {
 /// The simulation found this: two seasons with the same name led to a snapshot that no node could
 /// read.
 #[test]
-fn reenabled_daily_window_reopens_same_season() {
+fn reenabling_daily_seasons_reopens_same_season() {
     let days = |windows| RulesChange { windows: Some(windows), ..RulesChange::default() };
     let (mut board, mut names) = new_board(&Rules::default());
     let day = Windows::NONE.and(Window::Day);
-    board.change_rules(&names, &days(day), None, DROPPED_AT_ONCE, context(2, HOUR)).unwrap();
-    board.submit(&mut names, &submission("a", 5), None, context(3, 2 * HOUR));
+    board.change_rules(&names, &days(day), None, DROPPED_AT_ONCE, apply_context(2, HOUR)).unwrap();
+    board.submit(&mut names, &submission("a", 5), None, apply_context(3, 2 * HOUR));
     board
-        .change_rules(&names, &days(Windows::NONE), None, DROPPED_AT_ONCE, context(4, 3 * HOUR))
+        .change_rules(
+            &names,
+            &days(Windows::NONE),
+            None,
+            DROPPED_AT_ONCE,
+            apply_context(4, 3 * HOUR),
+        )
         .unwrap();
     assert!(!board.view(&names).season("1970-01-01").unwrap().is_open());
-    board.change_rules(&names, &days(day), None, DROPPED_AT_ONCE, context(5, 4 * HOUR)).unwrap();
-    board.submit(&mut names, &submission("b", 6), None, context(6, 5 * HOUR));
+    board
+        .change_rules(&names, &days(day), None, DROPPED_AT_ONCE, apply_context(5, 4 * HOUR))
+        .unwrap();
+    board.submit(&mut names, &submission("b", 6), None, apply_context(6, 5 * HOUR));
     let seasons: Vec<_> = board.view(&names).seasons().collect();
     assert_eq!((seasons.len(), seasons[0].from(), seasons[0].scores().len()), (1, Timestamp(0), 2));
     assert_eq!(seasons[0].until(), Some(Timestamp(24 * HOUR)));
@@ -235,21 +252,24 @@ fn reenabled_daily_window_reopens_same_season() {
 fn ranking_rules_are_immutable_on_non_empty_board() {
     let (mut board, mut names) = new_board(&Rules::default());
     let dense = RulesChange { ranking: Some(Ranking::Dense), ..RulesChange::default() };
-    board.change_rules(&names, &dense, None, DROPPED_AT_ONCE, context(2, 0)).unwrap();
-    board.submit(&mut names, &submission("a", 5), None, context(3, 0));
+    board.change_rules(&names, &dense, None, DROPPED_AT_ONCE, apply_context(2, 0)).unwrap();
+    board.submit(&mut names, &submission("a", 5), None, apply_context(3, 0));
     let digest = board.digest();
     let ordinal = RulesChange { ranking: Some(Ranking::Ordinal), ..dense.clone() };
     assert_eq!(
-        board.change_rules(&names, &ordinal, None, DROPPED_AT_ONCE, context(4, 0)),
+        board.change_rules(&names, &ordinal, None, DROPPED_AT_ONCE, apply_context(4, 0)),
         Err(Refusal::BoardNotEmpty)
     );
-    assert_eq!(board.change_rules(&names, &dense, None, DROPPED_AT_ONCE, context(5, 0)), Ok(()));
+    assert_eq!(
+        board.change_rules(&names, &dense, None, DROPPED_AT_ONCE, apply_context(5, 0)),
+        Ok(())
+    );
     assert_eq!(board.digest(), digest);
     let mut of_votes = BoardState::default_board();
     let few = RulesChange { capacity: Some(NonZeroU64::new(9)), ..RulesChange::default() };
     for change in [dense, few] {
         assert_eq!(
-            of_votes.change_rules(&names, &change, None, DROPPED_AT_ONCE, context(6, 0)),
+            of_votes.change_rules(&names, &change, None, DROPPED_AT_ONCE, apply_context(6, 0)),
             Err(Refusal::BoardOfVotes)
         );
     }
@@ -257,7 +277,7 @@ fn ranking_rules_are_immutable_on_non_empty_board() {
 
 /// A client with the list of the previous season must not apply the changes of this season to it.
 #[test]
-fn ranking_history_starts_at_ranking_creation() {
+fn ranking_has_no_history_before_its_creation() {
     let rules = Rules { windows: Windows::NONE.and(Window::Day), ..Rules::default() };
     let (mut board, mut names) = new_board(&rules);
     let players = |board: &BoardState, names: &Names, index| {
@@ -265,15 +285,15 @@ fn ranking_history_starts_at_ranking_creation() {
         Some(day.top_at(LogIndex(index), 10)?.iter().map(|(name, _)| name.len()).sum::<usize>())
     };
     assert_eq!([0, 1, 5].map(|index| players(&board, &names, index)), [None, Some(0), Some(0)]);
-    board.submit(&mut names, &submission("a", 1), None, context(5, 0));
-    let next_day = context(9, 24 * HOUR);
+    board.submit(&mut names, &submission("a", 1), None, apply_context(5, 0));
+    let next_day = apply_context(9, 24 * HOUR);
     board.roll_over_seasons(next_day);
     board.submit(&mut names, &submission("b", 1), None, next_day);
     assert_eq!([5, 8, 9].map(|index| players(&board, &names, index)), [None, None, Some(1)]);
 
     let ranks = RulesChange { ranking: Some(Ranking::Dense), ..RulesChange::default() };
     let (mut board, names) = self::new_board(&rules);
-    board.change_rules(&names, &ranks, None, DROPPED_AT_ONCE, context(7, 0)).unwrap();
+    board.change_rules(&names, &ranks, None, DROPPED_AT_ONCE, apply_context(7, 0)).unwrap();
     let all_time = board.view(&names).all_time();
     assert!(all_time.top_at(LogIndex(6), 1).is_none(), "it was ranked in another way");
     assert!(all_time.top_at(LogIndex(7), 1).is_some());
@@ -284,15 +304,15 @@ fn capacity_reduction_respects_eviction_limit() {
     let rules = Rules { windows: Windows::NONE.and(Window::Day), ..Rules::default() };
     let (mut board, mut names) = new_board(&rules);
     for (index, player) in (2..).zip(["a", "b", "c", "d"]) {
-        board.submit(&mut names, &submission(player, 1), None, context(index, 0));
+        board.submit(&mut names, &submission(player, 1), None, apply_context(index, 0));
     }
     let two = RulesChange { capacity: Some(NonZeroU64::new(2)), ..RulesChange::default() };
     assert_eq!(board.count_evictions(&two), 4, "two of all time, two of today");
     assert_eq!(
-        board.change_rules(&names, &two, None, 3, context(6, 0)),
+        board.change_rules(&names, &two, None, 3, apply_context(6, 0)),
         Err(Refusal::TooManyToDrop)
     );
-    assert_eq!(board.change_rules(&names, &two, None, 4, context(7, 0)), Ok(()));
+    assert_eq!(board.change_rules(&names, &two, None, 4, apply_context(7, 0)), Ok(()));
     let left = scores_by_player(board.view(&names).all_time());
     assert_eq!(left.into_keys().collect::<Vec<_>>(), ["a", "b"]);
 }

@@ -36,7 +36,7 @@ impl<'a> Reader<'a> {
         self.array::<1>().map(|[byte]| byte)
     }
 
-    pub(crate) fn flag(&mut self) -> Result<bool, DecodeError> {
+    pub(crate) fn read_bool(&mut self) -> Result<bool, DecodeError> {
         match self.u8()? {
             0 => Ok(false),
             1 => Ok(true),
@@ -79,25 +79,25 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a text of at most 255 bytes, after its length in one byte.
-    pub(crate) fn short_text(&mut self) -> Result<&'a str, DecodeError> {
+    pub(crate) fn read_short_string(&mut self) -> Result<&'a str, DecodeError> {
         let len = usize::from(self.u8()?);
-        self.text(len)
+        self.read_utf8(len)
     }
 
-    /// Reads a text that [`put_long_bytes`] wrote, if it has at most `bytes_max` bytes.
-    pub(crate) fn long_text(&mut self, bytes_max: usize) -> Result<&'a str, DecodeError> {
+    /// Reads a text that [`put_varint_bytes`] wrote, if it has at most `bytes_max` bytes.
+    pub(crate) fn read_varint_string(&mut self, bytes_max: usize) -> Result<&'a str, DecodeError> {
         let len = usize::try_from(self.varint()?).ok().filter(|len| *len <= bytes_max);
         let len = len.ok_or(DecodeError::Damaged("a text is too long"))?;
-        self.text(len)
+        self.read_utf8(len)
     }
 
-    /// Reads bytes that [`put_long_bytes`] wrote.
-    pub(crate) fn long_bytes(&mut self) -> Result<&'a [u8], DecodeError> {
+    /// Reads bytes that [`put_varint_bytes`] wrote.
+    pub(crate) fn read_varint_bytes(&mut self) -> Result<&'a [u8], DecodeError> {
         let len = usize::try_from(self.varint()?).unwrap_or(usize::MAX);
         self.bytes(len)
     }
 
-    fn text(&mut self, len: usize) -> Result<&'a str, DecodeError> {
+    fn read_utf8(&mut self, len: usize) -> Result<&'a str, DecodeError> {
         std::str::from_utf8(self.bytes(len)?)
             .map_err(|_| DecodeError::Damaged("a text is not UTF-8"))
     }
@@ -114,16 +114,16 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Appends a text for [`Reader::short_text`]. Every text that is written has a type that limits it
+/// Appends a text for [`Reader::read_short_string`]. Every text that is written has a type that limits it
 /// to less than 256 bytes.
-pub(crate) fn put_short_text(bytes: &mut impl BufMut, text: &str) {
+pub(crate) fn put_short_string(bytes: &mut impl BufMut, text: &str) {
     let len = u8::try_from(text.len()).expect("names and keys are bounded below 256 bytes");
     bytes.put_u8(len);
     bytes.put_slice(text.as_bytes());
 }
 
 /// Appends bytes after their length as a varint.
-pub(crate) fn put_long_bytes(bytes: &mut impl BufMut, long: &[u8]) {
+pub(crate) fn put_varint_bytes(bytes: &mut impl BufMut, long: &[u8]) {
     put_varint(bytes, long.len() as u64);
     bytes.put_slice(long);
 }

@@ -60,17 +60,17 @@ impl Batch {
 
     /// The outcome of each score.
     pub(crate) fn outcomes(&self) -> Vec<Outcome> {
-        unpack(&self.outcomes).expect("it was packed here, or checked")
+        unpack_outcomes(&self.outcomes).expect("it was packed here, or checked")
     }
 
     /// Appends the key, the fingerprint, the term and index of the entry, and the packed outcomes
     /// after their length.
     pub(crate) fn encode_into(&self, bytes: &mut Vec<u8>) {
-        codec::put_short_text(bytes, &self.key);
+        codec::put_short_string(bytes, &self.key);
         bytes.put_u128_le(self.fingerprint);
         bytes.put_u64_le(self.position.term.0);
         bytes.put_u64_le(self.position.index.0);
-        codec::put_long_bytes(bytes, &self.outcomes);
+        codec::put_varint_bytes(bytes, &self.outcomes);
     }
 
     /// Creates the record with these packed outcomes, if [`Batch::new`] could have packed them.
@@ -104,7 +104,7 @@ impl Batch {
     }
 }
 
-fn unpack(packed: &[u8]) -> Result<Vec<Outcome>, DecodeError> {
+fn unpack_outcomes(packed: &[u8]) -> Result<Vec<Outcome>, DecodeError> {
     let mut reader = Reader(packed);
     let mut outcomes = Vec::new();
     while !reader.0.is_empty() {
@@ -157,7 +157,7 @@ impl BatchRecords {
     /// first.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Batch> {
         let slots_of = |(room, RecordQueue { first, len, .. }): (usize, RecordQueue)| {
-            (first..first + len as u64).map(move |number| slot(room, number))
+            (first..first + len as u64).map(move |number| record_slot_index(room, number))
         };
         let slots = self.rooms.into_iter().enumerate().flat_map(slots_of);
         slots.filter_map(|slot| self.get(slot))
@@ -170,7 +170,7 @@ impl BatchRecords {
 
 /// The slot of a record: its number modulo [`SLOTS`], and for a large request behind those of all
 /// small ones.
-fn slot(room: usize, number: u64) -> u32 {
+fn record_slot_index(room: usize, number: u64) -> u32 {
     let slot = room as u64 * u64::from(SLOTS) + number % u64::from(SLOTS);
     u32::try_from(slot).expect("it is less than twice `SLOTS`")
 }
@@ -200,7 +200,7 @@ impl Batches {
             self.drop_oldest(room, &hash);
         }
         let RecordQueue { first, len, .. } = self.records.rooms[room];
-        let slot = slot(room, first + len as u64);
+        let slot = record_slot_index(room, first + len as u64);
         self.digest.add(&batch.digest_bytes());
         self.numbers.insert(hash(&batch.key), slot);
         self.records.rooms[room].len += 1;
@@ -209,15 +209,20 @@ impl Batches {
     }
 
     /// The first record of the small requests, unless it was decided after this entry.
-    pub(super) fn oldest_small_up_to(&self, index: LogIndex) -> Option<&Batch> {
-        let oldest = self.records.get(slot(0, self.records.rooms[0].first))?;
+    pub(super) fn oldest_small_if_at_or_before(&self, index: LogIndex) -> Option<&Batch> {
+        let oldest = self.records.get(record_slot_index(0, self.records.rooms[0].first))?;
         (oldest.position.index <= index).then_some(oldest)
     }
 
     /// The part of [`IdempotencyTable::trim`](super::IdempotencyTable::trim) for small requests.
-    pub(super) fn trim(&mut self, through: LogIndex, count: u64, hash: impl Fn(&str) -> u64) {
+    pub(super) fn trim_small_batches(
+        &mut self,
+        through: LogIndex,
+        count: u64,
+        hash: impl Fn(&str) -> u64,
+    ) {
         for _ in 0..count.min(self.records.rooms[0].len as u64) {
-            let Some(oldest) = self.oldest_small_up_to(through) else { break };
+            let Some(oldest) = self.oldest_small_if_at_or_before(through) else { break };
             let kept = is_import_key(&oldest.key).then(|| oldest.clone());
             self.drop_oldest(0, &hash);
             if let Some(batch) = kept {
@@ -227,7 +232,7 @@ impl Batches {
     }
 
     fn drop_oldest(&mut self, room: usize, hash: impl Fn(&str) -> u64) {
-        let slot = slot(room, self.records.rooms[room].first);
+        let slot = record_slot_index(room, self.records.rooms[room].first);
         if let Some(batch) = self.records.slots.get_mut(slot).take() {
             self.digest.remove(&batch.digest_bytes());
             self.numbers.remove(hash(&batch.key), slot);
@@ -248,7 +253,7 @@ mod tests {
     use crate::reply::Receipt;
     use crate::types::Score;
 
-    fn batch(key: &str, index: u64, outcomes: &[Outcome]) -> Batch {
+    fn sample_batch(key: &str, index: u64, outcomes: &[Outcome]) -> Batch {
         Batch::new(key, 7, LogPosition::new(Term(1), LogIndex(index)), outcomes)
     }
 
@@ -259,9 +264,9 @@ mod tests {
         let receipt = Receipt { previous: None, score: Score::MAX, rank: 1 << 40, of: 1 << 40 };
         let outcomes = vec![Outcome::Added(receipt); 1000];
         let mut batches = Batches::default();
-        batches.push(batch("small", 0, &outcomes[..SMALL_MAX]), hash);
+        batches.push(sample_batch("small", 0, &outcomes[..SMALL_MAX]), hash);
         for number in 0..5_000 {
-            batches.push(batch(&format!("k{number}"), number, &outcomes), hash);
+            batches.push(sample_batch(&format!("k{number}"), number, &outcomes), hash);
         }
         let kept = batches.records().len() as u64 - 1;
         let room = batches.records.rooms[1];
@@ -291,7 +296,7 @@ mod tests {
             Outcome::Added(Receipt { previous, score, rank: players, of: players })
         };
         let room_for = |key: usize, outcome, count| {
-            let batch = batch(&"k".repeat(key), 1, &vec![outcome; count]);
+            let batch = sample_batch(&"k".repeat(key), 1, &vec![outcome; count]);
             BYTES_MAX[usize::from(batch.is_large)] / batch.memory_bytes()
         };
         let usual = added(999_000, 1_000_000, 1_000_000);

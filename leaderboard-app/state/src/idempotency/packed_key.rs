@@ -31,14 +31,14 @@ impl<'a> PackedKey<'a> {
                     bytes.put_u8(form);
                     bytes.put_u128(number);
                 }
-                None => codec::put_short_text(bytes, text),
+                None => codec::put_short_string(bytes, text),
             }
         };
         codec::with_stack_buffer(put, |bytes| take(PackedKey(bytes)))
     }
 
     /// Splits off the key at the start of the bytes.
-    pub(super) fn split_off(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
+    pub(super) fn parse_prefix(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
         let len = match *bytes.first()? {
             HAS_FORM.. => size_of::<u128>(),
             len => usize::from(len),
@@ -52,14 +52,14 @@ impl<'a> PackedKey<'a> {
     }
 
     /// Unpacks the text, and passes it to `take`.
-    pub(super) fn with_text(self, take: impl FnOnce(&str)) {
+    pub(super) fn with_unpacked_text(self, take: impl FnOnce(&str)) {
         let take =
             |bytes: &[u8]| take(str::from_utf8(&bytes[1..]).expect("it was packed from a text"));
-        codec::with_stack_buffer(|bytes| self.put_text(bytes), take);
+        codec::with_stack_buffer(|bytes| self.write_unpacked_text(bytes), take);
     }
 
-    /// Appends the text after its length, like [`codec::put_short_text`].
-    pub(super) fn put_text(self, bytes: &mut impl BufMut) {
+    /// Appends the text after its length, like [`codec::put_short_string`].
+    pub(super) fn write_unpacked_text(self, bytes: &mut impl BufMut) {
         let form = self.0[0].checked_sub(HAS_FORM).map(|form| FORMS[usize::from(form)]);
         let Some(form) = form else {
             return bytes.put_slice(self.0);
@@ -110,10 +110,10 @@ mod tests {
         ) {
             PackedKey::with_packed(&text, |key| {
                 let mut bytes = Vec::new();
-                key.put_text(&mut bytes);
+                key.write_unpacked_text(&mut bytes);
                 prop_assert_eq!(usize::from(bytes[0]), text.len());
                 prop_assert_eq!(&bytes[1..], text.as_bytes());
-                let (found, rest) = PackedKey::split_off(&[key.bytes(), b"rest"].concat())
+                let (found, rest) = PackedKey::parse_prefix(&[key.bytes(), b"rest"].concat())
                     .map(|(key, rest)| (key.bytes().to_vec(), rest.to_vec()))
                     .unwrap();
                 prop_assert_eq!((&found[..], &rest[..]), (key.bytes(), &b"rest"[..]));

@@ -24,13 +24,13 @@ pub(crate) struct Record<'a> {
 impl Record<'_> {
     /// Appends key, fingerprint, timestamp, term, index and outcome, in the format of a snapshot.
     pub(crate) fn encode_into(&self, bytes: &mut impl BufMut) {
-        self.key.put_text(bytes);
-        put_after_key(bytes, self.fingerprint, self.timestamp, self.decision);
+        self.key.write_unpacked_text(bytes);
+        encode_record_value(bytes, self.fingerprint, self.timestamp, self.decision);
     }
 }
 
 /// Appends the part of [`Record::encode_into`] that follows the key.
-pub(super) fn put_after_key(
+pub(super) fn encode_record_value(
     bytes: &mut impl BufMut,
     fingerprint: u128,
     timestamp: Timestamp,
@@ -99,7 +99,7 @@ impl Records {
 
     /// Adds a record and returns its number.
     pub(super) fn push(&mut self, record: &Record<'_>) -> u32 {
-        if self.chunks.back().is_none_or(|chunk| !chunk.has_free_space()) {
+        if self.chunks.back().is_none_or(|chunk| !chunk.has_room_for_record()) {
             assert!(self.chunks.len() <= usize::from(u16::MAX), "`RECORDS_MAX` is less than that");
             self.chunks.push_back(Arc::new(Chunk::new(record)));
         }
@@ -158,7 +158,7 @@ impl Chunk {
         Self { timestamp, position, bytes: Vec::new() }
     }
 
-    fn has_free_space(&self) -> bool {
+    fn has_room_for_record(&self) -> bool {
         self.bytes.len() + RECORD_BYTES_MAX <= CHUNK_BYTES
     }
 
@@ -188,7 +188,7 @@ impl Chunk {
     }
 
     fn read_record<'a>(&self, bytes: &'a [u8]) -> Result<(Record<'a>, usize), DecodeError> {
-        let (key, rest) = PackedKey::split_off(bytes).ok_or(DecodeError::Damaged("no key"))?;
+        let (key, rest) = PackedKey::parse_prefix(bytes).ok_or(DecodeError::Damaged("no key"))?;
         let mut reader = Reader(rest);
         let fingerprint = reader.u128()?;
         let timestamp = Timestamp(self.timestamp.0.wrapping_add(reader.varint()?));
@@ -221,8 +221,8 @@ pub(super) fn put_outcome(bytes: &mut Vec<u8>, outcome: &Outcome) {
         }
         Outcome::OutOfBounds { score, delta } => {
             bytes.push(OUT_OF_BOUNDS);
-            put_signed(bytes, score.get());
-            put_signed(bytes, delta.get());
+            put_zigzag(bytes, score.get());
+            put_zigzag(bytes, delta.get());
         }
         Outcome::UnknownBoard => bytes.push(UNKNOWN_BOARD),
         Outcome::KeyReused => bytes.push(KEY_REUSED),
@@ -242,9 +242,9 @@ pub(super) fn put_outcome(bytes: &mut Vec<u8>, outcome: &Outcome) {
 fn put_receipt(bytes: &mut Vec<u8>, [kind, kind_of_new]: [u8; 2], receipt: &Receipt) {
     let Receipt { previous, score, rank, of } = receipt;
     bytes.push(if previous.is_some() { kind } else { kind_of_new });
-    put_signed(bytes, score.get());
+    put_zigzag(bytes, score.get());
     if let Some(previous) = previous {
-        put_signed(bytes, score.get() - previous.get());
+        put_zigzag(bytes, score.get() - previous.get());
     }
     codec::put_varint(bytes, *rank);
     codec::put_varint(bytes, *of);
@@ -255,9 +255,9 @@ pub(super) fn read_outcome(reader: &mut Reader<'_>) -> Result<Outcome, DecodeErr
     let score = |number| Score::new(number).ok_or(DecodeError::Damaged("no score"));
     Ok(match reader.u8()? {
         kind @ (ADDED | ADDED_NEW | NOT_IMPROVED | NOT_IMPROVED_NEW) => {
-            let now = read_signed(reader)?;
+            let now = read_zigzag(reader)?;
             let previous = match kind {
-                ADDED | NOT_IMPROVED => Some(score(now.wrapping_sub(read_signed(reader)?))?),
+                ADDED | NOT_IMPROVED => Some(score(now.wrapping_sub(read_zigzag(reader)?))?),
                 _ => None,
             };
             let (rank, of) = (reader.varint()?, reader.varint()?);
@@ -268,8 +268,8 @@ pub(super) fn read_outcome(reader: &mut Reader<'_>) -> Result<Outcome, DecodeErr
             }
         }
         OUT_OF_BOUNDS => Outcome::OutOfBounds {
-            score: score(read_signed(reader)?)?,
-            delta: score(read_signed(reader)?)?,
+            score: score(read_zigzag(reader)?)?,
+            delta: score(read_zigzag(reader)?)?,
         },
         UNKNOWN_BOARD => Outcome::UnknownBoard,
         KEY_REUSED => Outcome::KeyReused,
@@ -291,11 +291,11 @@ pub(super) fn read_outcome(reader: &mut Reader<'_>) -> Result<Outcome, DecodeErr
 
 /// Appends a signed number with its sign in the last bit, so that small numbers are short on both
 /// sides of 0.
-fn put_signed(bytes: &mut Vec<u8>, number: i64) {
+fn put_zigzag(bytes: &mut Vec<u8>, number: i64) {
     codec::put_varint(bytes, (number << 1 ^ number >> 63).cast_unsigned());
 }
 
-fn read_signed(reader: &mut Reader<'_>) -> Result<i64, DecodeError> {
+fn read_zigzag(reader: &mut Reader<'_>) -> Result<i64, DecodeError> {
     let number = reader.varint()?;
     Ok((number >> 1).cast_signed() ^ -(number & 1).cast_signed())
 }
@@ -319,7 +319,7 @@ mod tests {
         )
     }
 
-    fn with_record<T>(known: &OwnedRecord, take: impl FnOnce(&Record<'_>) -> T) -> T {
+    fn with_borrowed_record<T>(known: &OwnedRecord, take: impl FnOnce(&Record<'_>) -> T) -> T {
         let (key, fingerprint, timestamp, (term, index), outcome) = known;
         let position = LogPosition::new(Term(*term), LogIndex(*index));
         let decision = Decision { position, outcome: *outcome };
@@ -336,7 +336,7 @@ mod tests {
             let mut records = Records { first: u16::MAX - 1, ..Records::default() };
             let mut twin = VecDeque::new();
             for known in known.iter().cycle().take(5_000) {
-                twin.push_back((with_record(known, |record| records.push(record)), known));
+                twin.push_back((with_borrowed_record(known, |record| records.push(record)), known));
                 if twin.len() > kept {
                     twin.pop_front();
                     records.drop_oldest();
@@ -346,10 +346,10 @@ mod tests {
                 prop_assert_eq!(oldest.map(|(number, _)| number), twin.front().map(|first| first.0));
             }
             let before = records.clone();
-            with_record(&known[0], |record| records.push(record));
+            with_borrowed_record(&known[0], |record| records.push(record));
             prop_assert_eq!(before.iter().count(), twin.len());
             for (record, (number, known)) in before.iter().zip(twin) {
-                with_record(known, |known| {
+                with_borrowed_record(known, |known| {
                     prop_assert_eq!(&record, known);
                     prop_assert_eq!(records.get(number), Some(*known));
                     prop_assert!(records.has_key_at(number, known.key));

@@ -38,7 +38,8 @@ impl Leaderboard {
             Known::Decided(decision) => (decision, true),
             Known::ForAnother => (Decision { position, outcome: Outcome::KeyReused }, false),
             Known::No => {
-                let by = ApplyContext { index: position.index, now: self.time.at(timestamp) };
+                let by =
+                    ApplyContext { index: position.index, now: self.time.at_log_time(timestamp) };
                 let holds = self.precondition_holds(board, presence, &condition);
                 let outcome = match veto.or((!holds).then_some(Refusal::ConditionFailed)) {
                     Some(refusal) => Outcome::Refused(refusal),
@@ -52,7 +53,8 @@ impl Leaderboard {
             }
         };
         let board = board.filter(|_| !decision.outcome.is_refusal());
-        let effects = board.and_then(|it| self.boards.get(it)?.effects_of(decision.position.index));
+        let effects =
+            board.and_then(|it| self.boards.get(it)?.season_changes_at(decision.position.index));
         AdminReply { replies: replies(decision, replayed), effects }
     }
 
@@ -68,10 +70,10 @@ impl Leaderboard {
                 self.set_board(board, presence, (rules, Some(extra)), (usize::MAX, u64::MAX), by)
             }
             AdminChange::Season { board, season, action } => {
-                let Ok((state, names, bans)) = self.prepare_board(board, by) else {
+                let Ok((state, names, bans)) = self.board_for_write(board, by) else {
                     return Ok(Outcome::UnknownBoard);
                 };
-                state.record_effects(by, |board| board.change_season(season, action, by))?;
+                state.track_season_changes(by, |board| board.change_season(season, action, by))?;
                 state.remove_banned(names, bans, by);
                 self.collector.request_collection();
                 Ok(Outcome::BoardChanged)
@@ -93,7 +95,7 @@ impl Leaderboard {
         let mut boards = 0;
         // Also for an unknown name: nodes differ in the unused names that they still have.
         for board in self.boards.values_mut() {
-            board.prepare_for_entry(&self.recent, &self.names, &self.bans, by);
+            board.roll_seasons_and_attach_history(&self.recent, &self.names, &self.bans, by);
             boards +=
                 u64::from(number.is_some_and(|it| board.remove_from_open_rankings(it, player, by)));
         }

@@ -37,7 +37,7 @@ fn score_of(leaderboard: &Leaderboard, player: &str) -> Option<i64> {
 }
 
 #[test]
-fn repeated_key_counts_once_and_replays_receipt() {
+fn retried_vote_counts_once_and_gets_same_reply() {
     let mut leaderboard = Leaderboard::default();
     let first = apply_vote(&mut leaderboard, 1, vote("a", 5, Some("k")));
     apply_vote(&mut leaderboard, 2, vote("b", 9, None));
@@ -128,7 +128,7 @@ fn v3_rejection_is_replayed_for_retries_of_any_version() {
 }
 
 #[test]
-fn vetoed_retry_of_applied_change_replays_first_reply() {
+fn retry_of_applied_change_is_not_rejected_by_limit() {
     let mut leaderboard = Leaderboard::default();
     let key = IdempotencyKey::new("k").unwrap();
     let rules = RulesChange::default();
@@ -175,7 +175,7 @@ fn v2_log_replays_to_original_digest() {
 
 /// A snapshot does not tell who was removed before it, and this node's disk may have the name.
 #[test]
-fn snapshot_restore_advances_last_removal() {
+fn snapshot_restore_counts_as_player_removal() {
     let mut leaderboard = Leaderboard::default();
     assert_eq!(leaderboard.last_removal(), (0, LogIndex(0)));
     apply_v2(&mut leaderboard, 1, None, ALWAYS, &submit_change("default", &[("a", 1)]));
@@ -191,7 +191,7 @@ fn snapshot_restore_advances_last_removal() {
 
 /// An import must not push out the keys of live retries.
 #[test]
-fn batch_keys_are_stored_apart_from_single_keys() {
+fn batch_idempotency_keys_are_stored_separately() {
     let limits = Limits { kept_at_least: 2, kept_at_most: 3, ..Limits::default() };
     let mut leaderboard = Leaderboard::with_limits(limits);
     apply_vote(&mut leaderboard, 1, vote("a", 5, Some("k")));
@@ -336,9 +336,9 @@ fn score_batch_with_same_key_counts_once() {
 
 /// Clients can compute the keys that are derived from other keys.
 #[test]
-fn derived_key_collision_never_counts_twice() {
+fn idempotency_key_collision_never_double_counts() {
     let mut leaderboard = Leaderboard::default();
-    let key = idempotency::derive_part_key("k", 1);
+    let key = idempotency::derive_per_score_key("k", 1);
     apply_vote(&mut leaderboard, 1, vote("z", 1, Some(&key)));
     let first = submit_v1(&mut leaderboard, 2, "k", &[("a", 1), ("b", 2)]).outcomes.unwrap();
     assert!(first.iter().all(|outcome| matches!(outcome, Outcome::Added(_))));
@@ -442,7 +442,7 @@ fn only_votes_and_small_batches_apply_inline() {
 
 impl Leaderboard {
     /// The parts for a step of the collection of names.
-    pub(crate) fn collector_parts(
+    pub(crate) fn name_gc_parts(
         &mut self,
     ) -> (&mut NameCollector, &mut Names, &BTreeMap<BoardId, BoardState>) {
         (&mut self.collector, &mut self.names, &self.boards)
@@ -457,7 +457,7 @@ fn submit_with_key(leaderboard: &mut Leaderboard, index: u64, key: &str, scores:
 }
 
 #[test]
-fn key_trim_keeps_recent_large_and_import_keys() {
+fn idempotency_trim_drops_only_old_small_requests() {
     let import = |prefix: &str, number: u8| format!("import-{prefix}{number:032x}");
     let requests = [
         (import("of-", 1), 1, true),

@@ -83,7 +83,7 @@ impl AdminChange<'_> {
         veto: Option<Refusal>,
     ) -> Bytes {
         let mut bytes = vec![VERSION, 0];
-        codec::put_short_text(&mut bytes, key.map_or("", IdempotencyKey::as_str));
+        codec::put_short_string(&mut bytes, key.map_or("", IdempotencyKey::as_str));
         condition.encode_into(&mut bytes);
         bytes.put_u8(veto.map_or(0, |refusal| refusal as u8));
         bytes[1] = match *self {
@@ -94,12 +94,12 @@ impl AdminChange<'_> {
                 SET_BOARD
             }
             Self::Season { board, season, action } => {
-                codec::put_short_text(&mut bytes, board);
-                codec::put_short_text(&mut bytes, season);
+                codec::put_short_string(&mut bytes, board);
+                codec::put_short_string(&mut bytes, season);
                 END + action as u8
             }
             Self::Ban { player } | Self::Unban { player } => {
-                codec::put_short_text(&mut bytes, player);
+                codec::put_short_string(&mut bytes, player);
                 if matches!(self, Self::Ban { .. }) { BAN } else { UNBAN }
             }
         };
@@ -129,7 +129,7 @@ impl<'a> AdminCommand<'a> {
                     return Err(DecodeError::UnknownKind(kind));
                 };
                 let of_version_3 = &request[..request.len() - reader.0.len()];
-                let (replaces, extra) = (reader.flag()?, ExtraRulesChange::read(reader)?);
+                let (replaces, extra) = (reader.read_bool()?, ExtraRulesChange::read(reader)?);
                 // A request that version 3 can carry may have been decided in that version.
                 if extra == ExtraRulesChange::default() {
                     request = of_version_3;
@@ -165,7 +165,7 @@ impl AdminReply {
         let mut bytes = vec![self.effects.is_some().into()];
         for names in self.effects.iter().flat_map(|it| [&it.ended, &it.discarded]) {
             codec::put_varint(&mut bytes, names.len() as u64);
-            names.iter().for_each(|name| codec::put_short_text(&mut bytes, name));
+            names.iter().for_each(|name| codec::put_short_string(&mut bytes, name));
         }
         bytes.extend(self.replies.encode());
         bytes.into()
@@ -177,7 +177,7 @@ impl AdminReply {
     /// For bytes that it did not write. Never panics.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let reader = &mut Reader(bytes);
-        let has_effects = reader.flag()?;
+        let has_effects = reader.read_bool()?;
         let mut names = || {
             (0..reader.varint()?)
                 .map(|_| read_name(reader).map(Arc::from))

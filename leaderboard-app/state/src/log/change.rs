@@ -159,8 +159,8 @@ impl<'a> Change<'a> {
     /// Encodes the change for the log, with an optional idempotency key.
     #[must_use]
     pub fn encode(&self, key: Option<&IdempotencyKey>) -> Bytes {
-        let mut bytes = vec![VERSION, self.kind()];
-        codec::put_short_text(&mut bytes, key.map_or("", IdempotencyKey::as_str));
+        let mut bytes = vec![VERSION, self.type_tag()];
+        codec::put_short_string(&mut bytes, key.map_or("", IdempotencyKey::as_str));
         self.encode_into(&mut bytes);
         bytes.into()
     }
@@ -169,8 +169,8 @@ impl<'a> Change<'a> {
     /// key and a condition.
     #[must_use]
     pub fn encode_v2(&self, key: Option<&IdempotencyKey>, condition: &Condition) -> Bytes {
-        let mut bytes = vec![VERSION_2, self.kind()];
-        codec::put_short_text(&mut bytes, key.map_or("", IdempotencyKey::as_str));
+        let mut bytes = vec![VERSION_2, self.type_tag()];
+        codec::put_short_string(&mut bytes, key.map_or("", IdempotencyKey::as_str));
         condition.encode_into(&mut bytes);
         self.encode_into(&mut bytes);
         bytes.into()
@@ -186,8 +186,8 @@ impl<'a> Change<'a> {
         condition: &Condition,
         veto: Option<Refusal>,
     ) -> Bytes {
-        let mut bytes = vec![VERSION_3, self.kind()];
-        codec::put_short_text(&mut bytes, key.map_or("", IdempotencyKey::as_str));
+        let mut bytes = vec![VERSION_3, self.type_tag()];
+        codec::put_short_string(&mut bytes, key.map_or("", IdempotencyKey::as_str));
         condition.encode_into(&mut bytes);
         bytes.put_u8(veto.map_or(0, |refusal| refusal as u8));
         self.encode_into(&mut bytes);
@@ -197,11 +197,11 @@ impl<'a> Change<'a> {
     /// Whether version 1 of the program, before conditions, knows the change.
     #[must_use]
     pub const fn is_of_v1(&self) -> bool {
-        self.kind() <= kind::SET_TIME
+        self.type_tag() <= kind::SET_TIME
     }
 
     /// The board that the change is about, if it is only one.
-    pub(crate) const fn board(&self) -> Option<&'a str> {
+    pub(crate) const fn target_board(&self) -> Option<&'a str> {
         match self {
             Self::Submit { board, .. }
             | Self::SetBoard { board, .. }
@@ -216,7 +216,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    const fn kind(&self) -> u8 {
+    const fn type_tag(&self) -> u8 {
         match self {
             Self::Submit { .. } => kind::SUBMIT,
             Self::SetBoard { .. } => kind::SET_BOARD,
@@ -234,22 +234,22 @@ impl<'a> Change<'a> {
     pub(super) fn encode_into(&self, bytes: &mut Vec<u8>) {
         match self {
             Self::Submit { board, season, scores } => {
-                codec::put_short_text(bytes, board);
-                codec::put_short_text(bytes, season.unwrap_or_default());
+                codec::put_short_string(bytes, board);
+                codec::put_short_string(bytes, season.unwrap_or_default());
                 codec::put_varint(bytes, scores.len() as u64);
                 for score in scores {
-                    put_score(bytes, score);
+                    put_submission(bytes, score);
                 }
             }
             Self::SetBoard { board, presence, rules } => {
-                codec::put_short_text(bytes, board);
+                codec::put_short_string(bytes, board);
                 bytes.put_u8(*presence as u8);
                 rules.encode_into(bytes);
             }
-            Self::DeleteBoard { board } => codec::put_short_text(bytes, board),
+            Self::DeleteBoard { board } => codec::put_short_string(bytes, board),
             Self::RemovePlayer { board, player } => {
-                codec::put_short_text(bytes, board.unwrap_or_default());
-                codec::put_short_text(bytes, player);
+                codec::put_short_string(bytes, board.unwrap_or_default());
+                codec::put_short_string(bytes, player);
             }
             Self::Turn => {}
             Self::Compare { before: None } => bytes.put_u64_le(0),
@@ -262,17 +262,17 @@ impl<'a> Change<'a> {
                 bytes.put_u8(u8::from(*back));
             }
             Self::SetScore { board, season, score } => {
-                codec::put_short_text(bytes, board);
-                codec::put_short_text(bytes, season.unwrap_or_default());
-                put_score(bytes, score);
+                codec::put_short_string(bytes, board);
+                codec::put_short_string(bytes, season.unwrap_or_default());
+                put_submission(bytes, score);
             }
             Self::RenamePlayer { player, to } => {
-                codec::put_short_text(bytes, player);
-                codec::put_short_text(bytes, to);
+                codec::put_short_string(bytes, player);
+                codec::put_short_string(bytes, to);
             }
             Self::RemoveFromSeason { board, season, player } => {
                 for name in [board, season, player] {
-                    codec::put_short_text(bytes, name);
+                    codec::put_short_string(bytes, name);
                 }
             }
         }
@@ -307,10 +307,12 @@ impl<'a> Change<'a> {
                     index => Some(Mark { index, digest: Digest::of(reader.u128()?) }),
                 },
             },
-            kind::SET_TIME => Self::SetTime { now: Timestamp(reader.u64()?), back: reader.flag()? },
+            kind::SET_TIME => {
+                Self::SetTime { now: Timestamp(reader.u64()?), back: reader.read_bool()? }
+            }
             kind::SET_SCORE => {
                 let (board, season) = (read_name(reader)?, read_optional_name(reader)?);
-                Self::SetScore { board, season, score: read_score(reader)? }
+                Self::SetScore { board, season, score: read_submission(reader)? }
             }
             kind::RENAME_PLAYER => {
                 Self::RenamePlayer { player: read_name(reader)?, to: read_name(reader)? }
@@ -363,7 +365,7 @@ impl<'a> ChangeCommand<'a> {
 
 /// The idempotency key, if there is one.
 pub(super) fn read_key<'a>(reader: &mut Reader<'a>) -> Result<Option<&'a str>, DecodeError> {
-    let key = Some(reader.short_text()?).filter(|key| !key.is_empty());
+    let key = Some(reader.read_short_string()?).filter(|key| !key.is_empty());
     key.map_or(Ok(()), IdempotencyKey::validate)
         .map_err(|_| DecodeError::Damaged("the idempotency key is not valid"))?;
     Ok(key)
@@ -374,25 +376,25 @@ fn read_submit<'a>(reader: &mut Reader<'a>) -> Result<Change<'a>, DecodeError> {
     let season = read_optional_name(reader)?;
     let count = usize::try_from(reader.varint()?).ok().filter(|n| (1..=SCORES_MAX).contains(n));
     let count = count.ok_or(DecodeError::Damaged("too few scores, or too many"))?;
-    let scores = (0..count).map(|_| read_score(reader)).collect::<Result<_, _>>()?;
+    let scores = (0..count).map(|_| read_submission(reader)).collect::<Result<_, _>>()?;
     Ok(Change::Submit { board, season, scores })
 }
 
-fn put_score(bytes: &mut Vec<u8>, Submission { player, score, metadata }: &Submission<'_>) {
-    codec::put_short_text(bytes, player);
+fn put_submission(bytes: &mut Vec<u8>, Submission { player, score, metadata }: &Submission<'_>) {
+    codec::put_short_string(bytes, player);
     bytes.put_i64_le(score.get());
-    codec::put_long_bytes(bytes, metadata.unwrap_or_default().as_bytes());
+    codec::put_varint_bytes(bytes, metadata.unwrap_or_default().as_bytes());
 }
 
-fn read_score<'a>(reader: &mut Reader<'a>) -> Result<Submission<'a>, DecodeError> {
+fn read_submission<'a>(reader: &mut Reader<'a>) -> Result<Submission<'a>, DecodeError> {
     let (player, score) = (read_name(reader)?, reader.score()?);
-    let metadata = reader.long_text(METADATA_BYTES_MAX.into())?;
+    let metadata = reader.read_varint_string(METADATA_BYTES_MAX.into())?;
     let metadata = Some(metadata).filter(|metadata| !metadata.is_empty());
     Ok(Submission { player, score, metadata })
 }
 
 pub(super) fn read_name<'a>(reader: &mut Reader<'a>) -> Result<&'a str, DecodeError> {
-    types::checked(reader.short_text()?)
+    types::checked(reader.read_short_string()?)
         .map_err(|_| DecodeError::Damaged("a board, a season or a player has no valid name"))
 }
 

@@ -58,8 +58,8 @@ impl AddVote {
     pub fn fingerprint(&self) -> u128 {
         let put = |bytes: &mut &mut [u8]| {
             bytes.put_slice(b"add_vote");
-            codec::put_short_text(bytes, self.board.as_str());
-            codec::put_short_text(bytes, self.player.as_str());
+            codec::put_short_string(bytes, self.board.as_str());
+            codec::put_short_string(bytes, self.player.as_str());
             bytes.put_i64_le(self.delta.get());
         };
         codec::with_stack_buffer(put, xxh3_128)
@@ -73,15 +73,15 @@ impl Command {
         let Self::AddVote(AddVote { board, player, delta, idempotency }) = self;
         let mut bytes = Vec::with_capacity(128); // Enough for most votes.
         bytes.extend_from_slice(&[VERSION, KIND_ADD_VOTE]);
-        codec::put_short_text(&mut bytes, board.as_str());
-        codec::put_short_text(&mut bytes, player.as_str());
+        codec::put_short_string(&mut bytes, board.as_str());
+        codec::put_short_string(&mut bytes, player.as_str());
         bytes.extend_from_slice(&delta.get().to_le_bytes());
         match idempotency {
             Some(Idempotency { key, fingerprint }) => {
-                codec::put_short_text(&mut bytes, key.as_str());
+                codec::put_short_string(&mut bytes, key.as_str());
                 bytes.extend_from_slice(&fingerprint.to_le_bytes());
             }
-            None => codec::put_short_text(&mut bytes, ""),
+            None => codec::put_short_string(&mut bytes, ""),
         }
         bytes.into()
     }
@@ -107,7 +107,7 @@ impl Command {
 
 /// Whether this version of the program knows such a command. Unreadable bytes count as known: every
 /// version answers them with [`Outcome::Unreadable`](crate::reply::Outcome).
-pub(crate) fn is_supported(bytes: &[u8]) -> bool {
+pub(crate) fn is_supported_command(bytes: &[u8]) -> bool {
     match bytes {
         [VERSION, kind, ..] => (KIND_ADD_VOTE..=change::KIND_MAX).contains(kind),
         [VERSION_2 | VERSION_3, kind, ..] => (KIND_ADD_VOTE + 1..=change::KIND_MAX).contains(kind),
@@ -145,13 +145,13 @@ impl<'a> VoteRef<'a> {
             KIND_ADD_VOTE => {}
             kind => return Err(DecodeError::UnknownKind(kind)),
         }
-        let board = types::checked(reader.short_text()?)
+        let board = types::checked(reader.read_short_string()?)
             .map_err(|_| DecodeError::Damaged("the board has no valid name"))?;
-        let player = types::checked(reader.short_text()?)
+        let player = types::checked(reader.read_short_string()?)
             .map_err(|_| DecodeError::Damaged("the player has no valid name"))?;
         let delta = Score::new(reader.i64()?)
             .ok_or(DecodeError::Damaged("the score is beyond its bounds"))?;
-        let idempotency = match reader.short_text()? {
+        let idempotency = match reader.read_short_string()? {
             "" => None,
             key => {
                 IdempotencyKey::validate(key)
@@ -253,7 +253,7 @@ pub(crate) mod tests {
             (b"\x04\x02", false),
             (b"\x04\x0c", true),
         ] {
-            assert_eq!(is_supported(command), known, "{command:?}");
+            assert_eq!(is_supported_command(command), known, "{command:?}");
         }
     }
 

@@ -27,7 +27,7 @@ pub enum Condition {
 
 impl Condition {
     /// Whether the condition holds for a board with this digest, or for a missing one.
-    pub(crate) fn holds(&self, digest: Option<Digest>) -> bool {
+    pub(crate) fn matches_digest(&self, digest: Option<Digest>) -> bool {
         match self {
             Self::Always => true,
             Self::Exists => digest.is_some(),

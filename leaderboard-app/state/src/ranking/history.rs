@@ -44,7 +44,7 @@ impl RecentChanges {
     }
 
     /// Visits the player of each change.
-    pub(crate) fn for_each_player(&self, mut visit: impl FnMut(u32)) {
+    pub(crate) fn for_each_changed_player(&self, mut visit: impl FnMut(u32)) {
         for (_, change) in &self.lock_changes().kept {
             visit(change.player);
         }
@@ -92,7 +92,7 @@ impl History {
     }
 
     /// Keeps the changes by the entry `next` and all later ones in `recent`.
-    pub(crate) fn attach_to(&mut self, recent: &Arc<RecentChanges>, next: LogIndex) {
+    pub(crate) fn attach_to_buffer(&mut self, recent: &Arc<RecentChanges>, next: LogIndex) {
         if self.kept.is_none() {
             let mut changes = recent.lock_changes();
             changes.rankings += 1;

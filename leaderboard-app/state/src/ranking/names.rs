@@ -80,7 +80,7 @@ impl LongNames {
     fn name_bytes(&self, number: u32) -> Option<&[u8]> {
         let (ends, texts) =
             self.pages.get(number / PAGE)?.as_ref()?.split_at_checked(ENDS_BYTES)?;
-        texts.get(byte_range(ends, (number % PAGE) as usize))
+        texts.get(name_byte_range(ends, (number % PAGE) as usize))
     }
 
     fn replace(&mut self, number: u32, name: &str) {
@@ -88,7 +88,7 @@ impl LongNames {
         self.allocated -= page.as_ref().map_or(0, |page| arc_allocation_size(page.len()));
         let (ends, texts) = page.as_deref().unwrap_or(&[0; ENDS_BYTES]).split_at(ENDS_BYTES);
         let at = (number % PAGE) as usize;
-        let old = byte_range(ends, at);
+        let old = name_byte_range(ends, at);
         if name.is_empty() && old.len() == texts.len() {
             self.pages.take(number / PAGE);
             return;
@@ -105,11 +105,11 @@ impl LongNames {
     }
 }
 
-fn byte_range(ends: &[u8], at: usize) -> std::ops::Range<usize> {
-    at.checked_sub(1).map_or(0, |before| end_offset(ends, before))..end_offset(ends, at)
+fn name_byte_range(ends: &[u8], at: usize) -> std::ops::Range<usize> {
+    at.checked_sub(1).map_or(0, |before| name_end_offset(ends, before))..name_end_offset(ends, at)
 }
 
-fn end_offset(ends: &[u8], at: usize) -> usize {
+fn name_end_offset(ends: &[u8], at: usize) -> usize {
     usize::from(u16::from_le_bytes([ends[2 * at], ends[2 * at + 1]]))
 }
 
@@ -146,20 +146,20 @@ pub(crate) struct Names {
 
 impl Names {
     /// The names by number, without the index.
-    pub(crate) const fn texts(&self) -> &NameStore {
+    pub(crate) const fn name_store(&self) -> &NameStore {
         &self.texts
     }
 
     /// Searches for a name.
     pub(crate) fn look_up(&self, name: &str) -> NameLookup {
-        self.resume_lookup(
+        self.refresh_lookup(
             NameLookup { hash: self.hasher.hash_one(name), number: None, seen: 0 },
             name,
         )
     }
 
     /// Begins to search for several names, which is then faster than one by one.
-    pub(crate) fn begin_lookups<'a>(
+    pub(crate) fn prefetch_lookups<'a>(
         &self,
         names: impl Iterator<Item = &'a str>,
     ) -> Vec<NameLookup> {
@@ -175,7 +175,7 @@ impl Names {
     }
 
     /// Searches, unless the number is known or no name is new since the last time.
-    pub(crate) fn resume_lookup(&self, search: NameLookup, name: &str) -> NameLookup {
+    pub(crate) fn refresh_lookup(&self, search: NameLookup, name: &str) -> NameLookup {
         let seen = self.added;
         if search.number.is_some() || search.seen == seen {
             return search;
@@ -196,15 +196,15 @@ impl Names {
 
     /// The same for a name that was searched for before.
     pub(crate) fn intern_with_lookup(&mut self, search: &mut NameLookup, name: &str) -> u32 {
-        *search = self.resume_lookup(*search, name);
-        let number = search.number.unwrap_or_else(|| self.add(search.hash, name));
+        *search = self.refresh_lookup(*search, name);
+        let number = search.number.unwrap_or_else(|| self.insert_new(search.hash, name));
         search.number = Some(number);
         // The write barrier: the name may enter a ranking that the collection has passed.
         self.mark(number as usize);
         number
     }
 
-    fn add(&mut self, hash: u64, name: &str) -> u32 {
+    fn insert_new(&mut self, hash: u64, name: &str) -> u32 {
         let word = self.vacant.first().copied().unwrap_or_else(|| {
             self.vacant.insert(self.taken.len());
             self.taken.push(0);
@@ -215,7 +215,7 @@ impl Names {
         if self.taken[word] == u64::MAX {
             self.vacant.remove(&word);
         }
-        let number = number_from_bit(word, bit);
+        let number = name_number_from_bitmap(word, bit);
         self.texts.put(number, name);
         self.numbers.insert(hash, number);
         self.len += 1;
@@ -265,7 +265,7 @@ impl Names {
             self.len -= count;
         }
         while unused != 0 {
-            let number = number_from_bit(word, unused.trailing_zeros());
+            let number = name_number_from_bitmap(word, unused.trailing_zeros());
             self.numbers.remove(self.hasher.hash_one(self.texts.get(number)), number);
             self.texts.remove(number);
             unused &= unused - 1;
@@ -278,7 +278,7 @@ impl Names {
     }
 }
 
-fn number_from_bit(word: usize, bit: u32) -> u32 {
+fn name_number_from_bitmap(word: usize, bit: u32) -> u32 {
     // Four billion players, at 70 bytes each, would need 300 GB of memory.
     u32::try_from(word * 64).expect("four billion players are more than a memory holds") + bit
 }
@@ -296,7 +296,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn name_sweep_keeps_marked_names_and_clones(
+        fn name_gc_frees_only_unmarked_names(
             rounds in prop::collection::vec(prop::collection::btree_set(arb_name(), 0..100), 1..5),
         ) {
             let mut names = Names::default();
@@ -309,7 +309,7 @@ mod tests {
                 for name in rounds.iter().flatten() {
                     prop_assert_eq!(names.number_of(name).is_some(), round.contains(name));
                 }
-                clones.push((names.texts().clone(), numbers));
+                clones.push((names.name_store().clone(), numbers));
             }
             for ((texts, numbers), round) in clones.iter().zip(&rounds) {
                 prop_assert!(numbers.iter().map(|number| texts.get(*number)).eq(round));
@@ -327,7 +327,7 @@ mod tests {
                 let known = twin.iter().position(|other| other == name);
                 let known = known.map(|number| u32::try_from(number).unwrap());
                 prop_assert_eq!(numbers.number_of(name), known);
-                let before = numbers.texts().clone();
+                let before = numbers.name_store().clone();
                 let number = numbers.intern(name);
                 if known.is_none() {
                     twin.push(name);
@@ -336,7 +336,7 @@ mod tests {
                 prop_assert_eq!(twin[number as usize], name);
             }
             for (number, name) in (0..).zip(twin) {
-                prop_assert_eq!(numbers.texts().get(number), name);
+                prop_assert_eq!(numbers.name_store().get(number), name);
             }
         }
     }
@@ -350,7 +350,7 @@ mod tests {
         }
         for number in 0..3_000 {
             assert_eq!(names.number_of(&name(number)), Some(number));
-            assert_eq!(names.texts().get(number), name(number));
+            assert_eq!(names.name_store().get(number), name(number));
         }
     }
 }

@@ -143,7 +143,7 @@ impl OrderedIndex {
         while let Some(Node::Inner(_)) = nodes.first() {
             for (node, key) in nodes.iter_mut().zip(keys) {
                 if let Node::Inner(inner) = node {
-                    *node = inner.child(inner.child_for(*key));
+                    *node = inner.child(inner.child_index_for_key(*key));
                 }
             }
         }
@@ -160,8 +160,8 @@ impl OrderedIndex {
         loop {
             match node {
                 Node::Inner(inner) => {
-                    let at = inner.child_for(key);
-                    before += inner.count_before(at);
+                    let at = inner.child_index_for_key(key);
+                    before += inner.keys_before_child(at);
                     node = inner.child(at);
                 }
                 Node::Leaf(keys) => {
@@ -183,7 +183,7 @@ impl OrderedIndex {
     pub fn iter_from(&self, rank: usize) -> Iter<'_> {
         let mut iter = Iter { path: Vec::new(), leaf: &Keys::EMPTY, at: 0 };
         if rank < self.len {
-            iter.descend(&self.root, rank);
+            iter.descend_to_rank(&self.root, rank);
         }
         iter
     }
@@ -201,7 +201,7 @@ pub struct Iter<'a> {
 
 impl<'a> Iter<'a> {
     /// Goes down to the key with `rank` keys before it below `node`; there are more than `rank`.
-    fn descend(&mut self, mut node: &'a Node, mut rank: usize) {
+    fn descend_to_rank(&mut self, mut node: &'a Node, mut rank: usize) {
         loop {
             match node {
                 Node::Inner(inner) => {
@@ -229,9 +229,9 @@ impl Iterator for Iter<'_> {
                 return Some(key);
             }
             let (inner, next) = self.path.pop()?;
-            if next < inner.width() {
+            if next < inner.fanout() {
                 self.path.push((inner, next + 1));
-                self.descend(inner.child(next), 0);
+                self.descend_to_rank(inner.child(next), 0);
             }
         }
     }

@@ -49,7 +49,7 @@ impl<T: Clone + Default> SparseArray<T> {
     }
 
     /// The first page that begins at `from` or later, with the number of its first value.
-    pub(crate) fn first_page_from(&self, from: usize) -> Option<(usize, &[T])> {
+    pub(crate) fn first_page_at_or_after(&self, from: usize) -> Option<(usize, &[T])> {
         let first = from.div_ceil(PAGE);
         let tables = self.root.iter().enumerate().skip(first / PAGES);
         tables.filter_map(|(high, table)| Some((high * PAGES, table.as_ref()?))).find_map(
@@ -147,7 +147,7 @@ mod tests {
                 *values.get_mut(*number) = true;
             }
             let (mut from, mut found) = (0, Vec::new());
-            while let Some((first, page)) = values.first_page_from(from) {
+            while let Some((first, page)) = values.first_page_at_or_after(from) {
                 found.extend((first as u32..).zip(page).filter(|it| *it.1).map(|it| it.0));
                 from = first + page.len();
             }
@@ -155,7 +155,7 @@ mod tests {
             for number in &numbers {
                 prop_assert!(values.take(*number));
             }
-            prop_assert_eq!((values.memory_bytes(), values.first_page_from(0)), (0, None));
+            prop_assert_eq!((values.memory_bytes(), values.first_page_at_or_after(0)), (0, None));
         }
 
         #[test]

@@ -22,7 +22,7 @@ use crate::types::{BoardId, Player, Score};
 mod builder;
 pub(crate) use builder::StandingsBuilder;
 
-/// With more players to remove than this, [`Standings::keep_best`] builds a new index.
+/// With more players to remove than this, [`Standings::truncate_to_capacity`] builds a new index.
 const REMOVED_ONE_BY_ONE: u64 = 1000;
 
 /// The index of this many players, 7 MB, mostly stays in the processor's cache: a second descent to
@@ -55,7 +55,7 @@ impl<'a> Row<'a> {
 const ERASED: char = '\0';
 
 /// The name of an erased player at this place. No two places of a ranking have the same `seq`.
-pub(crate) fn placeholder(place: Place) -> String {
+pub(crate) fn erased_player_name(place: Place) -> String {
     format!("{ERASED}{}", place.seq)
 }
 
@@ -95,13 +95,13 @@ pub(crate) struct Standings {
 impl Standings {
     /// Creates a ranking without players.
     pub(crate) fn new(scope: Scope, rules: &Rules) -> Self {
-        Self::empty_at_seq(scope, rules, 0)
+        Self::empty_with_change_count(scope, rules, 0)
     }
 
     /// Creates a ranking without players that has had `seq` changes.
-    fn empty_at_seq(scope: Scope, rules: &Rules, seq: u64) -> Self {
+    fn empty_with_change_count(scope: Scope, rules: &Rules, seq: u64) -> Self {
         Self {
-            own_digest: scope.digest_after(seq),
+            own_digest: scope.digest_with_change_count(seq),
             scope,
             order: rules.order,
             ranking: rules.ranking,
@@ -142,12 +142,12 @@ impl Standings {
     }
 
     /// The places of all players.
-    pub(crate) const fn places(&self) -> &SparseArray<Place> {
+    pub(crate) const fn player_places(&self) -> &SparseArray<Place> {
         &self.places
     }
 
     /// The place of a player, if there is one.
-    pub(crate) fn place(&self, player: u32) -> Option<Place> {
+    pub(crate) fn player_place(&self, player: u32) -> Option<Place> {
         self.places.get(player).copied().filter(|place| place.exists())
     }
 
@@ -166,7 +166,7 @@ impl Standings {
     pub(crate) fn prefetch(&self, rules: &Rules, scores: &[(Option<u32>, Score)]) {
         self.places.prefetch(scores.iter().filter_map(|(player, _)| *player));
         let before: Vec<Option<Place>> =
-            scores.iter().map(|(player, _)| self.place((*player)?)).collect();
+            scores.iter().map(|(player, _)| self.player_place((*player)?)).collect();
         if self.len() <= CACHED_PLAYERS_MAX {
             std::hint::black_box(before);
             return;
@@ -186,26 +186,26 @@ impl Standings {
         let before = std::mem::replace(self.places.get_mut(player), now);
         if before.exists() {
             self.index.remove(before.index_key(self.order, player));
-            self.drop_level_if_empty(before.score);
-            self.hash_record(Digest::remove, name, before);
+            self.prune_dense_rank_score(before.score);
+            self.update_player_digest(Digest::remove, name, before);
         }
         let key = now.index_key(self.order, player);
         let position = self.index.insert(key).expect("no change had this number before");
         if self.ranking == Ranking::Dense {
             self.levels.insert(Key::first_with(key.score));
         }
-        self.hash_record(Digest::add, name, now);
+        self.update_player_digest(Digest::add, name, now);
         self.record_change(Change { index: by, player, before });
         self.rank_at(position as u64, score)
     }
 
     /// Removes a player. Returns false if there is none.
     pub(crate) fn remove(&mut self, player: u32, name: &str, by: LogIndex) -> bool {
-        let Some(before) = self.place(player) else { return false };
+        let Some(before) = self.player_place(player) else { return false };
         self.places.take(player);
         self.index.remove(before.index_key(self.order, player));
-        self.drop_level_if_empty(before.score);
-        self.hash_record(Digest::remove, name, before);
+        self.prune_dense_rank_score(before.score);
+        self.update_player_digest(Digest::remove, name, before);
         self.set_metadata(player, name, None);
         self.record_change(Change { index: by, player, before });
         true
@@ -213,7 +213,7 @@ impl Standings {
 
     /// Gives the place and the metadata of one player to another one, who has none.
     pub(crate) fn rename(&mut self, from: (u32, &str), to: (u32, &str), by: LogIndex) {
-        let Some(place) = self.place(from.0) else { return };
+        let Some(place) = self.player_place(from.0) else { return };
         let metadata = self.metadata_of(from.0).map(str::to_owned);
         self.remove(from.0, from.1, by);
         *self.places.get_mut(to.0) = place;
@@ -222,13 +222,13 @@ impl Standings {
         if self.ranking == Ranking::Dense {
             self.levels.insert(Key::first_with(key.score));
         }
-        self.hash_record(Digest::add, to.1, place);
+        self.update_player_digest(Digest::add, to.1, place);
         self.set_metadata(to.0, to.1, metadata.as_deref());
         self.record_change(Change { index: by, player: to.0, before: Place::default() });
     }
 
     /// Removes all players after the best `capacity` ones.
-    pub(crate) fn keep_best(&mut self, capacity: u64, texts: &NameStore, by: LogIndex) {
+    pub(crate) fn truncate_to_capacity(&mut self, capacity: u64, texts: &NameStore, by: LogIndex) {
         if self.len().saturating_sub(capacity) > REMOVED_ONE_BY_ONE {
             return self.bulk_truncate(capacity, texts, by);
         }
@@ -254,28 +254,28 @@ impl Standings {
         for key in before.iter_from(capacity) {
             let name = texts.get(key.player);
             let place = self.places.take(key.player);
-            self.hash_record(Digest::remove, name, place);
+            self.update_player_digest(Digest::remove, name, place);
             self.set_metadata(key.player, name, None);
         }
-        self.advance_seq((before.len() - capacity) as u64);
+        self.add_to_change_count((before.len() - capacity) as u64);
         self.start_history_at(by);
         drop_in_background(before);
     }
 
     fn record_change(&mut self, change: Change) {
-        self.advance_seq(1);
+        self.add_to_change_count(1);
         self.history.push(change);
     }
 
-    fn advance_seq(&mut self, changes: u64) {
+    fn add_to_change_count(&mut self, changes: u64) {
         self.seq += changes;
-        self.own_digest = self.scope.digest_after(self.seq);
+        self.own_digest = self.scope.digest_with_change_count(self.seq);
     }
 
     /// Keeps the changes by the entry `next` and all later ones in `recent`, for
     /// [`Scores::top_at`].
     pub(crate) fn attach_history(&mut self, recent: &Arc<RecentChanges>, next: LogIndex) {
-        self.history.attach_to(recent, next);
+        self.history.attach_to_buffer(recent, next);
     }
 
     /// Records the entry that created this ranking, without players.
@@ -289,7 +289,7 @@ impl Standings {
     }
 
     /// Removes the level of a score that a player has left, if no other player has that score.
-    fn drop_level_if_empty(&mut self, score: Score) {
+    fn prune_dense_rank_score(&mut self, score: Score) {
         if self.ranking == Ranking::Dense
             && self.count_better_than(score) == self.count_not_worse_than(score)
         {
@@ -324,19 +324,19 @@ impl Standings {
             return;
         }
         let before = match metadata {
-            Some(metadata) => self.put_metadata(player, metadata),
+            Some(metadata) => self.replace_metadata(player, metadata),
             None => self.metadata.take(player),
         };
         if let Some(before) = before {
             self.metadata_bytes -= arc_allocation_size(before.len());
-            self.hash_metadata(Digest::remove, name, &before);
+            self.update_metadata_digest(Digest::remove, name, &before);
         }
         if let Some(metadata) = metadata {
-            self.hash_metadata(Digest::add, name, metadata);
+            self.update_metadata_digest(Digest::add, name, metadata);
         }
     }
 
-    fn put_metadata(&mut self, player: u32, metadata: &str) -> Option<Arc<str>> {
+    fn replace_metadata(&mut self, player: u32, metadata: &str) -> Option<Arc<str>> {
         self.metadata_bytes += arc_allocation_size(metadata.len());
         self.metadata.get_mut(player).replace(Arc::from(metadata))
     }
@@ -368,7 +368,7 @@ impl Standings {
     /// The first places right after the entry at `index`; `None` if the history no longer reaches
     /// back to it. The time depends on the number of changes since and of `rows`, not on the number
     /// of players.
-    pub(crate) fn top_at(&self, index: LogIndex, rows: usize) -> Option<Vec<Key>> {
+    pub(crate) fn top_as_of_index(&self, index: LogIndex, rows: usize) -> Option<Vec<Key>> {
         // Changes come from the newest to the oldest, so the oldest change of a player sets the
         // earlier place.
         let mut moved = HashMap::new();
@@ -392,10 +392,10 @@ impl Standings {
 
     /// Hashes a player: `p`, board, player, score, seq. For a season: `q`, and the season after the
     /// board.
-    fn hash_record(&mut self, hash: fn(&mut Digest, &[u8]), name: &str, place: Place) {
+    fn update_player_digest(&mut self, hash: fn(&mut Digest, &[u8]), name: &str, place: Place) {
         let put = |bytes: &mut &mut [u8]| {
             self.scope.encode_into(bytes, b'p', b'q');
-            codec::put_short_text(bytes, name);
+            codec::put_short_string(bytes, name);
             bytes.put_i64_le(place.score.get());
             bytes.put_u64_le(place.seq);
         };
@@ -404,10 +404,10 @@ impl Standings {
 
     /// Hashes the metadata of a score: `m`, board, player, metadata. For a season: `n`, and the
     /// season after the board.
-    fn hash_metadata(&mut self, hash: fn(&mut Digest, &[u8]), name: &str, metadata: &str) {
+    fn update_metadata_digest(&mut self, hash: fn(&mut Digest, &[u8]), name: &str, metadata: &str) {
         let mut bytes = Vec::new();
         self.scope.encode_into(&mut bytes, b'm', b'n');
-        codec::put_short_text(&mut bytes, name);
+        codec::put_short_string(&mut bytes, name);
         bytes.extend_from_slice(metadata.as_bytes());
         hash(&mut self.records_digest, &bytes);
     }
@@ -416,7 +416,7 @@ impl Standings {
 impl Scope {
     /// Hashes a ranking: `b`, board, number of changes. For a season: `s`, board, season, number of
     /// changes.
-    fn digest_after(&self, changes: u64) -> Digest {
+    fn digest_with_change_count(&self, changes: u64) -> Digest {
         let mut digest = Digest::default();
         let put = |bytes: &mut &mut [u8]| {
             self.encode_into(bytes, b'b', b's');
@@ -428,9 +428,9 @@ impl Scope {
 
     fn encode_into(&self, bytes: &mut impl BufMut, of_board: u8, of_season: u8) {
         bytes.put_u8(if self.season.is_some() { of_season } else { of_board });
-        codec::put_short_text(bytes, self.board.as_str());
+        codec::put_short_string(bytes, self.board.as_str());
         if let Some(season) = &self.season {
-            codec::put_short_text(bytes, season);
+            codec::put_short_string(bytes, season);
         }
     }
 }
@@ -493,10 +493,10 @@ impl<'a> Scores<'a> {
     #[must_use]
     pub fn row_of(self, player: &Player) -> Option<Row<'a>> {
         let number = self.names.number_of(player.as_str())?;
-        let place = self.standings.place(number)?;
+        let place = self.standings.player_place(number)?;
         Some(Row {
             rank: self.standings.rank_of(number, place),
-            player: self.names.texts().get(number),
+            player: self.names.name_store().get(number),
             place,
             metadata: self.standings.metadata_of(number),
         })
@@ -504,7 +504,7 @@ impl<'a> Scores<'a> {
 
     /// All lines in order, without the first `position` ones. O(log n) to start.
     pub fn rows_at(self, position: u64) -> impl Iterator<Item = Row<'a>> {
-        self.standings.rows_after(self.names.texts(), position)
+        self.standings.rows_after(self.names.name_store(), position)
     }
 
     /// All lines in order that stand strictly after a place, even if no player stands there now. A
@@ -556,9 +556,12 @@ impl<'a> Scores<'a> {
     #[must_use]
     pub fn top_at(self, index: LogIndex, rows: usize) -> Option<Vec<(&'a str, Place)>> {
         let row = |key: Key| {
-            (self.names.texts().get(key.player), Place::from_index_key(key, self.standings.order))
+            (
+                self.names.name_store().get(key.player),
+                Place::from_index_key(key, self.standings.order),
+            )
         };
-        Some(self.standings.top_at(index, rows)?.into_iter().map(row).collect())
+        Some(self.standings.top_as_of_index(index, rows)?.into_iter().map(row).collect())
     }
 
     /// The digest of the ranking's records.
@@ -573,7 +576,7 @@ impl<'a> Scores<'a> {
     pub fn capture(self) -> CapturedScores {
         let mut standings = self.standings.clone();
         standings.drop_history();
-        CapturedScores { standings, names: self.names.texts().clone() }
+        CapturedScores { standings, names: self.names.name_store().clone() }
     }
 }
 

@@ -19,7 +19,9 @@ use crate::extra_rules::{ExtraRules, ExtraRulesChange};
 use crate::idempotency::{Asked, Batch, Decision, IdempotencyKey, IdempotencyTable, Limits};
 use crate::leaderboard::Leaderboard;
 use crate::ranking::names::Names;
-use crate::ranking::standings::{Place, Row, Scope, Standings, StandingsBuilder, placeholder};
+use crate::ranking::standings::{
+    Place, Row, Scope, Standings, StandingsBuilder, erased_player_name,
+};
 use crate::reply::Outcome;
 use crate::rules::{METADATA_BYTES_MAX, Rules, RulesChange, SeasonName};
 use crate::types::{self, BoardId};
@@ -43,7 +45,7 @@ pub struct Contents {
 pub fn check(from: &mut dyn io::Read) -> io::Result<Contents> {
     let mut decoder = Decoder::new(from, false);
     let state = decoder.decode_all();
-    let state = decoder.source.check_io(state)?;
+    let state = decoder.source.prefer_io_error(state)?;
     let (boards, scores) = (state.boards().len(), decoder.scores);
     Ok(Contents { boards, scores, digest: state.digest() })
 }
@@ -68,7 +70,7 @@ impl<'a> Decoder<'a> {
     /// Reads the state and what guards it, up to the last byte.
     pub(super) fn decode_all(&mut self) -> Result<Leaderboard, DecodeError> {
         let state = self.decode_state()?;
-        let digest = self.source.read(Reader::u128)?;
+        let digest = self.source.read_record(Reader::u128)?;
         // First, because broken bytes are more likely than a bug.
         self.source.verify_checksum()?;
         if state.digest().get() != digest {
@@ -79,18 +81,18 @@ impl<'a> Decoder<'a> {
 
     /// Reads the state before the digest.
     pub(super) fn decode_state(&mut self) -> Result<Leaderboard, DecodeError> {
-        self.version = match self.source.read(Reader::u8)? {
+        self.version = match self.source.read_record(Reader::u8)? {
             version @ VERSION_1..=VERSION_5 => version,
             version => return Err(DecodeError::UnknownVersion(version)),
         };
         let has_time = self.version >= VERSION_3;
-        let behind_ms = if has_time { self.source.read(Reader::u64)? } else { 0 };
+        let behind_ms = if has_time { self.source.read_record(Reader::u64)? } else { 0 };
         if self.version == VERSION_3 && behind_ms == 0 {
             return Err(DecodeError::Damaged("the time is set, to what it was"));
         }
-        let limits = self.source.read(read_limits)?;
+        let limits = self.source.read_record(read_limits)?;
         let mut boards: BTreeMap<BoardId, BoardState> = BTreeMap::new();
-        for _ in 0..self.source.read(Reader::u64)? {
+        for _ in 0..self.source.read_record(Reader::u64)? {
             let board = self.decode_board()?;
             if boards.last_key_value().is_some_and(|(last, _)| *last >= board.id) {
                 return Err(DecodeError::Damaged("the boards are not in order"));
@@ -101,14 +103,14 @@ impl<'a> Decoder<'a> {
             return Err(DecodeError::Damaged("the board that always exists does not"));
         }
         let mut keys = IdempotencyTable::with_limits(limits);
-        let mut left = self.source.read(Reader::u64)?;
+        let mut left = self.source.read_record(Reader::u64)?;
         while left > 0 {
-            let some = self.source.read_some(left, read_key)?;
+            let some = self.source.read_buffered_records(left, read_idempotency_record)?;
             left -= some.len() as u64;
             for (asked, timestamp, decision) in some {
                 if !self.keeps {
                     keys.add_to_digest(asked, timestamp, decision);
-                } else if !keys.restore(asked, timestamp, decision) {
+                } else if !keys.restore_record(asked, timestamp, decision) {
                     return Err(DecodeError::Damaged("an idempotency key is there twice"));
                 }
             }
@@ -133,32 +135,32 @@ impl<'a> Decoder<'a> {
     /// A number, and as many names in ascending order.
     fn decode_names(&mut self) -> Result<Vec<Arc<str>>, DecodeError> {
         let mut names: Vec<Arc<str>> = Vec::new();
-        for _ in 0..self.source.read(Reader::u64)? {
-            let name = types::checked(self.source.read(Reader::short_text)?).ok();
+        for _ in 0..self.source.read_record(Reader::u64)? {
+            let name = types::checked(self.source.read_record(Reader::read_short_string)?).ok();
             let name = name.filter(|name| names.last().is_none_or(|last| **last < **name));
             names.push(name.ok_or(DecodeError::Damaged("a list of names is not valid"))?.into());
         }
         Ok(names)
     }
 
-    fn decode_extension(&mut self) -> Result<Option<Extension>, DecodeError> {
-        if self.version < VERSION_5 || !self.source.read(Reader::flag)? {
+    fn decode_board_extension(&mut self) -> Result<Option<Extension>, DecodeError> {
+        if self.version < VERSION_5 || !self.source.read_record(Reader::read_bool)? {
             return Ok(None);
         }
-        let told = self.source.read(ExtraRulesChange::read)?;
+        let told = self.source.read_record(ExtraRulesChange::read)?;
         let rules = told.applied_to(&ExtraRules::default());
         if told != rules.into() {
             return Err(DecodeError::Damaged("a board lacks a rule"));
         }
-        let index = LogIndex(self.source.read(Reader::u64)?);
+        let index = LogIndex(self.source.read_record(Reader::u64)?);
         let effects = Effects { ended: self.decode_names()?, discarded: self.decode_names()? };
         Ok(Some(Extension { rules, effects: (index, Arc::new(effects)) }))
     }
 
     fn decode_batches(&mut self, keys: &mut IdempotencyTable) -> Result<(), DecodeError> {
-        let count = self.source.read(Reader::u64)?;
+        let count = self.source.read_record(Reader::u64)?;
         for _ in 0..count {
-            let batch = self.source.read(read_batch)?;
+            let batch = self.source.read_record(read_batch)?;
             if !self.keeps {
                 keys.add_batch_to_digest(&batch);
             } else if !keys.restore_batch(batch) {
@@ -174,14 +176,14 @@ impl<'a> Decoder<'a> {
     }
 
     fn decode_board(&mut self) -> Result<BoardState, DecodeError> {
-        let id = self.source.read(|reader| {
-            BoardId::new(reader.short_text()?)
+        let id = self.source.read_record(|reader| {
+            BoardId::new(reader.read_short_string()?)
                 .map_err(|_| DecodeError::Damaged("a board has no valid name"))
         })?;
         let scope = Scope { board: id.clone(), season: None };
         if self.version == VERSION_1 {
             let rules = Rules::of_votes();
-            let all_time = self.decode_all_time(scope, &rules)?;
+            let all_time = self.decode_all_time_ranking(scope, &rules)?;
             let created = LogIndex::default();
             return Ok(BoardState::from_parts(
                 id,
@@ -192,19 +194,20 @@ impl<'a> Decoder<'a> {
                 None,
             ));
         }
-        let (created, told) =
-            self.source.read(|reader| Ok((LogIndex(reader.u64()?), RulesChange::read(reader)?)))?;
+        let (created, told) = self
+            .source
+            .read_record(|reader| Ok((LogIndex(reader.u64()?), RulesChange::read(reader)?)))?;
         let rules = told.applied_to(&Rules::default());
         let is_of_votes = id == BoardId::default();
         if !rules.are_valid()
             || told != RulesChange::diff_from_default(&rules)
-            || is_of_votes && !rules.has_same_ranking(&Rules::of_votes())
+            || is_of_votes && !rules.has_same_ranking_rules(&Rules::of_votes())
         {
             return Err(DecodeError::Damaged("a board cannot have these rules"));
         }
-        let extension = self.decode_extension()?;
-        let all_time = self.decode_all_time(scope, &rules)?;
-        let counts = self.source.read(|reader| Ok([reader.u64()?, reader.u64()?]))?;
+        let extension = self.decode_board_extension()?;
+        let all_time = self.decode_all_time_ranking(scope, &rules)?;
+        let counts = self.source.read_record(|reader| Ok([reader.u64()?, reader.u64()?]))?;
         let mut seasons: [Vec<SeasonState>; 2] = [Vec::new(), Vec::new()];
         for (at, count) in counts.into_iter().enumerate() {
             for _ in 0..count {
@@ -233,9 +236,9 @@ impl<'a> Decoder<'a> {
         rules: &Rules,
     ) -> Result<SeasonState, DecodeError> {
         let read = |reader: &mut Reader<'_>| read_season(reader, board, rules);
-        let mut season = self.source.read(read)?;
-        if self.version >= VERSION_5 && self.source.read(Reader::flag)? {
-            let (index, digest) = self.source.read(|it| Ok((it.u64()?, it.u128()?)))?;
+        let mut season = self.source.read_record(read)?;
+        if self.version >= VERSION_5 && self.source.read_record(Reader::read_bool)? {
+            let (index, digest) = self.source.read_record(|it| Ok((it.u64()?, it.u128()?)))?;
             season.seal = Some(Seal { index: LogIndex(index), digest: Digest::of(digest) });
         }
         let scope = Scope { board: board.clone(), season: Some(season.name.clone()) };
@@ -243,7 +246,11 @@ impl<'a> Decoder<'a> {
         Ok(season)
     }
 
-    fn decode_all_time(&mut self, scope: Scope, rules: &Rules) -> Result<Standings, DecodeError> {
+    fn decode_all_time_ranking(
+        &mut self,
+        scope: Scope,
+        rules: &Rules,
+    ) -> Result<Standings, DecodeError> {
         let (standings, lines) = self.decode_ranking(scope, rules, false)?;
         self.scores += lines;
         Ok(standings)
@@ -257,14 +264,15 @@ impl<'a> Decoder<'a> {
         is_sealed: bool,
     ) -> Result<(Standings, u64), DecodeError> {
         let Self { source, names, version, keeps, .. } = self;
-        let [changes, lines] = source.read(|reader| Ok([reader.u64()?, reader.u64()?]))?;
+        let [changes, lines] = source.read_record(|reader| Ok([reader.u64()?, reader.u64()?]))?;
         let mut ranking = StandingsBuilder::new(scope, rules, changes)?;
         let mut left = lines;
         while left > 0 {
-            let rows = source.read_some(left, |reader| read_row(reader, *version, is_sealed))?;
+            let rows = source
+                .read_buffered_records(left, |reader| read_row(reader, *version, is_sealed))?;
             left -= rows.len() as u64;
             if *keeps {
-                let players = names.begin_lookups(rows.iter().map(|row| row.player));
+                let players = names.prefetch_lookups(rows.iter().map(|row| row.player));
                 for (row, mut player) in rows.iter().zip(players) {
                     ranking.add_row(row, names.intern_with_lookup(&mut player, row.player))?;
                 }
@@ -326,7 +334,7 @@ fn read_season(
     board: &BoardId,
     rules: &Rules,
 ) -> Result<SeasonState, DecodeError> {
-    let name = types::checked(reader.short_text()?)
+    let name = types::checked(reader.read_short_string()?)
         .map_err(|_| DecodeError::Damaged("a season has no valid name"))?;
     let kind = match reader.u8()? {
         0 => SeasonKind::Calendar(Window::Day),
@@ -350,21 +358,23 @@ fn read_row<'a>(
     version: u8,
     is_sealed: bool,
 ) -> Result<Row<'a>, DecodeError> {
-    let player = reader.short_text()?;
+    let player = reader.read_short_string()?;
     let place = Place { score: reader.score()?, seq: reader.u64()? };
-    if types::checked(player).is_err() && !(is_sealed && player == placeholder(place)) {
+    if types::checked(player).is_err() && !(is_sealed && player == erased_player_name(place)) {
         return Err(DecodeError::Damaged("a player has no valid name"));
     }
     let metadata = match version {
         VERSION_1 => "",
-        _ => reader.long_text(METADATA_BYTES_MAX.into())?,
+        _ => reader.read_varint_string(METADATA_BYTES_MAX.into())?,
     };
     let metadata = Some(metadata).filter(|metadata| !metadata.is_empty());
     Ok(Row { rank: 0, player, place, metadata })
 }
 
-fn read_key<'a>(reader: &mut Reader<'a>) -> Result<(Asked<'a>, Timestamp, Decision), DecodeError> {
-    let key = reader.short_text()?;
+fn read_idempotency_record<'a>(
+    reader: &mut Reader<'a>,
+) -> Result<(Asked<'a>, Timestamp, Decision), DecodeError> {
+    let key = reader.read_short_string()?;
     IdempotencyKey::validate(key)
         .map_err(|_| DecodeError::Damaged("an idempotency key is not valid"))?;
     let asked = Asked { key, fingerprint: reader.u128()? };
@@ -375,11 +385,11 @@ fn read_key<'a>(reader: &mut Reader<'a>) -> Result<(Asked<'a>, Timestamp, Decisi
 }
 
 fn read_batch(reader: &mut Reader<'_>) -> Result<Batch, DecodeError> {
-    let key = reader.short_text()?;
+    let key = reader.read_short_string()?;
     IdempotencyKey::validate(key)
         .map_err(|_| DecodeError::Damaged("an idempotency key is not valid"))?;
     let fingerprint = reader.u128()?;
     let term = Term(reader.u64()?);
     let position = LogPosition::new(term, LogIndex(reader.u64()?));
-    Batch::from_packed(key, fingerprint, position, reader.long_bytes()?)
+    Batch::from_packed(key, fingerprint, position, reader.read_varint_bytes()?)
 }

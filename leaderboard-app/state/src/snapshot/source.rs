@@ -32,11 +32,11 @@ impl<'a> Source<'a> {
     }
 
     /// Reads one record, of at most [`PUT_BYTES_MAX`] bytes.
-    pub(super) fn read<'s, T>(
+    pub(super) fn read_record<'s, T>(
         &'s mut self,
         read: impl FnOnce(&mut Reader<'s>) -> Result<T, DecodeError>,
     ) -> Result<T, DecodeError> {
-        self.fill();
+        self.refill_buffer();
         let Self { window, read: at, .. } = self;
         let mut reader = Reader(&window[*at..]);
         let record = read(&mut reader)?;
@@ -45,12 +45,12 @@ impl<'a> Source<'a> {
     }
 
     /// Reads some of the next `count` records: at least one, and not more than the window holds.
-    pub(super) fn read_some<'s, T>(
+    pub(super) fn read_buffered_records<'s, T>(
         &'s mut self,
         count: u64,
         read: impl Fn(&mut Reader<'s>) -> Result<T, DecodeError>,
     ) -> Result<Vec<T>, DecodeError> {
-        self.fill();
+        self.refill_buffer();
         let Self { window, read: at, is_at_end, .. } = self;
         let mut reader = Reader(&window[*at..]);
         let mut records = Vec::new();
@@ -66,7 +66,7 @@ impl<'a> Source<'a> {
 
     /// Checks the hash of all bytes, which must be the last ones.
     pub(super) fn verify_checksum(&mut self) -> Result<(), DecodeError> {
-        self.fill();
+        self.refill_buffer();
         let (read, rest) = self.window.split_at(self.read);
         self.hash.update(read);
         let (hash, rest) = rest
@@ -79,7 +79,7 @@ impl<'a> Source<'a> {
     }
 
     /// The result of reading, or the error of the reader that led to it.
-    pub(super) fn check_io<T>(&mut self, read: Result<T, DecodeError>) -> io::Result<T> {
+    pub(super) fn prefer_io_error<T>(&mut self, read: Result<T, DecodeError>) -> io::Result<T> {
         match self.failed.take() {
             Some(failed) => Err(failed),
             None => read.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error)),
@@ -87,7 +87,7 @@ impl<'a> Source<'a> {
     }
 
     /// Fills the window if it might not hold a whole record.
-    fn fill(&mut self) {
+    fn refill_buffer(&mut self) {
         if self.is_at_end || self.window.len() - self.read >= PUT_BYTES_MAX {
             return;
         }

@@ -103,7 +103,7 @@ fn with_valid_digest(snapshot: &[u8]) -> Vec<u8> {
 
 /// The bytes are refused, or they are a state that goes on without a panic and has exactly this
 /// snapshot.
-fn check_rejected_or_valid(bytes: &[u8], later: &[Step]) -> Result<bool, TestCaseError> {
+fn check_rejected_or_valid_snapshot(bytes: &[u8], later: &[Step]) -> Result<bool, TestCaseError> {
     let Ok(leaderboard) = Leaderboard::from_snapshot(bytes) else { return Ok(false) };
     if bytes[0] != VERSION_1 {
         prop_assert_eq!(&leaderboard.to_snapshot()[..], bytes);
@@ -118,7 +118,7 @@ fn check_rejected_or_valid(bytes: &[u8], later: &[Step]) -> Result<bool, TestCas
 }
 
 /// Writes a captured state on another thread.
-fn spawn_writer(captured: Captured) -> JoinHandle<Vec<u8>> {
+fn spawn_snapshot_writer(captured: Captured) -> JoinHandle<Vec<u8>> {
     std::thread::spawn(move || {
         let mut bytes = Vec::new();
         captured.write(&mut bytes).unwrap();
@@ -151,10 +151,10 @@ proptest! {
     /// A captured state is written without later changes, on another thread, while commands are
     /// applied.
     #[test]
-    fn captured_state_ignores_later_writes(before in arb_steps(40), later in arb_steps(40)) {
+    fn captured_snapshot_ignores_later_writes(before in arb_steps(40), later in arb_steps(40)) {
         let mut life = TestState::from_steps(&before);
         let snapshot = life.leaderboard.to_snapshot();
-        let writing = spawn_writer(life.leaderboard.capture());
+        let writing = spawn_snapshot_writer(life.leaderboard.capture());
         for step in &later {
             life.apply(step);
         }
@@ -190,7 +190,7 @@ proptest! {
             let place = place.index(bytes.len() - 2 * HASH_BYTES - 8);
             bytes[place..place + width].copy_from_slice(&value.to_le_bytes()[..width]);
         }
-        check_rejected_or_valid(&with_valid_digest(&bytes), &later)?;
+        check_rejected_or_valid_snapshot(&with_valid_digest(&bytes), &later)?;
     }
 
     #[test]
@@ -198,7 +198,7 @@ proptest! {
         prop_assert!(Leaderboard::from_snapshot(&bytes).is_err());
         for version in [VERSION, VERSION_3] {
             let versioned = [&[version][..], &bytes[..]].concat();
-            check_rejected_or_valid(&with_valid_digest(&versioned), &[])?;
+            check_rejected_or_valid_snapshot(&with_valid_digest(&versioned), &[])?;
         }
     }
 }
@@ -216,7 +216,7 @@ fn snapshots_written_during_votes_restore_correctly() {
         let command = Command::AddVote(vote).encode();
         leaderboard.apply_command(log_position(index), Timestamp(index / 100), &command);
         if index % 3_000 == 0 {
-            under_way.push((leaderboard.digest(), spawn_writer(leaderboard.capture())));
+            under_way.push((leaderboard.digest(), spawn_snapshot_writer(leaderboard.capture())));
         }
     }
     for (digest, writing) in under_way {
@@ -234,7 +234,10 @@ fn recomputed_checksums_leave_valid_snapshot_unchanged() {
     ]);
     let snapshot = life.leaderboard.to_snapshot();
     assert_eq!(with_valid_digest(&snapshot), snapshot);
-    assert!(check_rejected_or_valid(&snapshot, &[(0, vote_command("a", 1, Some("k")))]).unwrap());
+    assert!(
+        check_rejected_or_valid_snapshot(&snapshot, &[(0, vote_command("a", 1, Some("k")))])
+            .unwrap()
+    );
 }
 
 /// A count that is larger than any memory does not cause an allocation.
@@ -341,7 +344,7 @@ fn v1_snapshot_stays_readable() {
 const TIME_AHEAD: &[u8] = include_bytes!("time_ahead.snapshot");
 
 #[test]
-fn time_reset_reopens_day_ended_early_in_old_snapshot() {
+fn clock_rewind_reopens_season_from_legacy_snapshot() {
     const NOW: Timestamp = Timestamp(1_798_050_000_000); // 2026-12-23, 18:20
     let days = |leaderboard: &Leaderboard| -> Vec<(String, bool, u64)> {
         let board = leaderboard.board(&BoardId::new("arcade").unwrap()).unwrap();
@@ -358,8 +361,8 @@ fn time_reset_reopens_day_ended_early_in_old_snapshot() {
     assert_eq!(life.leaderboard.ahead_of(NOW), Duration::ZERO);
     let again = Leaderboard::from_snapshot(&life.leaderboard.to_snapshot()).unwrap();
     assert_eq!(
-        (again.time(), again.digest()),
-        (life.leaderboard.time(), life.leaderboard.digest())
+        (again.board_time(), again.digest()),
+        (life.leaderboard.board_time(), life.leaderboard.digest())
     );
     // The day ends at midnight, though the time of the log stands still.
     let midnight = life.leaderboard.next_turn().unwrap();

@@ -60,14 +60,14 @@ impl Exchange {
 
     /// If the request was not read to its end, makes this the last answer on the connection, with
     /// `Connection: close`.
-    pub(crate) fn close_if_unfinished(&self, headers: &mut HeaderMap) {
-        if self.is_unfinished() {
+    pub(crate) fn close_if_request_unread(&self, headers: &mut HeaderMap) {
+        if self.has_unread_request() {
             headers.insert(CONNECTION, HeaderValue::from_static("close"));
         }
     }
 
     /// Whether the request was not read to its end.
-    pub(crate) fn is_unfinished(&self) -> bool {
+    pub(crate) fn has_unread_request(&self) -> bool {
         self.0.unfinished.load(Ordering::Relaxed)
     }
 

@@ -129,7 +129,7 @@ impl ConnectionLimit {
 
 impl Connection {
     fn is_idle(&self) -> bool {
-        self.busy.load(Ordering::Relaxed) == 0 || self.exchange.is_unfinished()
+        self.busy.load(Ordering::Relaxed) == 0 || self.exchange.has_unread_request()
     }
 }
 

@@ -258,7 +258,7 @@ mod tests {
         connection.read_exact(&mut [0; 4]).await.unwrap();
         exchange.track(post_request(true)).into_body().collect().await.unwrap();
         let mut headers = HeaderMap::new();
-        exchange.close_if_unfinished(&mut headers);
+        exchange.close_if_request_unread(&mut headers);
         assert!(headers.is_empty());
         assert!(closes_immediately(&mut connection).await);
     }
@@ -270,7 +270,7 @@ mod tests {
         client.write_all(b"next").await.unwrap();
         connection.read_exact(&mut [0; 4]).await.unwrap();
         let mut headers = HeaderMap::new();
-        exchange.close_if_unfinished(&mut headers);
+        exchange.close_if_request_unread(&mut headers);
         assert!(headers.is_empty());
     }
 
@@ -280,7 +280,7 @@ mod tests {
             let (mut connection, exchange, mut client) = stream_after_head(body_bytes).await;
             drop(exchange.track(post_request(false)));
             let mut headers = HeaderMap::new();
-            exchange.close_if_unfinished(&mut headers);
+            exchange.close_if_request_unread(&mut headers);
             assert_eq!(headers[CONNECTION], "close");
             assert!(!closes_immediately(&mut connection).await);
             // The client sees the end of the answer, and may send in spite of it.
@@ -297,13 +297,13 @@ mod tests {
         let (mut connection, exchange, _client) = stream_after_head(0).await;
         drop(exchange.track(post_request(true)));
         let mut headers = HeaderMap::new();
-        exchange.close_if_unfinished(&mut headers);
+        exchange.close_if_request_unread(&mut headers);
         assert_eq!(headers[CONNECTION], "close");
         assert!(closes_immediately(&mut connection).await);
     }
 
     #[tokio::test]
-    async fn close_lingers_once_expect_continue_body_may_arrive() {
+    async fn close_after_100_continue_lingers() {
         let (mut connection, exchange, _client) = stream_after_head(1).await;
         drop(exchange.track(post_request(true)));
         assert!(!closes_immediately(&mut connection).await);

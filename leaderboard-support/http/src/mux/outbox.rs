@@ -61,7 +61,7 @@ impl fmt::Debug for WriteHalf {
 impl FrameQueue {
     /// Writes what the connection takes without waiting. The writing task has been woken for these
     /// frames: it writes the rest, flushes, and meets any error again.
-    fn write_early(&mut self) {
+    fn try_write_inline(&mut self) {
         let Some(WriteHalf(connection)) = &mut self.idle else { return };
         let mut cx = Context::from_waker(Waker::noop());
         if let Poll::Ready(Ok(written)) = connection.as_mut().poll_write(&mut cx, &self.bytes) {
@@ -108,7 +108,7 @@ impl Outbox {
         frames.bytes[begin + 8..begin + PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
         frames.count += 1;
         if frames.count >= EARLY_WRITE_FRAMES {
-            frames.write_early();
+            frames.try_write_inline();
         }
         drop(frames);
         if begin == 0 {
@@ -199,7 +199,7 @@ mod tests {
 
     /// As with TLS, the bytes of an early write stay in a buffer, and no later frame comes.
     #[tokio::test]
-    async fn early_write_is_flushed() {
+    async fn inline_write_is_flushed() {
         let (near, far) = tokio::io::duplex(1 << 20);
         let outbox = std::sync::Arc::new(Outbox::default());
         let writing = std::sync::Arc::clone(&outbox);
@@ -214,7 +214,7 @@ mod tests {
 
     /// The smaller connection takes only a part of an early write, which ends within a frame.
     #[tokio::test]
-    async fn early_write_bypasses_writer_task_and_keeps_order() {
+    async fn inline_write_bypasses_writer_task_and_keeps_order() {
         for room in [50, 1 << 20] {
             let (near, far) = tokio::io::duplex(room);
             let (outbox, mut frames) = (Outbox::default(), FrameReader::new(far));

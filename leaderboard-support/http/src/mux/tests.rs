@@ -201,7 +201,7 @@ async fn handler_panic_fails_only_its_request() {
 }
 
 #[tokio::test]
-async fn unparsable_request_falls_back_without_affecting_others() {
+async fn unparsable_mux_request_does_not_affect_others() {
     let node = Node::start(true).await;
     let mux = node.connect_mux().await;
     let mut headers = HeaderMap::new();

@@ -158,7 +158,7 @@ impl<'d> Operation<'d> {
             Code::Interrupted,
             Code::DeadlinePassed,
         ])
-        .with_body_errors()
+        .with_request_body_errors()
     }
 
     /// An operator's request. It has no idempotency key: see the node's `rest::admin::operations`.
@@ -175,10 +175,10 @@ impl<'d> Operation<'d> {
             Code::Interrupted,
             Code::DeadlinePassed,
         ])
-        .with_body_errors()
+        .with_request_body_errors()
     }
 
-    fn with_body_errors(self) -> Self {
+    fn with_request_body_errors(self) -> Self {
         self.error_codes(&[
             Code::MalformedJson,
             Code::WrongType,
@@ -215,7 +215,7 @@ impl<'d> Operation<'d> {
     pub fn request_body(mut self, required: bool, content: &Value) -> Self {
         let body = json!({ "required": required, "content": content });
         self.members.insert("requestBody".to_owned(), body);
-        self.error_codes(&[Code::MissingParameter, Code::OutOfRange]).with_body_errors()
+        self.error_codes(&[Code::MissingParameter, Code::OutOfRange]).with_request_body_errors()
     }
 
     /// Responds with JSON like this example.

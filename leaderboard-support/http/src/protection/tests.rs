@@ -8,7 +8,7 @@ use crate::headers::FORWARDED_FOR;
 
 const CLIENT: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
-fn open_guard(address: &str, access: Access) -> Result<Guard, ProtectionError> {
+fn build_access_guard(address: &str, access: Access) -> Result<Guard, ProtectionError> {
     let protection = Protection { access, ..Protection::default() };
     Guard::open(&protection, address.parse().unwrap())
 }
@@ -16,13 +16,13 @@ fn open_guard(address: &str, access: Access) -> Result<Guard, ProtectionError> {
 #[tokio::test]
 async fn non_loopback_listen_requires_keys_or_opt_out() {
     for near in ["127.0.0.1:1", "[::1]:1", "[::ffff:127.0.0.1]:1"] {
-        assert!(open_guard(near, Access::OpenOnLoopback).unwrap().is_unrestricted());
+        assert!(build_access_guard(near, Access::OpenOnLoopback).unwrap().is_unrestricted());
     }
     for far in ["10.0.0.1:1", "0.0.0.0:1", "[::]:1"] {
-        let why = open_guard(far, Access::OpenOnLoopback).unwrap_err().to_string();
+        let why = build_access_guard(far, Access::OpenOnLoopback).unwrap_err().to_string();
         assert!(why.contains(far) && why.contains("--no-api-keys"), "{why}");
-        assert!(open_guard(far, Access::Open).unwrap().is_unrestricted());
-        assert!(open_guard(far, Access::Keys("/no/such/file".into())).is_err());
+        assert!(build_access_guard(far, Access::Open).unwrap().is_unrestricted());
+        assert!(build_access_guard(far, Access::Keys("/no/such/file".into())).is_err());
     }
 }
 
@@ -33,7 +33,7 @@ async fn admission_requires_one_valid_key_with_scope() {
     let lines =
         [format_key_line("r", Scope::Read, "look"), format_key_line("s", Scope::Submit, "play")];
     std::fs::write(&file, lines.join("\n")).unwrap();
-    let guard = open_guard("0.0.0.0:1", Access::Keys(file)).unwrap();
+    let guard = build_access_guard("0.0.0.0:1", Access::Keys(file)).unwrap();
     let asked = |scope, keys: &[&str]| {
         let mut headers = HeaderMap::new();
         for key in keys {

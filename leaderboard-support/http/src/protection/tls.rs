@@ -71,7 +71,7 @@ impl Tls {
         Ok(Self(Arc::new(Followed::open(paths, parse_certificate)?)))
     }
 
-    pub(super) fn files(&self) -> Arc<Followed<ServerCertificate>> {
+    pub(super) fn watched_certificate(&self) -> Arc<Followed<ServerCertificate>> {
         Arc::clone(&self.0)
     }
 

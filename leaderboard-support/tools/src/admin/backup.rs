@@ -16,7 +16,7 @@ use raft_grpc::{
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
 use crate::client::download::{
-    PRIVATE, PartialFile, create_replacing, download, download_to_stdout, file_failure,
+    PRIVATE, PartialFile, download, download_to_stdout, file_failure, recreate_file,
 };
 use crate::client::request_error::RequestError;
 use crate::exit::{BAD_USAGE, DISK_FAILURE, FAILED, Failure, REFUSED_FOR_SAFETY};
@@ -173,7 +173,7 @@ fn verify(file: &Path) -> Result<String, Failure> {
             let bytes = file.metadata()?.len();
             (Box::new(file), Some(bytes))
         };
-        let bar = progress::bytes_bar("reading", bytes);
+        let bar = progress::byte_progress_bar("reading", bytes);
         let mut from = BufReader::new(bar.wrap_read(file));
         if from.fill_buf()?.starts_with(GZIP) {
             return Err(io::Error::other("it is compressed: unpack it first, with gunzip"));
@@ -192,7 +192,7 @@ fn verify(file: &Path) -> Result<String, Failure> {
 fn save_from_data_dir(dir: &Path, to: &Path) -> Result<(), Failure> {
     let read = || {
         let inspector = Inspector::open(dir)?;
-        let bar = progress::bytes_bar("reading", inspector.bytes().ok());
+        let bar = progress::byte_progress_bar("reading", inspector.bytes().ok());
         rescue_backup(inspector.watched_by(move |bytes| bar.inc(bytes)), Leaderboard::default())
     };
     let Backup { cluster, position, timestamp, state, lost, .. } = read().map_err(|error| {
@@ -207,7 +207,7 @@ fn save_from_data_dir(dir: &Path, to: &Path) -> Result<(), Failure> {
         tell(&format!("its disk has lost entries, up to {lost}: another node may have them"));
     }
     let write = || {
-        let mut file = BufWriter::new(create_replacing(to, PRIVATE)?);
+        let mut file = BufWriter::new(recreate_file(to, PRIVATE)?);
         Head { cluster, position, taken: timestamp }.write(&mut file)?;
         state.write(&mut file)?;
         file.into_inner().map_err(io::IntoInnerError::into_error)?.sync_all()

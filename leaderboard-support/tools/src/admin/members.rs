@@ -182,7 +182,7 @@ async fn add(
     if !member.is_some_and(MemberView::is_voter) {
         check_addresses_unique(&view, id, raft, http)?;
         let (order, node) = tokio::join!(
-            check_address_order(client, raft),
+            check_addresses_not_swapped(client, raft),
             check_node_identity(client, &view, id, http)
         );
         order.and(node)?;
@@ -207,7 +207,7 @@ async fn add(
     ));
     tokio::select! {
         promoted = promote_when_ready(client, id, &body, view.term) => promoted,
-        () = console::ctrl_c() => Err(interruption_failure(client, id).await),
+        () = console::ctrl_c() => Err(ctrl_c_failure(client, id).await),
     }
 }
 
@@ -264,7 +264,7 @@ async fn check_node_identity(
 
 /// Checks that the first of the two addresses is not the one for HTTP: the new node would be a
 /// member that nobody reaches.
-async fn check_address_order(client: &Client, raft: &NodeAddress) -> Result<(), Failure> {
+async fn check_addresses_not_swapped(client: &Client, raft: &NodeAddress) -> Result<(), Failure> {
     let alone =
         client.request_json(raft.as_str(), &Method::GET, "/livez", None, None, PROMOTION_ROUND);
     if alone.await.is_err() {
@@ -329,7 +329,7 @@ fn is_promotion_retryable(refusal: &Refusal) -> bool {
 }
 
 /// The message after an interruption: what the node is now.
-async fn interruption_failure(client: &Client, id: u64) -> Failure {
+async fn ctrl_c_failure(client: &Client, id: u64) -> Failure {
     let kind = match client.fetch_leader_view().await {
         Ok((view, _)) => view.member(id).map(|member| member.kind.clone()),
         Err(_) => Some("learner, as far as is known".to_owned()),

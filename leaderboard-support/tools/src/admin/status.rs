@@ -106,7 +106,7 @@ pub(crate) async fn run(args: &StatusArgs) -> Result<(), Failure> {
             let shown = match discover_endpoints(&client).await {
                 Ok((endpoints, _)) => {
                     let round = StatusPoll::fetch(&client, &endpoints).await;
-                    let mut found = round.findings(&last);
+                    let mut found = round.diagnose_since(&last);
                     // A temporary problem counts in the second round in a row.
                     if !std::mem::replace(&mut was_unsettled, has_transient_problem(&found)) {
                         found.retain(|it| it.kind != Severity::Temporary);
@@ -136,12 +136,12 @@ fn has_transient_problem(found: &[Finding]) -> bool {
 async fn poll_until_stable(client: &Client, endpoints: &[String]) -> (StatusPoll, Vec<Finding>) {
     let begun = Instant::now();
     let first = StatusPoll::fetch(client, endpoints).await;
-    let mut found = first.findings(&StatusPoll::default());
+    let mut found = first.diagnose_since(&StatusPoll::default());
     let mut last = None;
     // However long the first round took: one round cannot tell a standstill from a moment's lag.
     while has_transient_problem(&found) && (last.is_none() || begun.elapsed() < SETTLE_TIMEOUT) {
         tokio::time::sleep(PAUSE).await;
-        found = last.insert(StatusPoll::fetch(client, endpoints).await).findings(&first);
+        found = last.insert(StatusPoll::fetch(client, endpoints).await).diagnose_since(&first);
     }
     (last.unwrap_or(first), found)
 }
@@ -163,14 +163,14 @@ async fn wait_until_healthy(
     let (mut goal, mut last) = (None, StatusPoll::default());
     loop {
         let round = StatusPoll::fetch(client, &endpoints).await;
-        let mut found = round.findings(&last);
+        let mut found = round.diagnose_since(&last);
         // Lasting problems are reported, but not waited for.
         let mut is_done =
             round.lines.iter().all(|it| it.said.is_ok()) && !has_transient_problem(&found);
         if is_done && found.iter().all(|it| it.kind != Severity::Lasting) {
             let behind = round.lag_reason(&mut goal);
             is_done = behind.is_none();
-            found.extend(behind.map(|text| Severity::Temporary.finding(text)));
+            found.extend(behind.map(|text| Severity::Temporary.to_finding(text)));
         }
         if is_done || begun.elapsed() >= wait {
             for finding in found.iter_mut().filter(|it| it.kind == Severity::AllowsRestart) {
@@ -197,24 +197,24 @@ impl StatusPoll {
         });
         let views = survey::collect_views(client, given, &answered, &silent).await;
         let refuses_writes = match (&answered[..], &silent[..]) {
-            ([only], []) => survey::is_unconfirmed_balancer(client, only).await,
+            ([only], []) => survey::balancer_has_unconfirmed_cluster(client, only).await,
             _ => false,
         };
         Self { lines, views, refuses_writes }
     }
 
     /// The findings in these answers. `before` has the answers from a moment ago.
-    fn findings(&self, before: &Self) -> Vec<Finding> {
+    fn diagnose_since(&self, before: &Self) -> Vec<Finding> {
         let silent = self.lines.iter().filter(|line| line.said.is_err()).count();
         let text = format!("{silent} of {} do not answer", self.lines.len());
-        let mut found = Vec::from_iter((silent > 0).then(|| Severity::Lasting.finding(text)));
+        let mut found = Vec::from_iter((silent > 0).then(|| Severity::Lasting.to_finding(text)));
         let text = "the balancer refuses writes, because too few of its nodes answer: start them, \
             or take outdated addresses out of its --nodes";
-        found.extend(self.refuses_writes.then(|| Severity::Temporary.finding(text.to_owned())));
+        found.extend(self.refuses_writes.then(|| Severity::Temporary.to_finding(text.to_owned())));
         found.extend(diagnose(&Vec::from_iter(&self.views), &Vec::from_iter(&before.views)));
         if found.iter().all(|it| matches!(it.kind, Severity::Note | Severity::AllowsRestart)) {
             found.extend(survey::members_without_view(&self.views).iter().map(|member| {
-                Severity::Note.finding(format!(
+                Severity::Note.to_finding(format!(
                     "node {} cannot be asked from here, so only the others' view of it counts: \
                      list it or a balancer in --endpoints",
                     member.id
@@ -227,7 +227,8 @@ impl StatusPoll {
     /// Why it is not certain that all members have the entries up to `goal`. The first call sets that.
     fn lag_reason(&self, goal: &mut Option<u64>) -> Option<String> {
         // A node that has just started does not know yet what is committed. The leader has all of it.
-        let Some(leader) = survey::reference_view(&self.views).filter(|view| view.is_leader())
+        let Some(leader) =
+            survey::most_authoritative_view(&self.views).filter(|view| view.is_leader())
         else {
             let text = "only the leader knows whether all have caught up: list it in --endpoints";
             return Some(text.to_owned());

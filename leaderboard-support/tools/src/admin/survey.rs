@@ -12,7 +12,7 @@ use crate::client::view::{ClusterView, MemberView};
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The most reliable view: that of the newest leader, or else any.
-pub(crate) fn reference_view<'a>(
+pub(crate) fn most_authoritative_view<'a>(
     views: impl IntoIterator<Item = &'a ClusterView>,
 ) -> Option<&'a ClusterView> {
     views.into_iter().max_by_key(|view| (view.is_leader(), view.term))
@@ -20,7 +20,7 @@ pub(crate) fn reference_view<'a>(
 
 /// The members that have no view among these.
 pub(crate) fn members_without_view(views: &[ClusterView]) -> Vec<&MemberView> {
-    let members = reference_view(views).into_iter().flat_map(|view| &view.members);
+    let members = most_authoritative_view(views).into_iter().flat_map(|view| &view.members);
     members.filter(|member| views.iter().all(|view| view.node != member.id)).collect()
 }
 
@@ -65,7 +65,7 @@ async fn fetch_balancer_views(client: &Client, at: &str) -> Vec<ClusterView> {
 }
 
 /// Whether a balancer answers at this address that has not confirmed its cluster.
-pub(crate) async fn is_unconfirmed_balancer(client: &Client, at: &str) -> bool {
+pub(crate) async fn balancer_has_unconfirmed_cluster(client: &Client, at: &str) -> bool {
     let said =
         client.request_json(at, &Method::GET, "/lb/cluster", None, None, client.timeout).await;
     let balancer = &said.unwrap_or_default()["balancer"];
@@ -75,7 +75,7 @@ pub(crate) async fn is_unconfirmed_balancer(client: &Client, at: &str) -> bool {
 /// Adds the views of unseen members. Seen from here, an address may belong to another cluster.
 fn add_member_views(views: &mut Vec<ClusterView>, found: impl Iterator<Item = ClusterView>) {
     for view in found {
-        let is_ours = reference_view(&*views)
+        let is_ours = most_authoritative_view(&*views)
             .is_some_and(|it| it.cluster == view.cluster && !it.cluster_id_differs(&view));
         if is_ours && members_without_view(views).iter().any(|member| member.id == view.node) {
             views.push(view);

@@ -30,7 +30,7 @@ pub(crate) const PRIVATE: u32 = 0o600;
 pub(crate) const ORDINARY: u32 = 0o666;
 
 /// Creates a file in place of any other, which would keep its mode and its readers.
-pub(crate) fn create_replacing(file: &Path, mode: u32) -> io::Result<File> {
+pub(crate) fn recreate_file(file: &Path, mode: u32) -> io::Result<File> {
     let _ = fs::remove_file(file); // If it stays, the next line fails.
     File::options().write(true).create_new(true).mode(mode).open(file)
 }
@@ -137,8 +137,8 @@ async fn download_from(
 ) -> Result<(), RequestError> {
     let mut download = Download::open(client, endpoint, path, limit).await?;
     let failed = |error: io::Error| RequestError::Failed(file_failure(to, &error));
-    let mut file = BufWriter::new(create_replacing(to, mode).map_err(failed)?);
-    let bar = progress::bytes_bar("saving", download.body.size_hint().exact());
+    let mut file = BufWriter::new(recreate_file(to, mode).map_err(failed)?);
+    let bar = progress::byte_progress_bar("saving", download.body.size_hint().exact());
     while let Some(frame) = download.next_piece().await? {
         file.write_all(&frame).map_err(failed)?;
         bar.inc(frame.len() as u64);

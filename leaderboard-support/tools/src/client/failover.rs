@@ -92,11 +92,11 @@ impl Client {
         body: Option<&Value>,
         key: Option<&str>,
     ) -> Result<Value, Failure> {
-        self.request_as(method, path, body, key).await
+        self.request_typed(method, path, body, key).await
     }
 
     /// The same, with an answer of another type.
-    pub(crate) async fn request_as<T: DeserializeOwned>(
+    pub(crate) async fn request_typed<T: DeserializeOwned>(
         &self,
         method: &Method,
         path: &str,

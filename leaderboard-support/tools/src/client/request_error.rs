@@ -30,7 +30,9 @@ impl RequestError {
     pub(crate) fn reason(self) -> String {
         match self {
             Self::NotSent(why) | Self::Broken(why) => why,
-            Self::Refused(refusal) if refusal.code == "key_required" => advice(&refusal).to_owned(),
+            Self::Refused(refusal) if refusal.code == "key_required" => {
+                advice_for_refusal(&refusal).to_owned()
+            }
             Self::Refused(refusal) => refusal.detail,
             Self::Failed(failure) => failure.message,
         }
@@ -49,7 +51,7 @@ impl RequestError {
                  addresses of nodes or a balancer."
             ),
             Self::Broken(why) => format!("{why}\n{UNKNOWN}"),
-            Self::Refused(refusal) => match advice(&refusal) {
+            Self::Refused(refusal) => match advice_for_refusal(&refusal) {
                 "" => refusal.detail,
                 advice => format!("{}\n{advice}", refusal.detail),
             },
@@ -63,7 +65,7 @@ const UNKNOWN: &str = "The outcome is unknown: check it with `leaderboard member
     `leaderboard rank` for a score. You can safely repeat any command but `submit`.";
 
 /// Advice about a refusal.
-fn advice(refusal: &Refusal) -> &'static str {
+fn advice_for_refusal(refusal: &Refusal) -> &'static str {
     match &*refusal.code {
         _ if refusal.unknown => UNKNOWN,
         "no_leader" => {

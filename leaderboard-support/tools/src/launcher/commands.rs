@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn page_commands_set_switch_explicitly() {
+    fn web_ui_commands_set_state_instead_of_toggling() {
         assert_eq!(parse("kill 2"), Command::Kill(Member::Node(2)));
         assert_eq!(parse("pause 2"), Command::Pause(Member::Node(2), Switch::On));
         assert_eq!(parse("resume 2"), Command::Pause(Member::Node(2), Switch::Off));

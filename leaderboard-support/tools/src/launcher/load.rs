@@ -91,14 +91,14 @@ impl LoadGenerator {
         if is_on == self.is_on() {
             return;
         }
-        if self.work.problem().is_some() {
+        if self.work.lock_error_message().is_some() {
             *self = Self::new(self.work.balancer, self.work.client.clone());
         }
         let now = Instant::now();
         if is_on {
-            self.work.tally().reset_counts(now);
+            self.work.lock_tally().reset_counts(now);
         } else {
-            self.work.tally().pause(now);
+            self.work.lock_tally().pause(now);
         }
         self.work.is_on.send_replace(is_on);
     }
@@ -107,7 +107,7 @@ impl LoadGenerator {
     pub(crate) async fn finish(&mut self, limit: Duration) {
         self.set_enabled(false);
         let looked_up = async {
-            while !self.work.tally().are_acks_verified() {
+            while !self.work.lock_tally().are_acks_verified() {
                 sleep(PAUSE).await;
             }
         };
@@ -115,18 +115,18 @@ impl LoadGenerator {
     }
 
     pub(crate) fn stats(&self) -> LoadStats {
-        let (mut tally, now) = (self.work.tally(), Instant::now());
+        let (mut tally, now) = (self.work.lock_tally(), Instant::now());
         LoadStats {
             is_on: self.is_on(),
             acknowledged: tally.acknowledged,
             lost: tally.lost,
             doubled: tally.doubled,
             is_compared: tally.are_acks_verified(),
-            gap_ms: tally.current_gap(now).as_millis(),
-            longest_gap_ms: tally.longest_gap(now).as_millis(),
+            gap_ms: tally.time_since_last_ack(now).as_millis(),
+            longest_gap_ms: tally.longest_ack_gap(now).as_millis(),
             per_second: tally.acks_per_second(now),
             bars: tally.ack_histogram(now),
-            problem: self.work.problem().clone(),
+            problem: self.work.lock_error_message().clone(),
         }
     }
 }
@@ -177,12 +177,12 @@ async fn write_scores(work: &Arc<Workload>) {
         if writing.len() >= WAITING_MAX {
             continue;
         }
-        let Some(player) = work.tally().take_idle_player() else { continue };
+        let Some(player) = work.lock_tally().take_idle_player() else { continue };
         let work = Arc::clone(work);
         writing.spawn(async move {
             let score = json!({ "player": player_name(player), "score": 1 });
             if work.retry_until_success(Method::POST, "/scores", &score).await {
-                work.tally().record_ack(player, Instant::now());
+                work.lock_tally().record_ack(player, Instant::now());
             }
         });
     }
@@ -194,8 +194,8 @@ async fn verify_scores(work: &Workload) {
     let question = json!({ "players": names });
     let mut is_on = work.is_on.subscribe();
     loop {
-        let has_ended = work.problem().is_some();
-        let before = work.tally().baseline();
+        let has_ended = work.lock_error_message().is_some();
+        let before = work.lock_tally().snapshot_before_read();
         let answer = work.request(&Method::POST, "/players:batchGet", &question, None).await;
         let board = match answer {
             Ok(body) => parse_response::<Board>(&body).ok(),
@@ -212,13 +212,13 @@ async fn verify_scores(work: &Workload) {
                     scores[at] = score;
                 }
             }
-            work.tally().compare(&before, &scores);
+            work.lock_tally().verify_against_board(&before, &scores);
             if has_ended {
                 return;
             }
         }
         sleep(CHECK_INTERVAL).await;
-        let is_settled = work.tally().is_fully_verified();
+        let is_settled = work.lock_tally().is_fully_verified();
         if is_settled && is_on.wait_for(|is_on| *is_on).await.is_err() {
             return;
         }
@@ -231,12 +231,12 @@ fn player_name(player: usize) -> String {
 }
 
 impl Workload {
-    fn tally(&self) -> MutexGuard<'_, Tally> {
+    fn lock_tally(&self) -> MutexGuard<'_, Tally> {
         // The value is consistent after every call, so a panic elsewhere does no harm.
         self.tally.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn problem(&self) -> MutexGuard<'_, Option<String>> {
+    fn lock_error_message(&self) -> MutexGuard<'_, Option<String>> {
         self.problem.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -248,8 +248,8 @@ impl Workload {
             match self.request(&method, path, body, Some(&key)).await {
                 Ok(_) => return true,
                 Err(RequestError::Refused(refusal)) if refusal.is_final => {
-                    *self.problem() = Some(refusal.title);
-                    self.tally().pause(Instant::now());
+                    *self.lock_error_message() = Some(refusal.title);
+                    self.lock_tally().pause(Instant::now());
                     self.is_on.send_replace(false);
                     return false;
                 }

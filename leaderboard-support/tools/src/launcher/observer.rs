@@ -111,7 +111,7 @@ impl Observer {
     }
 
     /// Processes a new view of a node, and returns the news.
-    pub(crate) fn observe(
+    pub(crate) fn detect_status_changes(
         &mut self,
         node: u16,
         view: Option<NodeView>,
@@ -181,50 +181,82 @@ mod tests {
     fn election_is_reported_once_and_stale_leader_ignored() {
         let (mut observer, now) = (Observer::default(), Instant::now());
         let elected = |node, term| vec![Observation::Elected { node, term, gap: None }];
-        assert_eq!(observer.observe(1, view("follower", None, 1, 0), now), []);
-        assert_eq!(observer.observe(2, view("leader", Some(2), 1, 0), now), elected(2, 1));
-        assert_eq!(observer.observe(2, view("leader", Some(2), 1, 5), now), []);
-        assert_eq!(observer.observe(3, view("leader", Some(3), 2, 5), now), elected(3, 2));
-        assert_eq!(observer.observe(2, view("leader", Some(2), 1, 5), now), []);
-        assert_eq!(observer.observe(3, view("leader", Some(3), 4, 5), now), elected(3, 4));
+        assert_eq!(observer.detect_status_changes(1, view("follower", None, 1, 0), now), []);
+        assert_eq!(
+            observer.detect_status_changes(2, view("leader", Some(2), 1, 0), now),
+            elected(2, 1)
+        );
+        assert_eq!(observer.detect_status_changes(2, view("leader", Some(2), 1, 5), now), []);
+        assert_eq!(
+            observer.detect_status_changes(3, view("leader", Some(3), 2, 5), now),
+            elected(3, 2)
+        );
+        assert_eq!(observer.detect_status_changes(2, view("leader", Some(2), 1, 5), now), []);
+        assert_eq!(
+            observer.detect_status_changes(3, view("leader", Some(3), 4, 5), now),
+            elected(3, 4)
+        );
     }
 
     #[test]
-    fn leaderless_gap_starts_at_leader_exit() {
+    fn failover_time_is_measured_from_leader_exit() {
         let (mut observer, start) = (Observer::default(), Instant::now());
-        observer.observe(2, view("leader", Some(2), 1, 0), start);
+        observer.detect_status_changes(2, view("leader", Some(2), 1, 0), start);
         assert!(!observer.on_exit(1, start), "a follower");
         assert!(observer.on_exit(2, start), "the leader");
-        let news = observer.observe(3, view("leader", Some(3), 2, 0), plus_millis(start, 700));
+        let news = observer.detect_status_changes(
+            3,
+            view("leader", Some(3), 2, 0),
+            plus_millis(start, 700),
+        );
         let gap = Some(Duration::from_millis(700));
         assert_eq!(news, [Observation::Elected { node: 3, term: 2, gap }]);
     }
 
     #[test]
-    fn reconnected_leader_causes_no_leaderless_gap() {
+    fn leader_reconnect_cancels_failover_timing() {
         let (mut observer, start) = (Observer::default(), Instant::now());
-        observer.observe(2, view("leader", Some(2), 1, 0), start);
+        observer.detect_status_changes(2, view("leader", Some(2), 1, 0), start);
         assert!(observer.on_isolated(2, start));
         observer.on_reconnected(2);
-        let news = observer.observe(3, view("leader", Some(3), 2, 0), plus_millis(start, 700));
+        let news = observer.detect_status_changes(
+            3,
+            view("leader", Some(3), 2, 0),
+            plus_millis(start, 700),
+        );
         assert_eq!(news, [Observation::Elected { node: 3, term: 2, gap: None }]);
     }
 
     #[test]
     fn restarted_node_is_caught_up_at_commit_index() {
         let (mut observer, start) = (Observer::default(), Instant::now());
-        observer.observe(1, view("leader", Some(1), 3, 100), start);
+        observer.detect_status_changes(1, view("leader", Some(1), 3, 100), start);
         observer.on_start(2, true, start);
-        assert_eq!(observer.observe(2, None, plus_millis(start, 50)), []);
-        assert_eq!(observer.observe(2, view("follower", None, 2, 60), plus_millis(start, 100)), []);
+        assert_eq!(observer.detect_status_changes(2, None, plus_millis(start, 50)), []);
         assert_eq!(
-            observer.observe(2, view("follower", Some(1), 3, 99), plus_millis(start, 200)),
+            observer.detect_status_changes(
+                2,
+                view("follower", None, 2, 60),
+                plus_millis(start, 100)
+            ),
             []
         );
-        let news = observer.observe(2, view("follower", Some(1), 3, 100), plus_millis(start, 300));
+        assert_eq!(
+            observer.detect_status_changes(
+                2,
+                view("follower", Some(1), 3, 99),
+                plus_millis(start, 200)
+            ),
+            []
+        );
+        let news = observer.detect_status_changes(
+            2,
+            view("follower", Some(1), 3, 100),
+            plus_millis(start, 300),
+        );
         let took = Duration::from_millis(300);
         assert_eq!(news, [Observation::CaughtUp { node: 2, applied: 100, took }]);
-        assert_eq!(observer.observe(2, view("follower", Some(1), 3, 100), start), []);
+        assert_eq!(observer.detect_status_changes(2, view("follower", Some(1), 3, 100), start), []);
     }
 
     #[test]
@@ -233,18 +265,18 @@ mod tests {
         let mut news = Vec::new();
         for seconds in 0..60 {
             let now = plus_millis(start, seconds * 1000);
-            news.extend(observer.observe(2, view("pre-candidate", None, 0, 0), now));
+            news.extend(observer.detect_status_changes(2, view("pre-candidate", None, 0, 0), now));
             // As long as there is no leader, the node is not left out.
             let (role, leader) =
                 if seconds < 20 { ("follower", None) } else { ("leader", Some(1)) };
-            observer.observe(1, view(role, leader, 1, 5), now);
+            observer.detect_status_changes(1, view(role, leader, 1, 5), now);
             assert_eq!(news.len(), usize::from(seconds >= 26), "{seconds}");
         }
         assert_eq!(news, [Observation::Leaderless { node: 2 }]);
         // After another start it is reported again.
         observer.on_exit(2, plus_millis(start, 60_000));
         let mut again = |seconds: u64| {
-            observer.observe(
+            observer.detect_status_changes(
                 2,
                 view("pre-candidate", None, 0, 0),
                 plus_millis(start, seconds * 1000),
@@ -257,6 +289,6 @@ mod tests {
     fn first_start_is_not_reported_as_recovery() {
         let (mut observer, start) = (Observer::default(), Instant::now());
         observer.on_start(2, false, start);
-        assert_eq!(observer.observe(2, view("follower", Some(1), 1, 0), start), []);
+        assert_eq!(observer.detect_status_changes(2, view("follower", Some(1), 1, 0), start), []);
     }
 }

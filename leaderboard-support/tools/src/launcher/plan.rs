@@ -196,7 +196,7 @@ impl Plan {
     /// Checks that the ports are free and that the data belongs to this cluster and is not in use,
     /// because a child process could report this only in its log. The data directory stays locked
     /// as long as the returned file is open.
-    pub(crate) fn check(&self) -> Result<File, String> {
+    pub(crate) fn validate_and_lock_data_dir(&self) -> Result<File, String> {
         // This comes first: otherwise a second launcher would only get the advice to use other
         // ports.
         let claim = self.lock_data_dir()?;
@@ -277,7 +277,7 @@ impl Plan {
             }
             Err(error) => return Err(failed(error.into())),
         }
-        let page = page_url(self.listen);
+        let page = web_ui_url(self.listen);
         file.set_len(0).and_then(|()| writeln!(file, "{page}")).map_err(failed)?;
         self.check_cluster_size()?;
         Ok(file)
@@ -308,11 +308,11 @@ impl Plan {
     }
 
     /// All processes, in the order of their start.
-    pub(crate) fn members(&self) -> impl Iterator<Item = Member> + use<> {
+    pub(crate) fn processes(&self) -> impl Iterator<Item = Member> + use<> {
         self.node_ids().map(Member::Node).chain([Member::Balancer])
     }
 
-    pub(crate) fn listen(&self) -> SocketAddr {
+    pub(crate) fn balancer_address(&self) -> SocketAddr {
         self.listen
     }
 
@@ -337,7 +337,7 @@ impl Plan {
     }
 
     /// The ends of the relays, unless the nodes connect directly.
-    pub(crate) fn relays(&self) -> Option<Vec<RelayRoute>> {
+    pub(crate) fn relay_routes(&self) -> Option<Vec<RelayRoute>> {
         let end = |node| RelayRoute {
             node,
             relay: self.raft_address(node),
@@ -372,7 +372,7 @@ impl Plan {
     }
 
     /// The arguments that make this program run as one of the processes.
-    pub(crate) fn arguments(&self, member: Member) -> Vec<OsString> {
+    pub(crate) fn process_arguments(&self, member: Member) -> Vec<OsString> {
         let list = |item: &dyn Fn(u16) -> String| {
             OsString::from(self.node_ids().map(item).collect::<Vec<_>>().join(","))
         };
@@ -436,7 +436,7 @@ pub(crate) fn display_path(path: &Path) -> String {
 }
 
 /// The address of the page for a browser on this machine.
-pub(crate) fn page_url(listen: SocketAddr) -> String {
+pub(crate) fn web_ui_url(listen: SocketAddr) -> String {
     match listen.ip().is_unspecified() {
         true => format!("http://localhost:{}/", listen.port()),
         false => format!("http://{listen}/"),
@@ -462,7 +462,7 @@ mod tests {
     }
 
     fn flag_value(plan: &Plan, member: Member, name: &str) -> String {
-        let arguments = plan.arguments(member);
+        let arguments = plan.process_arguments(member);
         let at = arguments.iter().position(|argument| argument == name).expect("it is given");
         arguments[at + 1].to_str().expect("ASCII").to_owned()
     }
@@ -481,14 +481,14 @@ mod tests {
     }
 
     #[test]
-    fn nodes_use_relays_unless_direct_is_set() {
+    fn peer_traffic_is_proxied_unless_direct_flag_is_set() {
         let direct = parse_plan(&["--direct"]).expect("it can run");
         assert_eq!(flag_value(&direct, Member::Node(2), "--raft"), "127.0.0.1:7082");
-        assert!(direct.relays().is_none());
+        assert!(direct.relay_routes().is_none());
         if CAN_RELAY {
             let relayed = parse_plan(&[]).expect("it can run");
             assert_eq!(flag_value(&relayed, Member::Node(2), "--raft"), "127.0.0.2:7082");
-            let relays = relayed.relays().expect("there are relays");
+            let relays = relayed.relay_routes().expect("there are relays");
             assert_eq!(relays[1].relay.to_string(), "127.0.0.1:7082");
         }
     }
@@ -506,10 +506,13 @@ mod tests {
         let origins = "http://localhost:3000,capacitor://localhost";
         let plan =
             parse_plan(&["--cors-origin", origins, "--token-keys", "t"]).expect("it can run");
-        for member in plan.members() {
+        for member in plan.processes() {
             assert_eq!(flag_value(&plan, member, "--token-keys"), "t", "{member}");
             for origin in origins.split(',') {
-                assert!(plan.arguments(member).contains(&format!("--cors-origin={origin}").into()));
+                assert!(
+                    plan.process_arguments(member)
+                        .contains(&format!("--cors-origin={origin}").into())
+                );
             }
         }
         assert!(parse_plan(&["--public-rankings"]).is_err_and(|why| why.contains("--api-keys")));
@@ -519,7 +522,7 @@ mod tests {
     fn api_keys_apply_to_all_processes_or_none() {
         let keys = parse_plan(&["--api-keys", "k", "--api-key", "s", "--listen", "0.0.0.0:8080"]);
         let keys = keys.expect("it can run");
-        for member in keys.members() {
+        for member in keys.processes() {
             assert_eq!(flag_value(&keys, member, "--api-keys"), "k", "{member}");
         }
         assert_eq!(keys.api_key(), Some("s"));
@@ -527,14 +530,19 @@ mod tests {
         assert!(error.contains("--no-api-keys"), "{error}");
         let open = parse_plan(&["--listen", "0.0.0.0:8080", "--no-api-keys"]).expect("it can run");
         let is_open = |argument: &OsString| argument == "--no-api-keys";
-        assert!(open.arguments(Member::Balancer).iter().any(is_open));
-        assert!(!open.arguments(Member::Node(1)).iter().any(is_open), "it listens here only");
+        assert!(open.process_arguments(Member::Balancer).iter().any(is_open));
+        assert!(
+            !open.process_arguments(Member::Node(1)).iter().any(is_open),
+            "it listens here only"
+        );
     }
 
     #[test]
     fn tls_flag_creates_and_passes_node_certificates() {
         let plain = parse_plan(&[]).expect("it can run");
-        assert!(!plain.arguments(Member::Node(1)).iter().any(|argument| argument == "--tls-ca"));
+        assert!(
+            !plain.process_arguments(Member::Node(1)).iter().any(|argument| argument == "--tls-ca")
+        );
         assert_eq!(plain.make_certificates(), Ok(()));
         assert!(!plain.certs_dir().exists());
         let dir = tempfile::tempdir().expect("a directory");
@@ -573,12 +581,12 @@ mod tests {
     }
 
     #[test]
-    fn second_launcher_fails_with_url_of_first() {
+    fn locked_data_dir_error_shows_running_cluster_url() {
         let dir = tempfile::tempdir().expect("a directory");
         let plan = |port| parse_plan_in(dir.path(), &["--base-port", port]).expect("it can run");
         let first = plan("9500").lock_data_dir().expect("nobody is there");
         for base_port in ["9500", "9600"] {
-            let error = plan(base_port).check().expect_err("it is in use");
+            let error = plan(base_port).validate_and_lock_data_dir().expect_err("it is in use");
             assert!(error.contains("http://127.0.0.1:9500/"), "{error}");
         }
         drop(first);

@@ -91,7 +91,7 @@ async fn supervise(
 
 /// Whether the process refused to run. Then a restart is useless until an operator has fixed the
 /// cause.
-pub(crate) fn refused_to_run(status: &io::Result<ExitStatus>) -> bool {
+pub(crate) fn is_permanent_failure(status: &io::Result<ExitStatus>) -> bool {
     status.as_ref().is_ok_and(|status| status.code() == Some(3))
 }
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use super::load::LoadStats;
 use super::observer::NodeView;
-use super::plan::{Member, page_url};
+use super::plan::{Member, web_ui_url};
 
 /// The status of a node at one moment.
 #[derive(Debug)]
@@ -113,7 +113,7 @@ impl Screen {
         table.push(vec!["balancer".into(), format_pid(balancer), listen.to_string(), none, logs]);
         self.print_line("");
         self.print_table(&table);
-        let page = self.styled(Style::Bold, page_url(listen));
+        let page = self.styled(Style::Bold, web_ui_url(listen));
         self.print_line(format_args!("\n  Page  {page}"));
         self.print_help();
         self.print_line("");
@@ -252,7 +252,7 @@ impl Screen {
     }
 
     /// Prints the reason from the log of a process, if there is one.
-    pub(crate) fn print_reason(&self, last_line: Option<&str>, log: &str) {
+    pub(crate) fn print_log_excerpt(&self, last_line: Option<&str>, log: &str) {
         let line = last_line.unwrap_or("its log does not say why");
         self.print_line(format_args!("               {line}"));
         self.print_line(format_args!(

@@ -18,7 +18,7 @@ use super::control_socket::{self, PageRequest};
 use super::load::LoadGenerator;
 use super::observer::{NodeView, Observation, Observer, fetch_view};
 use super::plan::{Member, Plan, display_path};
-use super::process::{Process, describe_exit, last_matching_line, refused_to_run};
+use super::process::{Process, describe_exit, is_permanent_failure, last_matching_line};
 use super::relays::Relays;
 use super::screen::{NodeRow, Screen};
 use crate::client::Client;
@@ -47,7 +47,7 @@ pub(super) async fn run(plan: &Plan) -> Result<(), Failure> {
     let cannot_start = |error| failure(format!("cannot start: {error}"));
     let exe = std::env::current_exe().map_err(cannot_start)?;
     let mut stop_requests = StopSignals::listen().map_err(cannot_start)?;
-    let relays = match plan.relays() {
+    let relays = match plan.relay_routes() {
         None => None,
         Some(ends) => Some(Relays::start(ends).await.map_err(|error| {
             failure(format!("cannot listen between the nodes: {error}; try --direct"))
@@ -130,12 +130,12 @@ impl<'a> Launcher<'a> {
             failed: BTreeSet::new(),
             dying: BTreeMap::new(),
             relays,
-            load: LoadGenerator::new(connect_address(plan.listen()), client),
+            load: LoadGenerator::new(connect_address(plan.balancer_address()), client),
         }
     }
 
     fn start_all(&mut self) -> Result<(), String> {
-        self.plan.members().try_for_each(|member| {
+        self.plan.processes().try_for_each(|member| {
             self.start(member)?;
             if let Member::Node(id) = member {
                 self.observer.on_start(id, false, Instant::now());
@@ -147,7 +147,7 @@ impl<'a> Launcher<'a> {
     /// Starts one process; returns its pid.
     fn start(&mut self, member: Member) -> Result<u32, String> {
         let log = self.plan.log_path(member);
-        let (process, life) = Process::start(&self.exe, &self.plan.arguments(member), &log)
+        let (process, life) = Process::start(&self.exe, &self.plan.process_arguments(member), &log)
             .map_err(|error| format!("cannot start {member}: {error}"))?;
         let pid = process.pid;
         if let (Some(relays), Member::Node(id)) = (&self.relays, member) {
@@ -164,7 +164,7 @@ impl<'a> Launcher<'a> {
         let pid = self.running.get(&Member::Balancer).map(|process| process.pid);
         self.screen.print_banner(
             &rows,
-            self.plan.listen(),
+            self.plan.balancer_address(),
             pid,
             &display_path(self.plan.data_dir()),
         );
@@ -210,7 +210,7 @@ impl<'a> Launcher<'a> {
                 _ = ask_time.tick() => self.poll_nodes(),
                 Some(PageRequest { line, answer }) = page_requests.recv() => {
                     // The client may have closed the connection.
-                    let _ = answer.send(self.handle_page_request(&line));
+                    let _ = answer.send(self.handle_web_ui_request(&line));
                 }
                 Some(command) = commands.recv() => match command {
                     Command::Quit => return Ok(()),
@@ -240,7 +240,7 @@ impl<'a> Launcher<'a> {
         if self.running.get(&Member::Node(node)).is_none_or(|process| process.pid != pid) {
             return;
         }
-        for news in self.observer.observe(node, view, Instant::now()) {
+        for news in self.observer.detect_status_changes(node, view, Instant::now()) {
             match news {
                 Observation::Elected { node, term, gap } => {
                     self.screen.print_elected(node, term, gap);
@@ -272,7 +272,7 @@ impl<'a> Launcher<'a> {
             words.push_str("; it was the leader");
         }
         let ordered = self.dying.remove(&member);
-        if refused_to_run(status) {
+        if is_permanent_failure(status) {
             self.screen.print_refused_start(&words);
         } else {
             let key = member.command_name();
@@ -295,7 +295,7 @@ impl<'a> Launcher<'a> {
     /// Prints the last line about this in the log of a process.
     fn print_logged_reason(&self, member: Member, log_start: u64, about: &str) {
         let log = self.plan.log_path(member);
-        self.screen.print_reason(
+        self.screen.print_log_excerpt(
             last_matching_line(&log, log_start, about).as_deref(),
             &display_path(&log),
         );
@@ -329,7 +329,7 @@ impl<'a> Launcher<'a> {
                 }
             }
         }
-        let all: Vec<Member> = self.plan.members().collect();
+        let all: Vec<Member> = self.plan.processes().collect();
         self.signal(&all, Signal::KILL);
         if tokio::time::timeout(KILL_TIMEOUT, self.wait_for_exit(&all)).await.is_err() {
             let left: Vec<String> =

@@ -150,7 +150,7 @@ impl LogError {
     }
 
     /// The verdict for programs.
-    fn verdict(&self) -> &'static str {
+    fn json_verdict(&self) -> &'static str {
         match self {
             Self::NotALog { .. } => "no_log",
             Self::InUse { .. } => "in_use",
@@ -191,14 +191,14 @@ pub fn run(args: &LogArgs) -> u8 {
         // If the reader has closed the output, it has seen enough.
         Err(LogError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => 0,
         Err(error) => {
-            let (verdict, exit_code) = (error.verdict(), error.exit_code());
+            let (verdict, exit_code) = (error.json_verdict(), error.exit_code());
             let message = error.to_string();
             // Without a standard error the exit code must suffice.
             let _ = writeln!(io::stderr(), "leaderboard: {}", text::escape_unprintable(&message));
             if output == Output::Json && !matches!(error, LogError::Output(_)) {
                 let line = ErrorLine { kind: "error", verdict, message, exit_code };
                 // An error here is ignored, because the message is on standard error already.
-                let _ = out.json(&line).and_then(|()| out.to.flush());
+                let _ = out.print_json(&line).and_then(|()| out.to.flush());
             }
             exit_code
         }
@@ -214,12 +214,12 @@ struct Printer<W> {
 
 impl<W: Write> Printer<W> {
     /// Writes a line of text, with control characters escaped for the terminal.
-    fn line(&mut self, line: &str) -> io::Result<()> {
+    fn print_line(&mut self, line: &str) -> io::Result<()> {
         writeln!(self.to, "{}", text::escape_unprintable(line))
     }
 
     /// Writes a line, cut at the width of the terminal.
-    fn truncated_line(&mut self, line: &str) -> io::Result<()> {
+    fn print_truncated(&mut self, line: &str) -> io::Result<()> {
         let line = text::escape_unprintable(line);
         match self.width {
             Some(width) => writeln!(self.to, "{}", text::truncate(&line, width)),
@@ -229,7 +229,7 @@ impl<W: Write> Printer<W> {
 
     /// Writes a sentence after a label, wrapped at the width of the terminal, or at `otherwise`
     /// columns for other outputs. All lines but the first are indented.
-    fn paragraph(
+    fn print_wrapped(
         &mut self,
         label: &str,
         indent: usize,
@@ -238,10 +238,10 @@ impl<W: Write> Printer<W> {
     ) -> io::Result<()> {
         let width = self.width.map_or(otherwise, |width| width.clamp(40, 120));
         let lines = text::wrap(label, indent, &text::escape_unprintable(sentence), width);
-        lines.iter().try_for_each(|line| self.line(line))
+        lines.iter().try_for_each(|line| self.print_line(line))
     }
 
-    fn json(&mut self, line: &impl Serialize) -> io::Result<()> {
+    fn print_json(&mut self, line: &impl Serialize) -> io::Result<()> {
         serde_json::to_writer(&mut self.to, line)?;
         writeln!(self.to)
     }

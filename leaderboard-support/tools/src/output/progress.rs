@@ -5,7 +5,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 use super::console;
 
 /// Progress in bytes, whose total may be unknown.
-pub(crate) fn bytes_bar(what: &'static str, total: Option<u64>) -> ProgressBar {
+pub(crate) fn byte_progress_bar(what: &'static str, total: Option<u64>) -> ProgressBar {
     let line = match total {
         Some(_) => "{msg}  {bar:30}  {bytes} of {total_bytes}, {eta} left",
         None => "{msg}  {bytes}, {bytes_per_sec}",
@@ -14,7 +14,7 @@ pub(crate) fn bytes_bar(what: &'static str, total: Option<u64>) -> ProgressBar {
 }
 
 /// Progress in seconds, with a message about the results so far.
-pub(crate) fn seconds_bar(total: u64) -> ProgressBar {
+pub(crate) fn time_progress_bar(total: u64) -> ProgressBar {
     styled_bar("{bar:30}  {pos} of {len} s  {msg}", Some(total))
 }
 

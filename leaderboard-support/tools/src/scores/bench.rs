@@ -17,7 +17,7 @@ use crate::client::args::EndpointArgs;
 use crate::client::failover::RetryPolicy;
 use crate::client::request_error::RequestError;
 use crate::exit::{FAILED, Failure};
-use crate::output::progress::seconds_bar;
+use crate::output::progress::time_progress_bar;
 use crate::output::table::format_table;
 use crate::output::{Output, print_line, print_progress};
 
@@ -283,7 +283,7 @@ fn print_report(
 
 /// Shows the progress each second.
 async fn show_progress(seconds: u64, answers: Arc<AtomicU64>) {
-    let bar = seconds_bar(seconds);
+    let bar = time_progress_bar(seconds);
     let mut before = 0;
     for _ in 0..seconds {
         sleep(Duration::from_secs(1)).await;

@@ -150,7 +150,7 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
     }
     let (cluster, _) = client.fetch_any_view().await?;
     let size = fs::metadata(&args.file).ok().filter(fs::Metadata::is_file).map(|file| file.len());
-    let bar = progress::bytes_bar("importing", text.metadata().ok().map(|file| file.len()));
+    let bar = progress::byte_progress_bar("importing", text.metadata().ok().map(|file| file.len()));
     let open = || File::open(&args.file).map_err(|error| file_failure(&args.file, &error));
     // A board that was deleted and created again has none of the rows.
     let target = json!([args.board, created, args.season]).to_string();
@@ -182,7 +182,7 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
         Err(failure) => Err(failure),
     };
     import.bar.finish_and_clear();
-    import.report(ended, &name)?;
+    import.print_summary(ended, &name)?;
     check_refusals(import.done.counted, import.done.refused, args.strict)
 }
 
@@ -298,7 +298,7 @@ impl Import<'_> {
                 self.is_continued = true;
                 Ok(Some(before).filter(|before| before.place.rows > 0))
             }
-            Some(_) => Err(self.other_import_failure()),
+            Some(_) => Err(self.mismatched_import_failure()),
             // Otherwise a repetition would not even know the key of the first batch.
             None if self.counts_anyway => self.done.write(note).map(|()| None),
             None => ImportProgress::check_writable(note).map(|()| None),
@@ -335,7 +335,7 @@ impl Import<'_> {
                 match &before {
                     Some(it) if place.rows < it.place.rows => self.done.place = place,
                     Some(it) if place == it.place => {
-                        self.check_key_retained(it).await?;
+                        self.check_idempotency_key_retained(it).await?;
                         self.done = it.clone();
                         before = None;
                     }
@@ -357,7 +357,7 @@ impl Import<'_> {
         place: Checkpoint,
     ) -> Result<(), Failure> {
         if self.note.is_some() {
-            self.check_same_parsing(&place).await?;
+            self.check_parse_options_unchanged(&place).await?;
         }
         let said = self.send_with_retries(request, &place.idempotency_key()).await;
         let said =
@@ -411,9 +411,9 @@ impl Import<'_> {
 
     /// Checks that the cluster still knows the last batch that was submitted, so that the next one, which
     /// may have arrived too, cannot count twice.
-    async fn check_key_retained(&self, before: &ImportProgress) -> Result<(), Failure> {
+    async fn check_idempotency_key_retained(&self, before: &ImportProgress) -> Result<(), Failure> {
         let place = &before.place;
-        if self.is_key_taken(&place.idempotency_key(), &place.hash).await? {
+        if self.probe_idempotency_key_conflict(&place.idempotency_key(), &place.hash).await? {
             return Ok(());
         }
         let message = format!(
@@ -428,11 +428,11 @@ impl Import<'_> {
 
     /// Checks that no earlier import has read the next batch of the same file in another way, with
     /// another encoding or column: the batch would have another key, and its rows count again.
-    async fn check_same_parsing(&self, next: &Checkpoint) -> Result<(), Failure> {
+    async fn check_parse_options_unchanged(&self, next: &Checkpoint) -> Result<(), Failure> {
         let ImportProgress { target, place, .. } = &self.done;
         let file = format!("{target}{}", place.rows);
         let key = format!("import-of-{:032x}", xxh3_128(file.as_bytes()));
-        if !self.is_key_taken(&key, &next.hash).await? {
+        if !self.probe_idempotency_key_conflict(&key, &next.hash).await? {
             return Ok(());
         }
         if self.is_continued {
@@ -447,7 +447,7 @@ impl Import<'_> {
     /// Asks under `key`, with a request that contains `name`. True if the key was used for something
     /// else; otherwise the cluster now remembers this request, which changes nothing: it is for a
     /// season that does not exist.
-    async fn is_key_taken(&self, key: &str, name: &str) -> Result<bool, Failure> {
+    async fn probe_idempotency_key_conflict(&self, key: &str, name: &str) -> Result<bool, Failure> {
         let season = format!("no-{name}");
         let probe = json!({ "scores": [{ "player": "-", "score": 0 }], "season": season });
         match self.send_with_retries(probe.to_string().into(), key).await {
@@ -464,7 +464,7 @@ impl Import<'_> {
         self.note.as_ref().map(|note| note.display().to_string()).unwrap_or_default()
     }
 
-    fn other_import_failure(&self) -> Failure {
+    fn mismatched_import_failure(&self) -> Failure {
         let message = format!(
             "{} is from an unfinished import of this file to another board or season. Finish that \
              one first, or delete this note to give it up",
@@ -474,7 +474,7 @@ impl Import<'_> {
     }
 
     /// Says what has counted, and what to do about the rest.
-    fn report(&mut self, ended: Result<(), Failure>, file: &Path) -> Result<(), Failure> {
+    fn print_summary(&mut self, ended: Result<(), Failure>, file: &Path) -> Result<(), Failure> {
         let ImportProgress { counted, repeated, refused, .. } = self.done;
         if let Err(Failure { exit_code, message }) = ended {
             if self.done.place.rows == 0 {

@@ -160,7 +160,7 @@ async fn list_bans(client: &Client, output: Output) -> Result<(), Failure> {
     let (mut players, mut next) = (Vec::new(), Some("bans".to_owned()));
     while let Some(path) = next {
         let page: BansPage =
-            client.request_as(&Method::GET, &format!("/v1/{path}"), None, None).await?;
+            client.request_typed(&Method::GET, &format!("/v1/{path}"), None, None).await?;
         players.extend(page.players);
         next = page.next;
     }

@@ -18,7 +18,7 @@ pub(super) struct ScoreStyle {
 impl ScoreStyle {
     /// Whole numbers if the rules cannot be read: a score that has counted must still be reported.
     pub(super) async fn fetch(client: &Client, board: &str) -> Self {
-        client.request_as(&Method::GET, &board_path(board), None, None).await.unwrap_or_default()
+        client.request_typed(&Method::GET, &board_path(board), None, None).await.unwrap_or_default()
     }
 
     pub(super) fn format(self, score: i64) -> String {

@@ -198,21 +198,23 @@ pub(crate) async fn submit(args: &SubmitArgs) -> Result<(), Failure> {
 
 pub(crate) async fn top(args: &TopArgs) -> Result<(), Failure> {
     let client = args.endpoints.client()?;
-    let path = args.ranking.path(&format!("top?n={}", args.n));
-    let said: Box<RawValue> = client.request_as(&Method::GET, &path, None, None).await?;
-    args.ranking.show(&client, &said, None).await
+    let path = args.ranking.resource_path(&format!("top?n={}", args.n));
+    let said: Box<RawValue> = client.request_typed(&Method::GET, &path, None, None).await?;
+    args.ranking.print_response(&client, &said, None).await
 }
 
 pub(crate) async fn rank(args: &RankArgs) -> Result<(), Failure> {
     let client = args.endpoints.client()?;
     let player = format!("players/{}", percent_encode(&args.player));
     if let Some(around) = args.around {
-        let path = args.ranking.path(&format!("{player}/around?above={around}&below={around}"));
-        let said: Box<RawValue> = client.request_as(&Method::GET, &path, None, None).await?;
-        return args.ranking.show(&client, &said, Some(&args.player)).await;
+        let path =
+            args.ranking.resource_path(&format!("{player}/around?above={around}&below={around}"));
+        let said: Box<RawValue> = client.request_typed(&Method::GET, &path, None, None).await?;
+        return args.ranking.print_response(&client, &said, Some(&args.player)).await;
     }
-    let said: Box<RawValue> =
-        client.request_as(&Method::GET, &args.ranking.path(&player), None, None).await?;
+    let said: Box<RawValue> = client
+        .request_typed(&Method::GET, &args.ranking.resource_path(&player), None, None)
+        .await?;
     if args.ranking.output == Output::Json {
         print_json(&to_json_line(&said));
         return Ok(());
@@ -237,14 +239,14 @@ fn to_json_line(said: &RawValue) -> String {
 
 impl RankingArgs {
     /// The path of a resource of this ranking.
-    pub(crate) fn path(&self, what: &str) -> String {
+    pub(crate) fn resource_path(&self, what: &str) -> String {
         let joint = if what.contains('?') { '&' } else { '?' };
         let season =
             self.season.as_deref().map(|name| format!("{joint}season={}", percent_encode(name)));
         format!("/v1/boards/{}/{what}{}", percent_encode(&self.board), season.unwrap_or_default())
     }
 
-    async fn show(
+    async fn print_response(
         &self,
         client: &Client,
         said: &RawValue,

@@ -114,7 +114,7 @@ async fn subscribe(
     watched: &RefCell<LiveRanking>,
     limit: Duration,
 ) -> Result<(), RequestError> {
-    let path = args.ranking.path(&format!("stream?n={}", args.n));
+    let path = args.ranking.resource_path(&format!("stream?n={}", args.n));
     let seen = watched.borrow().index.map(|index| index.to_string());
     let mut body = client.open_stream(endpoint, &path, seen.as_deref(), limit).await?.into_body();
     let mut bytes = BytesMut::new();

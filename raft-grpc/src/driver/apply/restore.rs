@@ -19,7 +19,7 @@ pub(super) fn restore<S: StateMachine>(
 ) -> Result<S, Fatal> {
     let position = snapshot.base.position;
     let refuse = |error| Fatal::Restore { position, error };
-    saved_state::reject_marker(snapshot.id())?;
+    saved_state::reject_placeholder_snapshot(snapshot.id())?;
     let reader = store.open(snapshot.id())?.ok_or_else(|| refuse("it is gone".into()))?;
     let mut reader = CancellableReader { reader, stopping, failed: false };
     let restored = match catch_panic("restore", || state.restore(&mut reader))? {

@@ -22,11 +22,16 @@ fn entry(index: u64, term: u64) -> Entry {
 /// A waiter, and the ticket of its caller.
 fn claimed_waiter() -> (Waiter, Ticket) {
     let (proposal, ticket) = Proposal::local(Bytes::new());
-    assert!(proposal.waiter.claim());
+    assert!(proposal.waiter.claim_if_waiting());
     (proposal.waiter, ticket)
 }
 
-fn register(pending: &mut PendingProposals, first: u64, term: u64, count: u64) -> Vec<Ticket> {
+fn register_proposals(
+    pending: &mut PendingProposals,
+    first: u64,
+    term: u64,
+    count: u64,
+) -> Vec<Ticket> {
     let (waiters, tickets): (Vec<_>, _) = (0..count).map(|_| claimed_waiter()).unzip();
     let waiters = waiters.into_iter().map(|waiter| (waiter, 50)).collect();
     let (first, last) = (position(first, term), position(first + count - 1, term));
@@ -43,10 +48,10 @@ fn superseded_answer() -> Option<Answer> {
 }
 
 #[test]
-fn committed_entries_take_only_waiters_of_same_term() {
+fn committed_entry_completes_only_proposal_of_same_term() {
     let mut pending = PendingProposals::default();
-    let mut old = register(&mut pending, 4, 1, 3);
-    let mut new = register(&mut pending, 5, 3, 2);
+    let mut old = register_proposals(&mut pending, 4, 1, 3);
+    let mut new = register_proposals(&mut pending, 5, 3, 2);
     let taken = pending.take_committed(&[entry(3, 1), entry(4, 1), entry(5, 3)]);
     let indexes: Vec<u64> = taken.iter().map(|(index, _)| index.0).collect();
     assert_eq!(indexes, [4, 5]);
@@ -58,10 +63,10 @@ fn committed_entries_take_only_waiters_of_same_term() {
 }
 
 #[test]
-fn superseded_outcome_fails_only_proposals_of_its_term() {
+fn overwritten_entries_fail_only_proposals_of_same_term() {
     let mut pending = PendingProposals::default();
-    let mut old = register(&mut pending, 4, 1, 3);
-    let mut new = register(&mut pending, 4, 3, 3);
+    let mut old = register_proposals(&mut pending, 4, 1, 3);
+    let mut new = register_proposals(&mut pending, 4, 3, 3);
     let (first, last, fate) = (position(5, 1), position(6, 1), Fate::Superseded);
     pending.on_outcome(ProposalOutcome { first, last, fate });
     let old: Vec<_> = old.iter_mut().map(try_answer).collect();
@@ -72,7 +77,7 @@ fn superseded_outcome_fails_only_proposals_of_its_term() {
 #[test]
 fn committed_proposal_is_not_answered_before_apply() {
     let mut pending = PendingProposals::default();
-    let mut tickets = register(&mut pending, 1, 1, 1);
+    let mut tickets = register_proposals(&mut pending, 1, 1, 1);
     let (first, last, fate) = (position(1, 1), position(1, 1), Fate::Committed);
     pending.on_outcome(ProposalOutcome { first, last, fate });
     assert_eq!(try_answer(&mut tickets[0]), None);
@@ -81,15 +86,15 @@ fn committed_proposal_is_not_answered_before_apply() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn timeout_before_claim_is_not_applied() {
+async fn timeout_of_queued_proposal_reports_not_applied() {
     let (proposal, ticket) = Proposal::local(Bytes::new());
     let deadline = Instant::now() + Duration::from_secs(1);
     assert_eq!(ticket.wait_until(deadline).await, Err(NotApplied::Timeout.into()));
-    assert!(!proposal.waiter.claim(), "it must not be handed to a log any more");
+    assert!(!proposal.waiter.claim_if_waiting(), "it must not be handed to a log any more");
 }
 
 #[tokio::test(start_paused = true)]
-async fn timeout_after_claim_is_unknown_outcome() {
+async fn timeout_of_submitted_proposal_reports_unknown_outcome() {
     let (waiter, ticket) = claimed_waiter();
     let deadline = Instant::now() + Duration::from_secs(1);
     assert_eq!(ticket.wait_until(deadline).await, Err(Unknown::Timeout.into()));
@@ -97,7 +102,7 @@ async fn timeout_after_claim_is_unknown_outcome() {
 }
 
 #[tokio::test]
-async fn dropped_waiter_answers_shutting_down() {
+async fn dropped_proposal_fails_with_shutdown_error() {
     let deadline = Instant::now() + Duration::from_secs(60);
     let (proposal, ticket) = Proposal::local(Bytes::new());
     drop(proposal);
@@ -115,9 +120,9 @@ async fn dropped_waiter_answers_shutting_down() {
 fn abandoned_proposal_is_not_proposed_and_is_removed() {
     let (proposal, ticket) = Proposal::local(Bytes::new());
     drop(ticket);
-    assert!(!proposal.waiter.claim());
+    assert!(!proposal.waiter.claim_if_waiting());
     let mut pending = PendingProposals::default();
-    drop(register(&mut pending, 1, 1, 1));
+    drop(register_proposals(&mut pending, 1, 1, 1));
     pending.remove_abandoned();
     assert!(pending.is_empty() && pending.bytes == 0);
 }
@@ -125,7 +130,7 @@ fn abandoned_proposal_is_not_proposed_and_is_removed() {
 #[test]
 fn pending_proposals_track_their_total_bytes() {
     let mut pending = PendingProposals::default();
-    let tickets = register(&mut pending, 1, 1, 4);
+    let tickets = register_proposals(&mut pending, 1, 1, 4);
     assert_eq!(pending.bytes, 200);
     pending.take_committed(&[entry(1, 1)]);
     let (first, last, fate) = (position(2, 1), position(3, 1), Fate::Superseded);

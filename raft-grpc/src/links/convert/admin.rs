@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn unrecognized_admin_reply_is_refusal_or_unknown() {
+    fn unrecognized_admin_reply_decodes_to_generic_error() {
         let text = format!("because\n{}", "ö".repeat(1000));
         let refusal = Refusal { reason: 99, text, ..Refusal::default() };
         let end = admin_outcome_from_wire(Some(Outcome::Refusal(refusal))).unwrap_err();

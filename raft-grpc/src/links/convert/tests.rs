@@ -10,29 +10,29 @@ use raft_core::*;
 use super::Malformed;
 use crate::links::wire;
 
-fn node() -> impl Strategy<Value = NodeId> {
+fn arb_node_id() -> impl Strategy<Value = NodeId> {
     (1..=u64::MAX).prop_map(|id| NodeId::new(id).unwrap())
 }
 
-fn index() -> impl Strategy<Value = LogIndex> {
+fn arb_index() -> impl Strategy<Value = LogIndex> {
     any::<u64>().prop_map(LogIndex)
 }
 
-fn position() -> impl Strategy<Value = LogPosition> {
-    (any::<u64>(), index()).prop_map(|(term, index)| LogPosition::new(Term(term), index))
+fn arb_position() -> impl Strategy<Value = LogPosition> {
+    (any::<u64>(), arb_index()).prop_map(|(term, index)| LogPosition::new(Term(term), index))
 }
 
-fn question() -> impl Strategy<Value = QuestionId> {
+fn arb_request_id() -> impl Strategy<Value = QuestionId> {
     (any::<u64>(), any::<u64>()).prop_map(|(life, number)| QuestionId { life, number })
 }
 
-fn ballot() -> impl Strategy<Value = Ballot> {
+fn arb_ballot() -> impl Strategy<Value = Ballot> {
     let kinds = [BallotKind::PreVote, BallotKind::Vote, BallotKind::Transfer];
-    (prop::sample::select(kinds.to_vec()), question())
+    (prop::sample::select(kinds.to_vec()), arb_request_id())
         .prop_map(|(kind, campaign)| Ballot { kind, campaign })
 }
 
-fn membership() -> impl Strategy<Value = Membership> {
+fn arb_membership() -> impl Strategy<Value = Membership> {
     // Odd ids are voters and even ids are learners, so that no node is in both lists.
     let voters = || vec((0..1000_u64).prop_map(|id| NodeId::new(2 * id + 1).unwrap()), 1..9);
     let learners = vec((1..1000_u64).prop_map(|id| NodeId::new(2 * id).unwrap()), 0..5);
@@ -42,16 +42,16 @@ fn membership() -> impl Strategy<Value = Membership> {
     })
 }
 
-fn payload() -> impl Strategy<Value = Payload> {
+fn arb_payload() -> impl Strategy<Value = Payload> {
     prop_oneof![
         Just(Payload::Noop),
         vec(any::<u8>(), 0..50).prop_map(|bytes| Payload::Command(Bytes::from(bytes))),
-        membership().prop_map(Payload::Membership),
+        arb_membership().prop_map(Payload::Membership),
     ]
 }
 
-fn entry() -> impl Strategy<Value = Entry> {
-    (position(), any::<u64>(), payload()).prop_map(|(position, time, payload)| Entry {
+fn arb_entry() -> impl Strategy<Value = Entry> {
+    (arb_position(), any::<u64>(), arb_payload()).prop_map(|(position, time, payload)| Entry {
         index: position.index,
         term: position.term,
         timestamp: Timestamp(time),
@@ -59,16 +59,17 @@ fn entry() -> impl Strategy<Value = Entry> {
     })
 }
 
-fn outcome() -> impl Strategy<Value = AppendOutcome> {
+fn arb_append_outcome() -> impl Strategy<Value = AppendOutcome> {
     prop_oneof![
-        (index(), index())
+        (arb_index(), arb_index())
             .prop_map(|(durable, received)| AppendOutcome::Accepted { durable, received }),
-        (index(), position()).prop_map(|(prev, hint)| AppendOutcome::Refused { prev, hint }),
+        (arb_index(), arb_position())
+            .prop_map(|(prev, hint)| AppendOutcome::Refused { prev, hint }),
     ]
 }
 
-fn snapshot() -> impl Strategy<Value = Snapshot> {
-    let base = (position(), any::<u64>(), membership(), index()).prop_map(
+fn arb_snapshot() -> impl Strategy<Value = Snapshot> {
+    let base = (arb_position(), any::<u64>(), arb_membership(), arb_index()).prop_map(
         |(position, time, membership, membership_index)| LogBase {
             position,
             timestamp: Timestamp(time),
@@ -83,25 +84,26 @@ fn snapshot() -> impl Strategy<Value = Snapshot> {
     })
 }
 
-fn chunk() -> impl Strategy<Value = Option<Bytes>> {
+fn arb_chunk() -> impl Strategy<Value = Option<Bytes>> {
     option::of(vec(any::<u8>(), 0..50).prop_map(Bytes::from))
 }
 
-fn message() -> impl Strategy<Value = Message> {
+fn arb_message() -> impl Strategy<Value = Message> {
     prop_oneof![
-        snapshot().prop_map(|snapshot| Message::InstallSnapshot { snapshot }),
-        (snapshot(), any::<u64>()).prop_map(|(snapshot, offset)| Message::SnapshotRequest {
+        arb_snapshot().prop_map(|snapshot| Message::InstallSnapshot { snapshot }),
+        (arb_snapshot(), any::<u64>()).prop_map(|(snapshot, offset)| Message::SnapshotRequest {
             snapshot: snapshot.id(),
             offset,
         }),
-        (snapshot(), any::<u64>(), chunk()).prop_map(|(snapshot, offset, bytes)| {
+        (arb_snapshot(), any::<u64>(), arb_chunk()).prop_map(|(snapshot, offset, bytes)| {
             Message::SnapshotChunk { snapshot: snapshot.id(), offset, bytes }
         }),
         Just(Message::TimeoutNow),
-        (ballot(), position()).prop_map(|(ballot, last)| Message::RequestVote { ballot, last }),
-        (ballot(), any::<bool>())
+        (arb_ballot(), arb_position())
+            .prop_map(|(ballot, last)| Message::RequestVote { ballot, last }),
+        (arb_ballot(), any::<bool>())
             .prop_map(|(ballot, granted)| Message::RequestVoteReply { ballot, granted }),
-        (position(), vec(entry(), 0..5), index(), any::<u64>()).prop_map(
+        (arb_position(), vec(arb_entry(), 0..5), arb_index(), any::<u64>()).prop_map(
             |(prev, entries, commit, round)| Message::AppendEntries {
                 prev,
                 entries: entries.into(),
@@ -109,33 +111,31 @@ fn message() -> impl Strategy<Value = Message> {
                 round: Round(round),
             }
         ),
-        (any::<u64>(), outcome()).prop_map(|(round, outcome)| Message::AppendEntriesReply {
-            round: Round(round),
-            outcome,
+        (any::<u64>(), arb_append_outcome()).prop_map(|(round, outcome)| {
+            Message::AppendEntriesReply { round: Round(round), outcome }
         }),
-        (question(), any::<bool>())
+        (arb_request_id(), any::<bool>())
             .prop_map(|(ticket, lease)| Message::ReadIndex { ticket, lease }),
-        (question(), option::of(index()))
+        (arb_request_id(), option::of(arb_index()))
             .prop_map(|(ticket, index)| Message::ReadIndexReply { ticket, index }),
     ]
 }
 
-pub(crate) fn envelope() -> impl Strategy<Value = Envelope> {
-    (any::<u64>(), node(), node(), any::<u64>(), any::<u64>(), message()).prop_map(
-        |(group, from, to, term, incarnation, message)| Envelope {
+pub(crate) fn arb_envelope() -> impl Strategy<Value = Envelope> {
+    (any::<u64>(), arb_node_id(), arb_node_id(), any::<u64>(), any::<u64>(), arb_message())
+        .prop_map(|(group, from, to, term, incarnation, message)| Envelope {
             group: GroupId(group),
             from,
             to,
             term: Term(term),
             incarnation: Incarnation(incarnation),
             message,
-        },
-    )
+        })
 }
 
 proptest! {
     #[test]
-    fn every_envelope_round_trips(envelope in envelope()) {
+    fn every_envelope_round_trips(envelope in arb_envelope()) {
         let bytes = wire::Envelope::from(envelope.clone()).encode_to_vec();
         let back = wire::Envelope::decode(Bytes::from(bytes)).unwrap();
         prop_assert_eq!(Envelope::try_from(back), Ok(envelope));
@@ -153,7 +153,7 @@ proptest! {
     /// Random bytes rarely pass the decoder, but damaged messages do.
     #[test]
     fn decoding_corrupted_message_never_panics(
-        envelope in envelope(),
+        envelope in arb_envelope(),
         damage in vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
     ) {
         let mut bytes = wire::Envelope::from(envelope).encode_to_vec();

@@ -50,7 +50,7 @@ impl Process {
 impl Sessions {
     /// Registers a new stream, and returns whether it is the first of its process.
     pub(crate) fn open(visitors: &Arc<Self>, peer: Peer) -> Result<(Session, bool), Refusal> {
-        let (mut connected, process) = (visitors.connected(), peer.process);
+        let (mut connected, process) = (visitors.lock_connected(), peer.process);
         let (known, streams) = connected.entry(process.id).or_insert((process, 0));
         known.check_replaceable_by(&process)?;
         (*known, *streams) = (process, if known.is_same(&process) { *streams + 1 } else { 1 });
@@ -58,18 +58,18 @@ impl Sessions {
     }
 
     /// Checks that no other process has a better claim to this node id.
-    pub(crate) fn check(&self, other: &Process) -> Result<(), Refusal> {
-        self.connected()
+    pub(crate) fn check_node_id_conflict(&self, other: &Process) -> Result<(), Refusal> {
+        self.lock_connected()
             .get(&other.id)
             .map_or(Ok(()), |(known, _)| known.check_replaceable_by(other))
     }
 
     /// The process that is connected with this node id.
     pub(crate) fn get(&self, id: NodeId) -> Option<Process> {
-        self.connected().get(&id).map(|(process, _)| *process)
+        self.lock_connected().get(&id).map(|(process, _)| *process)
     }
 
-    fn connected(&self) -> MutexGuard<'_, BTreeMap<NodeId, (Process, usize)>> {
+    fn lock_connected(&self) -> MutexGuard<'_, BTreeMap<NodeId, (Process, usize)>> {
         // Each statement leaves the map consistent, so a poisoned lock is harmless.
         self.connected.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -77,7 +77,7 @@ impl Sessions {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        let (mut connected, process) = (self.visitors.connected(), self.peer.process);
+        let (mut connected, process) = (self.visitors.lock_connected(), self.peer.process);
         if let Some((_, streams)) =
             connected.get_mut(&process.id).filter(|it| it.0.is_same(&process))
         {

@@ -24,11 +24,14 @@ fn members(voters: &[u64]) -> Membership {
 /// These nodes as voters, with their directories, in the cluster that node 1 has named.
 fn membership_with_ids(nodes: &[&Identity]) -> Membership {
     let voters = Membership::new(nodes.iter().map(|it| it.id)).unwrap();
-    voters.named(DirectoryId::new(1 << 90), nodes.iter().map(|it| (it.id, it.directory().unwrap())))
+    voters.named(
+        DirectoryId::new(1 << 90),
+        nodes.iter().map(|it| (it.id, it.directory_id().unwrap())),
+    )
 }
 
 /// An empty node with this number, and another directory than the usual one.
-fn with_other_directory(number: u64) -> Identity {
+fn wiped_node_identity(number: u64) -> Identity {
     let Identity { cluster, id, book, security, .. } = identity("c", number);
     let other = Identity::new(cluster, id, 99, book, security);
     other.update_admission(|admission| {
@@ -43,7 +46,7 @@ fn commit_membership(node: &Identity, index: u64, members: &Membership) {
 }
 
 fn open_session(here: &Identity, caller: &Identity) -> Result<Session, Refusal> {
-    here.check_hello(&caller.hello(here.id))
+    here.check_hello(&caller.hello_message(here.id))
 }
 
 fn try_handshake(here: &Identity, caller: &Identity) -> Result<(), Refusal> {
@@ -53,16 +56,16 @@ fn try_handshake(here: &Identity, caller: &Identity) -> Result<(), Refusal> {
 #[test]
 fn handshake_between_members_succeeds() {
     let (one, two) = (identity("c", 1), identity("c", 2));
-    let caller = two.check_hello(&one.hello(id(2))).unwrap().peer.process;
-    assert_eq!((caller.id, caller.directory, caller.life), (id(1), one.directory(), one.life));
-    one.check_welcome(Some(two.welcome()), id(2)).unwrap();
+    let caller = two.check_hello(&one.hello_message(id(2))).unwrap().peer.process;
+    assert_eq!((caller.id, caller.directory, caller.life), (id(1), one.directory_id(), one.life));
+    one.check_welcome(Some(two.welcome_message()), id(2)).unwrap();
     assert_eq!(try_handshake(&one, &one), Err(Refusal::Itself));
 }
 
 #[test]
 fn invalid_hello_is_refused_with_specific_reason() {
     let here = identity("c", 2);
-    let from = |cluster, this| identity(cluster, this).hello(id(2));
+    let from = |cluster, this| identity(cluster, this).hello_message(id(2));
     let refusal = |hello| here.check_hello(&hello).map(|_| ()).unwrap_err();
 
     let cluster = |theirs: &str| Refusal::Cluster { theirs: theirs.into(), ours: "c".into() };
@@ -70,7 +73,7 @@ fn invalid_hello_is_refused_with_specific_reason() {
     assert_eq!(refusal(from("c", 9)), Refusal::NonMember(id(9)));
     assert_eq!(refusal(from("c", 2)), Refusal::NonMember(id(2)));
     let (meant, this) = (id(3), id(2));
-    let lost = identity("c", 1).hello(id(3));
+    let lost = identity("c", 1).hello_message(id(3));
     assert_eq!(refusal(lost), Refusal::Target { meant, this });
     let nobody = wire::Hello { protocol_version: 1, cluster: "c".into(), ..Default::default() };
     assert_eq!(refusal(nobody), Refusal::Malformed(Malformed::NoNode("Hello.to")));
@@ -93,11 +96,11 @@ fn invalid_hello_is_refused_with_specific_reason() {
 #[test]
 fn peer_with_overlapping_protocol_versions_is_admitted() {
     let here = identity("c", 2);
-    let mut hello = identity("c", 1).hello(id(2));
+    let mut hello = identity("c", 1).hello_message(id(2));
     assert_eq!((hello.oldest_protocol_version, hello.protocol_version), (1, 1));
     (hello.oldest_protocol_version, hello.protocol_version) = (1, 2);
     here.check_hello(&hello).unwrap();
-    let mut welcome = identity("c", 1).welcome();
+    let mut welcome = identity("c", 1).welcome_message();
     welcome.protocol_version = 2;
     let refused = here.check_welcome(Some(welcome.clone()), id(1)).map(drop);
     assert_eq!(refused, Err(Refusal::Version { oldest: 2, newest: 2 }));
@@ -125,8 +128,8 @@ fn new_member_is_admitted_from_addition_until_removal() {
 }
 
 #[test]
-fn empty_log_binds_no_peer_to_a_directory() {
-    let (two, first, second) = (identity("c", 2), identity("c", 1), with_other_directory(1));
+fn peer_disk_identity_is_not_pinned_while_log_is_empty() {
+    let (two, first, second) = (identity("c", 2), identity("c", 1), wiped_node_identity(1));
     assert_eq!((try_handshake(&two, &first), try_handshake(&two, &second)), (Ok(()), Ok(())));
     two.on_committed(GROUP, LogIndex(1));
     assert_eq!(
@@ -137,9 +140,9 @@ fn empty_log_binds_no_peer_to_a_directory() {
 }
 
 #[test]
-fn wiped_initial_member_rejoins_after_remove_and_add() {
+fn wiped_member_rejoins_after_remove_and_add() {
     let [one, two, three] = [1, 2, 3].map(|number| identity("c", number));
-    let wiped = with_other_directory(1);
+    let wiped = wiped_node_identity(1);
     commit_membership(&two, 2, &membership_with_ids(&[&one, &two, &three]));
     assert_eq!(try_handshake(&two, &wiped), Err(Refusal::Wiped(id(1))));
     assert_eq!(try_handshake(&wiped, &two), Err(Refusal::Displaced(id(1))));
@@ -155,10 +158,10 @@ fn wiped_initial_member_rejoins_after_remove_and_add() {
     commit_membership(&two, 6, &rest.with_learner(id(1)).unwrap());
     assert_eq!(try_handshake(&two, &wiped), Err(Refusal::MustJoin(id(1))));
     assert_eq!(
-        (try_handshake(&wiped, &two), wiped.added_by().remove(&GROUP)),
+        (try_handshake(&wiped, &two), wiped.lock_joining_groups().remove(&GROUP)),
         (Ok(()), Some(id(2)))
     );
-    two.check_welcome(Some(wiped.welcome()), id(1)).unwrap();
+    two.check_welcome(Some(wiped.welcome_message()), id(1)).unwrap();
     assert_eq!(try_handshake(&two, &wiped), Ok(()));
 }
 
@@ -167,9 +170,9 @@ fn directory_mismatch_in_any_group_refuses_peer() {
     let [one, two, three] = [1, 2, 3].map(|number| identity("c", number));
     let log = vec![(LogIndex(2), membership_with_ids(&[&one, &two, &three]))];
     two.update_admission(|admission| admission.enter(GroupId(1), log, false));
-    assert_eq!(try_handshake(&two, &with_other_directory(1)), Err(Refusal::Wiped(id(1))));
+    assert_eq!(try_handshake(&two, &wiped_node_identity(1)), Err(Refusal::Wiped(id(1))));
     two.update_admission(|admission| admission.leave(GroupId(1)));
-    assert_eq!(try_handshake(&two, &with_other_directory(1)), Ok(()));
+    assert_eq!(try_handshake(&two, &wiped_node_identity(1)), Ok(()));
     two.update_admission(|admission| admission.leave(GROUP));
     assert_eq!(try_handshake(&two, &one), Err(Refusal::NoGroup));
 }
@@ -178,7 +181,7 @@ fn directory_mismatch_in_any_group_refuses_peer() {
 async fn stream_of_removed_node_ends_after_grace_period() {
     let [one, two, three] = [1, 2, 3].map(|number| identity("c", number));
     let stream = open_session(&two, &three).unwrap();
-    let mut refused = std::pin::pin!(two.until_refused(stream.peer.clone()));
+    let mut refused = std::pin::pin!(two.wait_for_revocation(stream.peer.clone()));
     commit_membership(&two, 2, &membership_with_ids(&[&one, &two, &three]));
     two.on_membership(GROUP, &membership_with_ids(&[&one, &two]), LogIndex(5));
     assert!(tokio::time::timeout(10 * GOAWAY, &mut refused).await.is_err(), "not committed");
@@ -199,7 +202,7 @@ async fn stream_of_removed_node_ends_after_grace_period() {
 #[test]
 fn replacement_node_evicts_session_of_predecessor() {
     let [one, two, old] = [1, 2, 3].map(|number| identity("c", number));
-    let new = with_other_directory(3);
+    let new = wiped_node_identity(3);
     for node in [&two, &old] {
         commit_membership(node, 2, &membership_with_ids(&[&one, &two, &old]));
     }
@@ -207,24 +210,24 @@ fn replacement_node_evicts_session_of_predecessor() {
     let first = open_session(&two, &old).unwrap();
     let second = open_session(&two, &new).unwrap();
     let refused = Refusal::SecondProcess(id(3));
-    assert_eq!(two.until_refused(first.peer.clone()).now_or_never(), Some(refused.clone()));
+    assert_eq!(two.wait_for_revocation(first.peer.clone()).now_or_never(), Some(refused.clone()));
     drop(first);
     assert_eq!(try_handshake(&two, &old), Err(refused));
-    assert_eq!(two.until_refused(second.peer.clone()).now_or_never(), None);
+    assert_eq!(two.wait_for_revocation(second.peer.clone()).now_or_never(), None);
 }
 
 /// The same, but node 2 has called the old machine, which has not called back.
 #[test]
 fn replacement_node_ends_outgoing_stream_to_predecessor() {
     let [one, two, old] = [1, 2, 3].map(|number| identity("c", number));
-    let new = with_other_directory(3);
+    let new = wiped_node_identity(3);
     for node in [&two, &old] {
         commit_membership(node, 2, &membership_with_ids(&[&one, &two, &old]));
     }
     commit_membership(&new, 9, &membership_with_ids(&[&one, &two, &new]));
-    let called = two.check_welcome(Some(old.welcome()), id(3)).unwrap();
+    let called = two.check_welcome(Some(old.welcome_message()), id(3)).unwrap();
     let _stream = open_session(&two, &new).unwrap();
-    assert_eq!(two.until_refused(called).now_or_never(), Some(Refusal::SecondProcess(id(3))));
+    assert_eq!(two.wait_for_revocation(called).now_or_never(), Some(Refusal::SecondProcess(id(3))));
 }
 
 #[test]
@@ -234,10 +237,10 @@ fn refusal_escapes_and_truncates_cluster_name() {
 }
 
 #[test]
-fn welcome_from_unexpected_node_is_refused() {
+fn handshake_reply_from_wrong_node_is_refused() {
     let one = identity("c", 1);
     let (meant, this) = (id(2), id(3));
-    let welcome = identity("c", 3).welcome();
+    let welcome = identity("c", 3).welcome_message();
     assert_eq!(
         one.check_welcome(Some(welcome), meant).map(drop),
         Err(Refusal::Target { meant, this })
@@ -249,10 +252,10 @@ fn welcome_from_unexpected_node_is_refused() {
 fn duplicate_process_is_refused_until_first_disconnects() {
     let (two, first, on_a_copy) = (identity("c", 2), identity("c", 1), identity("c", 1));
     let streams = [(); 2].map(|()| open_session(&two, &first).unwrap());
-    for second in [&with_other_directory(1), &on_a_copy] {
+    for second in [&wiped_node_identity(1), &on_a_copy] {
         let refused = Err(Refusal::SecondProcess(id(1)));
         assert_eq!(try_handshake(&two, second), refused);
-        let called = two.check_welcome(Some(second.welcome()), id(1));
+        let called = two.check_welcome(Some(second.welcome_message()), id(1));
         assert_eq!(called.map(drop), refused, "nor is it called");
     }
     drop(streams);
@@ -261,12 +264,12 @@ fn duplicate_process_is_refused_until_first_disconnects() {
 
 /// Node 2 was away while node 3 was replaced by a node of an earlier release, which has restarted.
 #[test]
-fn replacement_without_cluster_id_inherits_local_one() {
+fn replacement_peer_without_cluster_id_is_admitted() {
     let [one, two, old] = [1, 2, 3].map(|number| identity("c", number));
-    let new = with_other_directory(3);
+    let new = wiped_node_identity(3);
     commit_membership(&two, 2, &membership_with_ids(&[&one, &two, &old]));
     commit_membership(&new, 9, &membership_with_ids(&[&one, &two, &new]));
-    let mut hello = new.hello(id(2));
+    let mut hello = new.hello_message(id(2));
     hello.membership.as_mut().unwrap().cluster.clear();
-    assert_eq!(two.check_hello(&hello).unwrap().peer.origin(GROUP).cluster, one.directory());
+    assert_eq!(two.check_hello(&hello).unwrap().peer.origin(GROUP).cluster, one.directory_id());
 }

@@ -8,7 +8,7 @@ use raft_core::Envelope;
 use tokio_util::sync::CancellationToken;
 
 use super::linger::Linger;
-use super::{LinkTask, Request, peer_request, unless_stream_ends};
+use super::{LinkTask, Request, race_with_stream_end, wrap_peer_request};
 use crate::links::connect::{BULK_KEEPALIVE_TIMEOUT, LinkError};
 use crate::links::wire;
 
@@ -54,11 +54,11 @@ impl LinkTask {
                     linger.next(&mut self.queue).await.ok_or(LinkError::Closed)?,
                 ))
             };
-            let (room, (notice, first)) = unless_stream_ends(&mut replies, timer, next).await??;
+            let (room, (notice, first)) = race_with_stream_end(&mut replies, timer, next).await??;
             // The frame may take long to arrive, so it has no clock.
             let envelopes = self.fill_frame(notice.into_iter().chain([first]));
             let frame = wire::Frame { envelopes, ..wire::Frame::default() };
-            room.send(peer_request(Request::Frame(frame)));
+            room.send(wrap_peer_request(Request::Frame(frame)));
         }
     }
 
@@ -96,12 +96,14 @@ impl LinkTask {
         while let Some(piece) = next {
             let envelopes = vec![piece.into()];
             // The frame may take long to arrive, so it has no clock.
-            let frame =
-                peer_request(Request::Frame(wire::Frame { envelopes, ..wire::Frame::default() }));
-            let sent = unless_stream_ends(&mut replies, timer, requests.send(frame)).await?;
+            let frame = wrap_peer_request(Request::Frame(wire::Frame {
+                envelopes,
+                ..wire::Frame::default()
+            }));
+            let sent = race_with_stream_end(&mut replies, timer, requests.send(frame)).await?;
             sent.map_err(|_| LinkError::Closed)?;
             let waiting = tokio::time::timeout(PIECES_IDLE, self.queue.recv());
-            next = unless_stream_ends(&mut replies, timer, waiting).await?.ok().flatten();
+            next = race_with_stream_end(&mut replies, timer, waiting).await?.ok().flatten();
         }
         Ok(())
     }

@@ -67,7 +67,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn only_heartbeats_overtake_entries_of_their_group() {
+    fn only_heartbeats_bypass_queued_entries() {
         let heartbeats = LaneSelector::default();
         let lane_of =
             |group, round, entries| heartbeats.lane_of(&append_entries(group, round, entries));

@@ -55,7 +55,7 @@ mod tests {
     use crate::links::peer::lane::tests::append_entries;
 
     #[tokio::test(start_paused = true)]
-    async fn commit_notice_lingers_only_on_busy_link() {
+    async fn commit_update_is_piggybacked_only_on_busy_link() {
         let (sender, mut queue) = fair_queue(8, 1 << 20);
         let (notice, entries) = (append_entries(0, 1, 0), append_entries(0, 1, 1));
         let send = |message: &Envelope| sender.try_send(message.clone()).unwrap();

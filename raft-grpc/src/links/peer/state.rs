@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::HandshakeResult;
 use crate::links::handshake::Refused;
 use crate::links::receipts::ReceiptTimer;
-use crate::telemetry::meters::dropped_messages;
+use crate::telemetry::meters::dropped_messages_counter;
 
 /// How long a link counts as stalled after its stalled connection has ended.
 const STALL_REMEMBERED: Duration = Duration::from_secs(5);
@@ -42,7 +42,7 @@ impl LinkState {
         Self {
             connected: watch::Sender::new(false),
             dropped: AtomicU64::new(0),
-            dropped_meter: dropped_messages(peer),
+            dropped_meter: dropped_messages_counter(peer),
             heard: AtomicBool::new(false),
             refusal: Mutex::default(),
             answer: Mutex::default(),
@@ -55,15 +55,15 @@ impl LinkState {
         }
     }
 
-    pub(super) fn refusal(&self) -> MutexGuard<'_, Option<Refused>> {
+    pub(super) fn lock_refusal(&self) -> MutexGuard<'_, Option<Refused>> {
         self.refusal.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn answer(&self) -> MutexGuard<'_, HandshakeResult> {
+    pub(super) fn lock_handshake_result(&self) -> MutexGuard<'_, HandshakeResult> {
         self.answer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn error(&self) -> MutexGuard<'_, Option<String>> {
+    pub(super) fn lock_error(&self) -> MutexGuard<'_, Option<String>> {
         self.error.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -80,7 +80,7 @@ impl LinkState {
 
     /// Whether the link was stalled lately. The peer closes a stalled connection, and the next one
     /// takes a while to prove stalled too.
-    pub(super) fn was_stalled(&self) -> bool {
+    pub(super) fn was_recently_stalled(&self) -> bool {
         let mut stalled_at = self.stalled_at.lock().unwrap_or_else(PoisonError::into_inner);
         if self.is_stalled() {
             *stalled_at = Some(Instant::now());

@@ -71,7 +71,7 @@ async fn membership_change_resets_backoff() {
         ends_founder: false,
         other_directory: false,
     };
-    *links.links()[&id(2)].state.refusal() = Some(refused);
+    *links.read_links()[&id(2)].state.lock_refusal() = Some(refused);
 
     links.set_members(GroupId(0), &members([1, 2, 3]));
     run_tasks().await;
@@ -85,7 +85,7 @@ async fn membership_change_resets_backoff() {
 #[tokio::test]
 async fn status_reads_during_link_changes_do_not_deadlock() {
     let (links, (done, ended)) = (start_links(), std::sync::mpsc::channel());
-    let state = Arc::clone(&links.links()[&id(2)].state);
+    let state = Arc::clone(&links.read_links()[&id(2)].state);
     let reader = std::thread::spawn(move || {
         (0..20_000).for_each(|_| drop(links.statuses()));
         done.send(())

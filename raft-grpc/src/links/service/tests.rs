@@ -68,7 +68,7 @@ async fn send_until_closed(
     end
 }
 
-fn read_index(from: u64, to: u64) -> wire::Envelope {
+fn read_index_request(from: u64, to: u64) -> wire::Envelope {
     let ticket = raft_core::QuestionId { life: 1, number: 1 };
     let message = raft_core::Message::ReadIndex { ticket, lease: false };
     let (group, term) = (raft_core::GroupId(0), Term(0));
@@ -76,25 +76,37 @@ fn read_index(from: u64, to: u64) -> wire::Envelope {
     Envelope { group, from: id(from), to: id(to), term, incarnation, message }.into()
 }
 
-fn frame(envelopes: Vec<wire::Envelope>) -> Peer {
+fn frame_request(envelopes: Vec<wire::Envelope>) -> Peer {
     Peer::Frame(wire::Frame { envelopes, ..wire::Frame::default() })
 }
 
 #[tokio::test]
 async fn protocol_violation_closes_message_stream() {
     let Setup { node, mut client, identity } = setup().await;
-    let hello = || Peer::Hello(identity.hello(id(1)));
-    let mut other_version = identity.hello(id(1));
+    let hello = || Peer::Hello(identity.hello_message(id(1)));
+    let mut other_version = identity.hello_message(id(1));
     (other_version.oldest_protocol_version, other_version.protocol_version) = (99, 99);
     let empty = wire::Envelope::default();
     let cases = [
-        (vec![frame(vec![])], Code::InvalidArgument, "it did not say who it is"),
+        (vec![frame_request(vec![])], Code::InvalidArgument, "it did not say who it is"),
         (vec![Peer::Hello(other_version)], Code::Unimplemented, "versions 99 to 99"),
-        (vec![Peer::Hello(identity.hello(id(3)))], Code::FailedPrecondition, "looks for n3"),
+        (
+            vec![Peer::Hello(identity.hello_message(id(3)))],
+            Code::FailedPrecondition,
+            "looks for n3",
+        ),
         (vec![hello(), hello()], Code::InvalidArgument, "expected a frame"),
-        (vec![hello(), frame(vec![read_index(3, 1)])], Code::InvalidArgument, "from n3 to n1"),
-        (vec![hello(), frame(vec![read_index(2, 3)])], Code::InvalidArgument, "from n2 to n3"),
-        (vec![hello(), frame(vec![empty])], Code::InvalidArgument, "malformed message"),
+        (
+            vec![hello(), frame_request(vec![read_index_request(3, 1)])],
+            Code::InvalidArgument,
+            "from n3 to n1",
+        ),
+        (
+            vec![hello(), frame_request(vec![read_index_request(2, 3)])],
+            Code::InvalidArgument,
+            "from n2 to n3",
+        ),
+        (vec![hello(), frame_request(vec![empty])], Code::InvalidArgument, "malformed message"),
     ];
     for (requests, code, reason) in cases {
         let end = send_until_closed(&mut client, requests).await.unwrap_err();
@@ -106,10 +118,11 @@ async fn protocol_violation_closes_message_stream() {
         ..Default::default()
     };
     let append = wire::AppendEntries { entries: vec![huge], ..Default::default() };
-    let mut envelope = read_index(2, 1);
+    let mut envelope = read_index_request(2, 1);
     envelope.message = Some(wire::envelope::Message::AppendEntries(append));
-    let end =
-        send_until_closed(&mut client, vec![hello(), frame(vec![envelope])]).await.unwrap_err();
+    let end = send_until_closed(&mut client, vec![hello(), frame_request(vec![envelope])])
+        .await
+        .unwrap_err();
     assert_eq!(end.code(), Code::OutOfRange, "{end}");
     assert_eq!(node.status().raft.commit, LogIndex(0), "nothing has happened");
     node.shutdown().await;
@@ -117,12 +130,15 @@ async fn protocol_violation_closes_message_stream() {
 
 /// Timestamps of entries follow the clocks of the other nodes, not only the node's own.
 #[tokio::test]
-async fn frame_clock_updates_cluster_time_and_peer_status() {
+async fn peer_timestamp_updates_cluster_time_and_status() {
     let Setup { node, mut client, identity } = setup().await;
     let clock_ms = node.time().0 - 3_600_000;
     let frame = Peer::Frame(wire::Frame { clock_ms, ..wire::Frame::default() });
-    let requests =
-        vec![Peer::Hello(identity.hello(id(1))), frame, Peer::Hello(identity.hello(id(1)))];
+    let requests = vec![
+        Peer::Hello(identity.hello_message(id(1))),
+        frame,
+        Peer::Hello(identity.hello_message(id(1))),
+    ];
     send_until_closed(&mut client, requests).await.unwrap_err();
     assert!((clock_ms..clock_ms + 60_000).contains(&node.time().0));
     let told = async {
@@ -152,8 +168,10 @@ async fn non_leader_answers_each_forwarded_proposal() {
         wire::Proposal { id, command, group: 0 }
     };
     let proposals = vec![proposal(7, 1), proposal(8, 2 << 20), proposal(9, 3)];
-    let requests =
-        [Forward::Hello(identity.hello(id(1))), Forward::Proposals(wire::Proposals { proposals })];
+    let requests = [
+        Forward::Hello(identity.hello_message(id(1))),
+        Forward::Proposals(wire::Proposals { proposals }),
+    ];
     let requests = requests.map(|content| {
         let content = Some(content);
         wire::ForwardRequest { content }
@@ -181,11 +199,16 @@ async fn admin_rpc_rejects_non_members_and_malformed_requests() {
     use wire::order_request::Order;
     let Setup { node, mut client, identity } = setup().await;
     let remove = |id| Some(Order::RemoveMember(id));
-    let hello = || Some(identity.hello(id(1)));
+    let hello = || Some(identity.hello_message(id(1)));
     let stranger = test_identity("test", 9, &[1, 2, 3, 9], 0);
     for (hello, order, code, reason) in [
         (None, remove(3), Code::InvalidArgument, "it did not say who it is"),
-        (Some(stranger.hello(id(1))), remove(3), Code::PermissionDenied, "n9 is not one of"),
+        (
+            Some(stranger.hello_message(id(1))),
+            remove(3),
+            Code::PermissionDenied,
+            "n9 is not one of",
+        ),
         (hello(), None, Code::InvalidArgument, "malformed order"),
         (hello(), remove(0), Code::InvalidArgument, "malformed order"),
     ] {

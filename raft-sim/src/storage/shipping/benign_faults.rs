@@ -41,7 +41,12 @@ impl Store {
 
     /// Whether this damage to a file of this length must do no harm. Call it for every damage,
     /// because it records them.
-    pub(super) fn record_is_benign(&mut self, name: &str, damage: &Damage, bytes: u64) -> bool {
+    pub(super) fn record_and_classify_damage(
+        &mut self,
+        name: &str,
+        damage: &Damage,
+        bytes: u64,
+    ) -> bool {
         let harmless = if name.starts_with("snapshot-") {
             let harmless = !self.is_needed_snapshot(name);
             self.harmless.snapshot |= harmless;
@@ -72,7 +77,12 @@ impl Store {
     }
 
     /// Whether it must do no harm that a file also has another name, or has it instead.
-    pub(super) fn is_benign_copy(&mut self, name: &str, other: &str, instead: bool) -> bool {
+    pub(super) fn is_harmless_copy_or_rename(
+        &mut self,
+        name: &str,
+        other: &str,
+        instead: bool,
+    ) -> bool {
         let harmless = name.starts_with("snapshot-")
             && !self.is_needed_snapshot(other)
             && !(instead && self.is_needed_snapshot(name));

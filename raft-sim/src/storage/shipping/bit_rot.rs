@@ -32,7 +32,7 @@ impl Store {
         if tail && !marked && !plain || !self.sim.damage(&name, &damage) {
             return None;
         }
-        let harmless = self.record_is_benign(&name, &damage, content.len() as u64);
+        let harmless = self.record_and_classify_damage(&name, &damage, content.len() as u64);
         self.record_damage(harmless);
         self.tail_rotten |= tail;
         self.unreadable |= matches!(damage, Damage::Unreadable { .. });

@@ -27,10 +27,10 @@ impl Store {
     #[doc(alias = "inject_file_fault")]
     pub fn meddle(&mut self) -> Option<(Kind, String)> {
         assert!(self.log.is_none(), "the files of a running node are in use");
-        (0..TRIES).find_map(|_| self.try_file_fault())
+        (0..TRIES).find_map(|_| self.try_inject_file_fault())
     }
 
-    fn try_file_fault(&mut self) -> Option<(Kind, String)> {
+    fn try_inject_file_fault(&mut self) -> Option<(Kind, String)> {
         let (choice, leftover) = (self.random.u8(..9), self.random.u64(..1 << 20));
         if choice == 0 {
             return Some(self.create_leftover_file(leftover));
@@ -47,7 +47,7 @@ impl Store {
             }
             2 => {
                 let other = self.random_similar_name(&name)?;
-                let harmless = self.is_benign_copy(&name, &other, true);
+                let harmless = self.is_harmless_copy_or_rename(&name, &other, true);
                 let changed = self.sim.rename_at_rest(&name, &other);
                 (Kind::FileRenamed, changed, harmless, format!("is {other} now"))
             }
@@ -55,7 +55,7 @@ impl Store {
             4 => self.truncate_file(&name, Kind::FileEmpty)?,
             5 => {
                 let other = self.random_similar_name(&name)?;
-                let harmless = self.is_benign_copy(&name, &other, false);
+                let harmless = self.is_harmless_copy_or_rename(&name, &other, false);
                 let changed = self.sim.duplicate(&name, &other);
                 (Kind::FileExtra, changed, harmless, format!("is {other} as well"))
             }
@@ -72,7 +72,7 @@ impl Store {
         let length = self.sim.read(name)?.len() as u64;
         let bytes = if kind == Kind::FileEmpty { 0 } else { self.random.u64(..length.max(1)) };
         let damage = Damage::Truncate { bytes };
-        let harmless = self.record_is_benign(name, &damage, length);
+        let harmless = self.record_and_classify_damage(name, &damage, length);
         let changed = self.sim.damage(name, &damage);
         Some((kind, changed, harmless, format!("has {bytes} of {length} bytes now")))
     }

@@ -42,7 +42,7 @@ impl Cluster {
     }
 
     /// The same with nodes that take snapshots often, and keep few of the entries in them.
-    pub(crate) fn compacting(size: usize) -> Self {
+    pub(crate) fn with_frequent_snapshots(size: usize) -> Self {
         Self::new(size).with_config(|config| {
             config.segment_bytes = 64 << 10;
             config.snapshot_after_bytes = 8 << 10;
@@ -60,7 +60,7 @@ impl Cluster {
         self
     }
 
-    pub(crate) fn started(size: usize) -> Self {
+    pub(crate) fn start_new(size: usize) -> Self {
         Self::new(size).start_all()
     }
 
@@ -105,11 +105,11 @@ impl Cluster {
 
     pub(crate) fn kill(&mut self, number: usize) {
         self.machine(number).kill();
-        self.take(number);
+        self.take_node(number);
     }
 
     /// Leaves a node out of [`Self::running_nodes`].
-    pub(crate) fn take(&mut self, number: usize) -> Node {
+    pub(crate) fn take_node(&mut self, number: usize) -> Node {
         self.nodes.remove(&number).expect("it runs")
     }
 
@@ -206,7 +206,7 @@ impl Cluster {
 
     /// Waits until all running nodes have the same state, and returns its sum and its number of
     /// commands.
-    pub(crate) fn agreed_state(&self) -> (u64, u64) {
+    pub(crate) fn wait_for_convergence(&self) -> (u64, u64) {
         let index = self.leader_node().query(Consistency::Linearizable, |it| it.applied().index);
         let fresh = Consistency::AtLeast(index.expect("the leader serves reads"));
         let state = |node: &Node| node.query(fresh, |it| (it.sum, it.commands, it.digest));

@@ -34,7 +34,7 @@ fn wrong_address_does_not_merge_new_cluster_with_old() {
         new.node(2).increment(5);
         assert_eq!([read_sum(&old, 1), read_sum(&old, 2), read_sum(&new, 3)], [10; 3]);
         old.start(3);
-        assert_eq!(old.agreed_state().0, 10, "the one that was missing is welcome");
+        assert_eq!(old.wait_for_convergence().0, 10, "the one that was missing is welcome");
     });
 }
 
@@ -87,7 +87,7 @@ fn bootstrap_with_different_peer_lists_stops_with_error() {
         cluster.start(1);
         cluster.start(2);
         // The node that is refused first stops, and then cannot refuse the other.
-        let [one, two] = [1, 2].map(|number| cluster.take(number));
+        let [one, two] = [1, 2].map(|number| cluster.take_node(number));
         let end = wait_for("a founder to stop", || one.exit_result().or(two.exit_result()));
         let Err(Fatal::NoFounder { why, .. }) = end else { panic!("{end:?}") };
         assert!(why.contains("{n1 n2}") && why.contains("{n1 n2 n3}"), "{why}");
@@ -102,7 +102,7 @@ fn cluster_reconnects_by_config_after_all_addresses_change() {
         let [mut cluster, _] = two_clusters();
         (1..=3).for_each(|number| cluster.start(number));
         cluster.node(1).increment(10);
-        cluster.agreed_state();
+        cluster.wait_for_convergence();
         (1..=3).for_each(|number| cluster.kill(number));
         let there = [1, 2, 3].map(|number| (id(number), cluster.change_port(number)));
         for (config, (_, listen)) in cluster.configs.iter_mut().zip(there) {
@@ -110,20 +110,20 @@ fn cluster_reconnects_by_config_after_all_addresses_change() {
             config.advertise = Some(listen.to_string());
         }
         (1..=3).for_each(|number| cluster.start(number));
-        assert_eq!(cluster.agreed_state().0, 10);
+        assert_eq!(cluster.wait_for_convergence().0, 10);
     });
 }
 
 /// Waits until a node stops by itself, and checks the reason.
 fn assert_stops(cluster: &mut Cluster, number: usize, is_expected: fn(&Fatal) -> bool) {
-    let node = cluster.take(number);
+    let node = cluster.take_node(number);
     let end = node.wait_for_exit();
     assert!(end.as_ref().is_err_and(is_expected), "{end:?}");
 }
 
 /// Three of five nodes are new, so they are a majority of their list.
 #[test]
-fn empty_nodes_beside_cluster_wait_and_join_without_restart() {
+fn empty_nodes_wait_to_join_existing_cluster() {
     simulate(|| {
         let mut cluster = Cluster::new(5);
         for config in &mut cluster.configs {
@@ -143,14 +143,14 @@ fn empty_nodes_beside_cluster_wait_and_join_without_restart() {
         }
         (1..=5).for_each(|number| cluster.kill(number));
         (3..=5).for_each(|number| cluster.start(number));
-        assert_eq!(cluster.agreed_state().0, 10);
+        assert_eq!(cluster.wait_for_convergence().0, 10);
     });
 }
 
 #[test]
-fn wiped_first_node_stops_after_second_bootstrap() {
+fn rebootstrapped_node_stops_when_old_peers_return() {
     simulate(|| {
-        let mut cluster = super::grown_cluster();
+        let mut cluster = super::cluster_grown_from_one_node();
         (1..=3).for_each(|number| cluster.kill(number));
         cluster.machine(1).wipe();
         cluster.start(1);
@@ -164,7 +164,7 @@ fn wiped_first_node_stops_after_second_bootstrap() {
 #[test]
 fn rebootstrapped_majority_stops_when_survivor_returns() {
     simulate(|| {
-        let mut cluster = Cluster::started(3);
+        let mut cluster = Cluster::start_new(3);
         cluster.node(1).increment(10);
         cluster.wait_for_cluster_id();
         (1..=3).for_each(|number| cluster.kill(number));
@@ -201,7 +201,7 @@ fn bootstrap_succeeds_despite_calls_from_another_cluster() {
         wait_until("the old cluster to call", || was_refused(&old.configs[0], &new.configs[2]));
         (1..=2).for_each(|number| new.start(number));
         new.node(3).increment(5);
-        assert_eq!((new.agreed_state().0, read_sum(&old, 1)), (5, 10));
+        assert_eq!((new.wait_for_convergence().0, read_sum(&old, 1)), (5, 10));
     });
 }
 
@@ -217,7 +217,7 @@ fn initial_member_can_be_restarted_with_join() {
         assert_eq!(cluster.node(2).status().raft.membership.voters(), [id(1)]);
         cluster.node(1).increment(10);
         add_voter(&cluster, 2, 2);
-        assert_eq!(cluster.agreed_state().0, 10);
+        assert_eq!(cluster.wait_for_convergence().0, 10);
     });
 }
 
@@ -243,12 +243,12 @@ fn node_restored_from_another_backup_stops() {
             cluster.start(number);
         }
         assert_stops(&mut cluster, 1, |end| matches!(end, Fatal::NoFounder { .. }));
-        assert_eq!(cluster.agreed_state().0, 5);
+        assert_eq!(cluster.wait_for_convergence().0, 5);
     });
 }
 
 #[test]
-fn empty_node_beside_restored_nodes_awaits_replacement() {
+fn empty_node_in_restored_cluster_must_be_re_added() {
     simulate(|| {
         let mut cluster = Cluster::new(3);
         (1..=2).for_each(|number| restore_from_backup(&cluster, number, 5));
@@ -259,14 +259,14 @@ fn empty_node_beside_restored_nodes_awaits_replacement() {
         assert!(leader.add_member(id(3), &there).is_err());
         leader.remove_member(id(3)).expect("two of three run");
         add_voter(&cluster, 3, 3);
-        assert_eq!(cluster.agreed_state().0, 5);
+        assert_eq!(cluster.wait_for_convergence().0, 5);
     });
 }
 
 #[test]
 fn self_bootstrapped_node_stops_when_added_to_cluster() {
     simulate(|| {
-        let mut cluster = super::grown_cluster();
+        let mut cluster = super::cluster_grown_from_one_node();
         cluster.kill(1);
         cluster.leader_node().remove_member(id(1)).expect("a majority runs");
         // At another address, so that no call for the former member reaches it.
@@ -283,9 +283,9 @@ fn self_bootstrapped_node_stops_when_added_to_cluster() {
 
 /// The first leader commits with one follower and loses its disk. The other follower has only voted.
 #[test]
-fn wiped_first_leader_is_refused_by_voter_with_empty_log() {
+fn voter_with_empty_log_refuses_wiped_former_leader() {
     simulate(|| {
-        let mut cluster = Cluster::started(3);
+        let mut cluster = Cluster::start_new(3);
         let status = |cluster: &Cluster, number| cluster.node(number).status().raft;
         let leader = wait_for("a candidate", || {
             (1..=3).find(|&number| status(&cluster, number).role == RoleKind::Candidate)

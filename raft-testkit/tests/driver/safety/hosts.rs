@@ -22,7 +22,7 @@ fn three_hosts() -> (Cluster, [RunningHost; 3], [Node; 3]) {
 
 /// Starts the first host, and its group only after another node has reached its port. Returns when
 /// the group's log has refused that node.
-fn start_with_late_group(cluster: &Cluster) -> (RunningHost, Node) {
+fn start_host_delaying_group(cluster: &Cluster) -> (RunningHost, Node) {
     let there = format!("n1 at {}", cluster.configs[0].listen);
     let answers =
         || count_lines_with(&["connected to", &there]) + count_lines_with(&["refused: ", &there]);
@@ -37,7 +37,7 @@ fn start_with_late_group(cluster: &Cluster) -> (RunningHost, Node) {
 
 /// Two hosts lose their disks and bootstrap again. The third has the only copy of the old log.
 #[test]
-fn host_with_late_group_accepts_no_foreign_entries() {
+fn late_starting_group_rejects_entries_of_other_cluster() {
     simulate(|| {
         let (cluster, hosts, groups) = three_hosts();
         let last = groups[0].status().raft.last;
@@ -48,7 +48,7 @@ fn host_with_late_group_accepts_no_foreign_entries() {
         });
         let groups = anew.each_ref().map(|host| host.start_group(0));
         groups[0].increment(40);
-        let (_survivor, group) = start_with_late_group(&cluster);
+        let (_survivor, group) = start_host_delaying_group(&cluster);
         let status = group.status().raft;
         assert!(status.last.index.0 < last.index.0 + 20, "the logs are spliced: {status:?}");
         assert_eq!(status.leader, None);
@@ -57,7 +57,7 @@ fn host_with_late_group_accepts_no_foreign_entries() {
 
 /// After a power cut one host has lost its disk, and another one `ADDRESSES`.
 #[test]
-fn host_with_late_group_refuses_wiped_node_by_log_alone() {
+fn wiped_peer_is_refused_even_without_address_file() {
     simulate(|| {
         let (cluster, [one, two, three], groups) = three_hosts();
         one.kill();
@@ -68,7 +68,7 @@ fn host_with_late_group_refuses_wiped_node_by_log_alone() {
         assert!(cluster.machine(1).disk().take("ADDRESSES"));
         let three = RunningHost::start(&cluster, 3);
         let _wiped = three.start_group(0);
-        let (_one, group) = start_with_late_group(&cluster);
+        let (_one, group) = start_host_delaying_group(&cluster);
         let two = RunningHost::start(&cluster, 2);
         let _complete = two.start_group(0);
         assert_eq!(group.read(Consistency::Linearizable), Ok(30));

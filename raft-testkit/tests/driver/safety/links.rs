@@ -10,7 +10,7 @@ use crate::harness::{Cluster, Counter, TEST_TIMEOUT, block_on, simulate, wait_un
 /// Writes commands of `command` bytes over slow links for a while, from all nodes. Returns the
 /// number of applied commands and the number of elections.
 fn run_load(bytes_per_second: u32, clients: usize, command: usize, time: Duration) -> (usize, u64) {
-    let cluster = Cluster::started(3);
+    let cluster = Cluster::start_new(3);
     let term = cluster.leader_node().status().raft.term.0;
     cluster.set_links(Link::throttled(bytes_per_second), |_, _| true);
     let write = async move |node: raft_grpc::RaftHandle<Counter>| {
@@ -50,7 +50,7 @@ fn snapshot_transfer_uses_full_link_bandwidth() {
     simulate(|| {
         const BYTES: u32 = 3 << 20;
         const BYTES_PER_SECOND: u32 = 1 << 20;
-        let mut cluster = Cluster::compacting(3);
+        let mut cluster = Cluster::with_frequent_snapshots(3);
         cluster.padding = BYTES as usize;
         let mut cluster = cluster.start_all();
         cluster.set_links(Link::throttled(BYTES_PER_SECOND), |_, _| true);

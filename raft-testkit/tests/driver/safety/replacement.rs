@@ -11,7 +11,7 @@ use crate::harness::{Cluster, count_lines_with, id, simulate, unused_address, wa
 /// two loses its disk, and the other one restarts late. The first node and the one without its disk
 /// must not elect each other.
 fn assert_wiped_node_is_refused(by_one_that_had_a_snapshot: bool) {
-    let mut cluster = Cluster::compacting(3).start_all();
+    let mut cluster = Cluster::with_frequent_snapshots(3).start_all();
     cluster.node(1).increment(100);
     cluster.wait_for_cluster_id();
     let behind = cluster.follower();
@@ -19,7 +19,7 @@ fn assert_wiped_node_is_refused(by_one_that_had_a_snapshot: bool) {
     let at = cluster.leader();
     cluster.node(at).increment(if by_one_that_had_a_snapshot { 1_000 } else { 10 });
     cluster.start(behind);
-    let (before, _) = cluster.agreed_state();
+    let (before, _) = cluster.wait_for_convergence();
     if by_one_that_had_a_snapshot {
         wait_until("the log of the one that was away to begin behind that", || {
             cluster.log_base(behind) > LogIndex(200)
@@ -37,7 +37,7 @@ fn assert_wiped_node_is_refused(by_one_that_had_a_snapshot: bool) {
     cluster.kill(wiped);
     assert_ne!(cluster.node(behind).status().raft.role, RoleKind::Leader);
     cluster.start(at);
-    assert_eq!(cluster.agreed_state().0, before + 20, "what was acknowledged");
+    assert_eq!(cluster.wait_for_convergence().0, before + 20, "what was acknowledged");
 }
 
 #[test]
@@ -54,9 +54,9 @@ fn wiped_node_is_refused_by_member_restored_from_snapshot() {
 /// first configuration that the new node receives is the oldest one, in which its id is the only
 /// member.
 #[test]
-fn replacement_of_first_node_does_not_elect_itself() {
+fn replaced_bootstrap_node_does_not_elect_itself() {
     simulate(|| {
-        let mut cluster = Cluster::started(1);
+        let mut cluster = Cluster::start_new(1);
         join_new_voter(&mut cluster, 2);
         join_new_voter(&mut cluster, 3);
         cluster.node(1).increment(300);
@@ -64,15 +64,15 @@ fn replacement_of_first_node_does_not_elect_itself() {
         cluster.configs[0].peers = peers.into();
         replace_node(&mut cluster, 1);
         cluster.node(1).increment(10);
-        assert_eq!(cluster.agreed_state().0, 310);
+        assert_eq!(cluster.wait_for_convergence().0, 310);
     });
 }
 
 /// Node 2 of five is down while node 3 is replaced under the same id.
 fn replace_while_member_down() -> Cluster {
-    let mut cluster = Cluster::started(5);
+    let mut cluster = Cluster::start_new(5);
     cluster.node(1).increment(100);
-    cluster.agreed_state();
+    cluster.wait_for_convergence();
     cluster.kill(2);
     replace_node(&mut cluster, 3);
     cluster
@@ -96,7 +96,7 @@ fn quorum_with_replacement_node_elects_leader() {
         let mut cluster = replace_while_member_down();
         cluster.kill(1);
         cluster.node(4).increment(10); // Nodes 3, 4 and 5 are the majority.
-        cluster.agreed_state();
+        cluster.wait_for_convergence();
         cluster.kill(4);
         cluster.kill(5);
         cluster.start(1);
@@ -111,12 +111,12 @@ fn quorum_with_replacement_node_elects_leader() {
 fn replacement_node_joins_despite_lagging_member() {
     simulate(|| {
         // Each snapshot takes two seconds.
-        let mut cluster =
-            Cluster::compacting(5).with_config(|it| it.snapshot_bytes_per_second_max = 1 << 20);
+        let mut cluster = Cluster::with_frequent_snapshots(5)
+            .with_config(|it| it.snapshot_bytes_per_second_max = 1 << 20);
         cluster.padding = 2 << 20;
         let mut cluster = cluster.start_all();
         cluster.node(1).increment(100);
-        cluster.agreed_state();
+        cluster.wait_for_convergence();
         cluster.kill(2);
         cluster.kill(3);
         let at = cluster.leader();
@@ -131,7 +131,7 @@ fn replacement_node_joins_despite_lagging_member() {
         cluster.start(3);
         add_voter(&cluster, 3, 3);
         wait_for_catch_up(&cluster, 2);
-        assert_eq!(cluster.agreed_state().0, 600);
+        assert_eq!(cluster.wait_for_convergence().0, 600);
     });
 }
 
@@ -139,7 +139,7 @@ fn replacement_node_joins_despite_lagging_member() {
 #[test]
 fn second_process_on_copied_directory_is_refused() {
     simulate(|| {
-        let mut cluster = Cluster::started(3);
+        let mut cluster = Cluster::start_new(3);
         cluster.node(1).increment(10);
         let follower = cluster.follower();
         cluster.kill(follower);
@@ -167,12 +167,12 @@ fn second_process_on_copied_directory_is_refused() {
 /// The old machine is up again, at the address that all nodes have in their configurations, before
 /// the new one starts.
 #[test]
-fn old_machine_booting_during_replacement_is_not_admitted() {
+fn old_machine_is_refused_during_its_replacement() {
     simulate(|| {
-        let mut cluster = Cluster::started(3);
+        let mut cluster = Cluster::start_new(3);
         cluster.node(1).increment(10);
         cluster.wait_for_cluster_id();
-        cluster.agreed_state();
+        cluster.wait_for_convergence();
         cluster.kill(3);
         let leader = cluster.leader_node();
         leader.remove_member(id(3)).expect("a majority runs");
@@ -192,7 +192,7 @@ fn old_machine_booting_during_replacement_is_not_admitted() {
 #[test]
 fn next_leader_does_not_mistake_removed_node_for_replacement() {
     simulate(|| {
-        let mut cluster = Cluster::started(3);
+        let mut cluster = Cluster::start_new(3);
         cluster.wait_for_cluster_id();
         make_leader(&cluster, 1);
         cluster.node(1).remove_member(id(3)).expect("a majority runs");
@@ -212,7 +212,7 @@ fn next_leader_does_not_mistake_removed_node_for_replacement() {
 #[test]
 fn address_of_added_node_survives_power_loss() {
     simulate(|| {
-        let mut cluster = Cluster::started(1);
+        let mut cluster = Cluster::start_new(1);
         join_new_voter(&mut cluster, 2);
         cluster.node(1).increment(10);
         let disk = cluster.machine(1).disk().after_power_cut(1, |_| false);

@@ -10,7 +10,7 @@ use crate::harness::{Cluster, id, simulate, unused_address, wait_until};
 #[test]
 fn returning_replaced_node_cannot_form_quorum() {
     simulate(|| {
-        let mut cluster = Cluster::started(3);
+        let mut cluster = Cluster::start_new(3);
         cluster.node(1).increment(5);
         cluster.wait_for_cluster_id();
         cluster.kill(3);
@@ -38,7 +38,7 @@ fn returning_replaced_node_cannot_form_quorum() {
 #[test]
 fn restarted_new_member_and_lagging_member_elect_leader() {
     simulate(|| {
-        let mut cluster = Cluster::started(3);
+        let mut cluster = Cluster::start_new(3);
         cluster.node(1).increment(5);
         cluster.wait_for_cluster_id();
         cluster.kill(2);
@@ -58,7 +58,7 @@ fn restarted_new_member_and_lagging_member_elect_leader() {
 /// Node 1 is away while node 3 is replaced. It returns together with the old machine, which announces
 /// its address later than the new one has.
 #[test]
-fn returning_old_machine_does_not_hide_its_replacement() {
+fn replacement_stays_reachable_when_old_machine_returns() {
     simulate(|| {
         let mut cluster = Cluster::new(5)
             .with_config(|it| it.advertise = Some(it.listen.to_string()))
@@ -69,7 +69,7 @@ fn returning_old_machine_does_not_hide_its_replacement() {
         cluster.leader_node().remove_member(id(3)).expect("a majority runs");
         let new = join_new_voter(&mut cluster, 3);
         cluster.node(2).increment(10);
-        cluster.agreed_state();
+        cluster.wait_for_convergence();
         [2, 4, 5, new].into_iter().for_each(|number| cluster.kill(number));
         [1, 3].into_iter().for_each(|number| cluster.start(number));
         wait_until("the two to meet", || {
@@ -83,7 +83,7 @@ fn returning_old_machine_does_not_hide_its_replacement() {
 #[test]
 fn adding_existing_member_succeeds_only_at_its_address() {
     simulate(|| {
-        let mut cluster = Cluster::started(3);
+        let mut cluster = Cluster::start_new(3);
         cluster.node(1).increment(1);
         let via = cluster.node(1);
         cluster.wait_for_cluster_id();

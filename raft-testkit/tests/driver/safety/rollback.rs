@@ -6,10 +6,10 @@ use crate::harness::{Cluster, count_lines_with, id, simulate, wait_until, world}
 #[test]
 fn rolled_back_follower_is_reported_and_catches_up() {
     simulate(|| {
-        let mut cluster = Cluster::started(3);
+        let mut cluster = Cluster::start_new(3);
         let (leader, follower) = (cluster.leader(), cluster.follower());
         cluster.propose(leader, 1).expect("nothing is broken");
-        cluster.agreed_state();
+        cluster.wait_for_convergence();
         cluster.kill(follower);
         let old = world().machine("old");
         copy_disk(cluster.machine(follower), &old);
@@ -17,7 +17,7 @@ fn rolled_back_follower_is_reported_and_catches_up() {
         for _ in 0..20 {
             cluster.propose(leader, 1).expect("nothing is broken");
         }
-        cluster.agreed_state();
+        cluster.wait_for_convergence();
         wait_until("the follower's acknowledgement", || {
             let peers = cluster.node(leader).status().raft.peers;
             peers.iter().all(|peer| peer.match_index.0 > 20)
@@ -30,7 +30,7 @@ fn rolled_back_follower_is_reported_and_catches_up() {
             last(follower) == last(leader)
         });
         assert_eq!(cluster.leader(), leader);
-        assert_eq!(cluster.agreed_state().0, 21);
+        assert_eq!(cluster.wait_for_convergence().0, 21);
         let peer = format!("{} lacks entries up to", id(follower));
         wait_until("a line in the log", || count_lines_with(&["ERROR", &peer]) == 1);
     });

@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-use super::run;
+use super::run_cli;
 use crate::real::Result;
 use crate::real::client::Client;
 use crate::real::cluster::free_addresses;
@@ -63,7 +63,7 @@ impl ProxiedCluster {
     /// Runs a command at all nodes, and returns its output.
     pub(super) async fn run_ok(&self, words: &[&str]) -> Result<String> {
         let all: Vec<_> = self.nodes.values().map(Node::http_address).collect();
-        let (succeeds, said) = run(words, &all).await?;
+        let (succeeds, said) = run_cli(words, &all).await?;
         if succeeds { Ok(said) } else { Err(format!("{words:?}: {said}").into()) }
     }
 

@@ -58,13 +58,13 @@ impl History {
     pub(super) fn new_call(&self, board: BoardId, operation: Operation) -> Call {
         let cluster = self.shared.borrow().cluster.clone();
         let headers = cluster.map(|id| ("raft-cluster", id)).into_iter().collect();
-        let key = (!operation.is_read()).then(|| self.new_key());
+        let key = (!operation.is_read()).then(|| self.new_idempotency_key());
         Call { board, operation, key, padding: 0, headers }
     }
 
     /// Sends the call of the record `number` once. `timeout` is the `Request-Timeout`, and
     /// `patience` the client's own.
-    pub(super) async fn attempt(
+    pub(super) async fn send_attempt(
         &self,
         connection: &mut Connection,
         (number, call): (usize, &Call),
@@ -121,7 +121,7 @@ fn build_request(
     connection: &Connection,
     timeout: Option<Duration>,
 ) -> Request<Full<Bytes>> {
-    let (method, path, body) = route(call, board, prefix);
+    let (method, path, body) = method_path_and_body(call, board, prefix);
     let Operation { action, if_match } = &call.operation;
     let optional = [
         ("idempotency-key", call.key.clone()),
@@ -139,7 +139,7 @@ fn build_request(
     request.header("host", &connection.endpoint).body(body.into()).expect("names need no escaping")
 }
 
-fn route(call: &Call, name: &str, prefix: &str) -> (&'static str, String, Value) {
+fn method_path_and_body(call: &Call, name: &str, prefix: &str) -> (&'static str, String, Value) {
     let is_legacy = call.board == BoardId::Default;
     let board = format!("/v1/boards/{name}");
     let player = |number| format!("{}{name}-{number}", if is_legacy { prefix } else { "" });

@@ -19,7 +19,7 @@ enum Order {
 }
 
 impl Order {
-    fn event(self, number: usize, record: &Record) -> Option<Event<'_>> {
+    fn record_to_event(self, number: usize, record: &Record) -> Option<Event<'_>> {
         let (call, returned) = match (self, &record.outcome) {
             (_, Outcome::NotApplied) => return None,
             (Self::RealTime, _) if !record.is_linearizable => return None,
@@ -51,7 +51,8 @@ impl History {
         for order in [Order::RealTime, Order::Log] {
             for &board in self.boards {
                 let own = records.iter().enumerate().filter(|(_, record)| record.board == board);
-                let events: Vec<_> = own.filter_map(|(at, it)| order.event(at, it)).collect();
+                let events: Vec<_> =
+                    own.filter_map(|(at, it)| order.record_to_event(at, it)).collect();
                 let initial = (board == BoardId::Default).then(|| Board::new(Rules::SUM));
                 let initial = State { board: initial, ..State::default() };
                 match search(initial, &events) {

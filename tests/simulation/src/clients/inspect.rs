@@ -37,7 +37,8 @@ impl History {
             // The restored cluster has another id.
             call.headers.retain(|_| during.is_none());
             let number = self.record_call(board, &call.operation, true);
-            let attempt = self.attempt(&mut connection, (number, &call), None, READ_TIMEOUT).await;
+            let attempt =
+                self.send_attempt(&mut connection, (number, &call), None, READ_TIMEOUT).await;
             let Attempt::Answered { seen, .. } = attempt else {
                 return Err(format!("{endpoint} did not answer the read #{number}"));
             };
@@ -57,7 +58,7 @@ impl History {
     ///
     /// # Errors
     /// If a read fails.
-    pub async fn dump(&self, endpoint: &str) -> Result<String, String> {
+    pub async fn dump_node_state(&self, endpoint: &str) -> Result<String, String> {
         let (mut connection, mut lines) = (Connection::for_endpoint(endpoint), Vec::new());
         let mut get = async |path: &str, list: &str| {
             let request =
@@ -89,22 +90,22 @@ impl History {
 
     /// Whether one attempt at a write is acknowledged in time. The first probes also create their
     /// board.
-    pub async fn probe(&self, endpoint: &str, timeout: Duration) -> bool {
-        self.probe_with(endpoint, timeout, 0).await
+    pub async fn probe_write(&self, endpoint: &str, timeout: Duration) -> bool {
+        self.probe_padded_write(endpoint, timeout, 0).await
     }
 
     /// The same with a log entry that does not fit into one packet.
-    pub async fn probe_large(&self, endpoint: &str, timeout: Duration) -> bool {
-        self.probe_with(endpoint, timeout, LARGE_PROBE_BYTES).await
+    pub async fn probe_large_write(&self, endpoint: &str, timeout: Duration) -> bool {
+        self.probe_padded_write(endpoint, timeout, LARGE_PROBE_BYTES).await
     }
 
-    async fn probe_with(&self, endpoint: &str, timeout: Duration, padding: usize) -> bool {
+    async fn probe_padded_write(&self, endpoint: &str, timeout: Duration, padding: usize) -> bool {
         let (mut connection, start) = (Connection::for_endpoint(endpoint), Instant::now());
         let mut write = async |action: Action| {
             let call = Call { padding, ..self.new_call(BoardId::Probe, action.into()) };
             let number = self.record_call(call.board, &call.operation, true);
             let left = timeout.saturating_sub(start.elapsed());
-            match self.attempt(&mut connection, (number, &call), Some(left), left).await {
+            match self.send_attempt(&mut connection, (number, &call), Some(left), left).await {
                 Attempt::Answered { seen, .. } => {
                     let is_acknowledged = !matches!(seen.answer, Answer::Refused(_));
                     self.record_answer(number, seen);

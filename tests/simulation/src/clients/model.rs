@@ -28,7 +28,7 @@ pub(super) struct Rules {
 impl Rules {
     pub(super) const SUM: Self = Self { operator: "sum", ascending: false, bounded: false };
 
-    fn combine(self, previous: Option<i64>, score: i64) -> i64 {
+    fn combine_scores(self, previous: Option<i64>, score: i64) -> i64 {
         let Some(previous) = previous else { return score };
         match (self.operator, self.ascending) {
             ("sum", _) => previous + score,
@@ -240,7 +240,7 @@ impl Board {
             Action::StartSeason(season) => self.start_season(season)?,
             Action::Correct(season, player, score) => {
                 (!banned.contains(&player)).then_some(()).ok_or("player_banned")?;
-                let (rules, ranking) = (self.rules, self.unsealed(season)?);
+                let (rules, ranking) = (self.rules, self.writable_ranking(season)?);
                 if !rules.allows_score(score) {
                     return Err("score_out_of_bounds");
                 }
@@ -252,8 +252,8 @@ impl Board {
                 Answer::Done
             }
             Action::Remove(season, player) => {
-                let ranking = self.unsealed(season)?;
-                ranking.remove(position(ranking, player).ok_or("unknown_player")?);
+                let ranking = self.writable_ranking(season)?;
+                ranking.remove(player_position(ranking, player).ok_or("unknown_player")?);
                 Answer::Done
             }
             Action::Rename(from, to) => {
@@ -268,7 +268,7 @@ impl Board {
             Action::ReadTop(season) => Answer::Top(self.ranking(season)?.clone()),
             Action::ReadPlayer(season, player) => {
                 let ranking = self.ranking(season)?;
-                let at = position(ranking, player).ok_or("unknown_player")?;
+                let at = player_position(ranking, player).ok_or("unknown_player")?;
                 let (score, of) = (ranking[at].1, ranking.len());
                 Answer::Place { previous: None, score, rank: at + 1, of }
             }
@@ -286,7 +286,7 @@ impl Board {
         self.rankings.get_mut(&season).ok_or("unknown_season")
     }
 
-    fn unsealed(&mut self, season: Option<Season>) -> Result<&mut Ranking, &'static str> {
+    fn writable_ranking(&mut self, season: Option<Season>) -> Result<&mut Ranking, &'static str> {
         let is_sealed = season.is_some_and(|it| self.sealed.contains(&it));
         if is_sealed { Err("season_sealed") } else { self.ranking(season) }
     }
@@ -321,7 +321,7 @@ impl Board {
     }
 
     fn has_player(&self, player: Player) -> bool {
-        self.rankings.values().any(|ranking| position(ranking, player).is_some())
+        self.rankings.values().any(|ranking| player_position(ranking, player).is_some())
     }
 
     /// Counts a score in all open rankings or in none. The answer is about `season`.
@@ -335,8 +335,8 @@ impl Board {
         let (rules, mut scores) = (self.rules, Vec::new());
         for open in [None].into_iter().chain(self.open.map(Some)) {
             let ranking = &self.rankings[&open];
-            let previous = position(ranking, player).map(|at| ranking[at].1);
-            let next = rules.combine(previous, score);
+            let previous = player_position(ranking, player).map(|at| ranking[at].1);
+            let next = rules.combine_scores(previous, score);
             scores.push((open, next, previous == Some(next) || rules.allows_score(next)));
         }
         let told = scores.iter().position(|it| it.0 == season).ok_or("season_over")?;
@@ -371,18 +371,18 @@ impl Board {
     }
 }
 
-fn position(ranking: &Ranking, player: Player) -> Option<usize> {
+fn player_position(ranking: &Ranking, player: Player) -> Option<usize> {
     ranking.iter().position(|row| row.0 == player)
 }
 
 /// Sets a score. The sort is stable: of equal scores, the one that was reached first is ahead.
 fn set_score(ranking: &mut Ranking, rules: Rules, player: Player, score: i64) -> Answer {
-    let previous = position(ranking, player).map(|at| ranking[at].1);
+    let previous = player_position(ranking, player).map(|at| ranking[at].1);
     if previous != Some(score) {
         ranking.retain(|row| row.0 != player);
         ranking.push((player, score));
         ranking.sort_by_key(|row| if rules.ascending { row.1 } else { -row.1 });
     }
-    let rank = 1 + position(ranking, player).expect("the player has a score");
+    let rank = 1 + player_position(ranking, player).expect("the player has a score");
     Answer::Place { previous, score, rank, of: ranking.len() }
 }

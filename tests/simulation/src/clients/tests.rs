@@ -57,7 +57,7 @@ fn checker_allows_late_write_only_if_outcome_unknown() {
 }
 
 #[test]
-fn checker_allows_stale_state_only_for_weak_read_at_its_index() {
+fn checker_requires_stale_read_to_match_reported_index() {
     for (is_linearizable, index, passes) in [(true, 1, false), (false, 1, true), (false, 2, false)]
     {
         let history = history_with_two_votes();
@@ -76,7 +76,7 @@ fn checker_rejects_two_states_at_one_index() {
 }
 
 #[test]
-fn checker_bounds_probe_total_by_acked_and_sent() {
+fn checker_bounds_counter_between_acked_and_sent_writes() {
     for total in 1..=4 {
         let history = History::new("t");
         let probe =

@@ -44,7 +44,7 @@ pub async fn run_client(
     let mut client = Client { history, rng, endpoints, stop, connection, index: 0, tags, replays };
     while !client.stop.get() {
         let kind = kinds[client.rng.usize(..kinds.len())];
-        client.run(kind).await;
+        client.run_random_actions(kind).await;
         sleep(pause.mul_f64(2.0 * client.rng.f64())).await;
     }
 }
@@ -99,9 +99,9 @@ struct Client {
 }
 
 impl Client {
-    async fn run(&mut self, kind: usize) {
+    async fn run_random_actions(&mut self, kind: usize) {
         if self.rng.u8(..16) == 0 && !self.replays.is_empty() {
-            return self.replay().await;
+            return self.resend_answered_write().await;
         }
         let board = self.history.boards[self.rng.usize(..self.history.boards.len())];
         for action in random_actions(&mut self.rng, kind, board == BoardId::Default) {
@@ -167,11 +167,11 @@ impl Client {
         let mut call = self.history.new_call(board, operation);
         if matches!(&call.operation.action, Action::Batch(scores) if scores.len() > 10) {
             call.padding = 200;
-            self.history.count("large_batch");
+            self.history.increment_stat("large_batch");
         }
-        if self.rng.u8(..8) == 0 && self.unknown_writes(board) < UNKNOWN_MAX {
+        if self.rng.u8(..8) == 0 && self.count_unresolved_writes(board) < UNKNOWN_MAX {
             call.key = None;
-            self.history.count("without_key");
+            self.history.increment_stat("without_key");
         }
         let mut number = self.history.record_call(board, &call.operation, true);
         let (mut is_in_doubt, mut futile) = (false, 0);
@@ -204,12 +204,12 @@ impl Client {
             self.back_off().await;
             call.key.as_ref()?;
             futile += u32::from(self.stop.get());
-            self.history.count("retry_in_doubt");
+            self.history.increment_stat("retry_in_doubt");
         }
         None
     }
 
-    fn unknown_writes(&self, board: BoardId) -> usize {
+    fn count_unresolved_writes(&self, board: BoardId) -> usize {
         let is_open = |it: &&Record| matches!(it.outcome, Outcome::Unknown) && it.board == board;
         let shared = self.history.shared.borrow();
         shared.records.iter().filter(is_open).filter(|it| !it.operation.is_read()).count()
@@ -224,11 +224,11 @@ impl Client {
     }
 
     /// Sends an answered write again. It is not recorded, so any effect of it is a violation.
-    async fn replay(&mut self) {
+    async fn resend_answered_write(&mut self) {
         let (number, call, first) = self.replays[self.rng.usize(..self.replays.len())].clone();
         tracing::info!(target: "client", "#{number} again");
         if let Attempt::Answered { seen, .. } = self.attempt(number, &call).await {
-            self.history.count("replayed");
+            self.history.increment_stat("replayed");
             if seen != first {
                 self.history.record_violation(number, &format!("the same key then got {seen}"));
             }
@@ -250,7 +250,8 @@ impl Client {
             0 => Duration::from_millis(self.rng.u64(1..300)),
             _ => timeout.unwrap_or(Duration::from_secs(10)) + Duration::from_secs(1),
         };
-        let sent = self.history.attempt(&mut self.connection, (number, call), timeout, patience);
+        let sent =
+            self.history.send_attempt(&mut self.connection, (number, call), timeout, patience);
         let attempt = sent.await;
         match &attempt {
             Attempt::Answered { seen, .. } => self.index = self.index.max(seen.index.unwrap_or(0)),

@@ -42,7 +42,7 @@ impl Subscriber {
     pub(super) fn into_body(self) -> Body {
         // Jitter, so that clients do not return all at once.
         let spread = raft_env::random() % RETRY_SPREAD_MS;
-        let greeting = messages::retry(RETRY_MS + spread);
+        let greeting = messages::encode_retry_delay(RETRY_MS + spread);
         let messages = stream::iter([greeting]).chain(stream::unfold(self, Self::next_message));
         Body::from_stream(messages.map(Ok::<_, Infallible>))
     }
@@ -54,7 +54,7 @@ impl Subscriber {
             self.steps.changed().await.ok()?;
             let step = Arc::clone(&self.steps.borrow_and_update());
             self.is_over = step.is_last;
-            if let Some(message) = self.feed.message_for(self.had, &step).await {
+            if let Some(message) = self.feed.message_for_subscriber(self.had, &step).await {
                 self.had = ResumePoint::Step(step.index);
                 if !message.is_empty() {
                     return Some((message, self));

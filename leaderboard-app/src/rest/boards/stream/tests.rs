@@ -50,14 +50,14 @@ impl TestNode {
         self.propose(&Change::Submit { board: "default", season: None, scores }).await
     }
 
-    async fn vote(&self, player: &str, score: i64) -> LogIndex {
+    async fn submit_score(&self, player: &str, score: i64) -> LogIndex {
         self.submit(&[(player.to_owned(), score)]).await
     }
 
     /// The list that clients should have now.
     fn expected_rows(&self) -> Vec<Row> {
         let state = self.raft.read_stale();
-        let (origin, scores) = subscription().find(&state).unwrap();
+        let (origin, scores) = subscription().find_ranking(&state).unwrap();
         rows(&TopList::from_scores(origin, scores, &subscription()))
     }
 
@@ -65,7 +65,7 @@ impl TestNode {
     fn subscribe(&self, had: ResumePoint) -> (Body, Arc<Feed>) {
         let (feed, steps) =
             self.streams.subscribe(subscription(), &self.raft.read_stale()).unwrap();
-        let listener = SubscriberGuard::new(self.streams.acquire_slot().unwrap());
+        let listener = SubscriberGuard::new(self.streams.try_subscriber_permit().unwrap());
         (Subscriber::new(Arc::clone(&feed), steps, had, listener).into_body(), feed)
     }
 }
@@ -85,9 +85,9 @@ fn first_line(message: &[u8]) -> &str {
 }
 
 #[tokio::test]
-async fn slow_subscriber_catches_up_and_fast_ones_share_deltas() {
+async fn slow_subscriber_catches_up_without_blocking_others() {
     let node = TestNode::start().await;
-    node.vote("a", 1).await;
+    node.submit_score("a", 1).await;
     let (mut slow, feed) = node.subscribe(ResumePoint::Nothing);
     let (mut quick, _) = node.subscribe(ResumePoint::Nothing);
     let (mut other, _) = node.subscribe(ResumePoint::Nothing);
@@ -100,7 +100,7 @@ async fn slow_subscriber_catches_up_and_fast_ones_share_deltas() {
     }
     assert_eq!(list, node.expected_rows());
     for round in 1..=3 {
-        let index = node.vote("b", round).await;
+        let index = node.submit_score("b", round).await;
         feed.wait_for_index(index).await;
         let [one, same] =
             [next_message(&mut quick).await.unwrap(), next_message(&mut other).await.unwrap()];
@@ -147,17 +147,17 @@ async fn slow_subscriber_catches_up_and_fast_ones_share_deltas() {
 #[tokio::test]
 async fn resumed_subscriber_gets_delta_from_own_index() {
     let node = TestNode::start().await;
-    let first = node.vote("a", 1).await;
+    let first = node.submit_score("a", 1).await;
     let feed = Feed::new(subscription(), node.raft.clone(), &node.raft.read_stale()).unwrap();
     let mut changes = None;
-    let between = node.vote("z", 5).await;
+    let between = node.submit_score("z", 5).await;
     let gone = node.propose(&Change::RemovePlayer { board: None, player: "z" }).await;
     assert_eq!(
         feed.publish_if_changed(node.raft.read_stale(), &mut changes),
         Ok(false),
         "the list is as it was"
     );
-    node.vote("b", 3).await;
+    node.submit_score("b", 3).await;
     assert_eq!(feed.publish_if_changed(node.raft.read_stale(), &mut changes), Ok(true));
     let step = feed.latest_step();
     for (had, named) in [
@@ -166,17 +166,17 @@ async fn resumed_subscriber_gets_delta_from_own_index() {
         (ResumePoint::Elsewhere(between), vec!["z"]),
         (ResumePoint::Elsewhere(gone), vec![]),
     ] {
-        let message = feed.message_for(had, &step).await.unwrap();
+        let message = feed.message_for_subscriber(had, &step).await.unwrap();
         assert_eq!(first_line(&message), "event: delta", "{had:?}");
         let data = event_data(&message);
         assert_eq!((&data["gone"], &data["rows"][0]["player"]), (&named.into(), &"b".into()));
     }
     assert_eq!(
-        feed.message_for(ResumePoint::Elsewhere(step.index), &step).await,
+        feed.message_for_subscriber(ResumePoint::Elsewhere(step.index), &step).await,
         None,
         "the client has it"
     );
-    let useless = feed.message_for(ResumePoint::Impossible, &step).await.unwrap();
+    let useless = feed.message_for_subscriber(ResumePoint::Impossible, &step).await.unwrap();
     assert_eq!(first_line(&useless), "event: resync");
     node.cluster.shutdown().await.unwrap();
 }

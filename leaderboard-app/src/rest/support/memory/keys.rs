@@ -29,7 +29,11 @@ pub(super) struct EntryAges {
 impl EntryAges {
     /// Notes an entry that was applied before `now`, and returns the last one known to be older
     /// than the time for which keys are promised.
-    pub(super) fn observe(&mut self, now: Instant, applied: LogIndex) -> Option<LogIndex> {
+    pub(super) fn advance_trim_horizon(
+        &mut self,
+        now: Instant,
+        applied: LogIndex,
+    ) -> Option<LogIndex> {
         let age: Duration = Limits::default().age;
         self.seen.push_back((now, applied));
         while let Some(&(_, index)) = self.seen.front().filter(|(at, _)| now - *at > age) {
@@ -41,8 +45,8 @@ impl EntryAges {
 }
 
 /// Proposes one step of trimming, if this node leads and keys up to `through` are in the way.
-pub(super) async fn trim(api: &Api, through: LogIndex) {
-    if !api.memory.should_trim_keys()
+pub(super) async fn propose_key_trim(api: &Api, through: LogIndex) {
+    if !api.memory.should_trim_idempotency_keys()
         || api.raft.status().raft.role != RoleKind::Leader
         || !api.all_members_support(trim::VERSION.into())
     {
@@ -63,10 +67,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn applied_entry_becomes_trimmable_after_ten_minutes() {
+    fn idempotency_keys_become_trimmable_after_ten_minutes() {
         let (mut ages, start) = (EntryAges::default(), Instant::now());
         for second in 0..2000 {
-            let old = ages.observe(start + Duration::from_secs(second), LogIndex(50 + second));
+            let old = ages
+                .advance_trim_horizon(start + Duration::from_secs(second), LogIndex(50 + second));
             assert_eq!(old, second.checked_sub(601).map(|then| LogIndex(50 + then)));
         }
         assert_eq!(ages.seen.len(), 601);

@@ -7,7 +7,7 @@ use leaderboard_app_score_files::metadata::MetadataError;
 use serde_json::Value as Json;
 use serde_json::value::RawValue;
 
-use super::{Params, Value, invalid_json_string, wrong_type};
+use super::{Params, Value, invalid_json_string, wrong_type_error};
 use crate::rest::support::problem::{Code, Problem};
 
 impl Params {
@@ -56,7 +56,7 @@ impl Params {
         read: impl Fn(&mut Self) -> Result<T, Problem>,
         unfit: impl Fn(Problem, &str) -> E,
     ) -> Result<Option<Vec<Result<T, E>>>, Problem> {
-        self.list(
+        self.parse_array(
             name,
             1..=max,
             "objects",
@@ -75,19 +75,19 @@ impl Params {
         name: &str,
         length: RangeInclusive<usize>,
     ) -> Result<Option<Vec<(String, String)>>, Problem> {
-        self.list(
+        self.parse_array(
             name,
             length,
             "strings",
             |_| None,
             |value, name| match value {
                 Value::String(text) => Ok((name, text)),
-                other => Err(wrong_type(&name, "a string", &other)),
+                other => Err(wrong_type_error(&name, "a string", &other)),
             },
         )
     }
 
-    fn list<T>(
+    fn parse_array<T>(
         &mut self,
         name: &str,
         length: RangeInclusive<usize>,
@@ -98,7 +98,9 @@ impl Params {
         let text = match self.take(name) {
             None => return Ok(None),
             Some(Value::Other(text)) if text.starts_with('[') => text,
-            Some(other) => return Err(self.wrong_type(name, &format!("an array of {of}"), &other)),
+            Some(other) => {
+                return Err(self.wrong_type_error(name, &format!("an array of {of}"), &other));
+            }
         };
         let name = format!("{}{name}", self.within);
         let items: Vec<&RawValue> = serde_json::from_str(&text).map_err(|error| {
@@ -131,7 +133,7 @@ fn parse_object(
             params.add_json(text.as_bytes())?;
             Ok(params)
         }
-        other => Err(wrong_type(&name, "an object", other)),
+        other => Err(wrong_type_error(&name, "an object", other)),
     }
 }
 

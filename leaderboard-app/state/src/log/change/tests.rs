@@ -94,7 +94,7 @@ proptest! {
         prop_assert_eq!(read, change.as_change());
         prop_assert_eq!(asked.map(|asked| asked.key), key.as_ref().map(IdempotencyKey::as_str));
         prop_assert!(!crate::log::command::is_vote(&bytes));
-        prop_assert!(crate::log::command::is_supported(&bytes));
+        prop_assert!(crate::log::command::is_supported_command(&bytes));
     }
 
     /// A client may repeat a request while the nodes are upgraded.
@@ -109,11 +109,11 @@ proptest! {
         let key = IdempotencyKey::new("k").unwrap();
         let first = change.as_change().encode(Some(&key));
         let second = change.as_change().encode_v2(Some(&key), &condition);
-        prop_assert!(crate::log::command::is_supported(&second));
+        prop_assert!(crate::log::command::is_supported_command(&second));
         prop_assert!(!crate::log::command::is_vote(&second));
         let (first, second) = (ChangeCommand::read(&first).unwrap(), ChangeCommand::read(&second).unwrap());
         let third = change.as_change().encode_v3(Some(&key), &condition, None);
-        prop_assert!(crate::log::command::is_supported(&third) && !crate::log::command::is_vote(&third));
+        prop_assert!(crate::log::command::is_supported_command(&third) && !crate::log::command::is_vote(&third));
         let third = ChangeCommand::read(&third).unwrap();
         prop_assert_eq!((third.asked, &third.change, &third.condition), (first.asked, &first.change, &condition));
         prop_assert_eq!(first.asked, second.asked);

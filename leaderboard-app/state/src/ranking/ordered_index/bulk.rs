@@ -44,7 +44,7 @@ impl Builder {
         let len = WIDTH * level.len() + leaf.len();
         level.push(Node::Leaf(Arc::new(leaf)));
         while level.len() > 1 {
-            rebalance_last(&mut level);
+            rebalance_last_two_nodes(&mut level);
             level = build_parent_level(level);
         }
         let root = level.pop().expect("no level is empty");
@@ -53,10 +53,10 @@ impl Builder {
 }
 
 /// Balances the last two nodes if the last one has too few keys or children.
-fn rebalance_last(level: &mut [Node]) {
+fn rebalance_last_two_nodes(level: &mut [Node]) {
     let [.., left, right] = level else { return };
-    if right.width() < WIDTH_MIN {
-        let width = left.width() + right.width();
+    if right.fanout() < WIDTH_MIN {
+        let width = left.fanout() + right.fanout();
         left.redistribute(right, width / 2);
     }
 }
@@ -66,12 +66,12 @@ fn build_parent_level(level: Vec<Node>) -> Vec<Node> {
     let mut above = Vec::with_capacity(level.len().div_ceil(WIDTH));
     let mut inner = Inner::new();
     for node in level {
-        if inner.width() == WIDTH {
+        if inner.fanout() == WIDTH {
             above.push(Node::Inner(Arc::new(std::mem::replace(&mut inner, Inner::new()))));
         }
-        let is_first = above.is_empty() && inner.width() == 0;
+        let is_first = above.is_empty() && inner.fanout() == 0;
         let first = if is_first { Key::MIN } else { node.separator_key() };
-        inner.insert_child(inner.width(), first, node.key_count(), node);
+        inner.insert_child(inner.fanout(), first, node.key_count(), node);
     }
     above.push(Node::Inner(Arc::new(inner)));
     above

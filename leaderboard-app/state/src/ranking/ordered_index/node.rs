@@ -34,22 +34,22 @@ pub(super) struct Inner {
 impl Node {
     /// The number of keys in a leaf, or of children of an inner node, between [`WIDTH_MIN`] and
     /// [`WIDTH_MAX`].
-    pub(super) fn width(&self) -> usize {
+    pub(super) fn fanout(&self) -> usize {
         match self {
             Self::Leaf(keys) => keys.len(),
-            Self::Inner(inner) => inner.width(),
+            Self::Inner(inner) => inner.fanout(),
         }
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.width() == WIDTH_MAX
+        self.fanout() == WIDTH_MAX
     }
 
     /// The number of keys below this node, from the counts of its children.
     pub(super) fn key_count(&self) -> usize {
         match self {
             Self::Leaf(keys) => keys.len(),
-            Self::Inner(inner) => inner.count_before(inner.width()),
+            Self::Inner(inner) => inner.keys_before_child(inner.fanout()),
         }
     }
 
@@ -65,7 +65,7 @@ impl Node {
     /// The only child of an inner node. A root with a single child is unnecessary.
     pub(super) fn only_child(&self) -> Option<Self> {
         match self {
-            Self::Inner(inner) if inner.width() == 1 => Some(inner.child(0).clone()),
+            Self::Inner(inner) if inner.fanout() == 1 => Some(inner.child(0).clone()),
             _ => None,
         }
     }
@@ -138,7 +138,7 @@ impl Inner {
         inner
     }
 
-    pub(super) fn width(&self) -> usize {
+    pub(super) fn fanout(&self) -> usize {
         self.children.len()
     }
 
@@ -147,13 +147,13 @@ impl Inner {
     }
 
     /// The child that has `key` below it, or would have it.
-    pub(super) fn child_for(&self, key: Key) -> usize {
+    pub(super) fn child_index_for_key(&self, key: Key) -> usize {
         let at = self.firsts.lower_bound(key);
         if self.firsts.has_key_at(at, key) { at } else { at.saturating_sub(1) }
     }
 
     /// The number of keys below the children before this one.
-    pub(super) fn count_before(&self, at: usize) -> usize {
+    pub(super) fn keys_before_child(&self, at: usize) -> usize {
         self.counts[..at].iter().sum()
     }
 
@@ -170,7 +170,7 @@ impl Inner {
 
     /// Inserts a child; there must be room.
     pub(super) fn insert_child(&mut self, at: usize, first: Key, count: usize, node: Node) {
-        let width = self.width();
+        let width = self.fanout();
         self.firsts.insert(at, first);
         self.counts.copy_within(at..width, at + 1);
         self.counts[at] = count;
@@ -178,28 +178,28 @@ impl Inner {
     }
 
     fn remove_child(&mut self, at: usize) {
-        let width = self.width();
+        let width = self.fanout();
         self.firsts.remove(at);
         self.counts.copy_within(at + 1..width, at);
         self.children.remove(at);
     }
 
     fn insert(&mut self, key: Key) -> Option<usize> {
-        let mut at = self.child_for(key);
+        let mut at = self.child_index_for_key(key);
         if self.children[at].is_full() {
-            self.spill_or_split(at);
-            at = self.child_for(key);
+            self.make_room_in_child(at);
+            at = self.child_index_for_key(key);
         }
         let rank = self.children[at].insert(key)?;
         self.counts[at] += 1;
-        Some(self.count_before(at) + rank)
+        Some(self.keys_before_child(at) + rank)
     }
 
     fn remove(&mut self, key: Key) -> Option<usize> {
-        let at = self.child_for(key);
-        let rank = self.children[at].remove(key)? + self.count_before(at);
+        let at = self.child_index_for_key(key);
+        let rank = self.children[at].remove(key)? + self.keys_before_child(at);
         self.counts[at] -= 1;
-        if self.children[at].width() < WIDTH_MIN {
+        if self.children[at].fanout() < WIDTH_MIN {
             self.merge_or_borrow(at);
         }
         Some(rank)
@@ -207,8 +207,8 @@ impl Inner {
 
     /// Makes room in the full child `at`: a neighbour takes a part, or a new one if the neighbours
     /// have no room. This node must not be full.
-    fn spill_or_split(&mut self, at: usize) {
-        let is_roomy = |at: usize| self.children.get(at).is_some_and(|n| n.width() <= ROOMY_MAX);
+    fn make_room_in_child(&mut self, at: usize) {
+        let is_roomy = |at: usize| self.children.get(at).is_some_and(|n| n.fanout() <= ROOMY_MAX);
         let left = match at.checked_sub(1) {
             _ if is_roomy(at + 1) => at,
             Some(before) if is_roomy(before) => before,
@@ -218,17 +218,17 @@ impl Inner {
                 at
             }
         };
-        let width = self.children[left].width() + self.children[left + 1].width();
+        let width = self.children[left].fanout() + self.children[left + 1].fanout();
         self.rebalance_children(left, width / 2);
     }
 
     /// Refills child `at`, which has too few: merges it with a neighbour, or takes some from there.
     fn merge_or_borrow(&mut self, at: usize) {
-        if self.width() < 2 {
+        if self.fanout() < 2 {
             return; // This is the root, which its only child replaces.
         }
         let left = at.saturating_sub(1);
-        let width = self.children[left].width() + self.children[left + 1].width();
+        let width = self.children[left].fanout() + self.children[left + 1].fanout();
         if width > MERGED_MAX {
             self.rebalance_children(left, width / 2);
         } else {
@@ -250,7 +250,7 @@ impl Inner {
     }
 
     fn redistribute(&mut self, right: &mut Self, width: usize) {
-        let widths = (self.width(), right.width());
+        let widths = (self.fanout(), right.fanout());
         redistribute_column(&mut self.counts, &mut right.counts, widths, width);
         self.firsts.redistribute(&mut right.firsts, width);
         if width < widths.0 {

@@ -9,20 +9,20 @@ use super::node::WIDTH_MIN;
 use super::*;
 
 /// Keys with many equal scores, some of which differ only in the player.
-fn key(number: u32) -> Key {
+fn sample_key(number: u32) -> Key {
     let number = number % 20_000;
     Key { score: i64::from(number / 300) - 30, seq: u64::from(number / 3), player: number }
 }
 
 /// Returns the depth and the number of keys below, after checking every invariant of the type.
 fn check_node(node: &Node, is_root: bool) -> (usize, usize) {
-    assert!(node.width() <= WIDTH_MAX, "overfull: {}", node.width());
-    assert!(is_root || node.width() >= WIDTH_MIN, "underfull: {}", node.width());
-    let Node::Inner(inner) = node else { return (0, node.width()) };
-    assert!(inner.width() > 1, "an inner node with a single child");
-    let below = (0..inner.width()).map(|at| {
+    assert!(node.fanout() <= WIDTH_MAX, "overfull: {}", node.fanout());
+    assert!(is_root || node.fanout() >= WIDTH_MIN, "underfull: {}", node.fanout());
+    let Node::Inner(inner) = node else { return (0, node.fanout()) };
+    assert!(inner.fanout() > 1, "an inner node with a single child");
+    let below = (0..inner.fanout()).map(|at| {
         let (depth, len) = check_node(inner.child(at), false);
-        assert_eq!(len, inner.count_before(at + 1) - inner.count_before(at));
+        assert_eq!(len, inner.keys_before_child(at + 1) - inner.keys_before_child(at));
         (depth, len)
     });
     let (mut depths, lens): (Vec<_>, Vec<_>) = below.unzip();
@@ -66,7 +66,7 @@ fn arb_op() -> impl Strategy<Value = Op> {
     ]
 }
 
-fn insert(index: &mut OrderedIndex, twin: &mut Vec<Key>, key: Key) {
+fn insert_and_check(index: &mut OrderedIndex, twin: &mut Vec<Key>, key: Key) {
     let place = twin.binary_search(&key);
     assert_eq!(index.insert(key), place.err());
     if let Err(at) = place {
@@ -74,7 +74,7 @@ fn insert(index: &mut OrderedIndex, twin: &mut Vec<Key>, key: Key) {
     }
 }
 
-fn remove(index: &mut OrderedIndex, twin: &mut Vec<Key>, key: Key) {
+fn remove_and_check(index: &mut OrderedIndex, twin: &mut Vec<Key>, key: Key) {
     let place = twin.binary_search(&key);
     assert_eq!(index.remove(key), place.ok());
     if let Ok(at) = place {
@@ -83,7 +83,7 @@ fn remove(index: &mut OrderedIndex, twin: &mut Vec<Key>, key: Key) {
 }
 
 fn check_queries(index: &OrderedIndex, twin: &[Key], number: u32) {
-    let key = key(number);
+    let key = sample_key(number);
     let place = twin.binary_search(&key);
     assert_eq!(index.rank_of(key), place.ok());
     let (Ok(before) | Err(before)) = place;
@@ -96,17 +96,18 @@ fn check_queries(index: &OrderedIndex, twin: &[Key], number: u32) {
     assert!(index.iter_from(before).take(200).eq(rest.take(200)));
 }
 
-fn apply(index: &mut OrderedIndex, twin: &mut Vec<Key>, op: &Op) {
-    let run =
-        |start: u32, count: u32, stride: u32| (0..count).map(move |n| key(start + n * stride));
+fn apply_and_check(index: &mut OrderedIndex, twin: &mut Vec<Key>, op: &Op) {
+    let run = |start: u32, count: u32, stride: u32| {
+        (0..count).map(move |n| sample_key(start + n * stride))
+    };
     match *op {
-        Op::Insert(number) => insert(index, twin, key(number)),
-        Op::Remove(number) => remove(index, twin, key(number)),
+        Op::Insert(number) => insert_and_check(index, twin, sample_key(number)),
+        Op::Remove(number) => remove_and_check(index, twin, sample_key(number)),
         Op::InsertRun(start, count, stride) => {
-            run(start, count, stride).for_each(|key| insert(index, twin, key));
+            run(start, count, stride).for_each(|key| insert_and_check(index, twin, key));
         }
         Op::RemoveRun(start, count, stride) => {
-            run(start, count, stride).for_each(|key| remove(index, twin, key));
+            run(start, count, stride).for_each(|key| remove_and_check(index, twin, key));
         }
         Op::Query(number) => check_queries(index, twin, number),
         Op::Rebuild => *index = OrderedIndex::from_ascending(twin.iter().copied()).unwrap(),
@@ -125,7 +126,7 @@ proptest! {
             if matches!(op, Op::Clone) {
                 kept.push((index.clone(), twin.clone()));
             }
-            apply(&mut index, &mut twin, op);
+            apply_and_check(&mut index, &mut twin, op);
             assert_matches_model(&index, &twin);
         }
         // Writing to one copy must not show in another.
@@ -136,10 +137,10 @@ proptest! {
 
     #[test]
     fn btree_bulk_load_matches_single_inserts(numbers in prop::collection::vec(any::<u32>(), 0..9_000)) {
-        let keys: BTreeSet<Key> = numbers.iter().map(|number| key(*number)).collect();
+        let keys: BTreeSet<Key> = numbers.iter().map(|number| sample_key(*number)).collect();
         let mut inserted = OrderedIndex::default();
         for number in &numbers {
-            inserted.insert(key(*number));
+            inserted.insert(sample_key(*number));
         }
         let built = OrderedIndex::from_ascending(keys.iter().copied()).unwrap();
         let twin: Vec<Key> = keys.into_iter().collect();
@@ -174,8 +175,8 @@ fn btree_matches_model_in_long_random_run() {
         let number = random();
         // Inserts and removals take turns in being more frequent.
         match (random() % 10, step / 30_000 % 2) {
-            (0..6, 0) | (0..3, _) => insert(&mut index, &mut twin, key(number)),
-            (6..9, 0) | (3..9, _) => remove(&mut index, &mut twin, key(number)),
+            (0..6, 0) | (0..3, _) => insert_and_check(&mut index, &mut twin, sample_key(number)),
+            (6..9, 0) | (3..9, _) => remove_and_check(&mut index, &mut twin, sample_key(number)),
             _ => check_queries(&index, &twin, number % 20_000),
         }
         if step % 10_007 == 0 {
@@ -228,6 +229,10 @@ fn btree_clone_shares_unmodified_nodes() {
         (Node::Leaf(old), Node::Leaf(new)) => !Arc::ptr_eq(old, new),
         _ => panic!("2,000 keys need no more than two levels"),
     };
-    assert_eq!((0..old.width()).filter(is_copied).count(), 1, "only the path to the key is copied");
+    assert_eq!(
+        (0..old.fanout()).filter(is_copied).count(),
+        1,
+        "only the path to the key is copied"
+    );
     assert_eq!(before.rank_of(key(5)), Some(5));
 }

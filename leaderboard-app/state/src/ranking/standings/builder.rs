@@ -26,7 +26,7 @@ impl StandingsBuilder {
         if changes > CHANGES_MAX {
             return Err(DecodeError::Damaged("a board has had more changes than a log can hold"));
         }
-        let standings = Standings::empty_at_seq(scope, rules, changes);
+        let standings = Standings::empty_with_change_count(scope, rules, changes);
         Ok(Self { standings, last: None, index: Builder::default() })
     }
 
@@ -40,9 +40,9 @@ impl StandingsBuilder {
         if self.last.replace(key).is_some_and(|last| last >= key) {
             return Err(DecodeError::Damaged("the lines of a board are not in order"));
         }
-        self.standings.hash_record(Digest::add, name, place);
+        self.standings.update_player_digest(Digest::add, name, place);
         if let Some(metadata) = metadata {
-            self.standings.hash_metadata(Digest::add, name, metadata);
+            self.standings.update_metadata_digest(Digest::add, name, metadata);
         }
         Ok(())
     }
@@ -56,7 +56,7 @@ impl StandingsBuilder {
         }
         *known = row.place;
         if let Some(metadata) = row.metadata {
-            self.standings.put_metadata(player, metadata);
+            self.standings.replace_metadata(player, metadata);
         }
         self.index.push(row.place.index_key(self.standings.order, player)).expect(ASCEND);
         Ok(())
@@ -69,7 +69,7 @@ impl StandingsBuilder {
     pub(crate) fn finish(self) -> Result<Standings, DecodeError> {
         let Self { mut standings, index, .. } = self;
         let index = index.finish();
-        if !has_distinct_seqs(&index, standings.seq) {
+        if !has_unique_sequence_numbers(&index, standings.seq) {
             return Err(NOT_ONE_CHANGE);
         }
         if standings.ranking == Ranking::Dense {
@@ -86,7 +86,7 @@ impl StandingsBuilder {
 const ASCEND: &str = "each line was compared with the one before";
 
 /// Whether each key comes from another one of `changes` changes.
-fn has_distinct_seqs(keys: &OrderedIndex, changes: u64) -> bool {
+fn has_unique_sequence_numbers(keys: &OrderedIndex, changes: u64) -> bool {
     // A bit for each change is faster than sorting, but it must not take more memory than the keys.
     let words = usize::try_from(changes / 64).map_or(usize::MAX, |words| words + 1);
     if words <= 1 + keys.len() {

@@ -55,14 +55,14 @@ fn arb_rules() -> impl Strategy<Value = Rules> {
 }
 
 /// A new score, or `None` to remove the player.
-fn arb_steps() -> impl Strategy<Value = Vec<(String, Option<i64>)>> {
+fn arb_score_updates() -> impl Strategy<Value = Vec<(String, Option<i64>)>> {
     prop::collection::vec(("[a-h]", prop::option::weighted(0.8, -3_i64..=3)), 0..80)
 }
 
 #[test]
-fn captured_ranking_ignores_later_writes() {
+fn ranking_snapshot_ignores_later_writes() {
     let mut names = Names::default();
-    let mut standings = Standings::new(scope(), &Rules::default());
+    let mut standings = Standings::new(all_time_scope(), &Rules::default());
     let numbers = ["a", "b"].map(|name| names.intern(name));
     standings.set_score(numbers[0], "a", score(5), LogIndex(1));
     let captured = Scores::new(&standings, &names).capture();
@@ -71,7 +71,7 @@ fn captured_ranking_ignores_later_writes() {
     assert!(captured.into_lines().iter().eq([("a", score(5), None)]));
 }
 
-fn scope() -> Scope {
+fn all_time_scope() -> Scope {
     Scope { board: BoardId::default(), season: None }
 }
 
@@ -80,16 +80,16 @@ fn score(score: i64) -> Score {
 }
 
 fn ranked_rows(standings: &Standings, names: &Names) -> Vec<(String, i64, u64, u64)> {
-    let rows = standings.rows_after(names.texts(), 0);
+    let rows = standings.rows_after(names.name_store(), 0);
     rows.map(|row| (row.player.to_owned(), row.place.score.get(), row.place.seq, row.rank))
         .collect()
 }
 
 proptest! {
     #[test]
-    fn standings_match_sorted_list_model(rules in arb_rules(), steps in arb_steps(), around in -4_i64..4) {
+    fn standings_match_sorted_list_model(rules in arb_rules(), steps in arb_score_updates(), around in -4_i64..4) {
         let mut names = Names::default();
-        let mut standings = Standings::new(scope(), &rules);
+        let mut standings = Standings::new(all_time_scope(), &rules);
         let mut twin = Model::default();
         let mut before = Vec::new();
         standings.attach_history(&Arc::default(), LogIndex(1));
@@ -145,9 +145,9 @@ proptest! {
 
     /// Whatever the history of a ranking, its lines restore the same ranking.
     #[test]
-    fn standings_restored_from_rows_match_original(rules in arb_rules(), steps in arb_steps(), more in arb_steps()) {
+    fn standings_restored_from_rows_match_original(rules in arb_rules(), steps in arb_score_updates(), more in arb_score_updates()) {
         let mut names = Names::default();
-        let mut standings = Standings::new(scope(), &rules);
+        let mut standings = Standings::new(all_time_scope(), &rules);
         for (name, step) in &steps {
             let player = names.intern(name);
             match step {
@@ -160,8 +160,8 @@ proptest! {
             }
         }
         let mut other_names = Names::default();
-        let mut again = StandingsBuilder::new(scope(), &rules, standings.change_count()).unwrap();
-        for row in standings.rows_after(names.texts(), 0) {
+        let mut again = StandingsBuilder::new(all_time_scope(), &rules, standings.change_count()).unwrap();
+        for row in standings.rows_after(names.name_store(), 0) {
             again.add_row(&row, other_names.intern(row.player)).unwrap();
         }
         let mut again = again.finish().unwrap();
@@ -186,7 +186,8 @@ proptest! {
 fn ranking_history_keeps_only_latest_changes() {
     const KEPT: i64 = 1 << 16;
     let mut names = Names::default();
-    let mut both: [_; 2] = std::array::from_fn(|_| Standings::new(scope(), &Rules::default()));
+    let mut both: [_; 2] =
+        std::array::from_fn(|_| Standings::new(all_time_scope(), &Rules::default()));
     let score_at = |standings: &Standings, names: &Names, index: i64| {
         let top = Scores::new(standings, names).top_at(LogIndex(index.cast_unsigned()), 1);
         top.map(|top| top.first().map_or(0, |(_, place)| place.score.get()))
@@ -216,7 +217,7 @@ fn bulk_truncation_matches_single_removals() {
     for ranking in RANKINGS {
         let rules = Rules { ranking, ..Rules::default() };
         let mut names = Names::default();
-        let mut at_once = Standings::new(scope(), &rules);
+        let mut at_once = Standings::new(all_time_scope(), &rules);
         for number in 0..5_000_i64 {
             let name = format!("player {number}");
             let player = names.intern(&name);
@@ -224,9 +225,9 @@ fn bulk_truncation_matches_single_removals() {
             at_once.set_metadata(player, &name, (number % 3 == 0).then_some("1"));
         }
         let mut step_by_step = at_once.clone();
-        at_once.keep_best(700, names.texts(), LogIndex(2));
+        at_once.truncate_to_capacity(700, names.name_store(), LogIndex(2));
         for capacity in (700..5_000).rev() {
-            step_by_step.keep_best(capacity, names.texts(), LogIndex(2));
+            step_by_step.truncate_to_capacity(capacity, names.name_store(), LogIndex(2));
         }
         assert_eq!(at_once.digest(), step_by_step.digest());
         let next = names.intern("next");

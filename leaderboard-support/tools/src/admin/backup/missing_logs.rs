@@ -82,44 +82,47 @@ mod tests {
         (1..).zip(ends).map(view).collect()
     }
 
-    fn source_among(views: &[ClusterView]) -> Option<u64> {
+    fn chosen_backup_source(views: &[ClusterView]) -> Option<u64> {
         choose_source(&views.iter().collect::<Vec<_>>())
     }
 
-    fn source_for_log_ends(ends: &[Option<(u64, u64)>]) -> Option<u64> {
-        source_among(&voter_views(ends))
+    fn backup_source_for_log_ends(ends: &[Option<(u64, u64)>]) -> Option<u64> {
+        chosen_backup_source(&voter_views(ends))
     }
 
     #[test]
-    fn same_named_foreign_cluster_node_is_not_counted() {
+    fn backup_source_ignores_node_of_other_cluster() {
         let mut views = voter_views(&[Some((1, 9)), Some((5, 50)), Some((1, 8))]);
         for (view, id) in views.iter_mut().zip(["a", "b", "a"]) {
             view.cluster_id = Some(id.to_owned());
         }
-        assert_eq!(source_among(&views[..2]), None);
-        assert_eq!(source_among(&views), Some(1));
+        assert_eq!(chosen_backup_source(&views[..2]), None);
+        assert_eq!(chosen_backup_source(&views), Some(1));
         views[1].members.retain(|member| member.id == 2);
-        assert_eq!(source_among(&views), None, "either cluster may be meant");
+        assert_eq!(chosen_backup_source(&views), None, "either cluster may be meant");
     }
 
     #[test]
-    fn node_with_aborted_restore_is_not_counted() {
+    fn backup_source_ignores_node_with_aborted_restore() {
         let mut views = voter_views(&[Some((1, 9)), Some((1, 3)), Some((1, 20))]);
         views[1].last_index = 20;
-        assert_eq!(source_among(&views[..2]), None);
-        assert_eq!(source_among(&views), Some(3));
+        assert_eq!(chosen_backup_source(&views[..2]), None);
+        assert_eq!(chosen_backup_source(&views), Some(3));
     }
 
     #[test]
     fn backup_source_is_most_up_to_date_log() {
-        assert_eq!(source_for_log_ends(&[Some((1, 9)), Some((2, 7)), Some((2, 6))]), Some(2));
-        assert_eq!(source_for_log_ends(&[Some((1, 9)), None, Some((1, 10))]), Some(3));
+        assert_eq!(
+            backup_source_for_log_ends(&[Some((1, 9)), Some((2, 7)), Some((2, 6))]),
+            Some(2)
+        );
+        assert_eq!(backup_source_for_log_ends(&[Some((1, 9)), None, Some((1, 10))]), Some(3));
     }
 
     #[test]
     fn backup_source_needs_half_of_voters() {
-        assert_eq!(source_for_log_ends(&[Some((1, 9))]), None);
-        assert_eq!(source_for_log_ends(&[Some((1, 9)), None, None]), None);
-        assert_eq!(source_for_log_ends(&[None, None, None]), None);
+        assert_eq!(backup_source_for_log_ends(&[Some((1, 9))]), None);
+        assert_eq!(backup_source_for_log_ends(&[Some((1, 9)), None, None]), None);
+        assert_eq!(backup_source_for_log_ends(&[None, None, None]), None);
     }
 }

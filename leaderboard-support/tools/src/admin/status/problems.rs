@@ -6,7 +6,7 @@ use leaderboard_app_http::duration::format_duration;
 
 use super::network;
 use crate::admin::members::format_add_command;
-use crate::admin::survey::reference_view;
+use crate::admin::survey::most_authoritative_view;
 use crate::client::view::{ClusterView, sanitize};
 
 /// Clocks that differ by more than this are reported.
@@ -39,7 +39,7 @@ pub(super) enum Severity {
 }
 
 impl Severity {
-    pub(super) const fn finding(self, text: String) -> Finding {
+    pub(super) const fn to_finding(self, text: String) -> Finding {
         Finding { text, kind: self }
     }
 }
@@ -48,38 +48,38 @@ impl Severity {
 pub(super) fn diagnose(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<Finding> {
     // A node that waits to be added, or whose log is missing, has no leader and no links and stands
     // still, which needs no further words. With another cluster name it could not be added.
-    let name = reference_view(views.iter().copied()).map(|view| &view.cluster);
+    let name = most_authoritative_view(views.iter().copied()).map(|view| &view.cluster);
     let (mut found, mut absent, mut active) = (Vec::new(), Vec::new(), Vec::new());
     for &view in views {
         if view.joining.is_some() && Some(&view.cluster) == name {
-            found.push(Severity::Temporary.finding(join_instructions(view)));
+            found.push(Severity::Temporary.to_finding(join_instructions(view)));
             absent.push(view.node);
         } else if let Some(text) = report_missing_log(view) {
-            found.push(Severity::Lasting.finding(text));
+            found.push(Severity::Lasting.to_finding(text));
             absent.push(view.node);
         } else {
             active.push(view);
         }
     }
-    let Some(reference) = reference_view(active.iter().copied()) else { return found };
+    let Some(reference) = most_authoritative_view(active.iter().copied()) else { return found };
     if let Some(finding) = report_cluster_mismatch(&active) {
         found.push(finding);
     } else {
-        found.extend(report_divergence(&active).map(|text| Severity::Lasting.finding(text)));
-        let faults = report_replication(&active, reference, before, &absent);
-        found.extend(faults.into_iter().map(|text| Severity::Temporary.finding(text)));
+        found.extend(report_divergence(&active).map(|text| Severity::Lasting.to_finding(text)));
+        let faults = report_replication_faults(&active, reference, before, &absent);
+        found.extend(faults.into_iter().map(|text| Severity::Temporary.to_finding(text)));
     }
     for view in &active {
-        found.extend(report_disk_space(view).map(|text| Severity::Lasting.finding(text)));
+        found.extend(report_disk_space(view).map(|text| Severity::Lasting.to_finding(text)));
         found.extend(report_corruption(view));
-        found.extend(report_memory_full(view).map(|text| Severity::AllowsRestart.finding(text)));
+        found.extend(report_memory_full(view).map(|text| Severity::AllowsRestart.to_finding(text)));
     }
-    found.extend(report_version_skew(&active).map(|text| Severity::Note.finding(text)));
+    found.extend(report_version_skew(&active).map(|text| Severity::Note.to_finding(text)));
     found.extend(
-        report_clock_skew(reference).into_iter().map(|text| Severity::Lasting.finding(text)),
+        report_clock_skew(reference).into_iter().map(|text| Severity::Lasting.to_finding(text)),
     );
     if reference.boards_ahead_seconds > AHEAD_MAX_SECONDS {
-        found.push(Severity::Lasting.finding(format!(
+        found.push(Severity::Lasting.to_finding(format!(
             "the time of the boards is {} ahead because a clock was, and their days, weeks and \
              months don't advance: correct the clocks of all nodes, then run `leaderboard boards reset-time`",
             format_duration(Duration::from_secs(reference.boards_ahead_seconds))
@@ -101,7 +101,7 @@ fn join_instructions(view: &ClusterView) -> String {
 }
 
 /// The faults that keep entries from being committed and applied on all members but the `absent` ones.
-fn report_replication(
+fn report_replication_faults(
     views: &[&ClusterView],
     reference: &ClusterView,
     before: &[&ClusterView],
@@ -164,13 +164,13 @@ fn report_stall(view: &ClusterView, before: &[&ClusterView]) -> Option<String> {
 fn report_corruption(view: &ClusterView) -> Option<Finding> {
     let (node, log) = (view.node, view.log.as_ref()?);
     if log.limping {
-        return Some(Severity::Temporary.finding(format!(
+        return Some(Severity::Temporary.to_finding(format!(
             "node {node} has lost entries to damage on its disk: restart no node until the leader \
              has sent them again"
         )));
     }
     (log.damages > 0).then(|| {
-        Severity::Note.finding(format!(
+        Severity::Note.to_finding(format!(
             "node {node} has found damage on its disk, which it repairs by itself: check the disk, \
              and replace it if that happens again"
         ))
@@ -207,7 +207,7 @@ fn report_cluster_mismatch(views: &[&ClusterView]) -> Option<Finding> {
              cluster with --endpoints",
             first.node, first.cluster, other.node, other.cluster
         );
-        return Some(Severity::Lasting.finding(text));
+        return Some(Severity::Lasting.to_finding(text));
     }
     let pair = |is_odd: fn(&ClusterView, &ClusterView) -> bool| {
         views.iter().enumerate().find_map(|(at, one)| {
@@ -227,7 +227,7 @@ fn report_cluster_mismatch(views: &[&ClusterView]) -> Option<Finding> {
          directory, to be added with `leaderboard members add`"
     );
     // A former leader may not have heard of its successor yet.
-    Some(if by_id.is_none() { Severity::Temporary } else { Severity::Lasting }.finding(text))
+    Some(if by_id.is_none() { Severity::Temporary } else { Severity::Lasting }.to_finding(text))
 }
 
 /// A node whose members differ from those of the reference.

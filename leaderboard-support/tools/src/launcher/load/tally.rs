@@ -71,7 +71,7 @@ impl Tally {
 
     /// Notes that no more scores are written, so that the time without one is not a gap.
     pub(super) fn pause(&mut self, now: Instant) {
-        self.longest = self.longest_gap(now);
+        self.longest = self.longest_ack_gap(now);
         (self.is_on, self.last) = (false, None);
     }
 
@@ -90,7 +90,7 @@ impl Tally {
         player.points = player.points.map(|points| points + 1);
         player.waits = false;
         self.acknowledged += 1;
-        self.longest = self.longest_gap(now);
+        self.longest = self.longest_ack_gap(now);
         self.last = self.is_on.then_some(now);
         self.advance_histogram(now);
         if let Some(bar) = self.bars.back_mut() {
@@ -109,13 +109,13 @@ impl Tally {
     }
 
     /// The state to record before the board is read.
-    pub(super) fn baseline(&self) -> ReadBaseline {
+    pub(super) fn snapshot_before_read(&self) -> ReadBaseline {
         self.players.iter().map(|player| (!player.waits).then_some(player.begun)).collect()
     }
 
     /// Compares the expected scores with the board, which was read after `before` was recorded. It
     /// skips players who have had a score since then, because the board may have it or not.
-    pub(super) fn compare(&mut self, before: &ReadBaseline, board: &[i64]) {
+    pub(super) fn verify_against_board(&mut self, before: &ReadBaseline, board: &[i64]) {
         for (at, (player, has)) in self.players.iter_mut().zip(board).enumerate() {
             if player.waits || before[at] != Some(player.begun) {
                 continue;
@@ -132,12 +132,12 @@ impl Tally {
     }
 
     /// The time since the last acknowledgement, while scores are written.
-    pub(super) fn current_gap(&self, now: Instant) -> Duration {
+    pub(super) fn time_since_last_ack(&self, now: Instant) -> Duration {
         self.last.map_or(Duration::ZERO, |last| now.duration_since(last))
     }
 
-    pub(super) fn longest_gap(&self, now: Instant) -> Duration {
-        self.longest.max(self.current_gap(now))
+    pub(super) fn longest_ack_gap(&self, now: Instant) -> Duration {
+        self.longest.max(self.time_since_last_ack(now))
     }
 
     /// The acknowledgements of the last half minute, in bars of half a second, the newest last,
@@ -170,18 +170,18 @@ mod tests {
         let mut tally = Tally::new(2, now);
         tally.reset_counts(now);
         assert_eq!(tally.take_idle_player(), None, "nothing is known of the board");
-        let before = tally.baseline();
-        tally.compare(&before, &[4, 0]);
+        let before = tally.snapshot_before_read();
+        tally.verify_against_board(&before, &[4, 0]);
         assert!(tally.is_fully_verified());
         tally
     }
 
-    fn lost_and_doubled(tally: &Tally) -> [u64; 2] {
+    fn lost_and_duplicate_counts(tally: &Tally) -> [u64; 2] {
         [tally.lost, tally.doubled]
     }
 
     #[test]
-    fn lost_and_doubled_scores_are_counted_once() {
+    fn lost_and_duplicated_writes_are_each_reported_once() {
         let now = Instant::now();
         for (board, found) in [([5, 1], [0, 0]), ([4, 1], [1, 0]), ([6, 0], [1, 1])] {
             let mut tally = two_player_tally(now);
@@ -191,9 +191,9 @@ mod tests {
             }
             assert_eq!(tally.take_idle_player(), None, "the board has to be read first");
             for _ in 0..2 {
-                let before = tally.baseline();
-                tally.compare(&before, &board);
-                assert_eq!(lost_and_doubled(&tally), found, "{board:?}");
+                let before = tally.snapshot_before_read();
+                tally.verify_against_board(&before, &board);
+                assert_eq!(lost_and_duplicate_counts(&tally), found, "{board:?}");
             }
             assert_eq!((tally.acknowledged, tally.take_idle_player()), (2, Some(0)));
         }
@@ -203,40 +203,40 @@ mod tests {
     fn score_that_disappears_later_counts_as_lost() {
         let now = Instant::now();
         let mut tally = two_player_tally(now);
-        let before = tally.baseline();
-        tally.compare(&before, &[3, 0]);
-        assert_eq!(lost_and_doubled(&tally), [1, 0]);
+        let before = tally.snapshot_before_read();
+        tally.verify_against_board(&before, &[3, 0]);
+        assert_eq!(lost_and_duplicate_counts(&tally), [1, 0]);
     }
 
     #[test]
-    fn board_read_concurrent_with_write_is_ignored() {
+    fn verification_skips_player_with_write_in_flight() {
         let now = Instant::now();
         let mut tally = two_player_tally(now);
-        let before = tally.baseline();
+        let before = tally.snapshot_before_read();
         tally.take_idle_player();
-        tally.compare(&before, &[5, 0]); // The board has the score, but its answer is late.
-        let before = tally.baseline();
+        tally.verify_against_board(&before, &[5, 0]); // The board has the score, but its answer is late.
+        let before = tally.snapshot_before_read();
         tally.record_ack(0, now);
-        tally.compare(&before, &[4, 0]); // The board was read before the score counted.
-        assert_eq!(lost_and_doubled(&tally), [0, 0]);
+        tally.verify_against_board(&before, &[4, 0]); // The board was read before the score counted.
+        assert_eq!(lost_and_duplicate_counts(&tally), [0, 0]);
         assert!(!tally.is_fully_verified());
     }
 
     #[test]
-    fn ack_gap_excludes_paused_time() {
+    fn longest_gap_between_acks_excludes_pauses() {
         let start = Instant::now();
         let at = |milliseconds| start + Duration::from_millis(milliseconds);
         let mut tally = two_player_tally(start);
         tally.record_ack(0, at(1000));
         tally.record_ack(1, at(1200));
-        assert_eq!(tally.longest_gap(at(1300)).as_millis(), 200);
-        assert_eq!(tally.longest_gap(at(1700)).as_millis(), 500, "it goes on");
+        assert_eq!(tally.longest_ack_gap(at(1300)).as_millis(), 200);
+        assert_eq!(tally.longest_ack_gap(at(1700)).as_millis(), 500, "it goes on");
         tally.pause(at(1700));
         tally.record_ack(0, at(1800)); // This score was begun before the pause.
-        assert_eq!(tally.longest_gap(at(9000)).as_millis(), 500);
-        assert_eq!(tally.current_gap(at(9000)), Duration::ZERO);
+        assert_eq!(tally.longest_ack_gap(at(9000)).as_millis(), 500);
+        assert_eq!(tally.time_since_last_ack(at(9000)), Duration::ZERO);
         tally.reset_counts(at(9000));
-        assert_eq!(tally.longest_gap(at(9000)), Duration::ZERO);
+        assert_eq!(tally.longest_ack_gap(at(9000)), Duration::ZERO);
     }
 
     #[test]

@@ -32,7 +32,7 @@ struct NodeState {
 
 impl Launcher<'_> {
     /// Carries out a request from the page, if there is one, and returns the new status.
-    pub(super) fn handle_page_request(&mut self, line: &str) -> String {
+    pub(super) fn handle_web_ui_request(&mut self, line: &str) -> String {
         let done = match parse(line) {
             _ if line.is_empty() => Ok(()),
             Command::Status | Command::Help | Command::Quit | Command::Invalid(_) => {
@@ -99,7 +99,7 @@ impl Launcher<'_> {
 
     /// Starts a process. A running one first stops in an orderly way, as for an upgrade.
     pub(super) fn restart(&mut self, member: Member) -> Result<(), String> {
-        if !self.plan.members().any(|known| known == member) {
+        if !self.plan.processes().any(|known| known == member) {
             return Err(self.not_running_error(member));
         }
         if let Some(again) = self.dying.get_mut(&member) {
@@ -183,7 +183,7 @@ impl Launcher<'_> {
     }
 
     fn not_running_error(&self, member: Member) -> String {
-        let known = self.plan.members().any(|known| known == member);
+        let known = self.plan.processes().any(|known| known == member);
         match known {
             true => format!("{member} is not running; r {} starts it", member.command_name()),
             false => format!("there is no {member}"),

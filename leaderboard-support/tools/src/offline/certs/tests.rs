@@ -120,7 +120,7 @@ fn invalid_cluster_name_is_rejected() {
 }
 
 #[test]
-fn http_certificate_is_valid_for_clients_only() {
+fn http_certificate_is_not_valid_as_peer_certificate() {
     let dir = tempfile::tempdir().unwrap();
     let http = vec!["game.example".to_owned(), "127.0.0.1".to_owned()];
     let words = run(&CertsArgs { http: http.clone(), ..args(dir.path(), &[]) }).unwrap();

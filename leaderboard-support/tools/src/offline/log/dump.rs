@@ -74,12 +74,12 @@ impl<W: Write> Dump<'_, W> {
                         node,
                         format_version: *format_version,
                     };
-                    return Ok(self.out.json(&line)?);
+                    return Ok(self.out.print_json(&line)?);
                 }
-                self.out.line(&format!("cluster {cluster:?}, node {node}"))?;
-                self.out.line(&format!("format {format_version}, directory {directory}"))?;
+                self.out.print_line(&format!("cluster {cluster:?}, node {node}"))?;
+                self.out.print_line(&format!("format {format_version}, directory {directory}"))?;
                 if !intact {
-                    self.out.line("! IDENTITY: one of its two copies is damaged")?;
+                    self.out.print_line("! IDENTITY: one of its two copies is damaged")?;
                 }
                 Ok(())
             }
@@ -90,11 +90,11 @@ impl<W: Write> Dump<'_, W> {
     fn print_damage(&mut self, file: &str, offset: u64, what: &str) -> Result<(), LogError> {
         self.damaged = true;
         if self.json {
-            return Ok(self.out.json(&JsonLine::Damage { file, offset, what })?);
+            return Ok(self.out.print_json(&JsonLine::Damage { file, offset, what })?);
         }
         // On one line, so that a search finds it.
         let damage = format!("{file} at offset {offset}: {what}");
-        Ok(self.out.paragraph("!", 2, &damage, usize::MAX)?)
+        Ok(self.out.print_wrapped("!", 2, &damage, usize::MAX)?)
     }
 
     fn print_snapshots(&mut self, inspector: &Inspector) -> Result<(), LogError> {
@@ -102,13 +102,13 @@ impl<W: Write> Dump<'_, W> {
             let DescribedSnapshot { name, content, .. } = snapshot;
             match content {
                 Ok(snapshot) if self.json => {
-                    self.out.json(&JsonLine::from_snapshot(name, snapshot))?;
+                    self.out.print_json(&JsonLine::from_snapshot(name, snapshot))?;
                 }
                 Ok(Snapshot { base, length, digest }) => {
                     let (position, members) = (base.position, &base.membership);
-                    self.out.line("")?;
-                    self.out.line(name)?;
-                    self.out.truncated_line(&format!(
+                    self.out.print_line("")?;
+                    self.out.print_line(name)?;
+                    self.out.print_truncated(&format!(
                         "  snapshot={position}/{length}  members {members}  digest {digest:032x}"
                     ))?;
                 }
@@ -122,10 +122,11 @@ impl<W: Write> Dump<'_, W> {
         let segments = inspector.segments()?;
         for replaced in segments.replaced() {
             if self.json {
-                self.out.json(&JsonLine::Replaced { segment: replaced })?;
+                self.out.print_json(&JsonLine::Replaced { segment: replaced })?;
             } else {
-                self.out.line("")?;
-                self.out.line(&format!("{replaced}  replaced by a newer segment, left out"))?;
+                self.out.print_line("")?;
+                self.out
+                    .print_line(&format!("{replaced}  replaced by a newer segment, left out"))?;
             }
         }
         for segment in segments {
@@ -163,9 +164,9 @@ impl<W: Write> Dump<'_, W> {
             let (file, offset) = (summary.name.as_str(), summary.data_end);
             let bytes = summary.torn_bytes;
             if self.json {
-                self.out.json(&JsonLine::Torn { file, offset, bytes })?;
+                self.out.print_json(&JsonLine::Torn { file, offset, bytes })?;
             } else {
-                self.out.line(&format!(
+                self.out.print_line(&format!(
                     "{offset:>8}  torn: {bytes} bytes of a write that was never acknowledged"
                 ))?;
             }
@@ -184,11 +185,11 @@ impl<W: Write> Dump<'_, W> {
     fn print_segment_header(&mut self, summary: &SegmentSummary) -> Result<(), LogError> {
         self.damaged |= summary.header_copies < 2;
         if self.json {
-            return Ok(self.out.json(&JsonLine::from_segment(summary))?);
+            return Ok(self.out.print_json(&JsonLine::from_segment(summary))?);
         }
         let SegmentSummary { name, base, records, batches, .. } = summary;
-        self.out.line("")?;
-        self.out.line(&format!("{name}  {}", segment_state(summary)))?;
+        self.out.print_line("")?;
+        self.out.print_line(&format!("{name}  {}", segment_state(summary)))?;
         if summary.header_copies == 0 {
             return Ok(());
         }
@@ -196,21 +197,21 @@ impl<W: Write> Dump<'_, W> {
         let batches =
             if *batches == 1 { "1 batch".to_owned() } else { format!("{batches} batches") };
         let vote = Record::HardState(summary.hard_state);
-        self.out.truncated_line(&format!(
+        self.out.print_truncated(&format!(
             "  begins after index {}, term {}, with {vote}: {records} in {batches}",
             base.index, base.term
         ))?;
         if summary.header_copies == 1 {
-            self.out.line("! one of the two copies of its header is damaged")?;
+            self.out.print_line("! one of the two copies of its header is damaged")?;
         }
         Ok(())
     }
 
     fn print_record(&mut self, segment: &str, located: LocatedRecord) -> Result<(), LogError> {
         if self.json {
-            return Ok(self.out.json(&RecordLine::from_record(segment, located))?);
+            return Ok(self.out.print_json(&RecordLine::from_record(segment, located))?);
         }
-        Ok(self.out.truncated_line(&records::format_record(&located))?)
+        Ok(self.out.print_truncated(&records::format_record(&located))?)
     }
 }
 

@@ -21,7 +21,7 @@ const INDENT: usize = 9;
 /// Checks the directory and reports the results; returns the exit code.
 pub(super) fn run<W: Write>(args: &VerifyArgs, out: &mut Printer<W>) -> Result<u8, LogError> {
     let inspector = open_inspector(&args.dir)?;
-    let bar = progress::bytes_bar("reading", inspector.bytes().ok());
+    let bar = progress::byte_progress_bar("reading", inspector.bytes().ok());
     let read = bar.clone();
     let inspector = inspector.watched_by(move |bytes| read.inc(bytes));
     let inspection = inspector.inspect()?;
@@ -39,7 +39,7 @@ pub(super) fn run<W: Write>(args: &VerifyArgs, out: &mut Printer<W>) -> Result<u
     });
     let found = Findings { inspection: &inspection, verdict, accepted: accepted.as_deref() };
     match args.output {
-        Output::Json => out.json(&found.json_report())?,
+        Output::Json => out.print_json(&found.json_report())?,
         Output::Text => found.print(out)?,
     }
     Ok(verdict.exit_code())
@@ -129,15 +129,15 @@ impl Findings<'_> {
             let (owner, version) = (&identity.identity, identity.format_version);
             let members = inspection.members.as_ref();
             let members = members.map(|members| format!(", members {members}")).unwrap_or_default();
-            out.line(&format!("cluster {:?}, node {}{members}", owner.cluster, owner.node))?;
-            out.line(&format!("format {version}, directory {:032x}", owner.incarnation))?;
-            out.line("")?;
+            out.print_line(&format!("cluster {:?}, node {}{members}", owner.cluster, owner.node))?;
+            out.print_line(&format!("format {version}, directory {:032x}", owner.incarnation))?;
+            out.print_line("")?;
         }
-        out.line(&table::header_row())?;
+        out.print_line(&table::header_row())?;
         for row in inspection.files.iter().filter_map(table::file_row) {
-            out.line(&row)?;
+            out.print_line(&row)?;
         }
-        out.line("")?;
+        out.print_line("")?;
         let refusal = match &inspection.start {
             Start::Refuse(error) => error.to_string(),
             _ => String::new(),
@@ -145,10 +145,10 @@ impl Findings<'_> {
         let damages = inspection.damages.iter().map(ToString::to_string);
         // The refusal mentions some of them already.
         for damage in damages.filter(|damage| !refusal.contains(damage)) {
-            out.paragraph("damage", INDENT, &damage, COLUMNS)?;
+            out.print_wrapped("damage", INDENT, &damage, COLUMNS)?;
         }
         for (label, told) in self.summary_lines() {
-            out.paragraph(label, INDENT, &told, COLUMNS)?;
+            out.print_wrapped(label, INDENT, &told, COLUMNS)?;
         }
         Ok(())
     }

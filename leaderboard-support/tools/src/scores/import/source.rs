@@ -99,7 +99,8 @@ impl Source {
             return Err(Failure { exit_code: BAD_USAGE, message });
         }
         text.rewind().map_err(failed)?;
-        let bar = progress::bytes_bar("reading", text.metadata().ok().map(|file| file.len()));
+        let bar =
+            progress::byte_progress_bar("reading", text.metadata().ok().map(|file| file.len()));
         let survey = Survey::of(bar.wrap_read(&text), hints.clone(), drop);
         bar.finish_and_clear();
         let survey =

@@ -81,7 +81,7 @@ fn hello() -> wire::Hello {
     let two = test_identity("test", 2, &[1, 2, 3], 0);
     let address = "elsewhere:2".to_owned();
     let elsewhere = wire::Member { node: 2, address, version: 7, ..Default::default() };
-    wire::Hello { members: vec![elsewhere], ..two.hello(id(1)) }
+    wire::Hello { members: vec![elsewhere], ..two.hello_message(id(1)) }
 }
 
 #[tokio::test]
@@ -117,7 +117,7 @@ async fn hello_not_matching_certificate_is_unauthenticated() {
 #[tokio::test]
 async fn non_member_with_valid_certificate_is_refused() {
     let setup = Setup::start().await;
-    let nine = test_identity("test", 9, &[1, 2, 3], 0).hello(id(1));
+    let nine = test_identity("test", 9, &[1, 2, 3], 0).hello_message(id(1));
     for end in setup.call_all_rpcs("test", 9, "n9.test.raft.internal", &nine).await {
         let end = end.unwrap_err();
         assert_eq!(end.code(), Code::PermissionDenied, "{end}");

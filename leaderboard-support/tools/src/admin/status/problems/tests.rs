@@ -23,7 +23,7 @@ fn problem_texts(differences: &[Value; 3]) -> Vec<String> {
 }
 
 #[test]
-fn each_fault_reports_only_its_own_problem() {
+fn each_fault_yields_one_matching_diagnosis() {
     let none = || json!({});
     assert_eq!(
         problem_texts(&[none(), none(), json!({ "cluster_id": "a" })]),
@@ -97,7 +97,7 @@ fn each_fault_reports_only_its_own_problem() {
 }
 
 #[test]
-fn joining_node_reports_only_add_commands() {
+fn joining_node_diagnosis_is_member_add_hint() {
     let own = json!({ "id": 3, "kind": "voter", "healthy": true, "raft": "a:1", "http": "a:2" });
     for (why, members, words) in [
         ("new_member", json!([]), "added: run `leaderboard members add 3 RAFT HTTP`"),
@@ -111,7 +111,7 @@ fn joining_node_reports_only_add_commands() {
 }
 
 #[test]
-fn follower_polled_after_leader_is_not_reported() {
+fn follower_ahead_due_to_poll_order_is_not_flagged() {
     let (leader, earlier) = (view(1, &json!({})), view(2, &json!({})));
     let later = view(2, &json!({ "applied_index": 12 }));
     assert_eq!(diagnose(&[&leader, &later], &[&leader, &earlier]), []);
@@ -139,7 +139,7 @@ fn progressing_node_is_not_reported_as_stalled() {
 }
 
 #[test]
-fn leader_with_uncommitted_removal_is_reported() {
+fn non_member_leader_is_reported() {
     let said = problem_texts(&[(); 3].map(|()| json!({ "role": "follower", "leader": 4 })));
     assert!(said.iter().any(|text| text.contains("node 4 leads, but is no member")), "{said:?}");
 }
