@@ -22,24 +22,22 @@ use leaderboard_app_tools::exit::{BAD_USAGE, DISK_FAILURE, FAILED, Failure, REFU
 use leaderboard_app_tools::launcher::ClusterArgs;
 use leaderboard_app_tools::offline::certs::{CertsArgs, CertsError};
 use leaderboard_app_tools::offline::log::LogArgs;
-use leaderboard_app_tools::offline::{certs, log};
+use leaderboard_app_tools::offline::{certs, generated, log};
 use leaderboard_app_tools::process::{open_files, shutdown};
-use leaderboard_app_tools::{ClientCommand, config_file, exit, launcher};
+use leaderboard_app_tools::{ClientCommand, config_file, exit, launcher, variables};
 use raft_grpc::Fatal;
 use tracing_subscriber::EnvFilter;
 
 use crate::node::{self, NodeError, NodeOptions};
 
 mod embedded;
-mod generated;
 mod lone_node;
 #[cfg(test)]
 mod tests;
-mod variables;
 
 #[doc(hidden)]
 pub use embedded::{Embedded, run_embedded};
-use generated::{CompletionsArgs, ManArgs};
+use leaderboard_app_tools::offline::generated::{CompletionsArgs, ManArgs};
 use leaderboard_app_tools::process::log_lines::LogWriter;
 
 /// A leaderboard replicated with Raft
@@ -171,8 +169,8 @@ fn run(args: &[OsString], launcher: Option<PathBuf>) -> ExitCode {
             // The text after the usage names all options.
             let message = error.to_string();
             let message = message.split("\nUsage:").next().unwrap_or_default();
-            let _ =
-                io::stderr().write_all(variables::env_hints_for_error(message, args).as_bytes());
+            let _ = io::stderr()
+                .write_all(variables::env_hints_for_error(&command(), message, args).as_bytes());
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(BAD_USAGE));
         }
     };
@@ -213,7 +211,10 @@ fn run(args: &[OsString], launcher: Option<PathBuf>) -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(Failure { exit_code, message }) => {
-            let message = format!("{message}\n{}", variables::env_hints_for_error(&message, args));
+            let message = format!(
+                "{message}\n{}",
+                variables::env_hints_for_error(&command(), &message, args)
+            );
             report_failure(exit_code, message.trim_end(), &cli)
         }
     }
@@ -242,10 +243,10 @@ fn run_if_offline_command(cli: &Cli) -> Option<ExitCode> {
             Err(why) => report_failure(FAILED, &why, cli),
         },
         Command::Completions(args) => {
-            generated::print_completions(args);
+            generated::print_completions(args, command());
             ExitCode::SUCCESS
         }
-        Command::Man(args) => match generated::write_man_pages(args) {
+        Command::Man(args) => match generated::write_man_pages(args, command()) {
             Ok(()) => ExitCode::SUCCESS,
             Err(why) => report_failure(FAILED, &why, cli),
         },

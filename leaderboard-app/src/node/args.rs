@@ -114,7 +114,7 @@ pub struct NodeArgs {
         env = "LEADERBOARD_ELECTION_TIMEOUT",
         value_name = "DURATION",
         default_value = "300ms",
-        value_parser = parse_duration_arg
+        value_parser = parse_nonzero_duration
     )]
     pub election_timeout: Duration,
     /// Interval between heartbeats of an idle leader; at most a quarter of --election-timeout
@@ -123,7 +123,7 @@ pub struct NodeArgs {
         env = "LEADERBOARD_HEARTBEAT_INTERVAL",
         value_name = "DURATION",
         default_value = "50ms",
-        value_parser = parse_duration_arg
+        value_parser = parse_nonzero_duration
     )]
     pub heartbeat_interval: Duration,
     /// Time limit for requests without a Request-Timeout header
@@ -132,7 +132,7 @@ pub struct NodeArgs {
         env = "LEADERBOARD_REQUEST_TIMEOUT",
         value_name = "DURATION",
         default_value = "5s",
-        value_parser = parse_duration_arg
+        value_parser = parse_nonzero_duration
     )]
     pub request_timeout: Duration,
     /// At shutdown, how long to wait for requests in progress
@@ -141,7 +141,7 @@ pub struct NodeArgs {
         env = "LEADERBOARD_DRAIN_TIMEOUT",
         value_name = "DURATION",
         default_value = "5s",
-        value_parser = parse_duration_arg
+        value_parser = parse_nonzero_duration
     )]
     pub drain_timeout: Duration,
     /// How long a client may leave its connection idle, or take to send the head of a request or to read
@@ -151,7 +151,7 @@ pub struct NodeArgs {
         env = "LEADERBOARD_IDLE_TIMEOUT",
         value_name = "DURATION",
         default_value = "30s",
-        value_parser = parse_duration_arg
+        value_parser = parse_nonzero_duration
     )]
     pub idle_timeout: Duration,
     /// Maximum number of client connections. When it is reached, the connection that has been idle longest
@@ -406,7 +406,7 @@ fn parse_size(text: &str) -> Result<u64, String> {
     })
 }
 
-fn parse_duration_arg(text: &str) -> Result<Duration, String> {
+fn parse_nonzero_duration(text: &str) -> Result<Duration, String> {
     parse_duration_or_zero(text).and_then(|duration| match duration {
         Duration::ZERO => Err("it must be longer than zero".to_owned()),
         duration => Ok(duration),

@@ -7,7 +7,7 @@ async fn run(line: &str) -> Embedded {
 }
 
 #[tokio::test]
-async fn embedded_commands_return_output() {
+async fn in_process_commands_return_output_and_exit_code() {
     let dir = tempfile::tempdir().unwrap();
     let http = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let node = format!(

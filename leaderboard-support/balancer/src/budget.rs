@@ -83,7 +83,7 @@ impl RetryBudget {
     }
 
     /// Counts a request of a client.
-    pub(crate) fn count_request(&self, now: Instant) {
+    pub(crate) fn enforce_rate_limit(&self, now: Instant) {
         self.lock_window().advance(now).requests += 1;
     }
 
@@ -100,7 +100,7 @@ impl RetryBudget {
         fits
     }
 
-    pub(crate) fn snapshot(&self, now: Instant) -> BudgetSnapshot {
+    pub(crate) fn status_report(&self, now: Instant) -> BudgetSnapshot {
         let mut window = self.lock_window();
         window.advance(now);
         let (requests, retries) = (window.requests(), window.retries());
@@ -154,7 +154,7 @@ mod tests {
         assert_eq!(drain_retries(&budget, start), RETRIES_MIN);
         assert_eq!(drain_retries(&budget, start + WINDOW - Duration::from_millis(1)), 0);
         assert_eq!(drain_retries(&budget, start + WINDOW), RETRIES_MIN);
-        assert_eq!(budget.snapshot(start + WINDOW).denied, 3);
+        assert_eq!(budget.status_report(start + WINDOW).denied, 3);
     }
 
     #[test]
@@ -163,17 +163,17 @@ mod tests {
         let budget = RetryBudget::new(20, start);
         let second = |number: u64| start + Duration::from_secs(number);
         for number in 0..10 {
-            (0..1000).for_each(|_| budget.count_request(second(number)));
+            (0..1000).for_each(|_| budget.enforce_rate_limit(second(number)));
         }
         assert_eq!(drain_retries(&budget, second(9)), 2000);
         // When seconds leave the window, so do the retries that they allowed; later retries stay in
         // it.
         assert_eq!(drain_retries(&budget, second(12)), 0);
-        let now = budget.snapshot(second(12));
+        let now = budget.status_report(second(12));
         assert_eq!((now.requests, now.retries, now.retries_max), (7000, 2000, 1400));
         assert_eq!(drain_retries(&budget, second(19)), RETRIES_MIN);
         // A clock that seems to go back counts for the present step.
-        budget.count_request(start);
-        assert_eq!(budget.snapshot(second(19)).requests, 1);
+        budget.enforce_rate_limit(start);
+        assert_eq!(budget.status_report(second(19)).requests, 1);
     }
 }

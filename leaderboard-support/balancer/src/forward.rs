@@ -121,13 +121,14 @@ impl Forwarder {
 
     /// Returns a node's answer, or a problem if there is none.
     pub(crate) async fn forward(&self, request: &mut ClientRequest) -> Response<ReplyBody> {
-        self.budgets.for_request(request.is_write()).count_request(Instant::now());
+        self.budgets.for_request(request.is_write()).enforce_rate_limit(Instant::now());
         let mut response = self.forward_with_retries(request).await;
         if let Some(key) = &request.given_key {
             // After an unknown outcome, the client can repeat the request with this key.
             response.headers_mut().insert(IDEMPOTENCY_KEY, key.clone());
         }
-        if request.is_cluster_unconfirmed() && response.status() != StatusCode::MISDIRECTED_REQUEST
+        if request.targets_unconfirmed_cluster()
+            && response.status() != StatusCode::MISDIRECTED_REQUEST
         {
             response.headers_mut().insert(RAFT_CLUSTER, NO_CLUSTER);
         } else if let Some(session) = &request.session {

@@ -269,7 +269,7 @@ impl Node {
     }
 
     /// A copy of everything, for status.
-    pub(crate) fn snapshot(&self, slow_start: Duration) -> NodeSnapshot {
+    pub(crate) fn status_report(&self, slow_start: Duration) -> NodeSnapshot {
         let (ejection, now) = (self.lock_breaker().clone(), Instant::now());
         let share = if ejection.availability == Availability::In {
             ejection.traffic_share(now, slow_start)

@@ -329,14 +329,14 @@ mod tests {
             assert_eq!(round[2].address(), nodes.all()[0].address());
         }
         nodes.all()[0].mark_healthy();
-        let snapshot = nodes.all()[0].snapshot(Duration::ZERO);
+        let snapshot = nodes.all()[0].status_report(Duration::ZERO);
         assert!(snapshot.is_healthy());
         assert_eq!(snapshot.ejection.last_error.as_deref(), Some("refused"));
     }
 
     /// Lets a node answer probes and fail requests until it has to rest.
     fn fail_until_ejected(node: &Arc<Node>) {
-        while node.snapshot(Duration::ZERO).ejection.availability != Availability::Resting {
+        while node.status_report(Duration::ZERO).ejection.availability != Availability::Resting {
             node.start_attempt().record_failure("no answer");
             node.mark_healthy();
         }
@@ -389,6 +389,6 @@ mod tests {
         }
         (0..CONSECUTIVE_ERRORS_MAX).for_each(|_| node.start_attempt().record_server_error("500"));
         assert!(!node.is_healthy());
-        assert_eq!(node.snapshot(Duration::ZERO).failures, 17);
+        assert_eq!(node.status_report(Duration::ZERO).failures, 17);
     }
 }

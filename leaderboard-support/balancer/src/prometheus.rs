@@ -35,7 +35,7 @@ pub(crate) fn render(counters: &Counters, forwarder: &Forwarder, slow_start: Dur
     }
     let budgets = forwarder.budgets();
     for (of, budget) in [("reads", &budgets.reads), ("writes", &budgets.writes)] {
-        let budget = budget.snapshot(Instant::now());
+        let budget = budget.status_report(Instant::now());
         counter!("balancer_retries_denied_total", "of" => of).absolute(budget.denied);
         gauge!("balancer_retry_budget", "of" => of).set(budget.retries_max as f64);
         gauge!("balancer_retry_budget_used", "of" => of).set(budget.retries as f64);
@@ -43,8 +43,9 @@ pub(crate) fn render(counters: &Counters, forwarder: &Forwarder, slow_start: Dur
     let mut text = recorder::render();
     let nodes = forwarder.nodes().all();
     let mut tell = |name, kind, help, value: fn(NodeSnapshot) -> f64| {
-        let series =
-            nodes.iter().map(|node| (node.address().to_string(), value(node.snapshot(slow_start))));
+        let series = nodes
+            .iter()
+            .map(|node| (node.address().to_string(), value(node.status_report(slow_start))));
         recorder::append_metric(&mut text, (name, kind, help), "node", series);
     };
     tell(

@@ -97,7 +97,7 @@ impl ClientRequest {
     }
 
     /// Whether it was last aimed at a cluster that may be a stranger.
-    pub(crate) fn is_cluster_unconfirmed(&self) -> bool {
+    pub(crate) fn targets_unconfirmed_cluster(&self) -> bool {
         self.headers.get(RAFT_CLUSTER).is_some_and(|it| it.as_bytes().ends_with(UNCONFIRMED_SUFFIX))
     }
 

@@ -181,7 +181,7 @@ impl StatusHandler {
     fn render_status(&self, forwarder: &Forwarder) -> Bytes {
         let all = forwarder.nodes().all();
         let nodes = all.iter().map(|node| {
-            let now = node.snapshot(self.slow_start);
+            let now = node.status_report(self.slow_start);
             NodeStatus {
                 address: node.address().to_string(),
                 healthy: now.is_healthy(),
@@ -228,7 +228,7 @@ impl StatusHandler {
         let mut said: Vec<_> = asked.join_all().await;
         said.sort_by_key(|(index, _)| *index);
         let nodes = all.iter().zip(said).map(|(node, (_, said))| {
-            let now = node.snapshot(self.slow_start);
+            let now = node.status_report(self.slow_start);
             NodeOverview {
                 address: node.address().to_string(),
                 reachable: said.is_ok(),
@@ -265,8 +265,8 @@ impl StatusHandler {
             launcher: self.has_launcher,
             retry_budget: RetryBudgetStatus {
                 window_ms: saturating_millis(WINDOW),
-                reads: budgets.reads.snapshot(now),
-                writes: budgets.writes.snapshot(now),
+                reads: budgets.reads.status_report(now),
+                writes: budgets.writes.status_report(now),
             },
         }
     }

@@ -257,7 +257,8 @@ impl Guard {
         let ring = self.keys.as_ref().map(|keys| keys.current());
         let principal = self.authenticate(ring.as_deref(), headers);
         // The rate limit comes first, to count clients that try one key after the other.
-        self.count_request(principal.as_ref().ok(), peer, headers).map_err(Denial::rate_limited)?;
+        self.enforce_rate_limit(principal.as_ref().ok(), peer, headers)
+            .map_err(Denial::rate_limited)?;
         let Some(scope) = required.scope else { return Ok(None) };
         let is_public = self.public_rankings && required.reads_rankings;
         match principal {
@@ -290,7 +291,7 @@ impl Guard {
     }
 
     /// Counts a request for its player, its API key, or else its address.
-    fn count_request(
+    fn enforce_rate_limit(
         &self,
         principal: Option<&Principal<'_>>,
         peer: IpAddr,

@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn scale_multiplies_fractions_and_times_exactly() {
+    fn decimals_and_durations_scale_to_exact_integers() {
         for (text, expected) in [
             ("69", Ok(69_000)),
             ("0.07", Ok(70)),

@@ -4,10 +4,10 @@
 //! |---|---|
 //! | [`ClientCommand`] | the commands for a running cluster: `admin` for operators, `scores` for everybody |
 //! | `client` | their HTTP client: endpoints, failover, retries |
-//! | [`offline`] | commands for files: logs and certificates |
+//! | [`offline`] | commands for files: logs, certificates, manual pages |
 //! | [`launcher`] | `leaderboard cluster`, which supervises a cluster's processes on one machine |
 //! | [`output`], [`exit`] | what commands print, and their exit codes |
-//! | [`config_file`], [`peers`], [`data_home`], [`process`] | options and set-up that the tools share with the servers |
+//! | [`config_file`], [`variables`], [`peers`], [`data_home`], [`process`] | options and set-up that the tools share with the servers |
 //!
 //! `leaderboard-app` re-exports the stable API. The rest is public for that crate alone.
 
@@ -23,5 +23,6 @@ pub mod output;
 pub mod peers;
 pub mod process;
 mod scores;
+pub mod variables;
 
 pub use command::ClientCommand;

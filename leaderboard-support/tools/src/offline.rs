@@ -1,4 +1,5 @@
 //! Commands that need no running cluster.
 
 pub mod certs;
+pub mod generated;
 pub mod log;

@@ -12,6 +12,7 @@ use std::time::Duration;
 use leaderboard_app_state::idempotency::{IdempotencyKey, SMALL_MAX};
 use leaderboard_app_state::log::change::Change;
 use leaderboard_app_state::memory::{Footprint, Growth};
+use leaderboard_app_tools::process::memory_limit;
 use raft_grpc::{Consistency, NodeConfig};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -24,7 +25,6 @@ use super::request::Deadline;
 use crate::member_metadata;
 
 mod keys;
-mod limit;
 
 /// Log filters depend on this name.
 const LOG_TARGET: &str = "leaderboard_app::rest::memory";
@@ -117,7 +117,7 @@ impl MemoryBudget {
     /// Takes the given limit or that of the system, shortens the log to fit it, and tells it to the
     /// other nodes.
     pub(crate) fn configure(max: Option<u64>, raft: &mut NodeConfig) -> Self {
-        let own_max = max.unwrap_or_else(limit::system_limit);
+        let own_max = max.unwrap_or_else(memory_limit::system_limit);
         let (after, before) = log_size_limits(own_max);
         raft.snapshot_after_bytes = raft.snapshot_after_bytes.min(after);
         raft.snapshot_after_bytes_max = raft.snapshot_after_bytes_max.min(after);

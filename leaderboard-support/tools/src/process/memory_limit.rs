@@ -8,7 +8,7 @@ use rustix::process::{Resource, getrlimit};
 const UNKNOWN: u64 = 1 << 50;
 
 /// The smallest of the limits of cgroups, of the process and of the machine.
-pub(super) fn system_limit() -> u64 {
+pub fn system_limit() -> u64 {
     if raft_env::is_simulated() {
         return UNKNOWN;
     }

@@ -7,7 +7,7 @@ use clap::builder::{BoolishValueParser, OsStr, Resettable};
 use clap::{Arg, ArgAction, Command};
 
 /// The same command, but an empty variable counts as unset, and 1, yes and on switch a flag on, as true does.
-pub(super) fn with_lenient_env(command: Command) -> Command {
+pub fn with_lenient_env(command: Command) -> Command {
     let arg = |arg: Arg| {
         let is_flag = matches!(arg.get_action(), ArgAction::SetTrue);
         let arg = if is_flag { arg.value_parser(BoolishValueParser::new()) } else { arg };
@@ -20,15 +20,15 @@ pub(super) fn with_lenient_env(command: Command) -> Command {
 }
 
 /// The same command, but no variable sets an option.
-pub(super) fn without_env(command: Command) -> Command {
+pub fn without_env(command: Command) -> Command {
     command.mut_args(|arg| arg.env(Resettable::<OsStr>::Reset)).mut_subcommands(without_env)
 }
 
 /// A line for each option that a variable has set and this error message is about. A user who has not typed the option
 /// would look for it in vain.
-pub(super) fn env_hints_for_error(message: &str, args: &[OsString]) -> String {
+pub fn env_hints_for_error(command: &Command, message: &str, args: &[OsString]) -> String {
     let mut lines = Vec::new();
-    visit_args(&super::command(), &mut |arg| {
+    visit_args(command, &mut |arg| {
         let (Some(long), Some(variable)) = (arg.get_long(), arg.get_env()) else { return };
         let Some(value) = env_value(arg).filter(|value| !value.is_empty()) else { return };
         let flag = format!("--{long}");
