@@ -75,6 +75,9 @@ export async function download(path) {
   const response = await reach(path, { signal });
   if (!response.ok) throw refusal(response, parsed(await response.text().catch(() => "")));
   const file = await response.blob().catch(() => { throw unreached(signal); });
+  // Behind a proxy that speaks HTTP/1.0, a cut looks like the end. The first line has no row.
+  const rows = Number(response.headers.get("Export-Rows") ?? NaN);
+  if ((await file.text()).split("\n").length - 2 < rows) throw unreached(signal);
   const link = document.createElement("a");
   const disposition = response.headers.get("Content-Disposition") ?? "";
   const encoded = /filename\*=UTF-8''([^;]+)/.exec(disposition)?.[1] ?? "";

@@ -117,6 +117,10 @@ impl MemberDiscovery {
         let Some(ServedCluster { id, is_confirmed }) = asked.cloned() else {
             return self.nodes.all().iter().all(|node| node.cluster_id().is_none());
         };
+        let all = self.nodes.all();
+        all.iter()
+            .filter(|it| told.has_member_at(it.address()))
+            .for_each(|it| it.mark_advertised());
         if !is_confirmed {
             self.nodes.choose_cluster_from_members(&id, |address| told.has_member_at(address));
         }

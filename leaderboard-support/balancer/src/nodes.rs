@@ -119,7 +119,6 @@ impl Nodes {
         id: &HeaderValue,
         is_member: impl Fn(&NodeAddress) -> bool,
     ) {
-        self.all().iter().filter(|it| is_member(it.address())).for_each(|it| it.mark_advertised());
         self.update_served_cluster(|node| match node.lock_reported_cluster().clone() {
             ClusterClaim::Nothing if is_member(node.address()) => {
                 ClusterClaim::Id(id.clone(), None)

@@ -3,7 +3,7 @@
 
 /// The characters with which a spreadsheet begins a formula, also typed in full width.
 const SIGNS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
-const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
+const SEPARATORS: [char; 6] = [',', ';', '\t', '|', '\r', '\n'];
 
 /// Whether a formula could begin at the sign at `at`. Apostrophes before it make no difference.
 fn is_exposed(text: &str, at: usize) -> bool {

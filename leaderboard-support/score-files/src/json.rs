@@ -114,6 +114,8 @@ enum Likeness {
     Possible,
     /// It has a name and something like `total`, and a list that may have the rows.
     RowOrWrapper,
+    /// It is a row among others. Alone in a file, it may be a wrapper.
+    RowWithList,
     No,
 }
 
@@ -125,10 +127,16 @@ impl Json {
         let first =
             skip_comments(text.buffered()).split(|byte| matches!(byte, b'\r' | b'\n')).next();
         let first = String::from_utf8_lossy(first.unwrap_or_default());
-        let is_lines =
-            first.starts_with('{') && json.likeness(&first, None, hints) == Likeness::Sure;
+        // Another object begins a line.
+        let has_several =
+            skip_comments(text.buffered()).windows(2).any(|it| matches!(it, [b'\r' | b'\n', b'{']));
+        let is_lines = first.starts_with('{')
+            && match json.likeness(&first, None, hints) {
+                Likeness::RowWithList => has_several,
+                likeness => likeness == Likeness::Sure,
+            };
         if hints.list.is_some() || !is_lines {
-            json.path = Some(json.find_rows(text, hints)?);
+            json.path = Some(json.find_rows(text, hints, has_several)?);
         }
         Ok(json)
     }
@@ -158,6 +166,7 @@ impl Json {
             Ok(columns) if columns.is_weak[1] && has_list => Likeness::No,
             // As `"paging": {"total": 2}` is.
             Ok(columns) if key.is_some() && columns.is_weak[0] => Likeness::Possible,
+            Ok(_) if has_list => Likeness::RowWithList,
             Ok(_) => Likeness::Sure,
             Err(ColumnError::Ambiguous(_)) if !has_list => Likeness::Sure,
             Err(_) if key.is_some() && has_name && !has_list => Likeness::Possible,
@@ -170,6 +179,7 @@ impl Json {
         &self,
         text: &mut TextReader<R>,
         hints: &Hints,
+        has_several: bool,
     ) -> Result<String, RowError> {
         let (mut cursor, mut documents) = (Cursor::default(), 0_u64);
         let (mut sure, mut possible) = (Vec::new(), Vec::new());
@@ -183,7 +193,11 @@ impl Json {
                 Step::End => break,
                 Step::Closed(it) if hints.list.as_ref() == Some(&it.path) => return Ok(it.path),
                 Step::Closed(it) => {
-                    let is_map = !it.is_in_list && it.members > 0 && it.scores == it.members;
+                    // A map with an odd value competes with the others, and a wrapper does not.
+                    let is_inside = |place: &String| it.path == "." || place.starts_with(&it.path);
+                    let wraps = u64::from(possible.iter().any(is_inside));
+                    let is_map =
+                        !it.is_in_list && it.members > 0 && 2 * it.scores >= it.members + wraps;
                     if is_map || it.is_list && it.members == 0 {
                         note(&mut possible, &it.path);
                     }
@@ -203,8 +217,11 @@ impl Json {
             let value =
                 if may_be_row { peek_value(text)?.map(String::from_utf8_lossy) } else { None };
             let is_broken = |it: &str| is_listed && serde_json::from_str::<&RawValue>(it).is_err();
+            let is_alone = !has_several && cursor.parent().is_none();
             match value.map_or(Likeness::No, |it| match self.likeness(&it, key.as_deref(), hints) {
                 Likeness::No if is_broken(&it) => Likeness::Possible,
+                Likeness::RowWithList if is_alone => Likeness::RowOrWrapper,
+                Likeness::RowWithList => Likeness::Sure,
                 likeness => likeness,
             }) {
                 Likeness::Sure => note(&mut sure, cursor.path()),

@@ -208,10 +208,10 @@ impl<R> Reader<R> {
         let (text, scale) = (&row.score, self.hints.scale);
         let why = match (number::parse_scaled(text, mark, scale), scale) {
             (Ok(score), None) => return Ok(score),
-            (Ok(score), Some(_)) => {
+            (Ok(score), Some(scale)) => {
                 if text.contains(':') {
                     self.time.get_or_insert(row.line);
-                } else if number::parse(text, mark).is_ok_and(|it| it.get() >= SECONDS_MAX) {
+                } else if score.get().abs() / 10_i64.pow(scale.0.into()) >= SECONDS_MAX {
                     self.large.get_or_insert(row.line);
                 }
                 let Some((time, large)) = self.time.zip(self.large) else { return Ok(score) };

@@ -361,6 +361,19 @@ const TWO_READINGS: &[(&str, &str, &str, &str)] = &[
     ),
     (r#"[{"name":"ada","elo":2100,"wins":3}]"#, "--score-column \"elo\"", "score=elo", "ada=2100"),
     (r#"[{"who":{"name":"ada"},"score":4}]"#, "\"who\"", "player=who.name", "ada=4"),
+    (
+        r#"{"name":"Cup","highscore":9,"top":[{"name":"ada","score":4}]}"#,
+        "--list \"top\"",
+        "list=top",
+        "ada=4",
+    ),
+    (
+        r#"{"meta":{"version":2},"top":{"ada":4,"bo":"DNF"}}"#,
+        "--list \"top\"",
+        "list=top",
+        "ada=4 !1",
+    ),
+    (r#"{"ada":4,"bo":3,"stats":{"games":7}}"#, "--list \"stats\"", "list=stats", "games=7"),
     ("[[41,17]]", "--player-column", "player=2 score=1", "17=41"),
 ];
 
@@ -429,6 +442,7 @@ fn file_with_one_reading_needs_no_option() {
 fn scaled_file_never_mixes_units() {
     let stop = |file| outcome(file, "scale=1000").unwrap_err();
     assert!(stop("name,time\nada,1:23.456\nbo,85010\n").contains("another unit"));
+    assert!(stop("name,time\nada,1:23.456\nbo,-85010.5\n").contains("another unit"));
     assert!(stop("name,time\nada,61.2555\n").contains("too many decimals"));
     let list = bad_rows_header("1000".parse().ok()) + "2,why,bo,69,\n";
     assert_eq!(outcome(&list, "").unwrap(), "bo=69000");

@@ -1,7 +1,7 @@
 //! Long answers of nodes, to a file or to standard output.
 
 use std::fs::{self, File};
-use std::io::{self, BufWriter, Write as _};
+use std::io::{self, BufWriter, Read as _, Seek as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -170,6 +170,9 @@ async fn download_to_stdout_from(
 ) -> Result<(), RequestError> {
     let mut download = Download::open(client, endpoint, path, limit).await?;
     let failed = |why: String| RequestError::Failed(Failure { exit_code: FAILED, message: why });
+    if download.rows.is_some() && !console::is_terminal(&io::stdout()) {
+        return spool_to_stdout(download).await;
+    }
     let mut has_begun = false;
     let mut unfinished = console::is_terminal(&io::stdout()).then(Vec::new);
     loop {
@@ -196,6 +199,32 @@ async fn download_to_stdout_from(
         }
     }
     io::stdout().flush().map_err(|error| failed(format!("cannot write the output: {error}")))
+}
+
+/// Writes an export once it is complete: an import at the other end of a pipe would count a part.
+async fn spool_to_stdout(mut download: Download) -> Result<(), RequestError> {
+    let failed = |error: io::Error| {
+        RequestError::Failed(Failure {
+            exit_code: FAILED,
+            message: format!("cannot write the output: {error}"),
+        })
+    };
+    let mut spool = tempfile::spooled_tempfile(16 << 20);
+    while let Some(piece) = download.next_piece().await? {
+        spool.write_all(&piece).map_err(failed)?;
+    }
+    spool.rewind().map_err(failed)?;
+    let mut piece = vec![0; 64 << 10];
+    loop {
+        let written = match spool.read(&mut piece).map_err(failed)? {
+            0 => return io::stdout().flush().map_err(failed),
+            read => console::write(io::stdout(), &piece[..read]),
+        };
+        match written {
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
+            written => written.map_err(failed)?,
+        }
+    }
 }
 
 /// A piece of text that cannot control a terminal. A character that it cuts waits in `rest`.

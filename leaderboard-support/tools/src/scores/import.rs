@@ -140,7 +140,7 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
     let path = format!("/v1/boards/{}", percent_encode(&args.board));
     let board: Board = from_json(client.request(&Method::GET, &path, None, None).await?)?;
     let created = board.require_created_index()?;
-    let Source { text, hints, survey } = Source::open(&args.file, &args.reading)?;
+    let Source { text, hints, survey, version } = Source::open(&args.file, &args.reading)?;
     if let Some(row) = survey.first_refused.filter(|_| args.strict && args.from_line.is_none()) {
         let (why, all) = (RowError::Row(row), survey.refused);
         let message = format!(
@@ -151,14 +151,13 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
     let (cluster, _) = client.fetch_any_view().await?;
     let size = fs::metadata(&args.file).ok().filter(fs::Metadata::is_file).map(|file| file.len());
     let bar = progress::byte_progress_bar("importing", text.metadata().ok().map(|file| file.len()));
-    let open = || File::open(&args.file).map_err(|error| file_failure(&args.file, &error));
     // A board that was deleted and created again has none of the rows.
     let target = json!([args.board, created, args.season]).to_string();
     let counts_anyway = args.again || args.from_line.is_some();
     let source = match size {
         _ if counts_anyway => new_idempotency_key(),
         // Another file may begin with the same rows.
-        Some(_) => hash_file(open()?).map_err(|error| file_failure(&args.file, &error))?,
+        Some(_) => hash_file(&text).map_err(|error| file_failure(&args.file, &error))?,
         None => String::new(),
     };
     let target = format!("{:032x}{source}", xxh3_128(target.as_bytes()));
@@ -172,6 +171,7 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
         note: size.map(|_| path_with_suffix(&args.file, ".import")),
         done: ImportProgress { target, from_line, ..ImportProgress::default() },
         counts_anyway,
+        version,
         is_continued: false,
         bad: BadRowsFile::new(path_with_suffix(&name, REFUSED)),
         bar,
@@ -194,11 +194,11 @@ fn check_refusals(counted: u64, refused: u64, is_strict: bool) -> Result<(), Fai
     Err(Failure { exit_code: FAILED, message: why.to_owned() })
 }
 
-fn hash_file(mut file: File) -> io::Result<String> {
+fn hash_file(mut file: &File) -> io::Result<String> {
     let (mut hash, mut piece) = (Xxh3::new(), vec![0; 256 << 10]);
     loop {
         match file.read(&mut piece)? {
-            0 => return Ok(format!("{:032x}", hash.digest128())),
+            0 => return file.rewind().map(|()| format!("{:032x}", hash.digest128())),
             read => hash.update(&piece[..read]),
         }
     }
@@ -207,6 +207,7 @@ fn hash_file(mut file: File) -> io::Result<String> {
 /// An import that is under way.
 struct Import<'a> {
     client: &'a Client,
+    version: source::FileVersion,
     path: String,
     season: Option<&'a str>,
     /// The log index of the cluster when the command began.
@@ -356,6 +357,7 @@ impl Import<'_> {
         request: Bytes,
         place: Checkpoint,
     ) -> Result<(), Failure> {
+        self.version.check()?;
         if self.note.is_some() {
             self.check_parse_options_unchanged(&place).await?;
         }

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, IsTerminal as _, Read as _, Seek as _};
 use std::path::Path;
+use std::time::SystemTime;
 
 use clap::Args;
 use leaderboard_app_score_files::{DecimalMark, Format, Hints, Scale, Separator, Survey};
@@ -55,6 +56,26 @@ pub(super) struct Source {
     pub(super) text: File,
     pub(super) hints: Hints,
     pub(super) survey: Survey,
+    pub(super) version: FileVersion,
+}
+
+/// The length of an open file and the time of its last change, when it was surveyed.
+pub(super) struct FileVersion(File, (u64, SystemTime));
+
+impl FileVersion {
+    fn stamp(file: &File) -> io::Result<(u64, SystemTime)> {
+        file.metadata().and_then(|it| Ok((it.len(), it.modified()?)))
+    }
+
+    /// Fails if the file may have rows that were not surveyed.
+    pub(super) fn check(&self) -> Result<(), Failure> {
+        if Self::stamp(&self.0).is_ok_and(|stamp| stamp == self.1) {
+            return Ok(());
+        }
+        let message = "the file has changed during the import: import a copy that nobody writes to"
+            .to_owned();
+        Err(Failure { exit_code: FAILED, message })
+    }
 }
 
 impl Source {
@@ -99,6 +120,10 @@ impl Source {
             return Err(Failure { exit_code: BAD_USAGE, message });
         }
         text.rewind().map_err(failed)?;
+        let version = FileVersion(
+            text.try_clone().map_err(failed)?,
+            FileVersion::stamp(&text).map_err(failed)?,
+        );
         let bar =
             progress::byte_progress_bar("reading", text.metadata().ok().map(|file| file.len()));
         let survey = Survey::of(bar.wrap_read(&text), hints.clone(), drop);
@@ -111,7 +136,7 @@ impl Source {
             "read as {}",
             survey.reading.replacen("TSV", sheet.as_deref().unwrap_or("TSV"), 1)
         ));
-        Ok(Self { text, hints, survey })
+        Ok(Self { text, hints, survey, version })
     }
 
     /// Shows what an import would submit.
