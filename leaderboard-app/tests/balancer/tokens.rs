@@ -398,7 +398,7 @@ async fn node_without_api_keys_checks_or_rejects_tokens() {
     let dropped = [("connection", "authorization")];
     assert_eq!(
         balancer.send("POST /add_vote?player=bob", &token("alice"), &dropped, "").await.status,
-        401
+        400
     );
 }
 

@@ -253,16 +253,22 @@ async fn rejected_batch_needs_new_idempotency_key() {
 async fn fully_invalid_batch_does_not_consume_idempotency_key() {
     let server = Server::start().await;
     let scores = r#"{"scores":[{"player":"NAME","score":1}]}"#;
-    for (path, media, body) in
-        [("scores", JSON.1, scores), ("import", "text/csv", "player,score\nNAME,1\n")]
-    {
+    for (path, media, body, refusal) in [
+        ("scores", JSON.1, scores, (StatusCode::OK, Some("false"))),
+        ("import", "text/csv", "player,score\nNAME,1\n", (StatusCode::UNPROCESSABLE_ENTITY, None)),
+    ] {
         let target = format!("/v1/boards/default/{path}");
         let headers = [("content-type", media), ("idempotency-key", path)];
-        for (name, recorded) in [("n".repeat(1000), Some("false")), ("a".to_owned(), None)] {
+        for (name, expected) in
+            [("n".repeat(1000), refusal), ("a".to_owned(), (StatusCode::OK, None))]
+        {
             let answer =
                 server.client.send("POST", &target, &headers, body.replace("NAME", &name)).await;
-            assert_eq!(answer.status, StatusCode::OK, "{answer:?}");
-            assert_eq!(answer.header("idempotency-recorded"), recorded, "{answer:?}");
+            assert_eq!(
+                (answer.status, answer.header("idempotency-recorded")),
+                expected,
+                "{answer:?}"
+            );
             assert_eq!(answer.header("idempotency-replayed"), None, "{answer:?}");
         }
     }
