@@ -3,6 +3,7 @@
 use clap::ValueEnum;
 
 pub mod console;
+pub(crate) mod escape;
 pub(crate) mod progress;
 pub(crate) mod table;
 
@@ -29,7 +30,7 @@ pub(crate) fn print_line(line: &str) {
 
 /// Writes a line of JSON, in which a terminal finds nothing to obey.
 pub(crate) fn print_json(json: &impl ToString) {
-    print_line(&crate::client::view::escape_json(&json.to_string()));
+    print_line(&escape::escape_json(&json.to_string()));
 }
 
 /// Writes a line about the progress to standard error.

@@ -11,8 +11,9 @@ use super::survey;
 use crate::client::Client;
 use crate::client::args::{EndpointArgs, parse_host_port, parse_node_id};
 use crate::client::request_error::RequestError;
-use crate::client::view::{ClusterView, MemberView, Refusal, sanitize};
+use crate::client::view::{ClusterView, MemberView, Refusal};
 use crate::exit::{BAD_USAGE, FAILED, Failure};
+use crate::output::escape::sanitize;
 use crate::output::table::{format_table, or_dash};
 use crate::output::{Output, console, print_line, print_progress};
 

@@ -15,9 +15,9 @@ use leaderboard_app_score_files::{Format, RowCounter};
 
 use super::failover::RetryPolicy;
 use super::request_error::RequestError;
-use super::view::sanitize;
 use super::{Client, next_frame};
 use crate::exit::{FAILED, Failure};
+use crate::output::escape::sanitize;
 use crate::output::{console, print_line, progress};
 
 /// The connection counts as lost after this time without data.

@@ -3,7 +3,7 @@
 use time::OffsetDateTime;
 use unicode_width::UnicodeWidthStr as _;
 
-use crate::client::view::sanitize;
+use crate::output::escape::sanitize;
 
 /// The head and the rows, in lines.
 pub(crate) fn format_table(head: &[&str], rows: &[Vec<String>]) -> String {

@@ -14,8 +14,8 @@ use super::seasons::{Effects, list_seasons};
 use super::submit::{from_json, new_idempotency_key, parse_name, percent_encode};
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
-use crate::client::view::sanitize;
 use crate::exit::{FAILED, Failure};
+use crate::output::escape::sanitize;
 use crate::output::table::{format_table, or_dash};
 use crate::output::{Output, console, print_json, print_line, print_progress as tell};
 

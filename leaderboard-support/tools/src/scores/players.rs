@@ -9,8 +9,8 @@ use super::style::ScoreStyle;
 use super::submit::{ScoreArgs, format_receipt, new_idempotency_key, parse_name, percent_encode};
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
-use crate::client::view::sanitize;
 use crate::exit::Failure;
+use crate::output::escape::sanitize;
 use crate::output::{Output, print_json, print_line};
 
 const SET_HELP: &str = "\

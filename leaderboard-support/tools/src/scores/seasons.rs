@@ -8,8 +8,8 @@ use super::boards::{board_path, confirm};
 use super::submit::{from_json, new_idempotency_key, parse_name, percent_encode};
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
-use crate::client::view::sanitize;
 use crate::exit::Failure;
+use crate::output::escape::sanitize;
 use crate::output::table::{format_table, format_timestamp, or_dash};
 use crate::output::{Output, print_json, print_line};
 

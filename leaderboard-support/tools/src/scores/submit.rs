@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use super::style::ScoreStyle;
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
-use crate::client::view::sanitize;
 use crate::exit::{FAILED, Failure};
+use crate::output::escape::sanitize;
 use crate::output::table::format_table;
 use crate::output::{Output, print_json, print_line, print_progress};
 

@@ -14,9 +14,9 @@ use super::style::ScoreStyle;
 use super::submit::{Row, TopArgs, from_json, ranking_table};
 use crate::client::failover::RetryPolicy;
 use crate::client::request_error::RequestError;
-use crate::client::view::sanitize;
 use crate::client::{Client, next_frame};
 use crate::exit::{FAILED, Failure};
+use crate::output::escape::sanitize;
 use crate::output::{Output, console, print_json, print_line, print_progress};
 
 pub(crate) const WATCH_HELP: &str = "\

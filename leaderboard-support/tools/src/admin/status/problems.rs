@@ -7,7 +7,8 @@ use leaderboard_app_http::duration::format_duration;
 use super::network;
 use crate::admin::members::format_add_command;
 use crate::admin::survey::most_authoritative_view;
-use crate::client::view::{ClusterView, sanitize};
+use crate::client::view::ClusterView;
+use crate::output::escape::sanitize;
 
 /// Clocks that differ by more than this are reported.
 const APART_MAX_SECONDS: u64 = 1;

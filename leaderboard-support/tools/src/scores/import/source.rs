@@ -10,8 +10,8 @@ use leaderboard_app_score_files::{DecimalMark, Format, Hints, Scale, Separator, 
 
 use super::checkpoint::file_failure;
 use super::workbook;
-use crate::client::view::sanitize;
 use crate::exit::{BAD_USAGE, FAILED, Failure};
+use crate::output::escape::sanitize;
 use crate::output::table::format_table;
 use crate::output::{print_line, print_progress as tell, progress};
 
