@@ -135,8 +135,9 @@ const PUBLISH_INTERVAL: Duration = Duration::from_millis(10);
 /// the removal may not be committed, or a joining node may not have the entry that adds it yet.
 const REMOVED_AFTER: Duration = Duration::from_secs(2);
 
-/// How often the status is published while this node hears from no leader.
-const SILENCE_INTERVAL: Duration = Duration::from_millis(500);
+/// How often the status is published without any input: a link that breaks or is refused causes no
+/// turn, and a node that may not campaign has no timer.
+const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The current leader, as far as this node knows. Requests go there.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -168,7 +169,7 @@ pub(crate) struct Publisher {
     gauges: StatusGauges,
     is_urgent: bool,
     last: Moment,
-    due: Option<Moment>,
+    due: Moment,
 }
 
 impl Publisher {
@@ -206,7 +207,7 @@ impl Publisher {
             gauges: StatusGauges::new(label),
             is_urgent: false,
             last: Moment::default(),
-            due: None,
+            due: Moment::FAR_FUTURE,
         };
         let peers = links.statuses();
         publisher.report_link_changes(&peers);
@@ -223,7 +224,7 @@ impl Publisher {
 
     /// When [`publish`](Self::publish) must be called again at the latest.
     pub(crate) fn next_due(&self) -> Moment {
-        self.due.unwrap_or(Moment::FAR_FUTURE)
+        self.due
     }
 
     /// Publishes whether this node waits to be added, and returns whether that has changed.
@@ -319,19 +320,14 @@ impl Publisher {
     ) {
         let next = self.last.after(PUBLISH_INTERVAL);
         if !self.is_urgent && now < next {
-            self.due = Some(next);
+            self.due = next;
             return;
         }
         self.is_urgent = false;
         self.last = now;
         let (raft, peers) = (node.status(), links.statuses());
-        // Without a leader the only change may be that other nodes refuse this one, which causes no
-        // turn.
-        let is_led = raft
-            .leader
-            .is_some_and(|leader| leader == raft.id || links.time.has_recent_message(leader));
+        self.due = now.after(IDLE_INTERVAL);
         let was_removed = was_removed(&raft);
-        self.due = (!is_led || was_removed).then(|| now.after(SILENCE_INTERVAL));
         let mut log = LogStatus::from_wal(wal, self.lost, &raft);
         if is_full {
             log.space = Space::Low;

@@ -46,8 +46,12 @@ struct TcpProxy(SocketAddr, watch::Sender<Option<SocketAddr>>);
 
 impl TcpProxy {
     async fn start(cluster: &SoloCluster) -> Self {
+        Self::start_to(cluster.node.http_address()).await
+    }
+
+    async fn start_to(node: SocketAddr) -> Self {
         let listener = TcpListener::bind(unique_loopback()).await.unwrap();
-        let (to, mut target) = watch::channel(Some(cluster.node.http_address()));
+        let (to, mut target) = watch::channel(Some(node));
         let address = Self(listener.local_addr().unwrap(), to);
         tokio::spawn(async move {
             while let Ok((mut from, _)) = listener.accept().await {
@@ -289,6 +293,34 @@ async fn wrong_cluster_node_is_probed_on_new_connections() {
     });
     let noticing = async { while foreign_status_per_node(&front).await[0] {} };
     with_timeout("the member to be found", noticing).await;
+}
+
+/// A replaced node that missed its removal is ready for stale reads, and has the cluster's id.
+#[tokio::test(flavor = "multi_thread")]
+async fn leaderless_node_is_left_when_its_name_moves() {
+    let replaced = fake::Node::start(|_: &SeenRequest| Action::ok("replaced")).await;
+    let member = fake::Node::start(|_: &SeenRequest| Action::ok("member")).await;
+    replaced.set_probe_reply(ProbeReply::IdAndLeader(3, 0));
+    member.set_probe_reply(ProbeReply::IdAndLeader(4, 4));
+    replaced.set_mux_support(true);
+    let name = TcpProxy::start_to(replaced.address).await;
+    let (nodes, probe_interval) = (vec![name.0.into()], Duration::from_millis(20));
+    let front =
+        TestBalancer::with_config(BalancerConfig { nodes, probe_interval, ..test_config(&[]) })
+            .await;
+    let has_trunk = || replaced.requests().iter().any(|it| it.trunk.is_some());
+    let connecting = async {
+        while !has_trunk() {
+            assert_eq!(front.get("/top_n_scores?n=1").await.text(), "replaced");
+        }
+    };
+    with_timeout("a multiplexed connection", connecting).await;
+    name.1.send_if_modified(|target| {
+        *target = Some(member.address);
+        false // Open connections stay.
+    });
+    let moving = async { while front.get("/top_n_scores?n=1").await.text() != "member" {} };
+    with_timeout("the member to be found", moving).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -128,7 +128,8 @@ async fn probe_once(
     // An open connection would stay with a stranger or a removed node after the name has moved.
     let served = nodes.cluster_id();
     let is_own = node.lock_reported_cluster().id() == served.as_ref();
-    let answer = send_probe(node, client, limit, is_own && !node.is_down()).await;
+    let is_member = is_own && !node.is_down() && !node.has_no_leader();
+    let answer = send_probe(node, client, limit, is_member).await;
     let claim = answer
         .as_ref()
         .map_or(ClusterClaim::Nothing, |answer| ClusterClaim::from_headers(answer.headers()));

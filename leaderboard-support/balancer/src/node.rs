@@ -212,8 +212,10 @@ impl Node {
 
     /// Records the node's number from one of its answers.
     pub(crate) fn record_node_id(&self, headers: &HeaderMap) {
-        if let Some(id) = header_u64(headers, &RAFT_NODE) {
-            self.id.store(id, Ordering::Relaxed);
+        let Some(id) = header_u64(headers, &RAFT_NODE) else { return };
+        if ![0, id].contains(&self.id.swap(id, Ordering::Relaxed)) {
+            // The address has passed to another node, and an open connection may lead to either.
+            self.mux_slot.invalidate();
         }
     }
 

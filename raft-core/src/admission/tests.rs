@@ -107,12 +107,10 @@ fn peer_must_match_directory_id_once_log_records_it() {
     assert!(one.admission.may_be(id(3), again(33)));
     one.admission.on_members(GROUP, LogIndex(5), &with_directories(&[1, 2, 3], &[], &[]));
     assert!(one.admission.may_be(id(3), again(30)) && !one.admission.may_be(id(3), again(33)));
-    // A node that has left and come back is a new member, and the former one may be needed until
-    // that is committed.
+    // The former member may be needed until its removal is committed, which a later change implies.
     one.admission.on_members(GROUP, LogIndex(6), &with_directories(&[1, 2], &[], &[]));
+    assert!(one.admission.may_be(id(3), again(30)));
     one.admission.on_members(GROUP, LogIndex(7), &with_directories(&[1, 2], &[3], &[(3, 33)]));
-    assert!(one.admission.may_be(id(3), again(30)) && one.admission.may_be(id(3), again(33)));
-    one.admission.on_committed(GROUP, LogIndex(7));
     assert!(!one.admission.may_be(id(3), again(30)) && one.admission.may_be(id(3), again(33)));
 }
 
@@ -277,4 +275,17 @@ fn restored_node_admits_only_voters_from_same_backup() {
     assert_eq!(one.admits(&empty), Err(NotAdmitted::OtherDirectory));
     let bootstrapping = Peer::new(2, &[(1, members(&[1, 2, 3], &[]))]);
     assert_eq!(one.admits(&bootstrapping), Err(NotAdmitted::Stranger));
+}
+
+/// A follower that catches up gets several configurations before it learns of any commit.
+#[test]
+fn catching_up_follower_recognizes_former_member() {
+    let first = (2, with_directories(&[1, 2, 3], &[], &[]));
+    let former = Peer::new(3, core::slice::from_ref(&first));
+    let mut one = Peer::new(1, &[first]).admission;
+    let known = [1, 2].map(|number| (id(number), directory(u128::from(number) * 10)));
+    one.on_members(GROUP, LogIndex(5), &with_directories(&[1, 2], &[], &[]));
+    one.on_members(GROUP, LogIndex(6), &members(&[1, 2], &[3]).named(Some(directory(10)), known));
+    assert!(one.is_former_member(&former.admission.greeting(Some(former.directory))));
+    assert_eq!(one.on_committed(GROUP, LogIndex(2)), [id(3)].into());
 }

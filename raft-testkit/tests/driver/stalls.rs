@@ -139,3 +139,19 @@ fn stalled_leader_reaching_one_follower_steps_down() {
         assert_eq!(cluster.propose(cluster.wait_for_new_leader(old), 1), Ok(2));
     });
 }
+
+/// A node that may not campaign has no election timer that would wake its driver.
+#[test]
+fn isolated_follower_with_hung_disk_reports_broken_links() {
+    simulate(|| {
+        let cluster = Cluster::start_new(3);
+        cluster.wait_for_cluster_id();
+        let (leader, follower) = (cluster.leader(), cluster.follower());
+        cluster.machine(follower).set_sync_time(Some(Duration::from_secs(1 << 20)));
+        assert_eq!(cluster.propose(leader, 1), Ok(1));
+        advance_time(Duration::from_secs(10));
+        cluster.isolate(follower);
+        advance_time(Duration::from_secs(10));
+        assert!(cluster.node(follower).status().peers.iter().all(|link| !link.connected));
+    });
+}
