@@ -301,7 +301,7 @@ async fn leaderless_node_is_left_when_its_name_moves() {
     let replaced = fake::Node::start(|_: &SeenRequest| Action::ok("replaced")).await;
     let member = fake::Node::start(|_: &SeenRequest| Action::ok("member")).await;
     replaced.set_probe_reply(ProbeReply::IdAndLeader(3, 0));
-    member.set_probe_reply(ProbeReply::IdAndLeader(4, 4));
+    member.set_probe_reply(ProbeReply::IdAndLeader(3, 1));
     replaced.set_mux_support(true);
     let name = TcpProxy::start_to(replaced.address).await;
     let (nodes, probe_interval) = (vec![name.0.into()], Duration::from_millis(20));

@@ -212,10 +212,8 @@ impl Node {
 
     /// Records the node's number from one of its answers.
     pub(crate) fn record_node_id(&self, headers: &HeaderMap) {
-        let Some(id) = header_u64(headers, &RAFT_NODE) else { return };
-        if ![0, id].contains(&self.id.swap(id, Ordering::Relaxed)) {
-            // The address has passed to another node, and an open connection may lead to either.
-            self.mux_slot.invalidate();
+        if let Some(id) = header_u64(headers, &RAFT_NODE) {
+            self.id.store(id, Ordering::Relaxed);
         }
     }
 
@@ -223,7 +221,10 @@ impl Node {
     pub(crate) fn record_probe_headers(&self, headers: &HeaderMap) {
         self.record_node_id(headers);
         let has_no_leader = headers.contains_key(RAFT_NODE) && !headers.contains_key(RAFT_LEADER);
-        self.has_no_leader.store(has_no_leader, Ordering::Relaxed);
+        if self.has_no_leader.swap(has_no_leader, Ordering::Relaxed) && !has_no_leader {
+            // The name may have moved from a replaced machine, to which the connection still leads.
+            self.mux_slot.invalidate();
+        }
     }
 
     /// Records that the node has lost its leadership, which it may not know yet.

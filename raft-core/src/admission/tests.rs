@@ -289,3 +289,12 @@ fn catching_up_follower_recognizes_former_member() {
     assert!(one.is_former_member(&former.admission.greeting(Some(former.directory))));
     assert_eq!(one.on_committed(GROUP, LogIndex(2)), [id(3)].into());
 }
+
+#[test]
+fn snapshot_discards_uncommitted_cluster_id() {
+    let mut one = Peer::new(1, &[(1, members(&[1, 2, 3], &[]))]).admission;
+    one.on_members(GROUP, LogIndex(2), &with_directories(&[1, 2, 3], &[], &[]));
+    one.on_members(GROUP, LogIndex(9), &members(&[1, 2, 3], &[4]));
+    one.on_snapshot(GROUP, LogIndex(9), &members(&[1, 2, 3], &[4]));
+    assert_eq!(one.cluster(GROUP), None);
+}
