@@ -1,0 +1,11 @@
+// CommonJS, because `require` finds the tools of `clients/check` through NODE_PATH.
+const js = require("@eslint/js");
+const globals = require("globals");
+
+module.exports = [
+  js.configs.recommended,
+  { rules: { eqeqeq: "error", "no-var": "error", "prefer-const": "error" } },
+  { files: ["**/leaderboard.js"], languageOptions: { globals: globals["shared-node-browser"] } },
+  { files: ["**/game.js", "**/browser.test.js"], languageOptions: { globals: globals.browser } },
+  { files: ["**/test/*.js"], languageOptions: { globals: globals.nodeBuiltin } },
+];

@@ -1,0 +1,83 @@
+import assert from "node:assert/strict";
+import { readFile } from "node:fs/promises";
+import { createRequire } from "node:module";
+import { after, test } from "node:test";
+import { answer, Cluster, loseAnswer, pass, proxy, serve } from "./servers.js";
+
+// `require` finds the tools of `clients/check` through NODE_PATH.
+const { chromium } = createRequire(import.meta.url)("playwright-core");
+// Unlike localhost, a page of this name on plain HTTP is not a secure context.
+const HOST = "game.test";
+const browser = await chromium.launch({
+  executablePath: process.env.CHROMIUM,
+  args: [`--host-resolver-rules=MAP ${HOST} 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1`, "--no-proxy-server", "--disable-quic"],
+});
+after(() => browser.close());
+
+/** Starts a cluster, and serves the game and the installed client from another origin. */
+async function setUp(t, options) {
+  const site = await serve(t, async ({ url }, outgoing) => {
+    const file = url === "/leaderboard.js" ? "node_modules/raft-leaderboard-client" : "game";
+    const text = await readFile(file + (url === "/" ? "/index.html" : url), "utf8").catch(() => "");
+    outgoing.writeHead(200, { "Content-Type": url.endsWith(".js") ? "text/javascript" : "text/html" });
+    outgoing.end(text.replace('"http://localhost:8080"', `"${cluster.balancer}"`));
+  });
+  const origin = site.replace("127.0.0.1", HOST);
+  const cluster = new Cluster({ ...options, origin });
+  const page = await browser.newPage();
+  t.after(() => page.close().finally(() => cluster.stop()));
+  await cluster.start();
+  return { cluster, page, origin, site };
+}
+
+/** Submits a point from the page, and returns the receipt or the error. */
+const submit = (page, url, options) => page.evaluate(async ([url, options]) => {
+  const { Leaderboard } = await import("/leaderboard.js");
+  return new Leaderboard(url, options).submit("default", "alice", 1).catch(({ code, outcome }) => ({ code, outcome }));
+}, [url, options]);
+
+test("page_of_other_origin_with_token_counts_once", async (t) => {
+  const { cluster, page, origin, site } = await setUp(t, { size: 1 });
+  const token = cluster.sign("alice", "default");
+  await page.goto(`${origin}/blank`);
+  assert.equal(await page.evaluate(() => typeof crypto.randomUUID), "undefined");
+  const lossy = await proxy(t, cluster.balancer, loseAnswer, loseAnswer, loseAnswer, pass);
+  assert.equal((await submit(page, lossy.url, { token })).score, 1);
+  assert.deepEqual(await submit(page, cluster.balancer, { token: "wrong" }), { code: "key_required", outcome: "not_applied" });
+
+  const redirecting = await proxy(t, cluster.balancer, answer(307, "", { Location: `${lossy.url}/v1/boards/default/scores` }));
+  assert.equal((await submit(page, redirecting.url, { token })).code, "unexpected_response");
+  await page.goto(`${site}/blank`);
+  assert.equal((await submit(page, cluster.balancer, { token, timeoutMs: 300 })).code, "no_answer");
+  assert.equal((await cluster.admin.player("default", "alice")).score, 1);
+});
+
+test("game_leader_and_balancer_killed_saves_score_and_shows_top", async (t) => {
+  const { cluster, page, origin } = await setUp(t, { isOpen: true });
+  const names = ["<b>bold</b>", "W".repeat(40), "zoë", "bob", "eve", "kim", "lee", "max", "ann"];
+  await cluster.admin.submitMany("default", names.map((player, at) => ({ player, score: 3 + at * at })));
+  await page.clock.install({ time: 0 });
+  await page.clock.pauseAt(3_600_000);
+  await page.goto(origin);
+  await page.getByText("<b>bold</b>").waitFor();
+  await page.getByLabel("Your name").fill("alice");
+  await page.getByText("Play").click();
+  for (let catches = 0; catches < 2; catches++) await page.getByLabel("The dot").click();
+  for (const width of [360, 1280]) {
+    await page.setViewportSize({ width, height: 720 });
+    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth));
+    if (process.env.CLIENTS_PICTURES) await page.screenshot({ path: `${process.env.CLIENTS_PICTURES}/game-${width}.png`, fullPage: true });
+  }
+
+  await page.getByText("Live").waitFor();
+  await cluster.kill([await cluster.leader(), cluster.balancer]);
+  await page.clock.resume();
+  await page.getByText("Reconnecting…").waitFor();
+  await page.clock.fastForward(10_000);
+  await page.getByText("Saving…").waitFor();
+  await cluster.start([cluster.balancer]);
+  await page.getByText("You caught 2. Total: 2, rank 10 of 10.").waitFor();
+  await page.getByRole("cell", { name: "alice" }).waitFor();
+  const { rows } = await cluster.admin.top("default", { n: 10 });
+  assert.deepEqual(await page.locator("td").allTextContents(), rows.flatMap((row) => [`${row.rank}`, row.player, `${row.score}`]));
+});

@@ -1,0 +1,195 @@
+import assert from "node:assert/strict";
+import { after, before, test } from "node:test";
+import { isDeepStrictEqual } from "node:util";
+import { Leaderboard, LeaderboardError } from "raft-leaderboard-client";
+import { answer, closedUrl, Cluster, freezeAfterSnapshot, hang, loseAnswer, pass, proxy, refuse, until } from "./servers.js";
+
+const cluster = new Cluster();
+const { admin, balancer } = cluster;
+const connect = (endpoints, options) => new Leaderboard(endpoints, { token: cluster.adminKey, ...options });
+const scoreOf = async (player) => (await admin.player("default", player)).score;
+const failure = (promise) => promise.then((it) => assert.fail(`succeeded: ${JSON.stringify(it)}`), (error) => error);
+const keysOf = (...proxies) => new Set(proxies.flatMap(({ seen }) => seen.map((it) => it["idempotency-key"])));
+
+/** Follows a board until the test ends. `last` is the latest list. */
+function watch(t, client, board, options) {
+  const stop = new AbortController();
+  const watched = {};
+  const done = (async () => {
+    for await (watched.last of client.follow(board, { ...options, signal: stop.signal }));
+  })();
+  t.after(() => (stop.abort(), done));
+  return watched;
+}
+
+before(() => cluster.start());
+after(() => cluster.stop());
+
+test("submit_answer_lost_counts_once_with_one_key_at_all_endpoints", async (t) => {
+  const [first, second] = [await proxy(t, balancer, loseAnswer), await proxy(t, balancer, answer(502, "<html>"), hang, pass)];
+  await connect([first.url, closedUrl(), second.url], { attemptMs: 500 }).submit("default", "once", 5);
+  assert.equal(await scoreOf("once"), 5);
+  assert.equal(keysOf(first, second).size, 1);
+});
+
+test("submit_refused_after_lost_answer_stays_unknown_until_repeated", async (t) => {
+  const { url } = await proxy(t, balancer, loseAnswer, refuse(503, "no_leader", "safe"), refuse(401, "key_required", "never"));
+  const error = await failure(connect(url).submit("default", "doubt", 5));
+  assert.ok(error instanceof LeaderboardError);
+  assert.deepEqual([error.code, error.outcome], ["key_required", "unknown"]);
+  await assert.rejects(connect(url).submit("default", "doubt", 5, { key: error.key }), { outcome: "unknown" });
+  await admin.submit("default", "doubt", 5, { key: error.key });
+  assert.equal(await scoreOf("doubt"), 5);
+});
+
+test("submit_recorded_refusal_after_lost_answer_is_not_applied", async (t) => {
+  const { url } = await proxy(t, balancer, loseAnswer, pass);
+  await assert.rejects(connect(url).submit("missing", "alice", 1), { code: "unknown_board", outcome: "not_applied" });
+});
+
+test("submit_many_unrecorded_refusals_settle_only_a_first_attempt", async (t) => {
+  const scores = [{ player: "", score: 1 }];
+  assert.equal((await admin.submitMany("default", scores))[0].error.code, "invalid_name");
+  const { url } = await proxy(t, balancer, loseAnswer, pass);
+  await assert.rejects(connect(url).submitMany("default", scores), { outcome: "unknown" });
+});
+
+test("submit_connection_refused_leaves_no_doubt", async () => {
+  await assert.rejects(connect([closedUrl(), balancer]).submit("default", "", 1), { code: "invalid_name", outcome: "not_applied" });
+});
+
+test("deadline_passed_without_answer_leaves_only_a_write_unknown", async (t) => {
+  const { url } = await proxy(t, balancer, hang);
+  await assert.rejects(connect(url, { timeoutMs: 300 }).submit("default", "a", 1), { outcome: "unknown", retry: "same_key_only" });
+  await assert.rejects(connect(url, { timeoutMs: 300 }).top("default"), { outcome: "not_applied", key: undefined });
+});
+
+test("submit_aborted_in_flight_is_unknown", async (t) => {
+  const stop = new AbortController();
+  const { url, seen } = await proxy(t, balancer, () => stop.abort());
+  const error = await failure(connect(url).submit("default", "a", 1, { signal: stop.signal }));
+  assert.deepEqual([error.code, error.outcome, error.key], ["aborted", "unknown", seen[0]["idempotency-key"]]);
+  await assert.rejects(connect(url).submit("default", "a", 1, { signal: stop.signal }), { code: "aborted", outcome: "not_applied" });
+});
+
+test("retry_never_or_retry_after_beyond_deadline_sends_once", async (t) => {
+  for (const step of [refuse(422, "invalid_name", "never"), refuse(429, "too_many_requests", "safe", { "Retry-After": "3600" })]) {
+    const { url, seen } = await proxy(t, balancer, step);
+    await assert.rejects(connect(url).submit("default", "a", 1), { outcome: "not_applied" });
+    assert.equal(seen.length, 1);
+  }
+});
+
+test("operator_request_answer_lost_is_not_repeated", async (t) => {
+  const { url } = await proxy(t, balancer, loseAnswer, pass);
+  await assert.rejects(connect(url).request("POST", "/v1/snapshots"), { outcome: "unknown", retry: "never" });
+});
+
+test("redirect_to_other_origin_is_not_followed", async (t) => {
+  const other = await proxy(t, balancer, pass);
+  const { url } = await proxy(t, balancer, answer(307, "", { Location: `${other.url}/v1/boards/default/top` }));
+  await assert.rejects(connect(url).top("default"), { code: "unexpected_response", status: 307 });
+  await assert.rejects(connect(url).follow("default").next(), { code: "unexpected_response" });
+  assert.deepEqual(other.seen, []);
+});
+
+test("token_function_failed_or_refused_is_called_again", async () => {
+  const tokens = [undefined, "expired", cluster.sign("holder", "default")];
+  const client = connect(balancer, { token: async () => tokens.shift() });
+  await client.submit("default", "holder", 1);
+  assert.equal((await client.submit("default", "holder", 1)).score, 2);
+  await assert.rejects(client.submit("default", "other", 1), { code: "scope_required" });
+  await assert.rejects(connect(balancer, { token: () => "wrong" }).top("default"), { code: "key_required" });
+  await assert.rejects(connect(balancer, { token: () => new Promise(hang), timeoutMs: 200 }).top("default"), { code: "no_token" });
+});
+
+test("names_with_url_syntax_reach_their_player", async () => {
+  const board = "a/b %?";
+  await cluster.createBoard(board);
+  for (const [at, name] of [".", "..", "-", "/", "%", "%2e", "a/../b", "a+b c", "?x=1#&", "\\", "{board}", "$&", "zoë🎲"].entries()) {
+    await admin.submit(board, name, at);
+    const { player, score } = await admin.player(board, name, { season: "all" });
+    assert.deepEqual([player, score], [name, at]);
+  }
+  await admin.request("DELETE", "/v1/boards/{board}/players/{player}", { params: { board, player: ".." } });
+  await assert.rejects(admin.player(board, ".."), { code: "unknown_player" });
+});
+
+test("large_integers_are_exact_or_refused", async () => {
+  assert.equal((await admin.submit("default", "large", 2n ** 53n - 1n)).score, Number.MAX_SAFE_INTEGER);
+  for (const score of [2n ** 53n + 1n, 2 ** 53, 1.5, NaN, "1", undefined]) await assert.rejects(admin.submit("default", "a", score), RangeError);
+  await fetch(`${balancer}/v1/boards/default/scores`, {
+    method: "POST",
+    headers: { Authorization: `Bearer ${cluster.adminKey}`, "Content-Type": "application/json" },
+    body: String.raw`{"player":"id","score":1,"metadata":[9007199254740993,"\"9007199254740993",0.12345678901234568]}`,
+  });
+  assert.deepEqual((await admin.player("default", "id")).metadata, ["9007199254740993", '"9007199254740993', 0.12345678901234568]);
+});
+
+test("arguments_invalid_are_refused_before_sending", async () => {
+  for (const endpoints of [[], "localhost:8080", "http://user:secret@localhost"]) assert.throws(() => connect(endpoints), TypeError);
+  assert.throws(() => connect(balancer, { token: "secret\nkey" }), (error) => !error.message.includes("secret"));
+  for (const board of ["", "..", undefined]) await assert.rejects(admin.top(board), TypeError);
+  await assert.rejects(admin.submit("default", "a", 1, { key: "ü" }), TypeError);
+});
+
+test("follow_deltas_give_the_ranks_of_each_ranking", async (t) => {
+  for (const ranking of ["ordinal", "competition", "dense"]) {
+    await cluster.createBoard(ranking, { ranking });
+    const watched = watch(t, admin, ranking, { n: 4, metadata: true });
+    await until(() => watched.last);
+    for (const scores of [[1, 5, 5, 3], [9, 5, 5, 3, 4]]) {
+      await admin.submitMany(ranking, scores.map((score, at) => ({ player: `p${at}`, score, metadata: "a\u2028ü" })));
+      const { rows } = await admin.top(ranking, { n: 4 });
+      await until(() => isDeepStrictEqual(watched.last.rows, rows));
+    }
+  }
+});
+
+test("follow_silent_connection_resumes_then_deleted_board_throws", async (t) => {
+  await cluster.createBoard("quiet");
+  const { url, seen } = await proxy(t, balancer, freezeAfterSnapshot, pass);
+  const lists = connect(url, { silenceMs: 500 }).follow("quiet");
+  const { index } = (await lists.next()).value;
+  await admin.submit("quiet", "alice", 1);
+  assert.equal((await lists.next()).value.live, false);
+  while ((await lists.next()).value.rows.length === 0);
+  assert.equal(seen[1]["last-event-id"], String(index));
+  await admin.request("DELETE", "/v1/boards/quiet");
+  await assert.rejects(async () => { for (;;) await lists.next(); }, { code: "unknown_board" });
+});
+
+test("follow_without_first_list_fails_at_deadline", async () => {
+  await assert.rejects(connect(closedUrl(), { timeoutMs: 200 }).follow("default").next(), { code: "no_answer" });
+});
+
+test("leader_and_balancer_killed_sums_are_exact_and_stream_equals_ranking", async (t) => {
+  await cluster.createBoard("sums");
+  const watched = watch(t, connect(cluster.urls), "sums", { n: 5 });
+  await until(() => watched.last);
+  const sums = {};
+  let [acknowledged, isWriting] = [0, true];
+  t.after(() => (isWriting = false));
+  const writers = Promise.all(Array.from({ length: 8 }, async (_, at) => {
+    // Half of them must wait for the balancer to return.
+    const client = connect(at % 2 ? cluster.urls : balancer, { timeoutMs: 60_000 });
+    for (; isWriting; acknowledged++) {
+      const score = 1 + (acknowledged % 7);
+      await client.submit("sums", `p${at}`, score);
+      sums[`p${at}`] = (sums[`p${at}`] ?? 0) + score;
+    }
+  }));
+  const progress = (goal = acknowledged + 50) => Promise.race([writers, until(() => acknowledged >= goal)]);
+  for (let round = 0; round < 3; round++) {
+    await progress();
+    const victims = [await cluster.leader(), balancer];
+    await cluster.kill(victims);
+    await progress();
+    await cluster.start(victims);
+  }
+  isWriting = false;
+  await writers;
+  const { rows } = await admin.top("sums");
+  assert.deepEqual(Object.fromEntries(rows.map((row) => [row.player, row.score])), sums);
+  await until(() => watched.last.live && isDeepStrictEqual(watched.last.rows, rows.slice(0, 5)));
+});

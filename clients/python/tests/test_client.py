@@ -1,0 +1,200 @@
+import itertools
+import pickle
+import threading
+import unittest
+from collections import Counter
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from typing import Any
+
+from leaderboard_client import Leaderboard, LeaderboardError, LiveList, Row
+from servers import Cluster, Exchange, Proxy, Step, address, refuse, until
+
+CLUSTER = Cluster()
+ADMIN = CLUSTER.admin
+
+
+def setUpModule() -> None:
+    unittest.addModuleCleanup(CLUSTER.stop)
+    CLUSTER.start(CLUSTER.urls)
+
+
+def connect(endpoints: str | list[str], **options: Any) -> Leaderboard:
+    return Leaderboard(endpoints, **{"token": CLUSTER.admin_key, **options})
+
+
+def closed_url() -> str:
+    return f"http://{address()}"
+
+
+def await_rows(lists: Iterator[LiveList], rows: Callable[[], list[Row]]) -> None:
+    """Takes lists until one is live and has these rows, in a thread that may be left behind."""
+    matches = (it for it in lists if it["live"] and it["rows"] == rows())
+    found: list[LiveList] = []
+    threading.Thread(target=lambda: found.append(next(matches)), daemon=True).start()
+    until(lambda: found)
+
+
+class ClientTest(unittest.TestCase):
+    def proxy(self, *steps: Step) -> Proxy:
+        proxy = Proxy(CLUSTER.balancer, steps)
+        self.addCleanup(proxy.stop)
+        return proxy
+
+    def fails(self, call: Callable[[], object], **expected: object) -> LeaderboardError:
+        with self.assertRaises(LeaderboardError) as raised:
+            call()
+        self.assertEqual({name: getattr(raised.exception, name) for name in expected}, expected)
+        return raised.exception
+
+    def test_submit_answer_lost_counts_once_with_one_key_at_all_endpoints(self) -> None:
+        first = self.proxy(Exchange.lose_answer)
+        second = self.proxy(lambda it: it.answer(502, body=b"<html>"), Exchange.hang, Exchange.relay)
+        connect([first.url, closed_url(), second.url], attempt_timeout=0.5).submit("default", "once", 5)
+        self.assertEqual(ADMIN.player("default", "once")["score"], 5)
+        self.assertEqual(len({it["Idempotency-Key"] for it in first.seen + second.seen}), 1)
+
+    def test_submit_refused_after_lost_answer_stays_unknown_until_repeated(self) -> None:
+        refusals = refuse(503, "no_leader", "safe"), refuse(401, "key_required", "never")
+        client = connect(self.proxy(Exchange.lose_answer, *refusals).url)
+        error = self.fails(
+            lambda: client.submit("default", "doubt", 5), code="key_required", outcome="unknown"
+        )
+        self.fails(lambda: client.submit("default", "doubt", 5, key=error.key), outcome="unknown")
+        # Process pools and task queues pickle errors.
+        ADMIN.submit("default", "doubt", 5, key=pickle.loads(pickle.dumps(error)).key)
+        self.assertEqual(ADMIN.player("default", "doubt")["score"], 5)
+
+    def test_submit_recorded_refusal_after_lost_answer_is_not_applied(self) -> None:
+        client = connect(self.proxy(Exchange.lose_answer, Exchange.relay).url)
+        self.fails(lambda: client.submit("missing", "alice", 1), code="unknown_board", outcome="not_applied")
+
+    def test_submit_many_unrecorded_refusals_settle_only_a_first_attempt(self) -> None:
+        scores = [{"player": "", "score": 1}]
+        self.assertEqual(ADMIN.submit_many("default", scores)[0]["error"]["code"], "invalid_name")
+        client = connect(self.proxy(Exchange.lose_answer, Exchange.relay).url)
+        self.fails(lambda: client.submit_many("default", scores), outcome="unknown")
+
+    def test_submit_deadline_passed_reports_whether_it_was_sent(self) -> None:
+        closed = connect(closed_url(), timeout=0.3)
+        silent = connect(self.proxy(Exchange.hang).url, timeout=0.3)
+        self.fails(lambda: closed.submit("default", "a", 1), code="no_answer", outcome="not_applied")
+        self.fails(lambda: silent.submit("default", "a", 1), outcome="unknown", retry="same_key_only")
+        self.fails(lambda: silent.top("default"), outcome="not_applied", key=None)
+
+    def test_retry_never_or_retry_after_beyond_deadline_sends_once(self) -> None:
+        late = refuse(429, "too_many_requests", "safe", ("Retry-After", "3600"))
+        proxy = self.proxy(refuse(422, "invalid_name", "never"), late, Exchange.relay)
+        for code in ("invalid_name", "too_many_requests"):
+            self.fails(lambda: connect(proxy.url).submit("default", "a", 1), code=code, outcome="not_applied")
+
+    def test_operator_request_answer_lost_is_not_repeated(self) -> None:
+        client = connect(self.proxy(Exchange.lose_answer, Exchange.relay).url)
+        self.fails(lambda: client.request("POST", "/v1/snapshots"), outcome="unknown", retry="never")
+
+    def test_redirect_to_other_origin_is_not_followed(self) -> None:
+        other = self.proxy(Exchange.relay)
+        client = connect(self.proxy(lambda it: it.answer(307, [("Location", other.url + it.path)])).url)
+        self.fails(lambda: client.top("default"), code="unexpected_response", status=307)
+        self.fails(lambda: next(client.follow("default")), code="unexpected_response")
+        self.assertEqual(other.seen, [])
+
+    def test_token_function_failed_or_refused_is_called_again(self) -> None:
+        client = connect(CLUSTER.balancer, token=iter([None, "expired", CLUSTER.sign("holder")]).__next__)
+        client.submit("default", "holder", 1)
+        self.assertEqual(client.submit("default", "holder", 1)["score"], 2)
+        self.fails(lambda: client.submit("default", "other", 1), code="scope_required")
+        self.fails(
+            lambda: connect(CLUSTER.balancer, token=lambda: "wrong").top("default"), code="key_required"
+        )
+
+    def test_names_with_url_syntax_reach_their_player(self) -> None:
+        board = "a/b %?"
+        CLUSTER.create_board(board)
+        names = [".", "..", "-", "/", "%", "%2e", "a/../b", "a+b c", "?x=1#&", "\\", "{board}", "zoë🎲"]
+        for score, name in enumerate(names):
+            ADMIN.submit(board, name, score)
+            found = ADMIN.player(board, name, season="all")
+            self.assertEqual((found["player"], found["score"]), (name, score))
+
+    def test_arguments_invalid_are_refused(self) -> None:
+        for endpoints in ([], "localhost:8080", "http://user:secret@localhost", "http://localhost:x"):
+            self.assertRaises(ValueError, connect, endpoints)
+        self.assertRaisesRegex(ValueError, "^A token is [^:]*$", connect, CLUSTER.balancer, token="a\nb")
+        self.assertRaises(ValueError, ADMIN.top, "..")
+        self.assertRaises(ValueError, ADMIN.submit, "default", "a", 1, key="ü")
+        self.fails(lambda: ADMIN.submit("default", "a", 2**53), code="out_of_range")
+
+    def test_follow_deltas_give_the_ranks_of_each_ranking(self) -> None:
+        for ranking in ("ordinal", "competition", "dense"):
+            CLUSTER.create_board(ranking, ranking=ranking)
+            lists = ADMIN.follow(ranking, n=4, metadata=True)
+            next(lists)
+            for scores in ([1, 5, 5, 3], [9, 0, 0, 0, 4]):
+                rows = [{"player": f"p{at}", "score": it, "metadata": "ü"} for at, it in enumerate(scores)]
+                ADMIN.submit_many(ranking, rows)
+                await_rows(lists, lambda board=ranking: ADMIN.top(board, n=4)["rows"])
+            lists.close()
+
+    def test_follow_silent_connection_resumes_then_deleted_board_raises(self) -> None:
+        CLUSTER.create_board("quiet")
+        proxy = self.proxy(Exchange.freeze_after_snapshot, Exchange.relay)
+        with closing(connect(proxy.url, silence_timeout=0.5).follow("quiet")) as lists:
+            index = next(lists)["index"]
+            ADMIN.submit("quiet", "alice", 1)
+            self.assertFalse(next(lists)["live"])
+            await_rows(lists, lambda: [{"rank": 1, "player": "alice", "score": 1}])
+            self.assertEqual(proxy.seen[1]["Last-Event-ID"], str(index))
+            ADMIN.request("DELETE", "/v1/boards/quiet")
+            self.fails(lambda: list(lists), code="unknown_board")
+
+    def test_follow_without_first_list_fails_at_deadline(self) -> None:
+        self.fails(lambda: next(connect(closed_url(), timeout=0.2).follow("default")), code="no_answer")
+
+    def test_leader_and_balancer_killed_sums_are_exact_and_stream_equals_ranking(self) -> None:
+        CLUSTER.create_board("sums")
+        lists = connect(CLUSTER.urls).follow("sums", n=5)
+        latest = [next(lists)]
+        acknowledged: list[tuple[str, int]] = []
+        stop = threading.Event()
+
+        def watch() -> None:
+            # Deleting the board ends it.
+            with self.assertRaises(LeaderboardError):
+                for latest[0] in lists:
+                    pass
+
+        def write(at: int) -> None:
+            # Half of them must wait for the balancer to return.
+            client = connect(CLUSTER.urls if at % 2 else CLUSTER.balancer, timeout=60)
+            for score in itertools.takewhile(lambda _: not stop.is_set(), itertools.cycle(range(1, 8))):
+                client.submit("sums", f"p{at}", score)
+                acknowledged.append((f"p{at}", score))
+
+        def progress() -> None:
+            goal = len(acknowledged) + 50
+            until(lambda: len(acknowledged) >= goal)
+
+        watcher = threading.Thread(target=watch, daemon=True)
+        watcher.start()
+        with ThreadPoolExecutor(8) as pool:
+            writers = pool.map(write, range(8))
+            try:
+                for _ in range(3):
+                    progress()
+                    victims = [CLUSTER.leader(), CLUSTER.balancer]
+                    CLUSTER.kill(victims)
+                    progress()
+                    CLUSTER.start(victims)
+            finally:
+                stop.set()
+            list(writers)
+        sums: Counter[str] = Counter()
+        for player, score in acknowledged:
+            sums[player] += score
+        rows = ADMIN.top("sums")["rows"]
+        self.assertEqual({row["player"]: row["score"] for row in rows}, sums)
+        until(lambda: latest[0]["live"] and latest[0]["rows"] == rows[:5])
+        ADMIN.request("DELETE", "/v1/boards/sums")
+        until(lambda: not watcher.is_alive())
