@@ -154,10 +154,11 @@ impl Contacts {
         }
     }
 
-    /// Records the metadata of a node that announces no address, from that node itself.
+    /// Records the metadata of a node, from that node itself. The version does not matter: it stays
+    /// the same when a node starts with other metadata and announces no address.
     #[doc(alias = "record_metadata")]
     pub fn hear_note(&mut self, id: NodeId, note: &str) -> bool {
-        let entry = self.entries.get_mut(&id).filter(|entry| entry.version == 0);
+        let entry = self.entries.get_mut(&id);
         entry.filter(|entry| id != self.own && entry.note != note).is_some_and(|entry| {
             note.clone_into(&mut entry.note);
             true

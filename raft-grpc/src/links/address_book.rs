@@ -96,7 +96,7 @@ impl AddressBook {
 
     /// Merges the addresses in the greeting of a node, and its own note.
     pub(crate) fn merge_hello(&self, from: NodeId, told: Vec<wire::Member>) {
-        let own = told.iter().find(|it| it.node == from.get() && it.version == 0);
+        let own = told.iter().find(|it| it.node == from.get());
         if let Some(own) = own.filter(|own| is_valid_note(&own.note)) {
             self.update(|contacts| contacts.hear_note(from, &own.note));
         }
@@ -286,6 +286,22 @@ mod tests {
         one.merge_hello(id(2), two.to_wire());
         let known = one.get(id(2)).unwrap();
         assert_eq!((&*known.address, &*known.note), ("configured:2", "note 2"));
+    }
+
+    /// As a node that has joined, and after an upgrade starts like the others.
+    #[test]
+    fn hello_of_node_that_stopped_advertising_updates_peer_metadata() {
+        let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
+        let one = open_book(dirs[0].path(), 1, 1000);
+        one.merge_hello(id(2), open_book(dirs[1].path(), 2, 1000).to_wire());
+        let before = one.to_wire();
+        let contact = Contact { address: "own:2".into(), note: "new".into(), ..Contact::default() };
+        let file = AddressFile::new(dirs[1].path(), None);
+        let two = AddressBook::open(file, id(2), contact, &BTreeMap::new(), None);
+        one.merge_hello(id(2), two.to_wire());
+        assert_eq!(one.get(id(2)).unwrap().note, "new");
+        one.merge(before);
+        assert_eq!(one.get(id(2)).unwrap().note, "new", "what others remember does not count");
     }
 
     #[test]
