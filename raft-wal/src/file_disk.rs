@@ -369,6 +369,8 @@ mod tests {
         assert_eq!(std::fs::read(&file).unwrap(), b"");
     }
 
+    /// rustix cannot make a named pipe on macOS.
+    #[cfg(target_os = "linux")]
     #[test]
     fn opening_non_regular_file_fails_without_blocking() {
         use rustix::fs::{CWD, FileType, Mode, mknodat};

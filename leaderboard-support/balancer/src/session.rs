@@ -41,7 +41,8 @@ pub(crate) struct Session {
 impl Session {
     /// The session of the browser that sent this request; `None` if the client is not a browser.
     pub(crate) fn from_request(headers: &HeaderMap, client: SocketAddr) -> Option<Self> {
-        let mut session = Self { seen: [0; _], own: usize::from(client.port() % COOKIES) };
+        let mut session =
+            Self { seen: [0; COOKIES as usize], own: usize::from(client.port() % COOKIES) };
         let cookies = headers.get_all(COOKIE).iter();
         for cookie in cookies.flat_map(|cookies| cookies.as_bytes().split(|&byte| byte == b';')) {
             if let Some((cookie, index)) = parse_cookie(cookie.trim_ascii()) {

@@ -9,7 +9,6 @@ use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
 use raft_wal::{FileDisk, Log, RecoveryReport};
-use rustix::fs::{Advice, fadvise};
 
 use super::child::{ChildProcess, Plan, matching_write_count};
 use super::loop_device::FileSystem;
@@ -165,12 +164,20 @@ fn flush_newest_segment(log: &Path) {
         names.filter(|name| name.starts_with("segment-")).max()
     });
     match newest.and_then(|name| File::open(log.join(name)).ok()) {
-        Some(file) => (0..TIMES).for_each(|_| {
-            // It fails when the power is off.
-            let _ = fadvise(&file, 0, None, Advice::DontNeed);
-        }),
+        Some(file) => (0..TIMES).for_each(|_| start_writeback(&file)),
         None => sleep(Duration::from_micros(100)),
     }
+}
+
+#[cfg(target_os = "linux")]
+fn start_writeback(file: &File) {
+    // It fails when the power is off.
+    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+}
+
+#[cfg(not(target_os = "linux"))]
+fn start_writeback(_: &File) {
+    unreachable!("power cuts are skipped on other systems");
 }
 
 /// Recovers a copy. The next child recovers the original, and a cut may interrupt that too.
