@@ -369,7 +369,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
 
 fn describe_changes(document: &mut Document) {
     let set = |created| Set { board: "race", created, effects: EffectsJson::default() };
-    let only_new = json!({ "type": "string", "const": "*" });
+    let only_new = json!({ "type": "string", "enum": ["*"] });
     let refusals = &[Code::CrossOrigin, Code::InvalidName, Code::InvalidRules, Code::BoardNotEmpty];
     let more = &[Code::BoardOfVotes, Code::SeasonOver, Code::TooManyPlayers, Code::TooManyBoards];
     document

@@ -183,7 +183,7 @@ pub struct Rules {
     pub bounds: Bounds,
     /// The maximum size of a score's metadata.
     pub metadata_bytes_max: u16,
-    /// The calendar seasons (UTC) that the board keeps besides the ranking of all time.
+    /// The calendar seasons that the board keeps besides the ranking of all time.
     #[schemars(with = "Vec<Window>")]
     pub windows: Windows,
     /// The season that an operator has begun by name, if any.

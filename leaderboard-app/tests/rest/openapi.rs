@@ -28,3 +28,15 @@ async fn allowed_methods_match_openapi_document() {
     }
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn empty_json_body_of_admin_request_is_no_parameters() {
+    let server = Server::start().await;
+    let json = [("content-type", "application/json")];
+    for path in ["/v1/cluster/leader:transfer", "/v1/cluster/members"] {
+        let declared = server.client.send("POST", path, &json, "").await;
+        let plain = server.client.send("POST", path, &[], "").await;
+        assert_eq!((declared.status, declared.json()), (plain.status, plain.json()), "{path}");
+    }
+    server.stop().await;
+}

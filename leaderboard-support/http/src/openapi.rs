@@ -53,6 +53,7 @@ impl Document {
     pub fn finish(mut self) -> Value {
         self.schemas.subschema_for::<crate::problem::Document<'_>>();
         let mut schemas = self.schemas.take_definitions(true);
+        schemas.values_mut().for_each(constants_to_enum);
         schemas.insert(NAME.to_owned(), name_schema());
         let mut whole = json!({
             "openapi": "3.1.0",
@@ -77,6 +78,19 @@ impl Document {
         strip_doc_links(&mut whole);
         whole
     }
+}
+
+/// schemars writes an enum with documented variants as a choice of constants, of which generated
+/// Python clients accept only the first. The documentation of the variants moves to the enum's.
+fn constants_to_enum(schema: &mut Value) {
+    let Some(choices) = schema.get("oneOf").and_then(Value::as_array) else { return };
+    let words: Option<Vec<_>> = choices.iter().map(|choice| choice["const"].as_str()).collect();
+    let Some(words) = words else { return };
+    let text = |schema: &Value| schema["description"].as_str().unwrap_or_default().to_owned();
+    let variants =
+        words.iter().zip(choices).map(|(word, choice)| format!("`{word}`: {}", text(choice)));
+    let description: Vec<_> = std::iter::once(text(schema)).chain(variants).collect();
+    *schema = json!({ "type": "string", "enum": words, "description": description.join("\n\n") });
 }
 
 /// Doc comments link to other types. Here, these links have no target, so only their text stays.

@@ -71,6 +71,7 @@ struct Cluster {
     memory: Usage,
     queues: Queues,
     /// The most recent events, the newest last.
+    #[schemars(with = "Vec<serde_json::Map<String, Value>>")]
     events: Vec<Value>,
 }
 

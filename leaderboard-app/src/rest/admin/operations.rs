@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::header::HOST;
-use http::{HeaderMap, Method, StatusCode};
+use http::{HeaderMap, StatusCode};
 use leaderboard_app_http::address::NodeAddress;
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
@@ -193,10 +193,9 @@ pub(crate) async fn read_params(
     let body = request::read_body(&head.headers, body, deadline).await?;
     let mut params = Params::new(allowed);
     match media {
-        MediaType::Json
-            if body.is_empty() && (allowed.is_empty() || head.method == Method::DELETE) => {}
+        // Generated clients declare JSON also when they leave an optional body out.
+        _ if body.is_empty() => {}
         MediaType::Json => params.add_json(&body)?,
-        MediaType::Undeclared | MediaType::Form if body.is_empty() => {}
         MediaType::Undeclared | MediaType::Form => {
             return Err(Problem::client_error(
                 Code::UnsupportedMediaType,

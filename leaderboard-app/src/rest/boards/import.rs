@@ -16,7 +16,7 @@ use leaderboard_app_state::types::Player;
 use raft_env::task::spawn_blocking;
 use schemars::JsonSchema;
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::task::yield_now;
 
 use super::export::{enum_param, flag};
@@ -308,12 +308,13 @@ impl RefusedRows {
 
 pub(super) fn add_to_openapi(document: &mut Document) {
     let text = json!({ "type": "string" });
-    let content: Value = MEDIA_TYPES
-        .iter()
-        .filter(|it| it.starts_with("text/") || it.ends_with("json") || it.ends_with("jsonl"))
-        .map(|it| ((*it).to_owned(), json!({ "schema": if *it == "application/json" { json!({}) } else { text.clone() } })))
-        .collect::<serde_json::Map<_, _>>()
-        .into();
+    // Generators of clients send files only with this media type.
+    let content = json!({ "application/octet-stream": { "schema": { "type": "string", "format": "binary" } } });
+    let description = format!(
+        "The file has at most 1 MiB; `leaderboard import` takes longer ones. Bad rows are listed, and the others count. \
+         `Content-Type` is any of `{}`.",
+        MEDIA_TYPES.join("`, `")
+    );
     let row = RefusedRow {
         line: 4,
         player: "bob".to_owned(),
@@ -328,17 +329,35 @@ pub(super) fn add_to_openapi(document: &mut Document) {
     let formats = json!({ "enum": ["csv", "tsv", "json", "jsonl", "redis"] });
     document
         .operation(&routes::IMPORT, "importScores", "Submit the scores of a file")
-        .with_description(
-            "The file has at most 1 MiB; `leaderboard import` takes longer ones. Bad rows are listed, and the others count.",
-        )
+        .with_description(&description)
         .query("format", "The format; by default, the content decides.", &formats)
-        .query("encoding", "The encoding, such as `windows-1252`; by default UTF-8 or UTF-16.", &text)
-        .query("decimal_mark", "`,` or `.`: the character before a fraction.", &json!({ "enum": [",", "."] }))
-        .query("player_column", "The column with the player: its name, or its number from 1.", &text)
+        .query(
+            "encoding",
+            "The encoding, such as `windows-1252`; by default UTF-8 or UTF-16.",
+            &text,
+        )
+        .query(
+            "decimal_mark",
+            "`,` or `.`: the character before a fraction.",
+            &json!({ "enum": [",", "."] }),
+        )
+        .query(
+            "player_column",
+            "The column with the player: its name, or its number from 1.",
+            &text,
+        )
         .query("score_column", "The column with the score: its name, or its number from 1.", &text)
-        .query("scale", "Multiply all scores by this power of ten, to read fractions and times.", &json!({ "type": "string", "pattern": "^10{0,9}$" }))
+        .query(
+            "scale",
+            "Multiply all scores by this power of ten, to read fractions and times.",
+            &json!({ "type": "string", "pattern": "^10{0,9}$" }),
+        )
         .query("separator", "What is between the cells of a line.", &separators)
-        .query("list", "The list or object with the rows of a JSON file, such as `levels.easy`.", &text)
+        .query(
+            "list",
+            "The list or object with the rows of a JSON file, such as `levels.easy`.",
+            &text,
+        )
         .query("dry_run", "Only read the file; the rules of the board are not checked.", &flag)
         .query("strict", "Fail if any row is refused, not only if all are.", &flag)
         .query("season", "Count the scores only while this season is open.", &text)
@@ -351,6 +370,8 @@ pub(super) fn add_to_openapi(document: &mut Document) {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use leaderboard_app_state::types::BoardId;
     use raft_grpc::{NotApplied, ProposeError};
 

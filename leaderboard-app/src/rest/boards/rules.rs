@@ -213,6 +213,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn schema_of_every_rule_describes_its_default() {
+        let rules = &schema()["properties"];
+        let description = |name: &str| rules[name]["description"].as_str().unwrap();
+        assert!(NAMES.iter().all(|name| description(name).contains(". Default: `")), "{rules}");
+        assert!(description("operator").ends_with("Default: `\"best\"`."));
+        assert!(description("week_start").ends_with("Default: `\"monday\"`."));
+        assert!(description("bounds").ends_with("Default: `null`."));
+    }
+
+    #[test]
     fn every_board_rule_is_parsed_and_in_schema() {
         let mut rules = json!(Rules::default());
         let Value::Object(extra) = json!(ExtraRules::default()) else { panic!("it is a struct") };

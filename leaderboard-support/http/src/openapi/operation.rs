@@ -247,7 +247,12 @@ impl<'d> Operation<'d> {
     /// Responds with another media type.
     pub fn media_response(mut self, media_type: &str, description: &str) -> Self {
         let media_type = media_type.split(';').next().unwrap_or_default();
-        let content = json!({ media_type: { "schema": { "type": "string" } } });
+        let schema = match media_type {
+            "application/json" => json!({ "type": "object" }),
+            "application/octet-stream" => json!({ "type": "string", "format": "binary" }),
+            _ => json!({ "type": "string" }),
+        };
+        let content = json!({ media_type: { "schema": schema } });
         self.add_response(StatusCode::OK, description, Some(content));
         self
     }
