@@ -130,7 +130,7 @@ pub(crate) fn read(file: &Path) -> Result<(Vec<Record>, Vec<String>), String> {
         match serde_json::from_slice::<Record>(&line) {
             Ok(record) if (0.0..YEARS).contains(&record.seconds) => records.push(record),
             Ok(Record { seconds, .. }) => {
-                let why = format_args!("line {number} is no campaign: it took {seconds} seconds");
+                let why = format!("line {number} is no campaign: it took {seconds} seconds");
                 return Err(at(&why));
             }
             // A failure interrupted the write of this line. Any other invalid line is not from this
