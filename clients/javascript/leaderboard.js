@@ -41,10 +41,14 @@ const BACKOFF_MAX_MS = 3000;
 const ATTEMPT_MIN_MS = 100;
 /** The share of an attempt that the service may use, so that its verdict arrives in time. */
 const SERVICE_SHARE = 0.8;
+/** Half the time for which the cluster keeps the key of a score. Later, a repetition could count again. */
+const DOUBT_MAX_MS = 300_000;
 /** The limit of `setTimeout`. */
 const DELAY_MAX_MS = 2 ** 31 - 1;
 /** Browsers silently send a request again if a reused connection breaks. */
 const MAY_RESEND = "location" in globalThis;
+/** Statuses that refuse the content of a request, and so a copy that the browser has sent before. */
+const INVALID_CONTENT = [400, 413, 422];
 
 /** A request that was refused, or did not succeed in time. */
 export class LeaderboardError extends Error {
@@ -157,7 +161,9 @@ export class Leaderboard {
     const target = expandRoute(route, params);
     if (method === "GET" && body !== undefined) throw new TypeError("GET takes `params`, not a body.");
     const isWrite = method !== "GET" && !route.endsWith(":batchGet");
-    if (key !== undefined && !/^[ -~]{1,128}$/.test(key)) throw new TypeError("A key is 1 to 128 printable ASCII characters.");
+    if (key !== undefined && !(typeof key === "string" && /^[ -~]{1,128}$/.test(key))) {
+      throw new TypeError("A key is a string of 1 to 128 printable ASCII characters.");
+    }
     // The caller may have used its own key before. Requests for operators ignore keys.
     const write = { key: key ?? randomKey(), isInDoubt: key !== undefined, isKeyed: !/^\/v1\/(cluster|snapshots)/.test(route) };
     const headers = {
@@ -187,9 +193,10 @@ export class Leaderboard {
     const target = expandRoute("/v1/boards/{board}/stream", { ...query, board });
     /** @type {List | undefined} */
     let list;
+    let resumes = false;
     let deadline = performance.now() + this.#timeoutMs;
     for (let failures = 0; !signal?.aborted; failures++) {
-      const init = { headers: { ...(list && { "Last-Event-ID": String(list.index) }) } };
+      const init = { headers: { ...(list && resumes && { "Last-Event-ID": String(list.index) }) } };
       const body = await this.#retry(target, init, { signal, deadline }, async (response) => {
         if (response.body && response.headers.get("Content-Type")?.startsWith("text/event-stream")) return response.body;
         throw unexpected(response);
@@ -198,13 +205,15 @@ export class Leaderboard {
       });
       if (!body) return;
       const endpoint = this.#current;
+      // An idle node may have no event for a resumed stream, but it always has a snapshot for a new one.
+      resumes = false;
       for await (const [event, data] of readEvents(body, this.#silenceMs, signal)) {
         // A node without a leader may be cut off from the others, which go on.
         if (event === "bookmark" && data.leader === null) break;
         const next = applyEvent(list, event, data);
         if (!next) continue;
         const isNews = event !== "bookmark" || !list?.live;
-        [list, deadline, failures] = [next, Infinity, 0];
+        [list, resumes, deadline, failures] = [next, true, Infinity, 0];
         // A copy, because later deltas need the rows as they are.
         if (isNews) yield structuredClone(list);
       }
@@ -227,7 +236,10 @@ export class Leaderboard {
    */
   async #retry(target, init, { write, signal, deadline = performance.now() + this.#timeoutMs }, read) {
     let mayRefresh = typeof this.#token === "function";
+    // By the wall clock, which also runs while the device sleeps.
+    let doubtSince = Date.now();
     for (let failures = 0; ; failures++) {
+      if (!write?.isInDoubt) doubtSince = Date.now();
       const endpoint = this.#current;
       const limitMs = Math.min(this.#attemptMs, deadline - performance.now());
       try {
@@ -238,7 +250,7 @@ export class Leaderboard {
           Object.assign(error, { code: "aborted", message: "aborted: The caller has ended the request.", cause: signal.reason });
         }
         if (write) {
-          const mayBeResent = MAY_RESEND && error.status !== undefined && error.retry !== "never";
+          const mayBeResent = MAY_RESEND && error.status !== undefined && !INVALID_CONTENT.includes(error.status);
           write.isInDoubt ||= error.outcome === "unknown" || mayBeResent;
           // Only a recorded refusal also settles the earlier attempts.
           if (error.headers?.get("Idempotency-Recorded") === "true") write.isInDoubt = false;
@@ -254,6 +266,7 @@ export class Leaderboard {
         // Each endpoint has its own rate limit, which a client should not evade.
         if (!refreshes && error.status !== 429) this.#failOver(endpoint);
         await sleep(waitMs, signal);
+        if (write?.isInDoubt && Date.now() - doubtSince > DOUBT_MAX_MS) throw error;
       }
     }
   }

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { createRequire } from "node:module";
 import { after, test } from "node:test";
-import { answer, Cluster, loseAnswer, pass, proxy, serve } from "./servers.js";
+import { answer, Cluster, loseAnswer, pass, proxy, refuse, serve } from "./servers.js";
 
 // `require` finds the tools of `clients/check` through NODE_PATH.
 const { chromium } = createRequire(import.meta.url)("playwright-core");
@@ -43,13 +43,18 @@ test("page_of_other_origin_with_token_counts_once", async (t) => {
   assert.equal(await page.evaluate(() => typeof crypto.randomUUID), "undefined");
   const lossy = await proxy(t, cluster.balancer, loseAnswer, loseAnswer, loseAnswer, pass);
   assert.equal((await submit(page, lossy.url, { token })).score, 1);
-  assert.deepEqual(await submit(page, cluster.balancer, { token: "wrong" }), { code: "key_required", outcome: "not_applied" });
+  // The browser itself repeats a request whose connection it has used before.
+  const expiring = await proxy(t, cluster.balancer, pass, loseAnswer, refuse(401, "key_required", "never"));
+  await submit(page, expiring.url, { token });
+  assert.deepEqual(await submit(page, expiring.url, { token }), { code: "key_required", outcome: "unknown" });
+  const invalid = await proxy(t, cluster.balancer, refuse(422, "invalid_name", "never"));
+  assert.equal((await submit(page, invalid.url, { token })).outcome, "not_applied");
 
   const redirecting = await proxy(t, cluster.balancer, answer(307, "", { Location: `${lossy.url}/v1/boards/default/scores` }));
   assert.equal((await submit(page, redirecting.url, { token })).code, "unexpected_response");
   await page.goto(`${site}/blank`);
   assert.equal((await submit(page, cluster.balancer, { token, timeoutMs: 300 })).code, "no_answer");
-  assert.equal((await cluster.admin.player("default", "alice")).score, 1);
+  assert.equal((await cluster.admin.player("default", "alice")).score, 3);
 });
 
 test("game_leader_and_balancer_killed_saves_score_and_shows_top", async (t) => {

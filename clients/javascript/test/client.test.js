@@ -64,6 +64,16 @@ test("deadline_passed_without_answer_leaves_only_a_write_unknown", async (t) => 
   await assert.rejects(connect(url, { timeoutMs: 300 }).top("default"), { outcome: "not_applied", key: undefined });
 });
 
+test("submit_in_doubt_after_suspension_is_not_repeated", async (t) => {
+  const suspend = (outgoing, forward) => {
+    t.mock.timers.enable({ apis: ["Date"], now: Date.now() + 3_600_000 });
+    loseAnswer(outgoing, forward);
+  };
+  const { url, seen } = await proxy(t, balancer, suspend, pass);
+  await assert.rejects(connect(url).submit("default", "a", 1), { outcome: "unknown" });
+  assert.equal(seen.length, 1);
+});
+
 test("submit_aborted_in_flight_is_unknown", async (t) => {
   const stop = new AbortController();
   const { url, seen } = await proxy(t, balancer, () => stop.abort());
@@ -130,7 +140,7 @@ test("arguments_invalid_are_refused_before_sending", async () => {
   for (const endpoints of [[], "localhost:8080", "http://user:secret@localhost"]) assert.throws(() => connect(endpoints), TypeError);
   assert.throws(() => connect(balancer, { token: "secret\nkey" }), (error) => !error.message.includes("secret"));
   for (const board of ["", "..", undefined]) await assert.rejects(admin.top(board), TypeError);
-  await assert.rejects(admin.submit("default", "a", 1, { key: "ü" }), TypeError);
+  for (const key of ["ü", Promise.resolve("key")]) await assert.rejects(admin.submit("default", "a", 1, { key }), TypeError);
 });
 
 test("follow_deltas_give_the_ranks_of_each_ranking", async (t) => {
@@ -157,6 +167,15 @@ test("follow_silent_connection_resumes_then_deleted_board_throws", async (t) => 
   assert.equal(seen[1]["last-event-id"], String(index));
   await admin.request("DELETE", "/v1/boards/quiet");
   await assert.rejects(async () => { for (;;) await lists.next(); }, { code: "unknown_board" });
+});
+
+test("follow_resumption_without_events_asks_for_snapshot", async (t) => {
+  const { url, seen } = await proxy(t, balancer, freezeAfterSnapshot, answer(200, "", { "Content-Type": "text/event-stream" }), pass);
+  const lists = connect(url, { silenceMs: 500 }).follow("default", { signal: t.signal });
+  for (const live of [true, false]) assert.equal((await lists.next()).value.live, live);
+  await admin.submit("default", "a", 1);
+  assert.equal((await lists.next()).value.live, true);
+  assert.deepEqual(seen.slice(0, 3).map((it) => "last-event-id" in it), [false, true, false]);
 });
 
 test("follow_without_first_list_fails_at_deadline", async () => {

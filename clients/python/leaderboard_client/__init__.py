@@ -27,6 +27,8 @@ _BACKOFF_MAX = 3.0
 _ATTEMPT_MIN = 0.1
 # The share of an attempt that the service may use, so that its verdict arrives in time.
 _SERVICE_SHARE = 0.8
+# Half the time for which the cluster keeps the key of a score. Later, a repetition could count again.
+_DOUBT_MAX = 300
 
 _T = TypeVar("_T")
 _Params = Mapping[str, str | int | bool | None]
@@ -226,7 +228,7 @@ class Leaderboard:
 
         Once it has a list, it reconnects without a time limit, and raises only if it is refused for good.
         """
-        params: _Params = {"board": board, "n": n, "season": season, "metadata": metadata}
+        params: _Params = {"board": board, "n": n, "season": season, "metadata": metadata or None}
         request = _Request("GET", _expand_route("/v1/boards/{board}/stream", params), {})
         deadline = time.monotonic() + self._timeout
         current: LiveList | None = None
@@ -234,6 +236,8 @@ class Leaderboard:
         while True:
             with self._retry(request, deadline, _check_stream, self._silence_timeout) as response:
                 endpoint = self._current
+                # An idle node may have no event for a resumed stream, but always a snapshot for a new one.
+                request.headers.pop("Last-Event-ID", None)
                 for event, data in _read_events(response):
                     # A node without a leader may be cut off from the others, which go on.
                     if event == "bookmark" and data["leader"] is None:
@@ -267,7 +271,11 @@ class Leaderboard:
         is_keyed = not request.target.startswith(("/v1/cluster", "/v1/snapshots"))
         was_unauthorized = False
         failures = 0
+        # By the wall clock, which also runs while the device sleeps.
+        doubt_since = time.time()
         while True:
+            if not request.is_in_doubt:
+                doubt_since = time.time()
             endpoint = self._current
             try:
                 return self._attempt(self._endpoints[endpoint], request, deadline, read, body_timeout)
@@ -292,7 +300,9 @@ class Leaderboard:
                 # Each endpoint has its own rate limit, which a client should not evade.
                 if not refreshes and error.status != 429:
                     self._fail_over(endpoint)
-            time.sleep(wait)
+                time.sleep(wait)
+                if request.is_in_doubt and time.time() - doubt_since > _DOUBT_MAX:
+                    raise
             failures += 1
 
     def _attempt(

@@ -10,7 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Iterable
 from contextlib import closing, suppress
-from http.client import HTTPConnection, HTTPResponse
+from http.client import HTTPConnection, HTTPException, HTTPResponse
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import TypeVar
@@ -104,8 +104,8 @@ class Exchange(BaseHTTPRequestHandler):
         self._body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         seen, steps = self.server.seen, self.server.steps
         seen.append(dict(self.headers))
-        # The client may have left.
-        with suppress(OSError):
+        # The client may have left, or the cluster have stopped.
+        with suppress(OSError, HTTPException):
             steps[min(len(seen), len(steps)) - 1](self)
 
     do_POST = do_GET

@@ -1,12 +1,14 @@
 import itertools
 import pickle
 import threading
+import time
 import unittest
 from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from typing import Any
+from unittest import mock
 
 from leaderboard_client import Leaderboard, LeaderboardError, LiveList, Row
 from servers import Cluster, Exchange, Proxy, Step, address, refuse, until
@@ -83,6 +85,12 @@ class ClientTest(unittest.TestCase):
         self.fails(lambda: silent.submit("default", "a", 1), outcome="unknown", retry="same_key_only")
         self.fails(lambda: silent.top("default"), outcome="not_applied", key=None)
 
+    def test_submit_in_doubt_after_suspension_is_not_repeated(self) -> None:
+        proxy, now = self.proxy(Exchange.lose_answer, Exchange.relay), time.time()
+        with mock.patch("time.time", lambda: now + 3600 * len(proxy.seen)):
+            self.fails(lambda: connect(proxy.url).submit("default", "a", 1), outcome="unknown")
+        self.assertEqual(len(proxy.seen), 1)
+
     def test_retry_never_or_retry_after_beyond_deadline_sends_once(self) -> None:
         late = refuse(429, "too_many_requests", "safe", ("Retry-After", "3600"))
         proxy = self.proxy(refuse(422, "invalid_name", "never"), late, Exchange.relay)
@@ -148,6 +156,20 @@ class ClientTest(unittest.TestCase):
             self.assertEqual(proxy.seen[1]["Last-Event-ID"], str(index))
             ADMIN.request("DELETE", "/v1/boards/quiet")
             self.fails(lambda: list(lists), code="unknown_board")
+
+    def test_follow_resumption_without_events_asks_for_snapshot(self) -> None:
+        stream = [("Content-Type", "text/event-stream")]
+        proxy = self.proxy(Exchange.freeze_after_snapshot, lambda it: it.answer(200, stream), Exchange.relay)
+        with closing(connect(proxy.url, silence_timeout=0.5).follow("default")) as lists:
+            self.assertEqual([next(lists)["live"], next(lists)["live"]], [True, False])
+            ADMIN.submit("default", "a", 1)
+            self.assertTrue(next(lists)["live"])
+        self.assertEqual(["Last-Event-ID" in it for it in proxy.seen[:3]], [False, True, False])
+
+    def test_follow_without_metadata_omits_parameter_that_earlier_releases_refuse(self) -> None:
+        proxy = self.proxy(lambda it: it.answer(400) if "metadata" in it.path else it.relay())
+        with closing(connect(proxy.url).follow("default")) as lists:
+            self.assertTrue(next(lists)["live"])
 
     def test_follow_without_first_list_fails_at_deadline(self) -> None:
         self.fails(lambda: next(connect(closed_url(), timeout=0.2).follow("default")), code="no_answer")
