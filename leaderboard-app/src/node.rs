@@ -322,6 +322,7 @@ pub async fn run(args: NodeArgs, shutdown: impl Future<Output = ()>) -> Result<(
         NodeOptions {
             args,
             players: Default::default(),
+            id_from_hostname: false,
             memory_max: None,
             segment_bytes: None,
             snapshot_after_bytes_max: None,

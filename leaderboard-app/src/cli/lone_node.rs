@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use clap::{Arg, ArgMatches, Command};
 use leaderboard_app_tools::data_home::data_dir;
+use leaderboard_app_tools::hostname::Hostname;
 
 /// The same command with defaults for a node that is told neither its number nor the members. One that is told only
 /// one of these may belong to a cluster, so the other is required.
@@ -14,14 +15,17 @@ pub(super) fn with_single_node_defaults(command: Command, args: &[OsString]) -> 
     let Some(node) = found.as_ref().and_then(|found| found.subcommand_matches("node")) else {
         return command;
     };
-    let joins = matches!(node.try_get_one("join"), Ok(Some(true)));
+    let is_set = |flag| matches!(node.try_get_one(flag), Ok(Some(true)));
+    let by_hostname = is_set("id_from_hostname");
     // An empty variable is a template that nobody has filled in: each machine would found a cluster.
     let is_left_out = |variable| std::env::var_os(variable).is_none();
-    let is_alone = !joins
+    let is_alone = !(is_set("join") || by_hostname)
         && option_value(node, "id").is_none()
         && option_value(node, "peers").is_none()
         && ["LEADERBOARD_ID", "LEADERBOARD_PEERS"].into_iter().all(is_left_out);
-    let id = option_value(node, "id").unwrap_or_else(|| "1".to_owned());
+    // A host name without a number is reported when the node starts.
+    let host = by_hostname.then(Hostname::current).and_then(Result::ok);
+    let id = option_value(node, "id").unwrap_or(host.map_or(1, |it| it.id().get()).to_string());
     let raft = option_value(node, "raft").unwrap_or_default();
     let or_required = |arg: Arg, default: Option<OsString>| match default {
         _ if option_value(node, arg.get_id().as_str()).is_some() => arg,
@@ -30,7 +34,7 @@ pub(super) fn with_single_node_defaults(command: Command, args: &[OsString]) -> 
     };
     command.mut_subcommand("node", |node| {
         node.mut_args(|arg| match arg.get_id().as_str() {
-            "id" => or_required(arg, is_alone.then(|| "1".into())),
+            "id" => or_required(arg, (is_alone || by_hostname).then(|| id.clone().into())),
             "peers" => {
                 or_required(arg, is_alone.then(|| format!("1={}", with_nonzero_port(&raft)).into()))
             }

@@ -9,9 +9,8 @@ use leaderboard_app_http::byte_size::parse_bytes;
 use leaderboard_app_http::duration::parse_duration;
 use leaderboard_app_http::protection::{PlayerArgs, ProtectionArgs};
 use leaderboard_app_http::threads::Threads;
-use leaderboard_app_tools::peers::{
-    HOST_PORT, member_map, parse_member, parse_node_id, parse_peer_address,
-};
+use leaderboard_app_tools::hostname::{Hostname, check_expanded, parse_address_template};
+use leaderboard_app_tools::peers::{HOST_PORT, member_map, parse_member, parse_node_id};
 use raft_grpc::{NodeConfig, NodeId, PeerSecurity, TlsFiles};
 
 use super::{NodeError, NodeSettings};
@@ -69,7 +68,7 @@ pub struct NodeArgs {
     pub join: bool,
     /// Raft address that this node reports to the others [default: --raft with --join; otherwise the others
     /// use their own --peers]
-    #[arg(long, env = "LEADERBOARD_ADVERTISE", value_name = "HOST:PORT", value_parser = parse_peer_address)]
+    #[arg(long, env = "LEADERBOARD_ADVERTISE", value_name = "HOST:PORT", value_parser = parse_address_template)]
     pub advertise: Option<String>,
     /// HTTP address that this node reports to the others, shown by GET /v1/cluster. Used only with
     /// --advertise or --join [default: --http; for a wildcard address, the host of --advertise or --peers]
@@ -77,7 +76,7 @@ pub struct NodeArgs {
         long,
         env = "LEADERBOARD_ADVERTISE_HTTP",
         value_name = "HOST:PORT",
-        value_parser = parse_peer_address
+        value_parser = parse_address_template
     )]
     pub advertise_http: Option<String>,
     /// HTTP addresses of members that don't report their own, shown by GET /v1/cluster
@@ -232,6 +231,11 @@ pub(crate) struct NodeOptions {
     pub(crate) args: NodeArgs,
     #[command(flatten)]
     pub(crate) players: PlayerArgs,
+    /// For nodes with one command line, as in a StatefulSet: the id is the number that ends the host name,
+    /// plus 1. Replaces `{id}` and `{hostname}` in --advertise, --advertise-http, --tls-cert and --tls-key. A
+    /// node that --peers does not name joins; the others bootstrap a cluster only when all of them are empty
+    #[arg(long, env = "LEADERBOARD_ID_FROM_HOSTNAME")]
+    pub(crate) id_from_hostname: bool,
     /// Memory that this node may use (bytes, KiB, MiB, GiB). Near the smallest limit of all members, writes
     /// that add players or boards are refused [default: the limit of the cgroup, the process or the machine]
     #[arg(long, env = "LEADERBOARD_MEMORY_MAX", value_name = "SIZE", value_parser = parse_size)]
@@ -246,7 +250,11 @@ pub(crate) struct NodeOptions {
 
 impl NodeOptions {
     pub(super) async fn into_settings(self) -> Result<NodeSettings, NodeError> {
-        let mut settings = self.args.into_settings().await?;
+        let mut settings = if self.id_from_hostname {
+            self.args.into_settings_at(&Hostname::current().map_err(NodeError::Usage)?).await?
+        } else {
+            self.args.into_settings().await?
+        };
         self.players.apply_to(&mut settings.protection).map_err(NodeError::Usage)?;
         settings.protection.memory_max = self.memory_max;
         let raft = &mut settings.raft;
@@ -262,6 +270,22 @@ impl NodeOptions {
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl NodeArgs {
+    /// The settings of the node at `host`, from options that all nodes share.
+    async fn into_settings_at(mut self, host: &Hostname) -> Result<NodeSettings, NodeError> {
+        host.check_id(self.id).map_err(NodeError::Usage)?;
+        self.join |= self.peers.iter().all(|(id, _)| *id != self.id);
+        for address in [&mut self.advertise, &mut self.advertise_http].into_iter().flatten() {
+            *address = host.expand(address);
+        }
+        for file in [&mut self.tls_cert, &mut self.tls_key].into_iter().flatten() {
+            *file = host.expand(&file.to_string_lossy()).into();
+        }
+        let mut settings = self.into_settings().await?;
+        // An orchestrator restarts nodes on empty volumes unasked, while the one with the data may be away.
+        settings.raft.founding_patience = Duration::MAX;
+        Ok(settings)
+    }
+
     /// Checks the options against each other and resolves the names of hosts.
     pub(super) async fn into_settings(self) -> Result<NodeSettings, NodeError> {
         let peers = member_map("--peers", self.peers).map_err(NodeError::Usage)?;
@@ -281,6 +305,8 @@ impl NodeArgs {
                 "--http-peers names node {stranger}, which --peers does not"
             )));
         }
+        let advertised = [&self.advertise, &self.advertise_http].into_iter().flatten();
+        advertised.map(String::as_str).try_for_each(check_expanded).map_err(NodeError::Usage)?;
         let listen = resolve(&self.raft).await?;
         let http = resolve(&self.http).await?;
         let advertise = match self.advertise {
@@ -456,5 +482,24 @@ mod tests {
         assert_eq!(tls_files(None, None, None).unwrap(), None);
         let why = tls_files(None, Some("b".into()), None).unwrap_err().to_string();
         assert!(why.ends_with("--tls-ca and --tls-key"), "{why}");
+    }
+
+    async fn settings_at(host: &str, id: &str) -> Result<NodeSettings, NodeError> {
+        use clap::{Args as _, FromArgMatches as _};
+        let line = "node --data-dir d --peers 1=db-0:1,2=db-1:1,3=db-2:1 --advertise {hostname}.db:1 \
+                    --tls-ca ca --tls-cert n{id}.pem --tls-key n{id}.key --id";
+        let command = NodeArgs::augment_args(clap::Command::new("node"));
+        let matches = command.get_matches_from(line.split(' ').chain([id]));
+        NodeArgs::from_arg_matches(&matches).unwrap().into_settings_at(&host.parse().unwrap()).await
+    }
+
+    #[tokio::test]
+    async fn id_from_hostname_bootstraps_only_with_all_peers() {
+        let founder = settings_at("db-2", "3").await.unwrap().raft;
+        assert_eq!((founder.join, founder.founding_patience), (false, Duration::MAX));
+        assert_eq!(founder.advertise.as_deref(), Some("db-2.db:1"));
+        assert!(settings_at("db-3", "4").await.unwrap().raft.join);
+        let why = settings_at("db-3", "3").await.unwrap_err().to_string();
+        assert!(why.contains("leave out --id"), "{why}");
     }
 }

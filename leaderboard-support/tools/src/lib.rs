@@ -7,7 +7,7 @@
 //! | [`offline`] | commands for files: logs, certificates, manual pages |
 //! | [`launcher`] | `leaderboard cluster`, which supervises a cluster's processes on one machine |
 //! | [`output`], [`exit`] | what commands print, and their exit codes |
-//! | [`config_file`], [`variables`], [`peers`], [`data_home`], [`process`] | options and set-up that the tools share with the servers |
+//! | [`config_file`], [`variables`], [`peers`], [`hostname`], [`data_home`], [`process`] | options and set-up that the tools share with the servers |
 //!
 //! `leaderboard-app` re-exports the stable API. The rest is public for that crate alone.
 
@@ -17,6 +17,7 @@ mod command;
 pub mod config_file;
 pub mod data_home;
 pub mod exit;
+pub mod hostname;
 pub mod launcher;
 pub mod offline;
 pub mod output;

@@ -140,7 +140,12 @@ impl Driver {
         let is_founder = self.identity.lock_admission().is_founder();
         let from = if is_founder { wait.look(now, own, members, founds) } else { now };
         if is_new && from > now {
-            tracing::info!(target: "raft_grpc::driver::members", node = %own, "founds a cluster: waiting up to {patience:?} for all \
+            let limit = if *patience == Duration::MAX {
+                String::new()
+            } else {
+                format!(" up to {patience:?}")
+            };
+            tracing::info!(target: "raft_grpc::driver::members", node = %own, "founds a cluster: waiting{limit} for all \
                 other nodes");
         }
         self.node.campaign_from(if *abstains { Moment::FAR_FUTURE } else { from });

@@ -17,6 +17,8 @@ use crate::output::escape::sanitize;
 use crate::output::table::{format_table, or_dash};
 use crate::output::{Output, console, print_line, print_progress};
 
+mod reconcile;
+
 const LIST_HELP: &str = "\
 Example:
   leaderboard members list -o json | jq -r '.members[] | select(.healthy | not) | .id'";
@@ -94,6 +96,9 @@ enum MembersCommand {
         #[arg(value_name = "ID", value_parser = parse_node_id)]
         id: u64,
     },
+    /// Make the first COUNT nodes with --id-from-hostname the voters: add, replace and remove members
+    #[command(after_help = reconcile::HELP)]
+    Reconcile(reconcile::ReconcileArgs),
 }
 
 pub(crate) async fn run(args: &MembersArgs) -> Result<(), Failure> {
@@ -105,6 +110,7 @@ pub(crate) async fn run(args: &MembersArgs) -> Result<(), Failure> {
         }
         MembersCommand::Promote { id } => promote(&client, *id).await,
         MembersCommand::Remove { id } => remove(&client, *id).await,
+        MembersCommand::Reconcile(args) => reconcile::run(&client, args).await,
     }
 }
 
