@@ -6,12 +6,15 @@
 //! missing they are skipped with one line.
 //! `cargo test --test service networks:: -- --nocapture`
 
+use std::path::Path;
+
 use faults::World;
 use libtest_mimic::{Failed, Trial};
 
 use crate::TestFuture;
 use crate::real::cluster::ELECTION_TIMEOUT_VARIABLE;
 
+mod containers;
 mod faults;
 pub(crate) mod load;
 mod netns;
@@ -47,17 +50,44 @@ pub(crate) fn trials() -> Vec<Trial> {
             Box::pin(faults::paused_leader_serves_no_stale_reads(it))
         }),
     ];
-    trials.into_iter().map(|trial| trial.with_ignored_flag(missing.is_some())).collect()
+    let containers = [
+        namespaced("statefulset_life_keeps_exact_sums", |keep| {
+            Box::pin(containers::statefulset_life_keeps_exact_sums(keep))
+        }),
+        namespaced("compose_lost_volume_keeps_exact_sums", |keep| {
+            Box::pin(containers::compose_lost_volume_keeps_exact_sums(keep))
+        }),
+    ];
+    let no_containers = missing.is_some()
+        || !netns::is_in_namespace() && {
+            let reason = containers::skip_reason();
+            reason
+                .inspect(|reason| eprintln!("tests of container files skipped: {reason}"))
+                .is_some()
+        };
+    let containers = containers.map(|trial| trial.with_ignored_flag(no_containers));
+    trials
+        .into_iter()
+        .map(|trial| trial.with_ignored_flag(missing.is_some()))
+        .chain(containers)
+        .collect()
 }
 
 type FaultScenario = for<'a> fn(&'a mut World) -> TestFuture<'a>;
 
-/// A test in namespaces of its own, for which this program starts itself again.
 fn trial(name: &'static str, trouble: FaultScenario) -> Trial {
+    namespaced(name, move |keep| {
+        Box::pin(faults::run_under_load(keep, async move |world| trouble(world).await))
+    })
+}
+
+/// A test in namespaces of its own, for which this program starts itself again.
+fn namespaced(
+    name: &'static str,
+    test: impl for<'a> Fn(&'a Path) -> TestFuture<'a> + Send + 'static,
+) -> Trial {
     if netns::is_in_namespace() {
-        return crate::trial("networks", name, move |keep| {
-            Box::pin(faults::run_under_load(keep, async move |world| trouble(world).await))
-        });
+        return crate::trial("networks", name, test);
     }
     // Here the two other nodes must never miss each other, and a busy machine delays them too.
     let patience = (name == "slow_follower_link_does_not_slow_cluster")

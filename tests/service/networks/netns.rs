@@ -127,7 +127,7 @@ impl Bridge {
     }
 }
 
-fn run_command_line(line: &str) -> Result<()> {
+pub(super) fn run_command_line(line: &str) -> Result<()> {
     let mut words = line.split(' ');
     let program = words.next().expect("a program");
     let output = Command::new(program).args(words).output()?;

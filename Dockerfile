@@ -1,0 +1,24 @@
+# The image of nodes and balancers: see docs/containers.md.
+FROM rust:1.95-bookworm AS build
+WORKDIR /source
+COPY . .
+# What `leaderboard --version` shows, because .git is not copied.
+ARG LEADERBOARD_BUILD_COMMIT=""
+RUN cargo build --locked --profile dist -p leaderboard-app
+
+FROM debian:bookworm-slim
+# curl is for the health check. Debian drops replaced versions, so a pinned one would break the build.
+# hadolint ignore=DL3008
+RUN apt-get update \
+    && apt-get install --yes --no-install-recommends curl \
+    && rm -rf /var/lib/apt/lists/* \
+    && install -d -o 10001 -g 10001 /var/lib/leaderboard
+COPY --from=build /source/target/dist/leaderboard /usr/local/bin/
+USER 10001:10001
+VOLUME ["/var/lib/leaderboard"]
+EXPOSE 7081 8080 8081
+HEALTHCHECK --interval=5s --timeout=3s --start-period=10m \
+    CMD ["curl", "--fail", "--silent", "--noproxy", "*", "http://127.0.0.1:8081/readyz"]
+ENTRYPOINT ["leaderboard"]
+# The data is below the mount point, because `backup restore` creates its directory.
+CMD ["node", "--data-dir=/var/lib/leaderboard/data", "--http=0.0.0.0:8081"]

@@ -1,0 +1,70 @@
+# Three nodes and the balancer: see docs/containers.md.
+name: leaderboard
+
+x-container: &container
+  image: leaderboard:local
+  pull_policy: never
+  restart: unless-stopped
+  read_only: true
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+  stop_grace_period: 30s
+
+x-node: &node
+  <<: *container
+  command:
+    - node
+    - --id-from-hostname
+    - --peers=1=leaderboard-0:7081,2=leaderboard-1:7081,3=leaderboard-2:7081
+    - --advertise={hostname}:7081
+    - --raft=0.0.0.0:7081
+    - --http=0.0.0.0:8081
+    - --data-dir=/var/lib/leaderboard/data
+    - --api-keys=/run/secrets/leaderboard/keys
+    - --tls-ca=/run/secrets/leaderboard/ca.pem
+    - --tls-cert=/run/secrets/leaderboard/n{id}.pem
+    - --tls-key=/run/secrets/leaderboard/n{id}.key
+  # For `docker compose exec`.
+  env_file: secrets/node.env
+  environment:
+    LEADERBOARD_ENDPOINTS: leaderboard-0:8081,leaderboard-1:8081,leaderboard-2:8081
+  mem_limit: 1g
+
+services:
+  leaderboard-0:
+    <<: *node
+    hostname: leaderboard-0
+    volumes:
+      - data-0:/var/lib/leaderboard
+      - ./secrets/mounted:/run/secrets/leaderboard:ro
+  leaderboard-1:
+    <<: *node
+    hostname: leaderboard-1
+    volumes:
+      - data-1:/var/lib/leaderboard
+      - ./secrets/mounted:/run/secrets/leaderboard:ro
+  leaderboard-2:
+    <<: *node
+    hostname: leaderboard-2
+    volumes:
+      - data-2:/var/lib/leaderboard
+      - ./secrets/mounted:/run/secrets/leaderboard:ro
+  balancer:
+    <<: *container
+    command:
+      - balancer
+      - --listen=0.0.0.0:8080
+      - --nodes=leaderboard-0:8081,leaderboard-1:8081,leaderboard-2:8081
+      - --api-keys=/run/secrets/leaderboard/keys
+    env_file: secrets/balancer.env
+    volumes:
+      - ./secrets/mounted/keys:/run/secrets/leaderboard/keys:ro
+    ports: ["127.0.0.1:8080:8080"]
+    healthcheck:
+      test: [CMD, curl, --fail, --silent, --noproxy, "*", "http://127.0.0.1:8080/readyz"]
+    mem_limit: 512m
+
+volumes:
+  data-0:
+  data-1:
+  data-2:

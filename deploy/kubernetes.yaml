@@ -1,0 +1,209 @@
+# Nodes and balancers, for Kubernetes 1.31 or later: see docs/containers.md.
+apiVersion: v1
+kind: Service
+metadata:
+  name: leaderboard-nodes
+spec:
+  clusterIP: None
+  # A node gets ready only after the others have found it.
+  publishNotReadyAddresses: true
+  selector: {app.kubernetes.io/name: leaderboard, app.kubernetes.io/component: node}
+  ports:
+    - {name: raft, port: 7081}
+    - {name: http, port: 8081}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: leaderboard
+spec:
+  serviceName: leaderboard-nodes
+  replicas: 3
+  # A lone pod is never ready, nor is one that waits to be added. Updates still go one by one.
+  podManagementPolicy: Parallel
+  updateStrategy: {type: RollingUpdate}
+  # The balancers give a node its full share again before the next one stops.
+  minReadySeconds: 10
+  selector:
+    matchLabels: {app.kubernetes.io/name: leaderboard, app.kubernetes.io/component: node}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: leaderboard, app.kubernetes.io/component: node}
+    spec:
+      automountServiceAccountToken: false
+      # Their variables would begin with LEADERBOARD_, like the options.
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {app.kubernetes.io/name: leaderboard, app.kubernetes.io/component: node}
+      containers:
+        - name: node
+          image: leaderboard:local
+          args:
+            - node
+            - --id-from-hostname
+            # The initial members, whatever the number of replicas.
+            - "--peers=1=leaderboard-0.leaderboard-nodes:7081,\
+              2=leaderboard-1.leaderboard-nodes:7081,\
+              3=leaderboard-2.leaderboard-nodes:7081"
+            - --advertise={hostname}.leaderboard-nodes:7081
+            - --raft=0.0.0.0:7081
+            - --http=0.0.0.0:8081
+            - --data-dir=/var/lib/leaderboard/data
+            - --api-keys=/run/secrets/leaderboard/keys
+            - --tls-ca=/run/secrets/leaderboard/ca.pem
+            - --tls-cert=/run/secrets/leaderboard/n{id}.pem
+            - --tls-key=/run/secrets/leaderboard/n{id}.key
+            - --log-format=json
+          # For `kubectl exec`.
+          env:
+            - name: LEADERBOARD_ENDPOINTS
+              value: "leaderboard-0.leaderboard-nodes:8081,\
+                leaderboard-1.leaderboard-nodes:8081,\
+                leaderboard-2.leaderboard-nodes:8081"
+            - name: LEADERBOARD_API_KEY
+              valueFrom:
+                secretKeyRef: {name: leaderboard, key: admin-key}
+          ports:
+            - {name: raft, containerPort: 7081}
+            - {name: http, containerPort: 8081}
+          startupProbe:
+            httpGet: {path: /livez, port: http}
+            periodSeconds: 2
+            failureThreshold: 150
+          livenessProbe:
+            httpGet: {path: /livez, port: http}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # Passes only at a member that has applied all that is committed.
+          readinessProbe:
+            httpGet: {path: /readyz, port: http}
+            periodSeconds: 2
+            timeoutSeconds: 2
+          # The node takes the limit as its --memory-max.
+          resources:
+            requests: {cpu: 500m, memory: 1Gi}
+            limits: {memory: 1Gi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/leaderboard}
+            - {name: secrets, mountPath: /run/secrets/leaderboard, readOnly: true}
+      volumes:
+        - name: secrets
+          secret: {secretName: leaderboard}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 10Gi}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: leaderboard-nodes
+spec:
+  maxUnavailable: 1
+  # A pod that waits to be added must not keep its machine from being drained.
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels: {app.kubernetes.io/name: leaderboard, app.kubernetes.io/component: node}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: leaderboard
+spec:
+  selector: {app.kubernetes.io/name: leaderboard, app.kubernetes.io/component: balancer}
+  ports:
+    - {name: http, port: 8080}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: leaderboard-balancer
+spec:
+  replicas: 2
+  selector:
+    matchLabels: {app.kubernetes.io/name: leaderboard, app.kubernetes.io/component: balancer}
+  template:
+    metadata:
+      labels: {app.kubernetes.io/name: leaderboard, app.kubernetes.io/component: balancer}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: balancer
+          image: leaderboard:local
+          args:
+            - balancer
+            - --listen=0.0.0.0:8080
+            - "--nodes=leaderboard-0.leaderboard-nodes:8081,\
+              leaderboard-1.leaderboard-nodes:8081,\
+              leaderboard-2.leaderboard-nodes:8081"
+            - --api-keys=/run/secrets/leaderboard/keys
+            - --log-format=json
+          env:
+            - name: LEADERBOARD_NODES_KEY
+              valueFrom:
+                secretKeyRef: {name: leaderboard, key: balancer-key}
+          ports:
+            - {name: http, containerPort: 8080}
+          # The balancer passes /livez on to a node, so only the port tells whether it runs.
+          livenessProbe:
+            tcpSocket: {port: http}
+          # Without a majority of the nodes, it still serves stale reads.
+          readinessProbe:
+            httpGet: {path: "/readyz?level=stale", port: http}
+            periodSeconds: 2
+            timeoutSeconds: 2
+          # Connections keep arriving until the Service has dropped the pod.
+          lifecycle:
+            preStop:
+              sleep: {seconds: 5}
+          resources:
+            requests: {cpu: 250m, memory: 128Mi}
+            limits: {memory: 512Mi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: secrets, mountPath: /run/secrets/leaderboard, readOnly: true}
+      volumes:
+        - name: secrets
+          secret:
+            secretName: leaderboard
+            items:
+              - {key: keys, path: keys}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: leaderboard-balancer
+spec:
+  maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels: {app.kubernetes.io/name: leaderboard, app.kubernetes.io/component: balancer}
