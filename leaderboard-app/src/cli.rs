@@ -289,7 +289,7 @@ fn run_async<'a>(
                 .await
                 .map_err(|error| balancer_failure(&error))
         }),
-        // `run_sync` has run these.
+        // `run_if_offline_command` has run these.
         Command::Log(_)
         | Command::Certs(_)
         | Command::Key(_)

@@ -119,7 +119,7 @@ impl From<ProtectionError> for NodeError {
     }
 }
 
-/// A running node. Dropping it does not stop it: [`Node::stop_and_return_model`] does.
+/// A running node. Dropping it does not stop it: [`Node::stop`] does.
 pub struct Node {
     address: SocketAddr,
     raft: RaftHandle<Leaderboard>,

@@ -10,7 +10,7 @@
 //!
 //! The gate holds back the head of each request until it is complete and valid, then follows the
 //! body to find the next head. It changes no byte. It replaces a refused head with a request for
-//! [`REFUSED_TARGET`], so that the refusal is sent after the answers to earlier requests.
+//! `REFUSED_TARGET`, so that the refusal is sent after the answers to earlier requests.
 
 use std::{fmt, io};
 

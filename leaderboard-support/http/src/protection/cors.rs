@@ -129,7 +129,7 @@ pub struct CorsContext {
     is_ping: bool,
 }
 
-/// The response to a CORS preflight, without the headers that [`CorsContext::set_headers`] adds.
+/// The response to a CORS preflight, without the headers that `CorsContext::set_headers` adds.
 pub fn preflight_response<B: From<Bytes>>() -> Response<B> {
     let mut response = Response::new(B::from(Bytes::new()));
     *response.status_mut() = StatusCode::NO_CONTENT;
