@@ -28,7 +28,8 @@
 //   #find-player, #found           the search and its answer, with data-player, and data-rank when
 //                                  there is one; #neighbours > [data-me]
 //   #export, #import, #import-file the ranking as a file, and scores from one; #file-told says what
-//                                  became of it
+//                                  became of it, with a [data-option] for each answer to a question;
+//                                  #import-offer is hidden with #add
 //   #key-form, #key                visible when the service wants an API key; where it is given
 //   #nodes-line[data-answer]       how many nodes answer, and who leads; leads to /cluster
 //

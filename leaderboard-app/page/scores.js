@@ -20,6 +20,7 @@ const NAME_BYTES_MAX = 64;
 const SHOWN_WITHIN_MS = 5000; // a score that counts is in the ranking by then
 const IMPORT_MS_MAX = 60_000;
 const REFUSED_SHOWN = 3; // rows of a file
+const OPTION = /\b(scale=\d+|decimal_mark=[.,]|separator=\w+|(list|\w+_column)="[^"\\]*")/g;
 const STORE = "leaderboard.open-scores";
 
 let scores = []; // sent from this page, newest first; the settled ones are kept as receipts
@@ -41,6 +42,7 @@ export function start(changed, counted) {
 export function drawForm() {
   const { over, sealed } = ending();
   $("add").hidden = over;
+  $("import-offer").hidden = over;
   setData($("empty"), { over: over ? "true" : null });
   $("closed").hidden = !over;
   setText($("closed-season"), visible(seasonName() ?? view.season));
@@ -70,13 +72,21 @@ function startFiles() {
     return `${body.name} has ${plural(body.bytes, "byte", "bytes")}.`;
   }));
   $("import").addEventListener("click", () => $("import-file").click());
-  $("import-file").addEventListener("change", () => tellOf(async () => {
+  $("import-file").addEventListener("change", () => {
     const [file] = $("import-file").files;
     $("import-file").value = ""; // so that the same file can be chosen again
-    const about = JSON.stringify([view.board, file.name, file.size, file.lastModified]);
+    importFile(file, view.board, {});
+  });
+}
+
+/** Sends a file. If it has two readings, the options that the service names become buttons. */
+async function importFile(file, board, options) {
+  if (ending().over) return;
+  const problem = await tellOf(async () => {
+    const about = JSON.stringify([board, file.name, file.size, file.lastModified]);
     // The same key for a file that is chosen again because it was not answered.
     if (unanswered?.about !== about) unanswered = { about, key: makeKey() };
-    const { body } = await ask(`${pathOf(view.board)}/import`, {
+    const { body } = await ask(`${pathOf(board)}/import?${new URLSearchParams(options)}`, {
       method: "POST",
       body: file,
       headers: { "Content-Type": "application/octet-stream", "Idempotency-Key": unanswered.key },
@@ -86,20 +96,33 @@ function startFiles() {
     const refused = body.rows.slice(0, REFUSED_SHOWN).map((row) => `line ${row.line}: ${row.reason}`);
     const others = body.refused > refused.length ? ["…"] : [];
     const counted = `${plural(body.counted, "score counts", "scores count")}.`;
-    if (body.refused === 0) return counted;
+    const reading = `Read as ${body.reading}.`;
+    if (body.refused === 0) return `${counted} ${reading}`;
     return `${counted} ${plural(body.refused, "row was", "rows were")} refused: `
-      + `${[...refused, ...others].join("; ")}`;
-  }));
+      + `${[...refused, ...others].join("; ")}. ${reading}`;
+  });
+  if (problem?.code !== "unclear_file") return;
+  for (const [option] of problem.detail.matchAll(OPTION)) {
+    const [, name, value] = option.replaceAll('"', "").match(/(\w+)=(.*)/);
+    const button = Object.assign(document.createElement("button"), {
+      type: "button", className: "plain", textContent: `Use ${option}`,
+    });
+    setData(button, { option });
+    button.addEventListener("click", () => importFile(file, board, { ...options, [name]: value }));
+    $("file-told").append(" ", button);
+  }
 }
 
-/** Shows what becomes of a file. */
+/** Shows what becomes of a file, and returns the problem if there is one. */
 async function tellOf(task) {
   setText($("file-told"), "Under way…");
   try {
     setText($("file-told"), await task());
+    return null;
   } catch (problem) {
     if (!(problem instanceof Problem)) throw problem;
     setText($("file-told"), problem.words);
+    return problem;
   }
 }
 

@@ -327,7 +327,20 @@ async fn race_shows_times_display_names_and_sealed_season(
     page.wait_for_text("#extent", "4 players · sealed").await?;
     page.wait_for("#neighbours > [data-erased] + [data-erased]").await?;
     page.wait_for("#add[hidden]").await?;
-    page.check_screen_sizes("sealed").await
+    page.wait_for("#import-offer[hidden]").await?;
+    page.check_screen_sizes("sealed").await?;
+
+    page.open(&format!("{}?board=race", cluster.url())).await?;
+    let file = tempfile::Builder::new().suffix(".csv").tempfile()?;
+    std::fs::write(file.path(), "name,time\nada,1:23.456\n")?;
+    page.choose_file("#import-file", file.path()).await?;
+    page.wait_for("#rows > [data-player=ada][data-score='83456']").await?;
+    std::fs::write(file.path(), "bo,61\n")?;
+    page.choose_file("#import-file", file.path()).await?;
+    page.wait_for("[data-option='scale=1']").await?;
+    page.check_screen_sizes("question").await?;
+    page.click("[data-option='scale=1000']").await?;
+    page.wait_for("#rows > [data-player=bo][data-score='61000']").await
 }
 
 /// Scores come from a file, bad rows are told, and the ranking is downloaded.

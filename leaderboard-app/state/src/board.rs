@@ -267,7 +267,7 @@ impl BoardState {
     /// A refusal, if the rules are not valid or do not fit the board; they then stay as they were.
     pub(crate) fn change_rules(
         &mut self,
-        names: &Names,
+        names: &mut Names,
         change: &RulesChange,
         extra: Option<ExtraRulesChange>,
         dropped_max: u64,
@@ -298,7 +298,7 @@ impl BoardState {
             self.extra_rules_after_change(&rules, extra.unwrap_or_default(), by.now)?;
         let before = std::mem::replace(&mut self.rules, rules);
         if extra.is_some() || self.extension.is_some() {
-            self.set_extra_rules(extra_rules, by);
+            self.set_extra_rules(extra_rules, names, by);
         }
         if !same_order {
             let (created, extension) = (self.created, self.extension.take());

@@ -491,8 +491,8 @@ impl Leaderboard {
             let players =
                 |board: &BoardState| board.all_rankings().map(Standings::len).sum::<u64>();
             let before = players(board);
-            let change = |board: &mut BoardState| {
-                board.change_rules(&self.names, rules, extra, dropped_max, by)
+            let mut change = |board: &mut BoardState| {
+                board.change_rules(&mut self.names, rules, extra, dropped_max, by)
             };
             let changed = if extra.is_some() {
                 board.track_season_changes(by, change)
@@ -513,7 +513,7 @@ impl Leaderboard {
         }
         let id = BoardId::new(name).expect("it was checked when it was read");
         let mut board = BoardState::new(id.clone(), Rules::default(), by.index);
-        board.change_rules(&self.names, rules, extra, dropped_max, by)?;
+        board.change_rules(&mut self.names, rules, extra, dropped_max, by)?;
         self.boards.insert(id, board);
         Ok(Outcome::BoardCreated)
     }

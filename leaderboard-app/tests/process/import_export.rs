@@ -161,8 +161,16 @@ fn copy_by_spreadsheet_export_keeps_names_and_rules() {
     run_cli_ok(&format!("import b {} --strict", path("b.csv")), &at);
     assert_eq!(run_cli_ok("export b", &at), rows);
     fs::write(path("c.csv"), "player,score\nada,1\nbo,5\n").unwrap();
-    let (code, stdout, _) = run_cli(&format!("import b {} --strict", path("c.csv")), &[at]);
+    let import =
+        || run_cli(&format!("import b {} --strict", path("c.csv")), std::slice::from_ref(&at));
+    let (code, stdout, _) = import();
     assert!(code == Some(1) && stdout.ends_with("1 counted, 1 refused\n"), "{stdout}");
+    // Only in an export is it clear what a whole number means on a board with decimals.
+    fs::write(path("c.csv"), "cy,1\n").unwrap();
+    assert!(import().2.contains("--scale 10 "));
+    fs::write(path("c.csv"), "cy,0.2\ndan,0.5\n").unwrap();
+    assert!(import().1.ends_with("1 counted, 1 refused\n"));
+    assert!(fs::read_to_string(path("c.csv.refused.csv")).unwrap().contains("scale by 10,"));
 }
 
 /// A proxy that speaks HTTP/1.0 ends a body by closing the connection, also if the node has died.
@@ -182,6 +190,7 @@ fn export_cut_off_behind_proxy_fails() {
     for to in ["-", file.to_str().unwrap()] {
         let (code, _, stderr) = run_cli(&format!("export b {to} --timeout 1s"), &at);
         assert!(code != Some(0) && stderr.contains("cut off") && !file.exists(), "{stderr}");
+        assert!(!stderr.contains("no node answers"), "{stderr}");
     }
 }
 

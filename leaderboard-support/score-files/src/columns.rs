@@ -185,6 +185,10 @@ impl Columns {
             let is_id = PLAYER[IDS..].iter().any(|ids| ids.contains(&name));
             !NEITHER.contains(&name) && !is_id && names[*at].as_ref() != "#"
         };
+        let mut rivals: [Vec<_>; 2] =
+            is_weak.map(|is_weak| others().filter(|at| is_weak && is_rival(at)).collect());
+        // Beside a total, points may be those of the last round.
+        rivals[1].extend(others().filter(|at| score_group == 1 && plain[*at] == "total"));
         Ok(Self {
             player,
             score,
@@ -192,7 +196,7 @@ impl Columns {
             id: id.filter(|_| chosen.player.is_none() && group < IDS),
             names: names.iter().map(|name| name.as_ref().to_owned()).collect(),
             is_weak,
-            rivals: is_weak.map(|is_weak| others().filter(|at| is_weak && is_rival(at)).collect()),
+            rivals,
         })
     }
 
@@ -209,6 +213,28 @@ impl Columns {
     pub(crate) fn reading(&self) -> String {
         let (player, score) = (self.name(self.player), self.name(self.score));
         format!(", player in column {player}, score in column {score}")
+    }
+
+    pub(crate) fn are_of_export(&self) -> bool {
+        let is_exported = |name: &String| ["player", "score", "metadata"].contains(&&**name);
+        !self.names.is_empty() && self.names.iter().all(is_exported)
+    }
+
+    /// Whether a row is a header, and has other names in these columns.
+    pub(crate) fn is_other_header(&self, cells: &[String], is_after_gap: bool) -> bool {
+        // The score first, because it decides for nearly all rows.
+        if cells.get(self.score).into_iter().chain(cells).any(|cell| is_number(cell)) {
+            return false;
+        }
+        let name = |names: &[String], at: usize| names.get(at).map(|it| normalize_name(it));
+        let player = name(&self.names, self.player);
+        let is_name = |cell: &String| {
+            is_after_gap && is_known_column(cell) || Some(normalize_name(cell)) == player
+        };
+        let filled = cells.iter().filter(|cell| !cell.is_empty());
+        filled.clone().count() > 1
+            && filled.clone().any(is_name)
+            && [self.player, self.score].iter().any(|at| name(cells, *at) != name(&self.names, *at))
     }
 
     pub(crate) fn id_in(&self, cells: &[String]) -> Option<String> {

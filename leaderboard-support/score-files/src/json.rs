@@ -12,10 +12,9 @@ use super::text::TextReader;
 use super::{BadRow, Cells, Format, Hints, RowError, fatal_error, quoted};
 
 mod cursor;
-use cursor::{Cursor, OUTSIDE, Step, peek_value, skip_comments, take_value};
-
-/// How many places a question names.
-const PLACES_MAX: usize = 8;
+mod places;
+use cursor::{Cursor, OUTSIDE, Step, has_several_documents, peek_value, skip_comments, take_value};
+use places::{Places, note};
 
 /// How many names a column such as `user.profile.name` can have.
 const PARTS_MAX: usize = 4;
@@ -127,9 +126,7 @@ impl Json {
         let first =
             skip_comments(text.buffered()).split(|byte| matches!(byte, b'\r' | b'\n')).next();
         let first = String::from_utf8_lossy(first.unwrap_or_default());
-        // Another object begins a line.
-        let has_several =
-            skip_comments(text.buffered()).windows(2).any(|it| matches!(it, [b'\r' | b'\n', b'{']));
+        let has_several = has_several_documents(text.buffered());
         let is_lines = first.starts_with('{')
             && match json.likeness(&first, None, hints) {
                 Likeness::RowWithList => has_several,
@@ -182,25 +179,13 @@ impl Json {
         has_several: bool,
     ) -> Result<String, RowError> {
         let (mut cursor, mut documents) = (Cursor::default(), 0_u64);
-        let (mut sure, mut possible) = (Vec::new(), Vec::new());
-        let note = |places: &mut Vec<String>, path: &str| {
-            if places.len() < PLACES_MAX && !places.iter().any(|it| it == path) {
-                places.push(path.to_owned());
-            }
-        };
+        let mut places = Places::default();
         loop {
             let key = match cursor.step(text)? {
                 Step::End => break,
                 Step::Closed(it) if hints.list.as_ref() == Some(&it.path) => return Ok(it.path),
                 Step::Closed(it) => {
-                    // A map with an odd value competes with the others, and a wrapper does not.
-                    let is_inside = |place: &String| it.path == "." || place.starts_with(&it.path);
-                    let wraps = u64::from(possible.iter().any(is_inside));
-                    let is_map =
-                        !it.is_in_list && it.members > 0 && 2 * it.scores >= it.members + wraps;
-                    if is_map || it.is_list && it.members == 0 {
-                        note(&mut possible, &it.path);
-                    }
+                    places.close(&it);
                     continue;
                 }
                 Step::Value(key) => key,
@@ -224,24 +209,33 @@ impl Json {
                 Likeness::RowWithList => Likeness::Sure,
                 likeness => likeness,
             }) {
-                Likeness::Sure => note(&mut sure, cursor.path()),
-                Likeness::Possible => note(&mut possible, cursor.path()),
+                Likeness::Sure => note(&mut places.sure, cursor.path()),
+                Likeness::Possible => note(&mut places.possible, cursor.path()),
                 likeness => {
                     if likeness == Likeness::RowOrWrapper {
-                        note(&mut sure, cursor.path());
+                        note(&mut places.sure, cursor.path());
                     } else if is_listed && is_nested {
-                        note(&mut possible, cursor.path());
+                        note(&mut places.possible, cursor.path());
+                    }
+                    if let Some(parent) = cursor.parent() {
+                        parent.is_odd |= is_nested;
                     }
                     let plain = cursor.enter(text, key.as_deref())?.map(|it| text_of(it.trim()));
                     if let Some((plain, parent)) = plain.zip(cursor.parent()) {
                         parent.scores += u64::from(plain.is_empty() || is_number(&plain));
+                        parent.is_odd |= !is_number(&plain);
                     }
                     continue;
                 }
             }
             take_value(text)?;
         }
-        choose_place(if sure.is_empty() && documents == 1 { possible } else { sure }, hints)
+        match &hints.list {
+            Some(list) => {
+                fatal_error(1, format!("--list {} is no list or object in it", quoted(list)))
+            }
+            None => places.choose(documents),
+        }
     }
 
     pub(crate) fn reading(&self) -> String {
@@ -346,21 +340,5 @@ impl Json {
             Ok(agrees) => Ok(agrees.then_some(columns)),
             Err(why) => fatal_error(line, why),
         }
-    }
-}
-
-fn choose_place(mut places: Vec<String>, hints: &Hints) -> Result<String, RowError> {
-    match &hints.list {
-        Some(list) => fatal_error(1, format!("--list {} is no list or object in it", quoted(list))),
-        None if places.len() > 1 => {
-            let names: Vec<_> = places.iter().map(|path| format!("--list {path:?}")).collect();
-            let why = format!(
-                "the rows could be in several places: choose one with {}, or name their field \
-                 with --score-column NAME",
-                names.join(" or ")
-            );
-            fatal_error(1, why)
-        }
-        None => Ok(places.pop().unwrap_or_else(|| OUTSIDE.to_owned())),
     }
 }

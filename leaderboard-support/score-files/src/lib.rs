@@ -104,6 +104,8 @@ pub struct Hints {
     /// The column with the score.
     pub score_column: Option<String>,
     pub scale: Option<Scale>,
+    /// What the rules of the board say about the scale: [`Scale::of_board`].
+    pub board_scale: Option<Scale>,
     pub separator: Option<Separator>,
     /// The list or object with the rows of a JSON file, as in `levels.easy`.
     pub list: Option<String>,

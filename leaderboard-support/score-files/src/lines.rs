@@ -12,7 +12,7 @@ const LOOK_AT: usize = 50;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Lines {
-    pub(crate) separator: Separator,
+    separator: Separator,
     is_score_first: bool,
 }
 
@@ -61,6 +61,14 @@ impl Lines {
                 || name.ends_with(" -")
                 || score.starts_with(','));
         (is_number(score) && !name.is_empty() && !is_other_separator).then_some((name, score))
+    }
+
+    /// The option that chooses this reading, and the first player that it gives.
+    pub(crate) fn option(self, head: &[u8]) -> String {
+        let head = String::from_utf8_lossy(head);
+        let first = head.split(['\r', '\n']).find_map(|line| self.split(line.trim()));
+        let (player, _) = first.unwrap_or_default();
+        format!("--separator {} (for the player {})", self.separator.name(), quoted(player))
     }
 
     pub(crate) fn reading(self) -> String {

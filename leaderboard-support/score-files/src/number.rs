@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use clap::ValueEnum;
+use leaderboard_app_state::extra_rules::ScoreFormat;
 use leaderboard_app_state::types::Score;
 
 /// The character before the fraction of a number. The other one separates thousands.
@@ -20,6 +21,13 @@ pub enum DecimalMark {
 /// A power of ten by which all scores of a file are multiplied, as its exponent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Scale(pub(crate) u8);
+
+impl Scale {
+    /// The factor between scores as a board shows them and as it stores them, if its rules have one.
+    pub fn of_board(format: ScoreFormat, decimals: u8) -> Option<Self> {
+        (decimals > 0 || format == ScoreFormat::Time).then_some(Self(decimals.min(9)))
+    }
+}
 
 impl FromStr for Scale {
     type Err = &'static str;

@@ -8,6 +8,7 @@ use leaderboard_app_state::rules::METADATA_BYTES_MAX;
 use leaderboard_app_state::types::{self, Score};
 use serde_json::value::RawValue;
 
+use super::columns::Columns;
 use super::json::{self, Json};
 use super::lines::Lines;
 use super::number::{self, NumberError};
@@ -27,6 +28,8 @@ pub struct Reader<R> {
     text: TextReader<R>,
     rows: RowParser,
     hints: Hints,
+    /// The scale is not left to the rows and the board.
+    is_scale_fixed: bool,
     is_over: bool,
     /// The number of the scores so far, and their sum.
     scores: u64,
@@ -65,10 +68,13 @@ impl<R: Read + Seek> Reader<R> {
             }
             (hints.scale, has_refused) = (scale.or(hints.scale), true);
         }
+        // Where scores are stored as they are shown, no number has two meanings.
+        hints.scale = hints.scale.or(hints.board_scale.filter(|scale| scale.0 == 0));
         let (ids, time, large) = Default::default();
         Ok(Self {
             text,
             rows,
+            is_scale_fixed: hints.scale.is_some(),
             hints,
             is_over: false,
             scores: 0,
@@ -114,14 +120,24 @@ impl RowParser {
                 "no columns with players and scores are found: choose them, as in --player-column \
                  1 --score-column 2, or the format, as in --format csv",
             ),
-            (_, [lines, ..]) => fatal_error(
-                1,
-                format!(
+            (table, lines) => {
+                let mut options: Vec<_> = lines.iter().rev().map(|it| it.option(head)).collect();
+                options.extend((!matches!(table, Ok(None))).then(|| "--separator comma".into()));
+                let why = format!(
                     "the lines can be split in more than one way: name what is between player and \
-                     score, as in --separator {} or --separator comma",
-                    lines.separator.name()
-                ),
-            ),
+                     score, as in {}",
+                    options.join(" or ")
+                );
+                fatal_error(1, why)
+            }
+        }
+    }
+
+    fn columns(&self) -> Option<&Columns> {
+        match self {
+            Self::Table(table) => Some(&table.columns),
+            Self::Json(json) => json.columns.as_ref(),
+            Self::Redis(_) | Self::Lines(_) => None,
         }
     }
 }
@@ -162,11 +178,14 @@ impl<R> Reader<R> {
         };
         let times = if self.time.is_some() { ", times ([h:]m:ss) in seconds" } else { "" };
         let scale = self.hints.scale.map(|scale| format!(", scores multiplied by {scale}"));
+        let stored = self.hints.board_scale.filter(|_| self.scores > 0);
+        let scale = scale.or(stored.map(|it| format!(", scores as in an export ({it} means 1)")));
         format!("{layout}{times}{}", scale.unwrap_or_default())
     }
 
     /// The row that the cells of any format stand for.
     fn interpret(&mut self, Cells { row, mark, id, is_total }: Cells) -> Result<Row, RowError> {
+        self.fit_scale_to_board(&row, mark)?;
         let score = self.score(&row, mark)?;
         if is_total && (self.has_refused || self.scores > 1 && self.sum == score.get().into()) {
             return row.reject(TOTAL);
@@ -196,6 +215,38 @@ impl<R> Reader<R> {
         };
         let unscaled = self.hints.scale.map(|_| row.score.into());
         Ok(Row { line: row.line, player: row.player, score, unscaled, metadata })
+    }
+
+    /// Fractions and times are scores as the board shows them. So may be a whole number, or it is
+    /// one as the board stores it: that is a question, unless the file has the columns of an export.
+    fn fit_scale_to_board(
+        &mut self,
+        BadRow { line, score: text, .. }: &BadRow,
+        mark: Option<number::DecimalMark>,
+    ) -> Result<(), RowError> {
+        let Some(board) = self.hints.board_scale else { return Ok(()) };
+        let fits = match (self.hints.scale, number::parse(text, mark)) {
+            (Some(scale), _) if self.is_scale_fixed => {
+                scale == board || scale.0 == 0 && !(text.contains(':') && number::is_number(text))
+            }
+            (Some(_), Ok(_)) => text.contains(['.', ',']),
+            (None, Ok(_)) => self.rows.columns().is_some_and(Columns::are_of_export),
+            (None, Err(NumberError::NotWhole)) => {
+                self.hints.scale = Some(board);
+                self.scores == 0
+            }
+            (_, Err(_)) => true,
+        };
+        if fits {
+            return Ok(());
+        }
+        let stored = format!(", or --scale 1 if they are whole numbers in which {board} means 1");
+        let why = format!(
+            "the board has {} decimals: use --scale {board} if the scores are as it shows them{}",
+            board.0,
+            if board.0 > 0 { &stored } else { "" }
+        );
+        fatal_error(*line, why)
     }
 
     /// The score of a row. A fraction stops the file: if only the whole numbers counted, the
@@ -253,12 +304,7 @@ impl<R> Reader<R> {
         } else {
             return Ok(());
         };
-        let columns = match &self.rows {
-            RowParser::Table(table) => Some(&table.columns),
-            RowParser::Json(json) => json.columns.as_ref(),
-            RowParser::Redis(_) | RowParser::Lines(_) => None,
-        };
-        let names = columns.and_then(|it| Some((it.name(it.id?), it.name(it.player))));
+        let names = self.rows.columns().and_then(|it| Some((it.name(it.id?), it.name(it.player))));
         let (id, name) = names.unwrap_or_else(|| ("id".to_owned(), "name".to_owned()));
         let why = format!(
             "{what}: use --player-column {id} if each id is a player, or --player-column {name} \

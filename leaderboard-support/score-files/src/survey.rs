@@ -2,7 +2,7 @@
 
 use std::io::{Read, Seek};
 
-use super::{BadRow, Hints, Reader, Row, RowError};
+use super::{BadRow, Hints, Reader, Row, RowError, Scale};
 
 /// How many rows a dry run shows.
 pub const PREVIEW_ROWS: usize = 5;
@@ -13,6 +13,8 @@ pub const PREVIEW_ROWS: usize = 5;
 pub struct Survey {
     /// The format and the columns that were chosen, for people.
     pub reading: String,
+    /// The scale that was given, or follows from the file and the board.
+    pub scale: Option<Scale>,
     pub first_rows: Vec<Row>,
     pub first_refused: Option<BadRow>,
     pub rows: u64,
@@ -46,7 +48,7 @@ impl Survey {
                 Err(stop) => return Err(stop),
             }
         }
-        Ok(Self { reading: reader.reading(), ..survey })
+        Ok(Self { reading: reader.reading(), scale: reader.scale(), ..survey })
     }
 }
 

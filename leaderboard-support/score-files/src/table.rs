@@ -168,15 +168,20 @@ impl Table {
         text: &mut TextReader<R>,
         hints: &Hints,
     ) -> Result<Option<Cells>, RowError> {
+        let mut is_after_gap = false;
         let Record { line, cells } = loop {
             let Some(record) = next_record(text, self.separator)? else { return Ok(None) };
             if record.line > self.header && !record.is_blank() {
                 break record;
             }
+            is_after_gap = record.line > self.header;
         };
         let columns = &self.columns;
         let is_bare = cells.get(columns.player).is_some_and(|name| !name.is_quoted);
         let cells: Vec<String> = cells.into_iter().map(|cell| cell.text).collect();
+        if columns.is_other_header(&cells, is_after_gap) {
+            return fatal_error(line, "another table begins here: give each a file of its own");
+        }
         let text_at = |at| cells.get(at).map(|cell: &String| unescape(cell));
         let row = BadRow {
             line,

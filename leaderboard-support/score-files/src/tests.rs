@@ -281,6 +281,7 @@ fn options(words: &str) -> Hints {
             "format" => hints.format = Format::from_str(value, false).ok(),
             "separator" => hints.separator = Separator::from_str(value, false).ok(),
             "scale" => hints.scale = value.parse().ok(),
+            "board" => hints.board_scale = value.parse().ok(),
             "list" => hints.list = Some(value.to_owned()),
             "player" => hints.player_column = Some(value.to_owned()),
             _ => hints.score_column = Some(value.to_owned()),
@@ -324,7 +325,12 @@ const TWO_READINGS: &[(&str, &str, &str, &str)] = &[
     ("name,time\nbo,69\nada,61.25\n", "--scale 1 ", "scale=1", "bo=69 !3"),
     ("name,time\nada,1:23.456\nbo,1:25.010\n", "--scale", "scale=1000", "ada=83456 bo=85010"),
     ("ada: 1:23.4\n", "--scale", "scale=10", "ada=834"),
-    ("ada 1:23\n", "--separator", "separator=space scale=1", "ada=83"),
+    (
+        "ada 1:23\n",
+        "in --separator space (for the player \"ada\")",
+        "separator=space scale=1",
+        "ada=83",
+    ),
     ("ada: 12,500,000\n", "--separator colon", "separator=colon", "ada=12500000"),
     ("bo 9\nada 3 41\n", "--separator space", "separator=space", "bo=9 ada 3=41"),
     ("41 ada\n9 bo\n", "--score-column", "score=1", "ada=41 bo=9"),
@@ -374,6 +380,19 @@ const TWO_READINGS: &[(&str, &str, &str, &str)] = &[
         "ada=4 !1",
     ),
     (r#"{"ada":4,"bo":3,"stats":{"games":7}}"#, "--list \"stats\"", "list=stats", "games=7"),
+    ("Name,Points,Total\nada,1,10\n", "--score-column \"Total\"", "score=Total", "ada=10"),
+    (
+        "{\"name\":\"Cup\",\"highscore\":9,\"top\":[\n{\"name\":\"ada\",\"score\":4}\n]}",
+        "--list \"top\"",
+        "list=top",
+        "ada=4",
+    ),
+    (r#"{"name":{"0":"ada","1":"bo"},"score":{"0":4,"1":3}}"#, "records", "list=score", "0=4 1=3"),
+    (r#"{"laps":{"7":4},"age":{"7":30},"who":{"7":"ada"}}"#, "records", "list=laps", "7=4"),
+    (r#"{"error":"rate limited","code":429}"#, "--list \".\"", "list=.", "!1 code=429"),
+    (r#"{"code":429,"data":null}"#, "--list \".\"", "list=.", "code=429 !1"),
+    (r#"{"code":429,"errors":["slow"]}"#, "--list \".\"", "list=.", "code=429 !1"),
+    (r#"{"error":{"code":429,"why":"x"}}"#, "--list \"error\"", "list=error", "code=429 !1"),
     ("[[41,17]]", "--player-column", "player=2 score=1", "17=41"),
 ];
 
@@ -400,6 +419,11 @@ fn file_with_one_reading_needs_no_option() {
         ("ada - 41\nbo - 9\n", "ada=41 bo=9"),
         ("ada = 41\n", "ada=41"),
         ("Name,Highscores\nada,41\n", "ada=41"),
+        ("Name,Points,Wins\nada,41,3\n", "ada=41"),
+        ("Name,Score,Total\nada,41,50\n", "ada=41"),
+        ("name,score\nada,41\n\nName,Score\nbo,9\n", "ada=41 !4 bo=9"),
+        ("name,score\nuser,DNF\n\nbo,DNF\nname,9\n", "!2 !4 name=9"),
+        (r#"{"scores":{"ada":41},"countries":{"ada":"fr"}}"#, "ada=41"),
         ("Name,Laps\nada,41\n", "ada=41"),
         ("Rank,Name,Time\n1,ada,41\n", "ada=41"),
         ("player,score\nada,12,500\nbo,900,\n", "!2 bo=900"),
@@ -436,6 +460,38 @@ fn file_with_one_reading_needs_no_option() {
     let members: String =
         (0..5000).map(|n| format!(r#""{n}":{{"name":"p{n}","score":1}},"#)).collect();
     assert!(outcome(&format!(r#"{{"members":{{{members}}}}}"#), "").unwrap().ends_with("p4999=1"));
+}
+
+#[test]
+fn second_table_with_other_columns_stops_the_file() {
+    for second in ["\nname,deaths", "name,deaths", "\nDeaths\nname,count", "\nteam,points"] {
+        let stop = outcome(&format!("name,score\nada,10\n{second}\nada,300\n"), "").unwrap_err();
+        assert!(stop.contains("another table"), "{second}: {stop}");
+    }
+}
+
+#[test]
+fn board_with_decimals_decides_the_scale_or_asks() {
+    for (file, words, rows) in [
+        ("name,time\nada,1:23.456\nbo,61.25\ncy,9.00\n", "", Some("ada=83456 bo=61250 cy=9000")),
+        ("player,score\nbo,DNF\nada,1:23\n", "", Some("!2 ada=83000")),
+        ("player,score,metadata\nada,61,\n", "", Some("ada=61")),
+        (r#"[{"player":"ada","score":61}]"#, "", Some("ada=61")),
+        ("ada,61\n", "", None),
+        ("name,time\nada,61\n", "", None),
+        ("name,time\nada,61.5\nbo,69000\n", "", None),
+        ("player,score\nada,61\nbo,61.5\n", "", None),
+        ("ada,61\n", "scale=1000", Some("ada=61000")),
+        ("ada,61\n", "scale=1", Some("ada=61")),
+        ("ada,61\n", "scale=100", None),
+        ("name,time\nada,1:01\n", "scale=1", None),
+        ("name,time\nada,61\nbo,1:02\n", "board=1", Some("ada=61 bo=62")),
+    ] {
+        match outcome(file, &format!("board=1000 {words}")) {
+            Ok(read) => assert_eq!(Some(&*read), rows, "{file}"),
+            Err(why) => assert!(rows.is_none() && why.contains("--scale 1000 "), "{file}: {why}"),
+        }
+    }
 }
 
 #[test]

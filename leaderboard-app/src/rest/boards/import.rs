@@ -8,12 +8,15 @@ use http::{HeaderMap, StatusCode};
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
-use leaderboard_app_score_files::{BadRow, Hints, PREVIEW_ROWS, Row, Survey, is_failure, metadata};
-use leaderboard_app_state::board::Submission;
+use leaderboard_app_score_files::{
+    BadRow, Hints, PREVIEW_ROWS, Row, Scale, Survey, is_failure, metadata,
+};
+use leaderboard_app_state::board::{Board, Submission};
 use leaderboard_app_state::log::change::{Change, SCORES_MAX};
 use leaderboard_app_state::reply::Outcome;
 use leaderboard_app_state::types::Player;
 use raft_env::task::spawn_blocking;
+use raft_grpc::Consistency;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
@@ -109,11 +112,15 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     let (head, body) = request.into_parts();
     let writing = WriteOptions::from_head(&head, api.request_timeout)?;
     let mut params = Params::from_query(head.uri.query(), PARAMETERS)?;
-    let hints = hints(&mut params, parse_upload_charset(&head.headers)?)?;
+    let mut hints = hints(&mut params, parse_upload_charset(&head.headers)?)?;
     let (is_dry_run, is_strict) = (flag(&mut params, "dry_run")?, flag(&mut params, "strict")?);
     let season = params.text("season")?;
     season.as_deref().map_or(Ok(()), validate_season_name)?;
     let file = request::read_body(&head.headers, body, writing.deadline).await?;
+    let state = api.raft.read_within(Consistency::Linearizable, writing.deadline.remaining());
+    let rules =
+        state.await.map_err(Problem::from_read_error)?.board(&board).map(Board::extra_rules);
+    hints.board_scale = rules.and_then(|it| Scale::of_board(it.format, it.decimals));
     let slot = api.memory.acquire_import_slot()?;
     // The slot goes along, because the parser runs on if the client leaves.
     let parsed = spawn_blocking(move || (parse_rows(&file, hints), slot)).await;
@@ -185,6 +192,7 @@ fn hints(params: &mut Params, charset: Option<String>) -> Result<Hints, Problem>
         score_column: params.text("score_column")?,
         scale: scale
             .map_err(|why| Problem::client_error(Code::WrongType, format!("`scale` {why}.")))?,
+        board_scale: None,
         separator: enum_param(params, "separator")?,
         list: params.text("list")?,
     })
@@ -358,7 +366,11 @@ pub(super) fn add_to_openapi(document: &mut Document) {
             "The list or object with the rows of a JSON file, such as `levels.easy`.",
             &text,
         )
-        .query("dry_run", "Only read the file; the rules of the board are not checked.", &flag)
+        .query(
+            "dry_run",
+            "Only read the file; of the rules, only `format` and `decimals` apply.",
+            &flag,
+        )
         .query("strict", "Fail if any row is refused, not only if all are.", &flag)
         .query("season", "Count the scores only while this season is open.", &text)
         .request_body(true, &content)

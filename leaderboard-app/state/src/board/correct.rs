@@ -173,7 +173,7 @@ mod tests {
         let windows = [Window::Day].into_iter().collect();
         let rules = Rules { windows, ..rules };
         board
-            .change_rules(&names, &RulesChange::from(&rules), None, u64::MAX, apply_context(1))
+            .change_rules(&mut names, &RulesChange::from(&rules), None, u64::MAX, apply_context(1))
             .unwrap();
         for day in 1..4 {
             board.roll_over_seasons(apply_context(day));

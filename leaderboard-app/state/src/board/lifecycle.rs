@@ -9,12 +9,14 @@ use std::sync::Arc;
 use bytes::BufMut;
 use raft_state_machine::{LogIndex, Timestamp};
 
+use super::set_time::merge_scores;
 use super::{ApplyContext, BoardState, SeasonEnd, SeasonKind, SeasonState};
 use crate::calendar::{Span, Window};
 use crate::discard::drop_in_background;
 use crate::encoding::codec;
 use crate::encoding::digest::Digest;
 use crate::extra_rules::{ExtraRules, ExtraRulesChange};
+use crate::ranking::names::Names;
 use crate::reply::Refusal;
 use crate::rules::{Rules, SeasonName};
 use crate::types::BoardId;
@@ -226,9 +228,15 @@ impl BoardState {
         }
     }
 
-    /// Moves the open days, weeks and months to the new calendar. One that is ahead of it keeps its
-    /// end, unless nothing has happened yet: the season before it must not go on.
-    pub(super) fn set_extra_rules(&mut self, rules: ExtraRules, by: ApplyContext) {
+    /// Moves the open days, weeks and months to the new calendar. One that is ahead of it hands its
+    /// scores to the season of the present, which opens again. If that is sealed or gone, the one
+    /// ahead keeps its end, unless nothing has happened yet.
+    pub(super) fn set_extra_rules(
+        &mut self,
+        rules: ExtraRules,
+        names: &mut Names,
+        by: ApplyContext,
+    ) {
         let before = std::mem::replace(&mut self.extension.get_or_insert_default().rules, rules);
         if (before.utc_offset_minutes, before.week_start)
             == (rules.utc_offset_minutes, rules.week_start)
@@ -241,11 +249,21 @@ impl BoardState {
             let Some(at) = self.open.iter().position(|season| season.kind == kind) else {
                 continue;
             };
+            let present = self.ended.iter().rposition(|it| {
+                it.kind == kind && it.seal.is_none() && it.has_calendar_label(&span.label)
+            });
             let season = &mut self.open[at];
             if season.has_calendar_label(&span.label) {
                 (season.from, season.until) = (span.from, SeasonEnd::Planned(span.until));
             } else if *season.name < *span.label {
                 self.end_seasons(|season| season.kind == kind, by.now);
+            } else if let Some(present) = present {
+                let (ahead, until) = (self.open.remove(at), SeasonEnd::Planned(span.until));
+                let season = SeasonState { from: span.from, until, ..self.ended.remove(present) };
+                self.begin_season(season, by.index);
+                let season = self.open.last_mut().expect("it has just begun");
+                merge_scores(&mut season.standings, &ahead.standings, &self.rules, names, by);
+                drop_in_background(ahead);
             } else if season.standings.len() == 0 && self.ended.iter().all(|it| it.kind != kind) {
                 self.open.remove(at);
             }

@@ -42,7 +42,7 @@ impl BoardState {
 }
 
 /// Adds the scores of one ranking to another one, in the order in which they were reached.
-fn merge_scores(
+pub(super) fn merge_scores(
     into: &mut Standings,
     gathered: &Standings,
     rules: &Rules,
@@ -94,7 +94,13 @@ mod tests {
             let rules = Rules { operator, windows, seasons_kept: 400, ..Rules::default() };
             let by = life.next_apply_context(0);
             life.board
-                .change_rules(&life.names, &RulesChange::from(&rules), None, DROPPED_AT_ONCE, by)
+                .change_rules(
+                    &mut life.names,
+                    &RulesChange::from(&rules),
+                    None,
+                    DROPPED_AT_ONCE,
+                    by,
+                )
                 .unwrap();
             life
         }

@@ -25,11 +25,17 @@ fn apply_context(index: u64, now: u64) -> ApplyContext {
 }
 
 fn new_board(rules: &Rules) -> (BoardState, Names) {
-    let names = Names::default();
+    let mut names = Names::default();
     let id = BoardId::new("b").unwrap();
     let mut board = BoardState::new(id, Rules::default(), LogIndex(1));
     board
-        .change_rules(&names, &RulesChange::from(rules), None, DROPPED_AT_ONCE, apply_context(1, 0))
+        .change_rules(
+            &mut names,
+            &RulesChange::from(rules),
+            None,
+            DROPPED_AT_ONCE,
+            apply_context(1, 0),
+        )
         .unwrap();
     (board, names)
 }
@@ -192,7 +198,7 @@ fn new_named_season_ends_previous_one() {
     };
     let (mut board, mut names) = new_board(&Rules::default());
     board
-        .change_rules(&names, &season("winter"), None, DROPPED_AT_ONCE, apply_context(2, 5))
+        .change_rules(&mut names, &season("winter"), None, DROPPED_AT_ONCE, apply_context(2, 5))
         .unwrap();
     board.submit(
         &mut names,
@@ -201,7 +207,7 @@ fn new_named_season_ends_previous_one() {
         apply_context(3, 6),
     );
     board
-        .change_rules(&names, &season("spring"), None, DROPPED_AT_ONCE, apply_context(4, 9))
+        .change_rules(&mut names, &season("spring"), None, DROPPED_AT_ONCE, apply_context(4, 9))
         .unwrap();
     let number = board.find_open_season("spring");
     assert_eq!((board.find_open_season("winter"), number), (None, Some(0)));
@@ -215,7 +221,13 @@ fn new_named_season_ends_previous_one() {
     assert!(!winter.is_open() && view.season("current").unwrap().is_open());
     assert_eq!(winter.scores().len(), 1);
     assert_eq!(
-        board.change_rules(&names, &season("winter"), None, DROPPED_AT_ONCE, apply_context(6, 11)),
+        board.change_rules(
+            &mut names,
+            &season("winter"),
+            None,
+            DROPPED_AT_ONCE,
+            apply_context(6, 11)
+        ),
         Err(Refusal::SeasonOver)
     );
 }
@@ -227,11 +239,13 @@ fn reenabling_daily_seasons_reopens_same_season() {
     let days = |windows| RulesChange { windows: Some(windows), ..RulesChange::default() };
     let (mut board, mut names) = new_board(&Rules::default());
     let day = Windows::NONE.and(Window::Day);
-    board.change_rules(&names, &days(day), None, DROPPED_AT_ONCE, apply_context(2, HOUR)).unwrap();
+    board
+        .change_rules(&mut names, &days(day), None, DROPPED_AT_ONCE, apply_context(2, HOUR))
+        .unwrap();
     board.submit(&mut names, &submission("a", 5), None, apply_context(3, 2 * HOUR));
     board
         .change_rules(
-            &names,
+            &mut names,
             &days(Windows::NONE),
             None,
             DROPPED_AT_ONCE,
@@ -240,7 +254,7 @@ fn reenabling_daily_seasons_reopens_same_season() {
         .unwrap();
     assert!(!board.view(&names).season("1970-01-01").unwrap().is_open());
     board
-        .change_rules(&names, &days(day), None, DROPPED_AT_ONCE, apply_context(5, 4 * HOUR))
+        .change_rules(&mut names, &days(day), None, DROPPED_AT_ONCE, apply_context(5, 4 * HOUR))
         .unwrap();
     board.submit(&mut names, &submission("b", 6), None, apply_context(6, 5 * HOUR));
     let seasons: Vec<_> = board.view(&names).seasons().collect();
@@ -252,16 +266,16 @@ fn reenabling_daily_seasons_reopens_same_season() {
 fn ranking_rules_are_immutable_on_non_empty_board() {
     let (mut board, mut names) = new_board(&Rules::default());
     let dense = RulesChange { ranking: Some(Ranking::Dense), ..RulesChange::default() };
-    board.change_rules(&names, &dense, None, DROPPED_AT_ONCE, apply_context(2, 0)).unwrap();
+    board.change_rules(&mut names, &dense, None, DROPPED_AT_ONCE, apply_context(2, 0)).unwrap();
     board.submit(&mut names, &submission("a", 5), None, apply_context(3, 0));
     let digest = board.digest();
     let ordinal = RulesChange { ranking: Some(Ranking::Ordinal), ..dense.clone() };
     assert_eq!(
-        board.change_rules(&names, &ordinal, None, DROPPED_AT_ONCE, apply_context(4, 0)),
+        board.change_rules(&mut names, &ordinal, None, DROPPED_AT_ONCE, apply_context(4, 0)),
         Err(Refusal::BoardNotEmpty)
     );
     assert_eq!(
-        board.change_rules(&names, &dense, None, DROPPED_AT_ONCE, apply_context(5, 0)),
+        board.change_rules(&mut names, &dense, None, DROPPED_AT_ONCE, apply_context(5, 0)),
         Ok(())
     );
     assert_eq!(board.digest(), digest);
@@ -269,7 +283,7 @@ fn ranking_rules_are_immutable_on_non_empty_board() {
     let few = RulesChange { capacity: Some(NonZeroU64::new(9)), ..RulesChange::default() };
     for change in [dense, few] {
         assert_eq!(
-            of_votes.change_rules(&names, &change, None, DROPPED_AT_ONCE, apply_context(6, 0)),
+            of_votes.change_rules(&mut names, &change, None, DROPPED_AT_ONCE, apply_context(6, 0)),
             Err(Refusal::BoardOfVotes)
         );
     }
@@ -292,8 +306,8 @@ fn ranking_has_no_history_before_its_creation() {
     assert_eq!([5, 8, 9].map(|index| players(&board, &names, index)), [None, None, Some(1)]);
 
     let ranks = RulesChange { ranking: Some(Ranking::Dense), ..RulesChange::default() };
-    let (mut board, names) = self::new_board(&rules);
-    board.change_rules(&names, &ranks, None, DROPPED_AT_ONCE, apply_context(7, 0)).unwrap();
+    let (mut board, mut names) = self::new_board(&rules);
+    board.change_rules(&mut names, &ranks, None, DROPPED_AT_ONCE, apply_context(7, 0)).unwrap();
     let all_time = board.view(&names).all_time();
     assert!(all_time.top_at(LogIndex(6), 1).is_none(), "it was ranked in another way");
     assert!(all_time.top_at(LogIndex(7), 1).is_some());
@@ -309,10 +323,10 @@ fn capacity_reduction_respects_eviction_limit() {
     let two = RulesChange { capacity: Some(NonZeroU64::new(2)), ..RulesChange::default() };
     assert_eq!(board.count_evictions(&two), 4, "two of all time, two of today");
     assert_eq!(
-        board.change_rules(&names, &two, None, 3, apply_context(6, 0)),
+        board.change_rules(&mut names, &two, None, 3, apply_context(6, 0)),
         Err(Refusal::TooManyToDrop)
     );
-    assert_eq!(board.change_rules(&names, &two, None, 4, apply_context(7, 0)), Ok(()));
+    assert_eq!(board.change_rules(&mut names, &two, None, 4, apply_context(7, 0)), Ok(()));
     let left = scores_by_player(board.view(&names).all_time());
     assert_eq!(left.into_keys().collect::<Vec<_>>(), ["a", "b"]);
 }

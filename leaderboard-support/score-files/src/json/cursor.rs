@@ -22,6 +22,7 @@ pub(super) struct Cursor {
 }
 
 /// A list or an object that has been entered.
+#[derive(Default)]
 pub(super) struct Container {
     /// The keys and positions that lead to it, as in `levels.2.scores`.
     pub(super) path: String,
@@ -31,6 +32,10 @@ pub(super) struct Container {
     pub(super) members: u64,
     /// How many of the members could be the score of the player that their key names.
     pub(super) scores: u64,
+    /// A member is neither a number nor a row.
+    pub(super) is_odd: bool,
+    /// The first key, if it is a number.
+    pub(super) first_index: Option<u64>,
 }
 
 pub(super) enum Step {
@@ -68,11 +73,14 @@ impl Cursor {
                 if parent.is_list {
                     return Ok(Step::Value(None));
                 }
-                let key = serde_json::from_str(&take_value(text)?);
+                let key = serde_json::from_str::<String>(&take_value(text)?);
                 match (key, skip_filler(text, false)?) {
                     (Ok(key), Some(b':')) => {
                         text.next_byte()?;
                         skip_filler(text, false)?;
+                        if parent.members == 1 {
+                            parent.first_index = key.parse().ok();
+                        }
                         Ok(Step::Value(Some(key)))
                     }
                     _ => fatal_error(line, "it is not JSON: here should be a key in double quotes"),
@@ -103,7 +111,7 @@ impl Cursor {
         }
         let is_list = bracket == b'[';
         let is_in_list = is_list || parent.is_some_and(|parent| parent.is_in_list);
-        self.open.push(Container { path, is_list, is_in_list, members: 0, scores: 0 });
+        self.open.push(Container { path, is_list, is_in_list, ..Container::default() });
         text.next_byte()?;
         Ok(None)
     }
@@ -148,23 +156,33 @@ fn skip_filler<R: Read>(
 
 /// The value that begins here, unless it is too long for a row.
 pub(super) fn peek_value<R: Read>(text: &mut TextReader<R>) -> Result<Option<&[u8]>, RowError> {
-    let ahead = text.look_ahead()?;
+    Ok(first_value(text.look_ahead()?))
+}
+
+/// Whether an object follows the first value.
+pub(super) fn has_several_documents(head: &[u8]) -> bool {
+    let head = skip_comments(head);
+    let rest = skip_comments(&head[first_value(head).unwrap_or(head).len()..]);
+    skip_comments(rest.strip_prefix(b",").unwrap_or(rest)).starts_with(b"{")
+}
+
+fn first_value(ahead: &[u8]) -> Option<&[u8]> {
     let (mut depth, mut is_text, mut is_escaped) = (0_u32, false, false);
     for (at, byte) in ahead.iter().enumerate().take(ITEM_BYTES_MAX) {
         match byte {
             _ if is_escaped => is_escaped = false,
             b'\\' => is_escaped = is_text,
-            b'"' if is_text && depth == 0 => return Ok(Some(&ahead[..=at])),
+            b'"' if is_text && depth == 0 => return Some(&ahead[..=at]),
             b'"' => is_text = !is_text,
             _ if is_text => {}
             b'{' | b'[' => depth += 1,
-            b',' | b']' | b'}' | b'\r' | b'\n' if depth == 0 => return Ok(Some(&ahead[..at])),
-            b']' | b'}' if depth == 1 => return Ok(Some(&ahead[..=at])),
+            b',' | b']' | b'}' | b'\r' | b'\n' if depth == 0 => return Some(&ahead[..at]),
+            b']' | b'}' if depth == 1 => return Some(&ahead[..=at]),
             b']' | b'}' => depth -= 1,
             _ => {}
         }
     }
-    Ok((ahead.len() < ITEM_BYTES_MAX && depth == 0 && !is_text).then_some(ahead))
+    (ahead.len() < ITEM_BYTES_MAX && depth == 0 && !is_text).then_some(ahead)
 }
 
 /// Takes the value that begins here.

@@ -23,6 +23,9 @@ use crate::output::{console, print_line, progress};
 /// The connection counts as lost after this time without data.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
+/// The beginning of the reason if a node has answered, but not to the end.
+const CUT_OFF: &str = "the download was cut off";
+
 /// The mode of a backup, which only administrators may take.
 pub(crate) const PRIVATE: u32 = 0o600;
 
@@ -83,8 +86,19 @@ pub(crate) async fn download(
     let fetched = client.try_endpoints(RetryPolicy::UntilAnswered, |endpoint, limit| {
         download_from(client, endpoint, path, &new.incomplete, mode, limit)
     });
-    fetched.await.inspect_err(|_| drop(fs::remove_file(&new.incomplete)))?;
+    fetched.await.map_err(report_cut).inspect_err(|_| drop(fs::remove_file(&new.incomplete)))?;
     new.finish(Ok(()), check).map_err(RequestError::Failed)
+}
+
+/// The error after all addresses were tried, which is not that none answers if one has begun to.
+fn report_cut(request_error: RequestError) -> RequestError {
+    match request_error {
+        RequestError::NotSent(why) if why.contains(CUT_OFF) => {
+            let message = format!("{why}\nNothing was written. Run the command again.");
+            RequestError::Failed(Failure { exit_code: FAILED, message })
+        }
+        other => other,
+    }
 }
 
 /// The body of a file. Behind a proxy that speaks HTTP/1.0, a cut looks like the end, so the rows of
@@ -114,11 +128,12 @@ impl Download {
     }
 
     async fn next_piece(&mut self) -> Result<Option<Bytes>, RequestError> {
-        let piece = next_frame(&mut self.body, SILENCE_MAX).await?;
+        let cut = |why: String| RequestError::Broken(format!("{CUT_OFF}: {why}"));
+        let piece = next_frame(&mut self.body, SILENCE_MAX).await.map_err(|it| cut(it.reason()))?;
         match (&piece, &mut self.rows) {
             (Some(piece), Some((_, counter))) => counter.add(piece),
             (None, Some((rows, counter))) if !counter.is_complete(*rows) => {
-                return Err(RequestError::Broken(format!("the export of {rows} rows was cut off")));
+                return Err(cut(format!("it has fewer than its {rows} rows")));
             }
             _ => {}
         }
@@ -157,7 +172,7 @@ pub(crate) async fn download_to_stdout(
     let poured = client.try_endpoints(RetryPolicy::UntilAnswered, |endpoint, limit| {
         download_to_stdout_from(client, endpoint, path, in_part, limit)
     });
-    poured.await
+    poured.await.map_err(report_cut)
 }
 
 /// The same from one address. Once the output has begun, no other node can go on with it.

@@ -19,6 +19,7 @@ use serde::Deserialize;
 use serde_json::json;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
+use super::style::ScoreStyle;
 use super::submit::{
     from_json, new_idempotency_key, parse_name, percent_encode, unexpected_response,
 };
@@ -95,6 +96,8 @@ pub(crate) struct ImportArgs {
 struct Board {
     /// Older versions do not send it.
     created_index: Option<u64>,
+    #[serde(flatten)]
+    style: ScoreStyle,
 }
 
 impl Board {
@@ -132,7 +135,7 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
         return Err(file_failure(&args.file, &io::ErrorKind::IsADirectory.into()));
     }
     if args.dry_run {
-        let source = Source::open(&args.file, &args.reading)?;
+        let source = Source::open(&args.file, &args.reading, None)?;
         source.print_preview(&args.file);
         return check_refusals(source.survey.rows, source.survey.refused, args.strict);
     }
@@ -140,7 +143,8 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
     let path = format!("/v1/boards/{}", percent_encode(&args.board));
     let board: Board = from_json(client.request(&Method::GET, &path, None, None).await?)?;
     let created = board.require_created_index()?;
-    let Source { text, hints, survey, version } = Source::open(&args.file, &args.reading)?;
+    let Source { text, hints, survey, version } =
+        Source::open(&args.file, &args.reading, board.style.scale())?;
     if let Some(row) = survey.first_refused.filter(|_| args.strict && args.from_line.is_none()) {
         let (why, all) = (RowError::Row(row), survey.refused);
         let message = format!(

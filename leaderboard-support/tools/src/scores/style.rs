@@ -1,6 +1,7 @@
 //! Scores as people see them, by a board's `format` and `decimals`.
 
 use http::Method;
+use leaderboard_app_score_files::Scale;
 use leaderboard_app_state::extra_rules::{DECIMALS_MAX, ScoreFormat};
 use serde::Deserialize;
 
@@ -19,6 +20,10 @@ impl ScoreStyle {
     /// Whole numbers if the rules cannot be read: a score that has counted must still be reported.
     pub(super) async fn fetch(client: &Client, board: &str) -> Self {
         client.request_typed(&Method::GET, &board_path(board), None, None).await.unwrap_or_default()
+    }
+
+    pub(super) fn scale(self) -> Option<Scale> {
+        Scale::of_board(self.format, self.decimals)
     }
 
     pub(super) fn format(self, score: i64) -> String {

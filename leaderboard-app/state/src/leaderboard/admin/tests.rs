@@ -279,15 +279,49 @@ fn season_that_waits_for_its_seal_is_kept() {
 }
 
 #[test]
-fn calendar_moved_back_reopens_no_ended_season() {
+fn calendar_mistake_undone_reopens_season_with_all_scores() {
+    let week = |day| ExtraRulesChange { week_start: Some(day), ..unchanged_extra_rules() };
+    let offset =
+        |minutes| ExtraRulesChange { utc_offset_minutes: Some(minutes), ..unchanged_extra_rules() };
+    for (window, name, mistake, undo) in [
+        (Window::Week, "2026-W52", week(WeekStart::Saturday), week(WeekStart::Monday)),
+        (Window::Day, "2026-12-26", offset(840), offset(0)),
+    ] {
+        let operator = Some(crate::rules::Operator::Sum);
+        let mut game =
+            Game::new(RulesChange { operator, ..calendar_season_rules(&[window]) }, undo);
+        game.advance_clock(15 * HOUR);
+        game.submit("ann", 1);
+        game.submit("cheat", 9);
+        game.set_rules(RulesChange::default(), mistake);
+        game.apply_admin(&AdminChange::Ban { player: "cheat" }, None);
+        game.submit("ann", 2);
+        game.submit("bea", 1);
+        game.set_rules(RulesChange::default(), undo);
+        assert_eq!(game.describe_seasons(), format!("{name}*"));
+        game.advance_clock(48 * HOUR);
+        assert_eq!(game.rows(name), [(1, Some("ann"), 3), (2, Some("bea"), 1)]);
+    }
+}
+
+#[test]
+fn season_named_previous_wins_over_the_alias() {
+    let mut game = Game::new(named_season_rules("w1"), unchanged_extra_rules());
+    game.set_rules(named_season_rules("previous"), unchanged_extra_rules());
+    assert!(game.board().season("previous").unwrap().is_open());
+}
+
+#[test]
+fn calendar_moved_back_reopens_no_sealed_season() {
     let offset =
         |minutes| ExtraRulesChange { utc_offset_minutes: Some(minutes), ..unchanged_extra_rules() };
     let mut game = Game::new(calendar_season_rules(&[Window::Day]), offset(540));
     game.submit("ann", 1);
     game.advance_clock(15 * HOUR);
+    game.apply_season_action(SeasonAction::Seal, "2026-12-26");
     for minutes in [0, 540] {
         game.set_rules(RulesChange::default(), offset(minutes));
-        assert_eq!(game.describe_seasons(), "2026-12-27* 2026-12-26");
+        assert_eq!(game.describe_seasons(), "2026-12-27* 2026-12-26!");
     }
 }
 

@@ -80,7 +80,11 @@ impl FileVersion {
 
 impl Source {
     /// Reads all of the file, and says how.
-    pub(super) fn open(path: &Path, args: &ReadingArgs) -> Result<Self, Failure> {
+    pub(super) fn open(
+        path: &Path,
+        args: &ReadingArgs,
+        board_scale: Option<Scale>,
+    ) -> Result<Self, Failure> {
         let ReadingArgs { format, encoding, decimal_mark, scale, separator, list, .. } =
             args.clone();
         let (player_column, score_column) = (args.player_column.clone(), args.score_column.clone());
@@ -91,6 +95,7 @@ impl Source {
             player_column,
             score_column,
             scale,
+            board_scale,
             separator,
             list,
         };
@@ -131,6 +136,7 @@ impl Source {
         let survey =
             survey.map_err(|stop| Failure { exit_code: FAILED, message: stop.to_string() })?;
         text.rewind().map_err(failed)?;
+        hints.scale = survey.scale;
         let sheet = sheet.map(|name| format!("the sheet {name:?}"));
         tell(&format!(
             "read as {}",

@@ -1,0 +1,70 @@
+//! The lists and objects that could have the rows. One is chosen only if there is no doubt.
+
+use super::cursor::{Container, OUTSIDE};
+use crate::{RowError, fatal_error};
+
+/// How many places a question names.
+const PLACES_MAX: usize = 8;
+
+#[derive(Default)]
+pub(super) struct Places {
+    pub(super) sure: Vec<String>,
+    /// They count if none is sure.
+    pub(super) possible: Vec<String>,
+    /// A possible place has more than scores, as the error of an API has.
+    has_odd: bool,
+    /// Two objects in a row have the same numbers as keys, as the columns of a data frame have.
+    has_columns: bool,
+    /// The first key and the size of the last object.
+    last_shape: Option<(u64, u64)>,
+}
+
+pub(super) fn note(places: &mut Vec<String>, path: &str) {
+    if places.len() < PLACES_MAX && !places.iter().any(|it| it == path) {
+        places.push(path.to_owned());
+    }
+}
+
+impl Places {
+    /// Judges a list or an object whose members are all known.
+    pub(super) fn close(&mut self, it: &Container) {
+        // A map with an odd value competes with the others, and a wrapper does not.
+        let is_inside = |place: &String| it.path == "." || place.starts_with(&it.path);
+        let wraps = u64::from(self.possible.iter().any(is_inside));
+        let is_map = !it.is_in_list && it.members > 0 && 2 * it.scores >= it.members + wraps;
+        if is_map || it.is_list && it.members == 0 {
+            note(&mut self.possible, &it.path);
+        }
+        self.has_odd |= it.is_odd && !it.is_list && self.possible.contains(&it.path);
+        let shape = it.first_index.map(|index| (index, it.members));
+        self.has_columns |= shape.is_some() && shape == self.last_shape;
+        self.last_shape = shape;
+    }
+
+    /// The path of the rows.
+    pub(super) fn choose(self, documents: u64) -> Result<String, RowError> {
+        let is_guess = self.sure.is_empty() && documents == 1 && !self.possible.is_empty();
+        let mut places = if is_guess { self.possible } else { self.sure };
+        let options: Vec<_> = places.iter().map(|path| format!("--list {path:?}")).collect();
+        let options = options.join(" or ");
+        let why = if is_guess && self.has_columns {
+            format!(
+                "it seems to have an object for each column: save one for each row, in pandas with \
+                 orient=\"records\". If the numbers in the keys are the players, use {options}"
+            )
+        } else if places.len() > 1 {
+            format!(
+                "the rows could be in several places: choose one with {options}, or name their \
+                 field with --score-column NAME"
+            )
+        } else if is_guess && self.has_odd {
+            format!(
+                "it has values that are no scores, and may be an error message: if its keys are \
+                 players, use {options}"
+            )
+        } else {
+            return Ok(places.pop().unwrap_or_else(|| OUTSIDE.to_owned()));
+        };
+        fatal_error(1, why)
+    }
+}
