@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use leaderboard_app_http::connection::framing::NODE_HEAD_BYTES_MAX;
+use leaderboard_app_http::page_cache::PageCache;
 use leaderboard_app_http::protection::{Guard, Protection, ProtectionError};
 use leaderboard_app_http::server::Limits;
 use leaderboard_app_http::{recorder, server};
@@ -233,6 +234,7 @@ impl Node {
             http_address,
             cluster_id: OnceLock::new(),
             erasure: Erasure::new(raft.clone(), data_dir.clone()),
+            pages: PageCache::default(),
             summaries: summary::SummaryCache::new(raft.clone()),
         });
         spawn_background_tasks(&api, data_dir, joining);

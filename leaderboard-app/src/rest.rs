@@ -13,7 +13,8 @@ use http::{HeaderName, HeaderValue, Method, StatusCode};
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::headers::{
-    IDEMPOTENCY_REPLAYED, RAFT_ADDRESS, RAFT_CLUSTER, RAFT_LEADER, RAFT_NODE, REQUEST_ID,
+    COALESCE_BY, COALESCE_BY_VALUE, IDEMPOTENCY_REPLAYED, RAFT_ADDRESS, RAFT_CLUSTER, RAFT_LEADER,
+    RAFT_NODE, REQUEST_ID,
 };
 use leaderboard_app_http::protection::{Guard, Requirement, Scope, preflight_response};
 use leaderboard_app_http::{request_id, routes};
@@ -144,6 +145,9 @@ impl Rest {
         {
             headers.insert(RAFT_CLUSTER, id.clone());
             headers.extend(self.api.http_address.clone().map(|own| (RAFT_ADDRESS, own)));
+            if !self.guard.has_rate_limit() {
+                headers.insert(COALESCE_BY, COALESCE_BY_VALUE.clone());
+            }
         }
         if status == StatusCode::METHOD_NOT_ALLOWED {
             headers.insert(ALLOW, self.routes.allow_header(route));

@@ -17,6 +17,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use leaderboard_app_http::headers::{COALESCE_BY, COALESCE_BY_VALUE};
 use raft_env::net::{Listener, Stream};
 use serde_json::json;
 use tokio::sync::{Notify, mpsc};
@@ -158,6 +159,8 @@ pub(crate) enum ProbeReply {
     MemberOf(&'static str),
     /// Ready, as the node with the first number, whose leader has the second; 0 for none.
     IdAndLeader(u64, u64),
+    /// Ready, and lets reads share a request.
+    Coalescing,
     Ready,
     NotReady,
     Silent,
@@ -277,6 +280,13 @@ async fn handle(
                 if leader != 0 {
                     ready.headers_mut().insert("raft-leader", leader.into());
                 }
+                ready
+            }
+            ProbeReply::Coalescing => {
+                let mut ready = empty_response(StatusCode::OK);
+                ready.headers_mut().insert("raft-node", 1.into());
+                ready.headers_mut().insert("raft-leader", 1.into());
+                ready.headers_mut().insert(COALESCE_BY, COALESCE_BY_VALUE.clone());
                 ready
             }
             ProbeReply::Ready => empty_response(StatusCode::OK),

@@ -8,6 +8,7 @@ mod boards;
 mod budget;
 mod circuit_breaker;
 mod clusters;
+mod coalescing;
 mod failover;
 mod fake;
 mod forwarding;

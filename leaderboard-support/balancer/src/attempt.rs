@@ -7,7 +7,7 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, Method, Response, StatusCode, Version, response};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Body;
-use leaderboard_app_http::headers::{IDEMPOTENCY_RECORDED, RAFT_ADDRESS, RAFT_NODE};
+use leaderboard_app_http::headers::{COALESCE_BY, IDEMPOTENCY_RECORDED, RAFT_ADDRESS, RAFT_NODE};
 use serde::Deserialize;
 
 use super::cluster::ClusterClaim;
@@ -139,6 +139,7 @@ where
     }
     remove_hop_by_hop(&mut head.headers);
     head.headers.remove(RAFT_ADDRESS);
+    head.headers.remove(COALESCE_BY);
     head.version = Version::HTTP_11;
     if !may_be_retryable_rejection(&head) {
         return AttemptResult::Answered(Response::from_parts(head, body.into()));

@@ -33,7 +33,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderValue, Request, Response, StatusCode};
-use http_body_util::Full;
+use http_body_util::{BodyExt as _, Full};
+use hyper::body::Body as _;
 use leaderboard_app_http::headers::{IDEMPOTENCY_KEY, RAFT_CLUSTER, REQUEST_TIMEOUT};
 use leaderboard_app_http::mux::{MuxError, RequestHead};
 use tokio::time::error::Elapsed;
@@ -51,6 +52,7 @@ use super::problem::{Outcome, wrong_cluster};
 use super::reply::ReplyBody;
 use super::request::ClientRequest;
 use crate::attempt::{AttemptResult, classify_response, is_final_for_all_attempts};
+use crate::coalesce::{Coalescer, Flight, Turn};
 use crate::retry_state::RetryState;
 
 /// Log filters depend on this name.
@@ -61,6 +63,9 @@ const RETRY_MIN: Duration = Duration::from_millis(10);
 
 /// A request with a longer body uses a separate connection, so that it does not hold up others.
 const SHARED_BODY_BYTES_MAX: usize = 16 << 10;
+
+/// A longer answer is streamed, and not shared.
+const PAGE_BYTES_MAX: u64 = 1 << 20;
 
 const SILENT: &str = "the node fell silent";
 
@@ -82,6 +87,7 @@ pub(crate) struct Forwarder {
     retries: RetryCounters,
     budgets: RetryBudgets,
     failover: Failover,
+    coalescer: Coalescer,
 }
 
 impl Forwarder {
@@ -95,6 +101,7 @@ impl Forwarder {
             retries: RetryCounters::default(),
             budgets: RetryBudgets::new(config.retry_budget_percent, Instant::now()),
             failover: Failover::default(),
+            coalescer: Coalescer::default(),
         }
     }
 
@@ -122,7 +129,20 @@ impl Forwarder {
     /// Returns a node's answer, or a problem if there is none.
     pub(crate) async fn forward(&self, request: &mut ClientRequest) -> Response<ReplyBody> {
         self.budgets.for_request(request.is_write()).enforce_rate_limit(Instant::now());
-        let mut response = self.forward_with_retries(request).await;
+        let turn = match request.coalescing_key().filter(|_| self.nodes.allow_coalescing()) {
+            Some(key) => self.coalescer.wait_for_turn(key, request.deadline).await,
+            None => Turn::Alone,
+        };
+        let mut response = match turn {
+            Turn::Shared(response) if is_as_good_as_own(&response, request) => {
+                response.map(ReplyBody::from)
+            }
+            Turn::Send(flight) if flight.is_shared() => {
+                // Boxed, so that the future of other requests stays small.
+                Box::pin(self.forward_and_share(request, flight)).await
+            }
+            _flight => self.forward_with_retries(request).await,
+        };
         if let Some(key) = &request.given_key {
             // After an unknown outcome, the client can repeat the request with this key.
             response.headers_mut().insert(IDEMPOTENCY_KEY, key.clone());
@@ -135,6 +155,28 @@ impl Forwarder {
             session.set_cookies(request.is_write(), response.headers_mut());
         }
         response
+    }
+
+    /// Forwards a read, and gives a copy of the answer to the others in its batch.
+    async fn forward_and_share(
+        &self,
+        request: &mut ClientRequest,
+        flight: Flight<'_>,
+    ) -> Response<ReplyBody> {
+        let response = self.forward_with_retries(request).await;
+        let is_small = response.body().size_hint().upper().is_some_and(|it| it <= PAGE_BYTES_MAX);
+        if !is_small || request.targets_unconfirmed_cluster() {
+            return response;
+        }
+        let (head, body) = response.into_parts();
+        let limit = request.time_left().min(self.try_timeout);
+        let Ok(Ok(body)) = timeout(limit, body.collect()).await.map(|it| it.map_err(drop)) else {
+            drop(flight);
+            return self.forward_with_retries(request).await;
+        };
+        let response = Response::from_parts(head, body.to_bytes());
+        flight.share(&response);
+        response.map(ReplyBody::from)
     }
 
     async fn forward_with_retries(&self, request: &mut ClientRequest) -> Response<ReplyBody> {
@@ -199,13 +241,18 @@ impl Forwarder {
         }
     }
 
-    /// The leader, if the request should go there first, which saves forwarding.
+    /// The leader, if the request should go there first, which saves forwarding; for other reads a
+    /// near node.
     fn preferred_node(&self, request: &ClientRequest) -> Option<Arc<Node>> {
         let from_leader = match self.writes {
             WritesTo::Leader => request.prefers_leader(),
             WritesTo::RoundRobin => request.prefers_leader() && !request.is_write(),
         };
-        if from_leader { self.nodes.leader() } else { None }
+        match from_leader {
+            true => self.nodes.leader(),
+            false if request.is_write() => None,
+            false => self.nodes.near_node(),
+        }
     }
 
     /// Evaluates how an attempt ended; returns the answer if there is one for the client.
@@ -398,6 +445,12 @@ impl Forwarder {
             Err(error) => AttemptResult::Broken(error_chain(&error)),
         }
     }
+}
+
+/// Whether a read takes the answer to another: a failure only if it has no time to try for itself.
+fn is_as_good_as_own(shared: &Response<Bytes>, request: &ClientRequest) -> bool {
+    matches!(shared.status(), StatusCode::OK | StatusCode::NOT_MODIFIED)
+        || shared.status().is_server_error() && request.time_left() < RETRY_MIN
 }
 
 /// Sends a request over the multiplexed connection, which it shares with other requests.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use http::{Response, StatusCode};
 use hyper::body::Incoming;
 use leaderboard_app_http::headers::RAFT_LEADER;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use super::client::{NodeClient, error_chain};
@@ -129,6 +129,7 @@ async fn probe_once(
     let served = nodes.cluster_id();
     let is_own = node.lock_reported_cluster().id() == served.as_ref();
     let is_member = is_own && !node.is_down() && !node.has_no_leader();
+    let begun = Instant::now();
     let answer = send_probe(node, client, limit, is_member).await;
     let claim = answer
         .as_ref()
@@ -139,6 +140,7 @@ async fn probe_once(
         Err(error) => ProbeResult::Unresponsive(error),
         Ok(response) if response.status() == StatusCode::OK => {
             node.record_probe_headers(response.headers());
+            node.lock_round_trips().record(begun.elapsed());
             if let Some(leader) = header_u64(response.headers(), &RAFT_LEADER) {
                 nodes.record_leader(leader);
             }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use leaderboard_app_http::address::NodeAddress;
 use leaderboard_app_http::connector::Connector;
-use leaderboard_app_http::headers::{RAFT_LEADER, RAFT_NODE};
+use leaderboard_app_http::headers::{COALESCE_BY, COALESCE_BY_VALUE, RAFT_LEADER, RAFT_NODE};
 use leaderboard_app_http::mux::MuxClient;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -18,6 +18,7 @@ use super::counters::GaugeGuard;
 use super::rotation;
 use crate::circuit_breaker::{Availability, CircuitBreaker, FIRST_SHARE, Transition};
 use crate::mux_slot::MuxSlot;
+use crate::proximity::RoundTrips;
 
 /// The log target of everything about nodes.
 const LOG: &str = "leaderboard_app::balancer::nodes";
@@ -38,6 +39,9 @@ pub(crate) struct Node {
     was_advertised: AtomicBool,
     /// The node answers, but knows no leader.
     has_no_leader: AtomicBool,
+    /// The node lets identical reads share a request.
+    allows_coalescing: AtomicBool,
+    round_trips: Mutex<RoundTrips>,
     /// The node is no longer in use. It may still have requests.
     has_left: watch::Sender<bool>,
     mux_slot: MuxSlot,
@@ -62,6 +66,8 @@ impl Node {
             claim: Mutex::default(),
             was_advertised: AtomicBool::new(false),
             has_no_leader: AtomicBool::new(false),
+            allows_coalescing: AtomicBool::new(false),
+            round_trips: Mutex::default(),
             has_left: watch::Sender::new(false),
             mux_slot: MuxSlot::new(connector.clone()),
             ejection: Mutex::new(CircuitBreaker::new(Instant::now())),
@@ -217,9 +223,19 @@ impl Node {
         }
     }
 
-    /// Records the node's number, and whether it knows a leader, from its answer to a probe.
+    pub(crate) fn allows_coalescing(&self) -> bool {
+        self.allows_coalescing.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn lock_round_trips(&self) -> MutexGuard<'_, RoundTrips> {
+        raft_env::sync::lock(&self.round_trips)
+    }
+
+    /// Records what the node says about itself in its answer to a probe.
     pub(crate) fn record_probe_headers(&self, headers: &HeaderMap) {
         self.record_node_id(headers);
+        let allows = headers.get(COALESCE_BY) == Some(&COALESCE_BY_VALUE);
+        self.allows_coalescing.store(allows, Ordering::Relaxed);
         let has_no_leader = headers.contains_key(RAFT_NODE) && !headers.contains_key(RAFT_LEADER);
         if self.has_no_leader.swap(has_no_leader, Ordering::Relaxed) && !has_no_leader {
             // The name may have moved from a replaced machine, to which the connection still leads.

@@ -16,6 +16,7 @@ use super::cluster::{self, ClusterClaim, ServedCluster};
 use super::node::{Node, header_u64};
 use super::rotation;
 use crate::circuit_breaker::Availability;
+use crate::proximity;
 
 /// Log filters depend on this name.
 const LOG_TARGET: &str = "leaderboard_app::balancer::nodes";
@@ -153,6 +154,31 @@ impl Nodes {
             .is_some_and(|(its, served)| *its != served.id)
     }
 
+    /// Whether every node that is up lets identical reads share a request.
+    pub(crate) fn allow_coalescing(&self) -> bool {
+        self.all().iter().all(|node| node.allows_coalescing() || node.is_down())
+    }
+
+    /// The next of the nearest healthy nodes, if others are far.
+    pub(crate) fn near_node(&self) -> Option<Arc<Node>> {
+        let round_trip = |node: &Arc<Node>| node.lock_round_trips().shortest();
+        let serves = |node: &Arc<Node>| {
+            node.is_healthy() && !node.has_no_leader() && !node.is_half_open_and_busy()
+        };
+        let all = self.all();
+        let nearest = all.iter().filter(|node| serves(node)).filter_map(round_trip).min();
+        let is_far = |node: &Arc<Node>| proximity::is_far(round_trip(node), nearest);
+        if !all.iter().any(is_far) {
+            return None;
+        }
+        let near: Vec<_> = all.iter().filter(|node| serves(node) && !is_far(node)).collect();
+        let now = Instant::now();
+        let share = |node: &&Arc<Node>| node.availability_and_weight(now, self.slow_start).1;
+        let shares: Vec<u32> = near.iter().map(share).collect();
+        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
+        near.get(rotation::pick_weighted(turn, &shares)).copied().cloned()
+    }
+
     /// The leader, if it is known and healthy.
     pub(crate) fn leader(&self) -> Option<Arc<Node>> {
         let leader = self.leader.load(Ordering::Relaxed);
@@ -251,6 +277,25 @@ mod tests {
 
     fn first_node_per_request(nodes: &Nodes, rounds: usize) -> Vec<String> {
         (0..rounds).map(|_| nodes.attempt_order()[0].address().to_string()).collect()
+    }
+
+    #[test]
+    fn reads_are_spread_over_nearest_healthy_nodes() {
+        let chosen = |round_trips_ms: [u64; 3], down: Option<usize>| {
+            let nodes = test_nodes(3);
+            for (node, ms) in nodes.all().iter().zip(round_trips_ms) {
+                for queueing in [30, 0, 9] {
+                    node.lock_round_trips().record(Duration::from_millis(ms + queueing));
+                }
+            }
+            down.inspect(|&at| nodes.all()[at].mark_down("refused"));
+            let place = |near| nodes.all().iter().position(|node| Arc::ptr_eq(node, &near));
+            [(); 4].map(|()| nodes.near_node().and_then(place))
+        };
+        assert_eq!(chosen([1, 2, 4], None), [None; 4]);
+        assert_eq!(chosen([40, 1, 80], None), [Some(1); 4]);
+        assert_eq!(chosen([40, 1, 80], Some(1)), [Some(0); 4]);
+        assert_eq!(chosen([2, 80, 1], None), [0, 2, 0, 2].map(Some));
     }
 
     #[test]

@@ -17,8 +17,8 @@ use hyper::body::Body;
 use leaderboard_app_http::connection::framing::{HEADERS_MAX, NODE_HEAD_BYTES_MAX};
 use leaderboard_app_http::duration::parse_request_timeout;
 use leaderboard_app_http::headers::{
-    CONSISTENCY, IDEMPOTENCY_KEY, RAFT_CLUSTER, REQUEST_TIMEOUT, UNCONFIRMED_SUFFIX,
-    UNKNOWN_CLUSTER,
+    CONSISTENCY, IDEMPOTENCY_KEY, PAGE_VARY, PLAYER_TOKEN_REQUIRED, RAFT_CLUSTER, RAFT_MIN_INDEX,
+    REQUEST_TIMEOUT, UNCONFIRMED_SUFFIX, UNKNOWN_CLUSTER,
 };
 use leaderboard_app_http::keyed_hash::KeyedHash;
 use leaderboard_app_http::protection::is_player_token;
@@ -30,7 +30,7 @@ use super::cluster::{NO_CLUSTER, ServedCluster};
 use super::config::BalancerConfig;
 use super::origin::Origin;
 use super::problem::{Code, Problem};
-use super::session::Session;
+use super::session::{Session, parse_index};
 
 const ALLOWED_METHODS: &str = "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS";
 
@@ -44,11 +44,12 @@ const LATER_HEAD_BYTES: usize = 512;
 pub(crate) struct ClientRequest {
     pub(crate) method: Method,
     kind: Kind,
+    is_page: bool,
     pub(crate) target: PathAndQuery,
     /// End-to-end headers and the balancer's own, without the time limit of an attempt.
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
-    deadline: Instant,
+    pub(crate) deadline: Instant,
     /// The idempotency key that the balancer added to a write without one.
     pub(crate) given_key: Option<HeaderValue>,
     /// The state that the sending browser has seen.
@@ -79,6 +80,40 @@ impl ClientRequest {
         self.is_write()
             || self.headers.get(CONSISTENCY).is_some_and(|level| level == "leader")
             || parameters().any(|parameter| parameter == "consistency=leader")
+    }
+
+    /// What identifies the answer to a read of a page. `None` if a node must see this very request:
+    /// it counts those of each player for a rate limit.
+    pub(crate) fn coalescing_key(&self) -> Option<Bytes> {
+        if !self.is_page
+            || !self.body.is_empty()
+            || !self.announces_timeout
+            || self.headers.contains_key(PLAYER_TOKEN_REQUIRED)
+            || self.headers.get_all(AUTHORIZATION).iter().any(is_player_token)
+        {
+            return None;
+        }
+        // Each browser has seen another index, and a linearizable read reflects them all.
+        let query = self.target.query().unwrap_or_default();
+        let is_linearizable = !self.headers.contains_key(CONSISTENCY)
+            && !query.contains("consistency")
+            && !query.contains('%');
+        let is_implied = |value: &HeaderValue| {
+            is_linearizable
+                && value.as_bytes().strip_suffix(b";seen").and_then(parse_index).is_some()
+        };
+        let mut key = Vec::with_capacity(128);
+        key.extend_from_slice(self.target.as_str().as_bytes());
+        for name in &PAGE_VARY {
+            key.push(b'\n'); // No target and no value has these separators.
+            for value in self.headers.get_all(name) {
+                if name != RAFT_MIN_INDEX || !is_implied(value) {
+                    key.push(b'\r');
+                    key.extend_from_slice(value.as_bytes());
+                }
+            }
+        }
+        Some(key.into())
     }
 
     /// Has only the nodes of this cluster accept the request, unless the client has named one.
@@ -174,7 +209,8 @@ where
         headers.remove(name);
     }
     origin.set_forwarded_headers(&mut headers, host);
-    let kind = routes::find(target.path()).kind(&parts.method);
+    let path = routes::find(target.path());
+    let (kind, is_page) = (path.kind(&parts.method), path.is_page(&parts.method));
     let needs_key = matches!(kind, Kind::Write | Kind::Upload);
     let given_key = match needs_key && !headers.contains_key(IDEMPOTENCY_KEY) {
         true => Some(keys.next()),
@@ -193,6 +229,7 @@ where
     Ok(ClientRequest {
         method: parts.method,
         kind,
+        is_page,
         target,
         names_cluster: headers.contains_key(RAFT_CLUSTER),
         headers,

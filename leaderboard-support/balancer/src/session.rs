@@ -104,7 +104,7 @@ fn parse_cookie(cookie: &[u8]) -> Option<(usize, u64)> {
     (number < usize::from(COOKIES)).then_some((number, parse_index(index)?))
 }
 
-fn parse_index(digits: &[u8]) -> Option<u64> {
+pub(crate) fn parse_index(digits: &[u8]) -> Option<u64> {
     let plain = digits.len() <= DIGITS_MAX && digits.iter().all(u8::is_ascii_digit);
     plain.then(|| str::from_utf8(digits).ok()?.parse().ok())?
 }

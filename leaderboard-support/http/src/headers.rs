@@ -1,5 +1,8 @@
 //! The names of the HTTP headers that nodes and the balancer add to the standard ones.
 
+use std::sync::LazyLock;
+
+use http::header::{AUTHORIZATION, IF_NONE_MATCH, ORIGIN};
 use http::{HeaderName, HeaderValue};
 
 pub const CONSISTENCY: HeaderName = HeaderName::from_static("consistency");
@@ -45,3 +48,17 @@ pub(crate) static USUAL: [HeaderName; 12] = [
 
 /// From the balancer: it has admitted this request for a player token, so the node must check that too.
 pub const PLAYER_TOKEN_REQUIRED: HeaderName = HeaderName::from_static("player-token-required");
+
+/// In the answer to a probe: the node lets a balancer coalesce reads of pages that agree in these
+/// request headers. A node that has a rate limit must see every request, and does not send it.
+pub const COALESCE_BY: HeaderName = HeaderName::from_static("coalesce-by");
+
+/// The request headers on which a page depends, besides its time limit.
+pub static PAGE_VARY: [HeaderName; 6] =
+    [AUTHORIZATION, CONSISTENCY, IF_NONE_MATCH, ORIGIN, RAFT_CLUSTER, RAFT_MIN_INDEX];
+
+/// [`PAGE_VARY`] as the value of [`COALESCE_BY`]. A balancer coalesces only if it knows the same.
+pub static COALESCE_BY_VALUE: LazyLock<HeaderValue> = LazyLock::new(|| {
+    let names: Vec<&str> = PAGE_VARY.iter().map(HeaderName::as_str).collect();
+    names.join(", ").try_into().expect("names of headers are ASCII")
+});

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`routes`], [`headers`], [`problem`], [`openapi`] | the vocabulary of the API, and its description |
 //! | [`server`], [`connection`], [`body`], [`request_id`] | the server: limits, strict framing, draining |
+//! | [`page_cache`] | rendered pages of rankings |
 //! | [`protection`] | access control: TLS, API keys, rate limits, CORS |
 //! | [`mux`] | one connection that multiplexes the balancer's requests to a node |
 //! | [`address`], [`connector`], [`pool`], [`socket`] | connections to a node |
@@ -27,6 +28,7 @@ pub mod integer;
 pub mod keyed_hash;
 pub mod mux;
 pub mod openapi;
+pub mod page_cache;
 pub mod pool;
 pub mod problem;
 pub mod protection;

@@ -204,6 +204,11 @@ impl Guard {
         self.keys.is_none() && self.limiter.is_none() && self.tokens.is_none()
     }
 
+    /// Whether requests without a player token count for a rate limit.
+    pub fn has_rate_limit(&self) -> bool {
+        self.limiter.is_some()
+    }
+
     /// The trusted proxies.
     pub fn proxies(&self) -> &Proxies {
         &self.proxies

@@ -111,6 +111,10 @@ static RANKINGS: &[&Route] = &[
     &AROUND,
 ];
 
+/// The pages of rankings, which many clients ask for alike: nodes cache them, and the balancer
+/// coalesces their reads. Each depends only on its target and on one board.
+static PAGES: &[&Route] = &[&TOP_N_SCORES, &TOP, &RANKS, &DISTRIBUTION];
+
 /// The routes by which a player token submits.
 static SUBMISSIONS: &[&Route] = &[&ADD_VOTE, &SUBMIT_SCORES];
 
@@ -283,6 +287,12 @@ impl Path {
         matches!(*method, Method::PUT | Method::PATCH | Method::DELETE)
             && !creates
             && headers.get_all(IF_NONE_MATCH).iter().any(|tags| tags == "*")
+    }
+
+    /// Whether this is a read of a page of a ranking.
+    pub fn is_page(&self, method: &Method) -> bool {
+        let is_it = |route: &&Route| PAGES.iter().any(|page| std::ptr::eq(*page, *route));
+        method == Method::GET && self.routes.iter().any(is_it)
     }
 
     /// Whether this is a health check, which no rate limit counts: a refusal would make a healthy

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use http::HeaderValue;
+use leaderboard_app_http::page_cache::PageCache;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use raft_grpc::{NodeId, RaftHandle};
 use tokio::sync::{Semaphore, watch};
@@ -49,6 +50,7 @@ pub(crate) struct Api {
     pub(crate) cluster_id: OnceLock<HeaderValue>,
     /// Erases removed persons from the disk.
     pub(crate) erasure: Erasure,
+    pub(crate) pages: PageCache,
     pub(crate) summaries: summary::SummaryCache,
 }
 

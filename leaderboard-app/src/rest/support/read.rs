@@ -7,6 +7,7 @@ use http::header::{CACHE_CONTROL, ETAG};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use leaderboard_app_http::body::{Body, Request, Response};
 use leaderboard_app_http::headers::{CONSISTENCY, RAFT_MIN_INDEX};
+use leaderboard_app_http::routes;
 use leaderboard_app_state::board::Board;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::types::BoardId;
@@ -90,6 +91,8 @@ pub(crate) struct ReadOptions {
     least: Option<MinIndex>,
     deadline: Deadline,
     known: IfNoneMatch,
+    /// The key of the response in the cache of pages, if it is one. Its links depend on the level.
+    page: Option<String>,
 }
 
 impl ReadOptions {
@@ -109,7 +112,10 @@ impl ReadOptions {
         } else {
             IfNoneMatch::default()
         };
-        Ok(Self { level, least, deadline, known })
+        let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
+        let is_page = routes::find(path).is_page(request.method());
+        let page = is_page.then(|| [level.name(), path, "?", query].concat());
+        Ok(Self { level, least, deadline, known, page })
     }
 
     /// The same, for a request that continues a response which reflected `index`.
@@ -186,7 +192,12 @@ impl ReadOptions {
             let missing =
                 || Problem::client_error(Code::UnknownBoard, format!("There is no board {board}."));
             let board = state.board(board).ok_or_else(missing)?;
-            Ok((look(board, index)?, etag::for_board(board)))
+            let tag = etag::for_board(board);
+            let response = match &self.page {
+                Some(key) => api.pages.get_or_render(key, &tag, || look(board, index)),
+                None => look(board, index),
+            };
+            Ok((response?, tag))
         };
         self.read_with_etag(api, look).await
     }
@@ -201,7 +212,7 @@ impl ReadOptions {
     }
 
     async fn read_with_etag(
-        self,
+        &self,
         api: &Api,
         look: impl FnOnce(&Leaderboard, LogIndex) -> Result<(Response, HeaderValue), Problem>,
     ) -> Result<Response, Problem> {

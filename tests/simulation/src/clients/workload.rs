@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use fastrand::Rng;
+use futures_util::future::{join, join_all};
 use tokio::time::sleep;
 
 use super::api::{Attempt, Call};
@@ -104,6 +105,9 @@ impl Client {
             return self.resend_answered_write().await;
         }
         let board = self.history.boards[self.rng.usize(..self.history.boards.len())];
+        if self.rng.u8(..16) == 0 {
+            return self.write_before_spectators(board).await;
+        }
         for action in random_actions(&mut self.rng, kind, board == BoardId::Default) {
             if self.stop.get() {
                 return;
@@ -129,6 +133,32 @@ impl Client {
                 self.write(board, create.into()).await;
             }
         }
+    }
+
+    /// Submits a score while others ask one endpoint for the same list, before and after it counts.
+    async fn write_before_spectators(&mut self, board: BoardId) {
+        let Some(endpoint) = self.rng.choice((self.endpoints)()) else { return };
+        let history = self.history.clone();
+        let watch = async |delay_ms| {
+            sleep(Duration::from_millis(delay_ms)).await;
+            let call = history.new_call(board, Action::ReadTop(None).into());
+            let number = history.record_call(board, &call.operation, true);
+            let mut connection = Connection::for_endpoint(&endpoint);
+            let (timeout, patience) = (Duration::from_secs(1), Duration::from_secs(2));
+            let sent =
+                history.send_attempt(&mut connection, (number, &call), Some(timeout), patience);
+            if let Attempt::Answered { seen, .. } = sent.await {
+                history.record_answer(number, seen);
+            }
+        };
+        let delays = [(); 3].map(|()| self.rng.u64(..4));
+        let score = random_actions(&mut self.rng, 0, board == BoardId::Default).remove(0);
+        let writer = async {
+            sleep(Duration::from_millis(5)).await;
+            self.write(board, score.into()).await;
+            watch(0).await;
+        };
+        join(writer, join_all(delays.map(&watch))).await;
     }
 
     async fn read(&mut self, board: BoardId, operation: Operation) {

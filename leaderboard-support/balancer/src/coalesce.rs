@@ -1,0 +1,183 @@
+//! Request coalescing: identical reads of a page share one request to a node.
+//!
+//! A read shares only a request that is sent after the read has arrived. So the node's state is as
+//! fresh as if it had got the read itself, and a linearizable read stays linearizable.
+//!
+//! The first read of a page is sent at once. Those that arrive while it is in flight form a batch.
+//! The first of them sends it when an earlier one is answered, or after [`LINGER_MAX`].
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::Response;
+use raft_env::sync::lock;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, timeout};
+
+/// How long a batch waits for a slow or distant node.
+const LINGER_MAX: Duration = Duration::from_millis(2);
+
+/// Reads with the same time limit may join in another order than their deadlines were set.
+const DEADLINE_SLACK: Duration = Duration::from_millis(1);
+
+type Shared = Option<Response<Bytes>>;
+
+/// The pages that are being read. Its size is bounded by the requests in progress.
+#[derive(Debug, Default)]
+pub(crate) struct Coalescer(Mutex<HashMap<Bytes, Flights>>);
+
+/// The requests for one page.
+#[derive(Debug, Default)]
+struct Flights {
+    /// The number of [`Flight`]s.
+    count: usize,
+    /// The batch that is not sent yet, and the deadline of its request.
+    open: Option<(watch::Receiver<Shared>, Instant)>,
+    landed: Arc<Notify>,
+}
+
+/// What a read does next.
+pub(crate) enum Turn<'a> {
+    /// It is answered by a copy of this.
+    Shared(Response<Bytes>),
+    /// It is sent now, also for the others in its batch.
+    Send(Flight<'a>),
+    /// It is sent for itself.
+    Alone,
+}
+
+/// The request of a batch. If it is dropped without an answer, the others go alone.
+pub(crate) struct Flight<'a> {
+    coalescer: &'a Coalescer,
+    key: Bytes,
+    answer: Option<watch::Sender<Shared>>,
+    is_open: bool,
+}
+
+impl Coalescer {
+    /// Waits for the turn of a read. Reads with the same `key` must get the same answer from a node.
+    pub(crate) async fn wait_for_turn(&self, key: Bytes, deadline: Instant) -> Turn<'_> {
+        let joined = {
+            let mut pages = lock(&self.0);
+            let flights = pages.entry(key.clone()).or_default();
+            match &flights.open {
+                Some((_, ends)) if *ends > deadline + DEADLINE_SLACK => return Turn::Alone,
+                Some((answer, _)) => Ok(answer.clone()),
+                None => {
+                    flights.count += 1;
+                    let is_open = flights.count > 1;
+                    let (answer, open) = is_open.then(|| watch::channel(None)).unzip();
+                    flights.open = open.map(|open| (open, deadline));
+                    let flight = Flight { coalescer: self, key, answer, is_open };
+                    Err((flight, Arc::clone(&flights.landed)))
+                }
+            }
+        };
+        match joined {
+            Ok(mut answer) => {
+                let shared = answer.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
+                shared.map_or(Turn::Alone, Turn::Shared)
+            }
+            Err((mut flight, landed)) => {
+                if flight.is_open {
+                    let _ = timeout(LINGER_MAX, landed.notified()).await;
+                    flight.close();
+                }
+                Turn::Send(flight)
+            }
+        }
+    }
+}
+
+impl Flight<'_> {
+    /// Lets no more reads join.
+    fn close(&mut self) {
+        if std::mem::take(&mut self.is_open)
+            && let Some(flights) = lock(&self.coalescer.0).get_mut(&self.key)
+        {
+            flights.open = None;
+        }
+    }
+
+    /// Whether other reads wait for the answer.
+    pub(crate) fn is_shared(&self) -> bool {
+        self.answer.as_ref().is_some_and(|answer| answer.receiver_count() > 0)
+    }
+
+    /// Answers the other reads.
+    pub(crate) fn share(self, response: &Response<Bytes>) {
+        if let Some(answer) = &self.answer {
+            answer.send_replace(Some(response.clone()));
+        }
+    }
+}
+
+impl Drop for Flight<'_> {
+    fn drop(&mut self) {
+        self.close();
+        let mut pages = lock(&self.coalescer.0);
+        let Some(flights) = pages.get_mut(&self.key) else { return };
+        flights.count -= 1;
+        if flights.count == 0 {
+            pages.remove(&self.key);
+        } else if flights.open.is_some() {
+            flights.landed.notify_one();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    fn read(coalescer: &Coalescer, seconds: u64) -> impl Future<Output = Turn<'_>> {
+        coalescer.wait_for_turn("top".into(), Instant::now() + Duration::from_secs(seconds))
+    }
+
+    fn flight(turn: Option<Turn<'_>>) -> Flight<'_> {
+        let Some(Turn::Send(flight)) = turn else { panic!("it is not its turn to be sent") };
+        flight
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn read_shares_only_request_sent_after_its_arrival() {
+        let coalescer = Coalescer::default();
+        let first = flight(read(&coalescer, 5).now_or_never());
+        let (mut second, mut third) = (pin!(read(&coalescer, 5)), pin!(read(&coalescer, 5)));
+        assert!((&mut second).now_or_never().is_none() && (&mut third).now_or_never().is_none());
+        assert!(!first.is_shared());
+        drop(first);
+        let second = flight(second.now_or_never());
+        let mut late = pin!(read(&coalescer, 5));
+        assert!((&mut late).now_or_never().is_none());
+        second.share(&Response::new("rows".into()));
+        assert!(matches!(third.await, Turn::Shared(answer) if answer.body() == "rows"));
+        drop(flight(late.now_or_never()));
+        assert!(lock(&coalescer.0).is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn batch_behind_hung_request_is_sent_after_linger() {
+        let (coalescer, begun) = (Coalescer::default(), Instant::now());
+        let _hung = flight(read(&coalescer, 5).now_or_never());
+        let _next = flight(Some(read(&coalescer, 5).await));
+        assert_eq!(begun.elapsed(), LINGER_MAX);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn read_with_earlier_deadline_or_abandoned_batch_goes_alone() {
+        let coalescer = Coalescer::default();
+        let _first = flight(read(&coalescer, 5).now_or_never());
+        let (mut sender, mut other) = (Box::pin(read(&coalescer, 5)), pin!(read(&coalescer, 9)));
+        assert!((&mut sender).now_or_never().is_none() && (&mut other).now_or_never().is_none());
+        assert!(matches!(read(&coalescer, 1).now_or_never(), Some(Turn::Alone)));
+        drop(sender);
+        assert!(matches!(other.now_or_never(), Some(Turn::Alone)));
+    }
+}

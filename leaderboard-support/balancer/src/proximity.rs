@@ -1,0 +1,28 @@
+//! How near a node is, judged by the round trips of its probes.
+
+use std::time::Duration;
+
+/// Nodes that are less than this farther than the nearest share the reads with it: zones of one
+/// region do, and regions do not.
+const MARGIN: Duration = Duration::from_millis(5);
+
+/// The round trips of the last probes. The shortest has the least queueing in it.
+#[derive(Debug, Default)]
+pub(crate) struct RoundTrips([Option<Duration>; 8]);
+
+impl RoundTrips {
+    pub(crate) fn record(&mut self, round_trip: Duration) {
+        self.0.rotate_right(1);
+        self.0[0] = Some(round_trip);
+    }
+
+    /// `None` until there are three: the first probe also opens a connection.
+    pub(crate) fn shortest(&self) -> Option<Duration> {
+        self.0[2].and(self.0.into_iter().flatten().min())
+    }
+}
+
+/// Whether a node is clearly farther than the nearest.
+pub(crate) fn is_far(own: Option<Duration>, nearest: Option<Duration>) -> bool {
+    own.zip(nearest).is_some_and(|(own, nearest)| own > nearest + nearest / 4 + MARGIN)
+}
