@@ -40,7 +40,8 @@ pub enum NotApplied {
     /// This node was removed from the cluster.
     #[error("this node is no longer a member of the cluster; stop it, and use another node")]
     NotAMember,
-    /// Backpressure: a queue is full. Try again later, with fewer requests at a time.
+    /// Backpressure: a queue is full, or so long that the proposal would time out in it. Try again
+    /// later, with fewer requests at a time.
     #[doc(alias("Overloaded", "backpressure"))]
     #[error("the cluster is overloaded; try again later")]
     Busy,

@@ -33,7 +33,7 @@ use crate::io::NodeIo;
 use crate::links::address_book::{AddressBook, AddressFile};
 use crate::links::handshake::Identity;
 use crate::links::network::Network;
-use crate::requests::Requests;
+use crate::requests::{LoadShedder, Requests};
 use crate::saved_state::SavedState;
 use crate::security::Security;
 use crate::state_lock::StateLock;
@@ -257,6 +257,7 @@ impl RecoveredGroup {
             draining: draining.clone(),
             missing_log: OnceLock::new(),
             in_flight: AtomicUsize::new(0),
+            shedder: LoadShedder::default(),
             meters: RequestMeters::new(),
         });
         let state = DriverState::starting_at(base, config.segment_bytes);

@@ -18,14 +18,16 @@ use crate::inbox::Read;
 use crate::inbox::pending::{Answer, Applied, CommandLimits, Failure, Proposal, ReadFailure};
 use crate::links::forward::Forwarders;
 use crate::missing_log::MissingLog;
-use crate::queue::{SendError, Sender};
+use crate::queue::{ByteSize as _, SendError, Sender};
 use crate::status::Leadership;
 use crate::telemetry::meters::RequestMeters;
 use crate::trail;
 
 mod admin;
+mod shedding;
 
 pub(crate) use admin::send_to_leader;
+pub(crate) use shedding::LoadShedder;
 
 /// The bounds of the exponential backoff between attempts to find a leader during an election.
 pub(crate) const PAUSE_MIN: Duration = Duration::from_millis(10);
@@ -47,6 +49,7 @@ pub(crate) struct Requests {
     /// Set when the driver has ended because the files of its log are missing.
     pub(crate) missing_log: OnceLock<MissingLog>,
     pub(crate) in_flight: AtomicUsize,
+    pub(crate) shedder: LoadShedder,
     pub(crate) meters: RequestMeters,
 }
 
@@ -166,6 +169,7 @@ impl Requests {
     async fn propose_at(&self, leader: NodeId, command: Bytes, deadline: Instant) -> Answer {
         trail::log_sent_to(leader);
         let (proposal, ticket) = Proposal::local(command);
+        let permit = self.shedder.admit(leader, proposal.size_bytes(), deadline)?;
         if leader == self.id {
             self.proposals.try_send(proposal).map_err(|refused| match refused {
                 SendError::Full(_) => Failure::from(NotApplied::Busy),
@@ -174,7 +178,9 @@ impl Requests {
         } else {
             self.forwarders.forward(self.group, leader, proposal)?;
         }
-        ticket.wait_until(deadline).await
+        let answer = ticket.wait_until(deadline).await;
+        permit.finish(&answer);
+        answer
     }
 
     /// Waits until a linearizable read of this node's state machine is allowed. `consistency`

@@ -7,6 +7,7 @@ mod harness;
 mod loading;
 mod members;
 mod network;
+mod overload;
 mod removal;
 mod safety;
 mod shutdown;
