@@ -422,3 +422,20 @@ async fn unapplied_admin_request_is_retried_on_next_node(way: Transport) {
     assert!(done.requests().iter().all(|seen| seen.header("idempotency-key").is_none()));
     assert!(!refusing.requests().is_empty());
 }
+
+#[test]
+fn write_shed_by_leader_goes_to_no_follower() {
+    crate::worlds::simulate(async {
+        let shed =
+            |_: &SeenRequest| Action::problem_with_code("overloaded", 503, "not_applied", "safe");
+        let (leader, follower) = (fake::Node::start(shed).await, fake::Node::start(shed).await);
+        leader.set_probe_reply(fake::ProbeReply::IdAndLeader(1, 1));
+        follower.set_probe_reply(fake::ProbeReply::IdAndLeader(2, 1));
+        let front = TestBalancer::start(&[&follower, &leader]).await;
+        fake::wait_until("a round of probes", || !leader.requests().is_empty()).await;
+        assert_eq!(front.post("/add_vote", "player=a").await.json()["outcome"], "not_applied");
+        let writes =
+            |node: &fake::Node| node.requests().iter().filter(|it| it.method == "POST").count();
+        assert_eq!((writes(&leader), writes(&follower)), (1, 0));
+    });
+}

@@ -108,6 +108,10 @@ impl AttemptResult {
 }
 
 impl Rejection {
+    pub(crate) fn is_overload(&self) -> bool {
+        self.code == "overloaded"
+    }
+
     /// Whether the reason is temporary.
     pub(crate) fn is_transient(&self) -> bool {
         !LASTING.contains(&self.code.as_str())

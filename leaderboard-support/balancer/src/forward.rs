@@ -13,7 +13,8 @@
 //! | 503 or 504, `retry: same_key_only`   | it may have acted    | next node, under the same key| yes     |
 //! | any other answer                     | that is the answer   | it is handed on              |         |
 //!
-//! (*) Not for a 503 with a temporary cause, such as an election.
+//! (*) Not for a 503 with a temporary cause, such as an election. A write that an overloaded leader
+//! has refused goes to no other node.
 //!
 //! `not_applied` is final. So once a node may have acted on a write, the client gets a success, a
 //! refusal that is recorded under the key, or the outcome `unknown`.
@@ -232,10 +233,16 @@ impl Forwarder {
             {
                 round = self.nodes.attempt_order_from(Some(Arc::clone(&successor.leader)));
             }
+            // Any other node would forward the write into the same queue.
+            let is_shed = matches!(&tried, AttemptResult::Refused(refused) if refused.is_overload())
+                && request.is_write()
+                && !request.is_upload()
+                && node.id() == Some(self.nodes.last_leader());
             if let Some(answer) = self.record_attempt(tried, &mut attempts, request) {
                 return answer;
             }
-            if attempts.may_be_applied && !request.is_idempotent() {
+            let is_over = if attempts.may_be_applied { !request.is_idempotent() } else { is_shed };
+            if is_over {
                 return attempts.final_error();
             }
         }

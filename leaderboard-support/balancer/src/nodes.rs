@@ -174,7 +174,9 @@ impl Nodes {
         let near: Vec<_> = all.iter().filter(|node| serves(node) && !is_far(node)).collect();
         let now = Instant::now();
         let share = |node: &&Arc<Node>| node.availability_and_weight(now, self.slow_start).1;
-        let shares: Vec<u32> = near.iter().map(share).collect();
+        let mut shares: Vec<u32> = near.iter().map(share).collect();
+        // During a slow start, the rest of a share goes round all nodes.
+        shares.extend(rotation::WHOLE.checked_sub(shares.iter().sum()).filter(|rest| *rest > 0));
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         near.get(rotation::pick_weighted(turn, &shares)).copied().cloned()
     }

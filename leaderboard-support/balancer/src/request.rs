@@ -95,12 +95,12 @@ impl ClientRequest {
         }
         // Each browser has seen another index, and a linearizable read reflects them all.
         let query = self.target.query().unwrap_or_default();
-        let is_linearizable = !self.headers.contains_key(CONSISTENCY)
+        let ignores_index = !self.headers.contains_key(CONSISTENCY)
             && !query.contains("consistency")
-            && !query.contains('%');
+            && !query.contains('%')
+            && self.headers.get_all(RAFT_MIN_INDEX).iter().count() == 1;
         let is_implied = |value: &HeaderValue| {
-            is_linearizable
-                && value.as_bytes().strip_suffix(b";seen").and_then(parse_index).is_some()
+            ignores_index && value.as_bytes().strip_suffix(b";seen").and_then(parse_index).is_some()
         };
         let mut key = Vec::with_capacity(128);
         key.extend_from_slice(self.target.as_str().as_bytes());

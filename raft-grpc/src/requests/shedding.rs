@@ -36,6 +36,7 @@ struct Queue {
 struct Sample {
     latency: Duration,
     bytes: u64,
+    taken: Instant,
 }
 
 /// A proposal in the queue.
@@ -60,6 +61,9 @@ impl LoadShedder {
         if queue.leader.replace(leader) != Some(leader) {
             (queue.base_latency, queue.last) = (None, None);
         }
+        if queue.waiting == 0 {
+            queue.last.take_if(|last| begun > last.taken + last.latency);
+        }
         if queue.is_too_long_for(deadline.saturating_duration_since(begun)) {
             return Err(NotApplied::Busy);
         }
@@ -71,7 +75,7 @@ impl LoadShedder {
 impl Queue {
     /// An empty queue never is, so there are always new samples.
     fn is_too_long_for(&self, budget: Duration) -> bool {
-        let Some(Sample { latency, bytes }) = self.last else { return false };
+        let Some(Sample { latency, bytes, .. }) = self.last else { return false };
         // Only a standing queue shows the capacity. Without one, a sample shows the demand.
         let is_standing =
             latency.saturating_sub(self.base_latency.unwrap_or_default()) > budget / 4;
@@ -99,7 +103,8 @@ impl Permit<'_> {
                 if queue.last.is_none_or(|last| last.latency < latency) => {}
             Err(_) => return,
         }
-        queue.last = Some(Sample { latency, bytes: queue.applied - self.applied_before });
+        let (bytes, taken) = (queue.applied - self.applied_before, self.begun + latency);
+        queue.last = Some(Sample { latency, bytes, taken });
     }
 }
 

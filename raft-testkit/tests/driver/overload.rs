@@ -6,7 +6,7 @@ use raft_grpc::{NotApplied, ProposeError};
 use raft_testkit::Link;
 use tokio::time::{Instant, sleep};
 
-use crate::harness::{Cluster, block_on, simulate};
+use crate::harness::{Cluster, advance_time, block_on, simulate};
 
 const COMMAND_BYTES: usize = 20_000;
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -66,7 +66,7 @@ fn burst_after_quiet_time_or_outage_is_not_shed() {
         disks(Some(Duration::from_millis(900)));
         assert!(node.with_timeout(Duration::from_secs(30)).propose(1).is_ok());
         disks(None);
-        assert!(node.propose(1).is_ok());
+        advance_time(TIMEOUT);
         assert_eq!(burst(), 0);
     });
 }

@@ -57,7 +57,7 @@ impl RankingQuery {
     ) -> Result<Response, Problem> {
         let season = self.season.as_deref();
         let look = |board: Board<'_>, index| look(RankingView::for_season(board, season, index)?);
-        self.reading.read_board(api, board, look).await
+        self.reading.read_season(api, board, season, look).await
     }
 }
 

@@ -188,13 +188,28 @@ impl ReadOptions {
         board: &BoardId,
         look: impl FnOnce(Board<'_>, LogIndex) -> Result<Response, Problem>,
     ) -> Result<Response, Problem> {
+        self.read_season(api, board, None, look).await
+    }
+
+    /// The same for a response about a season. The board's tag does not cover what an alias means.
+    pub(crate) async fn read_season(
+        self,
+        api: &Api,
+        board: &BoardId,
+        season: Option<&str>,
+        look: impl FnOnce(Board<'_>, LogIndex) -> Result<Response, Problem>,
+    ) -> Result<Response, Problem> {
         let look = |state: &Leaderboard, index| {
             let missing =
                 || Problem::client_error(Code::UnknownBoard, format!("There is no board {board}."));
             let board = state.board(board).ok_or_else(missing)?;
             let tag = etag::for_board(board);
             let response = match &self.page {
-                Some(key) => api.pages.get_or_render(key, &tag, || look(board, index)),
+                Some(page) => {
+                    let season = season.and_then(|it| board.season(it)).map_or("", |it| it.name());
+                    api.pages
+                        .get_or_render(&[page, " ", season].concat(), &tag, || look(board, index))
+                }
                 None => look(board, index),
             };
             Ok((response?, tag))
