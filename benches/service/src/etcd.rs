@@ -16,8 +16,12 @@ mod api {
 /// The maximum number of connections, which clients share.
 const CONNECTIONS: usize = 16;
 
-/// Starts etcd. Returns the addresses of its members.
-pub async fn start(program: &Path, dir: &Path) -> Result<(Servers, Vec<SocketAddr>), Failure> {
+/// Starts etcd with further options. Returns the addresses of its members.
+pub async fn start(
+    program: &Path,
+    dir: &Path,
+    options: &[String],
+) -> Result<(Servers, Vec<SocketAddr>), Failure> {
     let addresses = free_addresses(6)?;
     let (clients, peers) = (&addresses[..3], &addresses[3..]);
     let members = peers.iter().enumerate().map(|(at, peer)| format!("m{at}=http://{peer}"));
@@ -37,7 +41,7 @@ pub async fn start(program: &Path, dir: &Path) -> Result<(Servers, Vec<SocketAdd
             "--initial-cluster-state=new".to_owned(),
             "--quota-backend-bytes=8589934592".to_owned(),
         ];
-        servers.start(&format!("etcd-{at}"), program, &arguments, dir)?;
+        servers.start(&format!("etcd-{at}"), program, &[&arguments, options].concat(), dir)?;
     }
     for &client in clients {
         listens(client).await?;
@@ -74,6 +78,7 @@ impl Client for Connection {
             }
             Work::Read => drop(self.kv.range(api::RangeRequest { key }).await?),
             Work::Batch => return Err("a transaction of etcd has at most 128 operations".into()),
+            Work::Top | Work::Lift => return Err("etcd has no ranking".into()),
         }
         Ok(())
     }

@@ -17,18 +17,28 @@ pub enum Work {
     Read,
     /// A durable write of [`BATCH_SCORES`] scores in one request.
     Batch,
+    /// A read of the best [`TOP_ROWS`] players, linearizable where the side has such reads.
+    Top,
+    /// A durable write of [`LIFT`] points to one of [`TOP_ROWS`] players: it changes the top list.
+    Lift,
 }
 
 /// The scores in a batch, and the number of players among whom they are drawn.
 pub const BATCH_SCORES: usize = 1000;
 pub const BATCH_PLAYERS: u64 = 100_000;
 
+/// The rows of the top list.
+pub const TOP_ROWS: u64 = 100;
+
+/// More points than a player collects by plain writes.
+pub const LIFT: u64 = 1_000_000;
+
 /// The number of names to write and read.
 const NAMES: u64 = 1000;
 
 /// A name of 16 bytes.
-pub fn name(dice: &mut fastrand::Rng) -> String {
-    format!("player-{:09}", dice.u64(..NAMES))
+pub fn name(work: Work, dice: &mut fastrand::Rng) -> String {
+    format!("player-{:09}", dice.u64(..if work == Work::Lift { TOP_ROWS } else { NAMES }))
 }
 
 /// A client with its connection.
@@ -64,13 +74,19 @@ impl Outcome {
         quantile(&self.latencies, part)
     }
 
-    /// The same for refusals.
+    /// The mean latency of answers in milliseconds.
+    pub fn mean(&self) -> f64 {
+        self.latencies.iter().sum::<Duration>().as_secs_f64() * 1e3 / self.answers() as f64
+    }
+
+    /// The quantile for refusals.
     pub fn refusal_quantile(&self, part: f64) -> f64 {
         quantile(&self.refusals, part)
     }
 }
 
-fn quantile(sorted: &[Duration], part: f64) -> f64 {
+/// The time in milliseconds that this part of the sorted times does not exceed.
+pub fn quantile(sorted: &[Duration], part: f64) -> f64 {
     let at = (sorted.len().saturating_sub(1) as f64 * part).round() as usize;
     sorted.get(at).map_or(f64::NAN, |it| it.as_secs_f64() * 1e3)
 }
@@ -94,7 +110,7 @@ pub async fn run<C: Client + 'static>(
                 let mut seen = Outcome::default();
                 while begin.elapsed() < time && left.get() > 0 {
                     let asked = Instant::now();
-                    match client.run_load(work, &name(&mut dice)).await {
+                    match client.run_load(work, &name(work, &mut dice)).await {
                         Ok(()) => {
                             seen.latencies.push(asked.elapsed());
                             left.set(left.get().saturating_sub(1));

@@ -1,5 +1,5 @@
-//! Compares the leaderboard with etcd: three processes each, durable logs on the same disk, and
-//! closed-loop clients on the same processors, in turn.
+//! Compares the leaderboard with etcd and Valkey: three processes each, durable logs on the same
+//! disk, and clients on the same processors, in turn.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -7,16 +7,21 @@ use std::time::Duration;
 
 use clap::Parser;
 use load::{Failure, Work};
-use report::Pass;
-use service_bench::{load, ours, servers};
+use report::{Pass, Row, in_turn};
+use service_bench::{load, ours, relay, servers};
 use side::Side;
 
 mod etcd;
+mod open_loop;
 mod overload;
+mod regions;
 mod report;
 mod side;
+mod slow_links;
+mod tail;
+mod valkey;
 
-/// The leaderboard beside etcd.
+/// The leaderboard beside etcd and Valkey.
 #[derive(Debug, Parser)]
 struct Options {
     /// How often each side is asked everything, in turn with the other
@@ -31,13 +36,16 @@ struct Options {
     /// The program of etcd
     #[arg(long, default_value = "etcd")]
     etcd: PathBuf,
-    /// Ask only this, such as write,64 or batch,4; may be given several times
+    /// The program of Valkey
+    #[arg(long, default_value = "valkey-server")]
+    valkey: PathBuf,
+    /// Only this, such as write,64, top,64,changing, memory, tail, slow-links or regions; may be given several times
     #[arg(long)]
     only: Vec<String>,
     /// Start nothing, and ask what answers `POST /add_vote` there
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "overload")]
     at: Option<SocketAddr>,
-    /// Without etcd
+    /// Without etcd and Valkey
     #[arg(long)]
     alone: bool,
     /// Where the logs are; the target directory must lie on a real disk
@@ -49,76 +57,104 @@ struct Options {
     /// How many writes a new cluster gets before its memory is measured; 0 skips that
     #[arg(long, default_value_t = 1_000_000)]
     writes: usize,
+    /// Writes a second for `tail` [default: half of etcd's peak]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    rate: Option<u32>,
+    /// Seconds for each side and pass of `tail`
+    #[arg(long, default_value_t = 120)]
+    tail_seconds: u64,
+    /// Seconds of overload that `slow-links` measures; its warm-up and its peak take half as long
+    #[arg(long, default_value_t = 20)]
+    flood_seconds: u64,
 }
 
-/// The kinds of requests, with the numbers of clients.
-const WORKS: [(Work, usize); 6] = [
-    (Work::Write, 1),
-    (Work::Write, 64),
-    (Work::Write, 256),
-    (Work::Read, 1),
-    (Work::Read, 64),
-    (Work::Batch, 4),
+impl Options {
+    fn asks(&self, name: &str) -> bool {
+        self.only.is_empty() || self.only.iter().any(|only| only == name)
+    }
+}
+
+const ROWS: [Row; 8] = [
+    Row { work: Work::Write, clients: 1, changing: false },
+    Row { work: Work::Write, clients: 64, changing: false },
+    Row { work: Work::Write, clients: 256, changing: false },
+    Row { work: Work::Read, clients: 1, changing: false },
+    Row { work: Work::Read, clients: 64, changing: false },
+    Row { work: Work::Top, clients: 64, changing: false },
+    Row { work: Work::Top, clients: 64, changing: true },
+    // Last, because it adds players that the rivals do not have.
+    Row { work: Work::Batch, clients: 4, changing: false },
 ];
+
+/// The comparisons that start clusters of their own.
+const OTHERS: [&str; 4] = ["memory", "tail", "slow-links", "regions"];
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Failure> {
     let options = Options::parse();
+    let names = [&ROWS.map(Row::name)[..], &OTHERS.map(String::from)].concat();
+    if let Some(unknown) = options.only.iter().find(|only| !names.contains(only)) {
+        return Err(format!("--only {unknown}: choose from {}", names.join(" ")).into());
+    }
+    std::fs::create_dir_all(&options.dir)?;
     if options.overload {
         let dir = tempfile::tempdir_in(&options.dir)?;
-        let (_servers, doors) = ours::start(&options.leaderboard[0], dir.path()).await?;
+        let (_servers, doors) =
+            ours::start(&options.leaderboard[0], dir.path(), &ours::Setup::default()).await?;
         return overload::measure_and_print(doors.balancer, &doors.nodes, Duration::from_secs(30))
             .await;
     }
     compare_speed(&options).await?;
-    if options.writes > 0 && options.at.is_none() {
+    if options.at.is_some() {
+        return Ok(());
+    }
+    if options.asks("memory") && options.writes > 0 {
         compare_memory(&options).await?;
+    }
+    if options.asks("regions") {
+        regions::compare(&options).await?;
+    }
+    if options.asks("slow-links") {
+        slow_links::compare(&options).await?;
+    }
+    if options.asks("tail") {
+        tail::compare(&options).await?;
     }
     Ok(())
 }
 
-/// Starts all clusters. Ratios refer to the last one.
+/// Starts all clusters.
 async fn start(options: &Options) -> Result<Vec<Side>, Failure> {
     if let Some(address) = options.at {
         return Ok(vec![Side::running_at(address)]);
     }
     let mut sides = Vec::new();
     for program in &options.leaderboard {
-        sides.push(Side::leaderboard(program, &options.dir).await?);
+        sides.push(Side::leaderboard(program, &options.dir, &[]).await?);
     }
     if !options.alone {
-        sides.push(Side::etcd(&options.etcd, &options.dir).await?);
+        sides.push(Side::etcd(&options.etcd, &options.dir, &[]).await?);
+        sides.push(Side::valkey(&options.valkey, &options.dir).await?);
     }
     Ok(sides)
 }
 
 async fn compare_speed(options: &Options) -> Result<(), Failure> {
-    let name = |(work, clients)| format!("{work:?},{clients}").to_lowercase();
-    let names = WORKS.map(name);
-    if let Some(unknown) = options.only.iter().find(|only| !names.contains(only)) {
-        return Err(format!("--only {unknown}: choose from {}", names.join(" ")).into());
+    let rows: Vec<Row> = ROWS.into_iter().filter(|row| options.asks(&row.name())).collect();
+    if rows.is_empty() {
+        return Ok(());
     }
     let sides = start(options).await?;
-    // Waits until each has a leader, and creates all names.
     for side in &sides {
-        side.load(Work::Write, 16, Duration::from_secs(2), usize::MAX).await?;
+        side.warm_up().await?;
     }
     report::print_head();
-    for ((work, clients), name) in WORKS.into_iter().zip(names) {
-        if !options.only.is_empty() && !options.only.contains(&name) {
-            continue;
-        }
-        let able = sides.iter().filter(|side| side.supports(work));
-        let mut measured: Vec<(&Side, Vec<Pass>)> = able.map(|side| (side, Vec::new())).collect();
-        let (count, time) = (measured.len(), Duration::from_secs(options.seconds));
-        for pass in 0..options.passes {
-            // The sides alternate in going first.
-            for turn in 0..count {
-                let (side, passes) = &mut measured[(pass + turn) % count];
-                passes.push(Pass::measure(side, work, clients, time).await?);
-            }
-        }
-        report::print(&name, &measured);
+    let time = Duration::from_secs(options.seconds);
+    for row in rows {
+        let able: Vec<&Side> = sides.iter().filter(|side| side.supports(row.work)).collect();
+        let measure = async |at: usize| Pass::measure(able[at], row, time).await;
+        let passes = in_turn(options.passes, able.len(), measure).await?;
+        report::print(&row.name(), &able.into_iter().zip(passes).collect::<Vec<_>>());
     }
     Ok(())
 }

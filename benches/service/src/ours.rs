@@ -2,23 +2,49 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::load::{BATCH_PLAYERS, BATCH_SCORES, Client, Failure, Work};
+use crate::load::{BATCH_PLAYERS, BATCH_SCORES, Client, Failure, LIFT, TOP_ROWS, Work};
+use crate::relay::{Link, Relay};
 use crate::servers::{Servers, free_addresses, listens};
 
 /// The HTTP addresses of the balancer and the nodes.
 pub struct Endpoints {
     pub balancer: SocketAddr,
     pub nodes: Vec<SocketAddr>,
+    _relays: Vec<Relay>,
+}
+
+/// How a cluster differs from the default one on loopback.
+#[derive(Default)]
+pub struct Setup {
+    pub between_nodes: Option<Link>,
+    /// The link from the balancer to nodes 1 and 2.
+    pub to_far_nodes: Option<Link>,
+    pub node_options: Vec<String>,
 }
 
 /// Starts the nodes and the balancer.
-pub async fn start(program: &Path, dir: &Path) -> Result<(Servers, Endpoints), Failure> {
-    let addresses = free_addresses(7)?;
+pub async fn start(
+    program: &Path,
+    dir: &Path,
+    setup: &Setup,
+) -> Result<(Servers, Endpoints), Failure> {
+    let addresses = free_addresses(12)?;
     let (http, raft, listen) = (&addresses[..3], &addresses[3..6], addresses[6]);
+    // All lists name only the relays, so that no process learns a way around them.
+    let (mut http_peers, mut peers, mut relays) = (http.to_vec(), raft.to_vec(), Vec::new());
+    let far = http_peers[..2].iter_mut().map(|address| (address, setup.to_far_nodes));
+    let links = peers.iter_mut().map(|address| (address, setup.between_nodes)).chain(far);
+    for ((address, link), &relay) in links.zip(&addresses[7..]) {
+        if let Some(link) = link {
+            relays.push(Relay::start(relay, *address, link)?);
+            *address = relay;
+        }
+    }
     let list = |addresses: &[SocketAddr]| {
         let members = addresses.iter().zip(1..).map(|(address, id)| format!("{id}={address}"));
         members.collect::<Vec<_>>().join(",")
@@ -32,16 +58,42 @@ pub async fn start(program: &Path, dir: &Path) -> Result<(Servers, Endpoints), F
             format!("--data-dir={}", data.display()),
             format!("--http={}", http[at]),
             format!("--raft={}", raft[at]),
-            format!("--peers={}", list(raft)),
-            format!("--http-peers={}", list(http)),
+            format!("--peers={}", list(&peers)),
+            format!("--http-peers={}", list(&http_peers)),
         ];
+        let arguments = [&arguments[..], &setup.node_options].concat();
         servers.start(&format!("node-{}", at + 1), program, &arguments, dir)?;
     }
-    let nodes = http.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+    let nodes = http_peers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     let arguments = ["balancer".into(), format!("--listen={listen}"), format!("--nodes={nodes}")];
     servers.start("balancer", program, &arguments, dir)?;
     listens(listen).await?;
-    Ok((servers, Endpoints { balancer: listen, nodes: http.to_vec() }))
+    Ok((servers, Endpoints { balancer: listen, nodes: http.to_vec(), _relays: relays }))
+}
+
+/// The first number with this name in a node's `GET /v1/cluster`.
+async fn cluster_number(node: SocketAddr, name: &str) -> Result<u64, Failure> {
+    let state = Connection::open(node).await?.get("/v1/cluster").await?;
+    let behind = state.split(&format!("\"{name}\":")).nth(1).unwrap_or_default();
+    let digits: String = behind.chars().take_while(char::is_ascii_digit).collect();
+    digits.parse().map_err(|_| format!("the node does not tell its {name}").into())
+}
+
+/// The current term of the cluster, which rises with each election.
+pub async fn term(node: SocketAddr) -> Result<u64, Failure> {
+    cluster_number(node, "term").await
+}
+
+/// Waits for a leader, and returns its id.
+pub async fn leader(node: SocketAddr) -> Result<usize, Failure> {
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while Instant::now() < deadline {
+        if let Ok(leader) = cluster_number(node, "leader").await {
+            return Ok(leader.try_into()?);
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    Err("nobody leads".into())
 }
 
 /// A connection with one request at a time. It implements HTTP itself to use little processor time,
@@ -67,10 +119,28 @@ impl Connection {
         Ok(String::from_utf8_lossy(&self.answer).into_owned())
     }
 
+    /// Asks for a transfer of leadership to this node, which may fail.
+    pub async fn transfer_leadership(&mut self, to: usize) -> Result<(), Failure> {
+        let request = post("/v1/cluster/leader:transfer", &format!("{{\"to\":{to}}}"));
+        self.exchange(request.as_bytes()).await.map(drop)
+    }
+
+    /// Whether the last answer says that its request changed nothing.
+    pub fn was_refused(&self) -> bool {
+        find(&self.answer, b"\"outcome\":\"not_applied\"").is_some()
+    }
+
+    /// Whether the last answer has the last row of the top list. It searches from the end, which
+    /// is cheap.
+    fn has_last_row(&self) -> bool {
+        let row = format!("\"rank\":{TOP_ROWS},");
+        self.answer.windows(row.len()).rev().any(|window| window == row.as_bytes())
+    }
+
     /// Sends a request and reads the whole answer. Returns its status.
     async fn exchange(&mut self, request: &[u8]) -> Result<u16, Failure> {
-        self.stream.write_all(request).await?;
         self.answer.clear();
+        self.stream.write_all(request).await?;
         loop {
             if self.stream.read_buf(&mut self.answer).await? == 0 {
                 return Err("the connection was closed".into());
@@ -92,7 +162,8 @@ fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
     bytes.windows(wanted.len()).position(|window| window == wanted)
 }
 
-async fn connect(to: SocketAddr) -> Result<TcpStream, Failure> {
+/// Opens a connection that sends without delay.
+pub async fn connect(to: SocketAddr) -> Result<TcpStream, Failure> {
     let stream = TcpStream::connect(to).await?;
     stream.set_nodelay(true)?;
     Ok(stream)
@@ -118,6 +189,10 @@ impl Client for Connection {
     async fn run_load(&mut self, work: Work, name: &str) -> Result<(), Failure> {
         let request = match work {
             Work::Write => post("/add_vote", &format!("{{\"player\":\"{name}\",\"score\":1}}")),
+            Work::Lift => post("/add_vote", &format!("{{\"player\":\"{name}\",\"score\":{LIFT}}}")),
+            Work::Top => {
+                format!("GET /v1/boards/default/top?n={TOP_ROWS} HTTP/1.1\r\nhost: bench\r\n\r\n")
+            }
             Work::Batch => post("/v1/boards/default/scores", &batch()),
             Work::Read => {
                 format!("GET /player_rankings?player={name} HTTP/1.1\r\nhost: bench\r\n\r\n")
@@ -131,8 +206,14 @@ impl Client for Connection {
                 return Err(error);
             }
         };
+        if status == 200 && work == Work::Top && !self.has_last_row() {
+            return Err("the top list is too short".into());
+        }
         if status == 200 || work == Work::Read && status == 404 {
             return Ok(());
+        }
+        if find(&self.answer, b"\r\nconnection: close\r\n").is_some() {
+            self.stream = connect(self.to).await?;
         }
         Err(format!("answered with {status}").into())
     }

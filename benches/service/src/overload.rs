@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use crate::load::{Failure, Outcome, Work, run};
-use crate::ours;
+use crate::ours::{self, term};
 
 /// The number of clients that keep the service busy.
 const ENOUGH: usize = 256;
@@ -22,7 +22,7 @@ pub async fn measure_and_print(
     time: Duration,
 ) -> Result<(), Failure> {
     let peak = run_load(balancer, ENOUGH, time / 3).await?;
-    let term = term(nodes[0]).await?;
+    let before = term(nodes[0]).await?;
     let flood = run_load(balancer, ENOUGH * TIMES, time).await?;
     let end = Instant::now();
     let usual = peak.quantile(0.5);
@@ -35,7 +35,7 @@ pub async fn measure_and_print(
             break None;
         }
     };
-    let elections = self::term(nodes[0]).await? - term;
+    let elections = term(nodes[0]).await? - before;
     println!(
         "{:14} {:>10} {:>9} {:>9} {:>9} {:>12}",
         "clients", "writes/s", "p50 ms", "p99 ms", "refused", "refusal p99"
@@ -69,12 +69,4 @@ async fn run_load(balancer: SocketAddr, count: usize, time: Duration) -> Result<
         clients.push(ours::Connection::open(balancer).await?);
     }
     Ok(run(clients, Work::Write, time, usize::MAX).await)
-}
-
-/// The current term of the cluster, which rises with each election.
-async fn term(node: SocketAddr) -> Result<u64, Failure> {
-    let state = ours::Connection::open(node).await?.get("/v1/cluster").await?;
-    let behind = state.split("\"term\":").nth(1).ok_or("the node does not tell its term")?;
-    let digits: String = behind.chars().take_while(char::is_ascii_digit).collect();
-    Ok(digits.parse()?)
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
@@ -13,6 +13,7 @@ use crate::load::Failure;
 /// The server processes of one side. Dropping this kills them.
 pub struct Servers {
     children: Vec<(String, Child)>,
+    logs: Vec<PathBuf>,
 }
 
 /// Free local addresses.
@@ -24,7 +25,7 @@ pub fn free_addresses(count: usize) -> Result<Vec<SocketAddr>, Failure> {
 
 impl Servers {
     pub fn none() -> Self {
-        Self { children: Vec::new() }
+        Self { children: Vec::new(), logs: Vec::new() }
     }
 
     /// Starts another process, with its output in a file beside its data.
@@ -35,13 +36,20 @@ impl Servers {
         arguments: &[String],
         dir: &Path,
     ) -> Result<(), Failure> {
-        let log = fs::File::create(dir.join(format!("{name}.log")))?;
+        let path = dir.join(format!("{name}.log"));
+        let log = fs::File::create(&path)?;
+        self.logs.push(path);
         let mut command = Command::new(program);
         command.args(arguments).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let child = command.kill_on_drop(true).spawn();
         let child = child.map_err(|error| format!("{}: {error}", program.display()))?;
         self.children.push((name.to_owned(), child));
         Ok(())
+    }
+
+    /// How often all processes together have logged this text.
+    pub fn logged(&self, text: &str) -> Result<usize, Failure> {
+        self.logs.iter().map(|log| Ok(fs::read_to_string(log)?.matches(text).count())).sum()
     }
 
     /// The processor time of each process, in the order of their starts.

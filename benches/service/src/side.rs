@@ -1,4 +1,4 @@
-//! One side of the comparison: a running cluster of the leaderboard or of etcd.
+//! One side of the comparison: a running cluster of the leaderboard, of etcd or of Valkey.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use crate::load::{Failure, Outcome, Work, run};
+use crate::load::{Client, Failure, Outcome, Work, run};
 use crate::servers::Servers;
-use crate::{etcd, ours};
+use crate::{etcd, ours, valkey};
 
 /// A cluster. Dropping it ends its processes, and then removes its data.
 pub struct Side {
@@ -21,23 +21,61 @@ pub struct Side {
 enum Endpoint {
     Balancer(SocketAddr),
     Etcd(Vec<SocketAddr>),
+    Valkey(SocketAddr),
+}
+
+/// The names of the rivals' sides.
+pub const ETCD: &str = "etcd";
+pub const VALKEY: &str = "Valkey";
+
+/// A client of any side.
+pub enum Connection {
+    Ours(ours::Connection),
+    Etcd(etcd::Connection),
+    Valkey(valkey::Connection),
+}
+
+impl Client for Connection {
+    async fn run_load(&mut self, work: Work, name: &str) -> Result<(), Failure> {
+        match self {
+            Self::Ours(client) => client.run_load(work, name).await,
+            Self::Etcd(client) => client.run_load(work, name).await,
+            Self::Valkey(client) => client.run_load(work, name).await,
+        }
+    }
 }
 
 impl Side {
-    pub async fn leaderboard(program: &Path, dir: &Path) -> Result<Self, Failure> {
+    pub async fn leaderboard(
+        program: &Path,
+        dir: &Path,
+        options: &[String],
+    ) -> Result<Self, Failure> {
         let data = tempfile::tempdir_in(dir)?;
-        let (servers, doors) = ours::start(program, data.path()).await?;
+        let setup = ours::Setup { node_options: options.to_vec(), ..Default::default() };
+        let (servers, doors) = ours::start(program, data.path(), &setup).await?;
         let (name, endpoint) = (program.display().to_string(), Endpoint::Balancer(doors.balancer));
         Ok(Self { name, servers, endpoint, _data: Some(data) })
     }
 
-    pub async fn etcd(program: &Path, dir: &Path) -> Result<Self, Failure> {
+    pub async fn etcd(program: &Path, dir: &Path, options: &[String]) -> Result<Self, Failure> {
         let data = tempfile::tempdir_in(dir)?;
-        let (servers, members) = etcd::start(program, data.path()).await?;
+        let (servers, members) = etcd::start(program, data.path(), options).await?;
         Ok(Self {
-            name: "etcd".into(),
+            name: ETCD.into(),
             servers,
             endpoint: Endpoint::Etcd(members),
+            _data: Some(data),
+        })
+    }
+
+    pub async fn valkey(program: &Path, dir: &Path) -> Result<Self, Failure> {
+        let data = tempfile::tempdir_in(dir)?;
+        let (servers, primary) = valkey::start(program, data.path()).await?;
+        Ok(Self {
+            name: VALKEY.into(),
+            servers,
+            endpoint: Endpoint::Valkey(primary),
             _data: Some(data),
         })
     }
@@ -49,7 +87,36 @@ impl Side {
     }
 
     pub fn supports(&self, work: Work) -> bool {
-        work != Work::Batch || matches!(self.endpoint, Endpoint::Balancer(_))
+        match self.endpoint {
+            Endpoint::Balancer(_) => true,
+            Endpoint::Etcd(_) => matches!(work, Work::Write | Work::Read),
+            Endpoint::Valkey(_) => work != Work::Batch,
+        }
+    }
+
+    /// Waits until the cluster has a leader, and creates the names.
+    pub async fn warm_up(&self) -> Result<(), Failure> {
+        if self.load(Work::Write, 16, Duration::from_secs(30), 5000).await?.answers() == 0 {
+            return Err(format!("{} answers no writes", self.name).into());
+        }
+        self.load(Work::Write, 16, Duration::from_secs(1), usize::MAX).await.map(drop)
+    }
+
+    pub async fn clients(&self, count: usize) -> Result<Vec<Connection>, Failure> {
+        let mut clients = Vec::new();
+        while clients.len() < count {
+            match &self.endpoint {
+                Endpoint::Balancer(to) => {
+                    clients.push(Connection::Ours(ours::Connection::open(*to).await?))
+                }
+                Endpoint::Valkey(to) => {
+                    clients.push(Connection::Valkey(valkey::Connection::open(*to).await?))
+                }
+                Endpoint::Etcd(members) => clients
+                    .extend(etcd::clients(members, count).await?.into_iter().map(Connection::Etcd)),
+            }
+        }
+        Ok(clients)
     }
 
     /// Runs `count` clients for a time, or until there are `max` answers.
@@ -60,17 +127,6 @@ impl Side {
         time: Duration,
         max: usize,
     ) -> Result<Outcome, Failure> {
-        Ok(match &self.endpoint {
-            Endpoint::Balancer(address) => {
-                let mut clients = Vec::new();
-                for _ in 0..count {
-                    clients.push(ours::Connection::open(*address).await?);
-                }
-                run(clients, work, time, max).await
-            }
-            Endpoint::Etcd(members) => {
-                run(etcd::clients(members, count).await?, work, time, max).await
-            }
-        })
+        Ok(run(self.clients(count).await?, work, time, max).await)
     }
 }

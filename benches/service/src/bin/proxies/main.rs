@@ -4,11 +4,11 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Parser;
 use load::{Client, Failure, Outcome, Work, run};
-use ours::Connection;
+use ours::{Connection, Setup, leader};
 use servers::{Servers, free_addresses, listens};
 use service_bench::{load, ours, servers};
 
@@ -55,8 +55,8 @@ struct BenchClient(Connection);
 impl Client for BenchClient {
     async fn run_load(&mut self, work: Work, name: &str) -> Result<(), Failure> {
         match work {
-            Work::Write | Work::Batch => self.0.run_load(work, name).await,
             Work::Read => self.0.get("/top_n_scores?consistency=stale").await.map(drop),
+            _ => self.0.run_load(work, name).await,
         }
     }
 }
@@ -72,7 +72,7 @@ struct Testbed {
 impl Testbed {
     async fn start(options: &Options, dir: &std::path::Path) -> Result<Self, Failure> {
         haproxy::check_installed(&options.haproxy)?;
-        let (servers, doors) = ours::start(&options.leaderboard, dir).await?;
+        let (servers, doors) = ours::start(&options.leaderboard, dir, &Setup::default()).await?;
         let leader = doors.nodes[leader(doors.nodes[0]).await? - 1];
         let addresses = free_addresses(2)?;
         let mut others = Servers::none();
@@ -111,8 +111,8 @@ impl Testbed {
         for client in 0..count {
             let to = match work {
                 _ if way != 0 => self.proxies[way],
-                Work::Write | Work::Batch => self.leader,
-                Work::Read => self.nodes[client % self.nodes.len()],
+                Work::Write | Work::Batch | Work::Lift => self.leader,
+                Work::Read | Work::Top => self.nodes[client % self.nodes.len()],
             };
             clients.push(BenchClient(Connection::open(to).await?));
         }
@@ -120,23 +120,6 @@ impl Testbed {
         let outcome = run(clients, work, time, usize::MAX).await;
         Ok((outcome, self.processor_time() - before))
     }
-}
-
-/// Waits for a leader, and returns its id.
-async fn leader(node: SocketAddr) -> Result<usize, Failure> {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while Instant::now() < deadline {
-        if let Ok(mut connection) = Connection::open(node).await {
-            let state = connection.get("/v1/cluster").await?;
-            let behind = state.split("\"leader\":").nth(1).unwrap_or_default();
-            let digits: String = behind.chars().take_while(char::is_ascii_digit).collect();
-            if let Ok(leader) = digits.parse() {
-                return Ok(leader);
-            }
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    Err("nobody leads".into())
 }
 
 /// The results of one kind of work on one way, by pass.
