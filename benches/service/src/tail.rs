@@ -10,11 +10,12 @@ use crate::{Options, open_loop};
 /// The most requests in flight. Further ones wait, and their waiting counts.
 const CLIENTS: usize = 512;
 
-/// Both sides are set to take about this many snapshots in a pass.
+/// Both sides are set to take this many snapshots in a pass. Ours takes fewer once its snapshot is
+/// larger than the threshold.
 const SNAPSHOTS: u64 = 4;
 
 /// About what a write adds to our log: etcd's threshold is in entries, and ours in bytes.
-const WRITE_BYTES: u64 = 100;
+const WRITE_BYTES: u64 = 135;
 
 struct Pass {
     outcome: open_loop::Outcome,
