@@ -8,7 +8,9 @@ use http_body_util::BodyExt;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::fake::{Action, Node, ProbeReply, streaming_behaviour, wait_until, with_timeout};
+use crate::fake::{
+    Action, Node, ProbeReply, SeenRequest, streaming_behaviour, wait_until, with_timeout,
+};
 use crate::harness::{TestBalancer, test_config};
 use crate::mux::{Transport, both_ways};
 
@@ -428,14 +430,13 @@ fn write_shed_by_leader_goes_to_no_follower() {
     crate::worlds::simulate(async {
         let shed =
             |_: &SeenRequest| Action::problem_with_code("overloaded", 503, "not_applied", "safe");
-        let (leader, follower) = (fake::Node::start(shed).await, fake::Node::start(shed).await);
-        leader.set_probe_reply(fake::ProbeReply::IdAndLeader(1, 1));
-        follower.set_probe_reply(fake::ProbeReply::IdAndLeader(2, 1));
+        let (leader, follower) = (Node::start(shed).await, Node::start(shed).await);
+        leader.set_probe_reply(ProbeReply::IdAndLeader(1, 1));
+        follower.set_probe_reply(ProbeReply::IdAndLeader(2, 1));
         let front = TestBalancer::start(&[&follower, &leader]).await;
-        fake::wait_until("a round of probes", || !leader.requests().is_empty()).await;
+        wait_until("a round of probes", || !leader.requests().is_empty()).await;
         assert_eq!(front.post("/add_vote", "player=a").await.json()["outcome"], "not_applied");
-        let writes =
-            |node: &fake::Node| node.requests().iter().filter(|it| it.method == "POST").count();
+        let writes = |node: &Node| node.requests().iter().filter(|it| it.method == "POST").count();
         assert_eq!((writes(&leader), writes(&follower)), (1, 0));
     });
 }
