@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`routes`], [`headers`], [`problem`], [`openapi`] | the vocabulary of the API, and its description |
 //! | [`server`], [`connection`], [`body`], [`request_id`] | the server: limits, strict framing, draining |
-//! | [`page_cache`] | rendered pages of rankings |
+//! | [`etag`], [`page_cache`] | entity tags, and the rendered pages that they validate |
 //! | [`protection`] | access control: TLS, API keys, rate limits, CORS |
 //! | [`mux`] | one connection that multiplexes the balancer's requests to a node |
 //! | [`address`], [`connector`], [`pool`], [`socket`] | connections to a node |
@@ -22,6 +22,7 @@ pub mod byte_size;
 pub mod connection;
 pub mod connector;
 pub mod duration;
+pub mod etag;
 pub mod headers;
 pub mod hex;
 pub mod integer;

@@ -1,9 +1,8 @@
-//! Entity tags (RFC 9110 §8.8.3): a client need not get a response again that it has already.
+//! The entity tags of boards, and the conditions of changes that name them.
 
-use std::fmt::Display;
-
-use http::header::{IF_MATCH, IF_NONE_MATCH};
+use http::header::IF_MATCH;
 use http::{HeaderMap, HeaderValue};
+use leaderboard_app_http::etag::strong_etag;
 use leaderboard_app_state::board::Board;
 use leaderboard_app_state::encoding::digest::Digest;
 use leaderboard_app_state::leaderboard::Leaderboard;
@@ -31,11 +30,6 @@ pub(crate) fn for_all_boards(leaderboard: &Leaderboard) -> HeaderValue {
 
 fn from_digest(digest: Digest) -> HeaderValue {
     strong_etag(&format_args!("{FORM}{digest}"))
-}
-
-/// A strong tag with these letters and digits.
-pub(crate) fn strong_etag(text: &(impl Display + ?Sized)) -> HeaderValue {
-    HeaderValue::try_from(format!("\"{text}\"")).expect("letters and digits make a header")
 }
 
 /// The state in which the client wants a change, from the tags in `If-Match`. Weak tags, and those
@@ -70,28 +64,6 @@ fn parse_digest(tag: &str) -> Option<Digest> {
     Some(Digest::of(number)).filter(|digest| digest.to_string() == digits)
 }
 
-/// The responses that a client has already (RFC 9110 §13.1.2).
-#[derive(Debug, Default)]
-pub(crate) struct IfNoneMatch(Vec<HeaderValue>);
-
-impl IfNoneMatch {
-    pub(crate) fn from_headers(headers: &HeaderMap) -> Self {
-        Self(headers.get_all(IF_NONE_MATCH).iter().cloned().collect())
-    }
-
-    pub(crate) fn matches(&self, tag: &HeaderValue) -> bool {
-        self.0.iter().any(|tags| list_contains_etag(tags, tag))
-    }
-}
-
-/// Whether this list of tags contains the tag, weak or strong.
-fn list_contains_etag(tags: &HeaderValue, tag: &HeaderValue) -> bool {
-    let (Ok(tags), Ok(tag)) = (tags.to_str(), tag.to_str()) else { return false };
-    tags.split(',')
-        .map(str::trim)
-        .any(|other| other == "*" || other.strip_prefix("W/").unwrap_or(other) == tag)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -118,17 +90,6 @@ mod tests {
             &second.to_uppercase(),
         ] {
             assert_eq!(condition(&[other]), Condition::OneOf(Vec::new()), "{other}");
-        }
-    }
-
-    #[test]
-    fn etag_list_matches_weak_strong_and_wildcard() {
-        let tag = strong_etag("a");
-        for tags in ["\"a\"", "W/\"a\"", "\"b\", \"a\"", "\"b\",W/\"a\"", "*"] {
-            assert!(list_contains_etag(&HeaderValue::from_str(tags).unwrap(), &tag), "{tags}");
-        }
-        for tags in ["\"b\"", "a", "", "\"b,a\""] {
-            assert!(!list_contains_etag(&HeaderValue::from_str(tags).unwrap(), &tag), "{tags}");
         }
     }
 }

@@ -4,11 +4,10 @@ use bytes::Bytes;
 use http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, REFERRER_POLICY};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use leaderboard_app_http::body::{Body, Request, Response};
+use leaderboard_app_http::etag::{IfNoneMatch, strong_etag};
 use leaderboard_app_http::openapi::Document;
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::etag;
-use super::etag::IfNoneMatch;
 use super::router::Routes;
 use crate::files::{FILES, HTML, MARKDOWN};
 
@@ -31,7 +30,7 @@ pub(crate) fn file_handler(
     media_type: &'static str,
     content: &'static [u8],
 ) -> impl Fn(&Request) -> Response + Send + Sync + 'static {
-    let tag = etag::strong_etag(&format!("{:032x}", xxh3_128(content)));
+    let tag = strong_etag(&format!("{:032x}", xxh3_128(content)));
     move |request| file_response(media_type, content, &tag, request.headers())
 }
 
