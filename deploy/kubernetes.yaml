@@ -22,8 +22,6 @@ spec:
   # A lone pod is never ready, nor is one that waits to be added. Updates still go one by one.
   podManagementPolicy: Parallel
   updateStrategy: {type: RollingUpdate}
-  # The balancers give a node its full share again before the next one stops.
-  minReadySeconds: 10
   selector:
     matchLabels: {app.kubernetes.io/name: leaderboard, app.kubernetes.io/component: node}
   template:
@@ -33,6 +31,7 @@ spec:
       automountServiceAccountToken: false
       # Their variables would begin with LEADERBOARD_, like the options.
       enableServiceLinks: false
+      terminationGracePeriodSeconds: 70
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -92,6 +91,10 @@ spec:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 2
             timeoutSeconds: 2
+          # The pod that was updated before has a new address, and DNS may cache its old one for 30 s.
+          lifecycle:
+            preStop:
+              sleep: {seconds: 35}
           # The node takes the limit as its --memory-max.
           resources:
             requests: {cpu: 500m, memory: 1Gi}
@@ -105,7 +108,7 @@ spec:
             - {name: secrets, mountPath: /run/secrets/leaderboard, readOnly: true}
       volumes:
         - name: secrets
-          secret: {secretName: leaderboard}
+          secret: {secretName: leaderboard, defaultMode: 288}  # 0440
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -120,8 +123,6 @@ metadata:
   name: leaderboard-nodes
 spec:
   maxUnavailable: 1
-  # A pod that waits to be added must not keep its machine from being drained.
-  unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels: {app.kubernetes.io/name: leaderboard, app.kubernetes.io/component: node}
 ---

@@ -2,7 +2,6 @@
 
 pub(crate) mod api;
 pub(crate) mod cluster_check;
-pub(crate) mod consistency;
 pub(crate) mod download;
 pub(crate) mod etag;
 pub(crate) mod memory;

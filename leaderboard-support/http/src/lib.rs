@@ -2,7 +2,7 @@
 //!
 //! | modules | contents |
 //! |---|---|
-//! | [`routes`], [`headers`], [`problem`], [`openapi`] | the vocabulary of the API, and its description |
+//! | [`routes`], [`headers`], [`consistency`], [`problem`], [`openapi`] | the vocabulary of the API, and its description |
 //! | [`server`], [`connection`], [`body`], [`request_id`] | the server: limits, strict framing, draining |
 //! | [`etag`], [`page_cache`] | entity tags, and the rendered pages that they validate |
 //! | [`protection`] | access control: TLS, API keys, rate limits, CORS |
@@ -21,6 +21,7 @@ pub mod build_info;
 pub mod byte_size;
 pub mod connection;
 pub mod connector;
+pub mod consistency;
 pub mod duration;
 pub mod etag;
 pub mod headers;

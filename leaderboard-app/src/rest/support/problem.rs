@@ -3,13 +3,12 @@
 use http::HeaderValue;
 use leaderboard_app_http::body::Response;
 use leaderboard_app_http::connection::framing::FramingError;
+use leaderboard_app_http::consistency::Level;
 use leaderboard_app_http::headers::{CONSISTENCY, IDEMPOTENCY_RECORDED};
 use leaderboard_app_http::problem;
 pub(crate) use leaderboard_app_http::problem::{Code, Outcome, Retry};
 use leaderboard_app_http::protection::Denial;
 use raft_grpc::{LogPosition, NodeId, NotApplied, ProposeError, ReadError};
-
-use super::consistency::Level;
 
 /// An error response for a client.
 #[derive(Clone, Debug)]

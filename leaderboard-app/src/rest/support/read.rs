@@ -6,6 +6,7 @@ use std::time::Duration;
 use http::header::{CACHE_CONTROL, ETAG};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use leaderboard_app_http::body::{Body, Request, Response};
+use leaderboard_app_http::consistency::Level;
 use leaderboard_app_http::etag::IfNoneMatch;
 use leaderboard_app_http::headers::{CONSISTENCY, RAFT_MIN_INDEX};
 use leaderboard_app_http::routes;
@@ -15,7 +16,6 @@ use leaderboard_app_state::types::BoardId;
 use raft_grpc::{Consistency, LogIndex, LogPosition, ReadGuard, RoleKind};
 
 use super::api::Api;
-use super::consistency::Level;
 use super::etag;
 use super::params::Params;
 use super::problem::{Code, Problem};

@@ -375,8 +375,8 @@ async fn remove(client: &Client, id: u64) -> Result<(), Failure> {
         |error: &RequestError, code| matches!(error, RequestError::Refused(it) if it.code == code);
     for attempts_left in (0..REMOVAL_ATTEMPTS).rev() {
         // A request that arrives after this command has ended must not remove a replacement. Only
-        // the leader is sure to have the last change.
-        let body = view.is_leader().then(|| json!({ "as_of": view.last_index }));
+        // the leader is sure to have the last change, and only its committed entries last.
+        let body = view.is_leader().then(|| json!({ "as_of": view.commit_index }));
         let mut removed =
             client.admin_request(&Method::DELETE, &path, body.as_ref(), client.timeout).await;
         if removed.as_ref().is_err_and(|error| code_is(error, "unknown_parameter")) {

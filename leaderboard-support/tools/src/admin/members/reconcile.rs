@@ -97,7 +97,7 @@ async fn take_step(client: &Client, count: u64) -> Result<Step, Failure> {
             add(&client, id, &raft, &http, false).await?;
         }
         Step::Remove(id) => {
-            let (path, body) = (format!("{MEMBERS}/{id}"), json!({ "as_of": leader.last_index }));
+            let (path, body) = (format!("{MEMBERS}/{id}"), json!({ "as_of": leader.commit_index }));
             match client.admin_request(&Method::DELETE, &path, Some(&body), client.timeout).await {
                 Ok(_) => print_line(&format!("node {id} is no longer a member")),
                 Err(RequestError::Refused(refusal)) if refusal.may_try_again => {

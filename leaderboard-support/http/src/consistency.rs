@@ -4,7 +4,7 @@ use http::HeaderValue;
 
 /// A level, from the strictest to the fastest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Level {
+pub enum Level {
     /// Includes everything that was acknowledged before the read began.
     #[default]
     Linearizable,
@@ -17,10 +17,9 @@ pub(crate) enum Level {
 }
 
 impl Level {
-    pub(crate) const ALL: [Self; 4] =
-        [Self::Linearizable, Self::Leader, Self::Session, Self::Stale];
+    pub const ALL: [Self; 4] = [Self::Linearizable, Self::Leader, Self::Session, Self::Stale];
 
-    pub(crate) const fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Linearizable => "linearizable",
             Self::Leader => "leader",
@@ -29,11 +28,11 @@ impl Level {
         }
     }
 
-    pub(crate) const fn header_value(self) -> HeaderValue {
+    pub const fn header_value(self) -> HeaderValue {
         HeaderValue::from_static(self.name())
     }
 
-    pub(crate) fn from_name(name: &str) -> Option<Self> {
+    pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|level| level.name() == name)
     }
 }
