@@ -33,10 +33,9 @@ async fn allowed_methods_match_openapi_document() {
 async fn empty_json_body_of_admin_request_is_no_parameters() {
     let server = Server::start().await;
     let json = [("content-type", "application/json")];
-    for path in ["/v1/cluster/leader:transfer", "/v1/cluster/members"] {
-        let declared = server.client.send("POST", path, &json, "").await;
-        let plain = server.client.send("POST", path, &[], "").await;
-        assert_eq!((declared.status, declared.json()), (plain.status, plain.json()), "{path}");
-    }
+    let path = "/v1/cluster/leader:transfer";
+    let declared = server.client.send("POST", path, &json, "").await;
+    let plain = server.client.send("POST", path, &[], "").await;
+    assert_eq!((declared.status, declared.json()), (plain.status, plain.json()));
     server.stop().await;
 }

@@ -180,7 +180,7 @@ pub(crate) async fn take_snapshot(api: Arc<Api>, request: Request) -> Result<Res
     }))
 }
 
-/// The JSON parameters and the deadline. A request without parameters needs no body either.
+/// The JSON parameters and the deadline. Only a request with an `id` needs a body.
 pub(crate) async fn read_params(
     timeout: Duration,
     request: Request,
@@ -192,11 +192,12 @@ pub(crate) async fn read_params(
     let media = MediaType::from_headers(&head.headers)?;
     let body = request::read_body(&head.headers, body, deadline).await?;
     let mut params = Params::new(allowed);
+    // Generated clients declare JSON also when they leave an optional body out.
+    let is_left_out = body.is_empty() && !allowed.contains(&"id");
     match media {
-        // Generated clients declare JSON also when they leave an optional body out.
+        MediaType::Json if !is_left_out => params.add_json(&body)?,
         _ if body.is_empty() => {}
-        MediaType::Json => params.add_json(&body)?,
-        MediaType::Undeclared | MediaType::Form => {
+        _ => {
             return Err(Problem::client_error(
                 Code::UnsupportedMediaType,
                 "Send a JSON object, with `Content-Type: application/json`.",
