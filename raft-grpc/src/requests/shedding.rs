@@ -14,6 +14,10 @@ use tokio::time::Instant;
 use crate::error::{NotApplied, ProposeError, Unknown};
 use crate::inbox::pending::{Answer, Failure};
 
+/// Overload can cause elections, so what it has shown outlasts the leader. But the leader may have
+/// been the cause, so a sample from an earlier one counts as at least this many bytes.
+const INHERITED_BYTES_MIN: u64 = 64 << 10;
+
 /// Admits or refuses the proposals of one node.
 #[derive(Debug, Default)]
 pub(crate) struct LoadShedder(Mutex<Queue>);
@@ -24,11 +28,13 @@ struct Queue {
     waiting: u64,
     /// The bytes of all that were applied.
     applied: u64,
-    /// The leader with which the following were measured.
+    /// Where the last proposal went.
     leader: Option<NodeId>,
-    /// The shortest latency, which has the least queueing in it.
+    /// The shortest latency with that leader, which has the least queueing in it.
     base_latency: Option<Duration>,
     last: Option<Sample>,
+    /// Until then, a short queue is the effect of shedding, and no sign that the overload has ended.
+    shedding_until: Option<Instant>,
 }
 
 /// The latency of a proposal, and the bytes that were applied meanwhile.
@@ -58,13 +64,16 @@ impl LoadShedder {
     ) -> Result<Permit<'_>, NotApplied> {
         let begun = Instant::now();
         let mut queue = lock(&self.0);
+        queue.shedding_until.take_if(|until| begun > *until);
         if queue.leader.replace(leader) != Some(leader) {
-            (queue.base_latency, queue.last) = (None, None);
+            queue.base_latency = None;
+            queue.last = queue.shedding_until.and(queue.last).map(Sample::inherited);
         }
-        if queue.waiting == 0 {
+        if queue.waiting == 0 && queue.shedding_until.is_none() {
             queue.last.take_if(|last| begun > last.taken + last.latency);
         }
         if queue.is_too_long_for(deadline.saturating_duration_since(begun)) {
+            queue.shedding_until = queue.shedding_until.max(Some(deadline));
             return Err(NotApplied::Busy);
         }
         queue.waiting += bytes;
@@ -81,7 +90,14 @@ impl Queue {
             latency.saturating_sub(self.base_latency.unwrap_or_default()) > budget / 4;
         // The wait is `waiting` over the rate of the sample. A third of the budget is a reserve.
         let needed = latency.as_micros() * u128::from(self.waiting);
-        is_standing && 3 * needed > 2 * budget.as_micros() * u128::from(bytes)
+        (is_standing || self.shedding_until.is_some())
+            && 3 * needed > 2 * budget.as_micros() * u128::from(bytes)
+    }
+}
+
+impl Sample {
+    fn inherited(self) -> Self {
+        Self { bytes: self.bytes.max(INHERITED_BYTES_MIN), ..self }
     }
 }
 
@@ -90,21 +106,20 @@ impl Permit<'_> {
     pub(crate) fn finish(self, answer: &Answer) {
         let latency = self.begun.elapsed();
         let mut queue = lock(&self.shedder.0);
-        if queue.leader != Some(self.leader) {
-            return;
-        }
+        let is_current = queue.leader == Some(self.leader);
         match answer {
-            Ok(_) => {
+            Ok(_) if is_current => {
                 queue.applied += self.bytes;
                 queue.base_latency = Some(queue.base_latency.map_or(latency, |it| it.min(latency)));
             }
-            // The queue is at least that slow. A shorter timeout than the last sample says nothing.
+            // The queue is at least that slow. A timeout far below the last sample says nothing.
             Err(Failure::Final(ProposeError::Unknown(Unknown::Timeout)))
-                if queue.last.is_none_or(|last| last.latency < latency) => {}
-            Err(_) => return,
+                if queue.last.is_none_or(|last| last.latency / 2 < latency) => {}
+            _ => return,
         }
         let (bytes, taken) = (queue.applied - self.applied_before, self.begun + latency);
-        queue.last = Some(Sample { latency, bytes, taken });
+        let sample = Sample { latency, bytes, taken };
+        queue.last = Some(if is_current { sample } else { sample.inherited() });
     }
 }
 

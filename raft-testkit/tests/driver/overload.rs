@@ -11,7 +11,7 @@ use crate::harness::{Cluster, advance_time, block_on, simulate};
 const COMMAND_BYTES: usize = 20_000;
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The first wave of clients meets a queue that nobody has measured yet.
-const WARM_UP: Duration = Duration::from_secs(10);
+const WARM_UP: Duration = Duration::from_secs(15);
 const MEASURED: Duration = Duration::from_secs(10);
 
 /// The proposals after the warm-up that are applied, and those with an unknown outcome.
@@ -42,7 +42,8 @@ fn overload_of_slow_links_keeps_goodput_and_certain_outcomes() {
     simulate(|| {
         let cluster = Cluster::start_new(3);
         assert_eq!(cluster.propose(1, 1), Ok(1));
-        cluster.set_links(Link::throttled(400_000), |_, _| true);
+        // So slow that the first wave also causes elections.
+        cluster.set_links(Link::throttled(200_000), |_, _| true);
         let (peak, _) = overload(&cluster, 9);
         let (applied, unknown) = overload(&cluster, 96);
         assert!(10 * applied >= 8 * peak, "{applied} of {peak}");
