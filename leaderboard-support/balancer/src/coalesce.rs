@@ -4,7 +4,8 @@
 //! fresh as if it had got the read itself, and a linearizable read stays linearizable.
 //!
 //! The first read of a page is sent at once. Those that arrive while it is in flight form a batch.
-//! The first of them sends it when an earlier one is answered, or after [`LINGER_MAX`].
+//! The first of them sends it when an earlier one is answered, when [`BATCH_TARGET`] have joined, or
+//! after [`LINGER_MAX`].
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -18,6 +19,10 @@ use tokio::time::{Instant, timeout};
 
 /// How long a batch waits for a slow or distant node.
 const LINGER_MAX: Duration = Duration::from_millis(2);
+
+/// Enough reads to pay for a request. If all waited for one batch, the balancer would idle while
+/// the node works.
+const BATCH_TARGET: usize = 24;
 
 /// Reads with the same time limit may join in another order than their deadlines were set.
 const DEADLINE_SLACK: Duration = Duration::from_millis(1);
@@ -35,7 +40,9 @@ struct Flights {
     count: usize,
     /// The batch that is not sent yet, and the deadline of its request.
     open: Option<(watch::Receiver<Shared>, Instant)>,
-    landed: Arc<Notify>,
+    /// The reads that have joined it.
+    joined: usize,
+    send_now: Arc<Notify>,
 }
 
 /// What a read does next.
@@ -64,14 +71,21 @@ impl Coalescer {
             let flights = pages.entry(key.clone()).or_default();
             match &flights.open {
                 Some((_, ends)) if *ends > deadline + DEADLINE_SLACK => return Turn::Alone,
-                Some((answer, _)) => Ok(answer.clone()),
+                Some((answer, _)) => {
+                    flights.joined += 1;
+                    if flights.joined == BATCH_TARGET {
+                        flights.send_now.notify_one();
+                    }
+                    Ok(answer.clone())
+                }
                 None => {
+                    flights.joined = 0;
                     flights.count += 1;
                     let is_open = flights.count > 1;
                     let (answer, open) = is_open.then(|| watch::channel(None)).unzip();
                     flights.open = open.map(|open| (open, deadline));
                     let flight = Flight { coalescer: self, key, answer, is_open };
-                    Err((flight, Arc::clone(&flights.landed)))
+                    Err((flight, Arc::clone(&flights.send_now)))
                 }
             }
         };
@@ -80,9 +94,9 @@ impl Coalescer {
                 let shared = answer.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
                 shared.map_or(Turn::Alone, Turn::Shared)
             }
-            Err((mut flight, landed)) => {
+            Err((mut flight, send_now)) => {
                 if flight.is_open {
-                    let _ = timeout(LINGER_MAX, landed.notified()).await;
+                    let _ = timeout(LINGER_MAX, send_now.notified()).await;
                     flight.close();
                 }
                 Turn::Send(flight)
@@ -123,7 +137,7 @@ impl Drop for Flight<'_> {
         if flights.count == 0 {
             pages.remove(&self.key);
         } else if flights.open.is_some() {
-            flights.landed.notify_one();
+            flights.send_now.notify_one();
         }
     }
 }
@@ -168,6 +182,18 @@ mod tests {
         let _hung = flight(read(&coalescer, 5).now_or_never());
         let _next = flight(Some(read(&coalescer, 5).await));
         assert_eq!(begun.elapsed(), LINGER_MAX);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn full_batch_is_sent_without_linger() {
+        let coalescer = Coalescer::default();
+        let _hung = flight(read(&coalescer, 5).now_or_never());
+        let mut sender = pin!(read(&coalescer, 5));
+        for _ in 0..BATCH_TARGET {
+            assert!((&mut sender).now_or_never().is_none());
+            assert!(read(&coalescer, 5).now_or_never().is_none());
+        }
+        flight(sender.now_or_never());
     }
 
     #[tokio::test(start_paused = true)]
