@@ -18,22 +18,27 @@ use crate::inbox::pending::{Answer, Failure};
 /// been the cause, so a sample from an earlier one counts as at least this many bytes.
 const INHERITED_BYTES_MIN: u64 = 64 << 10;
 
+/// For this long after a standing queue, a short one counts as the effect of shedding. Otherwise all
+/// who were refused would be admitted at once.
+const HYSTERESIS: Duration = Duration::from_secs(10);
+
 /// Admits or refuses the proposals of one node.
 #[derive(Debug, Default)]
 pub(crate) struct LoadShedder(Mutex<Queue>);
 
 #[derive(Debug, Default)]
 struct Queue {
-    /// The bytes of the proposals that wait for their answers.
+    /// The bytes of the proposals that wait for answers from the present leader.
     waiting: u64,
     /// The bytes of all that were applied.
     applied: u64,
     /// Where the last proposal went.
     leader: Option<NodeId>,
+    /// Counts the changes of `leader`.
+    epoch: u64,
     /// The shortest latency with that leader, which has the least queueing in it.
     base_latency: Option<Duration>,
     last: Option<Sample>,
-    /// Until then, a short queue is the effect of shedding, and no sign that the overload has ended.
     shedding_until: Option<Instant>,
 }
 
@@ -48,7 +53,7 @@ struct Sample {
 /// A proposal in the queue.
 pub(crate) struct Permit<'a> {
     shedder: &'a LoadShedder,
-    leader: NodeId,
+    epoch: u64,
     bytes: u64,
     begun: Instant,
     applied_before: u64,
@@ -66,32 +71,36 @@ impl LoadShedder {
         let mut queue = lock(&self.0);
         queue.shedding_until.take_if(|until| begun > *until);
         if queue.leader.replace(leader) != Some(leader) {
-            queue.base_latency = None;
+            (queue.epoch, queue.waiting, queue.base_latency) = (queue.epoch + 1, 0, None);
             queue.last = queue.shedding_until.and(queue.last).map(Sample::inherited);
         }
         if queue.waiting == 0 && queue.shedding_until.is_none() {
             queue.last.take_if(|last| begun > last.taken + last.latency);
         }
-        if queue.is_too_long_for(deadline.saturating_duration_since(begun)) {
-            queue.shedding_until = queue.shedding_until.max(Some(deadline));
+        if queue.sheds(begun, deadline.saturating_duration_since(begun)) {
             return Err(NotApplied::Busy);
         }
         queue.waiting += bytes;
-        Ok(Permit { shedder: self, leader, bytes, begun, applied_before: queue.applied })
+        let (epoch, applied_before) = (queue.epoch, queue.applied);
+        Ok(Permit { shedder: self, epoch, bytes, begun, applied_before })
     }
 }
 
 impl Queue {
-    /// An empty queue never is, so there are always new samples.
-    fn is_too_long_for(&self, budget: Duration) -> bool {
+    /// Whether the queue is too long for this budget. An empty one never is, so there are always
+    /// new samples.
+    fn sheds(&mut self, now: Instant, budget: Duration) -> bool {
         let Some(Sample { latency, bytes, .. }) = self.last else { return false };
-        // Only a standing queue shows the capacity. Without one, a sample shows the demand.
-        let is_standing =
-            latency.saturating_sub(self.base_latency.unwrap_or_default()) > budget / 4;
         // The wait is `waiting` over the rate of the sample. A third of the budget is a reserve.
         let needed = latency.as_micros() * u128::from(self.waiting);
-        (is_standing || self.shedding_until.is_some())
-            && 3 * needed > 2 * budget.as_micros() * u128::from(bytes)
+        if 3 * needed <= 2 * budget.as_micros() * u128::from(bytes) {
+            return false;
+        }
+        // Only a standing queue shows the capacity. Without one, a sample shows the demand.
+        if latency.saturating_sub(self.base_latency.unwrap_or_default()) > budget / 4 {
+            self.shedding_until = Some(now + HYSTERESIS);
+        }
+        self.shedding_until.is_some()
     }
 }
 
@@ -106,7 +115,10 @@ impl Permit<'_> {
     pub(crate) fn finish(self, answer: &Answer) {
         let latency = self.begun.elapsed();
         let mut queue = lock(&self.shedder.0);
-        let is_current = queue.leader == Some(self.leader);
+        let is_current = queue.epoch == self.epoch;
+        if !is_current && queue.base_latency.is_some() {
+            return;
+        }
         match answer {
             Ok(_) if is_current => {
                 queue.applied += self.bytes;
@@ -125,6 +137,65 @@ impl Permit<'_> {
 
 impl Drop for Permit<'_> {
     fn drop(&mut self) {
-        lock(&self.shedder.0).waiting -= self.bytes;
+        let mut queue = lock(&self.shedder.0);
+        if queue.epoch == self.epoch {
+            queue.waiting -= self.bytes;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_core::LogPosition;
+    use tokio::time::advance;
+
+    use super::*;
+    use crate::Applied;
+
+    const BUDGET: Duration = Duration::from_secs(2);
+
+    fn admit(shedder: &LoadShedder, leader: u64) -> Option<Permit<'_>> {
+        shedder.admit(NodeId::new(leader).unwrap(), 1000, Instant::now() + BUDGET).ok()
+    }
+
+    /// Those of 100 proposals that are admitted.
+    fn burst(shedder: &LoadShedder, leader: u64) -> Vec<Permit<'_>> {
+        (0..100).filter_map(|_| admit(shedder, leader)).collect()
+    }
+
+    async fn time_out(permit: Permit<'_>) {
+        advance(BUDGET).await;
+        permit.finish(&Err(Failure::Final(Unknown::Timeout.into())));
+    }
+
+    async fn apply(permit: Permit<'_>) {
+        advance(Duration::from_millis(80)).await;
+        permit.finish(&Ok(Applied { position: LogPosition::default(), response: "".into() }));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn shedding_after_stall_ends_although_bursts_continue() {
+        let shedder = LoadShedder::default();
+        time_out(admit(&shedder, 1).unwrap()).await;
+        assert_eq!(burst(&shedder, 1).len(), 1);
+        let ends = Instant::now() + HYSTERESIS;
+        while Instant::now() <= ends {
+            burst(&shedder, 1);
+            apply(admit(&shedder, 1).unwrap()).await;
+        }
+        assert_eq!(burst(&shedder, 1).len(), 100);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn proposals_at_hung_leader_do_not_block_its_successor() {
+        let shedder = LoadShedder::default();
+        let mut hung = burst(&shedder, 1);
+        time_out(hung.remove(0)).await;
+        assert!(admit(&shedder, 1).is_none());
+        apply(admit(&shedder, 2).unwrap()).await;
+        let measured = burst(&shedder, 2).len();
+        hung.remove(0).finish(&Err(Failure::Final(Unknown::Timeout.into())));
+        drop(hung);
+        assert_eq!(burst(&shedder, 2).len(), measured);
     }
 }

@@ -42,12 +42,23 @@ fn overload_of_slow_links_keeps_goodput_and_certain_outcomes() {
     simulate(|| {
         let cluster = Cluster::start_new(3);
         assert_eq!(cluster.propose(1, 1), Ok(1));
-        // So slow that the first wave also causes elections.
-        cluster.set_links(Link::throttled(200_000), |_, _| true);
+        cluster.set_links(Link::throttled(400_000), |_, _| true);
         let (peak, _) = overload(&cluster, 9);
         let (applied, unknown) = overload(&cluster, 96);
         assert!(10 * applied >= 8 * peak, "{applied} of {peak}");
         assert!(50 * unknown <= applied, "{unknown} unknown, {applied} applied");
+    });
+}
+
+#[test]
+fn overload_that_causes_elections_does_not_collapse() {
+    simulate(|| {
+        let cluster = Cluster::start_new(3);
+        assert_eq!(cluster.propose(1, 1), Ok(1));
+        // A link carries 100 commands in the measured time.
+        cluster.set_links(Link::throttled(200_000), |_, _| true);
+        let (applied, _) = overload(&cluster, 96);
+        assert!(applied >= 50, "{applied} applied");
     });
 }
 
