@@ -49,9 +49,13 @@ async fn stream_sends_snapshot_then_deltas_and_bookmarks() {
     let arrival = json!([{"at": 0, "player": "a", "score": 10}]);
     assert_eq!(second.data, json!({"index": index, "gone": ["b"], "rows": arrival}));
 
-    // After some seconds without changes, the node sends a bookmark.
-    let third = follower.next_event().await.unwrap();
-    assert_eq!((&*third.name, third.data), ("bookmark", json!({"index": index, "leader": 1})));
+    // After some seconds without changes, the node sends a bookmark, also to a resumed stream.
+    let target = format!("{DEFAULT}?n=2&last_event_id={index}");
+    let mut resumed = subscribe(server.client, &target).await;
+    for subscriber in [&mut follower, &mut resumed] {
+        let third = subscriber.next_event().await.unwrap();
+        assert_eq!((&*third.name, third.data), ("bookmark", json!({"index": index, "leader": 1})));
+    }
 
     let begin = Instant::now();
     server.stop().await;

@@ -59,6 +59,9 @@ impl Subscriber {
                 if !message.is_empty() {
                     return Some((message, self));
                 }
+            } else if matches!(self.had, ResumePoint::Elsewhere(had) if had == step.index) {
+                // It has this step, and needs the next one, which may be only a bookmark.
+                self.had = ResumePoint::Step(step.index);
             }
         }
         None
