@@ -39,7 +39,14 @@ struct Queue {
     /// The shortest latency with that leader, which has the least queueing in it.
     base_latency: Option<Duration>,
     last: Option<Sample>,
-    shedding_until: Option<Instant>,
+    congestion: Option<Congestion>,
+}
+
+/// The queueing delay for which a proposal was last refused. It is too long only for some budgets.
+#[derive(Clone, Copy, Debug)]
+struct Congestion {
+    delay: Duration,
+    expires: Instant,
 }
 
 /// The latency of a proposal, and the bytes that were applied meanwhile.
@@ -69,12 +76,12 @@ impl LoadShedder {
     ) -> Result<Permit<'_>, NotApplied> {
         let begun = Instant::now();
         let mut queue = lock(&self.0);
-        queue.shedding_until.take_if(|until| begun > *until);
+        queue.congestion.take_if(|congestion| begun > congestion.expires);
         if queue.leader.replace(leader) != Some(leader) {
             (queue.epoch, queue.waiting, queue.base_latency) = (queue.epoch + 1, 0, None);
-            queue.last = queue.shedding_until.and(queue.last).map(Sample::inherited);
+            queue.last = queue.congestion.and(queue.last).map(Sample::inherited);
         }
-        if queue.waiting == 0 && queue.shedding_until.is_none() {
+        if queue.waiting == 0 && queue.congestion.is_none() {
             queue.last.take_if(|last| begun > last.taken + last.latency);
         }
         if queue.sheds(begun, deadline.saturating_duration_since(begun)) {
@@ -97,10 +104,13 @@ impl Queue {
             return false;
         }
         // Only a standing queue shows the capacity. Without one, a sample shows the demand.
-        if latency.saturating_sub(self.base_latency.unwrap_or_default()) > budget / 4 {
-            self.shedding_until = Some(now + HYSTERESIS);
+        let is_standing = |delay| delay > budget / 4;
+        let delay = latency.saturating_sub(self.base_latency.unwrap_or_default());
+        // An impatient caller must not erase what protects the others.
+        if is_standing(delay) && self.congestion.is_none_or(|known| known.delay / 4 < delay) {
+            self.congestion = Some(Congestion { delay, expires: now + HYSTERESIS });
         }
-        self.shedding_until.is_some()
+        self.congestion.is_some_and(|known| is_standing(known.delay))
     }
 }
 
@@ -183,6 +193,17 @@ mod tests {
             burst(&shedder, 1);
             apply(admit(&shedder, 1).unwrap()).await;
         }
+        assert_eq!(burst(&shedder, 1).len(), 100);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn delay_that_sheds_impatient_caller_spares_others() {
+        let (shedder, short) = (LoadShedder::default(), BUDGET / 20);
+        let hurry = || shedder.admit(NodeId::new(1).unwrap(), 1000, Instant::now() + short);
+        let (first, _second) = (hurry().unwrap(), hurry().unwrap());
+        advance(short).await;
+        first.finish(&Err(Failure::Final(Unknown::Timeout.into())));
+        assert!(hurry().is_err());
         assert_eq!(burst(&shedder, 1).len(), 100);
     }
 
