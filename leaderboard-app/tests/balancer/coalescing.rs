@@ -63,7 +63,8 @@ fn identical_reads_share_requests_and_keep_own_headers() {
 
 #[test]
 fn reads_with_other_credentials_or_conditions_are_not_shared() {
-    let cases: [(ProbeReply, fn(usize) -> Headers); 6] = [
+    type Case = (ProbeReply, fn(usize) -> Headers);
+    let cases: [Case; 6] = [
         (ProbeReply::IdAndLeader(1, 1), |_| Vec::new()),
         (ProbeReply::Coalescing, |number| vec![("authorization", format!("Bearer k{number}"))]),
         (ProbeReply::Coalescing, |_| vec![("authorization", "Bearer eyJh.eyJp.c2ln".to_owned())]),

@@ -14,7 +14,7 @@ use leaderboard_app_score_files::{
 use leaderboard_app_state::board::{Board, Submission};
 use leaderboard_app_state::log::change::{Change, SCORES_MAX};
 use leaderboard_app_state::reply::Outcome;
-use leaderboard_app_state::types::Player;
+use leaderboard_app_state::types::{BoardId, Player};
 use raft_env::task::spawn_blocking;
 use raft_grpc::Consistency;
 use schemars::JsonSchema;
@@ -117,10 +117,7 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     let season = params.text("season")?;
     season.as_deref().map_or(Ok(()), validate_season_name)?;
     let file = request::read_body(&head.headers, body, writing.deadline).await?;
-    let state = api.raft.read_within(Consistency::Linearizable, writing.deadline.remaining());
-    let rules =
-        state.await.map_err(Problem::from_read_error)?.board(&board).map(Board::extra_rules);
-    hints.board_scale = rules.and_then(|it| Scale::of_board(it.format, it.decimals));
+    hints.board_scale = board_scale(&api, &board, writing.deadline).await?;
     let slot = api.memory.acquire_import_slot()?;
     // The slot goes along, because the parser runs on if the client leaves.
     let parsed = spawn_blocking(move || (parse_rows(&file, hints), slot)).await;
@@ -180,6 +177,16 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
         last.add_position_to_problem(partial_import_problem(problem, counted, false))
     })?;
     Ok(last.respond(&refused.into_result(counted, reading, None)))
+}
+
+async fn board_scale(
+    api: &Api,
+    board: &BoardId,
+    deadline: Deadline,
+) -> Result<Option<Scale>, Problem> {
+    let state = api.raft.read_within(Consistency::Linearizable, deadline.remaining()).await;
+    let rules = state.map_err(Problem::from_read_error)?.board(board).map(Board::extra_rules);
+    Ok(rules.and_then(|it| Scale::of_board(it.format, it.decimals)))
 }
 
 fn hints(params: &mut Params, charset: Option<String>) -> Result<Hints, Problem> {
