@@ -1,9 +1,10 @@
 //! Liveness, honesty and agreement, judged by answers to requests and by exit codes.
 
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
-use futures_util::future::select_all;
+use futures_util::future::{Either, select, select_all};
 
 use crate::clients::History;
 use crate::cluster::{Cluster, Servers, endpoints, is_majority};
@@ -35,9 +36,13 @@ pub(crate) async fn can_write_within(
     time: Duration,
 ) -> bool {
     let write_at = |server: &Rc<Server>| {
-        let endpoint = http_ip_address(server);
+        let (server, endpoint) = (Rc::clone(server), http_ip_address(server));
         Box::pin(async move {
             for timeout in PROBE_TIMEOUTS.into_iter().cycle() {
+                if server.is_retired.get() {
+                    // Its address is free for a machine of another cluster.
+                    return std::future::pending().await;
+                }
                 let (history, endpoint) = (cluster.history.clone(), endpoint.clone());
                 let probe = async move { history.probe_large_write(&endpoint, timeout).await };
                 if site.observer.spawn(probe).await == Some(true) {
@@ -127,8 +132,7 @@ pub(crate) async fn check_status_shows_faults(
         }
     } else if cluster.directly_queryable_members().len() < cluster.nodes().len() {
         // The leader may be among those that cannot be asked.
-    } else if !can_write_within(site, cluster, &cluster.directly_queryable_members(), OUTAGE).await
-    {
+    } else if is_outage(site, cluster).await {
         site.count_event(Kind::OutageCheck);
         let is_well = site.run_command(&site.observer, &status).await.exit_code == 0;
         if is_well
@@ -138,6 +142,18 @@ pub(crate) async fn check_status_shows_faults(
         }
     }
     Ok(())
+}
+
+/// Whether no probe succeeds for [`OUTAGE`], and at its end no write of a client either. Where large
+/// packets are lost, each new leader commits small writes until it meets a large one.
+async fn is_outage(site: &RunContext, cluster: &Cluster) -> bool {
+    let acknowledged = || cluster.history.stats().get("acknowledged").copied();
+    let members = cluster.directly_queryable_members();
+    let probes = pin!(can_write_within(site, cluster, &members, OUTAGE));
+    let most_of_it = pin!(site.world.sleep(OUTAGE.saturating_sub(DETECTION_TIME)));
+    let Either::Right(((), probes)) = select(probes, most_of_it).await else { return false };
+    let before = acknowledged();
+    !probes.await && acknowledged() == before
 }
 
 /// Without faults, all members must catch up and agree, and explain all that the clients saw.
