@@ -374,11 +374,11 @@ async fn remove(client: &Client, id: u64) -> Result<(), Failure> {
     let code_is =
         |error: &RequestError, code| matches!(error, RequestError::Refused(it) if it.code == code);
     for attempts_left in (0..REMOVAL_ATTEMPTS).rev() {
-        // A request that arrives after this command has ended must not remove a replacement. Only
-        // the leader is sure to have the last change, and only its committed entries last.
-        let body = view.is_leader().then(|| json!({ "as_of": view.commit_index }));
+        // A request that arrives after this command has ended must not remove a replacement, whose
+        // entry will come after all that are committed. If this view lags, the leader refuses.
+        let body = json!({ "as_of": view.commit_index });
         let mut removed =
-            client.admin_request(&Method::DELETE, &path, body.as_ref(), client.timeout).await;
+            client.admin_request(&Method::DELETE, &path, Some(&body), client.timeout).await;
         if removed.as_ref().is_err_and(|error| code_is(error, "unknown_parameter")) {
             // The node runs an earlier release.
             removed = client.admin_request(&Method::DELETE, &path, None, client.timeout).await;
@@ -413,5 +413,48 @@ async fn removal_advice(client: &Client, member: &MemberView) -> String {
         }
         Some(_) => "stop its process".to_owned(),
         None => "if it still runs with its old data directory, stop it".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use http_body_util::BodyExt as _;
+    use hyper::body::Incoming;
+    use hyper::server::conn::http1;
+    use hyper::service::service_fn;
+    use hyper_util::rt::TokioIo;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn removal_through_follower_is_guarded_by_its_commit_index() {
+        let view = json!({
+            "cluster": "game", "node": 2, "role": "follower", "leader": 3, "term": 1, "members": [],
+            "last_index": 9, "commit_index": 7, "applied_index": 6, "snapshot_index": 0, "digest": "",
+        });
+        let (removals, received) = mpsc::channel();
+        let follower = service_fn(move |request: http::Request<Incoming>| {
+            let (removals, answer) = (removals.clone(), http::Response::new(view.to_string()));
+            async move {
+                if request.method() == Method::DELETE {
+                    removals.send(request.collect().await?.to_bytes()).unwrap();
+                }
+                Ok::<_, hyper::Error>(answer)
+            }
+        });
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let endpoint = listener.local_addr().unwrap().to_string().parse().unwrap();
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let server = http1::Builder::new();
+                tokio::spawn(server.serve_connection(TokioIo::new(stream), follower.clone()));
+            }
+        });
+        let client = Client::new(vec![endpoint], Duration::from_secs(20), false, None, None);
+        remove(&client, 1).await.unwrap();
+        assert_eq!(received.try_recv().unwrap(), r#"{"as_of":7}"#);
     }
 }
