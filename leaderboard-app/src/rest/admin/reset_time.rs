@@ -9,7 +9,7 @@ use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::board_time::AHEAD_MAX;
 use leaderboard_app_state::log::change::Change;
-use raft_grpc::{Consistency, RoleKind};
+use raft_grpc::{Consistency, Membership, PeerLink, RoleKind};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -37,7 +37,7 @@ pub(crate) async fn reset_board_time(api: Arc<Api>, request: Request) -> Result<
         let detail = "Another node leads; send the request there.";
         return Err(Problem::retryable(Code::NotTheLeader, detail));
     }
-    for peer in status.peers.iter().filter(|peer| peer.connected) {
+    for peer in connected_members(&status.peers, &status.raft.membership) {
         let node = peer.id.get();
         match peer.clock_ahead_seconds {
             Some(0) => {}
@@ -73,6 +73,14 @@ pub(crate) async fn reset_board_time(api: Arc<Api>, request: Request) -> Result<
     done.map_err(|error| Problem::from_write_error(&error, true))?;
     tracing::warn!(target: LOG_TARGET, "the time of the boards was set back by {} s", ahead.as_secs());
     Ok(json(&Reset { ahead_seconds: ahead.as_secs() }))
+}
+
+/// A leader may also be connected to a removed node, whose clock does not matter.
+fn connected_members<'a>(
+    peers: &'a [PeerLink],
+    members: &Membership,
+) -> impl Iterator<Item = &'a PeerLink> {
+    peers.iter().filter(|peer| peer.connected && members.contains(peer.id))
 }
 
 pub(crate) fn add_to_openapi(document: &mut Document) {
