@@ -375,8 +375,8 @@ async fn remove(client: &Client, id: u64) -> Result<(), Failure> {
         |error: &RequestError, code| matches!(error, RequestError::Refused(it) if it.code == code);
     for attempts_left in (0..REMOVAL_ATTEMPTS).rev() {
         // A request that arrives after this command has ended must not remove a replacement, whose
-        // entry will come after all that are committed. If this view lags, the leader refuses.
-        let body = json!({ "as_of": view.commit_index });
+        // entry will come after all that are committed. If the index lags, the leader refuses.
+        let body = json!({ "as_of": client.fetch_commit_index(&view).await });
         let mut removed =
             client.admin_request(&Method::DELETE, &path, Some(&body), client.timeout).await;
         if removed.as_ref().is_err_and(|error| code_is(error, "unknown_parameter")) {
@@ -421,7 +421,7 @@ mod tests {
     use std::sync::mpsc;
 
     use http_body_util::BodyExt as _;
-    use hyper::body::Incoming;
+    use hyper::body::{Bytes, Incoming};
     use hyper::server::conn::http1;
     use hyper::service::service_fn;
     use hyper_util::rt::TokioIo;
@@ -429,13 +429,12 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
-    async fn removal_through_follower_is_guarded_by_its_commit_index() {
+    /// Starts a node that knows no leader, and reports the bodies of removals.
+    async fn start_follower(commit_index: u64, removals: mpsc::Sender<Bytes>) -> String {
         let view = json!({
-            "cluster": "game", "node": 2, "role": "follower", "leader": 3, "term": 1, "members": [],
-            "last_index": 9, "commit_index": 7, "applied_index": 6, "snapshot_index": 0, "digest": "",
+            "cluster": "game", "node": 2, "role": "follower", "term": 1, "members": [], "digest": "",
+            "last_index": 9, "commit_index": commit_index, "applied_index": 0, "snapshot_index": 0,
         });
-        let (removals, received) = mpsc::channel();
         let follower = service_fn(move |request: http::Request<Incoming>| {
             let (removals, answer) = (removals.clone(), http::Response::new(view.to_string()));
             async move {
@@ -446,14 +445,22 @@ mod tests {
             }
         });
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let endpoint = listener.local_addr().unwrap().to_string().parse().unwrap();
+        let endpoint = listener.local_addr().unwrap().to_string();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let server = http1::Builder::new();
                 tokio::spawn(server.serve_connection(TokioIo::new(stream), follower.clone()));
             }
         });
-        let client = Client::new(vec![endpoint], Duration::from_secs(20), false, None, None);
+        endpoint
+    }
+
+    #[tokio::test]
+    async fn removal_without_leader_view_is_guarded_by_highest_commit_index() {
+        let (removals, received) = mpsc::channel();
+        let nodes = [start_follower(0, removals.clone()).await, start_follower(7, removals).await];
+        let endpoints = nodes.map(|it| it.parse().unwrap()).into();
+        let client = Client::new(endpoints, Duration::from_secs(20), false, None, None);
         remove(&client, 1).await.unwrap();
         assert_eq!(received.try_recv().unwrap(), r#"{"as_of":7}"#);
     }

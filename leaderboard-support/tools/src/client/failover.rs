@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use http::{Method, StatusCode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -195,6 +196,20 @@ impl Client {
             }
             Ok(_) | Err(_) => Ok((view, said)),
         }
+    }
+
+    /// The highest commit index that this view or any endpoint knows. A view that is not the
+    /// leader's may come from an empty or isolated node.
+    pub(crate) async fn fetch_commit_index(&self, view: &ClusterView) -> u64 {
+        if view.is_leader() {
+            return view.commit_index;
+        }
+        let limit = self.timeout.min(ATTEMPT_TIMEOUT);
+        let endpoints: Vec<_> = self.endpoints.iter().map(ToString::to_string).collect();
+        let views = join_all(endpoints.iter().map(|it| self.fetch_view(it, limit))).await;
+        let views = views.into_iter().flatten().map(|(its, _)| its);
+        let same = views.filter(|its| view.commit_index == 0 || !its.cluster_id_differs(view));
+        same.map(|its| its.commit_index).fold(view.commit_index, u64::max)
     }
 }
 
