@@ -205,9 +205,8 @@ impl Client {
             return view.commit_index;
         }
         let limit = self.timeout.min(ATTEMPT_TIMEOUT);
-        let endpoints: Vec<_> = self.endpoints.iter().map(ToString::to_string).collect();
-        let views = join_all(endpoints.iter().map(|it| self.fetch_view(it, limit))).await;
-        let views = views.into_iter().flatten().map(|(its, _)| its);
+        let views = self.endpoints.iter().map(|it| self.fetch_view(it.as_str(), limit));
+        let views = join_all(views).await.into_iter().flatten().map(|(its, _)| its);
         let same = views.filter(|its| view.commit_index == 0 || !its.cluster_id_differs(view));
         same.map(|its| its.commit_index).fold(view.commit_index, u64::max)
     }
