@@ -106,6 +106,8 @@ impl Nemesis {
 
     pub(crate) fn heal_all(&mut self) {
         self.heal_where(|_| true);
+        // A crash point that is not reached yet would strike during the last checks.
+        self.site.servers.borrow().iter().for_each(|it| it.machine.power_off_after(u32::MAX));
     }
 
     /// Whether the server has a fault, or is the sender on a faulty link.
