@@ -180,6 +180,11 @@ pub(crate) async fn check_status(
             .await
     };
     let mut ended = run("status --wait 1m").await;
+    if ended.exit_code != 0 && ended.output.contains("free some space") {
+        // `--wait` does not wait for a full disk, and a node takes a moment to find the new room.
+        site.world.sleep(DETECTION_TIME).await;
+        ended = run("status --wait 1m").await;
+    }
     if ended.exit_code != 0
         && ended.output.contains("clock")
         && site.counts.borrow().contains_key(&Kind::ClockJump)
