@@ -7,7 +7,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// What a link does to each direction of each connection.
+/// The impairment of each direction of each connection.
 #[derive(Clone, Copy, Debug)]
 pub enum Link {
     BytesPerSecond(u32),

@@ -6,7 +6,7 @@ use crate::load::{BATCH_SCORES, Failure, Work, run};
 use crate::open_loop;
 use crate::side::{ETCD, Side, VALKEY};
 
-/// What a row of the table asks.
+/// The workload of a row of the table.
 #[derive(Clone, Copy)]
 pub struct Row {
     pub work: Work,

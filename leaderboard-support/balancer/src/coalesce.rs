@@ -45,7 +45,7 @@ struct Flights {
     send_now: Arc<Notify>,
 }
 
-/// What a read does next.
+/// The next step of a read.
 pub(crate) enum Turn<'a> {
     /// It is answered by a copy of this.
     Shared(Response<Bytes>),

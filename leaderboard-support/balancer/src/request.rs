@@ -82,7 +82,7 @@ impl ClientRequest {
             || parameters().any(|parameter| parameter == "consistency=leader")
     }
 
-    /// What identifies the answer to a read of a page. `None` if a node must see this very request:
+    /// The coalescing key of a read of a page. `None` if a node must see this very request:
     /// it counts those of each player for a rate limit.
     pub(crate) fn coalescing_key(&self) -> Option<Bytes> {
         if !self.is_page

@@ -104,7 +104,7 @@ pub struct Hints {
     /// The column with the score.
     pub score_column: Option<String>,
     pub scale: Option<Scale>,
-    /// What the rules of the board say about the scale: [`Scale::of_board`].
+    /// The scale that the board's rules imply: [`Scale::of_board`].
     pub board_scale: Option<Scale>,
     pub separator: Option<Separator>,
     /// The list or object with the rows of a JSON file, as in `levels.easy`.

@@ -6,7 +6,7 @@ use yaml_rust2::{Yaml, YamlLoader};
 
 use crate::real::Result;
 
-/// What a container engine is told about one container.
+/// The specification of one container.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Spec {
     /// The names under which others find it. The first is its host name.
