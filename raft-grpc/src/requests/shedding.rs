@@ -46,6 +46,8 @@ struct Queue {
 #[derive(Clone, Copy, Debug)]
 struct Congestion {
     delay: Duration,
+    /// The longest budget for which it was too long.
+    budget: Duration,
     expires: Instant,
 }
 
@@ -104,13 +106,15 @@ impl Queue {
             return false;
         }
         // Only a standing queue shows the capacity. Without one, a sample shows the demand.
-        let is_standing = |delay| delay > budget / 4;
+        let is_standing = |delay, budget: Duration| delay > budget / 4;
         let delay = latency.saturating_sub(self.base_latency.unwrap_or_default());
         // An impatient caller must not erase what protects the others.
-        if is_standing(delay) && self.congestion.is_none_or(|known| known.delay / 4 < delay) {
-            self.congestion = Some(Congestion { delay, expires: now + HYSTERESIS });
+        let longest = self.congestion.map_or(budget, |known| known.budget.max(budget));
+        if is_standing(delay, longest) {
+            self.congestion =
+                Some(Congestion { delay, budget: longest, expires: now + HYSTERESIS });
         }
-        self.congestion.is_some_and(|known| is_standing(known.delay))
+        self.congestion.is_some_and(|known| is_standing(known.delay, budget))
     }
 }
 
@@ -205,6 +209,23 @@ mod tests {
         first.finish(&Err(Failure::Final(Unknown::Timeout.into())));
         assert!(hurry().is_err());
         assert_eq!(burst(&shedder, 1).len(), 100);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn impatient_callers_do_not_end_hysteresis_of_others() {
+        let shedder = LoadShedder::default();
+        time_out(admit(&shedder, 1).unwrap()).await;
+        assert_eq!(burst(&shedder, 1).len(), 1);
+        // The queue drains, and each of its delays is still too long for the impatient.
+        for delay in [1100, 600, 320].map(Duration::from_millis) {
+            let hurry = || shedder.admit(NodeId::new(1).unwrap(), 1000, Instant::now() + delay);
+            let first = hurry().unwrap();
+            advance(delay).await;
+            first.finish(&Err(Failure::Final(Unknown::Timeout.into())));
+            let _waiting = hurry().unwrap();
+            assert!(hurry().is_err());
+        }
+        assert_eq!(burst(&shedder, 1).len(), 1);
     }
 
     #[tokio::test(start_paused = true)]
