@@ -83,7 +83,7 @@ impl RetryBudget {
     }
 
     /// Counts a request of a client.
-    pub(crate) fn enforce_rate_limit(&self, now: Instant) {
+    pub(crate) fn record_request(&self, now: Instant) {
         self.lock_window().advance(now).requests += 1;
     }
 
@@ -163,7 +163,7 @@ mod tests {
         let budget = RetryBudget::new(20, start);
         let second = |number: u64| start + Duration::from_secs(number);
         for number in 0..10 {
-            (0..1000).for_each(|_| budget.enforce_rate_limit(second(number)));
+            (0..1000).for_each(|_| budget.record_request(second(number)));
         }
         assert_eq!(drain_retries(&budget, second(9)), 2000);
         // When seconds leave the window, so do the retries that they allowed; later retries stay in
@@ -173,7 +173,7 @@ mod tests {
         assert_eq!((now.requests, now.retries, now.retries_max), (7000, 2000, 1400));
         assert_eq!(drain_retries(&budget, second(19)), RETRIES_MIN);
         // A clock that seems to go back counts for the present step.
-        budget.enforce_rate_limit(start);
+        budget.record_request(start);
         assert_eq!(budget.status_report(second(19)).requests, 1);
     }
 }

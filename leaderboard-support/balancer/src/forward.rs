@@ -129,7 +129,7 @@ impl Forwarder {
 
     /// Returns a node's answer, or a problem if there is none.
     pub(crate) async fn forward(&self, request: &mut ClientRequest) -> Response<ReplyBody> {
-        self.budgets.for_request(request.is_write()).enforce_rate_limit(Instant::now());
+        self.budgets.for_request(request.is_write()).record_request(Instant::now());
         let turn = match request.coalescing_key().filter(|_| self.nodes.allow_coalescing()) {
             Some(key) => self.coalescer.wait_for_turn(key, request.deadline).await,
             None => Turn::Alone,
