@@ -55,6 +55,20 @@ fn inode_of(metadata: &Metadata) -> Inode {
     (metadata.dev(), metadata.ino())
 }
 
+/// The inode at this path. On Linux it asks for no timestamps: once they were read, the next write
+/// must store a finer one (multigrain timestamps), and that costs each commit a journal entry.
+fn inode_at(path: &Path) -> io::Result<Inode> {
+    #[cfg(target_os = "linux")]
+    {
+        use rustix::fs::{AtFlags, CWD, StatxFlags, makedev, statx};
+        if let Ok(found) = statx(CWD, path, AtFlags::empty(), StatxFlags::INO) {
+            return Ok((makedev(found.stx_dev_major, found.stx_dev_minor), found.stx_ino));
+        }
+    }
+    // Also after an error: old kernels and some sandboxes refuse `statx`.
+    fs::metadata(path).map(|found| inode_of(&found))
+}
+
 /// Opens a directory like [`FileDisk::open`], or the simulated disk for it in a simulation.
 pub(crate) fn open_directory(dir: &Path) -> Result<Arc<dyn Disk>, OpenError> {
     raft_env::disk(dir).map_or_else(|| Ok(Arc::new(FileDisk::open(dir)?) as _), Ok)
@@ -246,10 +260,8 @@ impl Disk for FileDisk {
 
     fn is_in_place(&self, name: &str) -> bool {
         // By its path, as the next start looks for it: the open directory may have moved.
-        match fs::metadata(self.dir.join(name)) {
-            Ok(found) => {
-                self.written_inodes().get(name).is_none_or(|known| *known == inode_of(&found))
-            }
+        match inode_at(&self.dir.join(name)) {
+            Ok(found) => self.written_inodes().get(name).is_none_or(|known| *known == found),
             // A disk that fails says so at the next write.
             Err(error) => !is_not_found(&error),
         }
@@ -300,6 +312,20 @@ mod tests {
         assert!(matches!(FileDisk::open(&dir), Err(OpenError::Locked { .. })));
         drop(disk);
         FileDisk::open(&dir).unwrap();
+    }
+
+    #[test]
+    fn file_is_in_place_until_replaced_by_copy_or_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = FileDisk::open(dir.path()).unwrap();
+        let _open = disk.create("log").unwrap();
+        assert!(disk.is_in_place("log"));
+        let [log, copy] = ["log", "copy"].map(|name| dir.path().join(name));
+        fs::copy(&log, &copy).unwrap();
+        fs::rename(&copy, &log).unwrap();
+        assert!(!disk.is_in_place("log"));
+        fs::remove_file(&log).unwrap();
+        assert!(!disk.is_in_place("log"));
     }
 
     /// A process that is being started has a copy of every open file for a moment, also of the
