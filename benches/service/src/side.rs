@@ -110,7 +110,7 @@ impl Side {
                     clients.push(Connection::Ours(ours::Connection::open(*to).await?))
                 }
                 Endpoint::Valkey(to) => {
-                    clients.push(Connection::Valkey(valkey::Connection::open(*to).await?))
+                    clients.push(Connection::Valkey(valkey::Connection::open(*to, count > 1).await?))
                 }
                 Endpoint::Etcd(members) => clients
                     .extend(etcd::clients(members, count).await?.into_iter().map(Connection::Etcd)),

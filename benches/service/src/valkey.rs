@@ -34,7 +34,7 @@ pub async fn start(program: &Path, dir: &Path) -> Result<(Servers, SocketAddr), 
         listens(address).await?;
     }
     let request = command(&["SET", "ready", "1"]) + &command(&["WAITAOF", "1", "2", "30000"]);
-    if Connection::open(primary).await?.exchange(&request, 2).await? != b"*2\r\n:1\r\n:2\r\n" {
+    if Connection::open(primary, false).await?.exchange(&request, 2).await? != b"*2\r\n:1\r\n:2\r\n" {
         return Err("the replicas of Valkey do not follow".into());
     }
     Ok((servers, primary))
@@ -44,11 +44,14 @@ pub async fn start(program: &Path, dir: &Path) -> Result<(Servers, SocketAddr), 
 pub struct Connection {
     stream: TcpStream,
     answer: Vec<u8>,
+    /// Sends a write and its `WAITAOF` together. The replicas then answer before they have synced,
+    /// and again for another client's `WAITAOF`, or else after a second: a lone client must not.
+    pipelines: bool,
 }
 
 impl Connection {
-    pub async fn open(to: SocketAddr) -> Result<Self, Failure> {
-        Ok(Self { stream: connect(to).await?, answer: Vec::new() })
+    pub async fn open(to: SocketAddr, pipelines: bool) -> Result<Self, Failure> {
+        Ok(Self { stream: connect(to).await?, answer: Vec::new(), pipelines })
     }
 
     /// Sends `count` commands at once and reads all their replies. Returns the last one.
@@ -108,10 +111,15 @@ impl Client for Connection {
         let is_right = match work {
             Work::Write | Work::Lift => {
                 let points = if work == Work::Lift { LIFT } else { 1 }.to_string();
-                let request = command(&["ZINCRBY", "board", &points, name])
-                    + &command(&["WAITAOF", "1", "1", "0"]);
+                let write = command(&["ZINCRBY", "board", &points, name]);
                 // The primary and at least one replica have synced.
-                let synced = self.exchange(&request, 2).await?;
+                let wait = command(&["WAITAOF", "1", "1", "0"]);
+                let synced = if self.pipelines {
+                    self.exchange(&(write + &wait), 2).await?
+                } else {
+                    self.exchange(&write, 1).await?;
+                    self.exchange(&wait, 1).await?
+                };
                 matches!(synced, b"*2\r\n:1\r\n:1\r\n" | b"*2\r\n:1\r\n:2\r\n")
             }
             Work::Read => {
