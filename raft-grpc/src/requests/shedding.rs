@@ -42,12 +42,10 @@ struct Queue {
     congestion: Option<Congestion>,
 }
 
-/// The queueing delay for which a proposal was last refused. It is too long only for some budgets.
+/// The longest queueing delay for which proposals were refused. It is too long only for some budgets.
 #[derive(Clone, Copy, Debug)]
 struct Congestion {
     delay: Duration,
-    /// The longest budget for which it was too long.
-    budget: Duration,
     expires: Instant,
 }
 
@@ -106,15 +104,15 @@ impl Queue {
             return false;
         }
         // Only a standing queue shows the capacity. Without one, a sample shows the demand.
-        let is_standing = |delay, budget: Duration| delay > budget / 4;
+        let is_standing = |delay| delay > budget / 4;
         let delay = latency.saturating_sub(self.base_latency.unwrap_or_default());
-        // An impatient caller must not erase what protects the others.
-        let longest = self.congestion.map_or(budget, |known| known.budget.max(budget));
-        if is_standing(delay, longest) {
+        // An impatient caller must neither erase nor prolong what protects the others.
+        let known = self.congestion.map_or(Duration::ZERO, |known| known.delay);
+        if is_standing(delay) && known / 4 < delay {
             self.congestion =
-                Some(Congestion { delay, budget: longest, expires: now + HYSTERESIS });
+                Some(Congestion { delay: known.max(delay), expires: now + HYSTERESIS });
         }
-        self.congestion.is_some_and(|known| is_standing(known.delay, budget))
+        self.congestion.is_some_and(|known| is_standing(known.delay))
     }
 }
 
@@ -214,8 +212,6 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn impatient_callers_do_not_end_hysteresis_of_others() {
         let shedder = LoadShedder::default();
-        time_out(admit(&shedder, 1).unwrap()).await;
-        assert_eq!(burst(&shedder, 1).len(), 1);
         // The queue drains, and each of its delays is still too long for the impatient.
         for delay in [1100, 600, 320].map(Duration::from_millis) {
             let hurry = || shedder.admit(NodeId::new(1).unwrap(), 1000, Instant::now() + delay);
