@@ -430,10 +430,15 @@ mod tests {
     use super::*;
 
     /// Starts a node that knows no leader, and reports the bodies of removals.
-    async fn start_follower(commit_index: u64, removals: mpsc::Sender<Bytes>) -> String {
+    async fn start_follower(
+        cluster_id: &str,
+        commit_index: u64,
+        removals: mpsc::Sender<Bytes>,
+    ) -> String {
         let view = json!({
             "cluster": "game", "node": 2, "role": "follower", "term": 1, "members": [], "digest": "",
             "last_index": 9, "commit_index": commit_index, "applied_index": 0, "snapshot_index": 0,
+            "cluster_id": cluster_id,
         });
         let follower = service_fn(move |request: http::Request<Incoming>| {
             let (removals, answer) = (removals.clone(), http::Response::new(view.to_string()));
@@ -456,10 +461,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn removal_without_leader_view_is_guarded_by_highest_commit_index() {
+    async fn removal_without_leader_view_is_guarded_by_highest_commit_index_of_one_cluster() {
         let (removals, received) = mpsc::channel();
-        let nodes = [start_follower(0, removals.clone()).await, start_follower(7, removals).await];
-        let endpoints = nodes.map(|it| it.parse().unwrap()).into();
+        let mut endpoints = Vec::new();
+        for (cluster_id, index) in [("empty", 0), ("own", 5), ("stranger", 900), ("own", 7)] {
+            let address = start_follower(cluster_id, index, removals.clone()).await;
+            endpoints.push(address.parse().unwrap());
+        }
         let client = Client::new(endpoints, Duration::from_secs(20), false, None, None);
         remove(&client, 1).await.unwrap();
         assert_eq!(received.try_recv().unwrap(), r#"{"as_of":7}"#);

@@ -191,24 +191,25 @@ impl Client {
         };
         match self.fetch_view(http, self.timeout.min(ATTEMPT_TIMEOUT)).await {
             // Seen from here, the leader's address may belong to another cluster.
-            Ok((its, said)) if its.cluster == view.cluster && !its.cluster_id_differs(&view) => {
-                Ok((its, said))
-            }
+            Ok((its, said)) if its.may_be_in_cluster_of(&view) => Ok((its, said)),
             Ok(_) | Err(_) => Ok((view, said)),
         }
     }
 
-    /// The highest commit index that this view or any endpoint knows. A view that is not the
-    /// leader's may come from an empty or isolated node.
+    /// The highest commit index that this view or any endpoint of its cluster knows. A view that is
+    /// not the leader's may come from an isolated node, or an empty one, which has no cluster.
     pub(crate) async fn fetch_commit_index(&self, view: &ClusterView) -> u64 {
         if view.is_leader() {
             return view.commit_index;
         }
         let limit = self.timeout.min(ATTEMPT_TIMEOUT);
         let views = self.endpoints.iter().map(|it| self.fetch_view(it.as_str(), limit));
-        let views = join_all(views).await.into_iter().flatten().map(|(its, _)| its);
-        let same = views.filter(|its| view.commit_index == 0 || !its.cluster_id_differs(view));
-        same.map(|its| its.commit_index).fold(view.commit_index, u64::max)
+        let answers = join_all(views).await;
+        let others = answers.iter().flatten().map(|(its, _)| its);
+        let mut views = [view].into_iter().chain(others).filter(|its| its.commit_index > 0);
+        let Some(first) = views.next() else { return 0 };
+        let same = views.filter(|its| its.may_be_in_cluster_of(first));
+        same.map(|its| its.commit_index).fold(first.commit_index, u64::max)
     }
 }
 

@@ -125,6 +125,11 @@ impl ClusterView {
         self.cluster_id.as_ref().zip(other.cluster_id.as_ref()).is_some_and(|(one, two)| one != two)
     }
 
+    /// Whether neither the name nor the id tells the clusters of both nodes apart.
+    pub(crate) fn may_be_in_cluster_of(&self, other: &Self) -> bool {
+        self.cluster == other.cluster && !self.cluster_id_differs(other)
+    }
+
     pub(crate) fn member(&self, id: u64) -> Option<&MemberView> {
         self.members.iter().find(|member| member.id == id)
     }
