@@ -56,12 +56,15 @@ fn inode_of(metadata: &Metadata) -> Inode {
 }
 
 /// The inode at this path. On Linux it asks for no timestamps: once they were read, the next write
-/// must store a finer one (multigrain timestamps), and that costs each commit a journal entry.
+/// must store a finer one (multigrain timestamps), so every commit would dirty the inode.
 fn inode_at(path: &Path) -> io::Result<Inode> {
     #[cfg(target_os = "linux")]
     {
         use rustix::fs::{AtFlags, CWD, StatxFlags, makedev, statx};
-        if let Ok(found) = statx(CWD, path, AtFlags::empty(), StatxFlags::INO) {
+        // Asking for the number of links makes NFS check its cached attributes.
+        if let Ok(found) = statx(CWD, path, AtFlags::empty(), StatxFlags::INO | StatxFlags::NLINK)
+            && found.stx_mask & StatxFlags::INO.bits() != 0
+        {
             return Ok((makedev(found.stx_dev_major, found.stx_dev_minor), found.stx_ino));
         }
     }
