@@ -53,12 +53,15 @@ pub struct Outcome {
     latencies: Vec<Duration>,
     /// The times until requests were refused.
     refusals: Vec<Duration>,
+    /// The answers that came after the end. They count for latency, but not for the rate: the last
+    /// writes to Valkey wait up to a second for a sign from its replicas.
+    late: usize,
     took: Duration,
 }
 
 impl Outcome {
     pub fn per_second(&self) -> f64 {
-        self.latencies.len() as f64 / self.took.as_secs_f64()
+        (self.answers() - self.late) as f64 / self.took.as_secs_f64()
     }
 
     pub fn answers(&self) -> usize {
@@ -113,6 +116,7 @@ pub async fn run<C: Client + 'static>(
                     match client.run_load(work, &name(work, &mut dice)).await {
                         Ok(()) => {
                             seen.latencies.push(asked.elapsed());
+                            seen.late += usize::from(begin.elapsed() > time);
                             left.set(left.get().saturating_sub(1));
                         }
                         Err(_) => {
@@ -130,8 +134,9 @@ pub async fn run<C: Client + 'static>(
     for mut seen in together.await {
         all.latencies.append(&mut seen.latencies);
         all.refusals.append(&mut seen.refusals);
+        all.late += seen.late;
     }
-    all.took = begin.elapsed();
+    all.took = begin.elapsed().min(time);
     all.latencies.sort_unstable();
     all.refusals.sort_unstable();
     all

@@ -34,7 +34,8 @@ pub async fn start(program: &Path, dir: &Path) -> Result<(Servers, SocketAddr), 
         listens(address).await?;
     }
     let request = command(&["SET", "ready", "1"]) + &command(&["WAITAOF", "1", "2", "30000"]);
-    if Connection::open(primary, false).await?.exchange(&request, 2).await? != b"*2\r\n:1\r\n:2\r\n" {
+    if Connection::open(primary, false).await?.exchange(&request, 2).await? != b"*2\r\n:1\r\n:2\r\n"
+    {
         return Err("the replicas of Valkey do not follow".into());
     }
     Ok((servers, primary))
