@@ -4,6 +4,7 @@
 //! The queue is judged from outside, by how fast this node's proposals leave it. That covers a slow
 //! link, disk or state machine alike, at the leader and at a follower that forwards.
 
+use std::collections::VecDeque;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -39,10 +40,12 @@ struct Queue {
     /// The shortest latency with that leader, which has the least queueing in it.
     base_latency: Option<Duration>,
     last: Option<Sample>,
-    congestion: Option<Congestion>,
+    /// A sliding-window maximum: each is shorter than the one before it, and expires later. So
+    /// impatient callers neither end nor prolong what protects the others.
+    congestions: VecDeque<Congestion>,
 }
 
-/// The longest queueing delay for which proposals were refused. It is too long only for some budgets.
+/// A queueing delay for which a proposal was refused. It is too long only for some budgets.
 #[derive(Clone, Copy, Debug)]
 struct Congestion {
     delay: Duration,
@@ -76,12 +79,15 @@ impl LoadShedder {
     ) -> Result<Permit<'_>, NotApplied> {
         let begun = Instant::now();
         let mut queue = lock(&self.0);
-        queue.congestion.take_if(|congestion| begun > congestion.expires);
+        while queue.congestions.front().is_some_and(|longest| begun > longest.expires) {
+            queue.congestions.pop_front();
+        }
+        let is_congested = !queue.congestions.is_empty();
         if queue.leader.replace(leader) != Some(leader) {
             (queue.epoch, queue.waiting, queue.base_latency) = (queue.epoch + 1, 0, None);
-            queue.last = queue.congestion.and(queue.last).map(Sample::inherited);
+            queue.last = queue.last.filter(|_| is_congested).map(Sample::inherited);
         }
-        if queue.waiting == 0 && queue.congestion.is_none() {
+        if queue.waiting == 0 && !is_congested {
             queue.last.take_if(|last| begun > last.taken + last.latency);
         }
         if queue.sheds(begun, deadline.saturating_duration_since(begun)) {
@@ -106,13 +112,13 @@ impl Queue {
         // Only a standing queue shows the capacity. Without one, a sample shows the demand.
         let is_standing = |delay| delay > budget / 4;
         let delay = latency.saturating_sub(self.base_latency.unwrap_or_default());
-        // An impatient caller must neither erase nor prolong what protects the others.
-        let known = self.congestion.map_or(Duration::ZERO, |known| known.delay);
-        if is_standing(delay) && known / 4 < delay {
-            self.congestion =
-                Some(Congestion { delay: known.max(delay), expires: now + HYSTERESIS });
+        if is_standing(delay) {
+            while self.congestions.back().is_some_and(|shortest| shortest.delay <= delay) {
+                self.congestions.pop_back();
+            }
+            self.congestions.push_back(Congestion { delay, expires: now + HYSTERESIS });
         }
-        self.congestion.is_some_and(|known| is_standing(known.delay))
+        self.congestions.front().is_some_and(|longest| is_standing(longest.delay))
     }
 }
 
@@ -200,28 +206,35 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn delay_that_sheds_impatient_caller_spares_others() {
-        let (shedder, short) = (LoadShedder::default(), BUDGET / 20);
-        let hurry = || shedder.admit(NodeId::new(1).unwrap(), 1000, Instant::now() + short);
-        let (first, _second) = (hurry().unwrap(), hurry().unwrap());
-        advance(short).await;
-        first.finish(&Err(Failure::Final(Unknown::Timeout.into())));
-        assert!(hurry().is_err());
+        let shedder = LoadShedder::default();
+        shed_impatient_caller(&shedder, 100).await;
         assert_eq!(burst(&shedder, 1).len(), 100);
     }
 
+    /// A caller with this budget times out, and then is refused.
+    async fn shed_impatient_caller(shedder: &LoadShedder, budget_ms: u64) {
+        let budget = Duration::from_millis(budget_ms);
+        let hurry = || shedder.admit(NodeId::new(1).unwrap(), 1000, Instant::now() + budget);
+        let (first, _second) = (hurry().unwrap(), hurry());
+        advance(budget).await;
+        first.finish(&Err(Failure::Final(Unknown::Timeout.into())));
+        let _third = hurry();
+        assert!(hurry().is_err());
+    }
+
     #[tokio::test(start_paused = true)]
-    async fn impatient_callers_do_not_end_hysteresis_of_others() {
+    async fn impatient_callers_neither_end_nor_prolong_hysteresis_of_others() {
         let shedder = LoadShedder::default();
-        // The queue drains, and each of its delays is still too long for the impatient.
-        for delay in [1100, 600, 320].map(Duration::from_millis) {
-            let hurry = || shedder.admit(NodeId::new(1).unwrap(), 1000, Instant::now() + delay);
-            let first = hurry().unwrap();
-            advance(delay).await;
-            first.finish(&Err(Failure::Final(Unknown::Timeout.into())));
-            let _waiting = hurry().unwrap();
-            assert!(hurry().is_err());
+        for budget_ms in [1100, 600] {
+            shed_impatient_caller(&shedder, budget_ms).await;
         }
-        assert_eq!(burst(&shedder, 1).len(), 1);
+        let ends = Instant::now() + HYSTERESIS;
+        shed_impatient_caller(&shedder, 320).await;
+        while Instant::now() <= ends {
+            assert_eq!(burst(&shedder, 1).len(), 1);
+            shed_impatient_caller(&shedder, 320).await;
+        }
+        assert_eq!(burst(&shedder, 1).len(), 100);
     }
 
     #[tokio::test(start_paused = true)]
