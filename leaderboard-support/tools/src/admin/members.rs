@@ -376,7 +376,7 @@ async fn remove(client: &Client, id: u64) -> Result<(), Failure> {
     for attempts_left in (0..REMOVAL_ATTEMPTS).rev() {
         // A request that arrives after this command has ended must not remove a replacement, whose
         // entry will come after all that are committed. If the index lags, the leader refuses.
-        let body = json!({ "as_of": client.fetch_commit_index(&view).await });
+        let body = json!({ "as_of": client.fetch_commit_index(&view).await? });
         let mut removed =
             client.admin_request(&Method::DELETE, &path, Some(&body), client.timeout).await;
         if removed.as_ref().is_err_and(|error| code_is(error, "unknown_parameter")) {
@@ -460,16 +460,32 @@ mod tests {
         endpoint
     }
 
-    #[tokio::test]
-    async fn removal_without_leader_view_is_guarded_by_highest_commit_index_of_one_cluster() {
+    /// Removes a member at followers with these cluster ids and commit indexes. Returns the result
+    /// and the bodies of the requests.
+    async fn remove_at(followers: &[(&str, u64)]) -> (Result<(), Failure>, Vec<Bytes>) {
         let (removals, received) = mpsc::channel();
         let mut endpoints = Vec::new();
-        for (cluster_id, index) in [("empty", 0), ("own", 5), ("stranger", 900), ("own", 7)] {
-            let address = start_follower(cluster_id, index, removals.clone()).await;
+        for (cluster_id, index) in followers {
+            let address = start_follower(cluster_id, *index, removals.clone()).await;
             endpoints.push(address.parse().unwrap());
         }
         let client = Client::new(endpoints, Duration::from_secs(20), false, None, None);
-        remove(&client, 1).await.unwrap();
-        assert_eq!(received.try_recv().unwrap(), r#"{"as_of":7}"#);
+        (remove(&client, 1).await, received.try_iter().collect())
+    }
+
+    #[tokio::test]
+    async fn removal_without_leader_view_is_guarded_by_highest_commit_index() {
+        let (removed, sent) = remove_at(&[("empty", 0), ("own", 5), ("own", 7)]).await;
+        removed.unwrap();
+        assert_eq!(sent, [r#"{"as_of":7}"#]);
+    }
+
+    #[tokio::test]
+    async fn removal_at_endpoints_of_several_clusters_is_refused() {
+        for (first, second) in [(900, 7), (7, 900)] {
+            let (removed, sent) = remove_at(&[("empty", 0), ("a", first), ("b", second)]).await;
+            assert!(removed.unwrap_err().message.contains("different clusters"));
+            assert!(sent.is_empty());
+        }
     }
 }

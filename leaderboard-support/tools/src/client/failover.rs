@@ -196,20 +196,27 @@ impl Client {
         }
     }
 
-    /// The highest commit index that this view or any endpoint of its cluster knows. A view that is
-    /// not the leader's may come from an isolated node, or an empty one, which has no cluster.
-    pub(crate) async fn fetch_commit_index(&self, view: &ClusterView) -> u64 {
+    /// The highest commit index that this view or any endpoint knows. A view that is not the
+    /// leader's may come from an empty or isolated node.
+    ///
+    /// # Errors
+    /// If the endpoints are in several clusters: a request could go to any of them.
+    pub(crate) async fn fetch_commit_index(&self, view: &ClusterView) -> Result<u64, Failure> {
         if view.is_leader() {
-            return view.commit_index;
+            return Ok(view.commit_index);
         }
         let limit = self.timeout.min(ATTEMPT_TIMEOUT);
         let views = self.endpoints.iter().map(|it| self.fetch_view(it.as_str(), limit));
         let answers = join_all(views).await;
-        let others = answers.iter().flatten().map(|(its, _)| its);
-        let mut views = [view].into_iter().chain(others).filter(|its| its.commit_index > 0);
-        let Some(first) = views.next() else { return 0 };
-        let same = views.filter(|its| its.may_be_in_cluster_of(first));
-        same.map(|its| its.commit_index).fold(first.commit_index, u64::max)
+        let views = answers.iter().flatten().map(|(its, _)| its).chain([view]);
+        // An empty node has no cluster yet.
+        let views: Vec<_> = views.filter(|its| its.commit_index > 0).collect();
+        if !views.iter().all(|one| views.iter().all(|other| one.may_be_in_cluster_of(other))) {
+            let message = "the endpoints belong to different clusters: name only nodes of one \
+                in --endpoints";
+            return Err(Failure { exit_code: FAILED, message: message.to_owned() });
+        }
+        Ok(views.iter().map(|its| its.commit_index).max().unwrap_or(0))
     }
 }
 
