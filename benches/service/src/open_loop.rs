@@ -21,12 +21,14 @@ pub struct Outcome {
     /// The part of each latency that passed before the request was sent.
     waits: Vec<Duration>,
     pub errors: u64,
-    took: Duration,
+    in_time: usize,
+    time: Duration,
 }
 
 impl Outcome {
+    /// The rate of the answers that came before the end.
     pub fn per_second(&self) -> f64 {
-        (self.latencies.len() as f64 - self.errors as f64) / self.took.as_secs_f64()
+        self.in_time as f64 / self.time.as_secs_f64()
     }
 
     /// The latency in milliseconds that this part of all requests did not exceed. An error is
@@ -69,14 +71,15 @@ pub async fn run<C: Client + 'static>(
                 let wait = due.elapsed();
                 let is_done =
                     wait < WAIT_MAX && client.run_load(work, &name(work, &mut dice)).await.is_ok();
-                seen.push((wait, is_done.then(|| due.elapsed())));
+                seen.push((wait, is_done.then(|| due.elapsed()), begin.elapsed() <= time));
             }
         };
         tasks.spawn_local_on(task, &local);
     }
     let seen = local.run_until(tasks.join_all()).await;
-    let mut all = Outcome { took: begin.elapsed(), ..Outcome::default() };
-    for (wait, latency) in seen.into_iter().flatten() {
+    let mut all = Outcome { time, ..Outcome::default() };
+    for (wait, latency, is_in_time) in seen.into_iter().flatten() {
+        all.in_time += usize::from(is_in_time && latency.is_some());
         all.waits.push(wait);
         all.latencies.push(latency.unwrap_or(Duration::MAX));
         all.errors += u64::from(latency.is_none());
