@@ -90,7 +90,7 @@ impl LoadShedder {
         if queue.waiting == 0 && !is_congested {
             queue.last.take_if(|last| begun > last.taken + last.latency);
         }
-        if queue.sheds(begun, deadline.saturating_duration_since(begun)) {
+        if queue.sheds(deadline.saturating_duration_since(begun)) {
             return Err(NotApplied::Busy);
         }
         queue.waiting += bytes;
@@ -102,8 +102,8 @@ impl LoadShedder {
 impl Queue {
     /// Whether the queue is too long for this budget. An empty one never is, so there are always
     /// new samples.
-    fn sheds(&mut self, now: Instant, budget: Duration) -> bool {
-        let Some(Sample { latency, bytes, .. }) = self.last else { return false };
+    fn sheds(&mut self, budget: Duration) -> bool {
+        let Some(Sample { latency, bytes, taken }) = self.last else { return false };
         // The wait is `waiting` over the rate of the sample. A third of the budget is a reserve.
         let needed = latency.as_micros() * u128::from(self.waiting);
         if 3 * needed <= 2 * budget.as_micros() * u128::from(bytes) {
@@ -116,7 +116,7 @@ impl Queue {
             while self.congestions.back().is_some_and(|shortest| shortest.delay <= delay) {
                 self.congestions.pop_back();
             }
-            self.congestions.push_back(Congestion { delay, expires: now + HYSTERESIS });
+            self.congestions.push_back(Congestion { delay, expires: taken + HYSTERESIS });
         }
         self.congestions.front().is_some_and(|longest| is_standing(longest.delay))
     }
@@ -234,6 +234,17 @@ mod tests {
             assert_eq!(burst(&shedder, 1).len(), 1);
             shed_impatient_caller(&shedder, 320).await;
         }
+        assert_eq!(burst(&shedder, 1).len(), 100);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn refusals_by_old_sample_do_not_prolong_hysteresis() {
+        let shedder = LoadShedder::default();
+        time_out(admit(&shedder, 1).unwrap()).await;
+        for _ in 0..10 {
+            shed_impatient_caller(&shedder, 100).await;
+        }
+        advance(HYSTERESIS - Duration::from_millis(500)).await;
         assert_eq!(burst(&shedder, 1).len(), 100);
     }
 
