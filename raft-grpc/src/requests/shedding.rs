@@ -147,8 +147,9 @@ impl Permit<'_> {
                 if queue.last.is_none_or(|last| last.latency / 2 < latency) => {}
             _ => return,
         }
-        let (bytes, taken) = (queue.applied - self.applied_before, self.begun + latency);
-        let sample = Sample { latency, bytes, taken };
+        // A timeout shows only that this proposal takes longer, not that nothing moves.
+        let bytes = (queue.applied - self.applied_before).max(self.bytes);
+        let sample = Sample { latency, bytes, taken: self.begun + latency };
         queue.last = Some(if is_current { sample } else { sample.inherited() });
     }
 }
@@ -231,10 +232,21 @@ mod tests {
         let ends = Instant::now() + HYSTERESIS;
         shed_impatient_caller(&shedder, 320).await;
         while Instant::now() <= ends {
-            assert_eq!(burst(&shedder, 1).len(), 1);
+            assert_eq!(burst(&shedder, 1).len(), 5);
             shed_impatient_caller(&shedder, 320).await;
         }
         assert_eq!(burst(&shedder, 1).len(), 100);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn hasty_timeout_after_stall_does_not_shed_patient_callers() {
+        let shedder = LoadShedder::default();
+        shed_impatient_caller(&shedder, 1100).await;
+        apply(admit(&shedder, 1).unwrap()).await;
+        let hasty = admit(&shedder, 1).unwrap();
+        advance(Duration::from_millis(50)).await;
+        hasty.finish(&Err(Failure::Final(Unknown::Timeout.into())));
+        assert!(burst(&shedder, 1).len() > 20);
     }
 
     #[tokio::test(start_paused = true)]
