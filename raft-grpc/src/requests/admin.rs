@@ -134,11 +134,12 @@ fn error_from_status(leader: NodeId, status: &Status) -> OrderError {
     match status.code() {
         // The node has not read the request: it does not know the method, or refused the handshake.
         Code::Unimplemented => OrderError::NotLeader { leader: Some(leader) },
-        Code::PermissionDenied | Code::Unauthenticated => OrderError::NotLeader { leader: None },
-        // The node would refuse the same request again.
-        Code::FailedPrecondition | Code::InvalidArgument => {
-            OrderError::Other(status.message().chars().take(300).collect())
+        // That is about this node, which may be joining: later, or another node, may succeed.
+        Code::PermissionDenied | Code::Unauthenticated | Code::FailedPrecondition => {
+            OrderError::NotLeader { leader: None }
         }
+        // The node would refuse the same request again.
+        Code::InvalidArgument => OrderError::Other(status.message().chars().take(300).collect()),
         _ => OrderError::Unknown,
     }
 }
@@ -152,12 +153,11 @@ mod tests {
         let two = NodeId::new(2).unwrap();
         let end = |code| error_from_status(two, &Status::new(code, "why"));
         assert_eq!(end(Code::Unimplemented), OrderError::NotLeader { leader: Some(two) });
-        for code in [Code::PermissionDenied, Code::Unauthenticated] {
+        let just_added = Status::from(&crate::links::handshake::Refusal::MustJoin(two)).code();
+        for code in [Code::PermissionDenied, Code::Unauthenticated, just_added] {
             assert_eq!(end(code), OrderError::NotLeader { leader: None });
         }
-        for code in [Code::FailedPrecondition, Code::InvalidArgument] {
-            assert_eq!(end(code), OrderError::Other("why".to_owned()));
-        }
+        assert_eq!(end(Code::InvalidArgument), OrderError::Other("why".to_owned()));
         for code in [Code::Unavailable, Code::Unknown, Code::Internal, Code::Cancelled] {
             assert!(end(code).may_have_effect(), "{code}");
         }
