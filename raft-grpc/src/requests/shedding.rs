@@ -147,8 +147,9 @@ impl Permit<'_> {
                 if queue.last.is_none_or(|last| last.latency / 2 < latency) => {}
             _ => return,
         }
-        // A timeout shows only that this proposal takes longer, not that nothing moves.
-        let bytes = (queue.applied - self.applied_before).max(self.bytes);
+        // A timeout shows only that this proposal takes longer, not that nothing moves. For a large
+        // one, it shows no high rate either.
+        let bytes = (queue.applied - self.applied_before).max(self.bytes.min(INHERITED_BYTES_MIN));
         let sample = Sample { latency, bytes, taken: self.begun + latency };
         queue.last = Some(if is_current { sample } else { sample.inherited() });
     }
@@ -247,6 +248,14 @@ mod tests {
         advance(Duration::from_millis(50)).await;
         hasty.finish(&Err(Failure::Final(Unknown::Timeout.into())));
         assert!(burst(&shedder, 1).len() > 20);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn timeout_of_large_proposal_keeps_shedding() {
+        let shedder = LoadShedder::default();
+        let large = shedder.admit(NodeId::new(1).unwrap(), 1 << 20, Instant::now() + BUDGET);
+        time_out(large.unwrap()).await;
+        assert!(burst(&shedder, 1).len() < 50);
     }
 
     #[tokio::test(start_paused = true)]
