@@ -14,7 +14,7 @@ use tonic::{Code, Status};
 use crate::admin::{AdminOutcome, AdminSender, LeaderRequest, OrderError};
 use crate::links::connect::connect;
 use crate::links::convert::{admin_outcome_from_wire, admin_request_to_wire};
-use crate::links::handshake::Identity;
+use crate::links::handshake::{Identity, refusal_from_status};
 use crate::links::probe::probe_then_execute;
 use crate::links::wire;
 use crate::requests::{LeaderUnavailable, PAUSE_MIN, Requests};
@@ -134,12 +134,17 @@ fn error_from_status(leader: NodeId, status: &Status) -> OrderError {
     match status.code() {
         // The node has not read the request: it does not know the method, or refused the handshake.
         Code::Unimplemented => OrderError::NotLeader { leader: Some(leader) },
-        // That is about this node, which may be joining: later, or another node, may succeed.
-        Code::PermissionDenied | Code::Unauthenticated | Code::FailedPrecondition => {
+        Code::PermissionDenied | Code::Unauthenticated => OrderError::NotLeader { leader: None },
+        // The leader takes this node for no member. It may be joining, and another node may succeed.
+        Code::FailedPrecondition
+            if refusal_from_status(status).is_some_and(|it| it.ends_founder) =>
+        {
             OrderError::NotLeader { leader: None }
         }
         // The node would refuse the same request again.
-        Code::InvalidArgument => OrderError::Other(status.message().chars().take(300).collect()),
+        Code::FailedPrecondition | Code::InvalidArgument => {
+            OrderError::Other(status.message().chars().take(300).collect())
+        }
         _ => OrderError::Unknown,
     }
 }
@@ -147,17 +152,28 @@ fn error_from_status(leader: NodeId, status: &Status) -> OrderError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::links::handshake::Refusal;
+
+    #[test]
+    fn handshake_refusal_of_joining_node_is_retried() {
+        let two = NodeId::new(2).unwrap();
+        for refusal in [Refusal::MustJoin(two), Refusal::Wiped(two)] {
+            let error = error_from_status(two, &Status::from(&refusal));
+            assert_eq!(error, OrderError::NotLeader { leader: None });
+        }
+    }
 
     #[test]
     fn grpc_status_maps_to_not_leader_only_if_never_started() {
         let two = NodeId::new(2).unwrap();
         let end = |code| error_from_status(two, &Status::new(code, "why"));
         assert_eq!(end(Code::Unimplemented), OrderError::NotLeader { leader: Some(two) });
-        let just_added = Status::from(&crate::links::handshake::Refusal::MustJoin(two)).code();
-        for code in [Code::PermissionDenied, Code::Unauthenticated, just_added] {
+        for code in [Code::PermissionDenied, Code::Unauthenticated] {
             assert_eq!(end(code), OrderError::NotLeader { leader: None });
         }
-        assert_eq!(end(Code::InvalidArgument), OrderError::Other("why".to_owned()));
+        for code in [Code::FailedPrecondition, Code::InvalidArgument] {
+            assert_eq!(end(code), OrderError::Other("why".to_owned()));
+        }
         for code in [Code::Unavailable, Code::Unknown, Code::Internal, Code::Cancelled] {
             assert!(end(code).may_have_effect(), "{code}");
         }
