@@ -294,5 +294,7 @@ fn node_replacement_prints_next_command_at_each_step() {
     assert!(status.contains(&add) && !status.contains("majority"), "{status}");
     let removed = run_cli_ok("members remove 3", &plan.http_address(1));
     assert!(removed.contains(&add) && !removed.contains("stop"), "{removed}");
-    assert_eq!(run_cli_ok(&add, &plan.http_address(1)), "node 3 is a voter now\n");
+    // The promotion goes through the new node, which the leader is only just admitting.
+    let new_first = format!("{},{}", plan.http_address(3), plan.http_address(1));
+    assert_eq!(run_cli_ok(&add, &new_first), "node 3 is a voter now\n");
 }

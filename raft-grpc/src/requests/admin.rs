@@ -14,7 +14,7 @@ use tonic::{Code, Status};
 use crate::admin::{AdminOutcome, AdminSender, LeaderRequest, OrderError};
 use crate::links::connect::connect;
 use crate::links::convert::{admin_outcome_from_wire, admin_request_to_wire};
-use crate::links::handshake::{Identity, refusal_from_status};
+use crate::links::handshake::Identity;
 use crate::links::probe::probe_then_execute;
 use crate::links::wire;
 use crate::requests::{LeaderUnavailable, PAUSE_MIN, Requests};
@@ -70,7 +70,15 @@ async fn send_with_redirects(
         let end = if leader == identity.id {
             probe_then_execute(identity, orders, requests.group, wanted, deadline).await
         } else {
-            forward_once(identity, requests.group, leader, wanted, deadline).await
+            match forward_once(identity, requests.group, leader, wanted, deadline).await {
+                Ok(end) => end,
+                // A leader that has just added this node refuses it for a moment.
+                Err(HandshakeRefused(lasting)) => {
+                    requests.back_off(&mut pause, deadline).await.map_err(|_| lasting)?;
+                    redirected = None;
+                    continue;
+                }
+            }
         };
         let hint = match end {
             // The request was not started, so another node may be asked.
@@ -85,6 +93,9 @@ async fn send_with_redirects(
     }
 }
 
+/// The leader has refused this node, and not read its request. Has the error for a lasting refusal.
+struct HandshakeRefused(OrderError);
+
 /// Sends the request to another node, once. Returns [`OrderError::NotLeader`] if it was certainly
 /// not started; with the node itself as the leader if that node accepts no forwarded requests.
 async fn forward_once(
@@ -93,16 +104,16 @@ async fn forward_once(
     leader: NodeId,
     wanted: &LeaderRequest,
     deadline: Instant,
-) -> Result<AdminOutcome, OrderError> {
-    let not_begun = || OrderError::NotLeader { leader: None };
+) -> Result<Result<AdminOutcome, OrderError>, HandshakeRefused> {
+    let not_begun = || Ok(Err(OrderError::NotLeader { leader: None }));
     let connected = timeout_at(deadline, connect(identity, leader, 0)).await;
     let mut client = match connected {
         Ok(Ok(client)) => client,
         Ok(Err(why)) => {
             tracing::debug!(target: "raft_grpc::orders::route", node = %identity.id, "cannot ask {leader}: {why}");
-            return Err(not_begun());
+            return not_begun();
         }
-        Err(_elapsed) => return Err(not_begun()),
+        Err(_elapsed) => return not_begun(),
     };
     let left = deadline.saturating_duration_since(Instant::now());
     let left = left.saturating_sub(MARGIN_MAX.min(left / 10));
@@ -113,7 +124,7 @@ async fn forward_once(
         as_of: wanted.expected_membership_index().map(|index| index.0),
         group: group.0,
     };
-    match timeout_at(deadline, client.order(request)).await {
+    Ok(match timeout_at(deadline, client.order(request)).await {
         Ok(Ok(reply)) => {
             let wire::OrderReply { welcome, outcome } = reply.into_inner();
             match identity.check_welcome(welcome, leader) {
@@ -123,10 +134,14 @@ async fn forward_once(
         }
         Ok(Err(status)) => {
             tracing::debug!(target: "raft_grpc::orders::route", node = %identity.id, "{leader} did not answer: {}", status.message());
-            Err(error_from_status(leader, &status))
+            let error = error_from_status(leader, &status);
+            if status.code() == Code::FailedPrecondition {
+                return Err(HandshakeRefused(error));
+            }
+            Err(error)
         }
         Err(_elapsed) => Err(OrderError::Timeout),
-    }
+    })
 }
 
 /// Maps a gRPC status to the outcome of the request.
@@ -135,13 +150,7 @@ fn error_from_status(leader: NodeId, status: &Status) -> OrderError {
         // The node has not read the request: it does not know the method, or refused the handshake.
         Code::Unimplemented => OrderError::NotLeader { leader: Some(leader) },
         Code::PermissionDenied | Code::Unauthenticated => OrderError::NotLeader { leader: None },
-        // The leader takes this node for no member. It may be joining, and another node may succeed.
-        Code::FailedPrecondition
-            if refusal_from_status(status).is_some_and(|it| it.ends_founder) =>
-        {
-            OrderError::NotLeader { leader: None }
-        }
-        // The node would refuse the same request again.
+        // The node has refused this node, or a malformed request.
         Code::FailedPrecondition | Code::InvalidArgument => {
             OrderError::Other(status.message().chars().take(300).collect())
         }
@@ -152,16 +161,6 @@ fn error_from_status(leader: NodeId, status: &Status) -> OrderError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::links::handshake::Refusal;
-
-    #[test]
-    fn handshake_refusal_of_joining_node_is_retried() {
-        let two = NodeId::new(2).unwrap();
-        for refusal in [Refusal::MustJoin(two), Refusal::Wiped(two)] {
-            let error = error_from_status(two, &Status::from(&refusal));
-            assert_eq!(error, OrderError::NotLeader { leader: None });
-        }
-    }
 
     #[test]
     fn grpc_status_maps_to_not_leader_only_if_never_started() {
