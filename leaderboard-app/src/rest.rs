@@ -14,7 +14,7 @@ use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::headers::{
     COALESCE_BY, COALESCE_BY_VALUE, IDEMPOTENCY_REPLAYED, RAFT_ADDRESS, RAFT_CLUSTER, RAFT_LEADER,
-    RAFT_NODE, REQUEST_ID, number_value,
+    RAFT_NODE, REQUEST_ID,
 };
 use leaderboard_app_http::protection::{Guard, Requirement, Scope, preflight_response};
 use leaderboard_app_http::{request_id, routes};
@@ -136,9 +136,9 @@ impl Rest {
         }
         let status = response.status();
         let headers = response.headers_mut();
-        headers.insert(RAFT_NODE, number_value(self.api.node.get()));
+        headers.insert(RAFT_NODE, self.api.node.get().into());
         if let Some(leader) = leader {
-            headers.insert(RAFT_LEADER, number_value(leader.get()));
+            headers.insert(RAFT_LEADER, leader.get().into());
         }
         if (status == StatusCode::MISDIRECTED_REQUEST || route.pattern == routes::READYZ.pattern)
             && let Some(id) = self.api.cluster_id()

@@ -31,10 +31,11 @@ pub const UNKNOWN_CLUSTER: HeaderValue = HeaderValue::from_static("unknown");
 pub const UNCONFIRMED_SUFFIX: &[u8] = b";unconfirmed";
 
 /// The names in most multiplexed messages. Reading one of these needs no allocation.
-pub(crate) static USUAL: [HeaderName; 11] = [
+pub(crate) static USUAL: [HeaderName; 12] = [
     CONSISTENCY,
     FORWARDED_FOR,
     FORWARDED_HOST,
+    FORWARDED_PROTO,
     IDEMPOTENCY_KEY,
     RAFT_CLUSTER,
     RAFT_INDEX,
@@ -61,20 +62,3 @@ pub static COALESCE_BY_VALUE: LazyLock<HeaderValue> = LazyLock::new(|| {
     let names: Vec<&str> = PAGE_VARY.iter().map(HeaderName::as_str).collect();
     names.join(", ").try_into().expect("names of headers are ASCII")
 });
-
-/// A number as a value. One digit, as in most ids and many terms, needs no allocation.
-#[must_use]
-pub fn number_value(number: u64) -> HeaderValue {
-    let digit = usize::try_from(number).ok().and_then(|at| "0123456789".get(at..=at));
-    digit.map_or_else(|| number.into(), HeaderValue::from_static)
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn number_value_is_decimal_text() {
-        for number in (0..=11).chain([u64::MAX]) {
-            assert_eq!(super::number_value(number), number.to_string());
-        }
-    }
-}

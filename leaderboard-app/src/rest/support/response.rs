@@ -3,9 +3,7 @@
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use leaderboard_app_http::body::{Body, Response};
-use leaderboard_app_http::headers::{
-    CONSISTENCY, IDEMPOTENCY_REPLAYED, RAFT_INDEX, RAFT_TERM, number_value,
-};
+use leaderboard_app_http::headers::{CONSISTENCY, IDEMPOTENCY_REPLAYED, RAFT_INDEX, RAFT_TERM};
 use raft_grpc::LogPosition;
 use serde::Serialize;
 
@@ -25,7 +23,7 @@ pub(crate) fn json(value: &impl Serialize) -> Response {
 pub(crate) fn set_position_headers(response: &mut Response, position: LogPosition) {
     let headers = response.headers_mut();
     headers.insert(RAFT_INDEX, position.index.0.into());
-    headers.insert(RAFT_TERM, number_value(position.term.0));
+    headers.insert(RAFT_TERM, position.term.0.into());
     headers.insert(CONSISTENCY, HeaderValue::from_static("linearizable"));
 }
 

@@ -4,18 +4,14 @@
 use std::mem::MaybeUninit;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use http::header::{FORWARDED, HOST, VIA};
+use http::header::HOST;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 
-use crate::headers::{FORWARDED_PROTO, USUAL};
+use crate::headers::USUAL;
 
 /// Maximum number of headers: the hundred that hyper reads, and those that a balancer adds.
 const HEADERS_MAX: usize = 128;
-
-/// Headers that only a proxy reads. None can look into a multiplexed connection, so they are left
-/// out, which saves a node a twentieth of its work for a request.
-static FOR_PROXIES: [HeaderName; 3] = [FORWARDED, FORWARDED_PROTO, VIA];
 
 /// The part of a request before its body.
 #[derive(Debug)]
@@ -44,8 +40,7 @@ pub(super) fn put_request(
     out.put_slice(b" HTTP/1.1\r\n");
     put_header(out, &HOST, host);
     for (name, value) in *headers {
-        let is_replaced = instead.as_ref().is_some_and(|(replaced, _)| replaced == name);
-        if !is_replaced && !FOR_PROXIES.contains(name) {
+        if instead.as_ref().is_none_or(|(replaced, _)| replaced != name) {
             put_header(out, name, value);
         }
     }
@@ -123,23 +118,4 @@ fn to_header_map(message: &Bytes, parsed: &[httparse::Header<'_>]) -> Option<Hea
         headers.append(name, value);
     }
     Some(headers)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn request_keeps_all_headers_but_those_for_proxies() {
-        let kept = ["x-forwarded-for", "x-forwarded-host", "idempotency-key", "x-own"];
-        let names = kept.map(HeaderName::from_static).into_iter().chain(FOR_PROXIES.clone());
-        let value = HeaderValue::from_static("a");
-        let headers = &names.map(|name| (name, value.clone())).collect();
-        let (method, target) = (&Method::GET, &PathAndQuery::from_static("/"));
-        let mut out = BytesMut::new();
-        put_request(&mut out, &RequestHead { method, target, headers, instead: None }, &value, b"");
-        let request = parse_request(&out.freeze()).unwrap();
-        let names: Vec<_> = request.headers().keys().map(HeaderName::as_str).collect();
-        assert_eq!(names, [&["host"], &kept[..]].concat());
-    }
 }
