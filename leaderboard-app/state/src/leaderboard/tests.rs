@@ -420,7 +420,11 @@ proptest! {
         for (index, command) in (1..).zip(commands) {
             let entry = AppliedEntry::new(log_position(index), Timestamp(index), command);
             let answer = one.apply(&entry);
-            prop_assert!(Reply::decode(&answer).is_ok());
+            if is_admin_command(&entry.command) {
+                prop_assert!(crate::log::admin::AdminReply::decode(&answer).is_ok());
+            } else {
+                prop_assert!(Replies::decode(&answer).is_ok());
+            }
             prop_assert_eq!(answer, other.apply(&entry));
             prop_assert_eq!(one.digest(), other.digest());
         }
