@@ -17,7 +17,7 @@ use crate::driver::full_disk::DiskSpace;
 use crate::driver::snapshots::Snapshots;
 use crate::error::{Fatal, Unknown};
 use crate::inbox::pending::{PendingProposals, PendingReads};
-use crate::inbox::worker_result::WorkerResult;
+use crate::inbox::worker_result::{WorkerResult, first_failure};
 use crate::inbox::{Frame, Inbox, InputBatch, InputGate, QueueDepths};
 use crate::links::handshake::Identity;
 use crate::links::peer::Links;
@@ -402,7 +402,7 @@ impl Driver {
             tracing::error!(node = %publisher.id(), "the node stops: {fatal}");
         }
         // Nothing receives completions any more, so the log's thread must not wait for the driver.
-        drop(inbox);
+        let results = inbox.into_worker_results();
         let DriverState { mut proposals, mut reads, .. } = state;
         proposals.fail_all(&Unknown::ShuttingDown);
         reads.fail_all();
@@ -412,6 +412,6 @@ impl Driver {
             wal.close()
         });
         let closed = closed.await.and_then(|closed| closed.map_err(Fatal::Disk));
-        end.and(closed)
+        end.and(closed).and(first_failure(results))
     }
 }

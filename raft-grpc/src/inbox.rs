@@ -203,6 +203,11 @@ impl Inbox {
         self.takes_requests
     }
 
+    /// Closes all queues but the one of the worker threads, which may still fail.
+    pub(crate) fn into_worker_results(self) -> mpsc::Receiver<WorkerResult> {
+        self.news
+    }
+
     /// The current lengths of the queues.
     pub(crate) fn depths(&self) -> QueueDepths {
         QueueDepths {

@@ -32,3 +32,13 @@ pub(crate) type ResultSender = mpsc::Sender<WorkerResult>;
 pub(crate) fn result_channel() -> (ResultSender, mpsc::Receiver<WorkerResult>) {
     mpsc::channel(NEWS_MAX)
 }
+
+/// The first failure among the queued results.
+pub(crate) fn first_failure(mut results: mpsc::Receiver<WorkerResult>) -> Result<(), Fatal> {
+    while let Ok(result) = results.try_recv() {
+        if let WorkerResult::Failed(fatal) = result {
+            return Err(fatal);
+        }
+    }
+    Ok(())
+}

@@ -176,6 +176,32 @@ async fn failed_batch_is_neither_acknowledged_nor_readable() {
 }
 
 #[tokio::test]
+#[expect(clippy::await_holding_lock, reason = "it stalls the apply thread")]
+async fn failure_during_shutdown_is_reported() {
+    let (dir, fault) = (tempfile::tempdir().unwrap(), Fault::default());
+    let no_grace = |config: &mut NodeConfig| config.shutdown_grace = Duration::ZERO;
+    let cluster =
+        LocalCluster::start_with(dir.path(), 1, |_| Database::with_fault(&fault), no_grace);
+    let cluster = cluster.await.unwrap();
+    let node = cluster.node(id(1)).clone();
+    let before = node.propose_within(Bytes::new(), TEST_TIMEOUT).await.unwrap().position.index;
+    let mut planted = fault.lock().unwrap();
+    *planted = ("error", "apply");
+    let fail_once_stopping = async {
+        node.watch_status().wait_for(|status| status.raft.commit > before).await.unwrap();
+        // The read waits for the stalled command, until the node gives up on it.
+        let read = async {
+            assert!(node.read(Consistency::Linearizable).await.is_err());
+            drop(planted);
+        };
+        tokio::join!(biased; read, cluster.shutdown()).1
+    };
+    let (_, end) =
+        tokio::join!(node.propose_within(Bytes::new(), TEST_TIMEOUT), fail_once_stopping);
+    assert!(end.unwrap_err().to_string().contains("own files"));
+}
+
+#[tokio::test]
 async fn panic_outside_apply_is_named_in_fatal_error() {
     for place in ["snapshot", "sync", "its capture", "saved", "restore"] {
         let (mut cluster, fault, _dir) = single_node().await;

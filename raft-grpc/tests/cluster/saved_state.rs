@@ -109,8 +109,6 @@ async fn on_disk_state_not_matching_log_is_refused() {
     disk.lock().unwrap().saved = elsewhere;
     cluster.restart(n1, DiskMachine::open(&disk)).await.unwrap();
     cluster.node(n1).propose(Bytes::new()).await.unwrap_err();
-    // Otherwise the shutdown may come before the failure.
-    cluster.node(n1).watch_status().wait_for(|_| false).await.map(drop).unwrap_err();
     let end = cluster.shutdown().await.unwrap_err().to_string();
     assert!(end.contains("another log"), "{end}");
 }
