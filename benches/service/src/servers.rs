@@ -81,6 +81,13 @@ fn processor_time(id: u32) -> Option<Duration> {
     Some(Duration::from_millis(10 * (ticks(11)? + ticks(12)?)))
 }
 
+/// How long the host has kept the processors of this virtual machine waiting. The tail grows with it.
+pub fn steal_time() -> Duration {
+    let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
+    let ticks = stat.split_whitespace().nth(8).and_then(|field| field.parse::<u64>().ok());
+    Duration::from_millis(10 * ticks.unwrap_or_default())
+}
+
 /// Waits until a process listens at this address.
 pub async fn listens(address: SocketAddr) -> Result<(), Failure> {
     let deadline = Instant::now() + Duration::from_secs(30);
