@@ -130,6 +130,23 @@ fn log_that_catches_up_during_snapshot_transfer_is_kept() {
     assert_eq!(stand.incoming.last(), Some(&Incoming::Abandon(snapshot.id())));
 }
 
+/// A correct leader sends no entries that contradict its snapshot. The follower has acknowledged
+/// them, so it keeps them.
+#[test]
+fn snapshot_that_contradicts_entries_sent_during_transfer_is_abandoned() {
+    let mut stand = follower(&[]);
+    let snapshot = snapshot(at(2, 2), 10, voters(&[1, 2, 3]));
+    stand.receive(2, 3, install_message(&snapshot));
+    stand.receive(2, 3, chunk_message(snapshot.id(), 0, "0123"));
+    stand.receive(2, 3, append(at(0, 0), entries(1, &[1, 3, 3]), 0));
+    stand.receive(2, 3, chunk_message(snapshot.id(), 4, "4567"));
+    stand.receive(2, 3, chunk_message(snapshot.id(), 8, "89"));
+    assert_eq!((stand.log().as_str(), stand.commit_index()), ("1@1 2@3 3@3", 0));
+    assert_eq!(stand.restored, []);
+    assert_eq!(stand.incoming.last(), Some(&Incoming::Abandon(snapshot.id())));
+    assert!(stand.has_ignored_input(Ignored::BadSnapshot));
+}
+
 /// §7: a snapshot that ends before the commit index has no effect, because the state never goes
 /// back.
 #[test]
