@@ -72,6 +72,11 @@ pub struct Config {
     /// 128 MiB unless set. This limits the memory for the log, and the time in which a restarted
     /// node applies it again. It has no effect below `snapshot_after_bytes`.
     pub snapshot_after_bytes_max: u64,
+    /// Whether each voter lowers the snapshot threshold by a different part, of less than a quarter.
+    /// All logs grow alike, so otherwise all nodes are busy with a snapshot at the same time, and
+    /// every majority is slow. Off by default; raft-grpc turns it on.
+    #[doc(alias = "jitter")]
+    pub stagger_snapshots: bool,
     /// How many bytes of entries before a snapshot's end stay in the log, so that a follower that
     /// was away for a moment needs no snapshot; 16 MiB unless set.
     pub trailing_bytes_max: u64,
@@ -159,6 +164,7 @@ impl Config {
             frame_bytes_max: 4 << 20,
             snapshot_after_bytes: 64 << 20,
             snapshot_after_bytes_max: 128 << 20,
+            stagger_snapshots: false,
             trailing_bytes_max: 16 << 20,
             snapshot_chunk_bytes_max: 1 << 20,
             promotion: Promotion::Manual,

@@ -91,7 +91,8 @@ pub struct NodeConfig {
     /// snapshot, and at least this many; 64 MiB unless set. A start reads a snapshot and applies
     /// the commands after it again. While a leader brings another node up to date, it lets its log
     /// grow further, by at most the size of its last snapshot, so that the node need not fetch one
-    /// snapshot after another.
+    /// snapshot after another. Voters [stagger](raft_core::Config::stagger_snapshots) their
+    /// snapshots: each takes them up to a quarter earlier.
     #[doc(alias("snapshot_threshold", "compaction"))]
     pub snapshot_after_bytes: u64,
     /// Upper bound of the snapshot threshold: with this many bytes of applied commands a node takes
@@ -242,6 +243,7 @@ impl NodeConfig {
         raft.read_requests_confirm = true;
         raft.snapshot_after_bytes = self.snapshot_after_bytes;
         raft.snapshot_after_bytes_max = self.snapshot_after_bytes_max;
+        raft.stagger_snapshots = true;
         raft.trailing_bytes_max = self.trailing_bytes_max;
         raft
     }

@@ -190,6 +190,31 @@ fn snapshot_threshold_scales_with_last_snapshot_size() {
     }
 }
 
+/// Voters take their snapshots in turn, whichever limit decides, and none later than configured.
+#[test]
+fn staggered_snapshots_are_due_earlier_for_each_voter() {
+    const ENTRY: u64 = 64;
+    let due_after = |id, stagger, last: u64| {
+        let mut config = Config::new(n(id), 1);
+        (config.snapshot_after_bytes, config.snapshot_after_bytes_max) = (12 * ENTRY, 36 * ENTRY);
+        (config.trailing_bytes_max, config.stagger_snapshots) = (0, stagger);
+        let mut stand = TestNode::start(config, Restored::empty(voters(&[1, 5, 9])));
+        let grow = |stand: &mut TestNode, index: u64| {
+            let entry = entry(index, 1, "sixteen bytes ok");
+            let leader = if id == 1 { 5 } else { 1 };
+            stand.receive(leader, 1, append(at(index - 1, index.min(2) - 1), vec![entry], index));
+            core::mem::take(&mut stand.snapshot_due)
+        };
+        grow(&mut stand, 1);
+        stand.take_snapshot(1, &vec![0; (last * ENTRY) as usize]);
+        (1..50).find(|more| grow(&mut stand, 1 + more)).unwrap()
+    };
+    for (last, due) in [(1, [12, 11, 10]), (24, [24, 22, 20]), (100, [36, 33, 30])] {
+        assert_eq!([1, 5, 9].map(|id| due_after(id, true, last)), due, "after {last}");
+        assert_eq!([1, 5, 9].map(|id| due_after(id, false, last)), [due[0]; 3], "after {last}");
+    }
+}
+
 /// §7: slow followers need the log. For a follower that fetches a snapshot, the leader keeps the
 /// entries after it while they are not longer than the snapshot. Otherwise the follower would need
 /// one snapshot after the other, forever.

@@ -172,9 +172,10 @@ pub struct NodeArgs {
         value_parser = clap::value_parser!(u32).range(1..=1_000_000)
     )]
     pub boards_max: u32,
-    /// Take a snapshot and shorten the log when it is as long as the last snapshot, but not before it has
-    /// this size. While a leader brings another node up to date, its log may grow further, by the size of
-    /// the last snapshot (bytes, KiB, MiB, GiB)
+    /// Take a snapshot and shorten the log when it has about this size, or that of the last snapshot if
+    /// larger. Each node does so up to a quarter earlier, so that they are not all busy at once. While a
+    /// leader brings another node up to date, its log may grow further, by the size of the last snapshot
+    /// (bytes, KiB, MiB, GiB)
     #[arg(
         long,
         env = "LEADERBOARD_SNAPSHOT_AFTER_BYTES",
