@@ -13,6 +13,10 @@ use crate::error::{DiskError, WalError};
 /// each later sync of a few sectors takes more processor time.
 const CHUNK_BYTES: usize = 64 << 10;
 
+/// The number of bytes after which a job syncs its zeros. A sync of the log waits for everything that
+/// the disk has to write, and must not wait for a whole segment.
+const SYNC_BYTES: u64 = 1 << 20;
+
 /// Preallocation of a segment, as a job. [Run](SpareJob::run) it on any thread.
 #[doc(alias = "preallocate")]
 pub struct SpareJob {
@@ -36,14 +40,19 @@ impl SpareJob {
     /// the result: it tries again when it needs a segment. [`Wal`](crate::Wal), whose callers wait
     /// for free space, treats [`WalError::Disk`] as a failure of the log.
     pub fn run(self) -> Result<Spare, WalError> {
-        self.preallocate().map_err(WalError::from_allocation_error)
+        self.create(SYNC_BYTES).map_err(WalError::from_allocation_error)
     }
 
+    /// Preallocates with a single sync, for a log that waits for the segment.
     pub(crate) fn preallocate(self) -> Result<Spare, DiskError> {
+        self.create(u64::MAX)
+    }
+
+    fn create(self, sync_bytes: u64) -> Result<Spare, DiskError> {
         let Self { disk, number, bytes } = self;
         let name = format!("spare-{number}.tmp");
         let file = NamedFile::create(disk.as_ref(), name.clone())?;
-        match zero_fill(&file, bytes) {
+        match zero_fill_in_steps(&file, bytes, sync_bytes) {
             Ok(()) => Ok(Spare { file, bytes }),
             Err(error) => {
                 remove_best_effort(disk.as_ref(), &name);
@@ -55,12 +64,39 @@ impl SpareJob {
 
 /// Fills a new file with this many zeros, and syncs it.
 pub(crate) fn zero_fill(file: &NamedFile, bytes: u64) -> Result<(), DiskError> {
+    zero_fill_in_steps(file, bytes, u64::MAX)
+}
+
+fn zero_fill_in_steps(file: &NamedFile, bytes: u64, sync_bytes: u64) -> Result<(), DiskError> {
     let zeros = vec![0; usize::try_from(bytes).map_or(CHUNK_BYTES, |all| all.min(CHUNK_BYTES))];
     let mut offset = 0;
     while offset < bytes {
         let left = usize::try_from(bytes - offset).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES);
         file.write(&zeros[..left], offset)?;
         offset += left as u64;
+        if offset < bytes && offset.is_multiple_of(sync_bytes) {
+            file.sync()?;
+        }
     }
     file.sync()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sim::SimDisk;
+
+    #[test]
+    fn preallocation_syncs_in_steps_unless_log_waits() {
+        let (disk, bytes) = (SimDisk::new(1), 4 * SYNC_BYTES);
+        let syncs = |number, run: fn(SpareJob) -> Spare| {
+            let before = disk.stats().operations;
+            let spare = run(SpareJob { disk: Arc::new(disk.for_this_life()), number, bytes });
+            assert_eq!(spare.file.byte_len().unwrap(), bytes);
+            let (creations, writes) = (1, bytes / CHUNK_BYTES as u64);
+            disk.stats().operations - before - creations - writes
+        };
+        assert_eq!(syncs(1, |job| job.run().unwrap()), 4);
+        assert_eq!(syncs(2, |job| job.preallocate().unwrap()), 1);
+    }
 }
