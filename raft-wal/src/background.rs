@@ -2,7 +2,7 @@
 //! pass their results to the writer.
 
 use std::io;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TryRecvError, sync_channel};
 use std::time::Duration;
 
 use raft_env::sync::{iter, recv_timeout};
@@ -24,8 +24,8 @@ pub(crate) enum BackgroundResult {
 pub(crate) struct BackgroundThreads {
     spares: Option<SyncSender<SpareJob>>,
     scrubs: Option<SyncSender<ScrubJob>>,
-    /// Dropping it stops a running scrub.
-    stop: Option<SyncSender<()>>,
+    /// Dropping them hurries a running preallocation, and stops a running scrub.
+    stop: Option<[SyncSender<()>; 2]>,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -36,9 +36,11 @@ impl BackgroundThreads {
     ) -> io::Result<Self> {
         let (spares, orders) = sync_channel::<SpareJob>(1);
         let found_spare = found.clone();
+        let (hurry, hurried) = sync_channel::<()>(0);
         let prepare = move || {
+            let is_awaited = || hurried.try_recv() == Err(TryRecvError::Disconnected);
             for job in iter(&orders) {
-                found_spare(BackgroundResult::Spare(job.run()));
+                found_spare(BackgroundResult::Spare(job.run_in_steps(is_awaited)));
             }
         };
         let (scrubs, orders) = sync_channel::<ScrubJob>(1);
@@ -53,7 +55,7 @@ impl BackgroundThreads {
         };
         let threads =
             vec![thread::spawn("wal-spare", prepare)?, thread::spawn("wal-scrub", scrub)?];
-        Ok(Self { spares: Some(spares), scrubs: Some(scrubs), stop: Some(stop), threads })
+        Ok(Self { spares: Some(spares), scrubs: Some(scrubs), stop: Some([hurry, stop]), threads })
     }
 
     /// Starts to preallocate a segment.

@@ -451,7 +451,7 @@ impl Log {
 
     fn preallocation_job(&mut self, bytes: u64) -> SpareJob {
         let number = self.next_temp_file_number();
-        SpareJob { disk: Arc::clone(&self.disk), number, bytes }
+        SpareJob { disk: Arc::clone(&self.disk), number, bytes, is_retry: self.spare_missed }
     }
 
     fn next_temp_file_number(&mut self) -> u64 {

@@ -23,6 +23,8 @@ pub struct SpareJob {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) number: u64,
     pub(crate) bytes: u64,
+    /// Whether the last attempt found the disk full.
+    pub(crate) is_retry: bool,
 }
 
 /// A preallocated segment. Pass it to [`Log::offer_spare`](crate::Log::offer_spare).
@@ -40,19 +42,26 @@ impl SpareJob {
     /// the result: it tries again when it needs a segment. [`Wal`](crate::Wal), whose callers wait
     /// for free space, treats [`WalError::Disk`] as a failure of the log.
     pub fn run(self) -> Result<Spare, WalError> {
-        self.create(SYNC_BYTES).map_err(WalError::from_allocation_error)
+        self.run_in_steps(|| false)
+    }
+
+    /// Syncs in steps, but not once somebody waits for the end. Nor does a retry: on a full disk,
+    /// each would send all the free space to the device.
+    pub(crate) fn run_in_steps(self, is_awaited: impl Fn() -> bool) -> Result<Spare, WalError> {
+        let is_retry = self.is_retry;
+        self.create(|| !is_retry && !is_awaited()).map_err(WalError::from_allocation_error)
     }
 
     /// Preallocates with a single sync, for a log that waits for the segment.
     pub(crate) fn preallocate(self) -> Result<Spare, DiskError> {
-        self.create(u64::MAX)
+        self.create(|| false)
     }
 
-    fn create(self, sync_bytes: u64) -> Result<Spare, DiskError> {
-        let Self { disk, number, bytes } = self;
+    fn create(self, syncs_step: impl Fn() -> bool) -> Result<Spare, DiskError> {
+        let Self { disk, number, bytes, .. } = self;
         let name = format!("spare-{number}.tmp");
         let file = NamedFile::create(disk.as_ref(), name.clone())?;
-        match zero_fill_in_steps(&file, bytes, sync_bytes) {
+        match zero_fill_in_steps(&file, bytes, syncs_step) {
             Ok(()) => Ok(Spare { file, bytes }),
             Err(error) => {
                 remove_best_effort(disk.as_ref(), &name);
@@ -64,17 +73,21 @@ impl SpareJob {
 
 /// Fills a new file with this many zeros, and syncs it.
 pub(crate) fn zero_fill(file: &NamedFile, bytes: u64) -> Result<(), DiskError> {
-    zero_fill_in_steps(file, bytes, u64::MAX)
+    zero_fill_in_steps(file, bytes, || false)
 }
 
-fn zero_fill_in_steps(file: &NamedFile, bytes: u64, sync_bytes: u64) -> Result<(), DiskError> {
+fn zero_fill_in_steps(
+    file: &NamedFile,
+    bytes: u64,
+    syncs_step: impl Fn() -> bool,
+) -> Result<(), DiskError> {
     let zeros = vec![0; usize::try_from(bytes).map_or(CHUNK_BYTES, |all| all.min(CHUNK_BYTES))];
     let mut offset = 0;
     while offset < bytes {
         let left = usize::try_from(bytes - offset).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES);
         file.write(&zeros[..left], offset)?;
         offset += left as u64;
-        if offset < bytes && offset.is_multiple_of(sync_bytes) {
+        if offset < bytes && offset.is_multiple_of(SYNC_BYTES) && syncs_step() {
             file.sync()?;
         }
     }
@@ -87,16 +100,17 @@ mod tests {
     use crate::sim::SimDisk;
 
     #[test]
-    fn preallocation_syncs_in_steps_unless_log_waits() {
-        let (disk, bytes) = (SimDisk::new(1), 4 * SYNC_BYTES);
-        let syncs = |number, run: fn(SpareJob) -> Spare| {
-            let before = disk.stats().operations;
-            let spare = run(SpareJob { disk: Arc::new(disk.for_this_life()), number, bytes });
-            assert_eq!(spare.file.byte_len().unwrap(), bytes);
+    fn preallocation_syncs_in_steps_unless_awaited_or_retried() {
+        let syncs = |is_retry, run: fn(SpareJob) -> Spare| {
+            let (disk, bytes) = (SimDisk::new(1), 4 * SYNC_BYTES);
+            let job = SpareJob { disk: Arc::new(disk.for_this_life()), number: 1, bytes, is_retry };
+            assert_eq!(run(job).file.byte_len().unwrap(), bytes);
             let (creations, writes) = (1, bytes / CHUNK_BYTES as u64);
-            disk.stats().operations - before - creations - writes
+            disk.stats().operations - creations - writes
         };
-        assert_eq!(syncs(1, |job| job.run().unwrap()), 4);
-        assert_eq!(syncs(2, |job| job.preallocate().unwrap()), 1);
+        assert_eq!(syncs(false, |job| job.run().unwrap()), 4);
+        assert_eq!(syncs(true, |job| job.run().unwrap()), 1);
+        assert_eq!(syncs(false, |job| job.run_in_steps(|| true).unwrap()), 1);
+        assert_eq!(syncs(false, |job| job.preallocate().unwrap()), 1);
     }
 }
