@@ -66,7 +66,8 @@ pub struct Config {
     /// applied entries after the newest one are as long as that, but not before they have this many
     /// bytes; 64 MiB unless set. So the writing of snapshots costs at most as much as that of the
     /// log, however large the state is. While a follower catches up from a snapshot, the leader
-    /// waits for this many bytes and the size of its newest snapshot.
+    /// waits for this many bytes and the size of its newest snapshot. With `stagger_snapshots`, the
+    /// threshold is up to a quarter lower, and the cost up to a third higher.
     pub snapshot_after_bytes: u64,
     /// With this many bytes of applied entries a snapshot is due although the newest one is longer;
     /// 128 MiB unless set. This limits the memory for the log, and the time in which a restarted

@@ -92,7 +92,7 @@ pub struct NodeConfig {
     /// the commands after it again. While a leader brings another node up to date, it lets its log
     /// grow further, by at most the size of its last snapshot, so that the node need not fetch one
     /// snapshot after another. Voters [stagger](raft_core::Config::stagger_snapshots) their
-    /// snapshots: each takes them up to a quarter earlier.
+    /// snapshots: each lowers the resulting threshold by up to a quarter.
     #[doc(alias("snapshot_threshold", "compaction"))]
     pub snapshot_after_bytes: u64,
     /// Upper bound of the snapshot threshold: with this many bytes of applied commands a node takes
