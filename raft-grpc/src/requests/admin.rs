@@ -14,7 +14,7 @@ use tonic::{Code, Status};
 use crate::admin::{AdminOutcome, AdminSender, LeaderRequest, OrderError};
 use crate::links::connect::connect;
 use crate::links::convert::{admin_outcome_from_wire, admin_request_to_wire};
-use crate::links::handshake::Identity;
+use crate::links::handshake::{Identity, refusal_from_status};
 use crate::links::probe::probe_then_execute;
 use crate::links::wire;
 use crate::requests::{LeaderUnavailable, PAUSE_MIN, Requests};
@@ -22,6 +22,10 @@ use crate::requests::{LeaderUnavailable, PAUSE_MIN, Requests};
 /// How much shorter the leader's timeout is than the caller's, so that the leader's answer arrives
 /// in time.
 const MARGIN_MAX: Duration = Duration::from_millis(100);
+
+/// How long a refused handshake is retried. A leader that has just added this node refuses it until
+/// it has reached it, and pauses for up to a second between its attempts.
+const REFUSAL_PATIENCE: Duration = Duration::from_secs(2);
 
 impl From<LeaderUnavailable> for OrderError {
     fn from(why: LeaderUnavailable) -> Self {
@@ -62,6 +66,7 @@ async fn send_with_redirects(
     }
     let mut pause = PAUSE_MIN;
     let mut redirected = None;
+    let mut patient_until = None;
     loop {
         let leader = match redirected {
             Some(leader) => leader,
@@ -72,9 +77,16 @@ async fn send_with_redirects(
         } else {
             match forward_once(identity, requests.group, leader, wanted, deadline).await {
                 Ok(end) => end,
-                // A leader that has just added this node refuses it for a moment.
                 Err(HandshakeRefused(lasting)) => {
-                    requests.back_off(&mut pause, deadline).await.map_err(|_| lasting)?;
+                    // An attempt that the deadline cuts off would make the outcome unknown.
+                    let until = *patient_until.get_or_insert_with(|| {
+                        let now = Instant::now();
+                        now + REFUSAL_PATIENCE.min(deadline.saturating_duration_since(now) / 2)
+                    });
+                    requests.back_off(&mut pause, until).await.map_err(|why| match why {
+                        LeaderUnavailable::NoLeader => lasting,
+                        why => why.into(),
+                    })?;
                     redirected = None;
                     continue;
                 }
@@ -135,10 +147,12 @@ async fn forward_once(
         Ok(Err(status)) => {
             tracing::debug!(target: "raft_grpc::orders::route", node = %identity.id, "{leader} did not answer: {}", status.message());
             let error = error_from_status(leader, &status);
-            if status.code() == Code::FailedPrecondition {
-                return Err(HandshakeRefused(error));
+            match status.code() {
+                Code::FailedPrecondition | Code::PermissionDenied | Code::Unauthenticated => {
+                    return Err(HandshakeRefused(error));
+                }
+                _ => Err(error),
             }
-            Err(error)
         }
         Err(_elapsed) => Err(OrderError::Timeout),
     })
@@ -150,6 +164,12 @@ fn error_from_status(leader: NodeId, status: &Status) -> OrderError {
         // The node has not read the request: it does not know the method, or refused the handshake.
         Code::Unimplemented => OrderError::NotLeader { leader: Some(leader) },
         Code::PermissionDenied | Code::Unauthenticated => OrderError::NotLeader { leader: None },
+        // The leader takes this node for no member, so the caller should ask another node.
+        Code::FailedPrecondition
+            if refusal_from_status(status).is_some_and(|it| it.ends_founder) =>
+        {
+            OrderError::NotLeader { leader: None }
+        }
         // The node has refused this node, or a malformed request.
         Code::FailedPrecondition | Code::InvalidArgument => {
             OrderError::Other(status.message().chars().take(300).collect())
@@ -161,6 +181,17 @@ fn error_from_status(leader: NodeId, status: &Status) -> OrderError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::links::handshake::Refusal;
+
+    #[test]
+    fn lasting_refusal_maps_to_not_leader_only_for_non_member() {
+        let [one, two] = [1, 2].map(|id| NodeId::new(id).unwrap());
+        let end = |refusal| error_from_status(one, &Status::from(&refusal));
+        for refusal in [Refusal::NonMember(two), Refusal::MustJoin(two), Refusal::Wiped(two)] {
+            assert_eq!(end(refusal), OrderError::NotLeader { leader: None });
+        }
+        assert!(matches!(end(Refusal::SecondProcess(two)), OrderError::Other(_)));
+    }
 
     #[test]
     fn grpc_status_maps_to_not_leader_only_if_never_started() {

@@ -238,6 +238,32 @@ fn wiped_voter_is_refused_until_removed_and_added() {
     });
 }
 
+/// The leader tells a removed member of its removal, so the empty node at its address learns who
+/// leads. The operator's client must hear in time that it has to ask another node.
+#[test]
+fn admin_request_at_replacement_fails_early_without_effect() {
+    simulate(|| {
+        let mut cluster = Cluster::start_new(3);
+        cluster.propose(1, 1).expect("nothing is broken");
+        cluster.wait_for_cluster_id();
+        let (leader, wiped) = (cluster.leader_node(), cluster.follower());
+        cluster.kill(wiped);
+        cluster.machine(wiped).wipe();
+        cluster.start(wiped);
+        cluster.wait_until_joining(wiped, Joining::Replacement);
+        leader.remove_member(id(wiped)).expect("it is removed");
+        let (at, there) = (cluster.node(wiped), cluster.address(wiped));
+        wait_until("the leader's message", || at.status().raft.leader.is_some());
+        for (timeout, latest) in [(500, 300), (60_000, 2100)] {
+            let begin = world().now();
+            let added =
+                at.with_timeout(Duration::from_millis(timeout)).add_member(id(wiped), &there);
+            assert_eq!(added, Err(OrderError::NotLeader { leader: None }));
+            assert!(world().now() - begin < Duration::from_millis(latest));
+        }
+    });
+}
+
 #[test]
 fn removed_node_fails_requests_immediately() {
     simulate(|| {
