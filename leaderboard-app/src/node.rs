@@ -311,7 +311,7 @@ async fn transfer_leadership(raft: &RaftHandle<Leaderboard>) {
     }
     match raft.transfer_leadership(None, HAND_OVER_TIMEOUT).await {
         Ok(to) => tracing::info!("stopping: {to} leads now"),
-        Err(why) => tracing::warn!("stopping without handing leadership over: {why}"),
+        Err(why) => tracing::warn!("stopping before another node has taken over: {why}"),
     }
 }
 
