@@ -45,7 +45,7 @@ impl SpareJob {
         self.run_in_steps(|| false)
     }
 
-    /// Syncs in steps, but not once somebody waits for the end. Nor does a retry: on a full disk,
+    /// Syncs in steps, but not once a shutdown waits for the end. Nor does a retry: on a full disk,
     /// each would send all the free space to the device.
     pub(crate) fn run_in_steps(self, is_awaited: impl Fn() -> bool) -> Result<Spare, WalError> {
         let is_retry = self.is_retry;

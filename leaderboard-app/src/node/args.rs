@@ -173,9 +173,9 @@ pub struct NodeArgs {
     )]
     pub boards_max: u32,
     /// Take a snapshot and shorten the log when it has about this size, or that of the last snapshot if
-    /// larger. Each node does so up to a quarter earlier, so that they are not all busy at once. While a
-    /// leader brings another node up to date, its log may grow further, by the size of the last snapshot.
-    /// The size counts only up to a sixteenth of --memory-max (bytes, KiB, MiB, GiB)
+    /// larger. This threshold is at most a sixteenth of --memory-max, and up to a quarter lower on some
+    /// nodes, so that they are not all busy at once. While a leader brings another node up to date, its
+    /// log may grow further, by the size of the last snapshot (bytes, KiB, MiB, GiB)
     #[arg(
         long,
         env = "LEADERBOARD_SNAPSHOT_AFTER_BYTES",

@@ -11,7 +11,7 @@ use raft_core::{ChangeRefusal, LogIndex, NodeId, TransferRefusal};
 #[non_exhaustive]
 pub enum OrderError {
     /// Only the leader can carry out the request, and no leader was found in time; or the leader
-    /// runs an older version that accepts no forwarded requests.
+    /// has not admitted this node, or runs an older version that accepts no forwarded requests.
     #[error("only the leader can do it; {}", leader_hint(.leader))]
     NotLeader {
         /// The current leader, as far as this node knows.

@@ -14,7 +14,7 @@ use tonic::{Code, Status};
 use crate::admin::{AdminOutcome, AdminSender, LeaderRequest, OrderError};
 use crate::links::connect::connect;
 use crate::links::convert::{admin_outcome_from_wire, admin_request_to_wire};
-use crate::links::handshake::{Identity, refusal_from_status};
+use crate::links::handshake::{Identity, Refusal, Refused, refusal_from_status};
 use crate::links::probe::probe_then_execute;
 use crate::links::wire;
 use crate::requests::{LeaderUnavailable, PAUSE_MIN, Requests};
@@ -66,7 +66,7 @@ async fn send_with_redirects(
     }
     let mut pause = PAUSE_MIN;
     let mut redirected = None;
-    let mut patient_until = None;
+    let mut refused_by: Option<(NodeId, Instant)> = None;
     loop {
         let leader = match redirected {
             Some(leader) => leader,
@@ -78,10 +78,12 @@ async fn send_with_redirects(
             match forward_once(identity, requests.group, leader, wanted, deadline).await {
                 Ok(end) => end,
                 Err(HandshakeRefused(lasting)) => {
+                    refused_by.take_if(|(earlier, _)| *earlier != leader);
                     // An attempt that the deadline cuts off would make the outcome unknown.
-                    let until = *patient_until.get_or_insert_with(|| {
+                    let (_, until) = *refused_by.get_or_insert_with(|| {
                         let now = Instant::now();
-                        now + REFUSAL_PATIENCE.min(deadline.saturating_duration_since(now) / 2)
+                        let left = deadline.saturating_duration_since(now);
+                        (leader, now + REFUSAL_PATIENCE.min(left / 2))
                     });
                     requests.back_off(&mut pause, until).await.map_err(|why| match why {
                         LeaderUnavailable::NoLeader => lasting,
@@ -146,7 +148,7 @@ async fn forward_once(
         }
         Ok(Err(status)) => {
             tracing::debug!(target: "raft_grpc::orders::route", node = %identity.id, "{leader} did not answer: {}", status.message());
-            let error = error_from_status(leader, &status);
+            let error = error_from_status(identity.id, leader, &status);
             match status.code() {
                 Code::FailedPrecondition | Code::PermissionDenied | Code::Unauthenticated => {
                     return Err(HandshakeRefused(error));
@@ -159,15 +161,14 @@ async fn forward_once(
 }
 
 /// Maps a gRPC status to the outcome of the request.
-fn error_from_status(leader: NodeId, status: &Status) -> OrderError {
+fn error_from_status(this: NodeId, leader: NodeId, status: &Status) -> OrderError {
+    let is_not_admitted = |it: Refused| it.ends_founder || it.matches(&Refusal::NeverMet(this));
     match status.code() {
         // The node has not read the request: it does not know the method, or refused the handshake.
         Code::Unimplemented => OrderError::NotLeader { leader: Some(leader) },
         Code::PermissionDenied | Code::Unauthenticated => OrderError::NotLeader { leader: None },
-        // The leader takes this node for no member, so the caller should ask another node.
-        Code::FailedPrecondition
-            if refusal_from_status(status).is_some_and(|it| it.ends_founder) =>
-        {
+        // The leader has not admitted this node as a member, so the caller should ask another node.
+        Code::FailedPrecondition if refusal_from_status(status).is_some_and(is_not_admitted) => {
             OrderError::NotLeader { leader: None }
         }
         // The node has refused this node, or a malformed request.
@@ -181,14 +182,13 @@ fn error_from_status(leader: NodeId, status: &Status) -> OrderError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::links::handshake::Refusal;
 
     #[test]
     fn lasting_refusal_maps_to_not_leader_only_for_non_member() {
         let [one, two] = [1, 2].map(|id| NodeId::new(id).unwrap());
-        let end = |refusal| error_from_status(one, &Status::from(&refusal));
-        for refusal in [Refusal::NonMember(two), Refusal::MustJoin(two), Refusal::Wiped(two)] {
-            assert_eq!(end(refusal), OrderError::NotLeader { leader: None });
+        let end = |refusal| error_from_status(two, one, &Status::from(&refusal));
+        for refusal in [Refusal::NonMember, Refusal::MustJoin, Refusal::Wiped, Refusal::NeverMet] {
+            assert_eq!(end(refusal(two)), OrderError::NotLeader { leader: None });
         }
         assert!(matches!(end(Refusal::SecondProcess(two)), OrderError::Other(_)));
     }
@@ -196,7 +196,7 @@ mod tests {
     #[test]
     fn grpc_status_maps_to_not_leader_only_if_never_started() {
         let two = NodeId::new(2).unwrap();
-        let end = |code| error_from_status(two, &Status::new(code, "why"));
+        let end = |code| error_from_status(NodeId::new(1).unwrap(), two, &Status::new(code, "why"));
         assert_eq!(end(Code::Unimplemented), OrderError::NotLeader { leader: Some(two) });
         for code in [Code::PermissionDenied, Code::Unauthenticated] {
             assert_eq!(end(code), OrderError::NotLeader { leader: None });
