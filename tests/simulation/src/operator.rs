@@ -156,6 +156,8 @@ impl Operator {
             self.pause(10..=3000).await;
             return self.provision_and_add_node(cluster, Some(old)).await;
         }
+        // An exit before the repair is judged by the state before the repair.
+        old.reap(&self.site.world).unwrap_or_else(|violation| panic!("{violation}"));
         // The same machine. It may be waiting already, unless it has founded a cluster or has
         // stopped.
         let all = [cluster.members.borrow().clone(), vec![Rc::clone(old)]].concat();

@@ -120,6 +120,19 @@ impl Server {
     /// # Errors
     /// If the process has ended without a reason.
     pub(crate) fn supervise(&self, world: &World, others: &[Rc<Self>]) -> Result<(), String> {
+        self.reap(world)?;
+        let is_due = self.holds.get() == 0 && world.now() >= self.not_before.get();
+        if self.is_enabled.get() && is_due && !self.has_process() && self.claim_address(others) {
+            self.start();
+        }
+        Ok(())
+    }
+
+    /// Notes the end of the process, if it has ended.
+    ///
+    /// # Errors
+    /// If it has ended without a reason.
+    pub(crate) fn reap(&self, world: &World) -> Result<(), String> {
         let ended =
             self.process.borrow_mut().as_mut().and_then(|it| (&mut it.ended).now_or_never());
         if let Some(ended) = ended {
@@ -129,10 +142,6 @@ impl Server {
                 self.machine.kill();
                 self.on_exit(world, &ended, was_terminated)?;
             }
-        }
-        let is_due = self.holds.get() == 0 && world.now() >= self.not_before.get();
-        if self.is_enabled.get() && is_due && !self.has_process() && self.claim_address(others) {
-            self.start();
         }
         Ok(())
     }
