@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lasting_refusal_maps_to_not_leader_only_for_non_member() {
+    fn lasting_refusal_maps_to_not_leader_only_if_not_admitted() {
         let [one, two] = [1, 2].map(|id| NodeId::new(id).unwrap());
         let end = |refusal| error_from_status(two, one, &Status::from(&refusal));
         for refusal in [Refusal::NonMember, Refusal::MustJoin, Refusal::Wiped, Refusal::NeverMet] {

@@ -261,6 +261,7 @@ fn admin_request_at_replacement_fails_early_without_effect() {
             assert_eq!(added, Err(OrderError::NotLeader { leader: None }));
             assert!(world().now() - begin < Duration::from_millis(latest));
         }
+        assert!(!leader.status().raft.membership.contains(id(wiped)));
     });
 }
 
