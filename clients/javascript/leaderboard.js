@@ -175,6 +175,10 @@ export class Leaderboard {
       const text = await response.text();
       const answer = parseJson(text);
       if (answer === undefined) throw unexpected(response);
+      if (!matchesRequest(answer, route, params, body)) {
+        const detail = "The answer is about another board or player. A proxy must pass on path and query unchanged.";
+        throw new LeaderboardError("unexpected_response", detail, { outcome: "unknown", retry: "never" });
+      }
       if (isWrite && write.isInDoubt && response.headers.get("Idempotency-Recorded") === "false") {
         throw new LeaderboardError("unexpected_response", `All scores were refused this time: ${text}`, { retry: "never" });
       }
@@ -367,16 +371,35 @@ function expandRoute(route, params) {
   const query = { ...params };
   const path = route.replace(/\{(\w+)\}/g, (_, name) => {
     const value = String(params[name] ?? "");
-    // URL parsers remove these segments, even if they are encoded. The service then reads the query.
-    const isDots = value === "." || value === "..";
-    if (isDots && name === "player") return "-";
-    if (isDots || value === "") throw new TypeError(`The ${name} cannot be "${value}".`);
+    if (value === "") throw new TypeError(`The ${name} cannot be empty.`);
+    // Proxies decode `%2F` and resolve `..`, so a name in the path could choose another route.
+    if (name === "player") return "-";
+    if (value.split(/[/\\]/).some((part) => part === "." || part === "..")) {
+      throw new TypeError(`The ${name} cannot be "${value}": a path treats "." and ".." as steps. Choose another name.`);
+    }
     delete query[name];
     return encodeURIComponent(value);
   });
   const pairs = Object.entries(query).flatMap(([name, value]) =>
     value === undefined ? [] : `${encodeURIComponent(name)}=${encodeURIComponent(value)}`);
   return pairs.length > 0 ? `${path}${path.includes("?") ? "&" : "?"}${pairs.join("&")}` : path;
+}
+
+/**
+ * Whether an answer is about the board and the player of its request. A proxy that rewrites the
+ * path, or ignores the query, brings another one.
+ * @param {any} answer
+ * @param {string} route
+ * @param {Params} params
+ * @param {any} body
+ */
+function matchesRequest(answer, route, params, body) {
+  if (route.includes("{board}") && answer?.board !== undefined && answer.board !== String(params.board)) return false;
+  if (!route.includes("{player}")) return true;
+  // A renamed player has the name in the body, and the service composes names.
+  const asked = String(body?.player ?? params.player).normalize();
+  const rows = Array.isArray(answer?.rows) ? answer.rows : [answer];
+  return rows.some((/** @type {any} */ row) => typeof row?.player === "string" && row.player.normalize() === asked);
 }
 
 /**

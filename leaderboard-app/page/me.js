@@ -74,17 +74,15 @@ export async function look() {
   const board = pathOf(view.board);
   const season = `season=${encodeURIComponent(view.season)}`;
   const around = `around?above=${NEIGHBOURS}&below=${NEIGHBOURS}&${season}`;
-  // Browsers would take these names for steps in the path.
-  const [called, asked] = /^\.\.?$/.test(name) ? ["-", `&player=${name}`] : [name, ""];
   const [spread, standing] = await Promise.all([
     answer(`${board}/distribution?buckets=${BUCKETS}&${season}`),
-    name === "" ? null : answer(`${board}/players/${encodeURIComponent(called)}/${around}${asked}`),
+    name === "" ? null : standingOf(name, `${board}/players/-/${around}`),
     hasRules(),
   ]);
   if (turn !== looks) return;
   if (spread.passing || standing?.passing) changed(AGAIN_MS);
   if (!(spread instanceof Problem)) of = spread.of;
-  const row = standing?.rows?.find((entry) => entry.player === name);
+  const row = standing?.row;
   if (name !== "") drawStanding(name, standing, row);
   if (!standing?.passing) drawYou(row);
   // What is there stays while the service is away: its age is that of the ranking.
@@ -98,6 +96,19 @@ async function answer(path) {
     if (!(problem instanceof Problem)) throw problem;
     return problem;
   }
+}
+
+/** The name goes into the query: in the path, a browser or a proxy could make another route of it. */
+async function standingOf(name, path) {
+  const standing = await answer(`${path}&player=${encodeURIComponent(name)}`);
+  if (standing instanceof Problem) return standing;
+  const called = (wanted) => standing.rows?.find((entry) => entry.player === wanted);
+  const row = called(name) ?? called(name.normalize());
+  if (row !== undefined) return { ...standing, row };
+  return new Problem(200, {
+    title: "The answer is about another player",
+    detail: "A proxy must pass on path and query unchanged.",
+  });
 }
 
 function drawStanding(name, standing, row) {

@@ -125,6 +125,27 @@ test("names_with_url_syntax_reach_their_player", async () => {
   await assert.rejects(admin.player(board, ".."), { code: "unknown_player" });
 });
 
+test("player_name_on_every_route_stays_out_of_the_path", async (t) => {
+  const paths = [];
+  const record = (outgoing, forward) => (paths.push(outgoing.req.url.split("?")[0]), pass(outgoing, forward));
+  const client = connect((await proxy(t, balancer, record)).url);
+  const params = { player: "../boards/zoe\u0308" };
+  const onBoard = { params: { ...params, board: "default" } };
+  await client.request("PUT", "/v1/boards/{board}/players/{player}", { ...onBoard, body: { score: 1 } });
+  await client.request("GET", "/v1/boards/{board}/players/{player}/around", onBoard);
+  await client.request("PATCH", "/v1/players/{player}", { params: { player: params.player.normalize() }, body: { player: "AC/DC" } });
+  await client.request("PUT", "/v1/bans/{player}", { params });
+  assert.deepEqual(paths, ["/v1/boards/default/players/-", "/v1/boards/default/players/-/around", "/v1/players/-", "/v1/bans/-"]);
+});
+
+test("answer_about_other_player_or_board_is_refused", async (t) => {
+  const client = connect((await proxy(t, balancer, answer(200, '{"board":"cup","player":"bob"}'))).url);
+  await assert.rejects(client.player("cup", "alice"), { code: "unexpected_response" });
+  await assert.rejects(client.top("/cup"), { code: "unexpected_response" });
+  const erased = client.request("DELETE", "/v1/players/{player}", { params: { player: "alice" } });
+  await assert.rejects(erased, { code: "unexpected_response", outcome: "unknown", retry: "never" });
+});
+
 test("large_integers_are_exact_or_refused", async () => {
   assert.equal((await admin.submit("default", "large", 2n ** 53n - 1n)).score, Number.MAX_SAFE_INTEGER);
   for (const score of [2n ** 53n + 1n, 2 ** 53, 1.5, NaN, "1", undefined]) await assert.rejects(admin.submit("default", "a", score), RangeError);
@@ -139,7 +160,7 @@ test("large_integers_are_exact_or_refused", async () => {
 test("arguments_invalid_are_refused_before_sending", async () => {
   for (const endpoints of [[], "localhost:8080", "http://user:secret@localhost"]) assert.throws(() => connect(endpoints), TypeError);
   assert.throws(() => connect(balancer, { token: "secret\nkey" }), (error) => !error.message.includes("secret"));
-  for (const board of ["", "..", undefined]) await assert.rejects(admin.top(board), TypeError);
+  for (const board of ["", "..", "a/../../cluster", "..\\a", undefined]) await assert.rejects(admin.top(board), TypeError);
   for (const key of ["ü", Promise.resolve("key")]) await assert.rejects(admin.submit("default", "a", 1, { key }), TypeError);
 });
 

@@ -13,6 +13,7 @@ import secrets
 import ssl
 import threading
 import time
+import unicodedata
 from collections.abc import Callable, Generator, Iterable, Mapping
 from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPException, HTTPMessage, HTTPResponse, HTTPSConnection
@@ -214,6 +215,10 @@ class Leaderboard:
                 answer = _parse_json(response.read())
             if answer is None:
                 raise _unexpected(response)
+            if not _matches_request(answer, route, params or {}, body):
+                advice = "A proxy must pass on path and query unchanged."
+                detail = f"The answer is about another board or player. {advice}"
+                raise LeaderboardError("unexpected_response", detail, "unknown", "never")
             if request.is_in_doubt and response.headers["Idempotency-Recorded"] == "false":
                 detail = f"All scores were refused this time: {answer}"
                 raise LeaderboardError("unexpected_response", detail, retry="never")
@@ -398,16 +403,37 @@ def _expand_route(route: str, params: _Params) -> str:
     def fill(placeholder: re.Match[str]) -> str:
         name = placeholder[1]
         value = str(query.get(name, ""))
-        # Proxies remove these segments, even if they are encoded. The service then reads the query.
-        if value in (".", "..") and name == "player":
+        if not value:
+            raise ValueError(f"The {name} cannot be empty.")
+        # Proxies decode `%2F` and resolve `..`, so a name in the path could choose another route.
+        if name == "player":
             return "-"
-        if value in ("", ".", ".."):
-            raise ValueError(f'The {name} cannot be "{value}".')
+        if {".", ".."} & set(re.split(r"[/\\]", value)):
+            why = 'a path treats "." and ".." as steps. Choose another name'
+            raise ValueError(f'The {name} cannot be "{value}": {why}.')
         del query[name]
         return quote(value, safe="")
 
     path = re.sub(r"\{(\w+)\}", fill, route)
     return f"{path}{'&' if '?' in path else '?'}{urlencode(query, quote_via=quote)}" if query else path
+
+
+def _matches_request(answer: Any, route: str, params: _Params, body: object) -> bool:
+    """Whether an answer is about the board and the player of its request.
+
+    A proxy that rewrites the path, or ignores the query, brings another one.
+    """
+    fields = answer if isinstance(answer, dict) else {}
+    if "{board}" in route and "board" in fields and fields["board"] != str(params["board"]):
+        return False
+    if "{player}" not in route:
+        return True
+    # A renamed player has the name in the body, and the service composes names.
+    asked = body["player"] if isinstance(body, dict) and "player" in body else params["player"]
+    rows = fields["rows"] if isinstance(fields.get("rows"), list) else [fields]
+    names = (row.get("player") for row in rows if isinstance(row, dict))
+    composed = (unicodedata.normalize("NFC", name) for name in names if isinstance(name, str))
+    return unicodedata.normalize("NFC", str(asked)) in composed
 
 
 def _parse_json(text: bytes) -> Any:

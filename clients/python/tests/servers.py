@@ -108,7 +108,7 @@ class Exchange(BaseHTTPRequestHandler):
         with suppress(OSError, HTTPException):
             steps[min(len(seen), len(steps)) - 1](self)
 
-    do_POST = do_GET
+    do_POST = do_PUT = do_PATCH = do_DELETE = do_GET
 
     def log_message(self, *_: object) -> None:
         pass

@@ -126,6 +126,31 @@ class ClientTest(unittest.TestCase):
             found = ADMIN.player(board, name, season="all")
             self.assertEqual((found["player"], found["score"]), (name, score))
 
+    def test_player_name_on_every_route_stays_out_of_the_path(self) -> None:
+        paths: list[str] = []
+
+        def record(exchange: Exchange) -> None:
+            paths.append(exchange.path.partition("?")[0])
+            exchange.relay()
+
+        client, name = connect(self.proxy(record).url), "../boards/zoe\u0308"
+        on_board = {"board": "default", "player": name}
+        client.request("PUT", "/v1/boards/{board}/players/{player}", on_board, {"score": 1})
+        client.request("GET", "/v1/boards/{board}/players/{player}/around", on_board)
+        client.request("PATCH", "/v1/players/{player}", {"player": "../boards/zoë"}, {"player": "AC/DC"})
+        client.request("PUT", "/v1/bans/{player}", {"player": name})
+        player = "/v1/boards/default/players/-"
+        self.assertEqual(paths, [player, f"{player}/around", "/v1/players/-", "/v1/bans/-"])
+        self.assertRaises(ValueError, client.top, "a/../../cluster")
+
+    def test_answer_about_other_player_or_board_is_refused(self) -> None:
+        client = connect(self.proxy(lambda it: it.answer(200, body=b'{"board":"cup","player":"bob"}')).url)
+        self.fails(lambda: client.player("cup", "alice"), code="unexpected_response")
+        self.fails(lambda: client.top("/cup"), code="unexpected_response")
+        self.fails(
+            lambda: client.request("DELETE", "/v1/players/{player}", {"player": "alice"}), outcome="unknown"
+        )
+
     def test_arguments_invalid_are_refused(self) -> None:
         for endpoints in ([], "localhost:8080", "http://user:secret@localhost", "http://localhost:x"):
             self.assertRaises(ValueError, connect, endpoints)

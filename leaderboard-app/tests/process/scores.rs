@@ -3,6 +3,7 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
+use std::sync::mpsc;
 
 use serde_json::Value;
 
@@ -286,4 +287,68 @@ fn misplaced_config_key_is_refused_with_its_table() {
         let (code, stderr) = crate::running::run(command);
         assert!(code == Some(2) && stderr.contains(told), "{text}: {stderr}");
     }
+}
+
+/// Answers every request with 200 and this body, as the service does behind a proxy that
+/// normalises paths. Returns its address, and the request lines.
+fn start_mock(body: &'static str) -> (String, mpsc::Receiver<String>) {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let (address, (seen, lines)) = (listener.local_addr().unwrap().to_string(), mpsc::channel());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let head = BufReader::new(&stream).lines().map_while(Result::ok);
+            let head: Vec<_> = head.take_while(|line| !line.is_empty()).collect();
+            let _ = seen.send(head[0].clone());
+            let _ =
+                write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+            // An unread body would reset the connection.
+            let _ = std::io::copy(&mut stream, &mut std::io::sink());
+        }
+    });
+    (address, lines)
+}
+
+#[test]
+fn player_commands_name_player_in_query_and_refuse_answer_about_another() {
+    let (at, lines) =
+        start_mock(r#"{"player":"bob","rank":1,"score":1,"of":1,"percentile":1,"rows":[]}"#);
+    for words in [
+        "players set b ../x 1",
+        "players rename ../x y",
+        "players remove ../x",
+        "players remove ../x --board b --season s",
+        "players ban ../x",
+        "players unban ../x",
+        "rank b ../x -o json",
+        "rank b ../x --around 1",
+    ] {
+        let (code, _, stderr) = run_cli(words, std::slice::from_ref(&at));
+        assert!(code == Some(1) && stderr.contains("the answer is not about"), "{words}: {stderr}");
+        let line = lines.try_iter().last().unwrap();
+        let (path, query) = line.split_once('?').unwrap();
+        assert!(!path.contains("..") && query.starts_with("player=..%2Fx"), "{line}");
+    }
+}
+
+#[test]
+fn board_name_that_a_proxy_would_normalise_is_not_sent() {
+    let (at, lines) = start_mock("{}");
+    for words in ["boards delete ../cluster/members/3", "players remove ann --board .."] {
+        let (code, _, stderr) = run_cli(words, std::slice::from_ref(&at));
+        assert!(code == Some(1) && stderr.contains("a proxy may turn"), "{words}: {stderr}");
+        assert!(lines.try_iter().all(|line| line.starts_with("GET ")), "{words}");
+    }
+}
+
+#[test]
+fn names_with_url_syntax_reach_their_board_and_player() {
+    let data = tempfile::tempdir().unwrap();
+    let (_node, at) = start_single_node(data.path());
+    run_cli_ok("boards create ../b", &at);
+    for name in ["..", "-", "a/../b", "a+b&c=%", "zoe\u{308}"] {
+        run_cli_ok(&format!("players set ../b {name} 7"), &at);
+        run_cli_ok(&format!("rank ../b {name} --around 1"), &at);
+        run_cli_ok(&format!("players ban {name}"), &at);
+    }
+    assert_eq!(run_cli_ok("players bans", &at), "-\n..\na+b&c=%\na/../b\nzoë\n");
 }

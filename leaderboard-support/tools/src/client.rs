@@ -26,6 +26,8 @@ use serde_json::Value;
 use tokio::time::timeout;
 use view::{ClusterView, Refusal};
 
+use crate::exit::{FAILED, Failure};
+
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How much longer than the server this client waits, so that a timeout response arrives.
@@ -162,6 +164,31 @@ impl Client {
         &self,
         endpoint: &str,
         path: &str,
+        request: Builder,
+        body: Bytes,
+    ) -> Result<Response<Incoming>, RequestError> {
+        if let Some(probe) = normalization_probe(path) {
+            let answer = self.send_unchecked(endpoint, probe, Request::builder(), Bytes::new());
+            let status = answer.await.map_err(|it| RequestError::NotSent(it.reason()))?.status();
+            if status.is_success() || status.is_redirection() {
+                let message = format!(
+                    "{endpoint}: a proxy may turn the `/` or `.` in this name into another route, so \
+                     nothing was sent. Let it pass on paths unchanged, or name a node in --endpoints"
+                );
+                return Err(RequestError::Failed(Failure { exit_code: FAILED, message }));
+            }
+            // Only a refusal of the path shows that it has arrived as it was sent.
+            if !status.is_client_error() || status == StatusCode::TOO_MANY_REQUESTS {
+                return Err(RequestError::NotSent(format!("the answer is {status}")));
+            }
+        }
+        self.send_unchecked(endpoint, path, request, body).await
+    }
+
+    async fn send_unchecked(
+        &self,
+        endpoint: &str,
+        path: &str,
         mut request: Builder,
         body: Bytes,
     ) -> Result<Response<Incoming>, RequestError> {
@@ -188,6 +215,16 @@ impl Client {
         let view = serde_json::from_value(said.clone());
         view.map(|view| (view, said)).map_err(|_| "it is not a leaderboard node".to_owned())
     }
+}
+
+/// If the name of a board or season would not survive a proxy that normalises paths: a harmless
+/// path that exists only behind such a proxy.
+fn normalization_probe(target: &str) -> Option<&'static str> {
+    let path = target.split_once('?').map_or(target, |(path, _)| path);
+    if path.contains("%2F") {
+        return Some("/v1%2Fcluster");
+    }
+    path.split('/').any(|segment| matches!(segment, "." | "..")).then_some("/v1/./cluster")
 }
 
 /// The value of the header `Request-Timeout`.

@@ -1,7 +1,7 @@
 //! Names in the path of a request. They are percent-encoded: a name may contain a slash, as `%2F`.
 //!
-//! Browsers and proxies remove the segments `.` and `..`, also if they are encoded. So a player's
-//! name may be in the query instead: `players/-?player=..`.
+//! Proxies may decode that, and resolve the segments `.` and `..` as browsers do. So a player's
+//! name may be in the query instead, where our own clients put it: `players/-?player=..`.
 
 use http::Uri;
 use leaderboard_app_http::body::Request;

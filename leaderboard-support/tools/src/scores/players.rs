@@ -5,8 +5,12 @@ use http::Method;
 use serde::Deserialize;
 use serde_json::json;
 
+use super::boards::board_path;
 use super::style::ScoreStyle;
-use super::submit::{ScoreArgs, format_receipt, new_idempotency_key, parse_name, percent_encode};
+use super::submit::{
+    ScoreArgs, check_answer_names_player, format_receipt, new_idempotency_key, parse_name,
+    percent_encode, player_query,
+};
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
 use crate::exit::Failure;
@@ -110,29 +114,30 @@ struct BansPage {
 pub(crate) async fn players(args: &PlayersArgs) -> Result<(), Failure> {
     let client = args.endpoints.client()?;
     let on_board = |board: &str, player: &str, season: &Option<String>| {
-        let season = season.as_deref().map(|season| format!("?season={}", percent_encode(season)));
-        let (board, player) = (percent_encode(board), percent_encode(player));
-        format!("/v1/boards/{board}/players/{player}{}", season.unwrap_or_default())
+        let season = season.as_deref().map(|season| format!("&season={}", percent_encode(season)));
+        let path = format!("{}/players/-?{}", board_path(board), player_query(player));
+        path + &season.unwrap_or_default()
     };
-    let everywhere = |player: &str| format!("/v1/players/{}", percent_encode(player));
-    let ban = |player: &str| format!("/v1/bans/{}", percent_encode(player));
-    let (method, path, body) = match &args.what {
+    let everywhere = |player: &str| format!("/v1/players/-?{}", player_query(player));
+    let ban = |player: &str| format!("/v1/bans/-?{}", player_query(player));
+    let (method, path, body, player) = match &args.what {
         PlayersCommand::Set { new, season } => {
             let body = json!({ "score": new.score, "metadata": new.metadata });
-            (Method::PUT, on_board(&new.board, &new.player, season), Some(body))
+            (Method::PUT, on_board(&new.board, &new.player, season), Some(body), &new.player)
         }
         PlayersCommand::Rename { player, to } => {
-            (Method::PATCH, everywhere(player), Some(json!({ "player": to })))
+            (Method::PATCH, everywhere(player), Some(json!({ "player": to })), to)
         }
         PlayersCommand::Remove { player, board, season } => match board {
-            Some(board) => (Method::DELETE, on_board(board, player, season), None),
-            None => (Method::DELETE, everywhere(player), None),
+            Some(board) => (Method::DELETE, on_board(board, player, season), None, player),
+            None => (Method::DELETE, everywhere(player), None, player),
         },
-        PlayersCommand::Ban { player } => (Method::PUT, ban(player), None),
-        PlayersCommand::Unban { player } => (Method::DELETE, ban(player), None),
+        PlayersCommand::Ban { player } => (Method::PUT, ban(player), None, player),
+        PlayersCommand::Unban { player } => (Method::DELETE, ban(player), None, player),
         PlayersCommand::Bans { output } => return list_bans(&client, *output).await,
     };
     let said = client.request(&method, &path, body.as_ref(), Some(&new_idempotency_key())).await?;
+    check_answer_names_player(said["player"].as_str(), player)?;
     print_line(&match &args.what {
         PlayersCommand::Set { new, .. } => {
             // Maybe the name has a mistake.

@@ -8,6 +8,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
+use unicode_normalization::UnicodeNormalization as _;
 
 use super::style::ScoreStyle;
 use crate::client::Client;
@@ -170,8 +171,9 @@ pub(super) fn format_receipt(said: Value, style: ScoreStyle) -> Result<String, F
 
 #[derive(Deserialize)]
 struct PlayerRank {
-    #[serde(flatten)]
-    row: Row,
+    rank: u64,
+    player: String,
+    score: i64,
     of: u64,
     percentile: f64,
 }
@@ -205,24 +207,27 @@ pub(crate) async fn top(args: &TopArgs) -> Result<(), Failure> {
 
 pub(crate) async fn rank(args: &RankArgs) -> Result<(), Failure> {
     let client = args.endpoints.client()?;
-    let player = format!("players/{}", percent_encode(&args.player));
+    let player = player_query(&args.player);
     if let Some(around) = args.around {
-        let path =
-            args.ranking.resource_path(&format!("{player}/around?above={around}&below={around}"));
+        let what = format!("players/-/around?{player}&above={around}&below={around}");
+        let path = args.ranking.resource_path(&what);
         let said: Box<RawValue> = client.request_typed(&Method::GET, &path, None, None).await?;
+        let Rows { rows, .. } =
+            serde_json::from_str(said.get()).map_err(|_| unexpected_response())?;
+        check_answer_names_player(rows.iter().filter_map(|it| it.player.as_deref()), &args.player)?;
         return args.ranking.print_response(&client, &said, Some(&args.player)).await;
     }
-    let said: Box<RawValue> = client
-        .request_typed(&Method::GET, &args.ranking.resource_path(&player), None, None)
-        .await?;
+    let path = args.ranking.resource_path(&format!("players/-?{player}"));
+    let said: Box<RawValue> = client.request_typed(&Method::GET, &path, None, None).await?;
+    let PlayerRank { rank, player, score, of, percentile } =
+        serde_json::from_str(said.get()).map_err(|_| unexpected_response())?;
+    check_answer_names_player([&*player], &args.player)?;
     if args.ranking.output == Output::Json {
         print_json(&to_json_line(&said));
         return Ok(());
     }
-    let PlayerRank { row, of, percentile } =
-        serde_json::from_str(said.get()).map_err(|_| unexpected_response())?;
     let style = ScoreStyle::fetch(&client, &args.ranking.board).await;
-    let (player, score, rank) = (row.name(), style.format(row.score), row.rank);
+    let (player, score) = (sanitize(&player), style.format(score));
     print_line(&format!(
         "{player} has {score}, rank {rank} of {of}, at least as good as {percentile:.1} % of the \
          players"
@@ -304,6 +309,28 @@ pub(crate) fn from_json<T: for<'a> Deserialize<'a>>(said: Value) -> Result<T, Fa
 pub(crate) fn unexpected_response() -> Failure {
     let message = "the answer is not from a leaderboard: check the address and the version";
     Failure { exit_code: FAILED, message: message.to_owned() }
+}
+
+/// The parameter that names the player of a path with `-`. Proxies decode `%2F` and resolve `..`,
+/// so a name in the path could choose another route.
+pub(super) fn player_query(player: &str) -> String {
+    format!("player={}", percent_encode(player))
+}
+
+/// Fails unless one of the names in an answer is the requested one, which nodes may compose.
+pub(super) fn check_answer_names_player<'a>(
+    names: impl IntoIterator<Item = &'a str>,
+    asked: &str,
+) -> Result<(), Failure> {
+    if names.into_iter().any(|name| name.nfc().eq(asked.nfc())) {
+        return Ok(());
+    }
+    let message = format!(
+        "the answer is not about {}, so the request may have reached another player. A proxy must \
+         pass on path and query unchanged: correct it, or name a node in --endpoints",
+        sanitize(asked)
+    );
+    Err(Failure { exit_code: FAILED, message })
 }
 
 pub(crate) fn percent_encode(text: &str) -> String {
