@@ -25,9 +25,16 @@ const STEP: Duration = Duration::from_millis(100);
 /// The pause after an applied entry that did not change the list.
 const LOOK: Duration = Duration::from_millis(10);
 
-/// The longest time without a message. Messages reveal clients that have left, and keep proxies
-/// from closing the connection as idle.
-const QUIET_MAX: Duration = Duration::from_secs(5);
+/// The time without a message after which a bookmark is due. Messages reveal clients that have
+/// left, and keep proxies from closing the connection as idle.
+const QUIET_MAX: Duration = Duration::from_secs(3);
+
+/// How long a node may take to prove that it is up to date. With [`QUIET_MAX`], this makes the five
+/// seconds within which clients expect a message.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long the state machine may be busy, until the clients continue at another node.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How many different catch-up messages to the newest step are kept. The clients of a node that has
 /// died resume from the same entry.
@@ -35,6 +42,13 @@ const CATCH_UPS_MAX: usize = 8;
 
 /// Read access to the boards.
 pub(crate) type State<'a> = ReadGuard<'a, Leaderboard>;
+
+/// The leader, if a linearizable read proves that this node is up to date. To know a leader proves
+/// nothing: a removed node remembers its last one, and heartbeats may pass where entries do not.
+pub(crate) async fn confirmed_leader(raft: &RaftHandle<Leaderboard>) -> Option<NodeId> {
+    raft.read_within(Consistency::Linearizable, CONFIRM_TIMEOUT).await.ok()?;
+    raft.leader()
+}
 
 /// Where a client resumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,7 +156,8 @@ pub(crate) struct Feed {
 struct CatchUp {
     from: LogIndex,
     to: LogIndex,
-    message: Bytes,
+    /// `None` if both lists are equal.
+    message: Option<Bytes>,
 }
 
 impl Feed {
@@ -204,6 +219,7 @@ impl Feed {
                 },
                 () = sleep_until(quiet_until) => true,
             };
+            let leader = if is_due { confirmed_leader(&self.raft).await } else { None };
             let told = match self
                 .read_state()
                 .await
@@ -218,8 +234,7 @@ impl Feed {
                 Err(_) => return,
             };
             if is_due && !told {
-                let step =
-                    self.latest_step().next_unchanged(*self.looked.borrow(), self.raft.leader());
+                let step = self.latest_step().next_unchanged(*self.looked.borrow(), leader);
                 self.step.send_replace(Arc::new(step));
             }
             let now = Instant::now();
@@ -231,7 +246,7 @@ impl Feed {
     }
 
     async fn read_state(&self) -> Result<State<'_>, ReadError> {
-        self.raft.read_within(Consistency::Stale, QUIET_MAX).await
+        self.raft.read_within(Consistency::Stale, READ_TIMEOUT).await
     }
 
     pub(crate) fn latest_step(&self) -> Arc<Step> {
@@ -290,14 +305,30 @@ impl Feed {
             _ if self.wanted.with_metadata || step.list.origin.is_sealed() => {
                 step.snapshot_message()
             }
-            ResumePoint::Step(had) | ResumePoint::Elsewhere(had) => match self.read_state().await {
-                Ok(state) => self.cached_catch_up_message(&state, had, step),
-                Err(_) => step.resync_message(ResyncReason::TooOld),
-            },
+            ResumePoint::Step(had) | ResumePoint::Elsewhere(had) => self.catch_up(had, step).await,
         })
     }
 
-    fn cached_catch_up_message(&self, state: &Leaderboard, from: LogIndex, step: &Step) -> Bytes {
+    /// The changes from the list at `from` to the step, or a bookmark if there are none.
+    async fn catch_up(&self, from: LogIndex, step: &Step) -> Bytes {
+        let changes = match self.read_state().await {
+            Ok(state) => self.cached_catch_up_message(&state, from, step),
+            Err(_) => Some(step.resync_message(ResyncReason::TooOld)),
+        };
+        match changes {
+            Some(message) => message,
+            None => {
+                messages::encode_bookmark(step.index, confirmed_leader(&self.raft).await).into()
+            }
+        }
+    }
+
+    fn cached_catch_up_message(
+        &self,
+        state: &Leaderboard,
+        from: LogIndex,
+        step: &Step,
+    ) -> Option<Bytes> {
         // Every statement leaves the list complete. A task that waits for this lock most likely
         // needs the same message.
         let mut known = self.catch_ups.lock().unwrap_or_else(PoisonError::into_inner);
@@ -312,18 +343,18 @@ impl Feed {
         message
     }
 
-    fn build_catch_up_message(&self, state: &Leaderboard, from: LogIndex, step: &Step) -> Bytes {
+    fn build_catch_up_message(
+        &self,
+        state: &Leaderboard,
+        from: LogIndex,
+        step: &Step,
+    ) -> Option<Bytes> {
         let before = self.wanted.find_ranking(state).ok().and_then(|(origin, scores)| {
             let is_same = origin == step.list.origin;
             is_same.then(|| scores.top_at(from, self.wanted.rows)).flatten()
         });
-        let Some(before) = before else { return step.resync_message(ResyncReason::TooOld) };
-        match delta::diff(
-            before.into_iter().map(|(name, place)| (name, (place, None))),
-            &step.list.lines,
-        ) {
-            Some(delta) => messages::encode_delta(step.index, &delta).into(),
-            None => messages::encode_bookmark(step.index, self.raft.leader()).into(),
-        }
+        let Some(before) = before else { return Some(step.resync_message(ResyncReason::TooOld)) };
+        let before = before.into_iter().map(|(name, place)| (name, (place, None)));
+        Some(messages::encode_delta(step.index, &delta::diff(before, &step.list.lines)?).into())
     }
 }

@@ -74,7 +74,7 @@ struct Bookmark {
     leader: Option<u64>,
 }
 
-/// Nothing has changed; `leader` is the leader, if this node knows one.
+/// Nothing has changed; `leader` is the leader, if it has confirmed that this node is up to date.
 pub(crate) fn encode_bookmark(index: LogIndex, leader: Option<NodeId>) -> Vec<u8> {
     encode_event(
         "bookmark",

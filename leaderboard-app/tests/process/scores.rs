@@ -352,3 +352,11 @@ fn names_with_url_syntax_reach_their_board_and_player() {
     }
     assert_eq!(run_cli_ok("players bans", &at), "-\n..\na+b&c=%\na/../b\nzoë\n");
 }
+
+#[test]
+fn watch_leaves_node_without_leader_and_says_so() {
+    let (cut_off, _) = start_mock("event: bookmark\ndata: {\"index\":1,\"leader\":null}\n\n");
+    let (other, _) = start_mock("event: resync\ndata: {\"why\":\"board_deleted\"}\n\n");
+    let (code, _, stderr) = run_cli("watch b", &[cut_off, other]);
+    assert!(code == Some(0) && stderr.contains("the list may be old"), "{stderr}");
+}

@@ -298,6 +298,24 @@ async fn stream_resumes_through_balancer_after_node_stops() {
     stopping.await.unwrap().unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn stream_of_removed_node_reports_no_leader() {
+    let cluster = TestCluster::start().await;
+    let leader = cluster.node(0).raft().leader().map_or(0, |id| id.get());
+    let (at, id) = if leader == 1 { (1, 2) } else { (0, 1) };
+    let (removed, other) = (Client(cluster.address(at)), Client(cluster.address(2)));
+    let mut follower = subscribe(removed, DEFAULT).await;
+    let before = follower.next_event().await.unwrap().id;
+    let answer = other.send("DELETE", &format!("/v1/cluster/members/{id}"), &[], "").await;
+    assert_eq!(answer.status, 200, "{answer:?}");
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    while follower.next_event().await.unwrap().data.get("leader") != Some(&Value::Null) {
+        assert!(Instant::now() < deadline, "the stream looks live");
+    }
+    let mut resumed = Subscriber::start(removed.0, DEFAULT, before).await.unwrap();
+    assert_eq!(resumed.next_event().await.unwrap().data.get("leader"), Some(&Value::Null));
+}
+
 /// Sends a write below `/v1`, which must succeed.
 async fn write(client: Client, method: &str, path: &str, body: Value) {
     let body = if body.is_null() { String::new() } else { body.to_string() };

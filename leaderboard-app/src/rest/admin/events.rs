@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
 
+use crate::feeds::feed::confirmed_leader;
 use crate::rest::support::api::Api;
 use crate::rest::support::params::Params;
 use crate::rest::support::problem::{Code, Problem};
@@ -108,12 +109,21 @@ async fn send_events(api: &Api, seen: Option<String>, to: &mpsc::Sender<Bytes>) 
             Ok(Some(event)) if event.number <= told => continue,
             Ok(Some(event)) => encode_sse(&event),
             Ok(None) => return,
-            Err(_) => Bytes::from_static(b":\n\n"),
+            Err(_) => sign_of_life(api).await,
         };
         if to.send(message).await.is_err() {
             return;
         }
     }
+}
+
+/// A comment, or an event if the silence may only mean that this node hears nothing. The event has
+/// no id, so that a client still resumes from the last real one.
+async fn sign_of_life(api: &Api) -> Bytes {
+    Bytes::from_static(match confirmed_leader(&api.raft).await {
+        Some(_) => b":\n\n",
+        None => b"event: no_leader\ndata: {\"event\":\"no_leader\"}\n\n",
+    })
 }
 
 fn encode_sse(event: &NodeEvent) -> Bytes {
@@ -248,7 +258,8 @@ pub(crate) fn add_to_openapi(document: &mut Document) {
         .operation(&routes::CLUSTER_EVENTS, "clusterEvents", "Events of the cluster")
         .with_description(
             "An endless stream of server-sent events: elections, members and snapshots as this \
-             node sees them. Begins with the last 256 events, or those after `Last-Event-ID`.",
+             node sees them. Begins with the last 256 events, or those after `Last-Event-ID`. \
+             While no leader confirms that the node is up to date, `no_leader` ends each silence.",
         )
         .header("Last-Event-ID", "The last `id` that the client has seen.", &id)
         .error_codes(&[Code::Overloaded])

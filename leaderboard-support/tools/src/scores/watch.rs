@@ -135,6 +135,11 @@ async fn subscribe(
                 print_progress(&why);
                 return Ok(());
             }
+            if event.reports_no_leader() {
+                let why = "it has no leader, so the list may be old";
+                print_progress(&format!("{endpoint}: {why}; trying the next"));
+                return Err(RequestError::NotSent(why.to_owned()));
+            }
         }
     }
     Err(RequestError::Broken("the stream ended".to_owned()))
@@ -145,6 +150,14 @@ async fn subscribe(
 struct Event {
     name: String,
     data: String,
+}
+
+impl Event {
+    /// Whether the node may be removed or cut off, while the others go on.
+    fn reports_no_leader(&self) -> bool {
+        self.name == "bookmark"
+            && serde_json::from_str::<Value>(&self.data).is_ok_and(|data| data["leader"].is_null())
+    }
 }
 
 /// Removes the next complete event from the buffer, if there is one.
