@@ -1,10 +1,13 @@
 //! Boards follow their rules, from creation to deletion.
 
+use std::time::{Instant, UNIX_EPOCH};
+
 use http::StatusCode;
 use serde_json::{Value, json};
 
-use crate::client::{Client, Server, resolve_relative};
+use crate::client::{Client, Server, TEST_TIMEOUT, resolve_relative};
 use crate::response::TestResponse;
+use crate::subscriber::PAUSE;
 
 const JSON: (&str, &str) = ("content-type", "application/json");
 
@@ -521,22 +524,54 @@ async fn score_edit_in_over_capacity_ended_season_is_rejected() {
     server.stop().await;
 }
 
-/// The tag of a board does not cover the times of its seasons.
+/// The order in which seasons have ended, their times and the bans are in no digest of a board.
 #[tokio::test(flavor = "multi_thread")]
-async fn season_list_ignores_board_etag() {
+async fn etag_changes_with_answer_although_board_digest_does_not() {
     let server = Server::start().await;
     let client = server.client;
+    let change = async |path: &str| {
+        let answer = client.send("POST", &format!("/v1/boards/b/seasons/{path}"), &[], "").await;
+        assert_eq!(answer.status, StatusCode::OK, "{answer:?}");
+    };
     client.put("/v1/boards/b", &json!({ "season": "spring" })).await;
     client.submit("a", 1).await;
-    let tag = client.get("/v1/boards/b/top").await.header("etag").unwrap().to_owned();
-    let known = [("if-none-match", &*tag)];
-    let seasons = client.send("GET", "/v1/boards/b/seasons", &known, "").await;
-    assert_eq!(
-        (seasons.status, &seasons.json()["seasons"][0]["season"]),
-        (StatusCode::OK, &json!("spring"))
-    );
-    let top = client.send("GET", "/v1/boards/b/top", &known, "").await;
-    assert_eq!(top.status, StatusCode::NOT_MODIFIED);
+    client.put("/v1/boards/b", &json!({ "season": "summer" })).await;
+    client.submit("a", 2).await;
+    change("summer:end").await;
+    let status = async |target: &str, tag: &str| {
+        client.send("GET", target, &[("if-none-match", tag)], "").await.status
+    };
+    let mut tags = Vec::new();
+    for target in [
+        "/v1/boards/b/top?season=previous",
+        "/v1/boards/b/players/a?season=previous",
+        "/v1/boards/b/seasons",
+        "/v1/bans",
+    ] {
+        let tag = client.get(target).await.header("etag").unwrap().to_owned();
+        assert_eq!(status(target, &tag).await, StatusCode::NOT_MODIFIED, "{target}");
+        tags.push((target, tag));
+    }
+    // A season that ends by its time brings back the digest that the board had before.
+    change("spring:reopen").await;
+    let (deadline, mut is_planned) = (Instant::now() + TEST_TIMEOUT, false);
+    while client.get(tags[0].0).await.json()["season"] != "spring" {
+        assert!(Instant::now() < deadline, "the season does not end");
+        if !is_planned {
+            let soon = UNIX_EPOCH.elapsed().unwrap().as_millis() + 300;
+            let rules = json!({ "season_until_ms": soon }).to_string();
+            is_planned =
+                client.send("PATCH", "/v1/boards/b", &[JSON], rules).await.status.is_success();
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+    client.send("PUT", "/v1/bans/eve", &[], "").await;
+    for (target, tag) in &tags {
+        assert_eq!(status(target, tag).await, StatusCode::OK, "{target}");
+    }
+    let tag = client.get(tags[0].0).await.header("etag").unwrap().to_owned();
+    let deleted = client.send("DELETE", "/v1/boards/b", &[("if-match", &tag)], "").await;
+    assert_eq!(deleted.status, StatusCode::OK, "the tag of a season names the board's state");
     server.stop().await;
 }
 

@@ -52,8 +52,8 @@ pub(super) async fn list_bans(api: Arc<Api>, request: Request) -> Result<Respons
             last.map(|it| format!("bans?cursor={}{in_link}", utf8_percent_encode(it, PLAIN)));
         json(&Bans { players, next })
     };
-    // The tag is that of the boards.
-    reading.ignoring_if_none_match().read_all_boards(&api, page).await
+    // No digest of a board covers the bans.
+    reading.with_body_in_etag().read_all_boards(&api, page).await
 }
 
 /// `PUT /v1/bans/{player}`

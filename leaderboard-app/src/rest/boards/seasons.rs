@@ -93,8 +93,8 @@ pub(super) async fn list_seasons(api: Arc<Api>, request: Request) -> Result<Resp
         let seasons = board.seasons().map(SeasonJson::from).collect();
         Ok(json(&Seasons { board: board.id().as_str(), seasons }))
     };
-    // The tag does not change with the times of the seasons.
-    reading.ignoring_if_none_match().read_board(&api, &board, all).await
+    // The digest does not cover the times of the seasons.
+    reading.with_body_in_etag().read_board(&api, &board, all).await
 }
 
 /// The seasons that a change has ended or discarded. A list is missing if it is empty.

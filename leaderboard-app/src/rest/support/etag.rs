@@ -7,6 +7,7 @@ use leaderboard_app_state::board::Board;
 use leaderboard_app_state::encoding::digest::Digest;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::condition::{Condition, DIGESTS_MAX};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::problem::{Code, Problem};
 
@@ -14,22 +15,46 @@ use super::problem::{Code, Problem};
 /// otherwise clients keep the old form.
 const FORM: &str = "3-";
 
-/// The tag of all responses about a board: the same on all nodes, and another after every change.
-///
-/// The number of changes alone is not enough: it would repeat after a restore from a backup, with
-/// other scores. The digest covers it, and everything else that the replicas of a board must agree
-/// on.
-pub(crate) fn for_board(board: Board<'_>) -> HeaderValue {
-    from_digest(board.digest())
+/// All that a response depends on besides its request. It is the same on all nodes, and both the
+/// `ETag` and the version of a cached page.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Validator {
+    /// The part that `If-Match` compares.
+    state: Digest,
+    /// The hash of what the digest does not cover.
+    rest: Option<u64>,
 }
 
-/// The tag of all responses about all boards.
-pub(crate) fn for_all_boards(leaderboard: &Leaderboard) -> HeaderValue {
-    from_digest(leaderboard.boards_digest())
-}
+impl Validator {
+    /// For a response about a board, or about the season of it that the request calls `season`.
+    ///
+    /// The number of changes alone is not enough: it would repeat after a restore from a backup,
+    /// with other scores. The digest covers it, and all rankings, but not what an alias means.
+    pub(crate) fn for_board(board: Board<'_>, season: Option<&str>) -> Self {
+        let validator = Self { state: board.digest(), rest: None };
+        let meant = season.and_then(|season| board.season(season)).map(|it| it.name());
+        match meant.filter(|_| meant != season) {
+            Some(name) => validator.covering(name.as_bytes()),
+            None => validator,
+        }
+    }
 
-fn from_digest(digest: Digest) -> HeaderValue {
-    strong_etag(&format_args!("{FORM}{digest}"))
+    /// For a response about all boards.
+    pub(crate) fn for_all_boards(leaderboard: &Leaderboard) -> Self {
+        Self { state: leaderboard.boards_digest(), rest: None }
+    }
+
+    /// The same, for a response that also depends on these bytes.
+    pub(crate) fn covering(self, bytes: &[u8]) -> Self {
+        Self { rest: Some(xxh3_64_with_seed(bytes, self.rest.unwrap_or_default())), ..self }
+    }
+
+    pub(crate) fn to_etag(self) -> HeaderValue {
+        match self.rest {
+            None => strong_etag(&format_args!("{FORM}{}", self.state)),
+            Some(rest) => strong_etag(&format_args!("{FORM}{}-{rest:016x}", self.state)),
+        }
+    }
 }
 
 /// The state in which the client wants a change, from the tags in `If-Match`. Weak tags, and those
@@ -59,6 +84,7 @@ fn parse_digest(tag: &str) -> Option<Digest> {
         .split_once('-')
         .filter(|(form, _)| ["2", "3"].contains(form))?
         .1;
+    let digits = digits.split_once('-').map_or(digits, |(state, _rest)| state);
     let number = u128::from_str_radix(digits, 16).ok()?;
     // Only this spelling of the number is a tag.
     Some(Digest::of(number)).filter(|digest| digest.to_string() == digits)

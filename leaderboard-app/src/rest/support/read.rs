@@ -16,7 +16,7 @@ use leaderboard_app_state::types::BoardId;
 use raft_grpc::{Consistency, LogIndex, LogPosition, ReadGuard, RoleKind};
 
 use super::api::Api;
-use super::etag;
+use super::etag::Validator;
 use super::params::Params;
 use super::problem::{Code, Problem};
 use super::request::{Deadline, single_header};
@@ -93,6 +93,7 @@ pub(crate) struct ReadOptions {
     known: IfNoneMatch,
     /// The key of the response in the cache of pages, if it is one. Its links depend on the level.
     page: Option<String>,
+    hashes_body: bool,
 }
 
 impl ReadOptions {
@@ -115,7 +116,7 @@ impl ReadOptions {
         let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
         let is_page = routes::find(path).is_page(request.method());
         let page = is_page.then(|| [level.name(), path, "?", query].concat());
-        Ok(Self { level, least, deadline, known, page })
+        Ok(Self { level, least, deadline, known, page, hashes_body: false })
     }
 
     /// The same, for a request that continues a response which reflected `index`.
@@ -126,9 +127,10 @@ impl ReadOptions {
         }
     }
 
-    /// The same, but always with a body: the tag of the board does not cover all of it.
-    pub(crate) fn ignoring_if_none_match(self) -> Self {
-        Self { known: IfNoneMatch::default(), ..self }
+    /// The same, for a response that depends on more than the digests of the boards cover. Its tag
+    /// is known only after it is rendered, so it is not cached.
+    pub(crate) fn with_body_in_etag(self) -> Self {
+        Self { hashes_body: true, page: None, ..self }
     }
 
     /// The parameter for links that should be answered in the same way.
@@ -191,7 +193,7 @@ impl ReadOptions {
         self.read_season(api, board, None, look).await
     }
 
-    /// The same for a response about a season. The board's tag does not cover what an alias means.
+    /// The same for a response about a season.
     pub(crate) async fn read_season(
         self,
         api: &Api,
@@ -203,16 +205,7 @@ impl ReadOptions {
             let missing =
                 || Problem::client_error(Code::UnknownBoard, format!("There is no board {board}."));
             let board = state.board(board).ok_or_else(missing)?;
-            let tag = etag::for_board(board);
-            let response = match &self.page {
-                Some(page) => {
-                    let season = season.and_then(|it| board.season(it)).map_or("", |it| it.name());
-                    api.pages
-                        .get_or_render(&[page, " ", season].concat(), &tag, || look(board, index))
-                }
-                None => look(board, index),
-            };
-            Ok((response?, tag))
+            self.render(api, Validator::for_board(board, season), || look(board, index))
         };
         self.read_with_etag(api, look).await
     }
@@ -223,7 +216,29 @@ impl ReadOptions {
         api: &Api,
         look: impl FnOnce(&Leaderboard) -> Response,
     ) -> Result<Response, Problem> {
-        self.read_with_etag(api, |state, _| Ok((look(state), etag::for_all_boards(state)))).await
+        let look = |state: &Leaderboard, _| {
+            self.render(api, Validator::for_all_boards(state), || Ok(look(state)))
+        };
+        self.read_with_etag(api, look).await
+    }
+
+    /// The response, from the cache if it is a page, and its tag.
+    fn render(
+        &self,
+        api: &Api,
+        validator: Validator,
+        render: impl FnOnce() -> Result<Response, Problem>,
+    ) -> Result<(Response, HeaderValue), Problem> {
+        if let Some(page) = &self.page {
+            let tag = validator.to_etag();
+            return Ok((api.pages.get_or_render(page, &tag, render)?, tag));
+        }
+        let response = render()?;
+        let validator = match response.body() {
+            Body::Full(body) if self.hashes_body => validator.covering(body),
+            _ => validator,
+        };
+        Ok((response, validator.to_etag()))
     }
 
     async fn read_with_etag(
