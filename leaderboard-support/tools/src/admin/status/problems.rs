@@ -1,5 +1,6 @@
 //! Problems of a cluster, as far as its nodes reveal them: a sentence for each, with advice.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use leaderboard_app_http::duration::format_duration;
@@ -66,7 +67,9 @@ pub(super) fn diagnose(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<F
     if let Some(finding) = report_cluster_mismatch(&active) {
         found.push(finding);
     } else {
-        found.extend(report_divergence(&active).map(|text| Severity::Lasting.to_finding(text)));
+        found.extend(
+            report_divergence(&active, reference).map(|text| Severity::Lasting.to_finding(text)),
+        );
         let faults = report_replication_faults(&active, reference, before, &absent);
         found.extend(faults.into_iter().map(|text| Severity::Temporary.to_finding(text)));
     }
@@ -253,23 +256,45 @@ fn report_member_mismatch(view: &ClusterView, reference: &ClusterView) -> Option
     })
 }
 
-/// States that differ although they should be equal.
-fn report_divergence(views: &[&ClusterView]) -> Option<String> {
-    let is_other = |view: &&ClusterView| {
-        view.diverged.is_some()
-            || views.iter().any(|other| {
-                other.node < view.node
-                    && other.applied_index == view.applied_index
-                    && other.digest != view.digest
-            })
+/// States that differ although they should be equal. A leader can be wrong like any other node, so
+/// only a majority of the members with one digest puts the blame on another.
+fn report_divergence(views: &[&ClusterView], reference: &ClusterView) -> Option<String> {
+    let is_majority = |nodes: &BTreeSet<u64>| {
+        let members = reference.members.iter().filter(|member| nodes.contains(&member.id));
+        2 * members.count() > reference.members.len()
     };
-    views.iter().copied().find(is_other).map(|view| {
-        format!(
-            "the state of node {} differs from the leader's: find the node whose DIGEST differs \
-             from the others' at the same APPLIED, remove it (`leaderboard members remove`), and add it again with an empty directory",
-            view.node
-        )
-    })
+    let mut by_index = BTreeMap::<u64, BTreeMap<&str, BTreeSet<u64>>>::new();
+    for view in views {
+        let states = by_index.entry(view.applied_index).or_default();
+        states.entry(&view.digest).or_default().insert(view.node);
+    }
+    let mut undecided = None;
+    for states in by_index.values().filter(|states| states.len() > 1) {
+        let (sound, odd): (Vec<_>, Vec<_>) = states.values().partition(|nodes| is_majority(nodes));
+        if let [sound] = sound[..] {
+            let (odd, sound) = (name_nodes(odd.into_iter().flatten()), name_nodes(sound));
+            return Some(format!(
+                "the state of {odd} differs from that of the majority, {sound}: remove {odd} \
+                 (`leaderboard members remove`), and add it again with an empty directory"
+            ));
+        }
+        let others = name_nodes(odd[1..].iter().copied().flatten());
+        undecided = Some((name_nodes(odd[0]), others));
+    }
+    let alarmed = views.iter().filter(|view| view.diverged.is_some()).map(|view| view.node);
+    let alarmed: BTreeSet<u64> = alarmed.collect();
+    let from_leader = || (name_nodes(&alarmed), "the leader at the last comparison".to_owned());
+    let (one, other) = undecided.or_else(|| (!alarmed.is_empty()).then(from_leader))?;
+    Some(format!(
+        "the state of {one} differs from that of {other}, and this command cannot tell which is \
+         right: remove no node yet. Start all members, pause the writes until all show one APPLIED, \
+         and run it again. If no DIGEST has a majority then, compare the nodes' scores"
+    ))
+}
+
+fn name_nodes<'a>(nodes: impl IntoIterator<Item = &'a u64>) -> String {
+    let names: Vec<_> = nodes.into_iter().map(|node| format!("node {node}")).collect();
+    names.join(" and ")
 }
 
 /// Reports a node that applies nothing, although it lacks entries that were committed a moment ago.

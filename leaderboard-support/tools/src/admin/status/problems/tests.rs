@@ -143,3 +143,38 @@ fn non_member_leader_is_reported() {
     let said = problem_texts(&[(); 3].map(|()| json!({ "role": "follower", "leader": 4 })));
     assert!(said.iter().any(|text| text.contains("node 4 leads, but is no member")), "{said:?}");
 }
+
+/// `states` has a digest for each member from node 1, the leader, on: `-` if it does not answer, a
+/// capital if it has applied more and has raised the alarm.
+#[test]
+fn divergence_is_blamed_only_against_a_majority_in_any_order() {
+    for (states, words) in [
+        ("aba", "node 2 differs from that of the majority, node 1 and node 3: remove node 2 "),
+        ("abaa", "remove node 2 "),
+        ("baa", "remove node 1 "),
+        ("abcaa", "remove node 2 and node 3 "),
+        ("ab-", "cannot tell"),
+        ("abc", "cannot tell"),
+        ("aabb", "cannot tell"),
+        ("aab--", "cannot tell"),
+        ("aBB", "node 2 and node 3 differs from that of the leader at the last comparison, and"),
+    ] {
+        let members =
+            (1..=states.len()).map(|id| json!({ "id": id, "kind": "voter", "healthy": true }));
+        let members: Vec<_> = members.collect();
+        let answers = (1..).zip(states.chars()).filter(|(_, digest)| *digest != '-');
+        let views = answers.map(|(node, digest)| {
+            let alarm = digest.is_uppercase().then(|| json!({}));
+            let applied = 8 + u64::from(alarm.is_some());
+            let fields = json!({ "members": members, "digest": digest, "diverged": alarm, "applied_index": applied });
+            view(node, &fields)
+        });
+        let views: Vec<_> = views.collect();
+        let mut order: Vec<_> = views.iter().collect();
+        for _ in &views {
+            order.rotate_left(1);
+            let said = report_divergence(&order, &views[0]).unwrap();
+            assert!(said.contains(words), "{states}: {said}");
+        }
+    }
+}
