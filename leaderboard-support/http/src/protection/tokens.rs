@@ -7,12 +7,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use followed_files::{Content, FileError, Followed};
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
 use ring::digest::{SHA256, digest};
-use serde::Deserialize;
-use serde_json::json;
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Deserializer};
+use serde_json::{Value, json};
 
 use super::keys::validate_name;
 use crate::hex;
@@ -68,7 +71,7 @@ impl SigningKey {
                 HS512); `leaderboard key new-secret` makes one");
         }
         let mut validation = Validation::new(algorithm);
-        validation.set_audience(&[AUDIENCE]);
+        validation.validate_aud = false;
         // The library reads the system's clock, which simulations must not.
         validation.validate_exp = false;
         let decoding = DecodingKey::from_secret(secret.as_bytes());
@@ -83,13 +86,49 @@ impl SigningKey {
 /// All signing keys that are valid.
 pub(super) struct SigningKeys(Vec<Arc<SigningKey>>);
 
+/// The claims. All registered ones (RFC 7519 §4.1) are checked here, because `jsonwebtoken` takes a
+/// malformed claim for an absent one.
 #[derive(Deserialize)]
 struct Claims {
     sub: String,
     boards: Vec<String>,
     /// Seconds since 1970, perhaps with a fraction.
     exp: f64,
+    #[serde(default, deserialize_with = "present")]
     nbf: Option<f64>,
+    #[serde(default, deserialize_with = "present")]
+    aud: Option<Value>,
+    #[serde(default, rename = "iat")]
+    _issued_at: f64,
+    #[serde(default, rename = "iss")]
+    _issuer: String,
+    #[serde(default, rename = "jti")]
+    _id: String,
+}
+
+/// What `jsonwebtoken` ignores in a header.
+#[derive(Deserialize)]
+struct Extensions {
+    #[serde(default, deserialize_with = "present")]
+    crit: Option<IgnoredAny>,
+}
+
+/// Reads an optional field without taking `null` for its absence.
+fn present<'de, T: Deserialize<'de>, D: Deserializer<'de>>(from: D) -> Result<Option<T>, D::Error> {
+    T::deserialize(from).map(Some)
+}
+
+/// Whether a header demands no extension, of which none is understood here (RFC 7515 §4.1.11).
+fn has_plain_header(token: &str) -> bool {
+    let header = token.split('.').next().and_then(|header| URL_SAFE_NO_PAD.decode(header).ok());
+    let extensions = header.and_then(|header| serde_json::from_slice::<Extensions>(&header).ok());
+    extensions.is_some_and(|it| it.crit.is_none())
+}
+
+/// Whether an `aud` is a string or an array of strings, and names this service.
+fn is_own_audience(audience: &Value) -> bool {
+    let names = audience.as_array().map_or(std::slice::from_ref(audience), Vec::as_slice);
+    names.iter().all(Value::is_string) && names.iter().any(|name| name == AUDIENCE)
 }
 
 impl SigningKeys {
@@ -119,17 +158,18 @@ impl SigningKeys {
         let token = str::from_utf8(token).ok().filter(|token| token.len() <= TOKEN_BYTES_MAX);
         let token = token.ok_or("is not a JWT of at most 8 KiB")?;
         jsonwebtoken::decode_header(token).map_err(|_| "is not a signed JWT")?;
+        if !has_plain_header(token) {
+            return Err("needs an extension that this service lacks: sign it without `crit`");
+        }
         for key in &self.0 {
             let decoded = jsonwebtoken::decode(token, &key.decoding, &key.validation);
             match decoded.map_err(jsonwebtoken::errors::Error::into_kind) {
                 Ok(decoded) => return PlayerToken::new(decoded.claims, Arc::clone(key)),
                 Err(ErrorKind::InvalidSignature | ErrorKind::InvalidAlgorithm) => {}
-                Err(ErrorKind::InvalidAudience) => {
-                    return Err("is for another service: its `aud` is not `leaderboard`");
-                }
                 Err(_) => {
                     return Err("needs `sub` (a string), `boards` (an array of strings) and \
-                        `exp` (a number)");
+                        `exp` (a number). If it has them, `nbf` and `iat` must be numbers, `iss` \
+                        and `jti` strings, and `aud` a string or an array of strings");
                 }
             }
         }
@@ -170,7 +210,9 @@ pub struct PlayerToken {
 impl PlayerToken {
     fn new(claims: Claims, key: Arc<SigningKey>) -> Result<Self, &'static str> {
         let now = unix_time().as_secs_f64();
-        if claims.exp <= now {
+        if !claims.aud.as_ref().is_none_or(is_own_audience) {
+            Err("is for another service: its `aud` is not `leaderboard`")
+        } else if claims.exp <= now {
             Err("has expired: get a new one from the game's server")
         } else if claims.exp >= EXPIRY_MAX {
             Err("needs its `exp` in seconds, not milliseconds")
@@ -232,5 +274,32 @@ mod tests {
         let lines = |count| format!("# keys\n\n{good}\n").repeat(count);
         assert!(SigningKeys::parse(lines(KEYS_MAX).as_bytes()).is_ok());
         assert!(SigningKeys::parse(lines(KEYS_MAX + 1).as_bytes()).is_err());
+    }
+
+    #[test]
+    fn token_with_malformed_registered_claim_or_crit_is_rejected() {
+        let keys = SigningKeys::parse(format!("a HS256 {SECRET}").as_bytes()).unwrap();
+        let is_valid = |header: &str, claim: &str| {
+            let header = format!(r#"{{{header}"alg":"HS256"}}"#);
+            let claims = format!(r#"{{{claim},"sub":"a","boards":[],"exp":9e10}}"#);
+            let signed = [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part)).join(".");
+            let key = EncodingKey::from_secret(SECRET.as_bytes());
+            let signature = jsonwebtoken::crypto::sign(signed.as_bytes(), &key, Algorithm::HS256);
+            keys.verify(format!("{signed}.{}", signature.unwrap()).as_bytes()).is_ok()
+        };
+        let good = r#""aud":"leaderboard","iss":"game","jti":"7","iat":1,"nbf":1.5,"more":null"#;
+        assert!(is_valid(r#""kid":"a","x":1,"#, good));
+        assert!(is_valid("", r#""aud":["chat","leaderboard"]"#));
+        for crit in [r#"["x"]"#, "[]", "null"] {
+            assert!(!is_valid(&format!(r#""crit":{crit},"x":1,"#), good), "{crit}");
+        }
+        for aud in [r#""chat""#, "480", "[480]", r#"["leaderboard",null]"#, "[]", "{}", "null"] {
+            assert!(!is_valid("", &format!(r#""aud":{aud}"#)), "{aud}");
+        }
+        for claim in
+            [r#""nbf":"9e10""#, r#""nbf":null"#, r#""iat":"1""#, r#""iss":1"#, r#""jti":1"#]
+        {
+            assert!(!is_valid("", claim), "{claim}");
+        }
     }
 }
