@@ -3,7 +3,11 @@
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
+use std::process::Stdio;
 use std::time::{Duration, Instant};
+
+use serde_json::Value;
+use xxhash_rust::xxh3::xxh3_128;
 
 use crate::running::{
     ChildProcess, TEST_TIMEOUT, leaderboard_command, run, run_cli, run_cli_ok, start_single_node,
@@ -235,4 +239,86 @@ fn import_resumes_after_client_and_node_crash() {
     let (code, stderr) = run(import());
     assert_eq!(code, Some(0), "{stderr}");
     assert_eq!(run_cli_ok("export default", &at), rows, "a repetition counts nothing");
+}
+
+/// Imports standard input into the board `sums`. Returns the exit code, and all that is printed.
+fn import_piped(input: &str, options: &[&str], at: &str) -> (Option<i32>, String) {
+    let directory = tempfile::tempdir().unwrap();
+    let mut command = leaderboard_command(&["import", "sums", "-", "--endpoints", at]);
+    command.args(options).current_dir(directory.path()).stdin(Stdio::piped());
+    let mut child = command.spawn().unwrap();
+    // A refused command may not read it.
+    let _ = child.stdin.take().unwrap().write_all(input.as_bytes());
+    let output = child.wait_with_output().unwrap();
+    (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+#[test]
+fn piped_input_counts_in_full_if_changed_and_not_at_all_if_repeated() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_node, at) = start_single_node(directory.path());
+    run_cli_ok("boards set sums --operator sum", &at);
+    let ones = |rows: u32| (0..rows).map(|n| format!("p{n};1\n")).collect::<String>();
+    for (rows, told) in [(1500, "1500 counted"), (1600, "1600 counted"), (1600, ": 0 counted")] {
+        let (code, said) = import_piped(&format!("player;score\n{}", ones(rows)), &[], &at);
+        assert!(code == Some(0) && said.contains(told), "{said}");
+    }
+    for player in ["p0", "p1200"] {
+        assert!(run_cli_ok(&format!("rank sums {player}"), &at).contains(" has 2,"), "{player}");
+    }
+    let ambiguous = format!("Name;Points\n{}x;1.500\ny;10\n", ones(1000));
+    let with_mark = |mark| import_piped(&ambiguous, &["--scale=1", "--decimal-mark", mark], &at);
+    assert_eq!(with_mark(".").0, Some(0));
+    assert!(with_mark(",").1.contains("with other options"));
+    assert!(run_cli_ok("rank sums y", &at).contains("y has 10,"));
+}
+
+#[test]
+fn piped_input_that_an_older_release_has_imported_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_node, at) = start_single_node(directory.path());
+    run_cli_ok("boards set sums --operator sum", &at);
+    let board: Value = serde_json::from_str(&run_cli_ok("boards show sums -o json", &at)).unwrap();
+    // The request and the key of release 0.1.1.
+    let target = xxh3_128(format!(r#"["sums",{},null]"#, board["created_index"]).as_bytes());
+    let batch = "{\"scores\":[\n{\"player\":\"ann\",\"score\":1}\n]\n}";
+    let key = xxh3_128(format!("{target:032x}{batch}").as_bytes());
+    run_cli_ok(&format!("submit sums ann 1 --idempotency-key import-{key:032x}"), &at);
+    let (code, said) = import_piped("player,score\nann,1\n", &[], &at);
+    assert!(code == Some(1) && said.contains("an older program has imported"), "{said}");
+    assert!(run_cli_ok("rank sums ann", &at).contains("ann has 1,"));
+}
+
+#[test]
+fn import_refused_before_its_season_counts_once_after_it_has_begun() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_node, at) = start_single_node(directory.path());
+    run_cli_ok("boards set sums --operator sum --season winter", &at);
+    let import = || import_piped("player,score\nann,1\n", &["--season=spring"], &at);
+    let (code, said) = import();
+    assert!(code == Some(1) && said.contains("name an open season: winter"), "{said}");
+    run_cli_ok("boards set sums --season spring", &at);
+    assert_eq!((import().0, import().0), (Some(0), Some(0)));
+    assert!(run_cli_ok("rank sums ann --season spring", &at).contains("ann has 1,"));
+}
+
+#[test]
+fn import_whose_season_ends_meanwhile_names_line_to_continue_from() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_node, at) = start_single_node(&directory.path().join("data"));
+    run_cli_ok("boards set sums --operator sum --season spring", &at);
+    let rows = format!("player,score\n{}", "ann,1\n".repeat(50_000));
+    let mut command = leaderboard_command(&["import", "sums", "-", "--season=spring"]);
+    command.args(["--endpoints", &at]).stdin(Stdio::piped());
+    let mut import = ChildProcess::start(command);
+    // The rows overflow the pipe, so the command has checked the season when they are written.
+    let mut input = import.child.stdin.take().unwrap();
+    input.write_all(rows.as_bytes()).unwrap();
+    run_cli_ok("seasons end sums spring", &at);
+    drop(input);
+    import.wait_for_log("--from-line 2,");
+    run_cli_ok("seasons reopen sums spring", &at);
+    assert!(import_piped(&rows, &["--season=spring"], &at).1.contains("--from-line 2,"));
+    assert_eq!(import_piped(&rows, &["--season=spring", "--from-line=2"], &at).0, Some(0));
+    assert!(run_cli_ok("rank sums ann", &at).contains("ann has 50000,"));
 }

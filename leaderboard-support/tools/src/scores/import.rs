@@ -19,6 +19,7 @@ use serde::Deserialize;
 use serde_json::json;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
+use super::seasons::fetch_open_seasons;
 use super::style::ScoreStyle;
 use super::submit::{
     from_json, new_idempotency_key, parse_name, percent_encode, unexpected_response,
@@ -28,6 +29,7 @@ use crate::client::args::EndpointArgs;
 use crate::client::failover::RetryPolicy;
 use crate::client::request_error::RequestError;
 use crate::exit::{BAD_USAGE, FAILED, Failure};
+use crate::output::escape::sanitize;
 use crate::output::{print_line, print_progress as tell, progress};
 
 mod checkpoint;
@@ -143,6 +145,7 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
     let path = format!("/v1/boards/{}", percent_encode(&args.board));
     let board: Board = from_json(client.request(&Method::GET, &path, None, None).await?)?;
     let created = board.require_created_index()?;
+    check_season_open(&client, &path, args.season.as_deref()).await?;
     let Source { text, hints, survey, version } =
         Source::open(&args.file, &args.reading, board.style.scale())?;
     if let Some(row) = survey.first_refused.filter(|_| args.strict && args.from_line.is_none()) {
@@ -158,11 +161,10 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
     // A board that was deleted and created again has none of the rows.
     let target = json!([args.board, created, args.season]).to_string();
     let counts_anyway = args.again || args.from_line.is_some();
-    let source = match size {
-        _ if counts_anyway => new_idempotency_key(),
-        // Another file may begin with the same rows.
-        Some(_) => hash_file(&text).map_err(|error| file_failure(&args.file, &error))?,
-        None => String::new(),
+    let source = match counts_anyway {
+        true => new_idempotency_key(),
+        // Another input may begin with the same rows.
+        false => hash_file(&text).map_err(|error| file_failure(&args.file, &error))?,
     };
     let target = format!("{:032x}{source}", xxh3_128(target.as_bytes()));
     let from_line = args.from_line.unwrap_or_default();
@@ -177,6 +179,7 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
         counts_anyway,
         version,
         is_continued: false,
+        is_refused_for_good: false,
         bad: BadRowsFile::new(path_with_suffix(&name, REFUSED)),
         bar,
     };
@@ -187,7 +190,31 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
     };
     import.bar.finish_and_clear();
     import.print_summary(ended, &name)?;
-    check_refusals(import.done.counted, import.done.refused, args.strict)
+    let ImportProgress { counted, refused, .. } = import.done;
+    if counted == 0 && refused > survey.refused {
+        tell("the same input gets the same refusals: after a change of rules or bans, add --again");
+    }
+    check_refusals(counted, refused, args.strict)
+}
+
+/// Checks the season with a read. The refusal of a batch would be recorded under its key, and
+/// repeated after the season has begun.
+async fn check_season_open(
+    client: &Client,
+    board_path: &str,
+    season: Option<&str>,
+) -> Result<(), Failure> {
+    let Some(season) = season else { return Ok(()) };
+    let open = fetch_open_seasons(client, board_path).await?;
+    if open.iter().any(|it| it == season) {
+        return Ok(());
+    }
+    let open = if open.is_empty() { "none".to_owned() } else { open.join(", ") };
+    let message = format!(
+        "the season {season} is not open, so nothing was submitted now. Run the command again when it \
+         is, or name an open season: {open}"
+    );
+    Err(Failure { exit_code: FAILED, message: sanitize(&message) })
 }
 
 fn check_refusals(counted: u64, refused: u64, is_strict: bool) -> Result<(), Failure> {
@@ -222,6 +249,8 @@ struct Import<'a> {
     /// The rows count also if an earlier import has brought them, so the keys are random.
     counts_anyway: bool,
     is_continued: bool,
+    /// The cluster has recorded the refusal of a batch, so the same command cannot continue.
+    is_refused_for_good: bool,
     bad: BadRowsFile,
     bar: ProgressBar,
 }
@@ -362,12 +391,16 @@ impl Import<'_> {
         place: Checkpoint,
     ) -> Result<(), Failure> {
         self.version.check()?;
-        if self.note.is_some() {
-            self.check_parse_options_unchanged(&place).await?;
+        if self.note.is_none() && !self.counts_anyway && self.done.place.rows == 0 {
+            self.check_not_piped_by_older_release(rows, &request).await?;
         }
-        let said = self.send_with_retries(request, &place.idempotency_key()).await;
-        let said =
-            said.map_err(|request_error| request_error.into_failure(self.client.guessing))?;
+        self.check_parse_options_unchanged(&place).await?;
+        let said = match self.send_with_retries(request, &place.idempotency_key()).await {
+            Err(RequestError::Refused(refusal)) if refusal.code == "season_over" => {
+                return Err(self.give_up_after_season_end(rows));
+            }
+            said => said.map_err(|error| error.into_failure(self.client.guessing))?,
+        };
         let Results { results } =
             serde_json::from_slice(&said).map_err(|_| unexpected_response())?;
         for (row, settled) in rows.iter().zip(results) {
@@ -381,6 +414,40 @@ impl Import<'_> {
         }
         self.done.place = place;
         self.note.as_deref().map_or(Ok(()), |note| self.done.write(note))
+    }
+
+    /// The failure for a batch that the season has refused. Another key is not chosen silently: a
+    /// repetition of the command would choose one too, and count the rows twice.
+    fn give_up_after_season_end(&mut self, rows: &[Row]) -> Failure {
+        self.is_refused_for_good = true;
+        if let Some(note) = self.note.as_ref().filter(|_| self.done.place.rows == 0) {
+            // Otherwise the same --from-line would continue with the refused key.
+            let _ = fs::remove_file(note);
+        }
+        let line = rows.first().map_or(1, |row| row.line);
+        let message = format!(
+            "the season was not open for the rows from line {line} on, and the same command always \
+             gets this refusal. When it is open, import them with --from-line {line}, unless you have \
+             done so already"
+        );
+        Failure { exit_code: FAILED, message }
+    }
+
+    /// Checks that release 0.1.1 has not imported piped input that begins with this first batch. Its
+    /// keys lack the hash of the whole input, so the rows would count again.
+    async fn check_not_piped_by_older_release(
+        &self,
+        rows: &[Row],
+        request: &Bytes,
+    ) -> Result<(), Failure> {
+        let older = Checkpoint::default().advanced_by(rows, request, &self.done.target[..32]);
+        if !self.probe_idempotency_key_conflict(&older.idempotency_key(), &older.hash).await? {
+            return Ok(());
+        }
+        let message = "an older program has imported input that begins with the same rows, so they \
+                       could count twice. Finish that import with the older program, or name the \
+                       first line that is not on the board with --from-line; --again counts all";
+        Err(Failure { exit_code: FAILED, message: message.to_owned() })
     }
 
     /// Sends a batch until a node has decided it, also through a restart of the cluster.
@@ -488,6 +555,7 @@ impl Import<'_> {
             }
             let advice = match counted {
                 0 => String::new(),
+                _ if self.is_refused_for_good => format!("\n{counted} counted before them."),
                 _ => format!("\n{counted} counted so far. Run the command again to continue."),
             };
             return Err(Failure { exit_code, message: format!("{message}{advice}") });
