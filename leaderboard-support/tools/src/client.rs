@@ -6,6 +6,7 @@
 use std::error::Error as _;
 use std::io;
 use std::str::FromStr;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -18,6 +19,7 @@ use hyper::body::Incoming;
 use hyper_util::client::legacy;
 use leaderboard_app_http::address::{NodeAddress, NodeAddressError};
 use leaderboard_app_http::connector::Connector;
+use leaderboard_app_http::headers::RAFT_CLUSTER;
 use leaderboard_app_http::pool::Pool;
 use leaderboard_app_http::protection::{Authorities, bearer_header};
 use request_error::RequestError;
@@ -48,6 +50,9 @@ pub(crate) struct Client {
     key: Option<ApiKey>,
     /// Whether a `PUT` must not replace what exists.
     create_only: bool,
+    /// The id of the cluster, once it is known. Requests name it, so that no other cluster accepts
+    /// them. Clones share it.
+    cluster_id: Arc<OnceLock<HeaderValue>>,
 }
 
 /// An API key as a header value. It is never printed.
@@ -73,7 +78,8 @@ impl Client {
         let connector = Connector::new(CONNECT_TIMEOUT, authorities);
         // A new connection for each request, because an idle one might be closed in the meantime.
         let http = build_pool(&connector, 0);
-        Self { http, connector, endpoints, timeout, guessing, key, create_only: false }
+        let cluster_id = Arc::default();
+        Self { http, connector, endpoints, timeout, guessing, key, create_only: false, cluster_id }
     }
 
     /// The launcher's client: each request names its address and its time limit, and connections
@@ -91,6 +97,23 @@ impl Client {
     /// The same client, but its `PUT` only creates.
     pub(crate) fn create_only(&self) -> Self {
         Self { create_only: true, ..self.clone() }
+    }
+
+    /// The same client, for a look at an address that may belong to another cluster.
+    pub(crate) fn for_any_cluster(&self) -> Self {
+        Self { cluster_id: Arc::default(), ..self.clone() }
+    }
+
+    /// Keeps to the cluster of this view, unless it has one already. False if that is another one.
+    fn pin_cluster(&self, view: &ClusterView) -> bool {
+        // An empty node has no cluster yet.
+        let id = view.cluster_id.as_deref().filter(|_| view.commit_index > 0);
+        let Some(id) = id.and_then(|id| HeaderValue::from_str(id).ok()) else { return true };
+        match view.is_unconfirmed {
+            // A balancer would pass on requests that name the cluster, although it may be a stranger.
+            true => self.cluster_id.get().is_none_or(|own| *own == id),
+            false => *self.cluster_id.get_or_init(|| id.clone()) == id,
+        }
     }
 
     /// Sends one request to one address. With an idempotency key, it can be sent again, and takes
@@ -195,6 +218,9 @@ impl Client {
         if let Some(ApiKey(key)) = &self.key {
             request = request.header(AUTHORIZATION, key);
         }
+        if let Some(id) = self.cluster_id.get() {
+            request = request.header(RAFT_CLUSTER, id);
+        }
         let request = request.uri(uri(endpoint, path)?).body(Full::new(body));
         let request = request.map_err(|error| RequestError::NotSent(error.to_string()))?;
         self.http.request(request).await.map_err(|error| {
@@ -203,17 +229,32 @@ impl Client {
         })
     }
 
-    /// The view of the cluster from this address.
+    /// The view from this address, of whichever cluster it belongs to.
     pub(crate) async fn fetch_view(
         &self,
         endpoint: &str,
         limit: Duration,
     ) -> Result<(ClusterView, Value), String> {
-        let asked =
-            self.request_json(endpoint, &Method::GET, "/v1/cluster", None, None, limit).await;
-        let said = asked.map_err(RequestError::reason)?;
-        let view = serde_json::from_value(said.clone());
-        view.map(|view| (view, said)).map_err(|_| "it is not a leaderboard node".to_owned())
+        self.request_view(endpoint, limit).await.map_err(RequestError::reason)
+    }
+
+    async fn request_view(
+        &self,
+        endpoint: &str,
+        limit: Duration,
+    ) -> Result<(ClusterView, Value), RequestError> {
+        let request = Request::builder().header("request-timeout", timeout_header(limit));
+        let client = self.for_any_cluster();
+        with_timeout(limit, async {
+            let answer = client.send(endpoint, "/v1/cluster", request, Bytes::new()).await?;
+            let is_unconfirmed =
+                answer.headers().get(RAFT_CLUSTER).is_some_and(|it| it == "unconfirmed");
+            let said: Value = parse_response(&read_response(answer).await?)?;
+            let view = serde_json::from_value(said.clone())
+                .map_err(|_| RequestError::Broken("it is not a leaderboard node".to_owned()))?;
+            Ok((ClusterView { is_unconfirmed, ..view }, said))
+        })
+        .await
     }
 }
 

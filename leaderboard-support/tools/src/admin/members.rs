@@ -127,7 +127,7 @@ const LOOK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause between two requests that are refused immediately.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// How often a removal is tried while other changes come between.
+/// How often a removal is tried while another change is not complete.
 const REMOVAL_ATTEMPTS: u32 = 3;
 
 async fn list(client: &Client, output: Output) -> Result<(), Failure> {
@@ -272,6 +272,7 @@ async fn check_node_identity(
 /// Checks that the first of the two addresses is not the one for HTTP: the new node would be a
 /// member that nobody reaches.
 async fn check_addresses_not_swapped(client: &Client, raft: &NodeAddress) -> Result<(), Failure> {
+    let client = client.for_any_cluster();
     let alone =
         client.request_json(raft.as_str(), &Method::GET, "/livez", None, None, PROMOTION_ROUND);
     if alone.await.is_err() {
@@ -364,30 +365,29 @@ async fn promote(client: &Client, id: u64) -> Result<(), Failure> {
 }
 
 async fn remove(client: &Client, id: u64) -> Result<(), Failure> {
-    let (mut view, _) = client.fetch_leader_view().await?;
+    let (view, _) = client.fetch_leader_view().await?;
+    // No attempt, however late, may remove a replacement, whose entry will come after all that are
+    // committed now. If the index lags, the leader refuses.
+    let body = json!({ "as_of": client.fetch_commit_index(&view).await? });
     let advice = match view.member(id) {
         Some(member) => Some(removal_advice(client, member).await),
         None => None,
     };
     // Sends the request even if the node seems not to be a member: this view may be out of date.
     let path = format!("/v1/cluster/members/{id}");
-    let code_is =
-        |error: &RequestError, code| matches!(error, RequestError::Refused(it) if it.code == code);
     for attempts_left in (0..REMOVAL_ATTEMPTS).rev() {
-        // A request that arrives after this command has ended must not remove a replacement, whose
-        // entry will come after all that are committed. If the index lags, the leader refuses.
-        let body = json!({ "as_of": client.fetch_commit_index(&view).await? });
-        let mut removed =
-            client.admin_request(&Method::DELETE, &path, Some(&body), client.timeout).await;
-        if removed.as_ref().is_err_and(|error| code_is(error, "unknown_parameter")) {
-            // The node runs an earlier release.
-            removed = client.admin_request(&Method::DELETE, &path, None, client.timeout).await;
-        }
-        match removed {
+        match client.admin_request(&Method::DELETE, &path, Some(&body), client.timeout).await {
             Ok(_) => break,
-            Err(error) if attempts_left > 0 && code_is(&error, "change_in_progress") => {
+            Err(RequestError::Refused(refusal)) if refusal.code == "change_in_progress" => {
+                if attempts_left == 0 {
+                    let message = format!(
+                        "{}\nCheck with `leaderboard members list` that node {id} is still the one \
+                         that you mean, and repeat the command.",
+                        refusal.detail
+                    );
+                    return Err(Failure { exit_code: FAILED, message });
+                }
                 tokio::time::sleep(PAUSE).await;
-                view = client.fetch_leader_view().await?.0;
             }
             Err(error) => return Err(error.into_failure(client.guessing)),
         }
@@ -417,75 +417,4 @@ async fn removal_advice(client: &Client, member: &MemberView) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::sync::mpsc;
-
-    use http_body_util::BodyExt as _;
-    use hyper::body::{Bytes, Incoming};
-    use hyper::server::conn::http1;
-    use hyper::service::service_fn;
-    use hyper_util::rt::TokioIo;
-    use tokio::net::TcpListener;
-
-    use super::*;
-
-    /// Starts a node that knows no leader, and reports the bodies of removals.
-    async fn start_follower(
-        cluster_id: &str,
-        commit_index: u64,
-        removals: mpsc::Sender<Bytes>,
-    ) -> String {
-        let view = json!({
-            "cluster": "game", "node": 2, "role": "follower", "term": 1, "members": [], "digest": "",
-            "last_index": 9, "commit_index": commit_index, "applied_index": 0, "snapshot_index": 0,
-            "cluster_id": cluster_id,
-        });
-        let follower = service_fn(move |request: http::Request<Incoming>| {
-            let (removals, answer) = (removals.clone(), http::Response::new(view.to_string()));
-            async move {
-                if request.method() == Method::DELETE {
-                    removals.send(request.collect().await?.to_bytes()).unwrap();
-                }
-                Ok::<_, hyper::Error>(answer)
-            }
-        });
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let endpoint = listener.local_addr().unwrap().to_string();
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                let server = http1::Builder::new();
-                tokio::spawn(server.serve_connection(TokioIo::new(stream), follower.clone()));
-            }
-        });
-        endpoint
-    }
-
-    /// Removes a member at followers with these cluster ids and commit indexes. Returns the result
-    /// and the bodies of the requests.
-    async fn remove_at(followers: &[(&str, u64)]) -> (Result<(), Failure>, Vec<Bytes>) {
-        let (removals, received) = mpsc::channel();
-        let mut endpoints = Vec::new();
-        for (cluster_id, index) in followers {
-            let address = start_follower(cluster_id, *index, removals.clone()).await;
-            endpoints.push(address.parse().unwrap());
-        }
-        let client = Client::new(endpoints, Duration::from_secs(20), false, None, None);
-        (remove(&client, 1).await, received.try_iter().collect())
-    }
-
-    #[tokio::test]
-    async fn removal_without_leader_view_is_guarded_by_highest_commit_index() {
-        let (removed, sent) = remove_at(&[("empty", 0), ("own", 5), ("own", 7)]).await;
-        removed.unwrap();
-        assert_eq!(sent, [r#"{"as_of":7}"#]);
-    }
-
-    #[tokio::test]
-    async fn removal_at_endpoints_of_several_clusters_is_refused() {
-        for (first, second) in [(900, 7), (7, 900)] {
-            let (removed, sent) = remove_at(&[("empty", 0), ("a", first), ("b", second)]).await;
-            assert!(removed.unwrap_err().message.contains("different clusters"));
-            assert!(sent.is_empty());
-        }
-    }
-}
+mod tests;

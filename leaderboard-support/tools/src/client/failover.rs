@@ -44,7 +44,9 @@ impl RetryPolicy {
                 Self::Once => false,
                 // This node is stopping or knows no leader, for example.
                 Self::UntilAccepted => {
-                    refusal.may_try_again && refusal.status == StatusCode::SERVICE_UNAVAILABLE
+                    use StatusCode as S;
+                    refusal.may_try_again
+                        && matches!(refusal.status, S::SERVICE_UNAVAILABLE | S::MISDIRECTED_REQUEST)
                 }
                 Self::UntilAnswered => refusal.may_try_again || refusal.unknown,
             },
@@ -156,10 +158,21 @@ impl Client {
         let operated =
             self.try_endpoints(RetryPolicy::UntilAccepted, |endpoint, probe_timeout| async move {
                 // A node that hangs must not get the request, because it could not be repeated elsewhere.
-                match self
-                    .request_json(endpoint, &Method::GET, "/livez", None, None, probe_timeout)
-                    .await
-                {
+                let probed = match self.cluster_id.get() {
+                    Some(_) => {
+                        let alive = self.request_json(
+                            endpoint,
+                            &Method::GET,
+                            "/livez",
+                            None,
+                            None,
+                            probe_timeout,
+                        );
+                        alive.await.map(drop)
+                    }
+                    None => self.fetch_own_view(endpoint, probe_timeout).await.map(drop),
+                };
+                match probed {
                     Err(RequestError::Broken(why) | RequestError::NotSent(why)) => {
                         Err(RequestError::NotSent(why))
                     }
@@ -169,11 +182,25 @@ impl Client {
         operated.await
     }
 
-    /// The view of the cluster from the first address that has one.
+    /// The view from this address, if it is in the cluster of the earlier ones.
+    async fn fetch_own_view(
+        &self,
+        endpoint: &str,
+        limit: Duration,
+    ) -> Result<(ClusterView, Value), RequestError> {
+        let (view, said) = self.request_view(endpoint, limit).await?;
+        match self.pin_cluster(&view) {
+            true => Ok((view, said)),
+            false => Err(RequestError::NotSent("it belongs to another cluster".to_owned())),
+        }
+    }
+
+    /// The view from the first address that has one. All further requests are for its cluster.
     pub(crate) async fn fetch_any_view(&self) -> Result<(ClusterView, Value), Failure> {
         let described =
             self.try_endpoints(RetryPolicy::UntilAnswered, |endpoint, limit| async move {
-                self.fetch_view(endpoint, limit).await.map_err(RequestError::NotSent)
+                let fetched = self.fetch_own_view(endpoint, limit).await;
+                fetched.map_err(|request_error| RequestError::NotSent(request_error.reason()))
             });
         described.await.map_err(|request_error| request_error.into_failure(self.guessing))
     }
@@ -191,7 +218,9 @@ impl Client {
         };
         match self.fetch_view(http, self.timeout.min(ATTEMPT_TIMEOUT)).await {
             // Seen from here, the leader's address may belong to another cluster.
-            Ok((its, said)) if its.may_be_in_cluster_of(&view) => Ok((its, said)),
+            Ok((its, said)) if its.may_be_in_cluster_of(&view) && self.pin_cluster(&its) => {
+                Ok((its, said))
+            }
             Ok(_) | Err(_) => Ok((view, said)),
         }
     }
@@ -211,7 +240,10 @@ impl Client {
         let views = answers.iter().flatten().map(|(its, _)| its).chain([view]);
         // An empty node has no cluster yet.
         let views: Vec<_> = views.filter(|its| its.commit_index > 0).collect();
-        if !views.iter().all(|one| views.iter().all(|other| one.may_be_in_cluster_of(other))) {
+        let fits = |one: &&ClusterView| {
+            self.pin_cluster(one) && views.iter().all(|other| one.may_be_in_cluster_of(other))
+        };
+        if !views.iter().all(fits) {
             let message = "the endpoints belong to different clusters: name only nodes of one \
                 in --endpoints";
             return Err(Failure { exit_code: FAILED, message: message.to_owned() });

@@ -103,6 +103,7 @@ fn advice_for_refusal(refusal: &Refusal) -> &'static str {
         "no_node_reachable" => {
             "The balancer runs, but reaches no node. Start the nodes, or check its --nodes."
         }
+        "wrong_cluster" => "Name only nodes of one cluster in --endpoints.",
         "unknown_path" => "The node runs an older version.",
         _ => "",
     }

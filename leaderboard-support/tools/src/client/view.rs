@@ -27,6 +27,9 @@ pub(crate) struct ClusterView {
     // Older versions do not send these fields.
     #[serde(default)]
     pub(crate) cluster_id: Option<String>,
+    /// The view came through a balancer that is not sure of its cluster.
+    #[serde(skip)]
+    pub(crate) is_unconfirmed: bool,
     /// The log does not name the data directories of all voters yet.
     #[serde(default)]
     pub(crate) bootstrapping: bool,

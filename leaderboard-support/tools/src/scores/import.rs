@@ -142,6 +142,8 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
         return check_refusals(source.survey.rows, source.survey.refused, args.strict);
     }
     let client = args.endpoints.client()?.with_pool_size(1);
+    // First, so that all further requests go to one cluster.
+    let (cluster, _) = client.fetch_any_view().await?;
     let path = format!("/v1/boards/{}", percent_encode(&args.board));
     let board: Board = from_json(client.request(&Method::GET, &path, None, None).await?)?;
     let created = board.require_created_index()?;
@@ -155,7 +157,6 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
         );
         return Err(Failure { exit_code: FAILED, message });
     }
-    let (cluster, _) = client.fetch_any_view().await?;
     let size = fs::metadata(&args.file).ok().filter(fs::Metadata::is_file).map(|file| file.len());
     let bar = progress::byte_progress_bar("importing", text.metadata().ok().map(|file| file.len()));
     // A board that was deleted and created again has none of the rows.

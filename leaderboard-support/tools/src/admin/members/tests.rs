@@ -1,0 +1,155 @@
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, mpsc};
+
+use http::{Request, Response, StatusCode};
+use http_body_util::BodyExt as _;
+use hyper::body::{Bytes, Incoming};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use leaderboard_app_http::headers::RAFT_CLUSTER;
+use tokio::net::TcpListener;
+
+use super::*;
+
+/// A node that knows no leader.
+#[derive(Clone, Copy, Default)]
+struct Follower {
+    cluster_id: &'static str,
+    /// It grows with each change that the node refuses.
+    commit_index: u64,
+    /// The status and the code with which it refuses changes.
+    refusal: Option<(StatusCode, &'static str)>,
+    /// It answers through a balancer that is not sure of its cluster.
+    is_unconfirmed: bool,
+}
+
+fn follower(cluster_id: &'static str, commit_index: u64) -> Follower {
+    Follower { cluster_id, commit_index, ..Follower::default() }
+}
+
+/// A change that a node has not refused as meant for another cluster.
+#[derive(Debug)]
+struct Change {
+    at: &'static str,
+    named_cluster: Option<String>,
+    body: Bytes,
+}
+
+fn refuse(status: StatusCode, code: &str) -> Response<String> {
+    let problem = json!({ "code": code, "outcome": "not_applied", "retry": "safe" });
+    Response::builder().status(status).body(problem.to_string()).unwrap()
+}
+
+impl Follower {
+    async fn answer(
+        self,
+        request: Request<Incoming>,
+        refused: Arc<AtomicU64>,
+        changes: mpsc::Sender<Change>,
+    ) -> Result<Response<String>, hyper::Error> {
+        let named_cluster = request.headers().get(RAFT_CLUSTER);
+        let named_cluster = named_cluster.map(|id| id.to_str().unwrap().to_owned());
+        if named_cluster.as_ref().is_some_and(|id| id != self.cluster_id) {
+            return Ok(refuse(StatusCode::MISDIRECTED_REQUEST, "wrong_cluster"));
+        }
+        if request.method() != Method::GET {
+            let body = request.collect().await?.to_bytes();
+            changes.send(Change { at: self.cluster_id, named_cluster, body }).unwrap();
+            if let Some((status, code)) = self.refusal {
+                refused.fetch_add(1, Ordering::Relaxed);
+                return Ok(refuse(status, code));
+            }
+        }
+        let view = json!({
+            "cluster": "game", "node": 2, "role": "follower", "term": 1, "members": [], "digest": "",
+            "last_index": 9, "applied_index": 0, "snapshot_index": 0, "cluster_id": self.cluster_id,
+            "commit_index": self.commit_index + refused.load(Ordering::Relaxed),
+        });
+        let mut response = Response::new(view.to_string());
+        if self.is_unconfirmed {
+            response.headers_mut().insert(RAFT_CLUSTER, "unconfirmed".parse().unwrap());
+        }
+        Ok(response)
+    }
+}
+
+/// Starts the nodes. Returns a client for them, and the changes that they get.
+async fn start(followers: &[Follower]) -> (Client, mpsc::Receiver<Change>) {
+    let (changes, received) = mpsc::channel();
+    let mut endpoints = Vec::new();
+    for &follower in followers {
+        let (refused, changes) = (Arc::new(AtomicU64::new(0)), changes.clone());
+        let service =
+            service_fn(move |request| follower.answer(request, refused.clone(), changes.clone()));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        endpoints.push(listener.local_addr().unwrap().into());
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let server = http1::Builder::new();
+                tokio::spawn(server.serve_connection(TokioIo::new(stream), service.clone()));
+            }
+        });
+    }
+    (Client::new(endpoints, Duration::from_secs(20), false, None, None), received)
+}
+
+/// Removes a member. Returns the result and the bodies of the requests.
+async fn remove_at(followers: &[Follower]) -> (Result<(), Failure>, Vec<Bytes>) {
+    let (client, changes) = start(followers).await;
+    (remove(&client, 1).await, changes.try_iter().map(|change| change.body).collect())
+}
+
+#[tokio::test]
+async fn removal_without_leader_view_is_guarded_by_highest_commit_index() {
+    let (removed, sent) =
+        remove_at(&[follower("empty", 0), follower("own", 5), follower("own", 7)]).await;
+    removed.unwrap();
+    assert_eq!(sent, [r#"{"as_of":7}"#]);
+}
+
+#[tokio::test]
+async fn removal_at_endpoints_of_several_clusters_is_refused() {
+    for (first, second) in [(900, 7), (7, 900)] {
+        let (removed, sent) =
+            remove_at(&[follower("empty", 0), follower("a", first), follower("b", second)]).await;
+        assert!(removed.unwrap_err().message.contains("different clusters"));
+        assert!(sent.is_empty());
+    }
+}
+
+#[tokio::test]
+async fn removal_retried_after_other_changes_keeps_its_first_guard() {
+    let refusal = Some((StatusCode::CONFLICT, "change_in_progress"));
+    let (removed, sent) = remove_at(&[Follower { refusal, ..follower("own", 5) }]).await;
+    assert!(removed.unwrap_err().message.contains("still the one that you mean"));
+    assert_eq!(sent, [r#"{"as_of":5}"#; 3]);
+}
+
+#[tokio::test]
+async fn change_refused_by_first_node_skips_other_clusters() {
+    let refusal = Some((StatusCode::SERVICE_UNAVAILABLE, "no_leader"));
+    let followers =
+        [Follower { refusal, ..follower("own", 5) }, follower("other", 9), follower("own", 5)];
+    for begins_with_view in [true, false] {
+        let (client, changes) = start(&followers).await;
+        if begins_with_view {
+            promote(&client, 4).await.unwrap();
+        } else {
+            client.admin_request(&Method::POST, MEMBERS, None, client.timeout).await.unwrap();
+        }
+        client.request(&Method::POST, "/add_vote", None, Some("key")).await.unwrap();
+        let changes: Vec<_> = changes.try_iter().collect();
+        let is_own = |it: &Change| it.at == "own" && it.named_cluster.as_deref() == Some("own");
+        assert!(changes.len() == 4 && changes.iter().all(is_own), "{changes:?}");
+    }
+}
+
+/// A named cluster would override the balancer's own refusal.
+#[tokio::test]
+async fn cluster_that_a_balancer_has_not_confirmed_is_not_named() {
+    let (client, changes) =
+        start(&[Follower { is_unconfirmed: true, ..follower("stranger", 5) }]).await;
+    promote(&client, 4).await.unwrap();
+    assert_eq!(changes.try_recv().unwrap().named_cluster, None);
+}
