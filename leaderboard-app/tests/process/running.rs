@@ -18,7 +18,15 @@ pub(crate) fn leaderboard_command(words: &[&str]) -> Command {
             command.env_remove(name);
         }
     }
+    command.env("LEADERBOARD_THREADS", threads_of_this_test());
     command
+}
+
+/// Four threads or one, by the name of the test, so that both schedulers are used on any machine.
+fn threads_of_this_test() -> &'static str {
+    let name =
+        std::thread::current().name().unwrap_or_default().bytes().map(usize::from).sum::<usize>();
+    ["4", "1"][name % 2]
 }
 
 /// A cluster of one node, with its data in `directory`.

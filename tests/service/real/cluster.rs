@@ -128,6 +128,9 @@ impl Cluster {
         let backends = http.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
         let arguments = ["balancer", "--listen", &listen.to_string(), "--nodes", &backends];
         let mut arguments = arguments.map(str::to_owned).to_vec();
+        // The directory is named after the test.
+        let test = keep.file_name().unwrap_or_default().as_encoded_bytes();
+        arguments.extend(threads_argument(test.iter().copied().map(usize::from).sum()));
         if !listen.ip().is_loopback() {
             arguments.push("--no-api-keys".to_owned());
         }
@@ -285,7 +288,7 @@ impl Cluster {
         let id = self.nodes.len() + 1;
         let free = free_addresses(2)?;
         let known = members.iter().map(|&id| format!("{id}={}", self.raft[id - 1]));
-        let arguments = vec![
+        let mut arguments = vec![
             "node".to_owned(),
             format!("--id={id}"),
             format!("--data-dir={}", self.directory_of(id).display()),
@@ -295,6 +298,7 @@ impl Cluster {
             format!("--peers={}", known.collect::<Vec<_>>().join(",")),
             "--join".to_owned(),
         ];
+        arguments.extend(threads_argument(id));
         self.raft.push(free[1]);
         let log = keep.join(format!("node-{id}.log"));
         self.nodes.push(Process::start(free[0], &[], arguments, log)?);
@@ -401,10 +405,7 @@ fn node_arguments(
     ];
     let patience = std::env::var(ELECTION_TIMEOUT_VARIABLE);
     arguments.extend(patience.map(|timeout| format!("--election-timeout={timeout}")));
-    if cfg!(debug_assertions) {
-        // Tests use both schedulers on any machine. Benchmarks keep the default.
-        arguments.push(format!("--threads={}", 1 + at % 2));
-    }
+    arguments.extend(threads_argument(at));
     if !raft[at].ip().is_loopback() {
         arguments.push("--insecure-peers".to_owned());
     }
@@ -412,6 +413,12 @@ fn node_arguments(
         arguments.push("--no-api-keys".to_owned());
     }
     arguments
+}
+
+/// Four threads or one, by turns, so that tests use both schedulers on any machine. Benchmarks keep
+/// the default.
+fn threads_argument(turn: usize) -> Option<String> {
+    cfg!(debug_assertions).then(|| format!("--threads={}", [4, 1][turn % 2]))
 }
 
 /// The process of a node or of the balancer.
