@@ -20,7 +20,7 @@ use crate::links::convert::{
     admin_outcome_from_wire, admin_outcome_to_wire, admin_request_from_wire, admin_request_to_wire,
     answer_from_wire, answer_to_wire, directory_id_to_wire,
 };
-use crate::links::handshake::{Identity, Process, Refusal};
+use crate::links::handshake::{Identity, Process, Reason, Refusal};
 use crate::links::wire;
 use crate::security::Security;
 
@@ -109,14 +109,15 @@ fn fuzz_welcome(bytes: &[u8]) {
         Ok(_) => assert_eq!(named, 2, "another node was taken for n2"),
         Err(why) => {
             let may_be = matches!(
-                why,
-                Refusal::Malformed(_)
-                    | Refusal::Version { .. }
-                    | Refusal::Wiped(_)
-                    | Refusal::Replaced(_)
-                    | Refusal::Displaced(_)
-                    | Refusal::OtherFounders { .. }
-                    | Refusal::MustJoin(_)
+                why.reason,
+                Reason::Malformed
+                    | Reason::Version
+                    | Reason::OtherDirectory
+                    | Reason::Replaced
+                    | Reason::Displaced
+                    | Reason::NotReady
+                    | Reason::OtherFounders
+                    | Reason::MustJoin
             );
             assert!(named != 2 || may_be, "n2 was not taken for itself");
             assert_single_log_line(&why);

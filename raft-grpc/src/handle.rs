@@ -392,7 +392,7 @@ impl<S: StateMachine> RaftHandle<S> {
 
     /// Conditional removal: removes a member, unless the members have changed after this index of
     /// the log. So a request that timed out and arrives late does not remove a replacement with the
-    /// same id. A leader of an earlier release ignores the index.
+    /// same id.
     ///
     /// # Errors
     /// [`ChangeRefusal::Stale`](crate::ChangeRefusal::Stale) if they have changed; see

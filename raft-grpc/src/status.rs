@@ -30,8 +30,7 @@ pub struct NodeStatus {
     /// this node knows it; then it never changes.
     #[cfg_attr(feature = "serde", serde(serialize_with = "serialize_id"))]
     pub cluster_id: Option<DirectoryId>,
-    /// Set while the cluster cannot get its id, because this member runs an earlier release, or is
-    /// away and may run one.
+    /// Always `None`: a member whose release could keep the cluster from getting its id is refused.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub awaits_upgrade: Option<NodeId>,
     /// Set while this node has an empty log and waits to be [added](crate::RaftHandle::add_member).
@@ -230,11 +229,6 @@ impl Publisher {
     /// Publishes whether this node waits to be added, and returns whether that has changed.
     pub(crate) fn set_joining(&self, joining: Option<Joining>) -> bool {
         self.status.send_if_modified(|it| std::mem::replace(&mut it.joining, joining) != joining)
-    }
-
-    pub(crate) fn set_member_awaiting_upgrade(&self, member: Option<NodeId>) {
-        self.status
-            .send_if_modified(|it| std::mem::replace(&mut it.awaits_upgrade, member) != member);
     }
 
     /// Publishes whether this node makes progress, and logs a change.

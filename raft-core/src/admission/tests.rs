@@ -155,7 +155,7 @@ fn old_member_rejects_peers_of_rebootstrapped_cluster() {
     let anew = members(&[1, 2, 3], &[]);
     let anew = anew.named(Some(directory(22)), [(id(2), directory(22)), (id(3), directory(33))]);
     let founder = Peer::new(2, &[(2, anew)]).with_directory_id(22);
-    assert_eq!(survivor.admits(&founder), Err(NotAdmitted::OtherDirectory));
+    assert_eq!(survivor.admits(&founder), Err(NotAdmitted::Unrelated));
 }
 
 /// The removal is only in the leader's own log, and needs the others to be committed.
@@ -275,6 +275,43 @@ fn restored_node_admits_only_voters_from_same_backup() {
     assert_eq!(one.admits(&empty), Err(NotAdmitted::OtherDirectory));
     let bootstrapping = Peer::new(2, &[(1, members(&[1, 2, 3], &[]))]);
     assert_eq!(one.admits(&bootstrapping), Err(NotAdmitted::Stranger));
+}
+
+/// Node 4 was removed, and then the disks of all others were replaced.
+#[test]
+fn same_cluster_id_admits_members_without_common_directory() {
+    let kept = with_directories(&[1, 2, 3, 4], &[], &[]);
+    let replaced = with_directories(&[1, 2, 3], &[], &[(1, 11), (2, 22), (3, 33)]);
+    let leader = Peer::new(1, &[(30, replaced.with_learner(id(4)).unwrap())]).with_directory_id(11);
+    assert_eq!(Peer::new(4, &[(2, kept.clone())]).admits(&leader), Ok(()));
+    let uncommitted = [(0, members(&[1, 2, 3, 4], &[])), (2, kept)];
+    assert_eq!(Peer::new(4, &uncommitted).admits(&leader), Ok(()));
+}
+
+#[test]
+fn lagging_node_defers_learner_that_replaces_member() {
+    let away = Peer::new(2, &[(2, with_directories(&[1, 2, 3], &[], &[]))]);
+    let learner = Peer::new(3, &[(9, with_directories(&[1, 2], &[3], &[(3, 33)]))]);
+    assert_eq!(away.admits(&learner.with_directory_id(33)), Err(NotAdmitted::Lagging));
+}
+
+#[test]
+fn clusters_restored_from_same_backup_stay_apart() {
+    let restored = |number: u64, index, first_directory: u128| {
+        let of = |number: u64| directory(first_directory + u128::from(number));
+        let cluster = Some(DirectoryId::of_restored_cluster(5 << 64));
+        let members = members(&[1, 2], &[]).named(cluster, [1, 2].map(|it| (id(it), of(it))));
+        Peer::new(number, &[(index, members)]).with_directory_id(of(number).get())
+    };
+    let one = restored(1, 80, 100);
+    assert_eq!(one.admits(&restored(2, 90, 100)), Ok(()));
+    assert_eq!(one.admits(&restored(2, 90, 200)), Err(NotAdmitted::Unrelated));
+    let mut fresh = Admission::with_directory(id(1), Some(directory(301)));
+    let unnamed = members(&[1, 2], &[]).named(one.admission.cluster(GROUP), []);
+    fresh.enter(GROUP, vec![(LogIndex(77), unnamed)], false);
+    let earlier = restored(2, 90, 100);
+    let greeting = earlier.admission.greeting(Some(earlier.directory));
+    assert_eq!(fresh.admit(&greeting, None), Err(NotAdmitted::Displaced));
 }
 
 /// A follower that catches up gets several configurations before it learns of any commit.

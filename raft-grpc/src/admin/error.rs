@@ -50,8 +50,7 @@ pub enum OrderError {
          member, remove it first, and add it again"
     )]
     LostDirectory(NodeId),
-    /// Upgrade required: a node that joined can vote only if the log has its directory id, which a
-    /// member on an older release would drop.
+    /// Upgrade required. Never returned: a member whose release drops directory ids is refused.
     #[doc(alias = "UpgradeRequired")]
     #[error("{id} cannot vote yet: {older} runs an older program; upgrade all members first")]
     OlderMember {
@@ -184,7 +183,6 @@ impl OrderError {
                     | ChangeRefusal::Transferring { .. }
             ) | Self::Superseded
                 | Self::Leaving(_)
-                | Self::OlderMember { .. }
                 | Self::NotCaughtUp { .. }
         )
     }

@@ -106,17 +106,10 @@ impl Driver {
             // Uses the node's current status: the last published one may be older than the learner.
             check_caught_up(&status, id)?;
             // A node votes only if its own log has its directory, so the directory is recorded
-            // first. Only a node of an earlier release needs none.
-            if status.membership.directory(id).is_none() {
-                match self.member_awaiting_upgrade(&status.membership) {
-                    Some(older) if older == id => {}
-                    Some(older) => return Err(OrderError::OlderMember { id, older }),
-                    None => lacks_directory = true,
-                }
-            }
+            // first.
+            lacks_directory |= status.membership.directory(id).is_none();
         }
-        let may_name =
-            || self.with_directory_ids(&status.membership, &status.membership) != status.membership;
+        let may_name = || self.with_directory_ids(&status.membership) != status.membership;
         if lacks_directory || promotes && may_name() {
             self.state.naming_due = now;
             self.record_directory_ids(now);
@@ -127,8 +120,7 @@ impl Driver {
         let index = status.membership_index;
         match target_membership(&status.membership, edit)? {
             Some(target) => {
-                let (target, time) =
-                    (self.with_directory_ids(&status.membership, &target), self.links.time.now());
+                let (target, time) = (self.with_directory_ids(&target), self.links.time.now());
                 let change = self.node.change_membership(now, time, &target, Some(index))?;
                 Ok(Some(change))
             }

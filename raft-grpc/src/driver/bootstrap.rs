@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use raft_core::{
     Admission, Envelope, Founding, Instant as Moment, LogPosition, Membership, Message, NodeId,
+    NotAdmitted,
 };
 
 use super::Driver;
 use crate::error::Fatal;
-use crate::links::handshake::{Refusal, Refused};
+use crate::links::handshake::{Reason, Refusal};
 use crate::links::peer::HandshakeResult;
 use crate::status::Joining;
 
@@ -28,7 +29,7 @@ pub(crate) struct Bootstrap {
     patience: Duration,
     started: Moment,
     /// Whether the log was empty at the start.
-    pub(super) began_empty: bool,
+    began_empty: bool,
     /// Whether the log is marked as one that joins a cluster.
     joined: bool,
     /// Whether the node must neither campaign nor vote for an empty log.
@@ -68,10 +69,8 @@ impl Driver {
             return Ok(());
         };
         if self.node.status().last > LogPosition::ZERO {
-            return Err(Fatal::NoFounder {
-                by,
-                why: Refusal::MustJoin(self.identity.id).to_string(),
-            });
+            let why = Refusal::not_admitted(&NotAdmitted::MustJoin, self.identity.id, false);
+            return Err(Fatal::NoFounder { by, why: why.text });
         }
         self.bootstrap.joined = true;
         self.wal.mark_joined();
@@ -123,11 +122,11 @@ impl Driver {
         }
         let has_cluster = joining.is_some() || answers.iter().any(|(_, it)| it.has_cluster(group));
         let disagrees =
-            handshake_refusals(answers).find(|(_, refused)| refused.is_bootstrap_mismatch());
+            handshake_refusals(answers).find(|(_, it)| it.reason == Reason::OtherFounders);
         if let Some((by, refused)) = disagrees.filter(|_| !has_cluster)
             && now >= self.bootstrap.started.after(DISAGREEMENT_GRACE)
         {
-            return Err(Fatal::NoFounder { by, why: refused.why.clone() });
+            return Err(Fatal::NoFounder { by, why: refused.text.clone() });
         }
         let is_asking =
             answers.iter().any(|(_, answer)| matches!(answer, HandshakeResult::Pending));
@@ -162,12 +161,12 @@ impl Driver {
         let has_peers = !answers.is_empty() && !self.bootstrap.joined;
         let is_displaced = !has_peers && self.identity.displaced_by.get().is_some();
         let mut excluded = handshake_refusals(answers)
-            .filter(|(_, it)| it.ends_founder && !it.is_bootstrap_mismatch())
+            .filter(|(_, it)| it.reason != Reason::OtherFounders)
             .peekable();
         let is_excluded = self.bootstrap.joined
             || !members.contains(self.identity.id)
             || excluded.peek().is_some();
-        if is_displaced || excluded.any(|(_, refused)| refused.other_directory) {
+        if is_displaced || excluded.any(|(_, it)| it.reason.is_other_directory()) {
             return Some(Joining::Replacement);
         }
         is_excluded.then_some(Joining::NewMember)
@@ -181,14 +180,14 @@ impl Driver {
     ) -> Result<(), Fatal> {
         let is_alone = members.voters() == [self.identity.id];
         let caller = self.identity.displaced_by.get().copied().filter(|_| is_alone);
-        let peer = handshake_refusals(answers).find(|(_, refused)| refused.other_directory);
+        let peer = handshake_refusals(answers).find(|(_, it)| it.reason.is_other_directory());
         if let Some(by) = caller.or(peer.map(|(by, _)| by)) {
             return Err(Fatal::LostDirectory { by });
         }
         let apart =
-            || handshake_refusals(answers).filter(|(_, refused)| refused.is_other_cluster());
+            || handshake_refusals(answers).filter(|(_, it)| it.reason == Reason::OtherCluster);
         match apart().next().filter(|_| members.is_quorum(|id| apart().any(|(by, _)| by == id))) {
-            Some((by, refused)) => Err(Fatal::NoFounder { by, why: refused.why.clone() }),
+            Some((by, refused)) => Err(Fatal::NoFounder { by, why: refused.text.clone() }),
             None => Ok(()),
         }
     }
@@ -196,7 +195,7 @@ impl Driver {
 
 fn handshake_refusals(
     answers: &[(NodeId, HandshakeResult)],
-) -> impl Iterator<Item = (NodeId, &Refused)> {
+) -> impl Iterator<Item = (NodeId, &Refusal)> {
     answers.iter().filter_map(|(id, answer)| match answer {
         HandshakeResult::Refused(refused) => Some((*id, refused)),
         _ => None,

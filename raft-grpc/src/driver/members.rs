@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_core::{Event, GroupId, Instant as Moment, Membership, Node, NodeId, RoleKind};
+use raft_core::{Event, GroupId, Instant as Moment, Membership, Node, RoleKind};
 
 use super::Driver;
 use crate::links::handshake::Identity;
@@ -21,7 +21,7 @@ impl Driver {
         }
         self.state.naming_due = now.after(NAMING_INTERVAL);
         let status = self.node.status();
-        let named = self.with_directory_ids(&status.membership, &status.membership);
+        let named = self.with_directory_ids(&status.membership);
         if named != status.membership && named.nodes().nth(1).is_some() {
             let expected = Some(status.membership_index);
             // If the change is refused now, the next check is soon.
@@ -29,25 +29,9 @@ impl Driver {
         }
     }
 
-    /// The `target` of a change from `members`, with the cluster id and the directory ids that can
-    /// be recorded now.
-    pub(super) fn with_directory_ids(
-        &self,
-        members: &Membership,
-        target: &Membership,
-    ) -> Membership {
-        match self.member_awaiting_upgrade(members) {
-            Some(_) => target.clone(),
-            None => self.identity.add_directory_ids(target, self.node.cluster_id()),
-        }
-    }
-
-    /// A member that may run an older release. If that release wrote the log, a leader records the
-    /// cluster id only when it sees all voters upgraded: no node can then drop the id and choose
-    /// another.
-    pub(super) fn member_awaiting_upgrade(&self, members: &Membership) -> Option<NodeId> {
-        let is_upgrade = members.cluster().is_none() && !self.bootstrap.began_empty;
-        self.identity.member_awaiting_upgrade(members, is_upgrade)
+    /// These members, with the cluster id and the directory ids that can be recorded now.
+    pub(super) fn with_directory_ids(&self, members: &Membership) -> Membership {
+        self.identity.add_directory_ids(members, self.node.cluster_id())
     }
 }
 

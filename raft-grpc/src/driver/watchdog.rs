@@ -175,9 +175,6 @@ impl Driver {
             .watchdog
             .detect_commit_stall(now, &status, |id| self.links.was_recently_stalled(id));
         let node = status.id;
-        let is_unnamed = self.node.cluster_id().is_none();
-        let older = is_unnamed.then(|| self.member_awaiting_upgrade(&status.membership)).flatten();
-        self.publisher.set_member_awaiting_upgrade(older);
         self.publisher.set_stall(stall.or(ahead.as_ref().map(|_| Stall::Apply)));
 
         if let Some(stall) = stall.filter(|&it| self.watchdog.should_step_down(it, now, &status)) {

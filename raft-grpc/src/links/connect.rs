@@ -11,7 +11,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Status, Streaming};
 
-use crate::links::handshake::{Identity, Peer, Refusal, Refused, refusal_from_status};
+use crate::links::handshake::{Identity, Peer, Refusal, check_release};
 use crate::links::receipts::{RECEIPTS, ReceiptTimer};
 use crate::links::transport::Connector;
 use crate::links::wire;
@@ -68,9 +68,9 @@ pub(crate) enum LinkError {
 
 impl LinkError {
     /// The peer's reason for refusing this node, if it did.
-    pub(crate) fn refusal(&self) -> Option<Refused> {
+    pub(crate) fn refusal(&self) -> Option<Refusal> {
         match self {
-            Self::Status(status) => refusal_from_status(status),
+            Self::Status(status) => Refusal::from_status(status),
             _ => None,
         }
     }
@@ -124,7 +124,7 @@ pub(crate) async fn connect(
 pub(crate) type PeerStream = (mpsc::Sender<wire::PeerRequest>, Streaming<wire::PeerReply>);
 
 /// Opens a stream for Raft messages to this address, and waits until both sides have accepted it.
-/// The timer runs from then on if the peer sends receipts.
+/// The timer runs from then on.
 pub(crate) async fn open_peer_stream(
     identity: &Identity,
     peer: NodeId,
@@ -149,8 +149,9 @@ pub(crate) async fn open_peer_stream(
         if !identity.is_address_allowed(peer, address) {
             return Err(LinkError::Moved);
         }
+        check_release(&metadata).map_err(LinkError::Refused)?;
         let peer = identity.check_welcome(welcome, peer).map_err(LinkError::Refused)?;
-        timer.reset(metadata.contains_key(RECEIPTS));
+        timer.reset(true);
         Ok(((requests, replies), peer))
     })
     .await

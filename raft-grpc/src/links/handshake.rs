@@ -13,9 +13,11 @@ use raft_env::net::Network;
 use raft_env::random;
 use raft_env::resolver::Resolver;
 use tokio::sync::watch;
+use tonic::metadata::MetadataMap;
 
 use crate::links::address_book::AddressBook;
 use crate::links::convert::{decode_node_id, decode_raw_directory_id, directory_id_to_wire};
+use crate::links::receipts::RECEIPTS;
 use crate::links::wire;
 use crate::security::{CertificateNames, Security};
 
@@ -23,7 +25,7 @@ mod members;
 mod refusal;
 mod sessions;
 
-pub(crate) use refusal::{Refusal, Refused, refusal_from_status};
+pub(crate) use refusal::{Reason, Refusal};
 pub(crate) use sessions::{Process, Session, Sessions};
 
 /// The version of `proto/raft.proto`. A later one must support this too, for rolling upgrades.
@@ -171,27 +173,22 @@ impl Identity {
         let Security::Tls(rotation) = &self.security else { return Ok(()) };
         let needed = rotation.dns_name(decode_node_id(hello.from, "Hello.from")?);
         let names = names.cloned().unwrap_or_default();
-        if names.contains(&needed) { Ok(()) } else { Err(Refusal::Certificate { names, needed }) }
-    }
-
-    /// Checks the protocol version. Call this first, because the version determines the meaning of
-    /// the other fields.
-    pub(crate) fn check_version(hello: &wire::Hello) -> Result<(), Refusal> {
-        check_versions(hello.oldest_protocol_version, hello.protocol_version)
+        let text = || format!("its certificate names {names}, not {needed}, which it claims to be");
+        if names.contains(&needed) { Ok(()) } else { Err(Reason::Certificate.with(text())) }
     }
 
     /// Accepts or refuses a caller by its `Hello`. [`check_certificate`](Self::check_certificate)
     /// checks that the caller is the node that it claims to be.
     pub(crate) fn check_hello(&self, hello: &wire::Hello) -> Result<Session, Refusal> {
-        Self::check_version(hello)?;
+        check_versions(hello.oldest_protocol_version, hello.protocol_version)?;
         if hello.cluster != self.cluster {
-            let (theirs, ours) = (hello.cluster.clone(), self.cluster.clone());
-            return Err(Refusal::Cluster { theirs, ours });
+            // A hostile name is shortened and escaped, so that it stays on one log line.
+            let theirs: String = hello.cluster.chars().take(64).collect();
+            let text =
+                format!("it belongs to the cluster {theirs:?}, this node to {:?}", self.cluster);
+            return Err(Reason::ClusterName.with(text));
         }
-        let meant = decode_node_id(hello.to, "Hello.to")?;
-        if meant != self.id {
-            return Err(Refusal::Target { meant, this: self.id });
-        }
+        check_target(decode_node_id(hello.to, "Hello.to")?, self.id)?;
         let id = decode_node_id(hello.from, "Hello.from")?;
         let first = wire::GroupMembers {
             group: 0,
@@ -202,27 +199,20 @@ impl Identity {
         let groups = std::iter::once(first).chain(hello.groups.iter().cloned());
         let peer = self.decode_peer(id, &hello.incarnation, hello.life, groups)?;
         if (id, hello.life) == (self.id, self.life) {
-            return Err(Refusal::Itself);
+            return Err(Reason::Itself.with("it has called itself"));
         }
         self.check_admission(&peer, Admission::admit).inspect_err(|why| {
             let lists = |it: &GroupMembers| it.cluster.is_some() && it.membership.contains(self.id);
             // A removed member knows this node by its directory.
             let knows = |it: &GroupMembers| it.membership.directory(self.id) == self.directory_id();
             let groups = &peer.greeting.groups;
-            let is_listed = *why == Refusal::NonMember(id)
+            let is_listed = why.reason == Reason::NonMember
                 && groups.iter().any(lists)
                 && !groups.iter().any(knows);
-            if is_listed || matches!(why, Refusal::Displaced(_)) {
+            if is_listed || why.reason == Reason::Displaced {
                 let _ = self.displaced_by.set(id); // The first one stays.
             }
         })?;
-        // The log of an older program cannot record this node's directory, which it needs to vote.
-        if hello.life == 0
-            && self.lock_admission().has_joined()
-            && !self.lock_admission().is_named()
-        {
-            return Err(Refusal::Older(id));
-        }
         let (visit, is_first) = Sessions::open(&self.visitors, peer)?;
         self.record_peer(&visit.peer, hello.members.clone());
         if is_first {
@@ -244,15 +234,6 @@ impl Identity {
         let groups = groups.filter(|members| members.membership.is_some()).map(TryInto::try_into);
         let mut groups: Vec<GroupMembers> = groups.collect::<Result<_, _>>()?;
         groups.sort_by_key(|it| it.group);
-        // After a restart, an earlier release omits the cluster's id, which a successor has to show.
-        for (group, ours) in self.lock_admission().groups() {
-            if let Ok(at) = groups.binary_search_by_key(&group, |it| it.group)
-                && ours.directory(id).is_some_and(|named| Some(named) != directory)
-                && groups[at].membership.directory(self.id) == self.directory_id()
-            {
-                groups[at].cluster = groups[at].cluster.or(ours.cluster());
-            }
-        }
         let named = groups.iter().filter(|it| it.membership.directory(id) == directory);
         let member_since = named.map(|it| it.index).max().unwrap_or_default();
         let process = Process { id, directory, life, member_since };
@@ -268,22 +249,23 @@ impl Identity {
     ) -> Result<(), Refusal> {
         let admission = self.lock_admission();
         if admission.groups().next().is_none() {
-            return Err(Refusal::NoGroup);
+            return Err(Reason::NotReady.with("no group runs on this node yet"));
         }
-        rule(&admission, greeting, self.last_directory_id(process.id)).map_err(|why| {
-            if why == NotAdmitted::OtherDirectory && process.member_since.0 > 0 {
-                return Refusal::Replaced(process.id);
+        let id = process.id;
+        rule(&admission, greeting, self.last_directory_id(id)).map_err(|why| {
+            let mut refusal = Refusal::not_admitted(&why, id, process.member_since.0 > 0);
+            // This stops a node that has bootstrapped a cluster in place of a member.
+            if refusal.reason == Reason::OtherCluster && !admission.may_be(id, process.directory) {
+                refusal.reason = Reason::OtherDirectory;
             }
-            Refusal::from_not_admitted(
-                process.id,
-                self.id,
-                why,
-                !admission.may_be(process.id, process.directory),
-            )
+            refusal
         })?;
-        if admission.is_former_member(greeting) && self.book.operator_address(process.id).is_none()
-        {
-            return Err(Refusal::FormerMember(process.id));
+        // Row 12.
+        if admission.is_former_member(greeting) && self.book.operator_address(id).is_none() {
+            return Err(Reason::Other.with(format!(
+                "{id} is being added, and this one has an older log: stop it if it was removed; if \
+                 it is the new node, add it again"
+            )));
         }
         self.visitors.check_node_id_conflict(process)
     }
@@ -292,7 +274,8 @@ impl Identity {
     pub(crate) async fn wait_for_revocation(&self, mut peer: Peer) -> Refusal {
         loop {
             let _ = peer.changes.changed().await; // The sender is in `self`.
-            if matches!(self.check_admission(&peer, Admission::admit), Err(Refusal::NonMember(_))) {
+            let verdict = self.check_admission(&peer, Admission::admit);
+            if verdict.is_err_and(|why| why.reason == Reason::NonMember) {
                 let _ = tokio::time::timeout(GOAWAY, peer.changes.changed()).await;
             }
             if let Err(why) = self.check_admission(&peer, Admission::admit) {
@@ -303,7 +286,7 @@ impl Identity {
             let lacks = |it: &Membership| it.contains(id) && it.directory(id).is_none();
             let is_unnamed = self.lock_admission().groups().any(|(_, members)| lacks(members));
             if is_unnamed && self.book.get(id).is_some_and(|it| it.directory.is_none()) {
-                return Refusal::NeverMet(id);
+                return Refusal::not_admitted(&NotAdmitted::NeverMet, id, false);
             }
         }
     }
@@ -342,12 +325,10 @@ impl Identity {
         welcome: Option<wire::Welcome>,
         meant: NodeId,
     ) -> Result<Peer, Refusal> {
-        let welcome = welcome.ok_or(Refusal::NoGreeting)?;
+        let welcome = welcome.ok_or_else(Refusal::no_greeting)?;
         check_versions(0, welcome.protocol_version.max(1))?;
         let this = decode_node_id(welcome.node, "Welcome.node")?;
-        if this != meant {
-            return Err(Refusal::Target { meant, this });
-        }
+        check_target(meant, this)?;
         let peer =
             self.decode_peer(this, &welcome.incarnation, welcome.life, welcome.groups.into_iter())?;
         self.check_admission(&peer, Admission::admit_called)?;
@@ -356,11 +337,30 @@ impl Identity {
     }
 }
 
-/// Checks that another node supports this node's version. An `oldest` of 0 was not sent.
-fn check_versions(oldest: u32, newest: u32) -> Result<(), Refusal> {
+fn check_target(meant: NodeId, this: NodeId) -> Result<(), Refusal> {
+    let text = || format!("it looks for {meant}, this node is {this}; check its list of peers");
+    if meant == this { Ok(()) } else { Err(Reason::Other.with(text())) }
+}
+
+/// Checks that another node supports this node's version. An `oldest` of 0 was not sent. Call this
+/// first, because the version determines the meaning of the other fields.
+pub(crate) fn check_versions(oldest: u32, newest: u32) -> Result<(), Refusal> {
     let oldest = if oldest == 0 { newest } else { oldest };
-    let is_common = (oldest..=newest).contains(&PROTOCOL_VERSION);
-    is_common.then_some(()).ok_or(Refusal::Version { oldest, newest })
+    if (oldest..=newest).contains(&PROTOCOL_VERSION) {
+        return Ok(());
+    }
+    Err(Reason::Version.with(format!(
+        "it speaks the protocol versions {oldest} to {newest}, this node {PROTOCOL_VERSION} to \
+         {PROTOCOL_VERSION}; upgrade one version at a time"
+    )))
+}
+
+/// Refuses a release before 0.1.1. It has the same protocol version, but its streams of messages
+/// know no receipts.
+pub(crate) fn check_release(metadata: &MetadataMap) -> Result<(), Refusal> {
+    let text = "one of the two nodes runs release 0.1.0, which cannot run beside this one; upgrade \
+                all nodes to 0.1.1 first, or stop them all and start them with the new program";
+    if metadata.contains_key(RECEIPTS) { Ok(()) } else { Err(Reason::Version.with(text)) }
 }
 
 #[cfg(test)]

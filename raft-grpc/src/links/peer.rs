@@ -31,7 +31,7 @@ use crate::links::connect::{
     Backoff, FRAME_BYTES_TARGET, KEEPALIVE_TIMEOUT, LinkError, LinkLogger, PeerExitDetector,
     PeerStream, open_peer_stream,
 };
-use crate::links::handshake::{Identity, Peer, Refusal, Refused};
+use crate::links::handshake::{Identity, Peer, Reason, Refusal};
 use crate::links::receipts::ReceiptTimer;
 use crate::links::wire;
 use crate::links::wire::peer_request::Content as Request;
@@ -258,7 +258,7 @@ impl Links {
     pub(crate) fn any_refusal(&self) -> Option<(NodeId, String)> {
         self.read_links()
             .iter()
-            .find_map(|(&id, link)| Some((id, link.state.lock_refusal().clone()?.why)))
+            .find_map(|(&id, link)| Some((id, link.state.lock_refusal().clone()?.text)))
     }
 
     /// The last answer of each peer.
@@ -271,10 +271,8 @@ impl Links {
 
     /// Whether the reachable nodes do not know this node as a member, or no longer.
     pub(crate) fn is_rejected_as_non_member(&self) -> bool {
-        let (links, own) = (self.read_links(), self.identity.id);
-        let excludes = |it: &Refused| {
-            it.matches(&Refusal::NonMember(own)) || it.matches(&Refusal::Replaced(own))
-        };
+        let links = self.read_links();
+        let excludes = |it: &Refusal| matches!(it.reason, Reason::NonMember | Reason::Replaced);
         let calls = |link: &Link| link.state.lock_refusal().as_ref().is_some_and(excludes);
         links.values().any(calls) && !links.values().any(|link| link.state.is_connected())
     }

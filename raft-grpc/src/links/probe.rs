@@ -7,7 +7,7 @@ use tokio::time::{Instant, timeout};
 use crate::admin::{AdminOutcome, AdminSender, LeaderRequest, MembershipEdit, OrderError};
 use crate::config::is_valid_contact;
 use crate::links::connect::{KEEPALIVE_TIMEOUT, LinkError, open_peer_stream};
-use crate::links::handshake::{Identity, Refusal, Refused};
+use crate::links::handshake::{Identity, Reason};
 use crate::links::receipts::ReceiptTimer;
 
 /// Executes an admin request on this node, unless the request mistakes another node for a member.
@@ -51,14 +51,14 @@ async fn probe_member(
     let timer = ReceiptTimer::default();
     let calling = open_peer_stream(identity, id, address, KEEPALIVE_TIMEOUT, &timer);
     let called = timeout(limit, calling).await;
-    let passing = [Refusal::NoGroup, Refusal::NeverMet(identity.id)];
-    let is_passing = |refused: &Refused| passing.iter().any(|it| refused.matches(it));
     let is_member = match called.unwrap_or(Err(LinkError::Silent)) {
         Ok((_, peer)) => recorded.is_none() || peer.process.directory == recorded,
         Err(LinkError::Refused(_)) => false,
-        Err(why) => match why.refusal() {
-            Some(refused) if !is_passing(&refused) => refused.matches(&Refusal::Itself),
-            _ => recorded.is_none() || known.as_ref() == Some(address),
+        Err(why) => match why.refusal().map(|it| it.reason) {
+            None | Some(Reason::NotReady | Reason::NeverMet) => {
+                recorded.is_none() || known.as_ref() == Some(address)
+            }
+            Some(reason) => reason == Reason::Itself,
         },
     };
     if is_member { Ok(()) } else { Err(OrderError::LostDirectory(id)) }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_core::{Envelope, GroupId, LogIndex};
+use raft_core::{Envelope, GroupId, LogIndex, NodeId};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -20,7 +20,9 @@ use crate::inbox::pending::{Answer, Forwarded, Proposal, Waiter};
 use crate::links::connect::{FRAME_BYTES_TARGET, GREETING_TIMEOUT};
 use crate::links::convert::{admin_outcome_to_wire, admin_request_from_wire, answer_to_wire};
 use crate::links::forward::{FRAME_PROPOSALS_MAX, UNDER_WAY_MAX};
-use crate::links::handshake::{Identity, Peer, Refusal, Session};
+use crate::links::handshake::{
+    Identity, Peer, Reason, Refusal, Session, check_release, check_versions,
+};
 use crate::links::peer::Links;
 use crate::links::probe::probe_then_execute;
 use crate::links::receipts::{RECEIPTS, send_receipts};
@@ -59,10 +61,10 @@ impl Raft for Service {
     ) -> Result<Response<Self::PeerStream>, Status> {
         use wire::peer_request::Content;
         let remote = Remote::from_request(&request);
-        let has_read = remote.as_ref().map(|remote| Arc::clone(&remote.has_read));
-        let has_read = has_read.filter(|_| request.metadata().contains_key(RECEIPTS));
-        let mut requests = request.into_inner();
+        let has_read = remote.as_ref().map(|it| Arc::clone(&it.has_read)).unwrap_or_default();
+        let (metadata, _, mut requests) = request.into_parts();
         let first = with_hello_timeout(requests.message()).await?;
+        check_release(&metadata).map_err(|why| self.refuse(remote.as_ref(), &why))?;
         let hello = match first.and_then(|request| request.content) {
             Some(Content::Hello(hello)) => Some(hello),
             Some(Content::Frame(_) | Content::Addresses(_)) | None => None,
@@ -83,12 +85,9 @@ impl Raft for Service {
         };
         let (stop, throttle) = (self.stop.clone(), Arc::clone(&self.throttle));
         let mut response = Response::new(ReceiverStream::new(stream));
-        if has_read.is_some() {
-            response.metadata_mut().insert(RECEIPTS, 1.into());
-        }
+        response.metadata_mut().insert(RECEIPTS, 1.into());
         self.tasks.spawn(async move {
             let serve = async {
-                let Some(has_read) = has_read else { return messages.receive_all().await };
                 tokio::select! {
                     biased;
                     end = messages.receive_all() => end,
@@ -182,34 +181,32 @@ impl Service {
         remote: Option<&Remote>,
         hello: Option<wire::Hello>,
     ) -> Result<Session, Status> {
-        let admitted = hello.ok_or(Refusal::NoGreeting).and_then(|hello| {
-            let names = remote.and_then(|remote| remote.names.as_deref());
-            Identity::check_version(&hello)?;
-            self.identity.check_certificate(&hello, names)?;
-            self.identity.check_hello(&hello)
-        });
-        match admitted {
-            Ok(visit) => {
-                self.links.connect_now(visit.peer.process.id);
-                Ok(visit)
-            }
-            Err(why) => {
-                if let Refusal::NeverMet(id) = why {
-                    self.links.connect_now(id); // The peer may be reachable by now.
-                }
-                refused_peers_counter().increment(1);
-                let node = self.identity.id;
-                let remote = remote.map(|remote| tracing::field::display(remote.address));
-                self.refusals.log_once(&why.to_string(), || {
-                    let suppressed = self.throttle.allow();
-                    if let Some(suppressed) = suppressed {
-                        tracing::warn!(target: "raft_grpc::service", %node, remote, suppressed, "refused a peer: {why}");
-                    }
-                    suppressed.is_some()
-                });
-                Err(Status::from(&why))
-            }
+        let hello = hello.ok_or_else(|| self.refuse(remote, &Refusal::no_greeting()))?;
+        let names = remote.and_then(|remote| remote.names.as_deref());
+        let admitted = check_versions(hello.oldest_protocol_version, hello.protocol_version)
+            .and_then(|()| self.identity.check_certificate(&hello, names))
+            .and_then(|()| self.identity.check_hello(&hello));
+        // A peer that this node has never met may be reachable by now, too.
+        let is_alive = admitted.as_ref().err().is_none_or(|why| why.reason == Reason::NeverMet);
+        if let Some(id) = NodeId::new(hello.from).filter(|_| is_alive) {
+            self.links.connect_now(id);
         }
+        admitted.map_err(|why| self.refuse(remote, &why))
+    }
+
+    /// Counts and logs a refusal, and returns the answer for the caller.
+    fn refuse(&self, remote: Option<&Remote>, why: &Refusal) -> Status {
+        refused_peers_counter().increment(1);
+        let node = self.identity.id;
+        let remote = remote.map(|remote| tracing::field::display(remote.address));
+        self.refusals.log_once(&why.text, || {
+            let suppressed = self.throttle.allow();
+            if let Some(suppressed) = suppressed {
+                tracing::warn!(target: "raft_grpc::service", %node, remote, suppressed, "refused a peer: {why}");
+            }
+            suppressed.is_some()
+        });
+        Status::from(why)
     }
 }
 
@@ -230,7 +227,7 @@ async fn with_hello_timeout<T>(
     first: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {
     let first = tokio::time::timeout(GREETING_TIMEOUT, first).await;
-    first.unwrap_or_else(|_| Err(Status::from(&Refusal::NoGreeting)))
+    first.unwrap_or_else(|_| Err(Status::from(&Refusal::no_greeting())))
 }
 
 /// Logs the end of a stream: a peer that broke a rule gets a warning, a broken connection does not.

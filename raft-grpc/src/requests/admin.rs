@@ -14,7 +14,7 @@ use tonic::{Code, Status};
 use crate::admin::{AdminOutcome, AdminSender, LeaderRequest, OrderError};
 use crate::links::connect::connect;
 use crate::links::convert::{admin_outcome_from_wire, admin_request_to_wire};
-use crate::links::handshake::{Identity, Refusal, Refused, refusal_from_status};
+use crate::links::handshake::{Identity, Reason, Refusal};
 use crate::links::probe::probe_then_execute;
 use crate::links::wire;
 use crate::requests::{LeaderUnavailable, PAUSE_MIN, Requests};
@@ -148,7 +148,7 @@ async fn forward_once(
         }
         Ok(Err(status)) => {
             tracing::debug!(target: "raft_grpc::orders::route", node = %identity.id, "{leader} did not answer: {}", status.message());
-            let error = error_from_status(identity.id, leader, &status);
+            let error = error_from_status(leader, &status);
             match status.code() {
                 Code::FailedPrecondition | Code::PermissionDenied | Code::Unauthenticated => {
                     return Err(HandshakeRefused(error));
@@ -161,14 +161,14 @@ async fn forward_once(
 }
 
 /// Maps a gRPC status to the outcome of the request.
-fn error_from_status(this: NodeId, leader: NodeId, status: &Status) -> OrderError {
-    let is_not_admitted = |it: Refused| it.ends_founder || it.matches(&Refusal::NeverMet(this));
+fn error_from_status(leader: NodeId, status: &Status) -> OrderError {
+    let is_not_admitted = |it: Refusal| it.reason.ends_founder() || it.reason == Reason::NeverMet;
     match status.code() {
         // The node has not read the request: it does not know the method, or refused the handshake.
         Code::Unimplemented => OrderError::NotLeader { leader: Some(leader) },
         Code::PermissionDenied | Code::Unauthenticated => OrderError::NotLeader { leader: None },
         // The leader has not admitted this node as a member, so the caller should ask another node.
-        Code::FailedPrecondition if refusal_from_status(status).is_some_and(is_not_admitted) => {
+        Code::FailedPrecondition if Refusal::from_status(status).is_some_and(is_not_admitted) => {
             OrderError::NotLeader { leader: None }
         }
         // The node has refused this node, or a malformed request.
@@ -185,18 +185,20 @@ mod tests {
 
     #[test]
     fn lasting_refusal_maps_to_not_leader_only_if_not_admitted() {
-        let [one, two] = [1, 2].map(|id| NodeId::new(id).unwrap());
-        let end = |refusal| error_from_status(two, one, &Status::from(&refusal));
-        for refusal in [Refusal::NonMember, Refusal::MustJoin, Refusal::Wiped, Refusal::NeverMet] {
-            assert_eq!(end(refusal(two)), OrderError::NotLeader { leader: None });
+        let leader = NodeId::new(1).unwrap();
+        let end = |reason: Reason| error_from_status(leader, &Status::from(&reason.with("why")));
+        for reason in
+            [Reason::NonMember, Reason::MustJoin, Reason::OtherDirectory, Reason::NeverMet]
+        {
+            assert_eq!(end(reason), OrderError::NotLeader { leader: None });
         }
-        assert!(matches!(end(Refusal::SecondProcess(two)), OrderError::Other(_)));
+        assert!(matches!(end(Reason::Other), OrderError::Other(_)));
     }
 
     #[test]
     fn grpc_status_maps_to_not_leader_only_if_never_started() {
         let two = NodeId::new(2).unwrap();
-        let end = |code| error_from_status(NodeId::new(1).unwrap(), two, &Status::new(code, "why"));
+        let end = |code| error_from_status(two, &Status::new(code, "why"));
         assert_eq!(end(Code::Unimplemented), OrderError::NotLeader { leader: Some(two) });
         for code in [Code::PermissionDenied, Code::Unauthenticated] {
             assert_eq!(end(code), OrderError::NotLeader { leader: None });

@@ -305,23 +305,6 @@ fn assert_not_a_member(cluster: &Cluster, number: usize) {
     assert!(world().now() - begin < Duration::from_secs(2), "it waits for a leader");
 }
 
-/// The service takes writes without a cluster id only during an upgrade.
-#[test]
-fn new_cluster_never_reports_pending_upgrade() {
-    simulate(|| {
-        let cluster = Cluster::start_new(3);
-        let mut has_led_without_id = false;
-        wait_until("the cluster's id", || {
-            let all: Vec<_> = (1..=3).map(|number| cluster.node(number).status()).collect();
-            assert!(all.iter().all(|it| it.awaits_upgrade.is_none()));
-            has_led_without_id |=
-                all.iter().any(|it| it.raft.leader.is_some() && it.cluster_id.is_none());
-            all.iter().all(|it| it.cluster_id.is_some())
-        });
-        assert!(has_led_without_id);
-    });
-}
-
 /// A voter whose directory the log does not name never votes.
 #[test]
 fn promotion_after_leader_change_records_directory_id() {

@@ -13,6 +13,7 @@ use crate::networks::load::Load;
 use crate::real::Result;
 use crate::real::client::{Client, Outcome, Vote};
 use crate::real::cluster::Cluster;
+use crate::real::polling::Polling;
 
 /// Longer than a new node waits for a leader.
 const STANDSTILL: Duration = Duration::from_secs(1);
@@ -92,12 +93,11 @@ pub(crate) async fn check_upgrade_from(cluster: &mut Cluster, format: u32) -> Re
     cluster.restart(1)?;
     cluster.restart(2)?;
     add_scores(cluster, &ledger, 50).await?;
-    // Format 2 has no cluster id, and gets one only with node 3. So a balancer can name none yet.
-    let read = http::Request::get(format!("http://{}/top_n_scores", cluster.address_of(1)));
-    let read = read.header("Raft-Cluster", "unknown").body(Default::default())?;
-    let (status, body) = Client::new().send(read).await?;
-    if status.is_success() != (format == 2) {
-        return Err(format!("a read without a cluster id: {body}").into());
+    // Format 2 has no cluster id, and gets one although node 3 is away.
+    let polling = Polling::start();
+    let view = async || Client::new().get(cluster.address_of(1), "/v1/cluster").await;
+    while !view().await?["cluster_id"].is_string() {
+        polling.sleep_or_fail("the cluster has no id").await?;
     }
     cluster.restart(3)?;
     add_scores(cluster, &ledger, 50).await?;

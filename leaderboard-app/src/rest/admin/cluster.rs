@@ -266,11 +266,10 @@ pub(crate) async fn get_cluster(api: Arc<Api>, request: Request) -> Result<Respo
     }))
 }
 
-/// A single node records no names, and neither does a cluster with a member of an older version.
+/// A single node records no names.
 fn is_bootstrapping(status: &NodeStatus) -> bool {
     let members = &status.raft.membership;
     members.nodes().nth(1).is_some()
-        && status.awaits_upgrade.is_none()
         && members.voters().iter().any(|id| members.directory(*id).is_none())
 }
 

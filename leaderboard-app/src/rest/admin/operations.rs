@@ -268,7 +268,7 @@ fn admin_error_to_problem(error: &OrderError) -> Problem {
         E::Transfer(T::NotAVoter) => Problem::client_error(Code::NotAVoter, detail),
         E::NotCaughtUp { .. } => Problem::retryable(Code::NotCaughtUp, detail),
         E::Change(C::WouldLoseQuorum { .. }) => Problem::retryable(Code::WouldLoseQuorum, detail),
-        E::Change(_) | E::Leaving(_) | E::OlderMember { .. } | E::Transfer(T::InFlight { .. }) => {
+        E::Change(_) | E::Leaving(_) | E::Transfer(T::InFlight { .. }) => {
             Problem::retryable(Code::ChangeInProgress, detail)
         }
         E::DidNotTakeOver(_) => Problem::unknown_admin_outcome(Code::NoSuccessor, detail),

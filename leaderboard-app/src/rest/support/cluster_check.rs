@@ -39,11 +39,7 @@ pub(crate) fn check_cluster_header(
             Err(Problem::retryable(Code::WrongCluster, detail))
         }
         None if is_about_node() => Ok(()),
-        None if meant == UNKNOWN_CLUSTER
-            && (is_stale_or_session_read(request) || operates_without_cluster_id(api)) =>
-        {
-            Ok(())
-        }
+        None if meant == UNKNOWN_CLUSTER && is_stale_or_session_read(request) => Ok(()),
         None => {
             let detail = "This node needs a leader to learn which cluster it belongs to; \
                 check that a majority of the nodes is running.";
@@ -61,11 +57,4 @@ fn is_stale_or_session_read(request: &Request) -> bool {
     [Method::GET, Method::HEAD].contains(request.method())
         && levels.peek().is_some()
         && levels.all(|level| matches!(level, "stale" | "session"))
-}
-
-/// Whether the cluster works without an id, which it gets only when all voters are up and upgraded.
-/// Any other node without an id may be bootstrapping a second cluster.
-fn operates_without_cluster_id(api: &Api) -> bool {
-    let status = api.raft.status();
-    status.raft.leader.is_some() && status.awaits_upgrade.is_some()
 }

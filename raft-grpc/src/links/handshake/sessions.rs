@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use raft_core::{DirectoryId, LogIndex, NodeId};
 
-use super::{Peer, Refusal};
+use super::{Peer, Reason, Refusal};
 
 /// The process of each connected node.
 ///
@@ -23,7 +23,7 @@ pub(crate) struct Sessions {
 pub(crate) struct Process {
     pub(crate) id: NodeId,
     pub(crate) directory: Option<DirectoryId>,
-    /// The random number of the process; 0 if unknown, as with older programs.
+    /// The random number of the process.
     pub(crate) life: u64,
     /// The index since which its log names its directory.
     pub(crate) member_since: LogIndex,
@@ -41,9 +41,17 @@ impl Process {
         (self.directory, self.life) == (other.directory, other.life)
     }
 
+    /// Row 13 of the table "Admission" in `ARCHITECTURE.md`.
     fn check_replaceable_by(&self, other: &Self) -> Result<(), Refusal> {
         let replaces = self.directory != other.directory && other.member_since > self.member_since;
-        if self.is_same(other) || replaces { Ok(()) } else { Err(Refusal::SecondProcess(other.id)) }
+        if self.is_same(other) || replaces {
+            return Ok(());
+        }
+        Err(Reason::Other.with(format!(
+            "another process is connected as {}; two must never run as the same node, nor on \
+             copies of a data directory",
+            other.id
+        )))
     }
 }
 

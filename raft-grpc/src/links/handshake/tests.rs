@@ -2,10 +2,10 @@
 
 use futures_util::FutureExt as _;
 use raft_core::{LogIndex, Membership};
+use tonic::Status;
 
 use super::*;
 use crate::fuzz::test_identity;
-use crate::links::convert::Malformed;
 
 fn id(id: u64) -> NodeId {
     NodeId::new(id).unwrap()
@@ -49,8 +49,14 @@ fn open_session(here: &Identity, caller: &Identity) -> Result<Session, Refusal> 
     here.check_hello(&caller.hello_message(here.id))
 }
 
-fn try_handshake(here: &Identity, caller: &Identity) -> Result<(), Refusal> {
-    open_session(here, caller).map(drop)
+fn try_handshake(here: &Identity, caller: &Identity) -> Result<(), Reason> {
+    open_session(here, caller).map(drop).map_err(|why| why.reason)
+}
+
+#[track_caller]
+fn assert_second_process(refusal: Option<Refusal>) {
+    let text = refusal.unwrap().text;
+    assert!(text.starts_with("another process is connected"), "{text}");
 }
 
 #[test]
@@ -59,36 +65,34 @@ fn handshake_between_members_succeeds() {
     let caller = two.check_hello(&one.hello_message(id(2))).unwrap().peer.process;
     assert_eq!((caller.id, caller.directory, caller.life), (id(1), one.directory_id(), one.life));
     one.check_welcome(Some(two.welcome_message()), id(2)).unwrap();
-    assert_eq!(try_handshake(&one, &one), Err(Refusal::Itself));
+    assert_eq!(try_handshake(&one, &one), Err(Reason::Itself));
 }
 
 #[test]
 fn invalid_hello_is_refused_with_specific_reason() {
     let here = identity("c", 2);
     let from = |cluster, this| identity(cluster, this).hello_message(id(2));
-    let refusal = |hello| here.check_hello(&hello).map(|_| ()).unwrap_err();
+    let refusal = |hello| here.check_hello(&hello).unwrap_err().reason;
 
-    let cluster = |theirs: &str| Refusal::Cluster { theirs: theirs.into(), ours: "c".into() };
-    assert_eq!(refusal(from("other", 1)), cluster("other"));
-    assert_eq!(refusal(from("c", 9)), Refusal::NonMember(id(9)));
-    assert_eq!(refusal(from("c", 2)), Refusal::NonMember(id(2)));
-    let (meant, this) = (id(3), id(2));
-    let lost = identity("c", 1).hello_message(id(3));
-    assert_eq!(refusal(lost), Refusal::Target { meant, this });
+    assert_eq!(refusal(from("other", 1)), Reason::ClusterName);
+    assert_eq!(refusal(from("c", 9)), Reason::NonMember);
+    assert_eq!(refusal(from("c", 2)), Reason::NonMember);
+    let lost = here.check_hello(&identity("c", 1).hello_message(id(3))).unwrap_err();
+    assert!(lost.text.starts_with("it looks for n3, this node is n2"), "{lost}");
     let nobody = wire::Hello { protocol_version: 1, cluster: "c".into(), ..Default::default() };
-    assert_eq!(refusal(nobody), Refusal::Malformed(Malformed::NoNode("Hello.to")));
+    assert_eq!(refusal(nobody), Reason::Malformed);
     let mut short = from("c", 1);
     short.incarnation = vec![1; 15].into();
-    assert!(matches!(refusal(short), Refusal::Malformed(_)));
+    assert_eq!(refusal(short), Reason::Malformed);
     let mut newer = from("other", 9);
     newer.protocol_version = 2;
     newer.oldest_protocol_version = 0;
-    assert_eq!(refusal(newer.clone()), Refusal::Version { oldest: 2, newest: 2 });
+    assert_eq!(refusal(newer.clone()), Reason::Version);
     newer.oldest_protocol_version = 2;
-    assert_eq!(refusal(newer), Refusal::Version { oldest: 2, newest: 2 });
+    assert_eq!(refusal(newer), Reason::Version);
     let mut nonsense = from("c", 1);
     (nonsense.oldest_protocol_version, nonsense.protocol_version) = (3, 1);
-    assert!(matches!(refusal(nonsense), Refusal::Version { .. }));
+    assert_eq!(refusal(nonsense), Reason::Version);
 }
 
 /// The next version of this program still supports this version of the protocol, so that nodes can
@@ -102,8 +106,8 @@ fn peer_with_overlapping_protocol_versions_is_admitted() {
     here.check_hello(&hello).unwrap();
     let mut welcome = identity("c", 1).welcome_message();
     welcome.protocol_version = 2;
-    let refused = here.check_welcome(Some(welcome.clone()), id(1)).map(drop);
-    assert_eq!(refused, Err(Refusal::Version { oldest: 2, newest: 2 }));
+    let refused = here.check_welcome(Some(welcome.clone()), id(1)).unwrap_err();
+    assert_eq!(refused.reason, Reason::Version);
     for version in [0, 1] {
         welcome.protocol_version = version;
         here.check_welcome(Some(welcome.clone()), id(1)).unwrap();
@@ -115,16 +119,12 @@ fn new_member_is_admitted_from_addition_until_removal() {
     let (newcomer, two) = (identity("c", 4), identity("c", 2));
     assert_eq!(try_handshake(&newcomer, &test_identity("c", 1, &[1, 2, 3, 4], 7)), Ok(()));
     assert_eq!(newcomer.book.get(id(1)).unwrap().address, "own:1");
-    assert_eq!(
-        try_handshake(&two, &newcomer),
-        Err(Refusal::NonMember(id(4))),
-        "it cannot say so itself"
-    );
+    assert_eq!(try_handshake(&two, &newcomer), Err(Reason::NonMember), "it cannot say so itself");
     newcomer.on_membership(GROUP, &members(&[1, 2, 3, 4]), LogIndex(7));
     assert_eq!(try_handshake(&two, &newcomer), Ok(()));
     assert_eq!(two.book.get(id(4)).unwrap().address, "own:4");
     commit_membership(&two, 9, &members(&[1, 2, 3]));
-    assert_eq!(try_handshake(&two, &newcomer), Err(Refusal::NonMember(id(4))));
+    assert_eq!(try_handshake(&two, &newcomer), Err(Reason::NonMember));
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn peer_disk_identity_is_not_pinned_while_log_is_empty() {
     two.on_committed(GROUP, LogIndex(1));
     assert_eq!(
         try_handshake(&two, &first),
-        Err(Refusal::Wiped(id(1))),
+        Err(Reason::OtherDirectory),
         "the second may have voted"
     );
 }
@@ -144,19 +144,19 @@ fn wiped_member_rejoins_after_remove_and_add() {
     let [one, two, three] = [1, 2, 3].map(|number| identity("c", number));
     let wiped = wiped_node_identity(1);
     commit_membership(&two, 2, &membership_with_ids(&[&one, &two, &three]));
-    assert_eq!(try_handshake(&two, &wiped), Err(Refusal::Wiped(id(1))));
-    assert_eq!(try_handshake(&wiped, &two), Err(Refusal::Displaced(id(1))));
+    assert_eq!(try_handshake(&two, &wiped), Err(Reason::OtherDirectory));
+    assert_eq!(try_handshake(&wiped, &two), Err(Reason::Displaced));
     let rest = membership_with_ids(&[&two, &three]);
     two.on_membership(GROUP, &rest, LogIndex(5));
     assert_eq!(
         try_handshake(&two, &wiped),
-        Err(Refusal::Wiped(id(1))),
+        Err(Reason::OtherDirectory),
         "that may not be committed"
     );
     two.on_committed(GROUP, LogIndex(5));
-    assert_eq!(try_handshake(&two, &wiped), Err(Refusal::NonMember(id(1))));
+    assert_eq!(try_handshake(&two, &wiped), Err(Reason::NonMember));
     commit_membership(&two, 6, &rest.with_learner(id(1)).unwrap());
-    assert_eq!(try_handshake(&two, &wiped), Err(Refusal::MustJoin(id(1))));
+    assert_eq!(try_handshake(&two, &wiped), Err(Reason::MustJoin));
     assert_eq!(
         (try_handshake(&wiped, &two), wiped.lock_joining_groups().remove(&GROUP)),
         (Ok(()), Some(id(2)))
@@ -170,11 +170,11 @@ fn directory_mismatch_in_any_group_refuses_peer() {
     let [one, two, three] = [1, 2, 3].map(|number| identity("c", number));
     let log = vec![(LogIndex(2), membership_with_ids(&[&one, &two, &three]))];
     two.update_admission(|admission| admission.enter(GroupId(1), log, false));
-    assert_eq!(try_handshake(&two, &wiped_node_identity(1)), Err(Refusal::Wiped(id(1))));
+    assert_eq!(try_handshake(&two, &wiped_node_identity(1)), Err(Reason::OtherDirectory));
     two.update_admission(|admission| admission.leave(GroupId(1)));
     assert_eq!(try_handshake(&two, &wiped_node_identity(1)), Ok(()));
     two.update_admission(|admission| admission.leave(GROUP));
-    assert_eq!(try_handshake(&two, &one), Err(Refusal::NoGroup));
+    assert_eq!(try_handshake(&two, &one), Err(Reason::NotReady));
 }
 
 #[tokio::test(start_paused = true)]
@@ -192,10 +192,10 @@ async fn stream_of_removed_node_ends_after_grace_period() {
     commit_membership(&three, 2, &membership_with_ids(&[&one, &two, &three]));
     assert_eq!(
         (try_handshake(&two, &three), two.displaced_by.get()),
-        (Err(Refusal::NonMember(id(3))), None)
+        (Err(Reason::NonMember), None)
     );
     let begin = tokio::time::Instant::now();
-    assert_eq!((refused.await, begin.elapsed()), (Refusal::NonMember(id(3)), GOAWAY));
+    assert_eq!((refused.await.reason, begin.elapsed()), (Reason::NonMember, GOAWAY));
 }
 
 /// Node 2 was away while node 3 was replaced, and the old machine has connected first.
@@ -209,10 +209,9 @@ fn replacement_node_evicts_session_of_predecessor() {
     commit_membership(&new, 9, &membership_with_ids(&[&one, &two, &new]));
     let first = open_session(&two, &old).unwrap();
     let second = open_session(&two, &new).unwrap();
-    let refused = Refusal::SecondProcess(id(3));
-    assert_eq!(two.wait_for_revocation(first.peer.clone()).now_or_never(), Some(refused.clone()));
+    assert_second_process(two.wait_for_revocation(first.peer.clone()).now_or_never());
     drop(first);
-    assert_eq!(try_handshake(&two, &old), Err(refused));
+    assert_second_process(open_session(&two, &old).err());
     assert_eq!(two.wait_for_revocation(second.peer.clone()).now_or_never(), None);
 }
 
@@ -227,25 +226,22 @@ fn replacement_node_ends_outgoing_stream_to_predecessor() {
     commit_membership(&new, 9, &membership_with_ids(&[&one, &two, &new]));
     let called = two.check_welcome(Some(old.welcome_message()), id(3)).unwrap();
     let _stream = open_session(&two, &new).unwrap();
-    assert_eq!(two.wait_for_revocation(called).now_or_never(), Some(Refusal::SecondProcess(id(3))));
+    assert_second_process(two.wait_for_revocation(called).now_or_never());
 }
 
 #[test]
 fn refusal_escapes_and_truncates_cluster_name() {
-    let refusal = Refusal::Cluster { theirs: "\n".repeat(100_000), ours: "c".into() };
+    let refusal = open_session(&identity("c", 2), &identity(&"\n".repeat(100_000), 1)).unwrap_err();
     assert!(!refusal.to_string().contains('\n') && refusal.to_string().len() < 300);
 }
 
 #[test]
 fn handshake_reply_from_wrong_node_is_refused() {
     let one = identity("c", 1);
-    let (meant, this) = (id(2), id(3));
     let welcome = identity("c", 3).welcome_message();
-    assert_eq!(
-        one.check_welcome(Some(welcome), meant).map(drop),
-        Err(Refusal::Target { meant, this })
-    );
-    assert_eq!(one.check_welcome(None, meant).map(drop), Err(Refusal::NoGreeting));
+    let wrong = one.check_welcome(Some(welcome), id(2)).unwrap_err();
+    assert!(wrong.text.starts_with("it looks for n2, this node is n3"), "{wrong}");
+    assert_eq!(one.check_welcome(None, id(2)).map(drop), Err(Refusal::no_greeting()));
 }
 
 #[test]
@@ -253,23 +249,84 @@ fn duplicate_process_is_refused_until_first_disconnects() {
     let (two, first, on_a_copy) = (identity("c", 2), identity("c", 1), identity("c", 1));
     let streams = [(); 2].map(|()| open_session(&two, &first).unwrap());
     for second in [&wiped_node_identity(1), &on_a_copy] {
-        let refused = Err(Refusal::SecondProcess(id(1)));
-        assert_eq!(try_handshake(&two, second), refused);
-        let called = two.check_welcome(Some(second.welcome_message()), id(1));
-        assert_eq!(called.map(drop), refused, "nor is it called");
+        assert_second_process(open_session(&two, second).err());
+        assert_second_process(two.check_welcome(Some(second.welcome_message()), id(1)).err());
     }
     drop(streams);
     assert_eq!(try_handshake(&two, &on_a_copy), Ok(()));
 }
 
-/// Node 2 was away while node 3 was replaced by a node of an earlier release, which has restarted.
+/// Node 2 was away while node 3 was replaced. The new node is still a learner.
 #[test]
-fn replacement_peer_without_cluster_id_is_admitted() {
+fn only_newer_log_tells_peer_to_stop() {
     let [one, two, old] = [1, 2, 3].map(|number| identity("c", number));
     let new = wiped_node_identity(3);
-    commit_membership(&two, 2, &membership_with_ids(&[&one, &two, &old]));
-    commit_membership(&new, 9, &membership_with_ids(&[&one, &two, &new]));
-    let mut hello = new.hello_message(id(2));
-    hello.membership.as_mut().unwrap().cluster.clear();
-    assert_eq!(two.check_hello(&hello).unwrap().peer.origin(GROUP).cluster, one.directory_id());
+    for node in [&two, &old] {
+        commit_membership(node, 2, &membership_with_ids(&[&one, &two, &old]));
+    }
+    let later = membership_with_ids(&[&one, &two, &new]).with_learner(id(3)).unwrap();
+    [&one, &new].into_iter().for_each(|node| commit_membership(node, 9, &later));
+    assert_eq!(try_handshake(&two, &new), Err(Reason::NotReady));
+    assert_eq!(try_handshake(&one, &old), Err(Reason::Replaced));
+}
+
+/// In a log that names no directories, only the address book tells the absent node 3 from a wiped one.
+#[test]
+fn first_naming_records_directory_of_absent_voter() {
+    let [one, three] = [1, 3].map(|number| test_identity("c", number, &[1, 2, 3], 1));
+    assert_eq!(try_handshake(&one, &three), Ok(()));
+    commit_membership(&one, 5, &one.add_directory_ids(&members(&[1, 2, 3]), None));
+    let called = one.check_welcome(Some(wiped_node_identity(3).welcome_message()), id(3));
+    assert_eq!(called.unwrap_err().reason, Reason::OtherDirectory);
+}
+
+#[test]
+fn reason_on_wire_does_not_depend_on_text() {
+    use Reason::*;
+    let acted_on = [Itself, NotReady, NeverMet, NonMember, Replaced, OtherDirectory];
+    for reason in acted_on.into_iter().chain([OtherCluster, OtherFounders, MustJoin, Other]) {
+        let refusal = reason.with("n2 is not one of the other members");
+        assert_eq!(Refusal::from_status(&Status::from(&refusal)), Some(refusal));
+    }
+    let mut future = Status::from(&NonMember.with("why"));
+    future.metadata_mut().insert("raft-refusal", "unheard-of".parse().unwrap());
+    assert!(Refusal::from_status(&future).unwrap().reason.ends_founder());
+}
+
+/// That release sends these texts without a reason, and compares those that it gets with them.
+#[test]
+fn refusal_texts_of_release_0_1_1_are_sent_and_understood() {
+    let refusal = |why, was_member| Refusal::not_admitted(&why, id(2), was_member);
+    let [theirs, ours] = [1, 2].map(|it| DirectoryId::new(it).unwrap());
+    let other_cluster = NotAdmitted::OtherCluster { theirs, ours };
+    let founders = NotAdmitted::OtherFounders { theirs: members(&[1]), ours: members(&[2]) };
+    let (one, idle) = (identity("c", 1), identity("c", 2));
+    idle.update_admission(|admission| admission.leave(GROUP));
+    let cases = [
+        (open_session(&one, &one).unwrap_err(), "it has called itself"),
+        (open_session(&idle, &one).unwrap_err(), "no group runs on this node yet"),
+        (refusal(NotAdmitted::Stranger, false), "n2 is not one of the other members"),
+        (
+            refusal(NotAdmitted::NeverMet, false),
+            "this node has never met n2, and lets it in when it has found it where its list of peers says",
+        ),
+        (
+            refusal(NotAdmitted::OtherDirectory, true),
+            "the member n2 has another data directory: this one was replaced, or has founded a \
+             cluster of its own; stop its process, and leave the member as it is",
+        ),
+        (
+            refusal(NotAdmitted::OtherDirectory, false),
+            "n2 is a member, and came back with another data directory…",
+        ),
+        (refusal(other_cluster, false), "it belongs to another cluster of the same name…"),
+        (refusal(founders, false), "its list of peers names the members…"),
+        (refusal(NotAdmitted::MustJoin, false), "n2 is being added to a cluster that exists…"),
+    ];
+    for (refusal, text) in cases {
+        let begins_so = text.strip_suffix('…').is_some_and(|it| refusal.text.starts_with(it));
+        assert!(begins_so || refusal.text == text, "{refusal}");
+        let status = Status::failed_precondition(format!("refused: {refusal}"));
+        assert_eq!(Refusal::from_status(&status), Some(refusal));
+    }
 }

@@ -3,25 +3,30 @@
 use raft_core::{Greeting, GroupId};
 
 use crate::links::connect::LinkError;
-use crate::links::handshake::Refused;
+use crate::links::handshake::{Reason, Refusal};
 
 /// The last answer of a peer. It outlasts the peer: a cluster still exists while it is down.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum HandshakeResult {
-    /// The first call has not ended yet.
+    /// The first call has not ended yet, or the answer is of a release that is refused.
     #[default]
     Pending,
     /// No call has reached the peer.
     Unreachable,
     Welcome(Greeting),
-    Refused(Refused),
+    /// With a reason that forbids a bootstrap.
+    Refused(Refusal),
 }
 
 impl HandshakeResult {
     /// Records a failed or lost connection.
     pub(super) fn record_failure(&mut self, why: &LinkError) {
         match why.refusal() {
-            Some(refused) if refused.ends_founder => *self = Self::Refused(refused),
+            Some(refused) if refused.reason.ends_founder() => *self = Self::Refused(refused),
+            // It may have a cluster.
+            _ if matches!(why, LinkError::Refused(it) if it.reason == Reason::Version) => {
+                *self = Self::Pending;
+            }
             _ if matches!(self, Self::Pending) => *self = Self::Unreachable,
             _ => {}
         }

@@ -10,7 +10,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::HandshakeResult;
-use crate::links::handshake::Refused;
+use crate::links::handshake::Refusal;
 use crate::links::receipts::ReceiptTimer;
 use crate::telemetry::meters::dropped_messages_counter;
 
@@ -25,7 +25,7 @@ pub(super) struct LinkState {
     /// Whether the peer has sent something lately.
     pub(super) heard: AtomicBool,
     /// The reason why the peer refuses this node, as the peer words it.
-    pub(super) refusal: Mutex<Option<Refused>>,
+    pub(super) refusal: Mutex<Option<Refusal>>,
     pub(super) answer: Mutex<HandshakeResult>,
     pub(super) error: Mutex<Option<String>>,
     /// The timer of each lane.
@@ -55,7 +55,7 @@ impl LinkState {
         }
     }
 
-    pub(super) fn lock_refusal(&self) -> MutexGuard<'_, Option<Refused>> {
+    pub(super) fn lock_refusal(&self) -> MutexGuard<'_, Option<Refusal>> {
         self.refusal.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

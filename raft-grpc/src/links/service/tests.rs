@@ -58,7 +58,9 @@ async fn send_until_closed(
     // The request stream stays open, so that only the node can end it.
     let (keep_open, open) = mpsc::channel(1);
     let requests = tokio_stream::iter(requests).chain(ReceiverStream::new(open));
-    let mut replies = client.peer(requests).await?.into_inner();
+    let mut request = Request::new(requests);
+    request.metadata_mut().insert(RECEIPTS, 1.into());
+    let mut replies = client.peer(request).await?.into_inner();
     let end = async {
         while replies.message().await?.is_some() {}
         Ok(())
@@ -78,6 +80,15 @@ fn read_index_request(from: u64, to: u64) -> wire::Envelope {
 
 fn frame_request(envelopes: Vec<wire::Envelope>) -> Peer {
     Peer::Frame(wire::Frame { envelopes, ..wire::Frame::default() })
+}
+
+#[tokio::test]
+async fn caller_of_release_0_1_0_is_told_how_to_upgrade() {
+    let Setup { node, mut client, identity } = setup().await;
+    let hello = wire::PeerRequest { content: Some(Peer::Hello(identity.hello_message(id(1)))) };
+    let end = client.peer(tokio_stream::once(hello)).await.unwrap_err();
+    assert!(end.message().contains("upgrade all nodes to 0.1.1 first"), "{end}");
+    node.shutdown().await;
 }
 
 #[tokio::test]

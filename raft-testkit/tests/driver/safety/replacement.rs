@@ -135,6 +135,38 @@ fn replacement_node_joins_despite_lagging_member() {
     });
 }
 
+/// Node 4 leaves, and returns when no directory that its log names is a member any more.
+fn assert_kept_directory_rejoins(sees_its_removal: bool) {
+    let mut cluster = Cluster::start_new(4);
+    cluster.node(1).increment(10);
+    cluster.wait_for_cluster_id();
+    make_leader(&cluster, 1);
+    if !sees_its_removal {
+        cluster.kill(4);
+    }
+    cluster.node(1).remove_member(id(4)).expect("a majority runs");
+    if sees_its_removal {
+        wait_until("its removal", || !cluster.node(4).status().raft.membership.contains(id(4)));
+        cluster.kill(4);
+    }
+    (1..=3).for_each(|number| replace_node(&mut cluster, number));
+    cluster.start(4);
+    add_voter(&cluster, 4, 4);
+    cluster.node(4).increment(5);
+    assert_eq!(cluster.wait_for_convergence().0, 15);
+    assert_eq!(count_lines_with(&["stop its process"]), 0);
+}
+
+#[test]
+fn removed_node_rejoins_after_all_others_were_replaced() {
+    simulate(|| assert_kept_directory_rejoins(true));
+}
+
+#[test]
+fn node_removed_while_down_rejoins_after_all_others_were_replaced() {
+    simulate(|| assert_kept_directory_rejoins(false));
+}
+
 /// Two processes on copies of a directory would vote twice.
 #[test]
 fn second_process_on_copied_directory_is_refused() {

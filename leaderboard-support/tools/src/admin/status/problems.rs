@@ -131,7 +131,7 @@ fn report_replication_faults(
     }));
     for view in views {
         found.extend(report_ahead_of_leader(view, reference, before));
-        if let Some(text) = report_stall(view, before) {
+        if let Some(text) = report_stall(view) {
             found.push(text);
         } else if !cut_off.contains(&view.node) {
             // Only if the cause is unknown are its effects worth telling.
@@ -146,20 +146,16 @@ fn report_replication_faults(
 }
 
 /// A node that makes no progress, by its own verdict.
-fn report_stall(view: &ClusterView, before: &[&ClusterView]) -> Option<String> {
+fn report_stall(view: &ClusterView) -> Option<String> {
     let (node, commit) = (view.node, view.commit_index);
-    // A node that tells no version has no verdict either.
-    let was = before.iter().find(|it| it.node == node).copied().unwrap_or(view);
-    let seems_stalled = view.build.is_none() && view.is_leader() && commit < was.last_index;
-    let cause = match view.stall.as_deref() {
-        Some("apply") => {
+    let cause = match view.stall.as_deref()? {
+        "apply" => {
             return Some(format!(
                 "the state machine of node {node} hangs: it does not apply the committed entries. \
                  See its log, and restart it unless all nodes are that slow"
             ));
         }
-        Some("replication") => "its entries reach no majority. Check the network and its MTU",
-        None if !seems_stalled || commit > was.commit_index => return None,
+        "replication" => "its entries reach no majority. Check the network and its MTU",
         _ => "no majority stores its entries. Check the other nodes' disks, and the network",
     };
     Some(format!("the commit index stands still at {commit}: node {node} leads, but {cause}"))
