@@ -17,6 +17,7 @@ mod deleted;
 mod moved;
 mod operators;
 mod refusals;
+mod released;
 mod replaced;
 mod rolling;
 
@@ -50,6 +51,12 @@ pub(crate) fn trials() -> Vec<Trial> {
         }),
         trial("format_3_directories_are_upgraded", |cluster, _| {
             Box::pin(moved::check_upgrade_from(cluster, 3))
+        }),
+        trial("release_0_1_1_directories_open_whole", |cluster, _| {
+            Box::pin(released::release_0_1_1_directories_open_whole(cluster))
+        }),
+        trial("release_0_1_1_backup_restores_whole", |cluster, _| {
+            Box::pin(released::release_0_1_1_backup_restores_whole(cluster))
         }),
         trial("backup_after_deleting_all_directories_is_complete", |cluster, keep| {
             Box::pin(deleted::backup_after_deleting_all_directories_is_complete(cluster, keep))
