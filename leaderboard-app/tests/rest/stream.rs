@@ -301,7 +301,7 @@ async fn stream_resumes_through_balancer_after_node_stops() {
 #[tokio::test(flavor = "multi_thread")]
 async fn stream_of_removed_node_reports_no_leader() {
     let cluster = TestCluster::start().await;
-    let leader = cluster.node(0).raft().leader().map_or(0, |id| id.get());
+    let leader = cluster.node(0).raft().leader().map_or(0, NodeId::get);
     let (at, id) = if leader == 1 { (1, 2) } else { (0, 1) };
     let (removed, other) = (Client(cluster.address(at)), Client(cluster.address(2)));
     let mut follower = subscribe(removed, DEFAULT).await;

@@ -3,7 +3,7 @@
 use http::header::IF_MATCH;
 use http::{HeaderMap, HeaderValue};
 use leaderboard_app_http::etag::strong_etag;
-use leaderboard_app_state::board::Board;
+use leaderboard_app_state::board::{Board, Season};
 use leaderboard_app_state::encoding::digest::Digest;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::condition::{Condition, DIGESTS_MAX};
@@ -32,7 +32,7 @@ impl Validator {
     /// with other scores. The digest covers it, and all rankings, but not what an alias means.
     pub(crate) fn for_board(board: Board<'_>, season: Option<&str>) -> Self {
         let validator = Self { state: board.digest(), rest: None };
-        let meant = season.and_then(|season| board.season(season)).map(|it| it.name());
+        let meant = season.and_then(|season| board.season(season)).map(Season::name);
         match meant.filter(|_| meant != season) {
             Some(name) => validator.covering(name.as_bytes()),
             None => validator,
