@@ -25,6 +25,8 @@ FLAGS = ["-Zunstable-options", "--output-format=json", "--document-hidden-items"
 AUTO_TRAITS = {"Send", "Sync", "Unpin", "UnwindSafe", "RefUnwindSafe"}
 # Derives implement these unstable traits, which differ between toolchains.
 UNSTABLE_TRAITS = {"StructuralPartialEq", "TrivialClone"}
+# Public only because several crates of the leaderboard share it. No release promises it.
+PRIVATE = {"leaderboard_app_state::model"}
 
 
 def listed(opening: str, parts: list[str], closing: str = "") -> str:
@@ -160,6 +162,8 @@ class Interface:
                     self.facts[path].append(fact)
 
     def visit(self, crate: str, key: Json, path: str) -> None:
+        if path in PRIVATE:
+            return
         index = self.crates[crate]["index"]
         if str(key) not in index:
             found = self.crates[crate]["paths"][str(key)]

@@ -7,30 +7,28 @@ use bytes::BufMut;
 use raft_state_machine::{LogIndex, Timestamp};
 
 use crate::bans::Bans;
+use crate::board_rules;
 use crate::encoding::codec;
 use crate::encoding::digest::Digest;
 use crate::extra_rules::{ExtraRules, ExtraRulesChange};
+use crate::outcome::{Applied, Outcome, Refusal};
 use crate::ranking::history::RecentChanges;
 use crate::ranking::names::{NameLookup, Names};
 use crate::ranking::standings::{Place, Scope, Scores, Standings};
-use crate::reply::{Outcome, Receipt, Refusal};
+use crate::reply::Receipt;
 use crate::rules::{Operator, Order, Rules, RulesChange};
 use crate::types::{BoardId, Score};
+use crate::version::Version;
 
 mod correct;
 mod lifecycle;
 mod season;
 mod set_time;
 
-pub(crate) use lifecycle::Extension;
 #[doc(hidden)]
 pub use lifecycle::{Effects, SeasonAction};
 pub use season::{Seal, Season, SeasonKind};
 pub(crate) use season::{SeasonEnd, SeasonState};
-
-/// How many players one change of the rules may remove from a board, unless the command allows any
-/// number.
-pub(crate) const DROPPED_AT_ONCE: u64 = 100_000;
 
 /// The entry that makes a change.
 #[derive(Clone, Copy, Debug)]
@@ -54,19 +52,22 @@ pub struct Submission<'a> {
 ///
 /// Invariants: `open` has one season of each kind that the rules ask for; `ended` is in the order
 /// in which the seasons ended; no two seasons have the same name; `next_end` is the earliest
-/// time at which a season ends or is sealed; only a board with an `extension` has seals.
+/// time at which a season ends or is sealed; only a board whose `version` extends boards has extra
+/// rules, effects and seals.
 #[derive(Clone, Debug)]
 pub(crate) struct BoardState {
     pub(crate) id: BoardId,
     /// The index of the entry that created it; 0 for the board that always exists.
     pub(crate) created: LogIndex,
-    pub(crate) rules: Rules,
+    pub(crate) rules: board_rules::Rules,
     pub(crate) all_time: Standings,
     pub(crate) open: Vec<SeasonState>,
     pub(crate) ended: Vec<SeasonState>,
-    /// `None` until a command of version 5 concerns the board. Such a board forgets empty seasons,
-    /// as the releases that wrote its log did.
-    pub(crate) extension: Option<Extension>,
+    /// The version of commands by whose rules the board lives: 1 until one that extends boards
+    /// concerns it, and then 5.
+    pub(crate) version: Version,
+    /// The last entry that had effects, and these, for the answer to a retry.
+    pub(crate) effects: (LogIndex, Arc<Effects>),
     next_end: Timestamp,
     /// A season with players has opened again, and may have banned ones. Snapshots lack this, so
     /// the same entry must call [`BoardState::remove_banned`].
@@ -79,17 +80,17 @@ impl BoardState {
         let scope = Scope { board: id.clone(), season: None };
         let mut all_time = Standings::new(scope, &rules);
         all_time.start_history_at(created);
-        Self::from_parts(id, rules, created, all_time, [Vec::new(), Vec::new()], None)
+        Self::from_parts(id, rules.into(), created, all_time, [Vec::new(), Vec::new()], None)
     }
 
-    /// Restores a board from the parts of a snapshot.
+    /// Restores a board from the parts of a snapshot, in which only an extended one has `effects`.
     pub(crate) fn from_parts(
         id: BoardId,
-        rules: Rules,
+        rules: board_rules::Rules,
         created: LogIndex,
         all_time: Standings,
         [open, ended]: [Vec<SeasonState>; 2],
-        extension: Option<Extension>,
+        effects: Option<(LogIndex, Arc<Effects>)>,
     ) -> Self {
         let mut board = Self {
             id,
@@ -98,7 +99,8 @@ impl BoardState {
             all_time,
             open,
             ended,
-            extension,
+            version: if effects.is_some() { Version::V5 } else { Version::V1 },
+            effects: effects.unwrap_or_default(),
             next_end: Timestamp::default(),
             has_reopened: false,
         };
@@ -115,8 +117,10 @@ impl BoardState {
         self.id == BoardId::default()
     }
 
-    pub(crate) fn extra_rules(&self) -> ExtraRules {
-        self.extension.as_ref().map(|it| it.rules).unwrap_or_default()
+    /// Appends the extra rules and the index of the effects.
+    pub(crate) fn encode_extension(&self, bytes: &mut impl BufMut) {
+        ExtraRulesChange::from(self.rules.extra).encode_into(bytes);
+        bytes.put_u64_le(self.effects.0.0);
     }
 
     /// A read-only view of the board, with the names of its players.
@@ -129,11 +133,16 @@ impl BoardState {
         for season in self.open.iter().chain(&self.ended) {
             digest = digest.and(season.digest());
         }
-        if let Some(extension) = &self.extension {
-            digest = digest.and(extension.digest(&self.id));
+        if self.version.extends_boards() {
+            let put = |bytes: &mut &mut [u8]| {
+                bytes.put_u8(b'e');
+                codec::put_short_string(bytes, self.id.as_str());
+                self.encode_extension(bytes);
+            };
+            codec::with_stack_buffer(put, |bytes| digest.add(bytes));
         }
         // The board of the first version adds nothing here, because its digest must stay the same.
-        if self.created != LogIndex::default() || self.rules != Rules::of_votes() {
+        if self.created != LogIndex::default() || self.rules.basic != Rules::of_votes() {
             let put = |bytes: &mut &mut [u8]| {
                 bytes.put_u8(b'r');
                 codec::put_short_string(bytes, self.id.as_str());
@@ -191,12 +200,12 @@ impl BoardState {
     ) -> Outcome {
         let Submission { player: name, score, metadata } = *submission;
         if metadata.is_some_and(|it| it.len() > usize::from(self.rules.metadata_bytes_max)) {
-            return Outcome::Refused(Refusal::MetadataTooLong);
+            return Err(Refusal::MetadataTooLong);
         }
         let mut player = names.refresh_lookup(player, name);
-        if self.extension.as_ref().is_some_and(|it| !it.rules.submission_bounds.hold(score)) {
+        if !self.rules.extra.submission_bounds.hold(score) {
             let place = player_place(&self.all_time, player.number).unwrap_or_default();
-            return Outcome::OutOfBounds { score: place.score, delta: score };
+            return Err(Refusal::OutOfBounds { score: place.score, delta: score });
         }
         for standings in self.open_rankings() {
             let previous = player_place(standings, player.number).map(|place| place.score);
@@ -204,7 +213,7 @@ impl BoardState {
             let is_good = |next| previous == Some(next) || self.rules.bounds.hold(next);
             if !next.is_some_and(is_good) {
                 let score_now = previous.unwrap_or_default();
-                return Outcome::OutOfBounds { score: score_now, delta: score };
+                return Err(Refusal::OutOfBounds { score: score_now, delta: score });
             }
         }
         let Self { rules, all_time, open, .. } = self;
@@ -217,7 +226,7 @@ impl BoardState {
                 told = outcome;
             }
         }
-        told
+        Ok(told)
     }
 
     /// Ends the seasons whose time is over, and keeps the changes of the open rankings by this entry
@@ -252,25 +261,15 @@ impl BoardState {
         self.open.iter().position(|season| season.has_name(name))
     }
 
-    /// How many players a change of the rules would remove from the rankings, because of its
-    /// `capacity`.
-    pub(crate) fn count_evictions(&self, change: &RulesChange) -> u64 {
-        let capacity = change.applied_to(&self.rules).capacity;
-        let capacity = capacity.map_or(u64::MAX, std::num::NonZeroU64::get);
-        self.open_rankings().map(|standings| standings.len().saturating_sub(capacity)).sum()
-    }
-
-    /// Changes the rules, if that removes at most `dropped_max` players. `extra` is a change of
-    /// version 5.
+    /// Changes the rules by a command of this version.
     ///
     /// # Errors
     /// A refusal, if the rules are not valid or do not fit the board; they then stay as they were.
     pub(crate) fn change_rules(
         &mut self,
         names: &mut Names,
-        change: &RulesChange,
-        extra: Option<ExtraRulesChange>,
-        dropped_max: u64,
+        change: &board_rules::RulesChange,
+        version: Version,
         by: ApplyContext,
     ) -> Result<(), Refusal> {
         self.roll_over_seasons(by);
@@ -288,21 +287,25 @@ impl BoardState {
         }
         let new_name = rules.season.as_ref().filter(|_| rules.season != self.rules.season);
         if new_name.is_some_and(|new| self.ended.iter().any(|old| old.has_name(new.as_str()))) {
-            return Err(Refusal::SeasonOver);
+            return Err(Refusal::SeasonNotOpen);
         }
         let capacity = rules.capacity.map_or(u64::MAX, std::num::NonZeroU64::get);
-        if self.count_evictions(change) > dropped_max {
-            return Err(Refusal::TooManyToDrop);
+        let evictions = self.open_rankings().map(|it| it.len().saturating_sub(capacity));
+        if evictions.sum::<u64>() > version.evictions_max() {
+            return Err(Refusal::TooManyEvictions);
         }
-        let extra_rules =
-            self.extra_rules_after_change(&rules, extra.unwrap_or_default(), by.now)?;
+        if !rules.has_valid_season_end(by.now) {
+            return Err(Refusal::InvalidRules);
+        }
         let before = std::mem::replace(&mut self.rules, rules);
-        if extra.is_some() || self.extension.is_some() {
-            self.set_extra_rules(extra_rules, names, by);
+        if version.extends_boards() {
+            self.version = Version::V5;
         }
+        self.follow_calendar(&before.extra, names, by);
         if !same_order {
-            let (created, extension) = (self.created, self.extension.take());
-            *self = Self { extension, ..Self::new(self.id.clone(), self.rules.clone(), created) };
+            let empty = Self::new(self.id.clone(), self.rules.basic.clone(), self.created);
+            let (rules, effects) = (self.rules.clone(), std::mem::take(&mut self.effects));
+            *self = Self { rules, effects, version: self.version, ..empty };
             self.all_time.start_history_at(by.index);
         }
         let Self { rules, all_time, open, .. } = self;
@@ -334,7 +337,7 @@ fn apply_score(
     submission: &Submission<'_>,
     player: &mut NameLookup,
     by: LogIndex,
-) -> Outcome {
+) -> Applied {
     let Submission { player: name, score: submitted, metadata } = *submission;
     let place = player_place(standings, player.number);
     let previous = place.map(|place| place.score);
@@ -348,7 +351,7 @@ fn apply_score(
             standings.set_metadata(number, name, metadata);
         }
         let rank = standings.rank_of(number, place);
-        return Outcome::NotImproved(receipt(rank, standings.len()));
+        return Applied::NotImproved(receipt(rank, standings.len()));
     }
     let capacity = rules.capacity.map_or(u64::MAX, std::num::NonZeroU64::get);
     if previous.is_none()
@@ -356,7 +359,7 @@ fn apply_score(
         && standings.count_not_worse_than(score) >= capacity
     {
         // A player who does not get on the board leaves nothing in the state, not even the name.
-        return Outcome::NotImproved(receipt(0, standings.len()));
+        return Applied::NotImproved(receipt(0, standings.len()));
     }
     let number = names.intern_with_lookup(player, name);
     let rank = standings.set_score(number, name, score, by);
@@ -367,7 +370,7 @@ fn apply_score(
         Order::Asc => score < previous,
     });
     let receipt = receipt(rank, standings.len());
-    if is_better { Outcome::Added(receipt) } else { Outcome::NotImproved(receipt) }
+    if is_better { Applied::Improved(receipt) } else { Applied::NotImproved(receipt) }
 }
 
 /// A read-only view of a board.
@@ -393,13 +396,13 @@ impl<'a> Board<'a> {
     /// The rules of the board.
     #[must_use]
     pub const fn rules(self) -> &'a Rules {
-        &self.state.rules
+        &self.state.rules.basic
     }
 
     /// The other rules of the board.
     #[must_use]
     pub fn extra_rules(self) -> ExtraRules {
-        self.state.extra_rules()
+        self.state.rules.extra
     }
 
     /// The ranking of all time.

@@ -8,6 +8,7 @@
 //! | [`ranking`] | players in order: scores, ranks, names, the counted B+tree |
 //! | [`idempotency`] | idempotency keys, which make writes exactly-once |
 //! | [`log`], [`reply`] | the commands in the log, and the replies to them |
+//! | `model` | commands, outcomes and rules as the leaderboard's own crates use them |
 //! | [`encoding`], [`snapshot`], [`backup`] | the state as bytes, and its digest |
 //! | [`memory`] | how much memory the state takes, and which writes add to it |
 //! | [`agreement`] | whether all nodes have the same state |
@@ -20,6 +21,7 @@ pub mod agreement;
 pub mod backup;
 mod bans;
 pub mod board;
+mod board_rules;
 #[doc(hidden)]
 pub mod board_time;
 pub mod calendar;
@@ -33,9 +35,24 @@ pub mod leaderboard;
 pub mod log;
 #[doc(hidden)]
 pub mod memory;
+mod outcome;
 pub mod ranking;
 pub mod reply;
 pub mod rules;
 #[doc(hidden)]
 pub mod snapshot;
 pub mod types;
+mod version;
+
+/// The one model of commands, for the leaderboard's crates alone: it changes with any release.
+#[doc(hidden)]
+pub mod model {
+    pub use crate::bans::BANS_MAX;
+    pub use crate::board::{Effects, SeasonAction};
+    pub use crate::board_rules::RulesChange;
+    pub use crate::log::codec::Logged;
+    pub use crate::log::model::{Action, Command};
+    pub use crate::log::response::{Outcomes, Response};
+    pub use crate::outcome::{Applied, Outcome, Refusal};
+    pub use crate::version::Version;
+}

@@ -1,14 +1,12 @@
-//! The commands in the log.
+//! The commands in the log: their one model, its bytes, and the released types, which convert to it.
 
 #[doc(hidden)]
 pub mod admin;
 pub mod change;
+pub(crate) mod codec;
 pub mod command;
 pub mod condition;
+pub(crate) mod model;
+pub(crate) mod response;
 #[doc(hidden)]
 pub mod trim;
-
-/// The versions of commands. Only changes have the later ones.
-pub(crate) const VERSION: u8 = 1;
-pub(crate) const VERSION_2: u8 = 2;
-pub(crate) const VERSION_3: u8 = 3;

@@ -3,7 +3,8 @@
 
 use crate::board::{BoardState, Submission};
 use crate::leaderboard::Leaderboard;
-use crate::log::change::{Change, Presence};
+use crate::log::change::Change;
+use crate::log::model::Action;
 use crate::ranking::standings::Standings;
 
 /// The memory of a ban with a name of usual length.
@@ -51,22 +52,29 @@ impl Leaderboard {
     #[doc(hidden)]
     #[must_use]
     pub fn growth_by(&self, change: &Change<'_>) -> Growth {
-        let (names, boards) = self.names_and_boards();
-        let Some(name) = change.target_board() else { return Growth::None };
+        change.to_action().growth(self)
+    }
+}
+
+impl Action<'_> {
+    /// The growth of the boards, as they are now, by this action.
+    #[must_use]
+    pub fn growth(&self, state: &Leaderboard) -> Growth {
+        let (names, boards) = state.names_and_boards();
+        let Some(name) = self.board() else { return Growth::None };
         let Some(board) = boards.get(name) else {
-            let creates = matches!(change, Change::SetBoard { presence, .. } if *presence != Presence::Present);
-            return if creates { Growth::New } else { Growth::None };
+            return if self.creates_board() { Growth::New } else { Growth::None };
         };
         let growth = |ranking, score: &Submission<'_>| {
             estimate_memory_growth(board, ranking, names.number_of(score.player), score.metadata)
         };
-        let most = match change {
-            Change::Submit { scores, .. } => board
+        let most = match self {
+            Self::Vote { .. } | Self::Submit { .. } => board
                 .open_rankings()
-                .flat_map(|it| scores.iter().map(move |score| growth(it, score)))
+                .flat_map(|it| self.scores().map(move |score| growth(it, &score)))
                 .max(),
-            Change::SetScore { season: None, score, .. } => Some(growth(&board.all_time, score)),
-            Change::SetScore { season: Some(name), score, .. } => {
+            Self::SetScore { season: None, score, .. } => Some(growth(&board.all_time, score)),
+            Self::SetScore { season: Some(name), score, .. } => {
                 let season =
                     board.open.iter().chain(&board.ended).find(|it| it.matches_name_or_alias(name));
                 season.map(|season| growth(&season.standings, score))

@@ -171,18 +171,6 @@ impl Outcome {
         )
     }
 
-    /// Whether the command, or its part, changed nothing because it was refused.
-    pub(crate) const fn is_refusal(&self) -> bool {
-        matches!(
-            self,
-            Self::OutOfBounds { .. }
-                | Self::UnknownBoard
-                | Self::KeyReused
-                | Self::Unreadable
-                | Self::Refused(_)
-        )
-    }
-
     const fn type_tag(&self) -> u8 {
         match self {
             Self::Added(_) => KIND_ADDED,
@@ -274,7 +262,7 @@ impl Reply {
     pub fn encode(&self) -> Bytes {
         let Self { position, replayed, outcome } = self;
         let put = |bytes: &mut &mut [u8]| {
-            put_reply_header(bytes, *position, *replayed);
+            put_header(bytes, *position, *replayed);
             outcome.encode_into(bytes);
         };
         codec::with_stack_buffer(put, Bytes::copy_from_slice)
@@ -293,24 +281,6 @@ impl Reply {
     }
 }
 
-/// The outcomes of a change.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Outcomes {
-    /// One for each submitted score, in their order.
-    PerScore(Vec<Outcome>),
-    /// One for the whole change: a success, or a refusal.
-    Single(Outcome),
-}
-
-impl Outcomes {
-    pub(crate) fn as_slice(&self) -> &[Outcome] {
-        match self {
-            Self::PerScore(outcomes) => outcomes,
-            Self::Single(outcome) => std::slice::from_ref(outcome),
-        }
-    }
-}
-
 /// The reply to a [`Change`](crate::log::change::Change): an outcome for each submitted score, or a
 /// [single](Self::single) one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -325,14 +295,6 @@ pub struct Replies {
 }
 
 impl Replies {
-    pub(crate) fn new(position: LogPosition, replayed: bool, outcomes: Outcomes) -> Self {
-        let outcomes = match outcomes {
-            Outcomes::PerScore(outcomes) => Ok(outcomes),
-            Outcomes::Single(outcome) => Err(outcome),
-        };
-        Self { position, replayed, outcomes }
-    }
-
     /// The outcome of a change that submits no scores, or the refusal of all submitted scores.
     #[must_use]
     pub fn single(&self) -> Option<Outcome> {
@@ -350,12 +312,11 @@ impl Replies {
     pub fn encode(&self) -> Bytes {
         let Self { position, replayed, outcomes } = self;
         let mut bytes = Vec::new();
-        put_reply_header(&mut bytes, *position, *replayed);
+        put_header(&mut bytes, *position, *replayed);
         match outcomes {
             Ok(outcomes) => {
                 bytes.reserve(size_of_val(&outcomes[..]));
-                bytes.put_u8(KIND_SEVERAL);
-                codec::put_varint(&mut bytes, outcomes.len() as u64);
+                put_outcome_count(&mut bytes, outcomes.len());
                 for outcome in outcomes {
                     outcome.encode_into(&mut bytes);
                 }
@@ -385,10 +346,16 @@ impl Replies {
     }
 }
 
-fn put_reply_header(bytes: &mut impl BufMut, position: LogPosition, replayed: bool) {
+pub(crate) fn put_header(bytes: &mut impl BufMut, position: LogPosition, replayed: bool) {
     bytes.put_slice(&[VERSION, u8::from(replayed)]);
     bytes.put_u64_le(position.term.0);
     bytes.put_u64_le(position.index.0);
+}
+
+/// Announces an outcome for each of several scores.
+pub(crate) fn put_outcome_count(bytes: &mut impl BufMut, count: usize) {
+    bytes.put_u8(KIND_SEVERAL);
+    codec::put_varint(bytes, count as u64);
 }
 
 fn read_reply_header(reader: &mut Reader<'_>) -> Result<(LogPosition, bool), DecodeError> {
@@ -406,6 +373,12 @@ pub(crate) mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    impl Outcome {
+        pub(crate) fn is_refusal(&self) -> bool {
+            crate::log::model::Action::Turn.outcome(*self).is_err()
+        }
+    }
 
     pub(crate) fn arb_outcome() -> impl Strategy<Value = Outcome> {
         let score = || (Score::MIN.get()..=Score::MAX.get()).prop_map(|s| Score::new(s).unwrap());

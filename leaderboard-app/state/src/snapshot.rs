@@ -202,7 +202,7 @@ impl Captured {
 
     /// The oldest version that can hold the state, so that older releases read it if they can.
     fn min_format_version(&self) -> u8 {
-        if self.bans.len() > 0 || self.boards.iter().any(|board| board.extension.is_some()) {
+        if self.bans.len() > 0 || self.boards.iter().any(|board| board.version.extends_boards()) {
             VERSION_5
         } else if self.batches.len() > 0 {
             VERSION_4
@@ -224,11 +224,11 @@ impl Captured {
         head.put_u64_le(board.created.0);
         RulesChange::diff_from_default(&board.rules).encode_into(head);
         if version >= VERSION_5 {
-            head.put_u8(board.extension.is_some().into());
+            head.put_u8(board.version.extends_boards().into());
         }
-        if let Some(extension) = &board.extension {
-            extension.encode_into(head);
-            for names in [&extension.effects.1.ended, &extension.effects.1.discarded] {
+        if board.version.extends_boards() {
+            board.encode_extension(head);
+            for names in [&board.effects.1.ended, &board.effects.1.discarded] {
                 out.write_strings(names.len(), names.iter().map(|name| &**name))?;
             }
         }

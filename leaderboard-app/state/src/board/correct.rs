@@ -2,9 +2,9 @@
 
 use super::{ApplyContext, BoardState, SeasonState, Submission, apply_score, player_place};
 use crate::bans::Bans;
+use crate::outcome::{Applied, Outcome, Refusal};
 use crate::ranking::names::Names;
 use crate::ranking::standings::{Standings, erased_player_name};
-use crate::reply::{Outcome, Refusal};
 use crate::rules::{Operator, Rules};
 
 impl BoardState {
@@ -19,27 +19,25 @@ impl BoardState {
     ) -> Outcome {
         let Submission { player, score, metadata } = *submission;
         if metadata.is_some_and(|it| it.len() > usize::from(self.rules.metadata_bytes_max)) {
-            return Outcome::Refused(Refusal::MetadataTooLong);
+            return Err(Refusal::MetadataTooLong);
         }
-        let rules = Rules { operator: Operator::Latest, ..self.rules.clone() };
+        let rules = Rules { operator: Operator::Latest, ..self.rules.basic.clone() };
         let (standings, is_open) = match season {
             None => (&mut self.all_time, true),
-            Some(name) => match self.unsealed_season_mut(name) {
-                Err(refusal) => return Outcome::Refused(refusal),
-                Ok(season) => {
-                    let is_open = !season.has_ended();
-                    (&mut season.standings, is_open)
-                }
-            },
+            Some(name) => {
+                let season = self.unsealed_season_mut(name)?;
+                let is_open = !season.has_ended();
+                (&mut season.standings, is_open)
+            }
         };
         let mut found = names.look_up(player);
         if !rules.bounds.hold(score) {
             let before = player_place(standings, found.number).map(|place| place.score);
-            return Outcome::OutOfBounds { score: before.unwrap_or_default(), delta: score };
+            return Err(Refusal::OutOfBounds { score: before.unwrap_or_default(), delta: score });
         }
-        let outcome = apply_score(standings, &rules, names, submission, &mut found, by.index);
+        let applied = apply_score(standings, &rules, names, submission, &mut found, by.index);
         drop_history_if_ended(standings, is_open);
-        outcome
+        Ok(applied)
     }
 
     /// Removes a player from one season only.
@@ -50,17 +48,14 @@ impl BoardState {
         name: &str,
         by: ApplyContext,
     ) -> Outcome {
-        let season = match self.unsealed_season_mut(season) {
-            Ok(season) => season,
-            Err(refusal) => return Outcome::Refused(refusal),
-        };
+        let season = self.unsealed_season_mut(season)?;
         let is_open = !season.has_ended();
         let standings = &mut season.standings;
         if !number.is_some_and(|number| standings.remove(number, name, by.index)) {
-            return Outcome::Refused(Refusal::UnknownPlayer);
+            return Err(Refusal::UnknownPlayer);
         }
         drop_history_if_ended(standings, is_open);
-        Outcome::PlayerRemoved { boards: 1 }
+        Ok(Applied::PlayerRemoved(1))
     }
 
     /// Whether the player is in any ranking, including those of ended seasons.
@@ -134,7 +129,7 @@ impl BoardState {
         let mut seasons = self.open.iter_mut().chain(&mut self.ended);
         let season = seasons.find(|season| season.matches_name_or_alias(name));
         let season = season.ok_or(Refusal::UnknownSeason)?;
-        if season.seal.is_some() { Err(Refusal::SeasonOver) } else { Ok(season) }
+        if season.seal.is_some() { Err(Refusal::SeasonSealed) } else { Ok(season) }
     }
 }
 
@@ -154,6 +149,7 @@ mod tests {
     use crate::ranking::standings::Scores;
     use crate::rules::{ORDERS, RANKINGS, Ranking, RulesChange};
     use crate::types::{BoardId, Score};
+    use crate::version::Version;
 
     const DAY: u64 = 86_400_000;
 
@@ -173,12 +169,17 @@ mod tests {
         let windows = [Window::Day].into_iter().collect();
         let rules = Rules { windows, ..rules };
         board
-            .change_rules(&mut names, &RulesChange::from(&rules), None, u64::MAX, apply_context(1))
+            .change_rules(
+                &mut names,
+                &RulesChange::from(&rules).into(),
+                Version::V1,
+                apply_context(1),
+            )
             .unwrap();
         for day in 1..4 {
             board.roll_over_seasons(apply_context(day));
             for player in ["ann", "bea", "cat"] {
-                board.submit(&mut names, &submission(player, 5), None, apply_context(day));
+                board.submit(&mut names, &submission(player, 5), None, apply_context(day)).unwrap();
             }
         }
         (board, names)
@@ -208,12 +209,12 @@ mod tests {
                 let at = if season == Some("1970-01-02") { 3 } else { at };
                 let told =
                     board.set_score(&mut names, season, &submission("ann", 2), apply_context(3));
-                assert!(matches!(told, Outcome::NotImproved(receipt) if receipt.rank == 3));
+                assert!(matches!(told, Ok(Applied::NotImproved(receipt)) if receipt.rank == 3));
                 let mut after = all_rows(&board, &names);
                 assert_eq!(after[at][2], (3, "ann".to_owned(), 2), "{operator:?} {season:?}");
                 let told =
                     board.set_score(&mut names, season, &submission("ann", 100), apply_context(3));
-                assert!(matches!(told, Outcome::Added(receipt) if receipt.rank == 1));
+                assert!(matches!(told, Ok(Applied::Improved(receipt)) if receipt.rank == 1));
                 after = all_rows(&board, &names);
                 assert_eq!(after[at][0], (1, "ann".to_owned(), 100));
                 let others = (0..4).filter(|other| *other > at || season.is_none() && *other > 0);
@@ -223,7 +224,7 @@ mod tests {
             }
             let unknown =
                 board.set_score(&mut names, Some("week"), &submission("ann", 1), apply_context(3));
-            assert_eq!(unknown, Outcome::Refused(Refusal::UnknownSeason));
+            assert_eq!(unknown, Err(Refusal::UnknownSeason));
         }
     }
 
@@ -233,12 +234,12 @@ mod tests {
         let before = all_rows(&board, &names);
         let ann = names.number_of("ann");
         let removed = board.remove_from_season("day", ann, "ann", apply_context(3));
-        assert_eq!(removed, Outcome::PlayerRemoved { boards: 1 });
+        assert_eq!(removed, Ok(Applied::PlayerRemoved(1)));
         let after = all_rows(&board, &names);
         assert_eq!(after[1].len(), 2);
         assert_eq!((&after[0], &after[2..]), (&before[0], &before[2..]));
         let again = board.remove_from_season("day", ann, "ann", apply_context(3));
-        assert_eq!(again, Outcome::Refused(Refusal::UnknownPlayer));
+        assert_eq!(again, Err(Refusal::UnknownPlayer));
     }
 
     #[test]

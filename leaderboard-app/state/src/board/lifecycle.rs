@@ -6,20 +6,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use bytes::BufMut;
 use raft_state_machine::{LogIndex, Timestamp};
 
 use super::set_time::merge_scores;
 use super::{ApplyContext, BoardState, SeasonEnd, SeasonKind, SeasonState};
 use crate::calendar::{Span, Window};
 use crate::discard::drop_in_background;
-use crate::encoding::codec;
-use crate::encoding::digest::Digest;
-use crate::extra_rules::{ExtraRules, ExtraRulesChange};
+use crate::extra_rules::ExtraRules;
+use crate::outcome::Refusal;
 use crate::ranking::names::Names;
-use crate::reply::Refusal;
-use crate::rules::{Rules, SeasonName};
-use crate::types::BoardId;
+use crate::rules::SeasonName;
+use crate::version::Version;
 
 /// What an administrator does with a season. Doing it again changes nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,34 +44,6 @@ pub struct Effects {
     pub discarded: Vec<Arc<str>>,
 }
 
-/// The part of a board that only commands of version 5 change.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Extension {
-    pub(crate) rules: ExtraRules,
-    /// The last entry that had effects, and these, for the answer to a retry.
-    pub(crate) effects: (LogIndex, Arc<Effects>),
-}
-
-impl Extension {
-    /// Appends the rules and the index of the effects.
-    pub(crate) fn encode_into(&self, bytes: &mut impl BufMut) {
-        ExtraRulesChange::from(self.rules).encode_into(bytes);
-        bytes.put_u64_le(self.effects.0.0);
-    }
-
-    /// Hashes `e`, the board, and the bytes of [`Self::encode_into`].
-    pub(super) fn digest(&self, board: &BoardId) -> Digest {
-        let mut digest = Digest::default();
-        let put = |bytes: &mut &mut [u8]| {
-            bytes.put_u8(b'e');
-            codec::put_short_string(bytes, board.as_str());
-            self.encode_into(bytes);
-        };
-        codec::with_stack_buffer(put, |bytes| digest.add(bytes));
-        digest
-    }
-}
-
 impl BoardState {
     /// Ends the seasons whose time is over, begins the next ones, and seals those that are due.
     pub(crate) fn roll_over_seasons(&mut self, by: ApplyContext) {
@@ -82,7 +51,7 @@ impl BoardState {
         if now < self.next_end {
             return;
         }
-        if self.extra_rules().season_until_ms.is_some_and(|until| until <= now.0) {
+        if self.rules.extra.season_until_ms.is_some_and(|until| until <= now.0) {
             self.set_named_season(None);
         }
         self.end_seasons(
@@ -90,7 +59,7 @@ impl BoardState {
             now,
         );
         self.open_missing_seasons(by);
-        let rules = self.extra_rules();
+        let rules = self.rules.extra;
         let is_due =
             |season: &&mut SeasonState| auto_seal_time(season, &rules).is_some_and(|at| at <= now);
         self.ended.iter_mut().filter(is_due).for_each(|season| season.seal(by.index));
@@ -113,14 +82,14 @@ impl BoardState {
             SeasonEnd::Planned(end) => Some(end),
             SeasonEnd::Open | SeasonEnd::Ended(_) => None,
         });
-        let rules = self.extra_rules();
+        let rules = self.rules.extra;
         let seals = self.ended.iter().filter_map(|season| auto_seal_time(season, &rules));
         ends.chain(seals).min().unwrap_or(Timestamp(u64::MAX))
     }
 
     pub(super) fn end_seasons(&mut self, is_over: impl Fn(&SeasonState) -> bool, now: Timestamp) {
         for mut season in self.open.extract_if(.., |season| is_over(season)) {
-            if season.standings.len() > 0 || self.extension.is_some() {
+            if season.standings.len() > 0 || self.version.keeps_empty_seasons() {
                 season.end(now);
                 self.ended.push(season);
             }
@@ -131,9 +100,10 @@ impl BoardState {
     /// Keeps the latest `seasons_kept` of each kind. Empty ones push out none with players, and those
     /// that wait for their seal do not count yet.
     fn prune_ended_seasons(&mut self) {
-        let (kept, lists_empty) = (usize::from(self.rules.seasons_kept), self.extension.is_some());
+        let (kept, lists_empty) =
+            (usize::from(self.rules.seasons_kept), self.version.keeps_empty_seasons());
         let is_empty = |season: &SeasonState| lists_empty && season.standings.len() == 0;
-        let rules = self.extra_rules();
+        let rules = self.rules.extra;
         for kind in SeasonKind::ALL {
             let counts = |it: &SeasonState| it.kind == kind && auto_seal_time(it, &rules).is_none();
             let of_kind = self.ended.iter().filter(|season| counts(season));
@@ -153,7 +123,7 @@ impl BoardState {
 
     /// The day, week or month of this moment.
     pub(super) fn calendar_span_at(&self, window: Window, now: Timestamp) -> Span {
-        let rules = self.extra_rules();
+        let rules = self.rules.extra;
         window.local_span_at(now, rules.utc_offset_minutes, rules.week_start)
     }
 
@@ -164,7 +134,7 @@ impl BoardState {
                 self.begin_calendar_season(window, by);
             }
         }
-        let until = self.extra_rules().season_until_ms.map(Timestamp);
+        let until = self.rules.extra.season_until_ms.map(Timestamp);
         let until = until.map_or(SeasonEnd::Open, SeasonEnd::Planned);
         if let Some(open) = self.open.iter_mut().find(|season| season.kind == SeasonKind::Named) {
             open.until = until;
@@ -210,34 +180,16 @@ impl BoardState {
         self.open.push(season);
     }
 
-    /// The extra rules after a change that leads to `rules`.
-    pub(super) fn extra_rules_after_change(
-        &self,
-        rules: &Rules,
-        change: ExtraRulesChange,
-        now: Timestamp,
-    ) -> Result<ExtraRules, Refusal> {
-        let mut before = self.extra_rules();
-        // An end time belongs to one season.
-        before.season_until_ms =
-            before.season_until_ms.filter(|_| rules.season == self.rules.season);
-        let next = change.applied_to(&before);
-        match next.season_until_ms {
-            Some(until) if rules.season.is_none() || until <= now.0 => Err(Refusal::InvalidRules),
-            _ => Ok(next),
-        }
-    }
-
     /// Moves the open days, weeks and months to the new calendar. One that is ahead of it hands its
     /// scores to the season of the present, which opens again. If that is sealed or gone, the one
     /// ahead keeps its end, unless nothing has happened yet.
-    pub(super) fn set_extra_rules(
+    pub(super) fn follow_calendar(
         &mut self,
-        rules: ExtraRules,
+        before: &ExtraRules,
         names: &mut Names,
         by: ApplyContext,
     ) {
-        let before = std::mem::replace(&mut self.extension.get_or_insert_default().rules, rules);
+        let rules = self.rules.extra;
         if (before.utc_offset_minutes, before.week_start)
             == (rules.utc_offset_minutes, rules.week_start)
         {
@@ -271,8 +223,9 @@ impl BoardState {
     }
 
     fn set_named_season(&mut self, name: Option<SeasonName>) {
-        self.rules.season = name;
-        self.extension.get_or_insert_default().rules.season_until_ms = None;
+        self.rules.basic.season = name;
+        self.rules.extra.season_until_ms = None;
+        self.version = Version::V5;
     }
 
     /// A season by its name or an alias, as [`Board::season`](super::Board::season) describes.
@@ -310,24 +263,24 @@ impl BoardState {
                 self.end_seasons(is_named, by.now);
             }
             (SeasonAction::Seal, Some(at)) => {
-                self.extension.get_or_insert_default();
+                self.version = Version::V5;
                 self.ended[at].seal(by.index);
             }
             (SeasonAction::Reopen, Some(at)) if is_named(season) && season.seal.is_none() => {
-                let name = SeasonName::new(&season.name).map_err(|_| Refusal::SeasonOver)?;
+                let name = SeasonName::new(&season.name).map_err(|_| Refusal::SeasonState)?;
                 let season = SeasonState { until: SeasonEnd::Open, ..self.ended.remove(at) };
                 self.set_named_season(Some(name));
                 self.end_seasons(is_named, by.now);
                 self.begin_season(season, by.index);
             }
-            _ => return Err(Refusal::SeasonOver),
+            _ => return Err(Refusal::SeasonState),
         }
         self.next_end = self.compute_season_deadline();
         self.roll_over_seasons(by);
         Ok(())
     }
 
-    /// Makes a change of version 5, and records the seasons that it ends or discards.
+    /// Makes a change, and records the seasons that it ends or discards.
     pub(crate) fn track_season_changes(
         &mut self,
         by: ApplyContext,
@@ -345,15 +298,15 @@ impl BoardState {
             discarded: were_there.difference(&all(self)).cloned().collect(),
         };
         if effects != Effects::default() {
-            self.extension.get_or_insert_default().effects = (by.index, Arc::new(effects));
+            (self.version, self.effects) = (Version::V5, (by.index, Arc::new(effects)));
         }
         Ok(())
     }
 
     /// The effects of the entry at `index`, unless those of a later one have replaced them.
     pub(crate) fn season_changes_at(&self, index: LogIndex) -> Option<Effects> {
-        let (last, effects) = &self.extension.as_ref()?.effects;
-        (self.created <= index && *last <= index)
+        let (last, effects) = &self.effects;
+        (self.version.extends_boards() && self.created <= index && *last <= index)
             .then(|| if *last == index { Effects::clone(effects) } else { Effects::default() })
     }
 }

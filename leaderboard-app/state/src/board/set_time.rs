@@ -70,9 +70,9 @@ mod tests {
     use raft_state_machine::{LogIndex, Timestamp};
 
     use super::*;
-    use crate::board::DROPPED_AT_ONCE;
     use crate::rules::{Operator, RulesChange};
     use crate::types::{BoardId, Score};
+    use crate::version::Version;
 
     const DAY: u64 = 86_400_000;
 
@@ -94,13 +94,7 @@ mod tests {
             let rules = Rules { operator, windows, seasons_kept: 400, ..Rules::default() };
             let by = life.next_apply_context(0);
             life.board
-                .change_rules(
-                    &mut life.names,
-                    &RulesChange::from(&rules),
-                    None,
-                    DROPPED_AT_ONCE,
-                    by,
-                )
+                .change_rules(&mut life.names, &RulesChange::from(&rules).into(), Version::V1, by)
                 .unwrap();
             life
         }
@@ -115,7 +109,7 @@ mod tests {
             let score = Score::new(score).unwrap();
             let submission = Submission { player, score, metadata: None };
             self.board.roll_over_seasons(by);
-            self.board.submit(&mut self.names, &submission, None, by);
+            self.board.submit(&mut self.names, &submission, None, by).unwrap();
         }
 
         fn set_time(&mut self, now: u64) {

@@ -31,9 +31,8 @@ fn new_board(rules: &Rules) -> (BoardState, Names) {
     board
         .change_rules(
             &mut names,
-            &RulesChange::from(rules),
-            None,
-            DROPPED_AT_ONCE,
+            &RulesChange::from(rules).into(),
+            Version::V1,
             apply_context(1, 0),
         )
         .unwrap();
@@ -95,7 +94,7 @@ proptest! {
         for (index, (pause, player, points)) in (2..).zip(steps) {
             now += pause;
             board.roll_over_seasons(apply_context(index, now));
-            board.submit(&mut names, &submission(&player, points), None, apply_context(index, now));
+            board.submit(&mut names, &submission(&player, points), None, apply_context(index, now)).unwrap();
             submitted.push((now, player, points));
         }
         let board = board.view(&names);
@@ -126,10 +125,10 @@ proptest! {
         for (index, (player, points)) in (2..).zip(&steps) {
             let submission = submission(player, *points);
             let outcome = board.submit(&mut names, &submission, None, apply_context(index, 0));
-            free.submit(&mut other_names, &submission, None, apply_context(index, 0));
+            free.submit(&mut other_names, &submission, None, apply_context(index, 0)).unwrap();
             let kept = board.view(&names).all_time();
             prop_assert!(kept.len() <= capacity);
-            let (Outcome::Added(receipt) | Outcome::NotImproved(receipt)) = outcome else {
+            let Ok(Applied::Improved(receipt) | Applied::NotImproved(receipt)) = outcome else {
                 panic!("{outcome:?}")
             };
             let row = kept.row_of(&crate::types::Player::new(player).unwrap());
@@ -150,10 +149,13 @@ fn receipt_reports_whether_score_improved() {
         new_board(&Rules { operator: Operator::Latest, ..Rules::default() });
     let mut submit =
         |points| board.submit(&mut names, &submission("a", points), None, apply_context(2, 0));
-    assert!(matches!(submit(5), Outcome::Added(Receipt { previous: None, rank: 1, of: 1, .. })));
+    assert!(matches!(
+        submit(5),
+        Ok(Applied::Improved(Receipt { previous: None, rank: 1, of: 1, .. }))
+    ));
     let receipt = Receipt { previous: Some(score(5)), score: score(3), rank: 1, of: 1 };
-    assert_eq!(submit(3), Outcome::NotImproved(receipt));
-    assert!(matches!(submit(4), Outcome::Added(_)));
+    assert_eq!(submit(3), Ok(Applied::NotImproved(receipt)));
+    assert!(matches!(submit(4), Ok(Applied::Improved(_))));
 }
 
 #[test]
@@ -182,11 +184,11 @@ fn rejected_score_changes_no_ranking() {
         (outcome, board.digest() != before)
     };
     assert!(submit(2, 0, 10, Some("1234")).1);
-    assert_eq!(submit(3, 0, 0, Some("12345")), (Outcome::Refused(Refusal::MetadataTooLong), false));
-    let refused = Outcome::OutOfBounds { score: score(10), delta: score(1) };
+    assert_eq!(submit(3, 0, 0, Some("12345")), (Err(Refusal::MetadataTooLong), false));
+    let refused = Err(Refusal::OutOfBounds { score: score(10), delta: score(1) });
     assert_eq!(submit(4, 0, 1, None), (refused, false));
     // The score is valid for all time, but not for the new day, on which the player has no score.
-    let refused = Outcome::OutOfBounds { score: score(0), delta: score(-1) };
+    let refused = Err(Refusal::OutOfBounds { score: score(0), delta: score(-1) });
     assert_eq!(submit(5, 1, -1, None), (refused, false));
 }
 
@@ -198,7 +200,7 @@ fn new_named_season_ends_previous_one() {
     };
     let (mut board, mut names) = new_board(&Rules::default());
     board
-        .change_rules(&mut names, &season("winter"), None, DROPPED_AT_ONCE, apply_context(2, 5))
+        .change_rules(&mut names, &season("winter").into(), Version::V1, apply_context(2, 5))
         .unwrap();
     board.submit(
         &mut names,
@@ -207,12 +209,12 @@ fn new_named_season_ends_previous_one() {
         apply_context(3, 6),
     );
     board
-        .change_rules(&mut names, &season("spring"), None, DROPPED_AT_ONCE, apply_context(4, 9))
+        .change_rules(&mut names, &season("spring").into(), Version::V1, apply_context(4, 9))
         .unwrap();
     let number = board.find_open_season("spring");
     assert_eq!((board.find_open_season("winter"), number), (None, Some(0)));
     let outcome = board.submit(&mut names, &submission("a", 3), number, apply_context(5, 10));
-    let Outcome::Added(receipt) = outcome else { panic!("{outcome:?}") };
+    let Ok(Applied::Improved(receipt)) = outcome else { panic!("{outcome:?}") };
     assert_eq!((receipt.previous, receipt.score), (None, score(3)), "it is about the season");
     let view = board.view(&names);
     assert_eq!(view.all_time().rows_at(0).next().unwrap().place.score, score(5));
@@ -221,14 +223,8 @@ fn new_named_season_ends_previous_one() {
     assert!(!winter.is_open() && view.season("current").unwrap().is_open());
     assert_eq!(winter.scores().len(), 1);
     assert_eq!(
-        board.change_rules(
-            &mut names,
-            &season("winter"),
-            None,
-            DROPPED_AT_ONCE,
-            apply_context(6, 11)
-        ),
-        Err(Refusal::SeasonOver)
+        board.change_rules(&mut names, &season("winter").into(), Version::V1, apply_context(6, 11)),
+        Err(Refusal::SeasonNotOpen)
     );
 }
 
@@ -239,24 +235,21 @@ fn reenabling_daily_seasons_reopens_same_season() {
     let days = |windows| RulesChange { windows: Some(windows), ..RulesChange::default() };
     let (mut board, mut names) = new_board(&Rules::default());
     let day = Windows::NONE.and(Window::Day);
-    board
-        .change_rules(&mut names, &days(day), None, DROPPED_AT_ONCE, apply_context(2, HOUR))
-        .unwrap();
-    board.submit(&mut names, &submission("a", 5), None, apply_context(3, 2 * HOUR));
+    board.change_rules(&mut names, &days(day).into(), Version::V1, apply_context(2, HOUR)).unwrap();
+    board.submit(&mut names, &submission("a", 5), None, apply_context(3, 2 * HOUR)).unwrap();
     board
         .change_rules(
             &mut names,
-            &days(Windows::NONE),
-            None,
-            DROPPED_AT_ONCE,
+            &days(Windows::NONE).into(),
+            Version::V1,
             apply_context(4, 3 * HOUR),
         )
         .unwrap();
     assert!(!board.view(&names).season("1970-01-01").unwrap().is_open());
     board
-        .change_rules(&mut names, &days(day), None, DROPPED_AT_ONCE, apply_context(5, 4 * HOUR))
+        .change_rules(&mut names, &days(day).into(), Version::V1, apply_context(5, 4 * HOUR))
         .unwrap();
-    board.submit(&mut names, &submission("b", 6), None, apply_context(6, 5 * HOUR));
+    board.submit(&mut names, &submission("b", 6), None, apply_context(6, 5 * HOUR)).unwrap();
     let seasons: Vec<_> = board.view(&names).seasons().collect();
     assert_eq!((seasons.len(), seasons[0].from(), seasons[0].scores().len()), (1, Timestamp(0), 2));
     assert_eq!(seasons[0].until(), Some(Timestamp(24 * HOUR)));
@@ -266,16 +259,18 @@ fn reenabling_daily_seasons_reopens_same_season() {
 fn ranking_rules_are_immutable_on_non_empty_board() {
     let (mut board, mut names) = new_board(&Rules::default());
     let dense = RulesChange { ranking: Some(Ranking::Dense), ..RulesChange::default() };
-    board.change_rules(&mut names, &dense, None, DROPPED_AT_ONCE, apply_context(2, 0)).unwrap();
-    board.submit(&mut names, &submission("a", 5), None, apply_context(3, 0));
+    board
+        .change_rules(&mut names, &dense.clone().into(), Version::V1, apply_context(2, 0))
+        .unwrap();
+    board.submit(&mut names, &submission("a", 5), None, apply_context(3, 0)).unwrap();
     let digest = board.digest();
     let ordinal = RulesChange { ranking: Some(Ranking::Ordinal), ..dense.clone() };
     assert_eq!(
-        board.change_rules(&mut names, &ordinal, None, DROPPED_AT_ONCE, apply_context(4, 0)),
+        board.change_rules(&mut names, &ordinal.into(), Version::V1, apply_context(4, 0)),
         Err(Refusal::BoardNotEmpty)
     );
     assert_eq!(
-        board.change_rules(&mut names, &dense, None, DROPPED_AT_ONCE, apply_context(5, 0)),
+        board.change_rules(&mut names, &dense.clone().into(), Version::V1, apply_context(5, 0)),
         Ok(())
     );
     assert_eq!(board.digest(), digest);
@@ -283,7 +278,7 @@ fn ranking_rules_are_immutable_on_non_empty_board() {
     let few = RulesChange { capacity: Some(NonZeroU64::new(9)), ..RulesChange::default() };
     for change in [dense, few] {
         assert_eq!(
-            of_votes.change_rules(&mut names, &change, None, DROPPED_AT_ONCE, apply_context(6, 0)),
+            of_votes.change_rules(&mut names, &change.into(), Version::V1, apply_context(6, 0)),
             Err(Refusal::BoardOfVotes)
         );
     }
@@ -299,15 +294,15 @@ fn ranking_has_no_history_before_its_creation() {
         Some(day.top_at(LogIndex(index), 10)?.iter().map(|(name, _)| name.len()).sum::<usize>())
     };
     assert_eq!([0, 1, 5].map(|index| players(&board, &names, index)), [None, Some(0), Some(0)]);
-    board.submit(&mut names, &submission("a", 1), None, apply_context(5, 0));
+    board.submit(&mut names, &submission("a", 1), None, apply_context(5, 0)).unwrap();
     let next_day = apply_context(9, 24 * HOUR);
     board.roll_over_seasons(next_day);
-    board.submit(&mut names, &submission("b", 1), None, next_day);
+    board.submit(&mut names, &submission("b", 1), None, next_day).unwrap();
     assert_eq!([5, 8, 9].map(|index| players(&board, &names, index)), [None, None, Some(1)]);
 
     let ranks = RulesChange { ranking: Some(Ranking::Dense), ..RulesChange::default() };
     let (mut board, mut names) = self::new_board(&rules);
-    board.change_rules(&mut names, &ranks, None, DROPPED_AT_ONCE, apply_context(7, 0)).unwrap();
+    board.change_rules(&mut names, &ranks.into(), Version::V1, apply_context(7, 0)).unwrap();
     let all_time = board.view(&names).all_time();
     assert!(all_time.top_at(LogIndex(6), 1).is_none(), "it was ranked in another way");
     assert!(all_time.top_at(LogIndex(7), 1).is_some());
@@ -317,16 +312,19 @@ fn ranking_has_no_history_before_its_creation() {
 fn capacity_reduction_respects_eviction_limit() {
     let rules = Rules { windows: Windows::NONE.and(Window::Day), ..Rules::default() };
     let (mut board, mut names) = new_board(&rules);
-    for (index, player) in (2..).zip(["a", "b", "c", "d"]) {
-        board.submit(&mut names, &submission(player, 1), None, apply_context(index, 0));
+    let half = Version::V1.evictions_max() / 2;
+    let others = (0..half).map(|number| number.to_string());
+    for player in ["a", "b", "c"].map(str::to_owned).into_iter().chain(others) {
+        board.submit(&mut names, &submission(&player, 1), None, apply_context(2, 0)).unwrap();
     }
-    let two = RulesChange { capacity: Some(NonZeroU64::new(2)), ..RulesChange::default() };
-    assert_eq!(board.count_evictions(&two), 4, "two of all time, two of today");
-    assert_eq!(
-        board.change_rules(&mut names, &two, None, 3, apply_context(6, 0)),
-        Err(Refusal::TooManyToDrop)
-    );
-    assert_eq!(board.change_rules(&mut names, &two, None, 4, apply_context(7, 0)), Ok(()));
+    // Each player goes from two rankings: that of all time, and that of today.
+    let mut keep = |players, version| {
+        let capacity = Some(NonZeroU64::new(players));
+        let change = RulesChange { capacity, ..RulesChange::default() };
+        board.change_rules(&mut names, &change.into(), version, apply_context(3, 0))
+    };
+    assert_eq!(keep(2, Version::V1), Err(Refusal::TooManyEvictions));
+    assert_eq!(keep(2, Version::V2), Ok(()));
     let left = scores_by_player(board.view(&names).all_time());
     assert_eq!(left.into_keys().collect::<Vec<_>>(), ["a", "b"]);
 }

@@ -4,9 +4,15 @@ use proptest::prelude::*;
 use raft_state_machine::Term;
 
 use super::*;
+use crate::board::Submission;
 use crate::idempotency::{Idempotency, IdempotencyKey};
+use crate::log::change::Presence;
 use crate::log::command::tests::arb_vote;
 use crate::log::command::{AddVote, Command};
+use crate::log::condition::Condition;
+use crate::log::trim::TrimKeys;
+use crate::reply::{Outcome, Refusal};
+use crate::rules::RulesChange;
 use crate::types::{Player, Score};
 
 pub(crate) fn log_position(index: u64) -> LogPosition {
@@ -338,7 +344,7 @@ fn score_batch_with_same_key_counts_once() {
 #[test]
 fn idempotency_key_collision_never_double_counts() {
     let mut leaderboard = Leaderboard::default();
-    let key = idempotency::derive_per_score_key("k", 1);
+    let key = crate::idempotency::derive_per_score_key("k", 1);
     apply_vote(&mut leaderboard, 1, vote("z", 1, Some(&key)));
     let first = submit_v1(&mut leaderboard, 2, "k", &[("a", 1), ("b", 2)]).outcomes.unwrap();
     assert!(first.iter().all(|outcome| matches!(outcome, Outcome::Added(_))));
@@ -420,7 +426,7 @@ proptest! {
         for (index, command) in (1..).zip(commands) {
             let entry = AppliedEntry::new(log_position(index), Timestamp(index), command);
             let answer = one.apply(&entry);
-            if is_admin_command(&entry.command) {
+            if crate::log::admin::is_admin_command(&entry.command) {
                 prop_assert!(crate::log::admin::AdminReply::decode(&answer).is_ok());
             } else {
                 prop_assert!(Replies::decode(&answer).is_ok());

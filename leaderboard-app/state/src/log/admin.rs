@@ -1,45 +1,31 @@
-//! The commands of version 5: boards with [extra rules](crate::extra_rules), the end of seasons, and
-//! bans. Programs match on all variants of [`Change`], so that cannot grow.
-//!
-//! | bytes | |
-//! |---|---|
-//! | 1, 1 | version: 5; kind |
-//! | text, condition, 1 | the idempotency key, the condition and the veto, as in a [`Change`] |
-//! | as in a [`Change`], 1, extra rules | 3, *set a board*; 1 if missing extra rules get their defaults, else 0 |
-//! | text, text | 13, *end*; 14, *seal*; 15, *reopen*: the board, the season |
-//! | text | 16, *ban*; 17, *lift a ban*: the player |
-//!
-//! The reply has a byte that is 1 if the [`Effects`] follow, and then the bytes of [`Replies`].
+//! The commands of version 5, for programs: boards with [extra rules](crate::extra_rules), the end
+//! of seasons, and bans.
 
-use std::sync::Arc;
+use bytes::Bytes;
 
-use bytes::{BufMut as _, Bytes};
-use xxhash_rust::xxh3::xxh3_128;
-
-use super::change::{Change, Presence, read_key, read_name};
+use super::change::Presence;
+use super::codec::{Logged, has_kind};
 use super::condition::Condition;
+use super::model::{Action, Command};
+use super::response::read_effects;
 pub use crate::bans::BANS_MAX;
 pub use crate::board::{Effects, SeasonAction};
-use crate::encoding::codec::{self, DecodeError, Reader};
+use crate::board_rules;
+use crate::encoding::codec::{DecodeError, Reader};
 use crate::extra_rules::ExtraRulesChange;
 use crate::idempotency::{Asked, IdempotencyKey};
 use crate::reply::{Refusal, Replies};
 use crate::rules::RulesChange;
+use crate::version::Version;
 
 /// The version of commands that all members must know.
 pub const VERSION: u8 = 5;
-
-const SET_BOARD: u8 = 3;
-const END: u8 = 13;
-const REOPEN: u8 = 15;
-const BAN: u8 = 16;
-const UNBAN: u8 = 17;
 
 /// A change by an administrator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum AdminChange<'a> {
-    /// Like [`Change::SetBoard`]. From then on, the board lists its empty seasons too.
+    /// Like [`Change::SetBoard`](super::change::Change::SetBoard). From then on, the board lists its empty seasons too.
     SetBoard {
         board: &'a str,
         presence: Presence,
@@ -57,24 +43,22 @@ pub enum AdminChange<'a> {
     Unban { player: &'a str },
 }
 
-/// A change with everything that the command says about it.
+/// A change with its idempotency key.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct AdminCommand<'a> {
     pub asked: Option<Asked<'a>>,
     pub change: AdminChange<'a>,
-    pub(crate) condition: Condition,
-    pub(crate) veto: Option<Refusal>,
 }
 
 /// Whether the bytes are a command of this module, even an unreadable one.
 #[must_use]
 pub const fn is_admin_command(bytes: &[u8]) -> bool {
-    matches!(bytes, [VERSION, SET_BOARD | END..=UNBAN, ..])
+    matches!(*bytes, [VERSION, kind, ..] if has_kind(VERSION, kind))
 }
 
 impl AdminChange<'_> {
-    /// Encodes the change for the log, like [`Change::encode_v3`].
+    /// Encodes the change for the log, like [`Change::encode_v3`](super::change::Change::encode_v3).
     #[must_use]
     pub fn encode(
         &self,
@@ -82,28 +66,18 @@ impl AdminChange<'_> {
         condition: &Condition,
         veto: Option<Refusal>,
     ) -> Bytes {
-        let mut bytes = vec![VERSION, 0];
-        codec::put_short_string(&mut bytes, key.map_or("", IdempotencyKey::as_str));
-        condition.encode_into(&mut bytes);
-        bytes.put_u8(veto.map_or(0, |refusal| refusal as u8));
-        bytes[1] = match *self {
-            Self::SetBoard { board, presence, ref rules, extra, replaces } => {
-                Change::SetBoard { board, presence, rules: rules.clone() }.encode_into(&mut bytes);
-                bytes.put_u8(replaces.into());
-                extra.encode_into(&mut bytes);
-                SET_BOARD
+        let action = match self.clone() {
+            Self::SetBoard { board, presence, rules: basic, extra, replaces: resets_extra } => {
+                let rules = board_rules::RulesChange { basic, extra, resets_extra };
+                Action::SetBoard { board, presence, rules }
             }
             Self::Season { board, season, action } => {
-                codec::put_short_string(&mut bytes, board);
-                codec::put_short_string(&mut bytes, season);
-                END + action as u8
+                Action::ChangeSeason { board, season, action }
             }
-            Self::Ban { player } | Self::Unban { player } => {
-                codec::put_short_string(&mut bytes, player);
-                if matches!(self, Self::Ban { .. }) { BAN } else { UNBAN }
-            }
+            Self::Ban { player } => Action::Ban { player },
+            Self::Unban { player } => Action::Unban { player },
         };
-        bytes.into()
+        Command::from_released(action, key, condition, veto).encode_as(Version::V5)
     }
 }
 
@@ -113,41 +87,30 @@ impl<'a> AdminCommand<'a> {
     /// # Errors
     /// For bytes that it did not write. Never panics.
     pub fn decode(bytes: &'a [u8]) -> Result<Self, DecodeError> {
-        let reader = &mut Reader(bytes);
-        let (version, kind) = (reader.u8()?, reader.u8()?);
-        if version != VERSION {
-            return Err(DecodeError::UnknownVersion(version));
+        let logged = Logged::decode(bytes)?;
+        if logged.version < Version::V5 {
+            return Err(DecodeError::UnknownVersion(logged.version.0));
         }
-        let (key, condition) = (read_key(reader)?, Condition::read(reader)?);
-        let veto = Some(reader.u8()?).filter(|veto| *veto != 0);
-        let veto = veto.map(Refusal::from_code).transpose()?;
-        let mut request = reader.0;
-        let change = match kind {
-            SET_BOARD => {
-                let Change::SetBoard { board, presence, rules } = Change::read(kind, reader)?
-                else {
-                    return Err(DecodeError::UnknownKind(kind));
-                };
-                let of_version_3 = &request[..request.len() - reader.0.len()];
-                let (replaces, extra) = (reader.read_bool()?, ExtraRulesChange::read(reader)?);
-                // A request that version 3 can carry may have been decided in that version.
-                if extra == ExtraRulesChange::default() {
-                    request = of_version_3;
+        let asked = logged.asked();
+        let change = match logged.command.action {
+            Action::SetBoard { board, presence, rules } => {
+                let board_rules::RulesChange { basic, extra, resets_extra } = rules;
+                AdminChange::SetBoard {
+                    board,
+                    presence,
+                    rules: basic,
+                    extra,
+                    replaces: resets_extra,
                 }
-                AdminChange::SetBoard { board, presence, rules, extra, replaces }
             }
-            END..=REOPEN => AdminChange::Season {
-                board: read_name(reader)?,
-                season: read_name(reader)?,
-                action: SeasonAction::ALL[usize::from(kind - END)],
-            },
-            BAN => AdminChange::Ban { player: read_name(reader)? },
-            UNBAN => AdminChange::Unban { player: read_name(reader)? },
-            kind => return Err(DecodeError::UnknownKind(kind)),
+            Action::ChangeSeason { board, season, action } => {
+                AdminChange::Season { board, season, action }
+            }
+            Action::Ban { player } => AdminChange::Ban { player },
+            Action::Unban { player } => AdminChange::Unban { player },
+            _ => return Err(DecodeError::UnknownKind(bytes[1])),
         };
-        reader.expect_end()?;
-        let fingerprint = xxh3_128(request) ^ u128::from(kind);
-        Ok(Self { asked: key.map(|key| Asked { key, fingerprint }), change, condition, veto })
+        Ok(Self { asked, change })
     }
 }
 
@@ -161,32 +124,13 @@ pub struct AdminReply {
 }
 
 impl AdminReply {
-    pub(crate) fn encode(&self) -> Bytes {
-        let mut bytes = vec![self.effects.is_some().into()];
-        for names in self.effects.iter().flat_map(|it| [&it.ended, &it.discarded]) {
-            codec::put_varint(&mut bytes, names.len() as u64);
-            names.iter().for_each(|name| codec::put_short_string(&mut bytes, name));
-        }
-        bytes.extend(self.replies.encode());
-        bytes.into()
-    }
-
     /// Decodes the reply of the state machine.
     ///
     /// # Errors
     /// For bytes that it did not write. Never panics.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let reader = &mut Reader(bytes);
-        let has_effects = reader.read_bool()?;
-        let mut names = || {
-            (0..reader.varint()?)
-                .map(|_| read_name(reader).map(Arc::from))
-                .collect::<Result<_, _>>()
-        };
-        let effects = match has_effects {
-            true => Some(Effects { ended: names()?, discarded: names()? }),
-            false => None,
-        };
+        let effects = read_effects(reader)?;
         Ok(Self { effects, replies: Replies::decode(reader.0)? })
     }
 }

@@ -1,8 +1,5 @@
-//! The commands in the replicated log, as compact versioned bytes.
-//!
-//! The log keeps these bytes, so every version of the format stays readable for ever. A new kind
-//! gets a new number; a change of the layout gets a new version. Integers are little-endian. A
-//! *text* is its length in bytes (one byte) and as many bytes of UTF-8.
+//! Votes, for programs, and their bytes in version 1. Integers are little-endian. A *text* is its
+//! length in bytes (one byte) and as many bytes of UTF-8.
 //!
 //! | bytes | version 1 |
 //! |---|---|
@@ -14,21 +11,17 @@
 //! | text | the idempotency key; empty if there is none |
 //! | 16 | the fingerprint of the request; only if there is a key |
 //!
-//! No bytes follow. A node that finds an unknown version or kind in its log stops there until it is
-//! upgraded: otherwise its state would differ. So nodes propose a later version, which votes do
-//! not have, when all members have said that they know it.
+//! No bytes follow.
 
 use bytes::{BufMut, Bytes};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::idempotency::{Asked, Idempotency, IdempotencyKey};
-use crate::log::admin::is_admin_command;
-use crate::log::trim::TrimKeys;
-use crate::log::{VERSION, VERSION_2, VERSION_3, change};
+use crate::log::codec::{has_kind, kind, read_key};
 use crate::types::{self, BoardId, Player, Score};
 
-const KIND_ADD_VOTE: u8 = 1;
+const VERSION: u8 = 1;
 
 /// A change of the leaderboard, replicated in the log and applied on every node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,14 +49,18 @@ impl AddVote {
     /// is replicated.
     #[must_use]
     pub fn fingerprint(&self) -> u128 {
-        let put = |bytes: &mut &mut [u8]| {
-            bytes.put_slice(b"add_vote");
-            codec::put_short_string(bytes, self.board.as_str());
-            codec::put_short_string(bytes, self.player.as_str());
-            bytes.put_i64_le(self.delta.get());
-        };
-        codec::with_stack_buffer(put, xxh3_128)
+        vote_fingerprint(self.board.as_str(), self.player.as_str(), self.delta)
     }
+}
+
+pub(super) fn vote_fingerprint(board: &str, player: &str, delta: Score) -> u128 {
+    let put = |bytes: &mut &mut [u8]| {
+        bytes.put_slice(b"add_vote");
+        codec::put_short_string(bytes, board);
+        codec::put_short_string(bytes, player);
+        bytes.put_i64_le(delta.get());
+    };
+    codec::with_stack_buffer(put, xxh3_128)
 }
 
 impl Command {
@@ -71,19 +68,9 @@ impl Command {
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let Self::AddVote(AddVote { board, player, delta, idempotency }) = self;
-        let mut bytes = Vec::with_capacity(128); // Enough for most votes.
-        bytes.extend_from_slice(&[VERSION, KIND_ADD_VOTE]);
-        codec::put_short_string(&mut bytes, board.as_str());
-        codec::put_short_string(&mut bytes, player.as_str());
-        bytes.extend_from_slice(&delta.get().to_le_bytes());
-        match idempotency {
-            Some(Idempotency { key, fingerprint }) => {
-                codec::put_short_string(&mut bytes, key.as_str());
-                bytes.extend_from_slice(&fingerprint.to_le_bytes());
-            }
-            None => codec::put_short_string(&mut bytes, ""),
-        }
-        bytes.into()
+        let idempotency = idempotency.as_ref().map(Idempotency::asked);
+        VoteRef { board: board.as_str(), player: player.as_str(), delta: *delta, idempotency }
+            .encode()
     }
 
     /// Decodes the bytes of [`Command::encode`], in this version or an earlier one.
@@ -105,23 +92,14 @@ impl Command {
     }
 }
 
-/// Whether this version of the program knows such a command. Unreadable bytes count as known: every
-/// version answers them with [`Outcome::Unreadable`](crate::reply::Outcome).
-pub(crate) fn is_supported_command(bytes: &[u8]) -> bool {
-    match bytes {
-        [VERSION, kind, ..] => (KIND_ADD_VOTE..=change::KIND_MAX).contains(kind),
-        [VERSION_2 | VERSION_3, kind, ..] => (KIND_ADD_VOTE + 1..=change::KIND_MAX).contains(kind),
-        [] | [VERSION..=VERSION_3] => true,
-        [_, ..] => TrimKeys::decode(bytes).is_some() || is_admin_command(bytes),
-    }
-}
-
 /// Whether the command is a vote, and no other kind of command.
 #[doc(hidden)]
 pub fn is_vote(bytes: &[u8]) -> bool {
-    !matches!(bytes, [VERSION..=VERSION_3, kind, ..] if *kind > KIND_ADD_VOTE)
-        && TrimKeys::decode(bytes).is_none()
-        && !is_admin_command(bytes)
+    match *bytes {
+        [1..=3, kind, ..] => kind <= kind::VOTE,
+        [version, kind, ..] => kind == kind::VOTE || !has_kind(version, kind),
+        _ => true,
+    }
 }
 
 /// A borrowed [`AddVote`]: all that is needed to apply it, without an allocation.
@@ -134,6 +112,24 @@ pub(crate) struct VoteRef<'a> {
 }
 
 impl<'a> VoteRef<'a> {
+    pub(super) fn new(board: &'a str, player: &'a str, delta: Score, key: Option<&'a str>) -> Self {
+        let asked = |key| Asked { key, fingerprint: vote_fingerprint(board, player, delta) };
+        Self { board, player, delta, idempotency: key.map(asked) }
+    }
+
+    pub(super) fn encode(self) -> Bytes {
+        let mut bytes = Vec::with_capacity(128); // Enough for most votes.
+        bytes.extend_from_slice(&[VERSION, kind::VOTE]);
+        codec::put_short_string(&mut bytes, self.board);
+        codec::put_short_string(&mut bytes, self.player);
+        bytes.put_i64_le(self.delta.get());
+        codec::put_short_string(&mut bytes, self.idempotency.map_or("", |asked| asked.key));
+        if let Some(asked) = self.idempotency {
+            bytes.put_u128_le(asked.fingerprint);
+        }
+        bytes.into()
+    }
+
     /// Like [`Command::decode`].
     pub(crate) fn read(bytes: &'a [u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader(bytes);
@@ -142,7 +138,7 @@ impl<'a> VoteRef<'a> {
             version => return Err(DecodeError::UnknownVersion(version)),
         }
         match reader.u8()? {
-            KIND_ADD_VOTE => {}
+            kind::VOTE => {}
             kind => return Err(DecodeError::UnknownKind(kind)),
         }
         let board = types::checked(reader.read_short_string()?)
@@ -151,13 +147,9 @@ impl<'a> VoteRef<'a> {
             .map_err(|_| DecodeError::Damaged("the player has no valid name"))?;
         let delta = Score::new(reader.i64()?)
             .ok_or(DecodeError::Damaged("the score is beyond its bounds"))?;
-        let idempotency = match reader.read_short_string()? {
-            "" => None,
-            key => {
-                IdempotencyKey::validate(key)
-                    .map_err(|_| DecodeError::Damaged("the idempotency key is not valid"))?;
-                Some(Asked { key, fingerprint: reader.u128()? })
-            }
+        let idempotency = match read_key(&mut reader)? {
+            Some(key) => Some(Asked { key, fingerprint: reader.u128()? }),
+            None => None,
         };
         reader.expect_end()?;
         Ok(Self { board, player, delta, idempotency })
@@ -253,7 +245,7 @@ pub(crate) mod tests {
             (b"\x04\x02", false),
             (b"\x04\x0c", true),
         ] {
-            assert_eq!(is_supported_command(command), known, "{command:?}");
+            assert_eq!(crate::log::codec::is_known(command), known, "{command:?}");
         }
     }
 

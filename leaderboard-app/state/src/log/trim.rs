@@ -1,20 +1,16 @@
-//! The command that drops old idempotency keys, to make room on a small node.
-//!
-//! | bytes | |
-//! |---|---|
-//! | 1 | version: 4 |
-//! | 1 | kind: 12 |
-//! | 8 | [`TrimKeys::through`] |
-//! | 8 | [`TrimKeys::count`] |
+//! The command of version 4, for programs: it drops old idempotency keys, to make room on a small
+//! node.
 
-use bytes::{BufMut as _, Bytes};
+use bytes::Bytes;
 use raft_state_machine::LogIndex;
 
-use crate::encoding::codec::{DecodeError, Reader};
+use super::codec::{Logged, kind};
+use super::model::{Action, Command};
+use crate::encoding::codec::DecodeError;
+use crate::version::Version;
 
 /// The version of commands that all members must know.
 pub const VERSION: u8 = 4;
-const HEAD: [u8; 2] = [VERSION, 12];
 
 /// Drops the oldest keys, but not those of large requests or of imports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,19 +25,17 @@ impl TrimKeys {
     /// Encodes the command for the log.
     #[must_use]
     pub fn encode(self) -> Bytes {
-        let mut bytes = HEAD.to_vec();
-        bytes.put_u64_le(self.through.0);
-        bytes.put_u64_le(self.count);
-        bytes.into()
+        let Self { through, count } = self;
+        Command::from(Action::TrimKeys { through, count }).encode_as(Version::V4)
     }
 
     /// Decodes the bytes of [`TrimKeys::encode`]; `None` for a command of another kind.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Result<Self, DecodeError>> {
-        let read = |mut reader: Reader<'_>| {
-            let trim = Self { through: LogIndex(reader.u64()?), count: reader.u64()? };
-            reader.expect_end().map(|()| trim)
+        let read = || match Logged::decode(bytes)?.command.action {
+            Action::TrimKeys { through, count } => Ok(Self { through, count }),
+            _ => Err(DecodeError::UnknownKind(kind::TRIM_KEYS)),
         };
-        bytes.strip_prefix(&HEAD).map(|fields| read(Reader(fields)))
+        bytes.starts_with(&[VERSION, kind::TRIM_KEYS]).then(read)
     }
 }

@@ -10,7 +10,8 @@ use raft_state_machine::{LogIndex, LogPosition, Term, Timestamp};
 use super::source::Source;
 use super::{VERSION_1, VERSION_3, VERSION_4, VERSION_5};
 use crate::bans::Bans;
-use crate::board::{BoardState, Effects, Extension, Seal, SeasonEnd, SeasonKind, SeasonState};
+use crate::board::{BoardState, Effects, Seal, SeasonEnd, SeasonKind, SeasonState};
+use crate::board_rules;
 use crate::board_time::BoardTime;
 use crate::calendar::Window;
 use crate::encoding::codec::{DecodeError, Reader};
@@ -49,6 +50,9 @@ pub fn check(from: &mut dyn io::Read) -> io::Result<Contents> {
     let (boards, scores) = (state.boards().len(), decoder.scores);
     Ok(Contents { boards, scores, digest: state.digest() })
 }
+
+/// The extra rules of a board, the last entry that had effects on it, and these.
+type Extension = (ExtraRules, (LogIndex, Arc<Effects>));
 
 /// Reads a snapshot.
 pub(super) struct Decoder<'a> {
@@ -124,7 +128,7 @@ impl<'a> Decoder<'a> {
             if !players.iter().all(|player| bans.insert(player)) {
                 return Err(DecodeError::Damaged("there are too many bans"));
             }
-            if players.is_empty() && boards.values().all(|board| board.extension.is_none()) {
+            if players.is_empty() && boards.values().all(|board| !board.version.extends_boards()) {
                 return Err(DecodeError::Damaged("nothing needs their version"));
             }
         }
@@ -154,7 +158,7 @@ impl<'a> Decoder<'a> {
         }
         let index = LogIndex(self.source.read_record(Reader::u64)?);
         let effects = Effects { ended: self.decode_names()?, discarded: self.decode_names()? };
-        Ok(Some(Extension { rules, effects: (index, Arc::new(effects)) }))
+        Ok(Some((rules, (index, Arc::new(effects)))))
     }
 
     fn decode_batches(&mut self, keys: &mut IdempotencyTable) -> Result<(), DecodeError> {
@@ -187,7 +191,7 @@ impl<'a> Decoder<'a> {
             let created = LogIndex::default();
             return Ok(BoardState::from_parts(
                 id,
-                rules,
+                rules.into(),
                 created,
                 all_time,
                 Default::default(),
@@ -205,7 +209,8 @@ impl<'a> Decoder<'a> {
         {
             return Err(DecodeError::Damaged("a board cannot have these rules"));
         }
-        let extension = self.decode_board_extension()?;
+        let (extra, effects) = self.decode_board_extension()?.unzip();
+        let rules = board_rules::Rules { basic: rules, extra: extra.unwrap_or_default() };
         let all_time = self.decode_all_time_ranking(scope, &rules)?;
         let counts = self.source.read_record(|reader| Ok([reader.u64()?, reader.u64()?]))?;
         let mut seasons: [Vec<SeasonState>; 2] = [Vec::new(), Vec::new()];
@@ -220,14 +225,14 @@ impl<'a> Decoder<'a> {
             }
         }
         let [open, ended] = &seasons;
-        let until = extension.as_ref().and_then(|it| it.rules.season_until_ms).map(Timestamp);
+        let until = rules.extra.season_until_ms.map(Timestamp);
         if !open_seasons_match_rules(open, &rules, until)
             || !ended.iter().all(has_ended)
-            || extension.is_none() && ended.iter().any(|season| season.seal.is_some())
+            || effects.is_none() && ended.iter().any(|season| season.seal.is_some())
         {
             return Err(DecodeError::Damaged("a board has seasons that its rules do not allow"));
         }
-        Ok(BoardState::from_parts(id, rules, created, all_time, seasons, extension))
+        Ok(BoardState::from_parts(id, rules, created, all_time, seasons, effects))
     }
 
     fn decode_season(

@@ -3,6 +3,10 @@
 use proptest::prelude::*;
 
 use super::*;
+use raft_state_machine::LogIndex;
+
+use crate::encoding::digest::Digest;
+use crate::log::codec::PRESENCES;
 use crate::rules::tests::arb_rules_change as rules;
 use crate::types::Score;
 
@@ -94,7 +98,7 @@ proptest! {
         prop_assert_eq!(read, change.as_change());
         prop_assert_eq!(asked.map(|asked| asked.key), key.as_ref().map(IdempotencyKey::as_str));
         prop_assert!(!crate::log::command::is_vote(&bytes));
-        prop_assert!(crate::log::command::is_supported_command(&bytes));
+        prop_assert!(crate::log::codec::is_known(&bytes));
     }
 
     /// A client may repeat a request while the nodes are upgraded.
@@ -109,17 +113,17 @@ proptest! {
         let key = IdempotencyKey::new("k").unwrap();
         let first = change.as_change().encode(Some(&key));
         let second = change.as_change().encode_v2(Some(&key), &condition);
-        prop_assert!(crate::log::command::is_supported_command(&second));
+        prop_assert!(crate::log::codec::is_known(&second));
         prop_assert!(!crate::log::command::is_vote(&second));
-        let (first, second) = (ChangeCommand::read(&first).unwrap(), ChangeCommand::read(&second).unwrap());
+        let (first, second) = (Logged::decode(&first).unwrap(), Logged::decode(&second).unwrap());
         let third = change.as_change().encode_v3(Some(&key), &condition, None);
-        prop_assert!(crate::log::command::is_supported_command(&third) && !crate::log::command::is_vote(&third));
-        let third = ChangeCommand::read(&third).unwrap();
-        prop_assert_eq!((third.asked, &third.change, &third.condition), (first.asked, &first.change, &condition));
-        prop_assert_eq!(first.asked, second.asked);
-        prop_assert_eq!(first.change, second.change);
-        prop_assert_eq!((first.condition, second.condition), (Condition::Always, condition));
-        prop_assert_eq!([first.version, second.version, third.version], [1, 2, 3]);
+        prop_assert!(crate::log::codec::is_known(&third) && !crate::log::command::is_vote(&third));
+        let third = Logged::decode(&third).unwrap();
+        prop_assert_eq!([second.asked(), third.asked()], [first.asked(); 2]);
+        prop_assert_eq!([first.version, second.version, third.version].map(Version::get), [1, 2, 3]);
+        prop_assert_eq!(&second.command, &third.command);
+        prop_assert_eq!(&first.command.condition, &Condition::Always);
+        prop_assert_eq!(Command { condition, ..first.command }, second.command);
     }
 
     #[test]
@@ -127,7 +131,7 @@ proptest! {
         kind in 2_u8..13,
         bytes in prop::collection::vec(prop_oneof![0_u8..4, Just(b'a'), any::<u8>()], 0..60),
     ) {
-        let bytes = [&[VERSION, kind][..], &bytes].concat();
+        let bytes = [&[1, kind][..], &bytes].concat();
         if let Ok((asked, change)) = Change::decode(&bytes) {
             let key = asked.map(|asked| IdempotencyKey::new(asked.key).unwrap());
             prop_assert_eq!(&change.encode(key.as_ref())[..], &bytes[..]);

@@ -1,13 +1,17 @@
+//! Tests of extra rules, the end of seasons, and bans.
+
 use proptest::prelude::*;
-use raft_state_machine::{AppliedEntry, LogIndex, StateMachine as _, Term};
+use raft_state_machine::Term;
 
 use super::*;
 use crate::board::{Board, Effects, Seal, SeasonAction, Submission};
 use crate::calendar::{WeekStart, Window};
 use crate::extra_rules::ExtraRulesChange;
 use crate::idempotency::IdempotencyKey;
-use crate::log::change::Change;
+use crate::log::admin::{AdminChange, AdminCommand, AdminReply};
+use crate::log::change::Presence;
 use crate::log::condition::Condition;
+use crate::reply::{Outcome, Refusal};
 use crate::rules::{Bounds, RANKINGS, RulesChange, SeasonName, Windows};
 use crate::types::{BoardId, Score};
 
@@ -366,10 +370,10 @@ fn banned_player_is_removed_and_rejected_until_unbanned() {
     game.apply_season_action(SeasonAction::Reopen, "w1");
     assert_eq!(game.rows("w1"), []);
     let score = submission("cheat", 9);
-    assert_eq!(game.submit("cheat", 9), super::super::BANNED);
+    assert_eq!(game.submit("cheat", 9), Outcome::Refused(Refusal::UnknownPlayer));
     assert_eq!(
         game.apply_change(&Change::SetScore { board: "b", season: None, score }),
-        super::super::BANNED
+        Outcome::Refused(Refusal::UnknownPlayer)
     );
     assert!(game.apply_change(&Change::RenamePlayer { player: "ann", to: "cheat" }).is_refusal());
     game.apply_admin(&AdminChange::Unban { player: "cheat" }, None);

@@ -1,0 +1,131 @@
+//! The way of every command: its idempotency key, its veto and its condition decide whether its
+//! action is executed, and the outcome is recorded under the key.
+//!
+//! A refusal is recorded like a success. Otherwise a late copy of the request might be applied
+//! after the client was told "not applied".
+
+use raft_state_machine::{LogPosition, Timestamp};
+
+use super::Leaderboard;
+use crate::board::{ApplyContext, BoardState};
+use crate::idempotency::{Asked, Decision, Known, derive_per_score_key};
+use crate::log::codec::Logged;
+use crate::log::condition::Condition;
+use crate::log::model::{Action, Command};
+use crate::log::response::{Outcomes, Response};
+use crate::outcome::{Refusal, to_stored};
+
+impl Leaderboard {
+    /// Applies the command in the entry at `position`, with the leader's `timestamp`.
+    pub(super) fn respond(
+        &mut self,
+        position: LogPosition,
+        timestamp: Timestamp,
+        command: &[u8],
+    ) -> Response {
+        let logged = match Logged::decode(command) {
+            Ok(logged) => logged,
+            Err(error) => {
+                tracing::warn!(target: "leaderboard_app::leaderboard", %position, %error, "the entry holds a command that is not readable");
+                return Response::refusal(position, Refusal::Unreadable);
+            }
+        };
+        let mut response = self.recall(&logged, position).unwrap_or_else(|| {
+            let response = Response::new(position, self.decide(&logged, position, timestamp));
+            self.record(&logged, timestamp, &response);
+            response
+        });
+        if let Action::SetBoard { board, .. } | Action::ChangeSeason { board, .. } =
+            logged.command.action
+            && response.outcome().is_ok()
+        {
+            let index = response.position.index;
+            response.effects = self.boards.get(board).and_then(|it| it.season_changes_at(index));
+        }
+        response
+    }
+
+    /// The response that the idempotency key dictates; `None` for a new request.
+    fn recall(&self, logged: &Logged<'_>, position: LogPosition) -> Option<Response> {
+        let (asked, action) = (logged.asked()?, &logged.command.action);
+        let replay =
+            |position, outcomes| Response { replayed: true, ..Response::new(position, outcomes) };
+        let scores = if let Action::Submit { scores, .. } = action { scores.len() } else { 0 };
+        if scores > 0
+            && let Some(batch) = self.keys.look_up_batch(asked)
+        {
+            let outcomes = batch.outcomes().into_iter().map(|it| action.outcome(it));
+            return Some(replay(batch.position(), Outcomes::PerScore(outcomes.collect())));
+        }
+        let first = match self.keys.look_up(asked) {
+            Known::No => return None,
+            Known::ForAnother => return Some(Response::refusal(position, Refusal::KeyReused)),
+            Known::Decided(first) => first,
+        };
+        if scores == 0 || first.outcome.applies_to_whole_command() {
+            return Some(replay(first.position, Outcomes::Single(action.outcome(first.outcome))));
+        }
+        let of_score = |number| {
+            let key = derive_per_score_key(asked.key, number);
+            match self.keys.look_up(Asked { key: &key, ..asked }) {
+                Known::Decided(decision) => action.outcome(decision.outcome),
+                // A client has used a key that equals one derived from this key.
+                Known::No | Known::ForAnother => Err(Refusal::KeyReused),
+            }
+        };
+        Some(replay(first.position, Outcomes::PerScore((0..scores).map(of_score).collect())))
+    }
+
+    /// Decides a new request.
+    fn decide(
+        &mut self,
+        Logged { command, version, .. }: &Logged<'_>,
+        position: LogPosition,
+        timestamp: Timestamp,
+    ) -> Outcomes {
+        if let Action::SetTime { now, back } = command.action {
+            let now = if back { now } else { now.max(self.time.at_log_time(timestamp)) };
+            self.time.set(now, timestamp);
+        }
+        let by = ApplyContext { index: position.index, now: self.time.at_log_time(timestamp) };
+        match command.veto {
+            Some(veto) => Outcomes::Single(Err(veto)),
+            None if !self.condition_holds(command) => {
+                Outcomes::Single(Err(Refusal::ConditionFailed))
+            }
+            None => self.execute(&command.action, *version, by),
+        }
+    }
+
+    /// Whether the condition holds for the board that the action is about, or for all of them. What
+    /// does not exist is refused without it, unless the action would create it.
+    fn condition_holds(&self, Command { action, condition, .. }: &Command<'_>) -> bool {
+        if *condition == Condition::Always {
+            return true;
+        }
+        let Some(name) = action.board() else {
+            return condition.matches_digest(Some(self.boards_digest()));
+        };
+        let digest = self.boards.get(name).map(BoardState::digest);
+        digest.is_none() && !action.creates_board() || condition.matches_digest(digest)
+    }
+
+    /// Records the outcomes of a new request under its key.
+    fn record(&mut self, logged: &Logged<'_>, timestamp: Timestamp, response: &Response) {
+        let Some(asked) = logged.asked() else { return };
+        let (position, outcomes) = (response.position, response.outcomes.as_slice());
+        let is_submit = matches!(logged.command.action, Action::Submit { .. });
+        if response.outcome().is_err() && !is_submit && !logged.version.records_all_refusals() {
+            return;
+        }
+        if outcomes.len() > 1 && !logged.version.records_each_score() {
+            let stored: Vec<_> = outcomes.iter().copied().map(to_stored).collect();
+            return self.keys.insert_batch(asked, position, &stored);
+        }
+        for (number, outcome) in outcomes.iter().enumerate() {
+            let key = derive_per_score_key(asked.key, number);
+            let decision = Decision { position, outcome: to_stored(*outcome) };
+            self.keys.remember(Asked { key: &key, ..asked }, timestamp, decision);
+        }
+    }
+}

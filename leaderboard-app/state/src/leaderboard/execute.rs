@@ -1,0 +1,290 @@
+//! The effect of each action on the boards.
+
+use super::Leaderboard;
+use crate::bans::Bans;
+use crate::board::{ApplyContext, BoardState, SeasonAction, Submission};
+use crate::board_rules::RulesChange;
+use crate::discard::drop_in_background;
+use crate::encoding::digest::Mark;
+use crate::log::change::Presence;
+use crate::log::model::Action;
+use crate::log::response::Outcomes;
+use crate::outcome::{Applied, Outcome, Refusal};
+use crate::ranking::names::Names;
+use crate::ranking::standings::Standings;
+use crate::rules::Rules;
+use crate::types::BoardId;
+use crate::version::Version;
+
+/// How many scores of a request are looked up together before they count. What they need must fit
+/// into the processor's cache.
+const READ_AHEAD: usize = 64;
+
+impl Leaderboard {
+    /// Executes the action of a command of this version.
+    pub(super) fn execute(
+        &mut self,
+        action: &Action<'_>,
+        version: Version,
+        by: ApplyContext,
+    ) -> Outcomes {
+        let outcome = match *action {
+            Action::Vote { board, player, delta } => {
+                self.vote(board, &Submission { player, score: delta, metadata: None }, by)
+            }
+            Action::Submit { board, season, ref scores } => {
+                match self.submit(board, season, scores, by) {
+                    Ok(outcomes) => return Outcomes::PerScore(outcomes),
+                    Err(refusal) => Err(refusal),
+                }
+            }
+            Action::SetBoard { board, presence, ref rules } => {
+                self.set_board(board, presence, rules, version, by)
+            }
+            Action::DeleteBoard { board } => self.delete_board(board),
+            Action::ChangeSeason { board, season, action } => {
+                self.change_season(board, season, action, by)
+            }
+            Action::SetScore { board, season, ref score } => {
+                self.set_score(board, season, score, by)
+            }
+            Action::RemovePlayer { board, player } => self.remove_player(board, player, by),
+            Action::RemoveFromSeason { board, season, player } => {
+                self.board_for_write(board, by).and_then(|(board, names, _)| {
+                    board.remove_from_season(season, names.number_of(player), player, by)
+                })
+            }
+            Action::RenamePlayer { player, to } => self.rename_player(player, to, by),
+            Action::Ban { player } => self.ban(player, by),
+            Action::Unban { player } => self.unban(player, by),
+            Action::Turn => {
+                self.collector.request_collection();
+                self.move_seasons(by, |board, _| board.roll_over_seasons(by))
+            }
+            Action::SetTime { .. } => {
+                self.move_seasons(by, |board, names| board.set_time(names, by))
+            }
+            Action::Compare { before } => {
+                let now = Mark { index: by.index, digest: self.digest() };
+                self.agreement.compare(before, now);
+                Ok(Applied::Done)
+            }
+            Action::TrimKeys { through, count } => {
+                self.keys.trim(through, count);
+                Ok(Applied::Done)
+            }
+        };
+        if let Ok(Applied::PlayerRemoved(_) | Applied::PlayerRenamed(_) | Applied::Banned(_)) =
+            outcome
+        {
+            self.last_removal = by.index;
+            self.collector.on_player_removed();
+        }
+        Outcomes::Single(outcome)
+    }
+
+    /// The board, ready for the changes of this entry, the names of all players, and the bans.
+    fn board_for_write(
+        &mut self,
+        board: &str,
+        by: ApplyContext,
+    ) -> Result<(&mut BoardState, &mut Names, &Bans), Refusal> {
+        let board = self.boards.get_mut(board).ok_or(Refusal::UnknownBoard)?;
+        board.roll_seasons_and_attach_history(&self.recent, &self.names, &self.bans, by);
+        Ok((board, &mut self.names, &self.bans))
+    }
+
+    fn vote(&mut self, board: &str, vote: &Submission<'_>, by: ApplyContext) -> Outcome {
+        let (board, names, bans) = self.board_for_write(board, by)?;
+        if bans.contains(vote.player) {
+            return Err(Refusal::PlayerBanned);
+        }
+        board.submit(names, vote, None, by).map(|applied| match applied {
+            // A vote that lowers the score counts like any other.
+            Applied::Improved(receipt) | Applied::NotImproved(receipt) => Applied::Voted(receipt),
+            other => other,
+        })
+    }
+
+    fn submit(
+        &mut self,
+        board: &str,
+        season: Option<&str>,
+        scores: &[Submission<'_>],
+        by: ApplyContext,
+    ) -> Result<Vec<Outcome>, Refusal> {
+        let (board, names, bans) = self.board_for_write(board, by)?;
+        let open = |name| board.find_open_season(name).ok_or(Refusal::SeasonNotOpen);
+        let season = season.map(open).transpose()?;
+        if let [score] = scores
+            && !bans.contains(score.player)
+        {
+            return Ok(vec![board.submit(names, score, season, by)]);
+        }
+        let mut outcomes = Vec::with_capacity(scores.len());
+        for some in scores.chunks(READ_AHEAD) {
+            let players = board.look_up_players(names, some);
+            for (score, player) in some.iter().zip(players) {
+                outcomes.push(match bans.contains(score.player) {
+                    true => Err(Refusal::PlayerBanned),
+                    false => board.submit_with_lookup(names, score, player, season, by),
+                });
+            }
+        }
+        Ok(outcomes)
+    }
+
+    fn set_board(
+        &mut self,
+        name: &str,
+        presence: Presence,
+        rules: &RulesChange,
+        version: Version,
+        by: ApplyContext,
+    ) -> Outcome {
+        if let Some(board) = self.boards.get_mut(name) {
+            if presence == Presence::Absent {
+                return Err(Refusal::BoardExists);
+            }
+            let players =
+                |board: &BoardState| board.all_rankings().map(Standings::len).sum::<u64>();
+            let before = players(board);
+            let mut change =
+                |board: &mut BoardState| board.change_rules(&mut self.names, rules, version, by);
+            let changed = match version.extends_boards() {
+                true => board.track_season_changes(by, change),
+                false => change(board),
+            };
+            board.remove_banned(&self.names, &self.bans, by);
+            if players(board) < before {
+                self.collector.request_collection();
+            }
+            return changed.map(|()| Applied::BoardChanged);
+        }
+        if presence == Presence::Present {
+            return Err(Refusal::UnknownBoard);
+        }
+        if self.boards.len() >= version.boards_max() {
+            return Err(Refusal::TooManyBoards);
+        }
+        let id = BoardId::new(name).expect("it was checked when it was read");
+        let mut board = BoardState::new(id.clone(), Rules::default(), by.index);
+        board.change_rules(&mut self.names, rules, version, by)?;
+        self.boards.insert(id, board);
+        Ok(Applied::BoardCreated)
+    }
+
+    fn delete_board(&mut self, name: &str) -> Outcome {
+        if name == BoardId::default().as_str() {
+            return Err(Refusal::BoardOfVotes);
+        }
+        drop_in_background(self.boards.remove(name).ok_or(Refusal::UnknownBoard)?);
+        self.collector.request_collection();
+        Ok(Applied::BoardDeleted)
+    }
+
+    fn change_season(
+        &mut self,
+        board: &str,
+        season: &str,
+        action: SeasonAction,
+        by: ApplyContext,
+    ) -> Outcome {
+        let (board, names, bans) = self.board_for_write(board, by)?;
+        board.track_season_changes(by, |board| board.change_season(season, action, by))?;
+        board.remove_banned(names, bans, by);
+        self.collector.request_collection();
+        Ok(Applied::SeasonChanged)
+    }
+
+    /// Lets the seasons of all boards follow the time.
+    fn move_seasons(
+        &mut self,
+        by: ApplyContext,
+        follow: impl Fn(&mut BoardState, &mut Names),
+    ) -> Outcome {
+        for board in self.boards.values_mut() {
+            follow(board, &mut self.names);
+            board.remove_banned(&self.names, &self.bans, by);
+        }
+        Ok(Applied::Done)
+    }
+
+    fn set_score(
+        &mut self,
+        board: &str,
+        season: Option<&str>,
+        score: &Submission<'_>,
+        by: ApplyContext,
+    ) -> Outcome {
+        let (board, names, bans) = self.board_for_write(board, by)?;
+        if bans.contains(score.player) {
+            return Err(Refusal::PlayerBanned);
+        }
+        board.set_score(names, season, score, by)
+    }
+
+    fn remove_player(&mut self, board: Option<&str>, player: &str, by: ApplyContext) -> Outcome {
+        if board.is_some_and(|board| !self.boards.contains_key(board)) {
+            return Err(Refusal::UnknownBoard);
+        }
+        let number = self.names.number_of(player);
+        let concerned = |name: &BoardId| board.is_none_or(|board| board == name.as_str());
+        let boards = self.boards.iter_mut().filter(|(name, _)| concerned(name));
+        let boards = boards.filter_map(|(_, board)| {
+            board.roll_seasons_and_attach_history(&self.recent, &self.names, &self.bans, by);
+            number.filter(|number| board.erase_player(&mut self.names, (*number, player), by))
+        });
+        match boards.count() as u64 {
+            0 => Err(Refusal::UnknownPlayer),
+            boards => Ok(Applied::PlayerRemoved(boards)),
+        }
+    }
+
+    fn rename_player(&mut self, player: &str, to: &str, by: ApplyContext) -> Outcome {
+        let from = self.names.number_of(player).ok_or(Refusal::UnknownPlayer)?;
+        let has = |board: &BoardState, player| board.has_player(player);
+        let boards = self.boards.values().filter(|board| has(board, from)).count() as u64;
+        if boards == 0 {
+            return Err(Refusal::UnknownPlayer);
+        }
+        if player == to {
+            return Ok(Applied::PlayerRenamed(boards));
+        }
+        let taken = self.names.number_of(to);
+        if self.bans.contains(to)
+            || taken.is_some_and(|taken| self.boards.values().any(|board| has(board, taken)))
+        {
+            return Err(Refusal::NameTaken);
+        }
+        let new = self.names.intern(to);
+        for board in self.boards.values_mut() {
+            board.roll_seasons_and_attach_history(&self.recent, &self.names, &self.bans, by);
+            board.rename_player((from, player), (new, to), by);
+        }
+        Ok(Applied::PlayerRenamed(boards))
+    }
+
+    fn ban(&mut self, player: &str, by: ApplyContext) -> Outcome {
+        if !self.bans.insert(player) {
+            return Err(Refusal::TooManyBans);
+        }
+        let number = self.names.number_of(player);
+        let mut boards = 0;
+        // Also for an unknown name: nodes differ in the unused names that they still have.
+        for board in self.boards.values_mut() {
+            board.roll_seasons_and_attach_history(&self.recent, &self.names, &self.bans, by);
+            boards +=
+                u64::from(number.is_some_and(|it| board.remove_from_open_rankings(it, player, by)));
+        }
+        Ok(Applied::Banned(boards))
+    }
+
+    fn unban(&mut self, player: &str, by: ApplyContext) -> Outcome {
+        if !self.bans.remove(player) {
+            return Err(Refusal::NotBanned);
+        }
+        self.last_removal = by.index;
+        Ok(Applied::Unbanned)
+    }
+}

@@ -1,0 +1,112 @@
+//! The one model of commands. The state machine, the handlers and the tools work with it;
+//! [`codec`](super::codec) maps it to the versions in the log, and the released types convert to it.
+
+use raft_state_machine::{LogIndex, Timestamp};
+
+use super::change::Presence;
+use super::condition::Condition;
+use crate::board::{SeasonAction, Submission};
+use crate::board_rules::RulesChange;
+use crate::encoding::digest::Mark;
+use crate::outcome::Refusal;
+use crate::types::Score;
+
+/// An action, and the terms on which it is wanted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Command<'a> {
+    /// What to do.
+    pub action: Action<'a>,
+    /// The text of a valid idempotency key.
+    pub key: Option<&'a str>,
+    /// The state in which the action is wanted.
+    pub condition: Condition,
+    /// The proposer's refusal, for a reason that the state machine does not check. It is recorded
+    /// under the key, unless that has a decision already.
+    pub veto: Option<Refusal>,
+}
+
+impl<'a> From<Action<'a>> for Command<'a> {
+    fn from(action: Action<'a>) -> Self {
+        Self { action, key: None, condition: Condition::Always, veto: None }
+    }
+}
+
+/// What a command does. All names in it follow the rules of [`types`](crate::types).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "each variant describes its fields")]
+pub enum Action<'a> {
+    /// Adds to a player's score.
+    Vote { board: &'a str, player: &'a str, delta: Score },
+    /// Submits scores, each decided on its own, if `season` is open or `None`.
+    Submit { board: &'a str, season: Option<&'a str>, scores: Vec<Submission<'a>> },
+    /// Creates a board, or changes its rules.
+    SetBoard { board: &'a str, presence: Presence, rules: RulesChange },
+    /// Deletes a board.
+    DeleteBoard { board: &'a str },
+    /// Ends, seals or reopens a season.
+    ChangeSeason { board: &'a str, season: &'a str, action: SeasonAction },
+    /// Sets a player's score in one season or of all time, whatever the board's operator is.
+    SetScore { board: &'a str, season: Option<&'a str>, score: Submission<'a> },
+    /// Removes a player from one board or from all.
+    RemovePlayer { board: Option<&'a str>, player: &'a str },
+    /// Removes a player from one season only.
+    RemoveFromSeason { board: &'a str, season: &'a str, player: &'a str },
+    /// Gives a player another name on all boards.
+    RenamePlayer { player: &'a str, to: &'a str },
+    /// Removes a player from all open rankings, and refuses the player's scores.
+    Ban { player: &'a str },
+    /// Lifts a ban.
+    Unban { player: &'a str },
+    /// Ends the seasons that are over, and begins the next ones.
+    Turn,
+    /// Lets each node compare its state with the leader's, right after the previous comparison.
+    Compare { before: Option<Mark> },
+    /// Sets the time of the boards; only with `back` may it go back.
+    SetTime { now: Timestamp, back: bool },
+    /// Drops the oldest keys that were decided up to `through`, but not those of large requests or
+    /// of imports. It looks at no more than `count` records of each kind.
+    TrimKeys { through: LogIndex, count: u64 },
+}
+
+impl<'a> Action<'a> {
+    /// The board that the action is about, if it is only one.
+    pub(crate) const fn board(&self) -> Option<&'a str> {
+        match *self {
+            Self::Vote { board, .. }
+            | Self::Submit { board, .. }
+            | Self::SetBoard { board, .. }
+            | Self::DeleteBoard { board }
+            | Self::ChangeSeason { board, .. }
+            | Self::SetScore { board, .. }
+            | Self::RemoveFromSeason { board, .. } => Some(board),
+            Self::RemovePlayer { board, .. } => board,
+            Self::RenamePlayer { .. }
+            | Self::Ban { .. }
+            | Self::Unban { .. }
+            | Self::Turn
+            | Self::Compare { .. }
+            | Self::SetTime { .. }
+            | Self::TrimKeys { .. } => None,
+        }
+    }
+
+    /// Whether the action creates its board if that is missing.
+    pub(crate) fn creates_board(&self) -> bool {
+        matches!(self, Self::SetBoard { presence, .. } if *presence != Presence::Present)
+    }
+
+    /// The scores that the action puts into rankings.
+    pub fn scores(&self) -> impl Iterator<Item = Submission<'a>> + Clone {
+        let (one, several) = match *self {
+            Self::Vote { player, delta, .. } => {
+                (Some(Submission { player, score: delta, metadata: None }), &[][..])
+            }
+            Self::SetScore { score, .. } => (Some(score), &[][..]),
+            Self::Submit { ref scores, .. } => (None, &scores[..]),
+            _ => (None, &[][..]),
+        };
+        one.into_iter().chain(several.iter().copied())
+    }
+}

@@ -1,0 +1,180 @@
+//! The state machine's response to a command, and its bytes: those of [`Replies`]. From version 5
+//! on, a byte comes first, which is 1 if the [`Effects`] follow it.
+
+use std::sync::Arc;
+
+use bytes::{BufMut as _, Bytes};
+use raft_state_machine::LogPosition;
+
+use super::codec::read_name;
+use super::model::Action;
+use crate::board::Effects;
+use crate::encoding::codec::{self, DecodeError, Reader};
+use crate::outcome::{Applied, Outcome, Refusal, to_stored};
+use crate::reply::{self, Replies};
+use crate::version::Version;
+
+/// The response to a command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Response {
+    /// The entry that decided the outcomes; for a replay the entry of the first command.
+    pub position: LogPosition,
+    /// Whether an earlier command with the same idempotency key decided them.
+    pub replayed: bool,
+    /// The decision.
+    pub outcomes: Outcomes,
+    /// The seasons that the command has ended or discarded. `None` for a refusal, and for a replay
+    /// after another change that had effects.
+    pub effects: Option<Effects>,
+}
+
+/// The outcomes of a command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Outcomes {
+    /// One for each submitted score, in their order.
+    PerScore(Vec<Outcome>),
+    /// One for the whole command.
+    Single(Outcome),
+}
+
+impl Outcomes {
+    /// The outcome of each score, or the single one.
+    #[must_use]
+    pub fn as_slice(&self) -> &[Outcome] {
+        match self {
+            Self::PerScore(outcomes) => outcomes,
+            Self::Single(outcome) => std::slice::from_ref(outcome),
+        }
+    }
+}
+
+impl Response {
+    /// The response of the entry at `position` itself.
+    pub(crate) const fn new(position: LogPosition, outcomes: Outcomes) -> Self {
+        Self { position, replayed: false, outcomes, effects: None }
+    }
+
+    pub(crate) const fn refusal(position: LogPosition, refusal: Refusal) -> Self {
+        Self::new(position, Outcomes::Single(Err(refusal)))
+    }
+
+    /// The outcome of a command with at most one score.
+    pub fn outcome(&self) -> Outcome {
+        self.outcomes.as_slice().first().copied().unwrap_or(Err(Refusal::Unreadable))
+    }
+
+    pub(crate) fn to_replies(&self) -> Replies {
+        let outcomes = match &self.outcomes {
+            Outcomes::PerScore(outcomes) => Ok(outcomes.iter().copied().map(to_stored).collect()),
+            Outcomes::Single(outcome) => Err(to_stored(*outcome)),
+        };
+        Replies { position: self.position, replayed: self.replayed, outcomes }
+    }
+
+    /// Encodes the response to a command of this version.
+    pub(crate) fn encode(&self, version: Version) -> Bytes {
+        let mut bytes = Vec::with_capacity(64 * self.outcomes.as_slice().len());
+        if version >= Version::V5 {
+            put_effects(&mut bytes, self.effects.as_ref());
+        }
+        reply::put_header(&mut bytes, self.position, self.replayed);
+        if let Outcomes::PerScore(outcomes) = &self.outcomes {
+            reply::put_outcome_count(&mut bytes, outcomes.len());
+        }
+        for outcome in self.outcomes.as_slice() {
+            to_stored(*outcome).encode_into(&mut bytes);
+        }
+        bytes.into()
+    }
+
+    /// Decodes the response to `command`, the bytes of a command with this action.
+    ///
+    /// # Errors
+    /// For bytes that the state machine did not write. Never panics.
+    pub fn decode(bytes: &[u8], command: &[u8], action: &Action<'_>) -> Result<Self, DecodeError> {
+        let reader = &mut Reader(bytes);
+        let has_effects = super::codec::version_of(command) >= Version::V5;
+        let effects = if has_effects { read_effects(reader)? } else { None };
+        let Replies { position, replayed, outcomes } = Replies::decode(reader.0)?;
+        let outcomes = match outcomes {
+            Ok(all) => Outcomes::PerScore(all.into_iter().map(|it| action.outcome(it)).collect()),
+            Err(single) => Outcomes::Single(action.outcome(single)),
+        };
+        Ok(Self { position, replayed, outcomes, effects })
+    }
+}
+
+impl Action<'_> {
+    /// The meaning of a stored outcome of this action: the inverse of [`to_stored`].
+    pub(crate) const fn outcome(&self, stored: reply::Outcome) -> Outcome {
+        use reply::Outcome as Stored;
+        match (stored, self) {
+            (Stored::Added(receipt), Self::Vote { .. }) => Ok(Applied::Voted(receipt)),
+            (Stored::Added(receipt), _) => Ok(Applied::Improved(receipt)),
+            (Stored::NotImproved(receipt), _) => Ok(Applied::NotImproved(receipt)),
+            (Stored::BoardCreated, _) => Ok(Applied::BoardCreated),
+            (Stored::BoardChanged, Self::SetBoard { .. }) => Ok(Applied::BoardChanged),
+            (Stored::BoardChanged, Self::ChangeSeason { .. }) => Ok(Applied::SeasonChanged),
+            (Stored::BoardChanged, Self::Unban { .. }) => Ok(Applied::Unbanned),
+            (Stored::BoardChanged, _) => Ok(Applied::Done),
+            (Stored::BoardDeleted, _) => Ok(Applied::BoardDeleted),
+            (Stored::PlayerRemoved { boards }, Self::Ban { .. }) => Ok(Applied::Banned(boards)),
+            (Stored::PlayerRemoved { boards }, _) => Ok(Applied::PlayerRemoved(boards)),
+            (Stored::PlayerRenamed { boards }, _) => Ok(Applied::PlayerRenamed(boards)),
+            (Stored::OutOfBounds { score, delta }, _) => Err(Refusal::OutOfBounds { score, delta }),
+            (Stored::UnknownBoard, _) => Err(Refusal::UnknownBoard),
+            (Stored::KeyReused, _) => Err(Refusal::KeyReused),
+            (Stored::Unreadable, _) => Err(Refusal::Unreadable),
+            (Stored::Refused(code), _) => Err(self.refusal(code)),
+        }
+    }
+
+    /// The meaning of a stored refusal of this action.
+    pub(crate) const fn refusal(&self, code: reply::Refusal) -> Refusal {
+        use reply::Refusal as Code;
+        match (code, self) {
+            (Code::MetadataTooLong, _) => Refusal::MetadataTooLong,
+            (Code::InvalidRules, _) => Refusal::InvalidRules,
+            (Code::BoardOfVotes, _) => Refusal::BoardOfVotes,
+            (Code::BoardNotEmpty, _) => Refusal::BoardNotEmpty,
+            (Code::SeasonOver, Self::SetScore { .. } | Self::RemoveFromSeason { .. }) => {
+                Refusal::SeasonSealed
+            }
+            (Code::SeasonOver, Self::ChangeSeason { .. }) => Refusal::SeasonState,
+            (Code::SeasonOver, _) => Refusal::SeasonNotOpen,
+            (Code::TooManyToDrop, Self::Ban { .. }) => Refusal::TooManyBans,
+            (Code::TooManyToDrop, _) => Refusal::TooManyEvictions,
+            (Code::TooManyBoards, _) => Refusal::TooManyBoards,
+            (Code::BoardExists, _) => Refusal::BoardExists,
+            (
+                Code::UnknownPlayer,
+                Self::Vote { .. } | Self::Submit { .. } | Self::SetScore { .. },
+            ) => Refusal::PlayerBanned,
+            (Code::UnknownPlayer, Self::Unban { .. }) => Refusal::NotBanned,
+            (Code::UnknownPlayer, _) => Refusal::UnknownPlayer,
+            (Code::ConditionFailed, _) => Refusal::ConditionFailed,
+            (Code::UnknownSeason, _) => Refusal::UnknownSeason,
+            (Code::PlayerExists, _) => Refusal::NameTaken,
+        }
+    }
+}
+
+fn put_effects(bytes: &mut Vec<u8>, effects: Option<&Effects>) {
+    bytes.put_u8(effects.is_some().into());
+    for names in effects.into_iter().flat_map(|it| [&it.ended, &it.discarded]) {
+        codec::put_varint(bytes, names.len() as u64);
+        names.iter().for_each(|name| codec::put_short_string(bytes, name));
+    }
+}
+
+pub(super) fn read_effects(reader: &mut Reader<'_>) -> Result<Option<Effects>, DecodeError> {
+    if !reader.read_bool()? {
+        return Ok(None);
+    }
+    let mut names = || {
+        (0..reader.varint()?).map(|_| read_name(reader).map(Arc::from)).collect::<Result<_, _>>()
+    };
+    Ok(Some(Effects { ended: names()?, discarded: names()? }))
+}

@@ -1,0 +1,61 @@
+//! The versions of commands, and how they differ in meaning. All nodes must decide alike about old
+//! entries, so a command keeps the meaning of the version in which it was written.
+
+/// The maximum number of boards that commands of version 1 create.
+pub const BOARDS_MAX: usize = 1000;
+
+/// How many players a command of version 1 may remove from a board by a change of its rules.
+const EVICTIONS_MAX: u64 = 100_000;
+
+/// A version of commands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Version(pub(crate) u8);
+
+impl Version {
+    pub(crate) const V1: Self = Self(1);
+    pub(crate) const V2: Self = Self(2);
+    pub(crate) const V3: Self = Self(3);
+    pub(crate) const V4: Self = Self(4);
+    pub(crate) const V5: Self = Self(5);
+
+    /// The version with this number, which this program need not know.
+    #[must_use]
+    pub const fn new(number: u8) -> Self {
+        Self(number)
+    }
+
+    /// The number of the version.
+    #[must_use]
+    pub const fn get(self) -> u8 {
+        self.0
+    }
+
+    pub(crate) fn boards_max(self) -> usize {
+        if self == Self::V1 { BOARDS_MAX } else { usize::MAX }
+    }
+
+    /// How many players one change of the rules may remove from a board.
+    pub(crate) fn evictions_max(self) -> u64 {
+        if self == Self::V1 { EVICTIONS_MAX } else { u64::MAX }
+    }
+
+    /// Whether each of several scores is recorded under a key of its own, instead of all under one.
+    pub(crate) fn records_each_score(self) -> bool {
+        self == Self::V1
+    }
+
+    /// Whether all refusals are recorded under their key, and not only those of scores.
+    pub(crate) fn records_all_refusals(self) -> bool {
+        self != Self::V2
+    }
+
+    /// Whether a board has extra rules and seals, and reports which seasons a change has ended.
+    pub(crate) fn extends_boards(self) -> bool {
+        self >= Self::V5
+    }
+
+    /// Whether a board keeps seasons that end without players.
+    pub(crate) fn keeps_empty_seasons(self) -> bool {
+        self >= Self::V5
+    }
+}
