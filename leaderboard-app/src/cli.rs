@@ -18,6 +18,7 @@ use leaderboard_app_http::build_info::Build;
 pub use leaderboard_app_http::build_info::set_commit;
 use leaderboard_app_http::protection;
 use leaderboard_app_http::protection::KeyArgs;
+use leaderboard_app_state::model::TooLarge;
 use leaderboard_app_tools::exit::{BAD_USAGE, DISK_FAILURE, FAILED, Failure, REFUSED_FOR_SAFETY};
 use leaderboard_app_tools::launcher::ClusterArgs;
 use leaderboard_app_tools::offline::certs::{CertsArgs, CertsError};
@@ -317,7 +318,11 @@ fn node_failure(error: &NodeError) -> Failure {
         NodeError::Fatal(Fatal::Disk(_) | Fatal::DiskHangs) => DISK_FAILURE,
         NodeError::Fatal(
             Fatal::UnknownCommand { .. } | Fatal::LostDirectory { .. } | Fatal::NoFounder { .. },
-        ) => REFUSED_FOR_SAFETY,
+        )
+        | NodeError::Memory(_) => REFUSED_FOR_SAFETY,
+        NodeError::Fatal(Fatal::Restore { error, .. }) if error.is::<TooLarge>() => {
+            REFUSED_FOR_SAFETY
+        }
         _ => FAILED,
     };
     Failure { exit_code, message: error.to_string() }

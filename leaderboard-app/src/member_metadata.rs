@@ -3,6 +3,7 @@
 
 use std::net::SocketAddr;
 
+use leaderboard_app_state::model::Version;
 use raft_grpc::NodeConfig;
 
 /// The key of the HTTP address for clients.
@@ -28,15 +29,15 @@ pub(crate) fn http_address(note: &str) -> Option<&str> {
     address.filter(|address| !address.is_empty())
 }
 
-/// Adds to the note of this node that it knows version 5 of commands.
+/// Adds to the note of this node the newest version of commands that it knows.
 pub(crate) fn with_command_version(note: &str) -> String {
-    format!("{note} {COMMANDS}5").trim_start().to_owned()
+    format!("{note} {COMMANDS}{}", Version::NEWEST.get()).trim_start().to_owned()
 }
 
-/// The newest version of commands that the node with this note knows.
-pub(crate) fn command_version(note: &str) -> u32 {
+/// The newest version of commands that the node with this note knows, if it has spoken.
+pub(crate) fn command_version(note: &str) -> Option<Version> {
     let version = note.split(' ').find_map(|word| word.strip_prefix(COMMANDS));
-    version.and_then(|version| version.parse().ok()).unwrap_or(1)
+    version?.parse().ok().map(Version::new)
 }
 
 /// Adds the limit on this node's memory to its note, if there is room.
@@ -107,11 +108,11 @@ mod tests {
             assert_eq!(http_address(note), None, "{note}");
             assert_eq!(
                 (command_version(note), command_version(&with_command_version(note))),
-                (1, 5),
+                (None, Some(Version::NEWEST)),
                 "{note}"
             );
         }
         assert_eq!(http_address(&with_command_version(&from_http_address("a:1"))), Some("a:1"));
-        assert_eq!(command_version("commands=10"), 10);
+        assert_eq!(command_version("commands=10"), Some(Version::new(10)));
     }
 }

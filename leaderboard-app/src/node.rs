@@ -12,6 +12,7 @@ use leaderboard_app_http::page_cache::PageCache;
 use leaderboard_app_http::protection::{Guard, Protection, ProtectionError};
 use leaderboard_app_http::server::Limits;
 use leaderboard_app_http::{recorder, server};
+use leaderboard_app_state::idempotency;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use raft_env::net::Listener;
 use raft_grpc::{Fatal, NodeConfig, NodeId, NodeTask, RaftHandle, RoleKind, StartError};
@@ -23,6 +24,7 @@ use crate::rest::Rest;
 use crate::rest::support::api::Api;
 use crate::rest::support::memory;
 use crate::rest::support::memory::MemoryBudget;
+use crate::tasks::command_version::CommandVersion;
 use crate::tasks::disk_space::DiskMonitor;
 use crate::tasks::{divergence, season_clock, summary};
 use crate::{member_metadata, rest};
@@ -109,6 +111,9 @@ pub enum NodeError {
     /// The Raft node had to stop.
     #[error(transparent)]
     Fatal(#[from] Fatal),
+    /// The state has outgrown the memory that this node may use.
+    #[error("{0}")]
+    Memory(String),
 }
 
 impl From<ProtectionError> for NodeError {
@@ -136,6 +141,8 @@ fn spawn_background_tasks(api: &Arc<Api>, data_dir: PathBuf, addresses: joining:
     let stopping = || api.stopping.subscribe();
     tokio::spawn(api.disk.clone().watch(data_dir, stopping()));
     tokio::spawn(memory::monitor_usage(Arc::clone(api)));
+    let (raising, until) = (Arc::clone(api), stopping());
+    tokio::spawn(async move { raising.command_version.raise_when_possible(until).await });
     let (erasing, until) = (Arc::clone(api), stopping());
     tokio::spawn(async move { erasing.erasure.run(until).await });
     let (summing, until) = (Arc::clone(api), stopping());
@@ -168,6 +175,14 @@ async fn serve(
     server::serve(listener, guard, limits, client, drain, stop).await;
 }
 
+/// An address of this node's HTTP port, with the scheme if the other nodes need it to connect.
+fn with_scheme(address: String, guard: &Guard) -> String {
+    match guard.scheme() {
+        "https" if !address.contains("://") => format!("https://{address}"),
+        _ => address,
+    }
+}
+
 impl Node {
     /// Binds both ports, recovers the log and answers. During the recovery, `/livez` answers and
     /// all else gets 503. Must run inside a tokio runtime.
@@ -175,6 +190,13 @@ impl Node {
     /// # Errors
     /// If a port is taken, or the Raft node does not start; then nothing runs.
     pub async fn start(settings: NodeSettings) -> Result<Self, NodeError> {
+        Self::start_with(settings, idempotency::Limits::default()).await
+    }
+
+    async fn start_with(
+        settings: NodeSettings,
+        keys: idempotency::Limits,
+    ) -> Result<Self, NodeError> {
         let NodeSettings { mut raft, http, mut http_peers, connections_max, head_timeout, .. } =
             settings;
         let limits = Limits {
@@ -192,11 +214,7 @@ impl Node {
         let node = raft.id;
         let given = settings.advertise_http.or_else(|| http_peers.remove(&node));
         let own = given.or_else(|| member_metadata::advertised_http_address(&raft, address));
-        // The other nodes need the scheme to connect to this address.
-        let own = own.map(|own| match guard.scheme() {
-            "https" if !own.contains("://") => format!("https://{own}"),
-            _ => own,
-        });
+        let own = own.map(|own| with_scheme(own, &guard));
         let http_address = own.as_deref().and_then(|own| own.parse().ok());
         if raft.note.is_empty() {
             raft.note = own.as_deref().map(member_metadata::from_http_address).unwrap_or_default();
@@ -211,8 +229,9 @@ impl Node {
         let (stop_serving, stop) = oneshot::channel();
         // Not yet a task, so that a failed or cancelled start releases the port.
         let mut serving = Box::pin(serve(listener, limits, Arc::clone(&service), drain, stop));
+        let state = Leaderboard::with_limits(keys).with_restore_limit(memory.state_bytes_max());
         let (raft, life) = tokio::select! {
-            started = raft_grpc::start(raft, Leaderboard::default()) => started?,
+            started = raft_grpc::start(raft, state) => started?,
             () = &mut serving => unreachable!("only `stop_serving` ends the server"),
         };
         let stopping = watch::Sender::new(false);
@@ -230,7 +249,7 @@ impl Node {
             streams,
             disk: DiskMonitor::default(),
             memory,
-            commands: 1.into(),
+            command_version: CommandVersion::new(raft.clone()),
             http_address,
             cluster_id: OnceLock::new(),
             erasure: Erasure::new(raft.clone(), data_dir.clone()),
@@ -259,14 +278,15 @@ impl Node {
     /// Runs until `shutdown` resolves, then stops.
     ///
     /// # Errors
-    /// If the Raft node had to stop, before or while stopping.
+    /// If the Raft node had to stop, before or while stopping, or the state has outgrown the node.
     pub async fn run_until(self, shutdown: impl Future<Output = ()>) -> Result<(), NodeError> {
         let Self { raft, api, serving, stop_serving, life, .. } = self;
         let mut life = std::pin::pin!(life.wait());
         let mut shutdown = std::pin::pin!(shutdown);
-        let ended = tokio::select! {
-            ended = &mut life => Some(ended),
-            () = &mut shutdown => None,
+        let (ended, outgrown) = tokio::select! {
+            ended = &mut life => (Some(ended), None),
+            () = &mut shutdown => (None, None),
+            why = api.memory.wait_outgrown() => (None, Some(NodeError::Memory(why))),
         };
         if ended.is_some() && raft.missing_log().is_some() {
             // The memory may have the last copy of the scores, so the node stays for a backup.
@@ -289,7 +309,7 @@ impl Node {
         raft.shutdown().await;
         life.await?;
         tracing::info!("stopped");
-        Ok(())
+        outgrown.map_or(Ok(()), Err)
     }
 
     /// Stops: accepts no new requests, finishes pending ones, closes the log and releases the
@@ -326,6 +346,7 @@ pub async fn run(args: NodeArgs, shutdown: impl Future<Output = ()>) -> Result<(
             players: Default::default(),
             id_from_hostname: false,
             memory_max: None,
+            keys_max: None,
             segment_bytes: None,
             snapshot_after_bytes_max: None,
         },
@@ -339,6 +360,10 @@ pub(crate) async fn run_with(
     options: NodeOptions,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), NodeError> {
+    let mut keys = idempotency::Limits::default();
+    if let Some(most) = options.keys_max {
+        (keys.kept_at_least, keys.kept_at_most) = (most, most);
+    }
     let settings = options.into_settings().await?;
     let dir = &settings.raft.data_dir;
     let absolute = std::path::absolute(dir).unwrap_or_else(|_| dir.clone());
@@ -349,7 +374,7 @@ pub(crate) async fn run_with(
     // A signal during a long recovery must not wait for its end.
     let mut shutdown = std::pin::pin!(shutdown);
     let node = tokio::select! {
-        node = Node::start(settings) => node?,
+        node = Node::start_with(settings, keys) => node?,
         () = &mut shutdown => return Ok(()),
     };
     node.run_until(shutdown).await

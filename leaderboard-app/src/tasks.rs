@@ -1,5 +1,6 @@
 //! The background tasks of a node.
 
+pub(crate) mod command_version;
 pub(crate) mod disk_space;
 pub(crate) mod divergence;
 pub(crate) mod erasure;

@@ -237,10 +237,13 @@ pub(crate) struct NodeOptions {
     /// node that --peers does not name joins; the others bootstrap a cluster only when all of them are empty
     #[arg(long, env = "LEADERBOARD_ID_FROM_HOSTNAME")]
     pub(crate) id_from_hostname: bool,
-    /// Memory that this node may use (bytes, KiB, MiB, GiB). Near the smallest limit of all members, writes
-    /// that add players or boards are refused [default: the limit of the cgroup, the process or the machine]
-    #[arg(long, env = "LEADERBOARD_MEMORY_MAX", value_name = "SIZE", value_parser = parse_size)]
+    /// Memory that this node may use (bytes, KiB, MiB, GiB). Near the smallest limit of the connected voters,
+    /// writes that add players or boards are refused. A node that cannot hold the state stops [default: the limit of the cgroup, the process or the machine]
+    #[arg(long, env = "LEADERBOARD_MEMORY_MAX", value_name = "SIZE", value_parser = parse_memory)]
     pub(crate) memory_max: Option<u64>,
+    /// How many single idempotency keys a new cluster keeps, for tests. All its nodes need the same
+    #[arg(long, value_name = "COUNT", hide = true)]
+    pub(crate) keys_max: Option<usize>,
     /// Size of a file of the log, for tests
     #[arg(long, env = "LEADERBOARD_SEGMENT_BYTES", value_name = "SIZE", value_parser = parse_size, hide = true)]
     pub(crate) segment_bytes: Option<u64>,
@@ -431,6 +434,17 @@ fn parse_size(text: &str) -> Result<u64, String> {
         "a size is a whole number of bytes, KiB, MiB or GiB, as in 64MiB, and more than none"
             .to_owned()
     })
+}
+
+fn parse_memory(text: &str) -> Result<u64, String> {
+    match parse_size(text)? {
+        bytes if bytes >= 1 << 20 => Ok(bytes),
+        _ if text.ends_with('B') => Err("a node needs at least 1MiB".to_owned()),
+        bytes => Err(format!(
+            "without a unit this is {bytes} bytes, and a node needs at least 1MiB; add KiB, MiB or \
+             GiB, as in {bytes}MiB"
+        )),
+    }
 }
 
 fn parse_nonzero_duration(text: &str) -> Result<Duration, String> {

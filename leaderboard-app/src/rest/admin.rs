@@ -4,5 +4,6 @@ pub(crate) mod backup;
 pub(crate) mod cluster;
 pub(crate) mod events;
 pub(crate) mod metrics;
+mod newcomer;
 pub(crate) mod operations;
 pub(crate) mod reset_time;

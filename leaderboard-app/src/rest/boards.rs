@@ -15,9 +15,8 @@ use leaderboard_app_state::board::Board;
 use leaderboard_app_state::calendar::Window;
 use leaderboard_app_state::extra_rules::{ExtraRules, ExtraRulesChange};
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::log::admin::AdminChange;
-use leaderboard_app_state::log::change::{Change, Presence};
-use leaderboard_app_state::reply::{Outcome, Refusal};
+use leaderboard_app_state::log::change::Presence;
+use leaderboard_app_state::model::{self, Action, Applied, Refusal};
 use leaderboard_app_state::rules::{Rules, RulesChange, Windows};
 use leaderboard_app_state::types::BoardId;
 use percent_encoding::utf8_percent_encode;
@@ -30,9 +29,10 @@ use super::support::api::Api;
 use super::support::params::Params;
 use super::support::problem::{Code, Problem};
 use super::support::read::{PARAMETER, ReadOptions};
+use super::support::refusal::refusal_to_problem;
 use super::support::response::json;
 use super::support::router::Routes;
-use super::support::{memory, path, write};
+use super::support::{path, write};
 
 mod bans;
 mod corrections;
@@ -265,34 +265,15 @@ async fn propose_board_rules(
             format!("The name of the new board {why}."),
         ));
     }
-    let change = Change::SetBoard { board: board.as_str(), presence, rules: rules.clone() };
     let veto = is_too_many.then(|| {
         let refusal = Refusal::TooManyBoards;
-        write::Veto {
-            refusal,
-            problem: write::refusal_to_problem(Outcome::Refused(refusal), board),
-        }
+        write::Veto { refusal, problem: refusal_to_problem(refusal, board) }
     });
-    let decided =
-        if extra != ExtraRulesChange::default() || writing.all_support_admin_commands(api).await? {
-            let _admitted = match veto {
-                None => Some(
-                    memory::reserve_for_write(api, &change, writing.key.as_ref(), writing.deadline)
-                        .await?,
-                ),
-                Some(_) => None,
-            };
-            let (board, replaces) = (board.as_str(), presence != Presence::Present);
-            let change = AdminChange::SetBoard { board, presence, rules, extra, replaces };
-            writing.propose_admin(api, &change, veto).await?
-        } else {
-            writing.propose_with_local_veto(api, &change, veto).await?
-        };
-    let created = decided.single_outcome(board, |outcome| match outcome {
-        Outcome::BoardCreated => Ok(true),
-        Outcome::BoardChanged => Ok(false),
-        refusal => Err(refusal),
-    })?;
+    let mut rules = model::RulesChange::from(rules);
+    (rules.extra, rules.resets_extra) = (extra, presence != Presence::Present);
+    let action = Action::SetBoard { board: board.as_str(), presence, rules };
+    let decided = writing.propose_with_veto(api, action, veto).await?;
+    let created = decided.applied(board, |applied| Some(applied == Applied::BoardCreated))?;
     let mut response = decided.respond(&Set {
         board: board.as_str(),
         created,
@@ -318,11 +299,8 @@ struct Deleted<'a> {
 async fn delete_board(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
     let (_, writing) = WriteOptions::parse(request, &[], api.request_timeout).await?;
-    let decided = writing.propose(&api, &Change::DeleteBoard { board: board.as_str() }).await?;
-    decided.single_outcome(&board, |outcome| match outcome {
-        Outcome::BoardDeleted => Ok(()),
-        refusal => Err(refusal),
-    })?;
+    let decided = writing.propose(&api, Action::DeleteBoard { board: board.as_str() }).await?;
+    decided.applied(&board, Some)?;
     Ok(decided.respond(&Deleted { board: board.as_str(), deleted: true }))
 }
 

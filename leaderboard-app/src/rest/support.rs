@@ -10,6 +10,7 @@ pub(crate) mod params;
 pub(crate) mod path;
 pub(crate) mod problem;
 pub(crate) mod read;
+pub(crate) mod refusal;
 pub(crate) mod request;
 pub(crate) mod response;
 pub(crate) mod router;

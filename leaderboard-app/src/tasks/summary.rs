@@ -6,6 +6,7 @@ use std::time::Duration;
 use leaderboard_app_state::agreement::Difference;
 use leaderboard_app_state::encoding::digest::Digest;
 use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::model::Version;
 use raft_grpc::{Consistency, LogPosition, RaftHandle};
 use tokio::sync::watch;
 
@@ -23,6 +24,7 @@ pub(crate) struct Summary {
     pub(crate) difference: Option<Difference>,
     /// How far the time of the boards is ahead of the clocks.
     pub(crate) ahead: Duration,
+    pub(crate) commands: Version,
 }
 
 /// The newest summary that this node has made.
@@ -34,7 +36,13 @@ pub(crate) struct SummaryCache {
 impl SummaryCache {
     pub(crate) fn new(raft: RaftHandle<Leaderboard>) -> Self {
         let (applied, digest) = (LogPosition::ZERO, Leaderboard::default().digest());
-        let empty = Summary { applied, digest, difference: None, ahead: Duration::ZERO };
+        let empty = Summary {
+            applied,
+            digest,
+            difference: None,
+            ahead: Duration::ZERO,
+            commands: Version::BASE,
+        };
         Self { raft, last: watch::Sender::new(empty) }
     }
 
@@ -46,6 +54,7 @@ impl SummaryCache {
                 digest: state.digest(),
                 difference: state.agreement().difference(),
                 ahead: state.ahead_of(self.raft.time()),
+                commands: state.command_version(),
             });
         }
         *self.last.borrow()

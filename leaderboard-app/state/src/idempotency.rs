@@ -14,6 +14,9 @@
 //! `batches` have rooms of their own, so that an import pushes out no other keys. There, only the
 //! room decides when a key is dropped.
 //!
+//! The table remembers up to which entry it has dropped keys, in its `watermarks`. So it refuses a
+//! copy that arrives after its key has gone.
+//!
 //! When memory is short, the leader has keys that are older than ten minutes dropped with
 //! `TrimKeys`. Those of large requests and of imports stay: an import may be resumed much later.
 //!
@@ -39,6 +42,8 @@ use crate::reply::Outcome;
 mod batches;
 mod packed_key;
 mod records;
+mod timeline;
+pub(crate) mod watermarks;
 
 use batches::Batches;
 #[doc(hidden)]
@@ -47,6 +52,8 @@ pub(crate) use batches::{Batch, BatchRecords};
 use packed_key::PackedKey;
 use records::{RECORDS_MAX, encode_record_value};
 pub(crate) use records::{Record, Records};
+pub(crate) use timeline::Timeline;
+pub(crate) use watermarks::Watermarks;
 
 /// The maximum length of a key, in characters of one byte each.
 pub const KEY_CHARACTERS_MAX: usize = 128;
@@ -194,6 +201,9 @@ pub struct IdempotencyTable {
     records: Records,
     numbers: HashIndex,
     batches: Batches,
+    /// The last entry of a dropped record of `records`.
+    dropped: LogIndex,
+    timeline: Timeline,
     /// Each table has a secret, so that clients cannot choose keys with equal hashes.
     hasher: RandomState,
     digest: Digest,
@@ -219,6 +229,46 @@ impl IdempotencyTable {
     /// The records of requests with several scores, the oldest first.
     pub(crate) const fn batches(&self) -> &BatchRecords {
         self.batches.records()
+    }
+
+    pub(crate) const fn watermarks(&self) -> Watermarks {
+        Watermarks { single: self.dropped, batch: self.batches.dropped }
+    }
+
+    pub(crate) const fn timeline(&self) -> &Timeline {
+        &self.timeline
+    }
+
+    /// Sets the watermarks and the timeline, as a snapshot has them.
+    pub(crate) fn restore_history(&mut self, watermarks: Watermarks, timeline: Timeline) {
+        (self.dropped, self.batches.dropped) = (watermarks.single, watermarks.batch);
+        self.timeline = timeline;
+    }
+
+    /// Derives the watermarks and the timeline from the records alone, as all nodes can: snapshots
+    /// before version 6 lack them. Keys go in the order of the log, except those of imports, so none
+    /// that was dropped is newer than the oldest other one, or than the entry at `now`.
+    pub(crate) fn derive_history(&mut self, now: LogIndex) {
+        let mut timeline = Timeline::default();
+        for record in self.records.iter() {
+            timeline.note(record.timestamp, record.decision.position.index, self.limits.age);
+        }
+        let oldest = self.records.iter().find(|record| !record.is_of_import());
+        let single = oldest.map_or(now, |record| record.decision.position.index);
+        let batch = self.batches().last_maybe_dropped().unwrap_or(now);
+        self.restore_history(Watermarks { single, batch }, timeline);
+    }
+
+    /// Notes the time of an entry, which is the age of the keys that it has decided.
+    pub(crate) fn note_entry(&mut self, timestamp: Timestamp, index: LogIndex) {
+        self.timeline.note(timestamp, index, self.limits.age);
+    }
+
+    /// The last entry whose keys have been kept as long as promised, by the time of the log.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn trim_horizon(&self, now: Timestamp) -> Option<LogIndex> {
+        self.timeline.last_older_than(self.limits.age, now)
     }
 
     /// The number of known keys, without those of requests with several scores.
@@ -310,7 +360,7 @@ impl IdempotencyTable {
             if !self.can_evict_oldest(timestamp) {
                 break;
             }
-            self.drop_oldest();
+            self.evict_oldest();
         }
     }
 
@@ -362,13 +412,15 @@ impl IdempotencyTable {
     pub(crate) fn trim(&mut self, through: LogIndex, count: u64) {
         for _ in 0..count.min(self.len() as u64) {
             let Some(record) = self.oldest_if_at_or_before(through) else { break };
-            let Record { key, fingerprint, timestamp, decision } = record;
-            let mut kept = None;
-            key.with_unpacked_text(|key| kept = is_import_key(key).then(|| key.to_owned()));
-            self.drop_oldest();
-            if let Some(key) = &kept {
-                let _ = self.restore_record(Asked { key, fingerprint }, timestamp, decision);
+            if !record.is_of_import() {
+                self.evict_oldest();
+                continue;
             }
+            let Record { key, fingerprint, timestamp, decision } = record;
+            let mut text = String::new();
+            key.with_unpacked_text(|key| text.push_str(key));
+            self.drop_oldest();
+            let _ = self.restore_record(Asked { key: &text, fingerprint }, timestamp, decision);
         }
         self.batches.trim_small_batches(through, count, |key| self.hasher.hash_one(key));
     }
@@ -391,6 +443,14 @@ impl IdempotencyTable {
         };
         self.len() > self.limits.kept_at_most.min(RECORDS_MAX)
             || self.len() > self.limits.kept_at_least && self.records.oldest().is_some_and(is_old)
+    }
+
+    /// Drops the oldest record for good.
+    fn evict_oldest(&mut self) {
+        if let Some((_, record)) = self.records.oldest() {
+            self.dropped = self.dropped.max(record.decision.position.index);
+        }
+        self.drop_oldest();
     }
 
     fn drop_oldest(&mut self) {

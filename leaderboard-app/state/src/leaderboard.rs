@@ -29,6 +29,7 @@ use crate::ranking::names::Names;
 use crate::reply::{Replies, Reply};
 use crate::types::{BoardId, Player};
 pub use crate::version::BOARDS_MAX;
+use crate::version::Version;
 
 mod decide;
 mod execute;
@@ -42,6 +43,8 @@ pub struct Leaderboard {
     keys: IdempotencyTable,
     time: BoardTime,
     bans: Bans,
+    /// The version of commands that the cluster writes. It only rises.
+    version: Version,
     agreement: Agreement,
     /// The latest changes, for clients that follow a board and reconnect.
     recent: Arc<RecentChanges>,
@@ -51,6 +54,8 @@ pub struct Leaderboard {
     restores: u64,
     /// The last entry that this node has applied since then which removed a player's name.
     last_removal: LogIndex,
+    /// The most memory that a state from a snapshot may take on this node.
+    restore_bytes_max: u64,
 }
 
 impl Default for Leaderboard {
@@ -66,7 +71,14 @@ impl Leaderboard {
     pub fn with_limits(limits: Limits) -> Self {
         let boards = BTreeMap::from([(BoardId::default(), BoardState::default_board())]);
         let keys = IdempotencyTable::with_limits(limits);
-        Self::from_parts(Names::default(), boards, keys, BoardTime::default(), Bans::default())
+        Self::from_parts(
+            Names::default(),
+            boards,
+            keys,
+            BoardTime::default(),
+            Bans::default(),
+            Version::BASE,
+        )
     }
 
     /// Restores the state from the parts of a snapshot.
@@ -76,6 +88,7 @@ impl Leaderboard {
         keys: IdempotencyTable,
         time: BoardTime,
         bans: Bans,
+        version: Version,
     ) -> Self {
         let (agreement, latest) = (Agreement::default(), Timestamp::default());
         let (recent, collector) = (Arc::default(), NameCollector::new(&names));
@@ -87,12 +100,28 @@ impl Leaderboard {
             keys,
             time,
             bans,
+            version,
             agreement,
             recent,
             latest,
             restores,
             last_removal,
+            restore_bytes_max: u64::MAX,
         }
+    }
+
+    /// The same state, which refuses to restore a snapshot that takes more memory than this.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_restore_limit(self, bytes: u64) -> Self {
+        Self { restore_bytes_max: bytes, ..self }
+    }
+
+    /// The version of commands that the cluster writes.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn command_version(&self) -> Version {
+        self.version
     }
 
     /// The names of players, and the state of each board, in the order of their names.
@@ -129,7 +158,12 @@ impl Leaderboard {
     /// The digest of the whole state. It is equal on all nodes that have applied the same index.
     #[must_use]
     pub fn digest(&self) -> Digest {
-        let rest = self.keys.digest().and(self.time.digest()).and(self.bans.digest());
+        let mut rest = self.keys.digest().and(self.time.digest()).and(self.bans.digest());
+        if self.version.has_watermarks() {
+            let mut bytes = vec![b'v', self.version.get()];
+            self.keys.watermarks().encode_into(&mut bytes);
+            rest.add(&bytes);
+        }
         self.boards.values().fold(rest, |sum, board| sum.and(board.digest()))
     }
 
@@ -254,11 +288,18 @@ impl StateMachine for Leaderboard {
     }
 
     fn restore(&self, snapshot: &mut dyn io::Read) -> Result<Self, RestoreError> {
-        Ok(Self { restores: self.restores + 1, ..Self::read_snapshot(snapshot)? })
+        let (restores, restore_bytes_max) = (self.restores + 1, self.restore_bytes_max);
+        Ok(Self {
+            restores,
+            restore_bytes_max,
+            ..Self::read_snapshot(snapshot, restore_bytes_max)?
+        })
     }
 }
 
 #[cfg(test)]
 mod admin_tests;
+#[cfg(test)]
+mod late_copy_tests;
 #[cfg(test)]
 pub(crate) mod tests;

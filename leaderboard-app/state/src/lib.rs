@@ -50,9 +50,11 @@ pub mod model {
     pub use crate::bans::BANS_MAX;
     pub use crate::board::{Effects, SeasonAction};
     pub use crate::board_rules::RulesChange;
+    pub use crate::idempotency::watermarks::Since;
     pub use crate::log::codec::Logged;
     pub use crate::log::model::{Action, Command};
     pub use crate::log::response::{Outcomes, Response};
     pub use crate::outcome::{Applied, Outcome, Refusal};
+    pub use crate::snapshot::read::TooLarge;
     pub use crate::version::Version;
 }

@@ -68,10 +68,11 @@ impl Action<'_> {
         let growth = |ranking, score: &Submission<'_>| {
             estimate_memory_growth(board, ranking, names.number_of(score.player), score.metadata)
         };
+        let scores = self.scores();
         let most = match self {
             Self::Vote { .. } | Self::Submit { .. } => board
                 .open_rankings()
-                .flat_map(|it| self.scores().map(move |score| growth(it, &score)))
+                .flat_map(|it| scores.iter().map(move |score| growth(it, score)))
                 .max(),
             Self::SetScore { season: None, score, .. } => Some(growth(&board.all_time, score)),
             Self::SetScore { season: Some(name), score, .. } => {

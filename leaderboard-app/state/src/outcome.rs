@@ -86,6 +86,8 @@ pub enum Refusal {
     ConditionFailed,
     /// The idempotency key was used for a different request.
     KeyReused,
+    /// The key is unknown, but may have been dropped: an earlier copy of the request may count.
+    KeyExpired,
     /// This program cannot read the command.
     Unreadable,
 }
@@ -107,7 +109,8 @@ pub(crate) const fn to_stored(outcome: Outcome) -> reply::Outcome {
         Ok(Applied::PlayerRenamed(boards)) => Stored::PlayerRenamed { boards },
         Err(Refusal::UnknownBoard) => Stored::UnknownBoard,
         Err(Refusal::OutOfBounds { score, delta }) => Stored::OutOfBounds { score, delta },
-        Err(Refusal::KeyReused) => Stored::KeyReused,
+        // No record has `KeyExpired`, and a response has its own kind for it.
+        Err(Refusal::KeyReused | Refusal::KeyExpired) => Stored::KeyReused,
         Err(Refusal::Unreadable) => Stored::Unreadable,
         Err(Refusal::BoardExists) => Stored::Refused(Code::BoardExists),
         Err(Refusal::TooManyBoards) => Stored::Refused(Code::TooManyBoards),

@@ -274,7 +274,7 @@ impl Reply {
     /// For bytes of a newer version, and for any that no version wrote. Never panics.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader(bytes);
-        let (position, replayed) = read_reply_header(&mut reader)?;
+        let (position, replayed) = read_header(&mut reader)?;
         let outcome = Outcome::read(&mut reader)?;
         reader.expect_end()?;
         Ok(Self { position, replayed, outcome })
@@ -332,7 +332,7 @@ impl Replies {
     /// For bytes of a newer version, and for any that no version wrote. Never panics.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader(bytes);
-        let (position, replayed) = read_reply_header(&mut reader)?;
+        let (position, replayed) = read_header(&mut reader)?;
         let outcomes = if reader.0.first() == Some(&KIND_SEVERAL) {
             reader.u8()?;
             Ok((0..reader.varint()?)
@@ -358,7 +358,7 @@ pub(crate) fn put_outcome_count(bytes: &mut impl BufMut, count: usize) {
     codec::put_varint(bytes, count as u64);
 }
 
-fn read_reply_header(reader: &mut Reader<'_>) -> Result<(LogPosition, bool), DecodeError> {
+pub(crate) fn read_header(reader: &mut Reader<'_>) -> Result<(LogPosition, bool), DecodeError> {
     match reader.u8()? {
         VERSION => {}
         version => return Err(DecodeError::UnknownVersion(version)),

@@ -48,7 +48,7 @@
 //! | number and bytes | *record*: the length of the outcomes (a varint), and the [packed](crate::idempotency) outcomes of all scores |
 //!
 //! Version 5 is version 4, perhaps with no such records, and with the following. A node writes it
-//! only if a [command of version 5](crate::log::admin) has left its mark.
+//! only if a command of version 5 has left its mark.
 //!
 //! | bytes | version 5 |
 //! |---|---|
@@ -59,10 +59,20 @@
 //! | text | *line* of an erased player in a sealed season: a 0 byte, and the number of its change in decimal |
 //! | 8, texts | after the records: the banned players, ascending |
 //!
+//! Version 6 is version 5, perhaps with none of that, and with the following after the bans. A node
+//! writes it once the log has raised the version of commands.
+//!
+//! | bytes | version 6 |
+//! |---|---|
+//! | 1 | the version of commands |
+//! | 8, 8 | the last entries whose keys may have been dropped: single ones, and those of batches |
+//! | 8 | how many points of the timeline follow, ascending |
+//! | 8, 8 | *point*: a timestamp, and an index up to which no entry is later |
+//!
 //! Version 1 had no rules, no seasons and no metadata: a board had its name and one ranking.
 //!
-//! No bytes follow. The digest covers the records; the hash at the end also covers the limits and
-//! the order of the keys, which the digest does not. Both guard against bugs and broken memory, not
+//! No bytes follow. The digest covers the records; the hash at the end also covers the limits, the
+//! timeline and the order of the keys, which the digest does not. Both guard against bugs and broken memory, not
 //! against forged snapshots. A forged snapshot is refused, or it is a state that some log could
 //! have led to, as far as later commands can tell. The decoder trusts no length until it has the
 //! bytes.
@@ -70,7 +80,7 @@
 use std::io;
 
 use bytes::{BufMut as _, Bytes};
-use raft_state_machine::Timestamp;
+use raft_state_machine::{RestoreError, Timestamp};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::bans::Bans;
@@ -79,16 +89,17 @@ use crate::board_time::BoardTime;
 use crate::calendar::Window;
 use crate::encoding::codec::{self, DecodeError};
 use crate::encoding::digest::Digest;
-use crate::idempotency::{BatchRecords, Limits, Records};
+use crate::idempotency::{BatchRecords, Limits, Records, Timeline, Watermarks};
 use crate::leaderboard::Leaderboard;
 use crate::ranking::names::NameStore;
 use crate::ranking::standings::Standings;
 use crate::rules::RulesChange;
+use crate::version::Version;
 
-mod read;
+pub(crate) mod read;
 mod source;
-use read::Decoder;
 pub use read::{Contents, check};
+use read::{Decoder, TooLarge};
 
 const VERSION: u8 = 2;
 /// The version with a separate time of the boards.
@@ -97,6 +108,8 @@ const VERSION_3: u8 = 3;
 const VERSION_4: u8 = 4;
 /// The version with extra rules, seals and bans.
 const VERSION_5: u8 = 5;
+/// The version with the version of commands, and the watermarks of dropped keys.
+const VERSION_6: u8 = 6;
 /// The first version, which is still readable.
 const VERSION_1: u8 = 1;
 const HASH_BYTES: usize = size_of::<u128>();
@@ -118,6 +131,9 @@ pub struct Captured {
     keys: Records,
     batches: BatchRecords,
     bans: Bans,
+    commands: Version,
+    watermarks: Watermarks,
+    timeline: Timeline,
     digest: Digest,
 }
 
@@ -135,6 +151,9 @@ impl Leaderboard {
             keys: self.keys().records().clone(),
             batches: self.keys().batches().clone(),
             bans: self.bans().clone(),
+            commands: self.command_version(),
+            watermarks: self.keys().watermarks(),
+            timeline: self.keys().timeline().clone(),
             digest: self.digest(),
         }
     }
@@ -159,11 +178,19 @@ impl Leaderboard {
         Decoder::new(&mut &*bytes, true).decode_all()
     }
 
-    /// Like [`Leaderboard::from_snapshot`], but never has all bytes in memory.
-    pub(crate) fn read_snapshot(from: &mut dyn io::Read) -> io::Result<Self> {
+    /// Like [`Leaderboard::from_snapshot`], but never has all bytes in memory, and gives up with
+    /// [`TooLarge`] as soon as the state takes more than `bytes_max`.
+    pub(crate) fn read_snapshot(
+        from: &mut dyn io::Read,
+        bytes_max: u64,
+    ) -> Result<Self, RestoreError> {
         let mut decoder = Decoder::new(from, true);
+        decoder.bytes_max = bytes_max;
         let state = decoder.decode_all();
-        decoder.source.prefer_io_error(state)
+        if decoder.is_too_large {
+            return Err(TooLarge { bytes_max }.into());
+        }
+        Ok(decoder.source.prefer_io_error(state)?)
     }
 }
 
@@ -196,13 +223,23 @@ impl Captured {
         if version >= VERSION_5 {
             out.write_strings(self.bans.len(), self.bans.iter_after(""))?;
         }
+        if version >= VERSION_6 {
+            let tail = out.buffer()?;
+            tail.put_u8(self.commands.get());
+            self.watermarks.encode_into(tail);
+            self.timeline.encode_into(tail);
+        }
         out.buffer()?.extend_from_slice(&self.digest.get().to_le_bytes());
         out.finish()
     }
 
     /// The oldest version that can hold the state, so that older releases read it if they can.
     fn min_format_version(&self) -> u8 {
-        if self.bans.len() > 0 || self.boards.iter().any(|board| board.version.extends_boards()) {
+        if self.commands > Version::BASE {
+            VERSION_6
+        } else if self.bans.len() > 0
+            || self.boards.iter().any(|board| board.version.extends_boards())
+        {
             VERSION_5
         } else if self.batches.len() > 0 {
             VERSION_4

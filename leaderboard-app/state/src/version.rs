@@ -9,6 +9,7 @@ const EVICTIONS_MAX: u64 = 100_000;
 
 /// A version of commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
 pub struct Version(pub(crate) u8);
 
 impl Version {
@@ -17,6 +18,13 @@ impl Version {
     pub(crate) const V3: Self = Self(3);
     pub(crate) const V4: Self = Self(4);
     pub(crate) const V5: Self = Self(5);
+    pub(crate) const V6: Self = Self(6);
+
+    /// The version of a cluster whose log has raised none: that of the previous release, which is
+    /// the oldest that runs beside this one.
+    pub const BASE: Self = Self::V5;
+    /// The newest version that this program knows.
+    pub const NEWEST: Self = Self::V6;
 
     /// The version with this number, which this program need not know.
     #[must_use]
@@ -50,8 +58,14 @@ impl Version {
     }
 
     /// Whether a board has extra rules and seals, and reports which seasons a change has ended.
-    pub(crate) fn extends_boards(self) -> bool {
+    #[must_use]
+    pub fn extends_boards(self) -> bool {
         self >= Self::V5
+    }
+
+    /// Whether the state refuses requests whose keys it may have dropped.
+    pub(crate) fn has_watermarks(self) -> bool {
+        self >= Self::V6
     }
 
     /// Whether a board keeps seasons that end without players.

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use http_body_util::BodyExt;
+use serde_json::json;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -20,6 +21,9 @@ both_ways![simulate:
     down_node_is_used_as_last_resort,
     write_to_dying_node_is_retried_with_same_key,
     client_idempotency_key_is_kept_across_retries,
+    expired_first_attempt_is_renewed,
+    index_is_kept_once_a_copy_may_count,
+    client_index_is_never_renewed,
     write_attempts_carry_key_and_reads_do_not,
     retryable_rejection_is_retried_on_next_node,
     unknown_outcome_is_retried_with_same_key,
@@ -116,6 +120,49 @@ async fn write_to_dying_node_is_retried_with_same_key(way: Transport) {
     front.post("/add_vote", body).await;
     let sent = good.requests();
     assert_ne!(sent[0].idempotency_key(), sent[1].idempotency_key(), "another write, another key");
+}
+
+/// A node that has dropped the keys up to the index 7, and is at 9.
+fn refuse_expired(request: &SeenRequest) -> Action {
+    match request.header("idempotency-since").unwrap().parse::<u64>().unwrap() {
+        7.. => Action::ok("counted").with_header("raft-index", "9"),
+        _ => Action::problem_with_code("idempotency_key_expired", 409, "unknown", "never")
+            .with_header("idempotency-since", "9"),
+    }
+}
+
+fn sent_indexes(node: &Node) -> Vec<String> {
+    node.requests().iter().map(|it| it.header("idempotency-since").unwrap().to_owned()).collect()
+}
+
+async fn expired_first_attempt_is_renewed(way: Transport) {
+    let node = Node::start(refuse_expired).await;
+    let front = way.start_balancer(&[&node]).await;
+    for _ in 0..2 {
+        assert_eq!(front.post("/add_vote", "{}").await.text(), "counted");
+    }
+    assert_eq!(sent_indexes(&node), ["0", "9", "9"]);
+}
+
+async fn index_is_kept_once_a_copy_may_count(way: Transport) {
+    let (broken, good) =
+        (Node::start(|_| Action::Disconnect).await, Node::start(refuse_expired).await);
+    let front = way.start_balancer(&[&broken, &good]).await;
+    let reply = front.post("/add_vote", "{}").await;
+    assert_eq!(
+        json!([reply.json()["outcome"], reply.json()["retry"]]),
+        json!(["unknown", "never"])
+    );
+    assert_eq!(reply.header("idempotency-since"), None, "the client must not renew it either");
+    assert_eq!([sent_indexes(&broken), sent_indexes(&good)], [["0"], ["0"]]);
+}
+
+async fn client_index_is_never_renewed(way: Transport) {
+    let node = Node::start(refuse_expired).await;
+    let front = way.start_balancer(&[&node]).await;
+    let reply = front.request("POST", "/add_vote", &[("idempotency-since", "3")], "{}").await;
+    assert_eq!(reply.header("idempotency-since"), Some("9"));
+    assert_eq!(sent_indexes(&node), ["3"]);
 }
 
 async fn client_idempotency_key_is_kept_across_retries(way: Transport) {

@@ -15,6 +15,8 @@ mod events;
 mod hostile;
 mod import_export;
 mod interface;
+mod late_copies;
+mod members;
 mod memory;
 mod openapi;
 mod page;

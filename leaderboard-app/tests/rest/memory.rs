@@ -1,14 +1,12 @@
 //! Near its limit on memory, a cluster refuses what would make the state grow, and nothing else.
 
-use std::net::{SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
 
 use http::StatusCode;
-use leaderboard_app::node::{Node, NodeSettings};
-use raft_grpc::NodeId;
+use leaderboard_app::node::NodeSettings;
 use serde_json::{Value, json};
 
-use crate::client::{Client, Server, TEST_TIMEOUT, settings};
+use crate::client::{Client, Server, TEST_TIMEOUT};
 use crate::response::TestResponse;
 
 const LIMIT: u64 = 2 << 20;
@@ -138,27 +136,4 @@ async fn full_idempotency_table_rejects_only_large_batches() {
     send_ok(server.client, &update, None).await;
     send_ok(server.client, "DELETE /v1/players/a", Some("last")).await;
     server.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn smallest_member_memory_limit_applies_cluster_wide() {
-    let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let ports = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    let addresses: [SocketAddr; 2] = ports.map(|port| port.local_addr().unwrap());
-    let ids = [1, 2].map(|id| NodeId::new(id).unwrap());
-    let start = async |at: usize, limit| {
-        let mut settings = settings(directories[at].path(), 2);
-        (settings.raft.id, settings.raft.listen) = (ids[at], addresses[at]);
-        settings.raft.peers = ids.into_iter().zip(addresses.map(|it| it.to_string())).collect();
-        settings.raft.election_timeout = Duration::from_secs(1);
-        settings.protection.memory_max = Some(limit);
-        Node::start(settings).await.unwrap()
-    };
-    let (large, small) = tokio::join!(start(0, 1 << 30), start(1, LIMIT));
-    let client = Client(large.http_address());
-    client.wait_until_ready().await;
-    wait_for_memory_field(client, "max_bytes", json!(LIMIT)).await;
-    fill_memory(client).await;
-    large.stop().await.unwrap();
-    small.stop().await.unwrap();
 }

@@ -194,33 +194,6 @@ async fn banned_player_is_rejected_by_score_endpoints() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_commands_wait_until_all_members_know_them() {
-    let server = Server::start().await;
-    let client = server.client;
-    // It never starts, so it never says which commands it knows.
-    let learner = json!({ "id": 2, "raft": "127.0.0.1:1", "http": "127.0.0.1:1", "learner": true });
-    assert_eq!(request_json(client, "POST", "/cluster/members", learner).await["kind"], "learner");
-    assert_eq!(request_json(client, "PUT", "", json!({ "season": "w1" })).await["created"], true);
-    for (method, path, body) in [
-        ("PATCH", "", json!({ "decimals": 3 })),
-        ("POST", "seasons/w1:end", Value::Null),
-        ("PUT", "/bans/ann", Value::Null),
-    ] {
-        assert_eq!(
-            request_json(client, method, path, body).await["code"],
-            "nodes_differ",
-            "{path}"
-        );
-    }
-    request_json(client, "DELETE", "/cluster/members/2", Value::Null).await;
-    assert_eq!(
-        request_json(client, "POST", "seasons/w1:end", Value::Null).await["ended"],
-        json!(["w1"])
-    );
-    server.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn create_only_correction_overwrites_no_score() {
     let server = Server::start().await;
     let headers = [("content-type", "application/json"), ("if-none-match", "*")];

@@ -2,7 +2,7 @@
 //!
 //! Addresses are reused, so a node of another cluster may answer at one, with the same name and
 //! number. Every request therefore names the id of the cluster, and a node with another id refuses
-//! it. Nodes of earlier releases have no id, and accept every request.
+//! it.
 
 use http::{HeaderMap, HeaderValue};
 use leaderboard_app_http::address::NodeAddress;
@@ -15,7 +15,7 @@ pub(crate) const FOREIGN: &str = "it belongs to another cluster";
 pub(crate) const UNCONFIRMED: &str = "too few of the balancer's nodes answer for one cluster; \
     start them, or take outdated addresses out of --nodes";
 
-/// The cluster id that such writes name. Only nodes of earlier releases accept them.
+/// The cluster id that such writes name. No node has it.
 pub(crate) const NO_CLUSTER: HeaderValue = HeaderValue::from_static("unconfirmed");
 
 /// The cluster id that a node has last reported.

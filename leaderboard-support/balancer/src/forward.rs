@@ -11,6 +11,7 @@
 //! | no answer, and the leader changed    | it may have acted    | new leader, under that key   | no      |
 //! | 503 or 504 with `retry: safe`        | it has not acted     | next node                    | yes (*) |
 //! | 503 or 504, `retry: same_key_only`   | it may have acted    | next node, under the same key| yes     |
+//! | the first copy's key has expired     | it has not acted     | same node, with a later index| no      |
 //! | any other answer                     | that is the answer   | it is handed on              |         |
 //!
 //! (*) Not for a 503 with a temporary cause, such as an election. A write that an overloaded leader
@@ -18,6 +19,10 @@
 //!
 //! `not_applied` is final. So once a node may have acted on a write, the client gets a success, a
 //! refusal that is recorded under the key, or the outcome `unknown`.
+//!
+//! A copy that a node has not answered may take effect much later. So each write carries a log index
+//! from before its first such copy, `Idempotency-Since`, and the cluster refuses it once it has
+//! dropped keys from after that index.
 //!
 //! An operator's request has no idempotency key: once a node may have acted on it, it is not
 //! retried.
@@ -36,7 +41,9 @@ use bytes::Bytes;
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Body as _;
-use leaderboard_app_http::headers::{IDEMPOTENCY_KEY, RAFT_CLUSTER, REQUEST_TIMEOUT};
+use leaderboard_app_http::headers::{
+    IDEMPOTENCY_KEY, IDEMPOTENCY_SINCE, RAFT_CLUSTER, REQUEST_TIMEOUT,
+};
 use leaderboard_app_http::mux::{MuxError, RequestHead};
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, sleep, timeout};
@@ -67,6 +74,10 @@ const SHARED_BODY_BYTES_MAX: usize = 16 << 10;
 
 /// A longer answer is streamed, and not shared.
 const PAGE_BYTES_MAX: u64 = 1 << 20;
+
+/// How often a write gets a later `Idempotency-Since`. Once is enough, unless the cluster drops keys
+/// within a round trip.
+const RENEWALS_MAX: u32 = 8;
 
 const SILENT: &str = "the node fell silent";
 
@@ -221,7 +232,7 @@ impl Forwarder {
             // A request that is not sent again gets all the remaining time.
             let has_all = no_key_helps || attempts.stays;
             let limit = if has_all { left } else { left.min(self.try_timeout) };
-            let tried = self.run_attempt(&node, request, limit, &mut attempts).await;
+            let tried = self.attempt_with_since(&node, request, limit, &mut attempts).await;
             if matches!(&tried, AttemptResult::Answered(answer) if !answer.status().is_server_error())
             {
                 // This node could answer in time, so the late ones have a problem.
@@ -271,6 +282,13 @@ impl Forwarder {
     ) -> Option<Response<ReplyBody>> {
         attempts.next_counts = tried.costs_retry_budget();
         let reason = match tried {
+            // The node's word that this is the only copy does not hold for the client.
+            AttemptResult::Answered(mut answer)
+                if attempts.may_be_applied && is_expired(&answer) =>
+            {
+                answer.headers_mut().remove(IDEMPOTENCY_SINCE);
+                return Some(answer);
+            }
             // An earlier attempt may have been applied, and this answer leaves that open.
             AttemptResult::Answered(answer)
                 if attempts.may_be_applied && !is_final_for_all_attempts(&answer) =>
@@ -323,6 +341,36 @@ impl Forwarder {
         };
         reason.fetch_add(1, Ordering::Relaxed);
         None
+    }
+
+    /// Runs an attempt. While no copy of a write can have counted, it gets the latest index.
+    async fn attempt_with_since(
+        &self,
+        node: &Arc<Node>,
+        request: &mut ClientRequest,
+        mut limit: Duration,
+        attempts: &mut RetryState,
+    ) -> AttemptResult {
+        let sets_since = request.needs_since && !attempts.may_be_applied;
+        loop {
+            if sets_since {
+                request.headers.insert(IDEMPOTENCY_SINCE, self.nodes.index().into());
+            }
+            let tried = self.run_attempt(node, request, limit, attempts).await;
+            let AttemptResult::Answered(answer) = &tried else { return tried };
+            let named = request.headers.get(RAFT_CLUSTER);
+            if named.is_some_and(|id| self.nodes.serves(id)) || is_expired(answer) {
+                self.nodes.record_index(answer.headers());
+            }
+            limit = limit.min(request.time_left());
+            if !(sets_since && is_expired(answer))
+                || attempts.renewals == RENEWALS_MAX
+                || limit < RETRY_MIN
+            {
+                return tried;
+            }
+            attempts.renewals += 1;
+        }
     }
 
     async fn run_attempt(
@@ -452,6 +500,11 @@ impl Forwarder {
             Err(error) => AttemptResult::Broken(error_chain(&error)),
         }
     }
+}
+
+/// Whether this is the refusal `idempotency_key_expired`, of a copy that has had no effect.
+fn is_expired<B>(answer: &Response<B>) -> bool {
+    answer.headers().contains_key(IDEMPOTENCY_SINCE)
 }
 
 /// Whether a read takes the answer to another: a failure only if it has no time to try for itself.

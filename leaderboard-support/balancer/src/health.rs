@@ -134,12 +134,16 @@ async fn probe_once(
     let claim = answer
         .as_ref()
         .map_or(ClusterClaim::Nothing, |answer| ClusterClaim::from_headers(answer.headers()));
+    let its_cluster = claim.id().cloned();
     nodes.record_reported_cluster(node, claim);
     match answer {
         _ if nodes.is_in_other_cluster(node) => ProbeResult::ForeignCluster,
         Err(error) => ProbeResult::Unresponsive(error),
         Ok(response) if response.status() == StatusCode::OK => {
             node.record_probe_headers(response.headers());
+            if its_cluster.is_some_and(|id| nodes.serves(&id)) {
+                nodes.record_index(response.headers());
+            }
             node.lock_round_trips().record(begun.elapsed());
             if let Some(leader) = header_u64(response.headers(), &RAFT_LEADER) {
                 nodes.record_leader(leader);

@@ -8,7 +8,7 @@ use std::time::Duration;
 use http::{HeaderMap, HeaderValue};
 use leaderboard_app_http::address::NodeAddress;
 use leaderboard_app_http::connector::Connector;
-use leaderboard_app_http::headers::RAFT_LEADER;
+use leaderboard_app_http::headers::{IDEMPOTENCY_SINCE, RAFT_INDEX, RAFT_LEADER};
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -32,6 +32,8 @@ pub(crate) struct Nodes {
     leader: AtomicU64,
     /// The last such number other than 0.
     last_leader: AtomicU64,
+    /// The highest log index that the served cluster is known to have committed.
+    index: AtomicU64,
     /// The cluster that the balancer serves, once it is known.
     cluster: RwLock<Option<ServedCluster>>,
     /// Slow start: how long a node's share of the requests grows after its return.
@@ -51,6 +53,7 @@ impl Nodes {
             turn: AtomicUsize::new(0),
             leader: AtomicU64::new(0),
             last_leader: AtomicU64::new(0),
+            index: AtomicU64::new(0),
             cluster: RwLock::default(),
             slow_start,
         }
@@ -76,6 +79,21 @@ impl Nodes {
     pub(crate) fn record_node_id_and_leader(&self, node: &Node, headers: &HeaderMap) {
         node.record_node_id(headers);
         self.record_leader(header_u64(headers, &RAFT_LEADER).unwrap_or(0));
+    }
+
+    /// A log index that the served cluster has reached; 0 before any is known.
+    pub(crate) fn index(&self) -> u64 {
+        self.index.load(Ordering::Relaxed)
+    }
+
+    /// Records the log index in an answer of the served cluster.
+    pub(crate) fn record_index(&self, headers: &HeaderMap) {
+        if let Some(index) = header_u64(headers, &IDEMPOTENCY_SINCE) {
+            // It replaces a higher one too: that would be of another log.
+            self.index.store(index, Ordering::Relaxed);
+        } else if let Some(index) = header_u64(headers, &RAFT_INDEX) {
+            self.index.fetch_max(index, Ordering::Relaxed);
+        }
     }
 
     /// Records the leader that a node names; 0 if it knows none.
@@ -106,6 +124,12 @@ impl Nodes {
     /// The id of that cluster.
     pub(crate) fn cluster_id(&self) -> Option<HeaderValue> {
         self.served_cluster().map(|choice| choice.id)
+    }
+
+    /// Whether that cluster has this id.
+    pub(crate) fn serves(&self, id: &HeaderValue) -> bool {
+        let served = self.cluster.read().unwrap_or_else(PoisonError::into_inner);
+        served.as_ref().is_some_and(|served| served.id == id)
     }
 
     /// Records what a node says about its cluster, and elects the cluster to serve.
@@ -139,6 +163,9 @@ impl Nodes {
         let Some(choice) = cluster::choose_cluster(&claims, is_first) else { return };
         let before = served.replace(choice.clone());
         drop(served);
+        if before.as_ref().is_none_or(|before| before.id != choice.id) {
+            self.index.store(0, Ordering::Relaxed);
+        }
         if let Some(before) = before.filter(|it| it.is_confirmed && it.id != choice.id) {
             let (before, now) = (cluster::display_id(&before.id), cluster::display_id(&choice.id));
             warn!(target: LOG_TARGET, before, now, "most nodes belong to another cluster now: serving that one");

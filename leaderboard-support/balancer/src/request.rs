@@ -17,8 +17,8 @@ use hyper::body::Body;
 use leaderboard_app_http::connection::framing::{HEADERS_MAX, NODE_HEAD_BYTES_MAX};
 use leaderboard_app_http::duration::parse_request_timeout;
 use leaderboard_app_http::headers::{
-    CONSISTENCY, IDEMPOTENCY_KEY, PAGE_VARY, PLAYER_TOKEN_REQUIRED, RAFT_CLUSTER, RAFT_MIN_INDEX,
-    REQUEST_TIMEOUT, UNCONFIRMED_SUFFIX, UNKNOWN_CLUSTER,
+    CONSISTENCY, IDEMPOTENCY_KEY, IDEMPOTENCY_SINCE, PAGE_VARY, PLAYER_TOKEN_REQUIRED,
+    RAFT_CLUSTER, RAFT_MIN_INDEX, REQUEST_TIMEOUT, UNCONFIRMED_SUFFIX, UNKNOWN_CLUSTER,
 };
 use leaderboard_app_http::keyed_hash::KeyedHash;
 use leaderboard_app_http::protection::is_player_token;
@@ -35,8 +35,8 @@ use super::session::{Session, parse_index};
 const ALLOWED_METHODS: &str = "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS";
 
 /// Room for the headers that are set later: `Host`, `Content-Length`, `Request-Timeout`,
-/// `Raft-Cluster` and `Player-Token-Required`. The bytes include the method and the version.
-const LATER_HEADERS: usize = 5;
+/// `Raft-Cluster`, `Idempotency-Since` and `Player-Token-Required`. The bytes include the method and the version.
+const LATER_HEADERS: usize = 6;
 const LATER_HEAD_BYTES: usize = 512;
 
 /// A client's request, ready to be sent to any node any number of times.
@@ -59,6 +59,8 @@ pub(crate) struct ClientRequest {
     pub(crate) announces_timeout: bool,
     /// The client has named a cluster. It may be a balancer that takes this one for its node.
     pub(crate) names_cluster: bool,
+    /// The request is a write with a key, and the client has set no `Idempotency-Since`.
+    pub(crate) needs_since: bool,
     nodes_key: Option<HeaderValue>,
     _lease: BodyLease,
 }
@@ -231,6 +233,7 @@ where
         kind,
         is_page,
         target,
+        needs_since: needs_key && !headers.contains_key(IDEMPOTENCY_SINCE),
         names_cluster: headers.contains_key(RAFT_CLUSTER),
         headers,
         body,

@@ -31,6 +31,8 @@ pub(crate) struct RetryState {
     pub(crate) late: Vec<TimedOutAttempt>,
     /// A node may have acted on this write.
     pub(crate) may_be_applied: bool,
+    /// How often the write was sent again because its `Idempotency-Since` was too old.
+    pub(crate) renewals: u32,
     /// How many nodes have stalled while they had this request.
     pub(crate) stalled: usize,
     /// The request stays with its node even if that stalls.

@@ -13,6 +13,7 @@ pub const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-pro
 pub const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 pub const IDEMPOTENCY_RECORDED: HeaderName = HeaderName::from_static("idempotency-recorded");
 pub const IDEMPOTENCY_REPLAYED: HeaderName = HeaderName::from_static("idempotency-replayed");
+pub const IDEMPOTENCY_SINCE: HeaderName = HeaderName::from_static("idempotency-since");
 pub const RAFT_ADDRESS: HeaderName = HeaderName::from_static("raft-address");
 pub const RAFT_CLUSTER: HeaderName = HeaderName::from_static("raft-cluster");
 pub const RAFT_INDEX: HeaderName = HeaderName::from_static("raft-index");
@@ -31,12 +32,13 @@ pub const UNKNOWN_CLUSTER: HeaderValue = HeaderValue::from_static("unknown");
 pub const UNCONFIRMED_SUFFIX: &[u8] = b";unconfirmed";
 
 /// The names in most multiplexed messages. Reading one of these needs no allocation.
-pub(crate) static USUAL: [HeaderName; 12] = [
+pub(crate) static USUAL: [HeaderName; 13] = [
     CONSISTENCY,
     FORWARDED_FOR,
     FORWARDED_HOST,
     FORWARDED_PROTO,
     IDEMPOTENCY_KEY,
+    IDEMPOTENCY_SINCE,
     RAFT_CLUSTER,
     RAFT_INDEX,
     RAFT_LEADER,

@@ -2,7 +2,7 @@
 //!
 //! Besides the standard members, each problem reports whether a write was applied (`outcome`),
 //! whether to try again (`retry`) and the number of the leader (`leader`), so that a client never
-//! has to guess. A test checks that `docs/errors.md` has a section for each [`Code`].
+//! has to guess. A test checks that `docs/errors.md` has a section for each [`ErrorCode`].
 
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderValue, Response, StatusCode};
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 mod code;
 
-pub use code::Code;
+pub use code::{Code, ErrorCode};
 
 /// The outcome of the write. Reads have no effect: for them it is `not_applied`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize, JsonSchema)]
@@ -60,28 +60,40 @@ pub struct Document<'a> {
 pub fn response<B: From<Vec<u8>>>(
     code: Code,
     detail: &str,
-    (outcome, retry): (Outcome, Retry),
+    advice: (Outcome, Retry),
     leader: Option<u64>,
 ) -> Response<B> {
-    let (status, word, title) = code.describe();
-    let document = Document {
-        r#type: format!("/docs/errors.md#{word}"),
-        title,
-        status: status.as_u16(),
-        detail,
-        code: word,
-        outcome,
-        retry,
-        leader,
-    };
-    let body = serde_json::to_vec(&document).expect("a struct of texts and numbers is JSON");
-    let mut response = Response::new(B::from(body));
-    *response.status_mut() = status;
-    let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
-    if status == StatusCode::SERVICE_UNAVAILABLE {
-        headers.insert(RETRY_AFTER, RETRY_AFTER_SECONDS);
+    ErrorCode::from(code).response(detail, advice, leader)
+}
+
+impl ErrorCode {
+    /// The response that refuses a request with this code.
+    pub fn response<B: From<Vec<u8>>>(
+        self,
+        detail: &str,
+        (outcome, retry): (Outcome, Retry),
+        leader: Option<u64>,
+    ) -> Response<B> {
+        let (status, word, title) = self.describe();
+        let document = Document {
+            r#type: format!("/docs/errors.md#{word}"),
+            title,
+            status: status.as_u16(),
+            detail,
+            code: word,
+            outcome,
+            retry,
+            leader,
+        };
+        let body = serde_json::to_vec(&document).expect("a struct of texts and numbers is JSON");
+        let mut response = Response::new(B::from(body));
+        *response.status_mut() = status;
+        let headers = response.headers_mut();
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
+        headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        if status == StatusCode::SERVICE_UNAVAILABLE {
+            headers.insert(RETRY_AFTER, RETRY_AFTER_SECONDS);
+        }
+        response
     }
-    response
 }

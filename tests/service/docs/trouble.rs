@@ -304,9 +304,12 @@ async fn status_reports_memory_limit_but_allows_restart(
     text: &str,
 ) -> Result<()> {
     let [leader, one, _] = lab.leader_and_followers()?;
-    lab.spawn_large_write(leader);
+    let score = |number| json!({ "player": format!("{number:050}"), "score": 1 });
+    let body = json!({ "scores": (0..1000).map(score).collect::<Value>() });
+    let path = "/v1/boards/default/scores";
+    let _ = Client::new().write(lab.address_of(leader), "POST", path, "fill", &body).await;
     lab.stop(one).await?;
-    lab.settings.get_mut(&one).ok_or("no node")?.protection.memory_max = Some(16 << 10);
+    lab.settings.get_mut(&one).ok_or("no node")?.protection.memory_max = Some(1 << 20);
     lab.restart(one).await?;
     wait_for_status_text(text, &[lab.address_of(leader)]).await?;
     lab.run_ok(&["status", "--wait", "30s"]).await.map(drop)

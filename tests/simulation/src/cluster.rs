@@ -16,6 +16,8 @@ pub(crate) struct Cluster {
     pub(crate) name: String,
     /// Whether the nodes know each other by names instead of addresses.
     pub(crate) uses_dns: bool,
+    /// Whether the nodes keep only a few idempotency keys.
+    pub(crate) has_few_keys: bool,
     /// The options that all nodes have.
     options: String,
     /// The voters, as of the last change that is known to be committed.
@@ -45,17 +47,19 @@ impl Cluster {
         let election =
             site.pick(&[300, 600, 1000, 1000, 1000, 1000, 1000, 1000]).unwrap_or_default();
         let heartbeat = if election == 300 { 50 } else { election / 4 };
+        let keys = site.pick(&[" --keys-max 3", " --keys-max 30", "", ""]).unwrap_or_default();
         let options = format!(
             "--http 0.0.0.0:{HTTP_PORT} --raft 0.0.0.0:{RAFT_PORT} --data-dir /data --no-api-keys \
              --insecure-peers --segment-bytes 64KiB --snapshot-after-bytes {snapshots} \
              --snapshot-after-bytes-max {snapshots} \
              --trailing-bytes-max {trailing} --scrub-interval {scrubs} \
-             --election-timeout {election}ms --heartbeat-interval {heartbeat}ms"
+             --election-timeout {election}ms --heartbeat-interval {heartbeat}ms{keys}"
         );
         let cluster = Rc::new(Self {
             site: Rc::clone(site),
             name: name.to_owned(),
             uses_dns: site.one_in(2),
+            has_few_keys: !keys.is_empty(),
             options,
             members: RefCell::default(),
             next_members: RefCell::default(),

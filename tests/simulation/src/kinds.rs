@@ -97,6 +97,8 @@ kinds! {
         GrowFromOne,
         /// A second cluster has the same name.
         SecondCluster,
+        /// The cluster keeps so few idempotency keys that copies of requests outlive them.
+        FewKeys,
         /// A node is replaced under the same number.
         ReplaceSameNumber,
         /// A removed node is not stopped.

@@ -114,6 +114,11 @@ async fn launch(site: &RunContext, cluster: &Rc<Cluster>) -> Result<(), Violatio
         site.sleep_random(1..=500).await;
     }
     (0..site.random_in(1..=2)).for_each(|_| cluster.add_balancer());
+    if cluster.has_few_keys {
+        site.count_event(Kind::FewKeys);
+        // Until the first leader has raised the version of commands, a key may go too early.
+        site.world.sleep(Duration::from_secs(8)).await;
+    }
     cluster.start_clients();
     if cluster.directly_queryable_members().len() == cluster.nodes().len() {
         // Until then, a founder that loses its disk or its place is no member to replace.

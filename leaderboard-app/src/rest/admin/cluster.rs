@@ -7,9 +7,11 @@ use std::time::Duration;
 use http::StatusCode;
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::build_info::Build;
+use leaderboard_app_http::headers::RAFT_INDEX;
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::agreement::Difference;
+use leaderboard_app_state::model::Version;
 use raft_grpc::{
     Consistency, Joining, LogIndex, LogPosition, LogStatus, MissingLog, NodeId, NodeStatus,
     QueueDepths, RoleKind, Space, Stall,
@@ -47,6 +49,10 @@ struct Cluster {
     /// `replication` if its entries reach no majority, or `commit` if no majority stores them.
     stall: Option<&'static str>,
     build: Build,
+    /// The version of commands that the cluster writes. It rises when no member runs an older program.
+    command_version: u8,
+    /// The members that have announced an older version of commands than this node knows.
+    outdated_members: Vec<u64>,
     node: u64,
     role: String,
     leader: Option<u64>,
@@ -213,7 +219,8 @@ struct Link {
 /// leader.
 pub(crate) async fn get_cluster(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     Params::from_query(request.uri().query(), &[])?;
-    let Summary { applied, digest, difference, ahead } = api.summaries.current_or_cached().await;
+    let Summary { applied, digest, difference, ahead, commands } =
+        api.summaries.current_or_cached().await;
     let status = api.raft.status();
     let raft = &status.raft;
     // The published status may be a moment older than the state machine.
@@ -221,6 +228,10 @@ pub(crate) async fn get_cluster(api: Arc<Api>, request: Request) -> Result<Respo
     let addresses = api.raft.addresses();
     let members =
         raft.membership.nodes().map(|id| member_status(&api, &status, &addresses, id)).collect();
+    let is_outdated = |id: &NodeId| {
+        let announced = addresses.get(id).and_then(|it| member_metadata::command_version(&it.1));
+        announced.is_some_and(|version| version < Version::NEWEST)
+    };
     let links = status.peers.iter().map(|link| Link {
         id: link.id.get(),
         address: link.address.clone(),
@@ -255,6 +266,8 @@ pub(crate) async fn get_cluster(api: Arc<Api>, request: Request) -> Result<Respo
             _ => "commit",
         }),
         build: Build::current(),
+        command_version: commands.get(),
+        outdated_members: raft.membership.nodes().filter(is_outdated).map(NodeId::get).collect(),
         links: links.collect(),
         boards_ahead_seconds: ahead.as_secs(),
         log: Log::from_status(&status.log, api.raft.missing_log(), applied),
@@ -368,8 +381,12 @@ pub(crate) async fn readyz(api: Arc<Api>, request: Request) -> Result<Response, 
     if level == "linearizable" {
         let read = api.raft.read_within(Consistency::Linearizable, deadline.remaining()).await;
         drop(read.map_err(Problem::from_read_error)?);
+        api.command_version.wait_for_first_raise(deadline.remaining()).await;
     }
-    Ok(json(&Ready { status: "ready", node: api.node.get(), level }))
+    let mut response = json(&Ready { status: "ready", node: api.node.get(), level });
+    // For the `Idempotency-Since` of balancers, and of clients that were idle.
+    response.headers_mut().insert(RAFT_INDEX, raft.applied.0.into());
+    Ok(response)
 }
 
 pub(crate) fn add_to_openapi(document: &mut Document) {
@@ -446,6 +463,8 @@ impl Cluster {
             commit_index: 411,
             applied_index: 411,
             snapshot_index: 342,
+            command_version: Version::NEWEST.get(),
+            outdated_members: Vec::new(),
             digest: "caf1000b47cd0fd1a1d7fcd4b1d9ca11".to_owned(),
             diverged: None,
             incarnation: "0000000000000000000000006943f5a1".to_owned(),
@@ -463,7 +482,12 @@ impl Cluster {
                 repairs: 0,
             },
             disk: Some(Disk { free_bytes: 80 << 30, total_bytes: 100 << 30 }),
-            memory: Usage { used_bytes: 300 << 20, max_bytes: 4 << 30, full: false },
+            memory: Usage {
+                used_bytes: 300 << 20,
+                max_bytes: 4 << 30,
+                limiting_node: 1,
+                full: false,
+            },
             queues: Queues::from_depths(&QueueDepths::default()),
             events: Vec::new(),
         }

@@ -19,6 +19,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::newcomer::{refuse_if_too_old, take_back};
 use crate::member_metadata;
 use crate::rest::support::api::Api;
 use crate::rest::support::params::Params;
@@ -54,19 +55,33 @@ pub(crate) async fn add_member(api: Arc<Api>, request: Request) -> Result<Respon
     let (addition, deadline) = read_new_member(request, api.request_timeout).await?;
     refuse_if_stopping(&api)?;
     let NewMember { id, raft, note, stays_learner } = addition;
+    let was_member = api.raft.status().raft.membership.contains(id);
     let added = api.raft.add_member_with_note(id, &raft, &note, deadline.remaining()).await;
     added.map_err(|error| admin_error_to_problem(&error))?;
+    if let Err(problem) = refuse_if_too_old(&api, id, !stays_learner, deadline).await {
+        let is_too_old = problem.code_and_detail().0 == Code::NodesDiffer;
+        if is_too_old && (was_member || take_back(&api, id, deadline).await) {
+            return Err(problem);
+        }
+        // A learner that is too old only stops, so only a vote must wait for the answer.
+        if is_too_old || !stays_learner {
+            return Err(problem.with_partial_progress(&not_a_voter_yet(id)));
+        }
+    }
     let kind = if stays_learner {
         let votes = api.raft.status().raft.membership.is_voter(id);
         if votes { "voter" } else { "learner" }
     } else {
         api.raft.promote(id, deadline.remaining()).await.map_err(|error| {
-            let done = format!("Node {} is a member, but not a voter yet.", id.get());
-            admin_error_to_problem(&error).with_partial_progress(&done)
+            admin_error_to_problem(&error).with_partial_progress(&not_a_voter_yet(id))
         })?;
         "voter"
     };
     Ok(json(&Added { id: id.get(), kind }))
+}
+
+fn not_a_voter_yet(id: NodeId) -> String {
+    format!("Node {} is a member, but not a voter yet.", id.get())
 }
 
 /// The node to add, and the deadline; `timeout` is for requests that set none.
@@ -92,6 +107,7 @@ pub(crate) async fn promote_learner(api: Arc<Api>, request: Request) -> Result<R
     let id = member.strip_suffix(":promote").and_then(parse_node_id).ok_or_else(no_such_path)?;
     let (_, deadline) = read_params(api.request_timeout, request, &[]).await?;
     refuse_if_stopping(&api)?;
+    refuse_if_too_old(&api, id, true, deadline).await?;
     api.raft
         .promote(id, deadline.remaining())
         .await
@@ -297,7 +313,8 @@ pub(crate) fn add_to_openapi(document: &mut Document) {
         "additionalProperties": false,
     });
     let example = json!({ "node": { "value": { "id": 4, "raft": "127.0.0.1:7084" } } });
-    let refusals = &[Code::ChangeInProgress, Code::NotCaughtUp, Code::WouldLoseQuorum];
+    let refusals =
+        &[Code::ChangeInProgress, Code::NodesDiffer, Code::NotCaughtUp, Code::WouldLoseQuorum];
     document
         .operation(&routes::ADD_MEMBER, "addMember", "Add a node")
         .with_description(

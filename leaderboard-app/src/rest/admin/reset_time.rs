@@ -53,8 +53,7 @@ pub(crate) async fn reset_board_time(api: Arc<Api>, request: Request) -> Result<
             }
             None => {
                 let detail = format!(
-                    "Node {node} does not report its clock: it runs an older version, or has \
-                     just joined. Upgrade all nodes first."
+                    "Node {node} has not reported its clock yet. Try again in a few seconds."
                 );
                 return Err(Problem::client_error(Code::NodesDiffer, detail));
             }

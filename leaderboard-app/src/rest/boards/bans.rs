@@ -7,8 +7,7 @@ use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::log::admin::{AdminChange, BANS_MAX};
-use leaderboard_app_state::reply::{Outcome, Refusal};
+use leaderboard_app_state::model::{Action, Applied};
 use leaderboard_app_state::types::BoardId;
 use percent_encoding::utf8_percent_encode;
 use schemars::JsonSchema;
@@ -62,12 +61,10 @@ pub(super) async fn ban(api: Arc<Api>, mut request: Request) -> Result<Response,
     let (_, writing) = WriteOptions::parse(request, &[], api.request_timeout).await?;
     let player = names::normalize_name(&api, writing.deadline, player).await?;
     let player = player.as_str();
-    let decided = writing.propose_admin(&api, &AdminChange::Ban { player }, None).await?;
-    let full = format!("There are {BANS_MAX} bans; lift one first.");
-    let decided = decided.fail_on_refusal(Refusal::TooManyToDrop, Code::TooManyPlayers, &full)?;
-    let boards = decided.single_outcome(&BoardId::default(), |outcome| match outcome {
-        Outcome::PlayerRemoved { boards } => Ok(boards),
-        refusal => Err(refusal),
+    let decided = writing.propose(&api, Action::Ban { player }).await?;
+    let boards = decided.applied(&BoardId::default(), |applied| match applied {
+        Applied::Banned(boards) => Some(boards),
+        _ => None,
     })?;
     Ok(decided.respond(&Removed { player, boards }))
 }
@@ -85,11 +82,8 @@ pub(super) async fn unban(api: Arc<Api>, mut request: Request) -> Result<Respons
     let (_, writing) = WriteOptions::parse(request, &[], api.request_timeout).await?;
     let player = names::normalize_name(&api, writing.deadline, player).await?;
     let player = player.as_str();
-    let decided = writing.propose_admin(&api, &AdminChange::Unban { player }, None).await?;
-    let detail = "The player is not banned.";
-    let decided = decided.fail_on_refusal(Refusal::UnknownPlayer, Code::UnknownPlayer, detail)?;
-    let lifted = |it| if it == Outcome::BoardChanged { Ok(()) } else { Err(it) };
-    decided.single_outcome(&BoardId::default(), lifted)?;
+    let decided = writing.propose(&api, Action::Unban { player }).await?;
+    decided.applied(&BoardId::default(), Some)?;
     Ok(decided.respond(&Unbanned { player }))
 }
 

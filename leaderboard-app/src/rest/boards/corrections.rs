@@ -9,8 +9,7 @@ use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::board::Board;
-use leaderboard_app_state::log::change::Change;
-use leaderboard_app_state::reply::{Outcome, Refusal};
+use leaderboard_app_state::model::{Action, Applied, Refusal};
 use leaderboard_app_state::types::{BoardId, Player, Score};
 use raft_grpc::Consistency;
 use schemars::JsonSchema;
@@ -23,7 +22,7 @@ use super::view::{ALL, with_season_param};
 use crate::rest::support::api::Api;
 use crate::rest::support::path;
 use crate::rest::support::problem::{Code, Problem};
-use crate::rest::support::write::{Veto, WriteOptions, WriteResult};
+use crate::rest::support::write::{Veto, WriteOptions};
 
 /// `PUT /v1/boards/{board}/players/{player}`: sets the player's score in one ranking.
 pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
@@ -47,15 +46,9 @@ pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Res
             exists.flatten().or_else(|| veto_eviction(board, season?))
         });
     }
-    let change = Change::SetScore { board: board.as_str(), season, score: sent.to_submission() };
-    let decided = writing.propose_with_local_veto(&api, &change, veto).await?;
-    let decided = fail_if_season_sealed(decided)?;
+    let action = Action::SetScore { board: board.as_str(), season, score: sent.to_submission() };
+    let decided = writing.propose_with_veto(&api, action, veto).await?;
     Ok(decided.respond(&sent.receipt_or_problem(&decided, &board)?))
-}
-
-fn fail_if_season_sealed(decided: WriteResult) -> Result<WriteResult, Problem> {
-    let detail = "The ranks of a sealed season are final.";
-    decided.fail_on_refusal(Refusal::SeasonOver, Code::SeasonSealed, detail)
 }
 
 /// Vetoes a score for a player who has one in this ranking.
@@ -82,7 +75,7 @@ fn veto_eviction(board: Board<'_>, season: &str) -> Option<Veto> {
              lower `capacity` again."
         );
         let problem = Problem::client_error(Code::TooManyPlayers, detail);
-        Veto { refusal: Refusal::TooManyToDrop, problem }
+        Veto { refusal: Refusal::TooManyEvictions, problem }
     })
 }
 
@@ -107,15 +100,15 @@ pub(super) async fn remove_from_board(
     let (season, _, writing) =
         WriteOptions::parse_with_season(request, &[], api.request_timeout).await?;
     let (name, player) = (board.as_str(), player.as_str());
-    let change = match season.as_deref() {
-        None => Change::RemovePlayer { board: Some(name), player },
+    let action = match season.as_deref() {
+        None => Action::RemovePlayer { board: Some(name), player },
         Some(ALL) => {
             let detail = "Without `season`, the player goes from the board and all its seasons.";
             return Err(Problem::client_error(Code::OutOfRange, detail));
         }
-        Some(season) => Change::RemoveFromSeason { board: name, season, player },
+        Some(season) => Action::RemoveFromSeason { board: name, season, player },
     };
-    propose_removal(&api, &writing, &board, player, &change).await
+    propose_removal(&api, &writing, &board, player, action).await
 }
 
 /// `DELETE /v1/players/{player}`: removes the player from all boards.
@@ -126,8 +119,8 @@ pub(super) async fn remove_from_all_boards(
     let player = path::player(&mut request)?;
     let (_, writing) = WriteOptions::parse(request, &[], api.request_timeout).await?;
     let player = player.as_str();
-    let change = Change::RemovePlayer { board: None, player };
-    propose_removal(&api, &writing, &BoardId::default(), player, &change).await
+    let action = Action::RemovePlayer { board: None, player };
+    propose_removal(&api, &writing, &BoardId::default(), player, action).await
 }
 
 async fn propose_removal(
@@ -135,12 +128,12 @@ async fn propose_removal(
     writing: &WriteOptions,
     board: &BoardId,
     player: &str,
-    change: &Change<'_>,
+    action: Action<'_>,
 ) -> Result<Response, Problem> {
-    let decided = fail_if_season_sealed(writing.propose(api, change).await?)?;
-    let boards = decided.single_outcome(board, |outcome| match outcome {
-        Outcome::PlayerRemoved { boards } => Ok(boards),
-        refusal => Err(refusal),
+    let decided = writing.propose(api, action).await?;
+    let boards = decided.applied(board, |applied| match applied {
+        Applied::PlayerRemoved(boards) => Some(boards),
+        _ => None,
     })?;
     Ok(decided.respond(&Removed { player, boards }))
 }
@@ -164,11 +157,11 @@ pub(super) async fn rename_player(
     let (mut params, writing) =
         WriteOptions::parse(request, &["player"], api.request_timeout).await?;
     let to = names::normalize_name(&api, writing.deadline, params.player("player")?).await?;
-    let change = Change::RenamePlayer { player: player.as_str(), to: to.as_str() };
-    let decided = writing.propose(&api, &change).await?;
-    let boards = decided.single_outcome(&BoardId::default(), |outcome| match outcome {
-        Outcome::PlayerRenamed { boards } => Ok(boards),
-        refusal => Err(refusal),
+    let action = Action::RenamePlayer { player: player.as_str(), to: to.as_str() };
+    let decided = writing.propose(&api, action).await?;
+    let boards = decided.applied(&BoardId::default(), |applied| match applied {
+        Applied::PlayerRenamed(boards) => Some(boards),
+        _ => None,
     })?;
     Ok(decided.respond(&Renamed { player: to.as_str(), boards }))
 }

@@ -12,8 +12,8 @@ use leaderboard_app_score_files::{
     BadRow, Hints, PREVIEW_ROWS, Row, Scale, Survey, is_failure, metadata,
 };
 use leaderboard_app_state::board::{Board, Submission};
-use leaderboard_app_state::log::change::{Change, SCORES_MAX};
-use leaderboard_app_state::reply::Outcome;
+use leaderboard_app_state::log::change::SCORES_MAX;
+use leaderboard_app_state::model::Action;
 use leaderboard_app_state::types::{BoardId, Player};
 use raft_env::task::spawn_blocking;
 use raft_grpc::Consistency;
@@ -28,11 +28,10 @@ use super::scores::validate_season_name;
 use crate::rest::support::api::Api;
 use crate::rest::support::params::Params;
 use crate::rest::support::problem::{Code, Problem};
+use crate::rest::support::refusal::refusal_to_problem;
 use crate::rest::support::request::Deadline;
 use crate::rest::support::response::json as json_response;
-use crate::rest::support::write::{
-    WriteOptions, mark_idempotency_unrecorded, score_refusal_to_problem,
-};
+use crate::rest::support::write::{WriteOptions, mark_idempotency_unrecorded};
 use crate::rest::support::{path, request};
 
 /// The media types of files. A page of another site cannot send any of them unasked.
@@ -110,7 +109,7 @@ struct RefusedRows {
 pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
     let (head, body) = request.into_parts();
-    let writing = WriteOptions::from_head(&head, api.request_timeout)?;
+    let writing = WriteOptions::from_head(&head, api.request_timeout)?.for_batch();
     let mut params = Params::from_query(head.uri.query(), PARAMETERS)?;
     let mut hints = hints(&mut params, parse_upload_charset(&head.headers)?)?;
     let (is_dry_run, is_strict) = (flag(&mut params, "dry_run")?, flag(&mut params, "strict")?);
@@ -144,23 +143,20 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
             metadata: row.metadata.as_deref(),
         });
         let (name, season) = (board.as_str(), season.as_deref());
-        let change = Change::Submit { board: name, season, scores: scores.collect() };
-        let decided = writing.for_sub_request(part).propose(&api, &change).await;
+        let action = Action::Submit { board: name, season, scores: scores.collect() };
+        let later = last.as_ref().map(|previous| writing.for_sub_request(part, previous));
+        let decided = later.as_ref().unwrap_or(&writing).propose(&api, action).await;
         let decided =
             decided.map_err(|problem| partial_import_problem(problem, counted, has_key))?;
-        if let Some(refusal) = decided.replies.single() {
-            // The same request would be refused again, or count twice.
-            return Err(decided.add_position_to_problem(partial_import_problem(
-                score_refusal_to_problem(refusal, &board),
-                counted,
-                false,
-            )));
-        }
-        for (row, outcome) in rows.iter().zip(decided.replies.per_score()) {
+        // The same request would be refused again, or count twice.
+        let outcomes = decided.per_score(&board).map_err(|problem| {
+            decided.add_position_to_problem(partial_import_problem(problem, counted, false))
+        })?;
+        for (row, outcome) in rows.iter().zip(outcomes) {
             match outcome {
-                Outcome::Added(_) | Outcome::NotImproved(_) => counted += 1,
-                refusal => {
-                    let problem = score_refusal_to_problem(*refusal, &board);
+                Ok(_) => counted += 1,
+                Err(refusal) => {
+                    let problem = refusal_to_problem(*refusal, &board);
                     refused.add(row.refuse(problem.code_and_detail().1));
                 }
             }
@@ -391,6 +387,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
 mod tests {
     use serde_json::Value;
 
+    use leaderboard_app_state::model::Refusal;
     use leaderboard_app_state::types::BoardId;
     use raft_grpc::{NotApplied, ProposeError};
 
@@ -406,7 +403,7 @@ mod tests {
         let no_leader = ProposeError::NotApplied(NotApplied::NoLeader);
         for problem in [
             Problem::from_write_error(&no_leader, true),
-            score_refusal_to_problem(Outcome::UnknownBoard, &BoardId::new("b").unwrap()),
+            refusal_to_problem(Refusal::UnknownBoard, &BoardId::new("b").unwrap()),
         ] {
             let first = problem_json(&partial_import_problem(problem.clone(), 0, true)).await;
             assert_eq!(first["outcome"], "not_applied");

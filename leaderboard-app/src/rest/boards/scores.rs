@@ -7,8 +7,8 @@ use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::board::Submission;
-use leaderboard_app_state::log::change::{Change, SCORES_MAX};
-use leaderboard_app_state::reply::Outcome;
+use leaderboard_app_state::log::change::SCORES_MAX;
+use leaderboard_app_state::model::{Action, Applied, Outcome, Refusal};
 use leaderboard_app_state::rules::{SeasonName, SeasonNameError};
 use leaderboard_app_state::types::{BoardId, Player, Score};
 use raft_grpc::LogPosition;
@@ -21,12 +21,10 @@ use crate::rest::support::api::Api;
 use crate::rest::support::params::Params;
 use crate::rest::support::path;
 use crate::rest::support::problem::{Code, Problem};
+use crate::rest::support::refusal::{not_understood, refusal_to_problem};
 use crate::rest::support::request::Deadline;
 use crate::rest::support::response::json;
-use crate::rest::support::write::{
-    WriteOptions, WriteResult, mark_idempotency_unrecorded, refusal_to_problem,
-    score_refusal_to_problem,
-};
+use crate::rest::support::write::{WriteOptions, WriteResult, mark_idempotency_unrecorded};
 
 /// The result of a submitted score.
 #[derive(Serialize, JsonSchema)]
@@ -190,16 +188,21 @@ impl ParsedScore {
         decided: &WriteResult,
         board: &BoardId,
     ) -> Result<Receipt<'_>, Problem> {
-        self.to_receipt(decided.outcome(), decided.position()).map_err(|refusal| {
-            decided.add_position_to_problem(score_refusal_to_problem(refusal, board))
-        })
+        self.to_receipt(decided.response.outcome(), decided.position(), board)
+            .map_err(|problem| decided.add_position_to_problem(problem))
     }
 
-    fn to_receipt(&self, outcome: Outcome, position: LogPosition) -> Result<Receipt<'_>, Outcome> {
+    fn to_receipt(
+        &self,
+        outcome: Outcome,
+        position: LogPosition,
+        board: &BoardId,
+    ) -> Result<Receipt<'_>, Problem> {
         let (improved, receipt) = match outcome {
-            Outcome::Added(receipt) => (true, receipt),
-            Outcome::NotImproved(receipt) => (false, receipt),
-            refusal => return Err(refusal),
+            Ok(Applied::Improved(receipt)) => (true, receipt),
+            Ok(Applied::NotImproved(receipt)) => (false, receipt),
+            Ok(_) => return Err(not_understood()),
+            Err(refusal) => return Err(refusal_to_problem(refusal, board)),
         };
         Ok(Receipt {
             index: position.index.0,
@@ -220,11 +223,10 @@ impl ParsedScore {
         position: LogPosition,
         board: &BoardId,
     ) -> Settled<'_> {
-        match self.to_receipt(outcome, position) {
+        match self.to_receipt(outcome, position, board) {
             Ok(receipt) => Settled::Counted(receipt),
-            Err(refusal) => {
-                let (player, problem) =
-                    (Some(self.player.as_str()), score_refusal_to_problem(refusal, board));
+            Err(problem) => {
+                let player = Some(self.player.as_str());
                 Settled::Refused(Refused { player, error: Reason::from_problem(&problem) })
             }
         }
@@ -242,14 +244,14 @@ pub(super) async fn submit(api: Arc<Api>, request: Request) -> Result<Response, 
     }
     if let Some(rows) = read_batch(&mut params)? {
         let rows = normalize_player_names(&api, &writing, rows).await?;
-        return submit_batch(&api, &writing, &board, season.as_deref(), &rows).await;
+        return submit_batch(&api, &writing.for_batch(), &board, season.as_deref(), &rows).await;
     }
     let sent = ParsedScore::from_params(&mut params)?
         .normalize_player_name(&api, writing.deadline)
         .await?;
     let scores = vec![sent.to_submission()];
-    let change = Change::Submit { board: board.as_str(), season: season.as_deref(), scores };
-    let decided = writing.propose(&api, &change).await?;
+    let action = Action::Submit { board: board.as_str(), season: season.as_deref(), scores };
+    let decided = writing.propose(&api, action).await?;
     let receipt = sent.receipt_or_problem(&decided, &board)?;
     Ok(decided.respond(&Told::One(receipt)))
 }
@@ -294,14 +296,11 @@ async fn submit_batch(
         }))));
     }
     let decided =
-        writing.propose(api, &Change::Submit { board: board.as_str(), season, scores }).await?;
-    if let Some(refusal) = decided.replies.single() {
-        return Err(decided.add_position_to_problem(refusal_to_problem(refusal, board)));
-    }
-    let mut outcomes = decided.replies.per_score().iter().copied();
+        writing.propose(api, Action::Submit { board: board.as_str(), season, scores }).await?;
+    let mut outcomes = decided.per_score(board)?.iter().copied();
     let results = rows.iter().map(|row| match row {
         Ok(sent) => {
-            let outcome = outcomes.next().unwrap_or(Outcome::Unreadable);
+            let outcome = outcomes.next().unwrap_or(Err(Refusal::Unreadable));
             sent.to_batch_result(outcome, decided.position(), board)
         }
         Err(unfit) => unfit.to_batch_result(),

@@ -8,8 +8,7 @@ use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::board::{Board, Season, SeasonKind};
 use leaderboard_app_state::calendar::Window;
-use leaderboard_app_state::log::admin::{AdminChange, SeasonAction};
-use leaderboard_app_state::reply::{Outcome, Refusal};
+use leaderboard_app_state::model::{Action, Refusal, SeasonAction};
 use raft_grpc::Timestamp;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -110,7 +109,7 @@ pub(super) struct EffectsJson<'a> {
 
 impl<'a> EffectsJson<'a> {
     pub(super) fn from_write_result(decided: &'a WriteResult) -> Self {
-        let Some(effects) = &decided.effects else { return Self::default() };
+        let Some(effects) = &decided.response.effects else { return Self::default() };
         let texts = |names: &'a [Arc<str>]| names.iter().map(|name| &**name).collect();
         Self { ended: texts(&effects.ended), discarded: texts(&effects.discarded) }
     }
@@ -159,11 +158,14 @@ pub(super) async fn change_season(api: Arc<Api>, request: Request) -> Result<Res
     let (season, at) = path::season_and_suffix(&request, &suffixes)?;
     let (action, .., needs) = ACTIONS[at];
     let (_, writing) = WriteOptions::parse(request, &[], api.request_timeout).await?;
-    let change = AdminChange::Season { board: board.as_str(), season: &season, action };
-    let decided = writing.propose_admin(&api, &change, None).await?;
-    let decided = decided.fail_on_refusal(Refusal::SeasonOver, Code::SeasonState, needs)?;
-    decided
-        .single_outcome(&board, |it| if it == Outcome::BoardChanged { Ok(()) } else { Err(it) })?;
+    let action = Action::ChangeSeason { board: board.as_str(), season: &season, action };
+    let decided = writing.propose(&api, action).await?;
+    if decided.response.outcome() == Err(Refusal::SeasonState) {
+        return Err(
+            decided.add_position_to_problem(Problem::client_error(Code::SeasonState, needs))
+        );
+    }
+    decided.applied(&board, Some)?;
     let effects = EffectsJson::from_write_result(&decided);
     Ok(decided.respond(&SeasonChanged { board: board.as_str(), season: &season, effects }))
 }

@@ -8,11 +8,9 @@ use http::header::IF_MATCH;
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
-use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::idempotency::{Idempotency, IdempotencyKey};
-use leaderboard_app_state::log::change::Change;
-use leaderboard_app_state::log::command::{AddVote, Command};
-use leaderboard_app_state::reply::{Outcome, Receipt, Refusal};
+use leaderboard_app_state::log::command::AddVote;
+use leaderboard_app_state::model::{Action, Applied, Refusal};
 use leaderboard_app_state::types::{BoardId, Player, Score};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -43,25 +41,26 @@ pub(crate) async fn add_vote(api: Arc<Api>, request: Request) -> Result<Response
         let detail = "/add_vote has no entity tag; use `POST /v1/boards/default/scores`.";
         return Err(Problem::client_error(Code::ConditionFailed, detail));
     }
-    let (mut vote, writing) = read_vote(request, api.request_timeout).await?;
-    vote.player = names::normalize_name(&api, writing.deadline, vote.player).await?;
-    let fingerprint = vote.fingerprint();
-    if let Some(idempotency) = &mut vote.idempotency {
-        idempotency.fingerprint = fingerprint;
+    let (AddVote { board, player, delta, .. }, writing) =
+        read_vote(request, api.request_timeout).await?;
+    let player = names::normalize_name(&api, writing.deadline, player).await?;
+    let action = Action::Vote { board: board.as_str(), player: player.as_str(), delta };
+    let decided = writing.propose(&api, action).await?;
+    if let Some(problem) =
+        decided.response.outcome().err().and_then(|it| explain_refusal(&player, it))
+    {
+        return Err(decided.add_position_to_problem(problem));
     }
-    let score = Submission { player: vote.player.as_str(), score: vote.delta, metadata: None };
-    let change = Change::Submit { board: vote.board.as_str(), season: None, scores: vec![score] };
-    let command = Command::AddVote(vote.clone()).encode();
-    let decided = writing.reserve_memory_and_propose(&api, &change, command, true).await?;
-    match decided.outcome() {
-        Outcome::Added(Receipt { score, rank, .. }) => Ok(decided.respond(&Added {
-            player: vote.player.as_str(),
-            score: score.get(),
-            rank,
-            index: decided.position().index.0,
-        })),
-        refusal => Err(decided.add_position_to_problem(refusal_to_problem(&vote.player, refusal))),
-    }
+    let receipt = decided.applied(&board, |applied| match applied {
+        Applied::Voted(receipt) => Some(receipt),
+        _ => None,
+    })?;
+    Ok(decided.respond(&Added {
+        player: player.as_str(),
+        score: receipt.score.get(),
+        rank: receipt.rank,
+        index: decided.position().index.0,
+    }))
 }
 
 /// Parses a vote and its options; `timeout` is for requests that set none.
@@ -110,30 +109,22 @@ pub(crate) fn player_param(params: &mut Params) -> Result<Option<Player>, Proble
         .map_err(|error| Problem::client_error(Code::InvalidName, format!("`player` {error}.")))
 }
 
-/// The refusal of the state machine; nothing was added.
-fn refusal_to_problem(player: &Player, why: Outcome) -> Problem {
+/// The refusals that have words of their own for a vote.
+fn explain_refusal(player: &Player, why: Refusal) -> Option<Problem> {
     let (code, detail) = match why {
-        Outcome::OutOfBounds { score, delta } => (
+        Refusal::OutOfBounds { score, delta } => (
             Code::ScoreOutOfBounds,
             format!("{player} has {score}; adding {delta} would exceed the bounds of the board."),
         ),
-        Outcome::KeyReused => (
+        Refusal::KeyReused => (
             Code::IdempotencyKeyReused,
             "The Idempotency-Key was used for a different vote; use a new one for each vote."
                 .to_owned(),
         ),
-        Outcome::Refused(Refusal::UnknownPlayer) => {
-            (Code::PlayerBanned, format!("{player} is banned."))
-        }
-        Outcome::UnknownBoard => (Code::Internal, "The board does not exist.".to_owned()),
-        _ => {
-            // Nodes of a newer version may have understood the command.
-            let why = "This node does not understand the command: the nodes run different \
-                versions. Upgrade them all";
-            return Problem::unknown_outcome(Code::Internal, why, false);
-        }
+        Refusal::PlayerBanned => (Code::PlayerBanned, format!("{player} is banned.")),
+        _ => return None,
     };
-    Problem::client_error(code, detail)
+    Some(Problem::client_error(code, detail))
 }
 
 pub(crate) fn add_to_openapi(document: &mut Document) {

@@ -1,7 +1,6 @@
 //! The state that all handlers share.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use tokio::sync::{Semaphore, watch};
 
 use super::memory;
 use crate::feeds::streams::Streams;
-use crate::member_metadata;
+use crate::tasks::command_version::CommandVersion;
 use crate::tasks::disk_space::DiskMonitor;
 use crate::tasks::erasure::Erasure;
 use crate::tasks::summary;
@@ -44,8 +43,7 @@ pub(crate) struct Api {
     pub(crate) disk: DiskMonitor,
     /// The bound on memory.
     pub(crate) memory: memory::MemoryBudget,
-    /// The newest version of commands that all members have been seen to know.
-    pub(crate) commands: AtomicU32,
+    pub(crate) command_version: CommandVersion,
     /// The id of the cluster as a header, once it is known. It never changes.
     pub(crate) cluster_id: OnceLock<HeaderValue>,
     /// Erases removed persons from the disk.
@@ -64,24 +62,6 @@ impl Api {
             let id = format_id(self.raft.status().cluster_id?.get());
             Some(self.cluster_id.get_or_init(|| id.try_into().expect("hexadecimal digits")))
         })
-    }
-
-    /// Whether all members know this version of commands. An older node would stop at the first one.
-    pub(crate) fn all_members_support(&self, version: u32) -> bool {
-        if self.commands.load(Ordering::Relaxed) >= version {
-            return true;
-        }
-        let (addresses, membership) = (self.raft.addresses(), self.raft.status().raft.membership);
-        let knows = |id| {
-            addresses
-                .get(&id)
-                .is_some_and(|(_, it)| member_metadata::command_version(it) >= version)
-        };
-        let all = membership.contains(self.node) && membership.nodes().all(knows);
-        if all {
-            self.commands.fetch_max(version, Ordering::Relaxed);
-        }
-        all
     }
 }
 

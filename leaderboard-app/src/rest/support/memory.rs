@@ -1,6 +1,6 @@
 //! The bound on memory: admission control for writes that make the state grow.
 //!
-//! Every node holds the whole state, so each applies the smallest limit of all members. It does so
+//! Every node holds the whole state, so each applies the [`limit`] of the cluster. It does so
 //! before a write enters the log, and so replicas stay equal. Like `disk_full`, the refusal is not
 //! recorded under the idempotency key: the same request works when there is room.
 
@@ -10,14 +10,13 @@ use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 use std::time::Duration;
 
 use leaderboard_app_state::idempotency::{IdempotencyKey, SMALL_MAX};
-use leaderboard_app_state::log::change::Change;
 use leaderboard_app_state::memory::{Footprint, Growth};
+use leaderboard_app_state::model::Action;
 use leaderboard_app_tools::process::memory_limit;
 use raft_grpc::{Consistency, NodeConfig};
 use schemars::JsonSchema;
 use serde::Serialize;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::Instant;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SetOnce};
 
 use super::api::Api;
 use super::problem::{Code, Problem};
@@ -25,6 +24,9 @@ use super::request::Deadline;
 use crate::member_metadata;
 
 mod keys;
+mod limit;
+
+use limit::Limit;
 
 /// Log filters depend on this name.
 const LOG_TARGET: &str = "leaderboard_app::rest::memory";
@@ -52,8 +54,10 @@ const IMPORTS_MAX: u64 = 8;
 pub(crate) struct Usage {
     /// The memory that the node may need: for the state, copies of the boards, the log and buffers.
     pub(crate) used_bytes: u64,
-    /// The smallest `--memory-max` of all members.
+    /// The smallest `--memory-max` of the connected voters.
     pub(crate) max_bytes: u64,
+    /// The node that has this limit.
+    pub(crate) limiting_node: u64,
     /// Whether writes that add players or boards are refused.
     pub(crate) full: bool,
 }
@@ -79,7 +83,9 @@ impl Usage {
 /// The limit of this node, and how much of it is used.
 #[derive(Debug)]
 pub(crate) struct MemoryBudget {
-    own_max: u64,
+    own: Limit,
+    /// Why this node must stop, once the state has outgrown it.
+    outgrown: SetOnce<String>,
     /// The most bytes of commands in the log.
     log_bytes: u64,
     last: Mutex<(Usage, Footprint)>,
@@ -124,9 +130,10 @@ impl MemoryBudget {
         raft.trailing_bytes_max = raft.trailing_bytes_max.min(before);
         raft.note = member_metadata::with_memory_max(&raft.note, own_max);
         let after = raft.snapshot_after_bytes.max(raft.snapshot_after_bytes_max);
-        let usage = Usage { max_bytes: own_max, ..Usage::default() };
+        let usage = Usage { max_bytes: own_max, limiting_node: raft.id.get(), ..Usage::default() };
         Self {
-            own_max,
+            own: Limit { bytes: own_max, node: raft.id },
+            outgrown: SetOnce::new(),
             log_bytes: after + raft.trailing_bytes_max,
             last: Mutex::new((usage, Footprint::default())),
             credit: AtomicU64::new(0),
@@ -135,6 +142,16 @@ impl MemoryBudget {
                 (own_max / LIMIT_PER_IMPORT).clamp(1, IMPORTS_MAX) as usize
             )),
         }
+    }
+
+    /// The most memory that boards and keys may take on this node.
+    pub(crate) fn state_bytes_max(&self) -> u64 {
+        self.own.state_bytes_max()
+    }
+
+    /// Resolves when this node must stop, with the reason.
+    pub(crate) async fn wait_outgrown(&self) -> String {
+        self.outgrown.wait().await.clone()
     }
 
     fn lock_measurement(&self) -> MutexGuard<'_, (Usage, Footprint)> {
@@ -177,16 +194,22 @@ impl MemoryBudget {
 
 /// Records the size of the state.
 fn update_usage(api: &Api, footprint: Footprint) -> Usage {
-    let (memory, members) = (&api.memory, api.raft.status().raft.membership);
-    let notes = api.raft.addresses().into_iter();
-    let others = notes.filter(|(id, _)| *id != api.node && members.contains(*id));
-    let limits = others.filter_map(|(_, (_, note))| member_metadata::memory_max(&note));
-    let max_bytes = limits.fold(memory.own_max, u64::min);
+    let memory = &api.memory;
+    let limit = memory.own.of_cluster(&api.raft.watch_status().borrow(), footprint);
+    if memory.own.is_outgrown(footprint, limit) {
+        let _ = memory.outgrown.set(format!(
+            "the state has outgrown this node: boards and keys take {}, snapshots need room for \
+             copies, and the node may use {}. Raise --memory-max, or give it more memory",
+            format_bytes(footprint.boards + footprint.keys),
+            format_bytes(memory.own.bytes)
+        ));
+    }
+    let (max_bytes, limiting_node) = (limit.bytes, limit.node.get());
     let (after, before) = log_size_limits(max_bytes);
     let log = memory.log_bytes.min(after + before) * 3 / 2;
     let base = BASE_BYTES.min(max_bytes / 2);
     let used_bytes = base + log + peak_bytes_for_state(footprint.boards) + footprint.keys;
-    let usage = Usage { used_bytes, max_bytes, full: used_bytes >= max_bytes };
+    let usage = Usage { used_bytes, max_bytes, limiting_node, full: used_bytes >= max_bytes };
     *memory.lock_measurement() = (usage, footprint);
     let free = usage.free_bytes().saturating_sub(memory.pending.load(Relaxed));
     memory.credit.store(free / UNMEASURED_SHARE, Relaxed);
@@ -197,11 +220,11 @@ fn update_usage(api: &Api, footprint: Footprint) -> Usage {
 /// is decided.
 pub(crate) async fn reserve_for_write<'a>(
     api: &'a Api,
-    change: &Change<'_>,
+    action: &Action<'_>,
     key: Option<&IdempotencyKey>,
     deadline: Deadline,
 ) -> Result<Reservation<'a>, Problem> {
-    let (memory, bytes) = (&api.memory, peak_bytes_for_state(max_growth_bytes(change) as u64));
+    let (memory, bytes) = (&api.memory, peak_bytes_for_state(max_growth_bytes(action) as u64));
     let admitted = |bytes| {
         memory.pending.fetch_add(bytes, Relaxed);
         Ok(Reservation { memory, bytes })
@@ -216,13 +239,12 @@ pub(crate) async fn reserve_for_write<'a>(
             .map_err(Problem::from_read_error)
     };
     // Deletions go on under a key too.
-    let adds_key =
-        key.is_some() && matches!(change, Change::Submit { .. } | Change::SetScore { .. });
-    let is_large = matches!(change, Change::Submit { scores, .. } if scores.len() > SMALL_MAX);
+    let scores = action.scores().len();
+    let (adds_key, is_large) = (key.is_some() && scores > 0, scores > SMALL_MAX);
     let lacks_room_for_key = || adds_key && memory.idempotency_keys_over_budget(is_large);
     if memory.usage().full
         && !lacks_room_for_key()
-        && read(Consistency::Stale).await?.growth_by(change) == Growth::None
+        && action.growth(&*read(Consistency::Stale).await?) == Growth::None
     {
         return admitted(0);
     }
@@ -234,7 +256,7 @@ pub(crate) async fn reserve_for_write<'a>(
         }
         let (usage, last) = *memory.lock_measurement();
         let is_costly = usage.full && state.boards().nth(MEASURED_BOARDS_MAX).is_some();
-        (state.growth_by(change), if is_costly { last } else { state.footprint() })
+        (action.growth(&state), if is_costly { last } else { state.footprint() })
     };
     let usage = update_usage(api, footprint);
     let fits = usage.has_capacity_for(growth, memory.pending.load(Relaxed));
@@ -252,33 +274,36 @@ pub(crate) async fn reserve_for_write<'a>(
         return admitted(if growth == Growth::None { 0 } else { bytes });
     };
     let detail = format!(
-        "Nothing was added: {what} fill the {} MiB that the smallest node may use. {advice}, or \
-         raise `--memory-max`.",
-        usage.max_bytes >> 20
+        "Nothing was added: {what} fill the {} that node {} may use. {advice}, or raise its \
+         `--memory-max`.",
+        format_bytes(usage.max_bytes),
+        usage.limiting_node
     );
     Err(Problem::client_error(Code::MemoryFull, detail))
 }
 
-/// The memory that a change takes if all that it names is new.
-fn max_growth_bytes(change: &Change<'_>) -> usize {
-    let scores = match change {
-        Change::Submit { scores, .. } => &scores[..],
-        Change::SetScore { score, .. } => std::slice::from_ref(score),
-        Change::SetBoard { .. } => return BOARD_BYTES,
-        _ => &[],
-    };
-    scores.iter().map(|score| LINE_BYTES + score.metadata.map_or(0, str::len)).sum()
+fn format_bytes(bytes: u64) -> String {
+    if bytes < 1 << 20 { format!("{} KiB", bytes >> 10) } else { format!("{} MiB", bytes >> 20) }
+}
+
+/// The memory that an action takes if all that it names is new.
+fn max_growth_bytes(action: &Action<'_>) -> usize {
+    if let Action::SetBoard { .. } = action {
+        return BOARD_BYTES;
+    }
+    action.scores().iter().map(|score| LINE_BYTES + score.metadata.map_or(0, str::len)).sum()
 }
 
 /// Measures the state regularly, reports the result and has old keys trimmed, until the node stops.
 pub(crate) async fn monitor_usage(api: Arc<Api>) {
     describe_metrics();
     let (mut stopping, mut was_full) = (api.stopping.subscribe(), false);
-    let mut ages = keys::EntryAges::default();
+    let mut standstill = keys::Standstill::default();
     loop {
         let state = api.raft.read_within(Consistency::Stale, INTERVAL).await;
-        if let Ok((footprint, applied)) = state.map(|state| (state.footprint(), state.applied())) {
-            let Usage { used_bytes, max_bytes, full } = update_usage(&api, footprint);
+        if let Ok(footprint) = state.map(|state| state.footprint()) {
+            let Usage { used_bytes, max_bytes, limiting_node, full } =
+                update_usage(&api, footprint);
             metrics::gauge!("leaderboard_memory_used_bytes").set(used_bytes as f64);
             metrics::gauge!("leaderboard_memory_max_bytes").set(max_bytes as f64);
             metrics::gauge!("leaderboard_memory_full").set(u8::from(full));
@@ -286,18 +311,16 @@ pub(crate) async fn monitor_usage(api: Arc<Api>) {
                 (false, true) => tracing::warn!(
                     target: LOG_TARGET, used_bytes,
                     max_bytes,
-                    own_max_bytes = api.memory.own_max,
+                    own_max_bytes = api.memory.own.bytes,
                     "memory is full, so new players and boards are refused: delete a board, or \
-                     raise the smallest --memory-max of the nodes"
+                     raise --memory-max of node {limiting_node}"
                 ),
                 (true, false) => {
                     tracing::info!(target: LOG_TARGET, used_bytes, max_bytes, "memory has room again");
                 }
                 _ => {}
             }
-            if let Some(old) = ages.advance_trim_horizon(Instant::now(), applied.index) {
-                keys::propose_key_trim(&api, old).await;
-            }
+            keys::propose_key_trim(&api, &mut standstill).await;
         }
         if tokio::time::timeout(INTERVAL, stopping.wait_for(|stopping| *stopping)).await.is_ok() {
             return;
@@ -316,7 +339,7 @@ fn describe_metrics() {
         metrics::describe_gauge!(
             "leaderboard_memory_max_bytes",
             metrics::Unit::Bytes,
-            "The smallest --memory-max of all members"
+            "The smallest --memory-max of the connected voters"
         );
         metrics::describe_gauge!(
             "leaderboard_memory_full",
@@ -364,7 +387,7 @@ mod tests {
             let footprint = Footprint { boards, keys: small + large_keys, large_keys };
             let used_bytes = 76 + peak_bytes_for_state(boards) + footprint.keys;
             *memory.lock_measurement() =
-                (Usage { used_bytes, max_bytes: 200, full: false }, footprint);
+                (Usage { used_bytes, max_bytes: 200, ..Usage::default() }, footprint);
             assert!(
                 !memory.idempotency_keys_over_budget(false)
                     || memory.should_trim_idempotency_keys()

@@ -4,16 +4,15 @@ use http::HeaderValue;
 use leaderboard_app_http::body::Response;
 use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::consistency::Level;
-use leaderboard_app_http::headers::{CONSISTENCY, IDEMPOTENCY_RECORDED};
-use leaderboard_app_http::problem;
-pub(crate) use leaderboard_app_http::problem::{Code, Outcome, Retry};
+use leaderboard_app_http::headers::{CONSISTENCY, IDEMPOTENCY_RECORDED, IDEMPOTENCY_SINCE};
+pub(crate) use leaderboard_app_http::problem::{Code, ErrorCode, Outcome, Retry};
 use leaderboard_app_http::protection::Denial;
 use raft_grpc::{LogPosition, NodeId, NotApplied, ProposeError, ReadError};
 
 /// An error response for a client.
 #[derive(Clone, Debug)]
 pub(crate) struct Problem {
-    code: Code,
+    code: ErrorCode,
     detail: String,
     outcome: Outcome,
     retry: Retry,
@@ -25,15 +24,17 @@ pub(crate) struct Problem {
     replayed: bool,
     /// The refusal is recorded under the idempotency key, so it holds for all copies of the request.
     recorded: bool,
+    /// No part of this copy has counted, so a sender who sent no other may use a later index.
+    offers_renewal: bool,
     /// Why the guard denied the request, if it did.
     denied: Option<Denial>,
 }
 
 impl Problem {
     /// The client's mistake: nothing happened, and the same request would fail again.
-    pub(crate) fn client_error(code: Code, detail: impl Into<String>) -> Self {
+    pub(crate) fn client_error(code: impl Into<ErrorCode>, detail: impl Into<String>) -> Self {
         Self {
-            code,
+            code: code.into(),
             detail: detail.into(),
             outcome: Outcome::NotApplied,
             retry: Retry::Never,
@@ -41,6 +42,7 @@ impl Problem {
             level: Level::default(),
             replayed: false,
             recorded: false,
+            offers_renewal: false,
             denied: None,
         }
     }
@@ -64,7 +66,7 @@ impl Problem {
     }
 
     /// Nothing happened, and the same request may succeed another time.
-    pub(crate) fn retryable(code: Code, detail: impl Into<String>) -> Self {
+    pub(crate) fn retryable(code: impl Into<ErrorCode>, detail: impl Into<String>) -> Self {
         Self { retry: Retry::Safe, ..Self::client_error(code, detail) }
     }
 
@@ -86,7 +88,7 @@ impl Problem {
     }
 
     /// A write with an unknown outcome.
-    pub(crate) fn unknown_outcome(code: Code, why: &str, has_key: bool) -> Self {
+    pub(crate) fn unknown_outcome(code: impl Into<ErrorCode>, why: &str, has_key: bool) -> Self {
         let (retry, advice) = if has_key {
             (Retry::SameKeyOnly, "send it again with the same Idempotency-Key")
         } else {
@@ -100,9 +102,24 @@ impl Problem {
         Self { outcome: Outcome::Unknown, retry, ..Self::client_error(code, detail) }
     }
 
+    /// A write whose key the cluster may have dropped.
+    pub(crate) fn key_expired() -> Self {
+        let detail = "The cluster has dropped idempotency keys from after Idempotency-Since, so it \
+            cannot tell whether an earlier copy of this request has counted. This copy has not. If \
+            you sent no other, send it again with the Idempotency-Since of this answer.";
+        Self {
+            outcome: Outcome::Unknown,
+            offers_renewal: true,
+            ..Self::client_error(ErrorCode::IdempotencyKeyExpired, detail)
+        }
+    }
+
     /// An operator's request with an unknown outcome. No program repeats it automatically: the
     /// operators may want something else by now.
-    pub(crate) fn unknown_admin_outcome(code: Code, detail: impl Into<String>) -> Self {
+    pub(crate) fn unknown_admin_outcome(
+        code: impl Into<ErrorCode>,
+        detail: impl Into<String>,
+    ) -> Self {
         Self { outcome: Outcome::Unknown, ..Self::client_error(code, detail) }
     }
 
@@ -119,7 +136,7 @@ impl Problem {
     }
 
     /// Code and detail, for a problem that is part of a successful response.
-    pub(crate) fn code_and_detail(&self) -> (Code, &str) {
+    pub(crate) fn code_and_detail(&self) -> (ErrorCode, &str) {
         (self.code, &self.detail)
     }
 
@@ -159,6 +176,19 @@ impl Problem {
         }
     }
 
+    /// Why a write was not proposed: a read before it has failed.
+    pub(crate) fn from_read_before_write(error: ReadError) -> Self {
+        let why = match error {
+            ReadError::NoLeader => NotApplied::NoLeader,
+            ReadError::NotAMember => NotApplied::NotAMember,
+            ReadError::LogMissing => NotApplied::LogMissing,
+            ReadError::Timeout => NotApplied::Timeout,
+            ReadError::ShuttingDown => NotApplied::ShuttingDown,
+            _ => NotApplied::Busy,
+        };
+        Self::from_write_error(&why.into(), false)
+    }
+
     /// Why a read was not served.
     pub(crate) fn from_read_error(error: ReadError) -> Self {
         let code = match error {
@@ -185,13 +215,16 @@ impl Problem {
     /// The complete response. `leader` is the leader, as far as this node knows.
     pub(crate) fn render(&self, leader: Option<NodeId>) -> Response {
         let (advice, leader) = ((self.outcome, self.retry), leader.map(NodeId::get));
-        let mut response = problem::response(self.code, &self.detail, advice, leader);
+        let mut response = self.code.response(&self.detail, advice, leader);
         if let Some((name, value)) = self.denied.map(Denial::header) {
             response.headers_mut().insert(name, value);
         }
         if let Some(position) = self.position {
             super::response::set_position_headers(&mut response, position);
             response.headers_mut().insert(CONSISTENCY, self.level.header_value());
+            if self.offers_renewal {
+                response.headers_mut().insert(IDEMPOTENCY_SINCE, position.index.0.into());
+            }
         }
         if self.recorded {
             response.headers_mut().insert(IDEMPOTENCY_RECORDED, HeaderValue::from_static("true"));
@@ -231,7 +264,10 @@ mod tests {
         assert_eq!(without.render(None).status(), StatusCode::GATEWAY_TIMEOUT);
         for unknown in [Unknown::ConnectionLost, Unknown::LeadershipLost, Unknown::ShuttingDown] {
             let problem = Problem::from_write_error(&ProposeError::Unknown(unknown), true);
-            assert_eq!((problem.code, problem.outcome), (Code::Interrupted, Outcome::Unknown));
+            assert_eq!(
+                (problem.code, problem.outcome),
+                (Code::Interrupted.into(), Outcome::Unknown)
+            );
         }
         for refusal in
             [NotApplied::NoLeader, NotApplied::Busy, NotApplied::DiskFull, NotApplied::Superseded]

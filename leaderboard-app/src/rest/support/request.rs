@@ -8,8 +8,9 @@ use http::{HeaderMap, HeaderName};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use leaderboard_app_http::body::Body;
 use leaderboard_app_http::duration::parse_request_timeout;
-use leaderboard_app_http::headers::{IDEMPOTENCY_KEY, REQUEST_TIMEOUT};
+use leaderboard_app_http::headers::{IDEMPOTENCY_KEY, IDEMPOTENCY_SINCE, REQUEST_TIMEOUT};
 use leaderboard_app_state::idempotency::IdempotencyKey;
+use raft_grpc::LogIndex;
 use tokio::time::Instant;
 
 use super::problem::{Code, Problem};
@@ -49,6 +50,16 @@ pub(crate) fn idempotency_key(headers: &HeaderMap) -> Result<Option<IdempotencyK
     IdempotencyKey::new(key).map(Some).map_err(|error| {
         Problem::client_error(Code::InvalidHeader, format!("Idempotency-Key {error}."))
     })
+}
+
+/// The header `Idempotency-Since`, if there is one.
+pub(crate) fn idempotency_since(headers: &HeaderMap) -> Result<Option<LogIndex>, Problem> {
+    let Some(text) = single_header(headers, &IDEMPOTENCY_SINCE)? else { return Ok(None) };
+    let index = text.parse().ok().filter(|_| text.bytes().all(|byte| byte.is_ascii_digit()));
+    let detail = "Idempotency-Since must be the Raft-Index of an earlier answer, as in 42.";
+    index
+        .map(|it| Some(LogIndex(it)))
+        .ok_or_else(|| Problem::client_error(Code::InvalidHeader, detail))
 }
 
 /// The value of a header that may be given once.

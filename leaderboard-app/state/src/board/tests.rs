@@ -202,12 +202,14 @@ fn new_named_season_ends_previous_one() {
     board
         .change_rules(&mut names, &season("winter").into(), Version::V1, apply_context(2, 5))
         .unwrap();
-    board.submit(
-        &mut names,
-        &submission("a", 5),
-        board.find_open_season("winter"),
-        apply_context(3, 6),
-    );
+    board
+        .submit(
+            &mut names,
+            &submission("a", 5),
+            board.find_open_season("winter"),
+            apply_context(3, 6),
+        )
+        .unwrap();
     board
         .change_rules(&mut names, &season("spring").into(), Version::V1, apply_context(4, 9))
         .unwrap();

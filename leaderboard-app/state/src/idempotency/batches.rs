@@ -119,6 +119,8 @@ pub(crate) struct Batches {
     records: BatchRecords,
     numbers: HashIndex,
     digest: Digest,
+    /// The last entry of a dropped record.
+    pub(super) dropped: LogIndex,
 }
 
 /// The records of both rooms. A clone takes O(1).
@@ -163,6 +165,14 @@ impl BatchRecords {
         slots.filter_map(|slot| self.get(slot))
     }
 
+    /// An upper bound for the entries of dropped records, if the oldest records give one.
+    pub(super) fn last_maybe_dropped(&self) -> Option<LogIndex> {
+        // Large records are never trimmed, so they are all in order, and one of them always stays.
+        let small = self.iter().find(|it| !it.is_large && !is_import_key(&it.key))?;
+        let large = self.get(record_slot_index(1, self.rooms[1].first));
+        Some(large.map_or(LogIndex(0), |it| it.position.index).max(small.position.index))
+    }
+
     fn get(&self, slot: u32) -> Option<&Batch> {
         self.slots.get(slot)?.as_deref()
     }
@@ -197,7 +207,7 @@ impl Batches {
         while self.records.rooms[room].len > 0
             && self.records.rooms[room].bytes + bytes > BYTES_MAX[room]
         {
-            self.drop_oldest(room, &hash);
+            self.evict_oldest(room, &hash);
         }
         let RecordQueue { first, len, .. } = self.records.rooms[room];
         let slot = record_slot_index(room, first + len as u64);
@@ -223,12 +233,21 @@ impl Batches {
     ) {
         for _ in 0..count.min(self.records.rooms[0].len as u64) {
             let Some(oldest) = self.oldest_small_if_at_or_before(through) else { break };
-            let kept = is_import_key(&oldest.key).then(|| oldest.clone());
-            self.drop_oldest(0, &hash);
-            if let Some(batch) = kept {
-                self.push(batch, &hash);
+            if is_import_key(&oldest.key) {
+                let kept = oldest.clone();
+                self.drop_oldest(0, &hash);
+                self.push(kept, &hash);
+            } else {
+                self.evict_oldest(0, &hash);
             }
         }
+    }
+
+    /// Drops the oldest record for good.
+    fn evict_oldest(&mut self, room: usize, hash: impl Fn(&str) -> u64) {
+        let oldest = self.records.get(record_slot_index(room, self.records.rooms[room].first));
+        self.dropped = self.dropped.max(oldest.map_or(LogIndex(0), |it| it.position.index));
+        self.drop_oldest(room, hash);
     }
 
     fn drop_oldest(&mut self, room: usize, hash: impl Fn(&str) -> u64) {
@@ -277,6 +296,7 @@ mod tests {
             assert_eq!(found.is_some(), number >= 5_000 - kept, "{number}");
             assert!(found.is_none_or(|found| found.outcomes() == outcomes));
         }
+        assert_eq!(batches.dropped, LogIndex(5_000 - kept - 1));
         assert!(batches.find(hash("small"), "small").is_some(), "it has a room of its own");
         let indexes: Vec<u64> = batches.records().iter().map(|it| it.position.index.0).collect();
         assert_eq!(indexes, Vec::from_iter(std::iter::once(0).chain(5_000 - kept..5_000)));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::BufMut;
 use raft_state_machine::{LogIndex, LogPosition, Term, Timestamp};
 
-use super::{Decision, KEY_CHARACTERS_MAX, PackedKey};
+use super::{Decision, KEY_CHARACTERS_MAX, PackedKey, is_import_key};
 use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::reply::{Outcome, Receipt};
 use crate::types::Score;
@@ -22,6 +22,12 @@ pub(crate) struct Record<'a> {
 }
 
 impl Record<'_> {
+    pub(super) fn is_of_import(&self) -> bool {
+        let mut is_of_import = false;
+        self.key.with_unpacked_text(|key| is_of_import = is_import_key(key));
+        is_of_import
+    }
+
     /// Appends key, fingerprint, timestamp, term, index and outcome, in the format of a snapshot.
     pub(crate) fn encode_into(&self, bytes: &mut impl BufMut) {
         self.key.write_unpacked_text(bytes);

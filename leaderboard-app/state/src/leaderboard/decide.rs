@@ -35,6 +35,7 @@ impl Leaderboard {
             self.record(&logged, timestamp, &response);
             response
         });
+        self.keys.note_entry(timestamp, position.index);
         if let Action::SetBoard { board, .. } | Action::ChangeSeason { board, .. } =
             logged.command.action
             && response.outcome().is_ok()
@@ -58,7 +59,7 @@ impl Leaderboard {
             return Some(replay(batch.position(), Outcomes::PerScore(outcomes.collect())));
         }
         let first = match self.keys.look_up(asked) {
-            Known::No => return None,
+            Known::No => return self.refuse_if_expired(&logged.command, position),
             Known::ForAnother => return Some(Response::refusal(position, Refusal::KeyReused)),
             Known::Decided(first) => first,
         };
@@ -74,6 +75,15 @@ impl Leaderboard {
             }
         };
         Some(replay(first.position, Outcomes::PerScore((0..scores).map(of_score).collect())))
+    }
+
+    /// Refuses a request with an unknown key, unless it is certain to be new. That is not recorded:
+    /// the sender may know that it is new, and send it again with a later index.
+    fn refuse_if_expired(&self, command: &Command<'_>, position: LogPosition) -> Option<Response> {
+        let since = command.since.filter(|_| self.version.has_watermarks())?;
+        // An index that this log had not reached is that of another cluster, and proves nothing.
+        (self.keys.watermarks().have_passed(since) || since.index >= position.index)
+            .then(|| Response::refusal(position, Refusal::KeyExpired))
     }
 
     /// Decides a new request.

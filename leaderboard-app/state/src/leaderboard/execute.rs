@@ -1,5 +1,7 @@
 //! The effect of each action on the boards.
 
+use raft_state_machine::LogIndex;
+
 use super::Leaderboard;
 use crate::bans::Bans;
 use crate::board::{ApplyContext, BoardState, SeasonAction, Submission};
@@ -73,6 +75,7 @@ impl Leaderboard {
                 self.keys.trim(through, count);
                 Ok(Applied::Done)
             }
+            Action::RaiseVersion => self.raise_version(version, by),
         };
         if let Ok(Applied::PlayerRemoved(_) | Applied::PlayerRenamed(_) | Applied::Banned(_)) =
             outcome
@@ -286,5 +289,15 @@ impl Leaderboard {
         }
         self.last_removal = by.index;
         Ok(Applied::Unbanned)
+    }
+
+    fn raise_version(&mut self, version: Version, by: ApplyContext) -> Outcome {
+        if !self.version.has_watermarks() {
+            // A new cluster has dropped no key, and its first requests may be under way.
+            let is_new = self.digest() == Self::default().digest();
+            self.keys.derive_history(if is_new { LogIndex(0) } else { by.index });
+        }
+        self.version = self.version.max(version);
+        Ok(Applied::Done)
     }
 }

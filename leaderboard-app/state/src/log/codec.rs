@@ -12,10 +12,11 @@
 //! | text | the idempotency key; empty if there is none | all but 4 |
 //! | condition | the [state](super::condition) in which the action is wanted | 2, 3, and from 5 |
 //! | 1 | the number of the [refusal](reply::Refusal) that is the veto, or 0 | 3, and from 5 |
+//! | 1, number | 0; or 1, for a batch 2, and the index of [`Since`] | from 6 |
 //!
-//! | bytes | then, by the kind | in the versions |
+//! | bytes | then, by the kind | in version 6, and in |
 //! |---|---|---|
-//! | | 1, *vote*: it has a [layout of its own](super::command) | 1 |
+//! | text, text, 8 | 1, *vote*: the board, the player, the change of the score | 1, in a [layout of its own](super::command) |
 //! | text, text, number | 2, *submit*: the board, the season or an empty text, how many scores follow | 1 to 3 |
 //! | text, 8, number and bytes | of each score: the player, the score, the length of its metadata, the metadata | |
 //! | text, 1, rules | 3, *set a board*: its name; 0 if it must exist, 1 if it may, 2 if it must not; its [rules](crate::rules) | 1 to 3, 5 |
@@ -31,6 +32,7 @@
 //! | 8, 8 | 12, *trim keys*: through which index, and how many | 4 |
 //! | text, text | 13, *end*; 14, *seal*; 15, *reopen*: the board, the season | 5 |
 //! | text | 16, *ban*; 17, *lift a ban*: the player | 5 |
+//! | | 18, *raise the version* | |
 //!
 //! No bytes follow. [`Version`] says how the versions differ in meaning.
 
@@ -39,7 +41,7 @@ use raft_state_machine::{LogIndex, Timestamp};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::change::{Presence, SCORES_MAX};
-use super::command::VoteRef;
+use super::command::{VoteRef, vote_fingerprint};
 use super::condition::Condition;
 use super::model::{Action, Command};
 use crate::board::{SeasonAction, Submission};
@@ -47,6 +49,7 @@ use crate::board_rules::RulesChange;
 use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::encoding::digest::{Digest, Mark};
 use crate::extra_rules::ExtraRulesChange;
+use crate::idempotency::watermarks::Since;
 use crate::idempotency::{Asked, IdempotencyKey};
 use crate::outcome::to_stored;
 use crate::rules::{self, METADATA_BYTES_MAX};
@@ -70,6 +73,7 @@ pub(super) mod kind {
     pub(crate) const REOPEN_SEASON: u8 = 15;
     pub(crate) const BAN: u8 = 16;
     pub(crate) const UNBAN: u8 = 17;
+    pub(crate) const RAISE_VERSION: u8 = 18;
 }
 
 pub(super) const PRESENCES: [Presence; 3] = [Presence::Present, Presence::Either, Presence::Absent];
@@ -86,6 +90,7 @@ pub(super) const fn has_kind(version: u8, kind: u8) -> bool {
             | (1..=3, SUBMIT..=REMOVE_FROM_SEASON)
             | (4, TRIM_KEYS)
             | (5, SET_BOARD | END_SEASON..=UNBAN)
+            | (6, VOTE..=RAISE_VERSION)
     )
 }
 
@@ -117,10 +122,12 @@ pub(crate) const fn version_of(command: &[u8]) -> Version {
 }
 
 impl Command<'_> {
-    /// Encodes the command for the log, in the version that its kind needs.
+    /// Encodes the command for the log of a cluster with this version.
     #[must_use]
-    pub fn encode(&self) -> Bytes {
+    pub fn encode(&self, cluster: Version) -> Bytes {
+        // Up to version 5, no version has all kinds.
         self.encode_as(match self.action {
+            _ if cluster > Version::V5 => cluster,
             Action::Vote { .. } => Version::V1,
             Action::Submit { .. } => Version::V2,
             Action::TrimKeys { .. } => Version::V4,
@@ -131,9 +138,9 @@ impl Command<'_> {
 
     /// Encodes the command in a version that has its kind, without the parts that this lacks.
     pub(super) fn encode_as(&self, version: Version) -> Bytes {
-        let Self { action, key, condition, veto } = self;
-        if let Action::Vote { board, player, delta } = *action {
-            return VoteRef::new(board, player, delta, *key).encode();
+        let Self { action, key, since, condition, veto } = self;
+        if let (Action::Vote { board, player, delta }, Version::V1) = (action, version) {
+            return VoteRef::new(board, player, *delta, *key).encode();
         }
         let mut bytes = Vec::with_capacity(128); // Enough for most commands.
         bytes.put_slice(&[version.0, action.kind()]);
@@ -150,6 +157,9 @@ impl Command<'_> {
                     Some(_) => reply::Refusal::ConditionFailed as u8,
                 });
             }
+        }
+        if version >= Version::V6 {
+            put_since(&mut bytes, *since);
         }
         action.encode_into(&mut bytes, version);
         bytes.into()
@@ -176,14 +186,14 @@ impl<'a> Logged<'a> {
     pub fn decode(bytes: &'a [u8]) -> Result<Self, DecodeError> {
         let reader = &mut Reader(bytes);
         let version = Version(reader.u8()?);
-        if !(Version::V1..=Version::V5).contains(&version) {
+        if !(Version::V1..=Version::NEWEST).contains(&version) {
             return Err(DecodeError::UnknownVersion(version.0));
         }
         let kind = reader.u8()?;
         if !has_kind(version.0, kind) {
             return Err(DecodeError::UnknownKind(kind));
         }
-        if kind == kind::VOTE {
+        if (version, kind) == (Version::V1, kind::VOTE) {
             let VoteRef { board, player, delta, idempotency } = VoteRef::read(bytes)?;
             let key = idempotency.map(|it| it.key);
             let command = Command { key, ..Action::Vote { board, player, delta }.into() };
@@ -196,6 +206,7 @@ impl<'a> Logged<'a> {
             if has_head_from(Version::V2) { Condition::read(reader)? } else { Condition::Always };
         let veto = if has_head_from(Version::V3) { reader.u8()? } else { 0 };
         let veto = (veto != 0).then(|| reply::Refusal::from_code(veto)).transpose()?;
+        let since = if has_head_from(Version::V6) { read_since(reader)? } else { None };
         let request = reader.0;
         let action = Action::read(kind, version, reader)?;
         reader.expect_end()?;
@@ -204,7 +215,7 @@ impl<'a> Logged<'a> {
         }
         let fingerprint = fingerprint(&action, version, request);
         let veto = veto.map(|code| action.refusal(code));
-        Ok(Self { command: Command { action, key, condition, veto }, version, fingerprint })
+        Ok(Self { command: Command { action, key, since, condition, veto }, version, fingerprint })
     }
 
     /// The idempotency key with the fingerprint of the request.
@@ -216,6 +227,7 @@ impl<'a> Logged<'a> {
 /// The fingerprint of an action, whose bytes are `request`.
 fn fingerprint(action: &Action<'_>, version: Version, request: &[u8]) -> u128 {
     let request = match action {
+        Action::Vote { board, player, delta } => return vote_fingerprint(board, player, *delta),
         // A request that version 3 can carry may have been decided in that version. It lacks the
         // last two bytes.
         Action::SetBoard { rules, .. }
@@ -246,6 +258,7 @@ impl<'a> Action<'a> {
             Self::ChangeSeason { action, .. } => kind::END_SEASON + *action as u8,
             Self::Ban { .. } => kind::BAN,
             Self::Unban { .. } => kind::UNBAN,
+            Self::RaiseVersion => kind::RAISE_VERSION,
         }
     }
 
@@ -273,7 +286,7 @@ impl<'a> Action<'a> {
             Self::RemovePlayer { board, player } => {
                 put_names(bytes, [board.unwrap_or_default(), player]);
             }
-            Self::Turn => {}
+            Self::Turn | Self::RaiseVersion => {}
             Self::Compare { before: None } => bytes.put_u64_le(0),
             Self::Compare { before: Some(Mark { index, digest }) } => {
                 bytes.put_u64_le(index.0);
@@ -302,6 +315,11 @@ impl<'a> Action<'a> {
 
     fn read(kind: u8, version: Version, reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
         Ok(match kind {
+            kind::VOTE => Self::Vote {
+                board: read_name(reader)?,
+                player: read_name(reader)?,
+                delta: reader.score()?,
+            },
             kind::SUBMIT => read_submit(reader)?,
             kind::SET_BOARD => read_set_board(reader, version)?,
             kind::DELETE_BOARD => Self::DeleteBoard { board: read_name(reader)? },
@@ -342,6 +360,7 @@ impl<'a> Action<'a> {
             },
             kind::BAN => Self::Ban { player: read_name(reader)? },
             kind::UNBAN => Self::Unban { player: read_name(reader)? },
+            kind::RAISE_VERSION => Self::RaiseVersion,
             kind => return Err(DecodeError::UnknownKind(kind)),
         })
     }
@@ -353,6 +372,21 @@ pub(super) fn read_key<'a>(reader: &mut Reader<'a>) -> Result<Option<&'a str>, D
     key.map_or(Ok(()), IdempotencyKey::validate)
         .map_err(|_| DecodeError::Damaged("the idempotency key is not valid"))?;
     Ok(key)
+}
+
+fn put_since(bytes: &mut Vec<u8>, since: Option<Since>) {
+    bytes.put_u8(since.map_or(0, |since| 1 + u8::from(since.is_batch)));
+    if let Some(since) = since {
+        codec::put_varint(bytes, since.index.0);
+    }
+}
+
+fn read_since(reader: &mut Reader<'_>) -> Result<Option<Since>, DecodeError> {
+    match reader.u8()? {
+        0 => Ok(None),
+        tag @ (1 | 2) => Ok(Some(Since { index: LogIndex(reader.varint()?), is_batch: tag == 2 })),
+        _ => Err(DecodeError::Damaged("a request has no such age")),
+    }
 }
 
 fn read_submit<'a>(reader: &mut Reader<'a>) -> Result<Action<'a>, DecodeError> {

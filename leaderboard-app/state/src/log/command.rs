@@ -18,7 +18,8 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::idempotency::{Asked, Idempotency, IdempotencyKey};
-use crate::log::codec::{has_kind, kind, read_key};
+use crate::log::codec::{Logged, has_kind, kind, read_key};
+use crate::log::model::Action;
 use crate::types::{self, BoardId, Player, Score};
 
 const VERSION: u8 = 1;
@@ -78,13 +79,23 @@ impl Command {
     /// # Errors
     /// For bytes of a newer version, and for any that no version wrote. Never panics.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let VoteRef { board, player, delta, idempotency } = VoteRef::read(bytes)?;
+        match *bytes {
+            [version @ 2..=5, ..] => return Err(DecodeError::UnknownVersion(version)),
+            [VERSION, kind, ..] if kind != kind::VOTE => {
+                return Err(DecodeError::UnknownKind(kind));
+            }
+            _ => {}
+        }
+        let logged = Logged::decode(bytes)?;
+        let Action::Vote { board, player, delta } = logged.command.action else {
+            return Err(DecodeError::UnknownKind(bytes[1]));
+        };
         let checked = "it was checked when it was read";
         Ok(Self::AddVote(AddVote {
             board: BoardId::new(board).expect(checked),
             player: Player::new(player).expect(checked),
             delta,
-            idempotency: idempotency.map(|Asked { key, fingerprint }| Idempotency {
+            idempotency: logged.asked().map(|Asked { key, fingerprint }| Idempotency {
                 key: IdempotencyKey::new(key).expect(checked),
                 fingerprint,
             }),
@@ -130,7 +141,7 @@ impl<'a> VoteRef<'a> {
         bytes.into()
     }
 
-    /// Like [`Command::decode`].
+    /// Reads a vote of version 1.
     pub(crate) fn read(bytes: &'a [u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader(bytes);
         match reader.u8()? {

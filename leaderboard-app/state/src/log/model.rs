@@ -1,6 +1,8 @@
 //! The one model of commands. The state machine, the handlers and the tools work with it;
 //! [`codec`](super::codec) maps it to the versions in the log, and the released types convert to it.
 
+use std::borrow::Cow;
+
 use raft_state_machine::{LogIndex, Timestamp};
 
 use super::change::Presence;
@@ -8,6 +10,7 @@ use super::condition::Condition;
 use crate::board::{SeasonAction, Submission};
 use crate::board_rules::RulesChange;
 use crate::encoding::digest::Mark;
+use crate::idempotency::watermarks::Since;
 use crate::outcome::Refusal;
 use crate::types::Score;
 
@@ -19,6 +22,8 @@ pub struct Command<'a> {
     pub action: Action<'a>,
     /// The text of a valid idempotency key.
     pub key: Option<&'a str>,
+    /// When the request with this key was first sent. Versions before 6 lack this.
+    pub since: Option<Since>,
     /// The state in which the action is wanted.
     pub condition: Condition,
     /// The proposer's refusal, for a reason that the state machine does not check. It is recorded
@@ -28,7 +33,7 @@ pub struct Command<'a> {
 
 impl<'a> From<Action<'a>> for Command<'a> {
     fn from(action: Action<'a>) -> Self {
-        Self { action, key: None, condition: Condition::Always, veto: None }
+        Self { action, key: None, since: None, condition: Condition::Always, veto: None }
     }
 }
 
@@ -68,6 +73,8 @@ pub enum Action<'a> {
     /// Drops the oldest keys that were decided up to `through`, but not those of large requests or
     /// of imports. It looks at no more than `count` records of each kind.
     TrimKeys { through: LogIndex, count: u64 },
+    /// Makes the version in which this command is written that of the cluster, unless it is lower.
+    RaiseVersion,
 }
 
 impl<'a> Action<'a> {
@@ -88,7 +95,8 @@ impl<'a> Action<'a> {
             | Self::Turn
             | Self::Compare { .. }
             | Self::SetTime { .. }
-            | Self::TrimKeys { .. } => None,
+            | Self::TrimKeys { .. }
+            | Self::RaiseVersion => None,
         }
     }
 
@@ -98,15 +106,15 @@ impl<'a> Action<'a> {
     }
 
     /// The scores that the action puts into rankings.
-    pub fn scores(&self) -> impl Iterator<Item = Submission<'a>> + Clone {
-        let (one, several) = match *self {
-            Self::Vote { player, delta, .. } => {
-                (Some(Submission { player, score: delta, metadata: None }), &[][..])
+    #[must_use]
+    pub fn scores(&self) -> Cow<'_, [Submission<'a>]> {
+        match self {
+            &Self::Vote { player, delta, .. } => {
+                vec![Submission { player, score: delta, metadata: None }].into()
             }
-            Self::SetScore { score, .. } => (Some(score), &[][..]),
-            Self::Submit { ref scores, .. } => (None, &scores[..]),
-            _ => (None, &[][..]),
-        };
-        one.into_iter().chain(several.iter().copied())
+            Self::SetScore { score, .. } => std::slice::from_ref(score).into(),
+            Self::Submit { scores, .. } => scores.into(),
+            _ => Cow::Borrowed(&[]),
+        }
     }
 }

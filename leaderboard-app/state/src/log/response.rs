@@ -1,5 +1,6 @@
 //! The state machine's response to a command, and its bytes: those of [`Replies`]. From version 5
-//! on, a byte comes first, which is 1 if the [`Effects`] follow it.
+//! on, a byte comes first, which is 1 if the [`Effects`] follow it. [`Refusal::KeyExpired`] is the
+//! kind 14.
 
 use std::sync::Arc;
 
@@ -13,6 +14,8 @@ use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::outcome::{Applied, Outcome, Refusal, to_stored};
 use crate::reply::{self, Replies};
 use crate::version::Version;
+
+const KIND_KEY_EXPIRED: u8 = 14;
 
 /// The response to a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,7 +87,10 @@ impl Response {
             reply::put_outcome_count(&mut bytes, outcomes.len());
         }
         for outcome in self.outcomes.as_slice() {
-            to_stored(*outcome).encode_into(&mut bytes);
+            match outcome {
+                Err(Refusal::KeyExpired) => bytes.put_u8(KIND_KEY_EXPIRED),
+                _ => to_stored(*outcome).encode_into(&mut bytes),
+            }
         }
         bytes.into()
     }
@@ -97,6 +103,11 @@ impl Response {
         let reader = &mut Reader(bytes);
         let has_effects = super::codec::version_of(command) >= Version::V5;
         let effects = if has_effects { read_effects(reader)? } else { None };
+        let after_header = &mut Reader(reader.0);
+        let (position, _) = reply::read_header(after_header)?;
+        if after_header.0 == [KIND_KEY_EXPIRED] {
+            return Ok(Self::refusal(position, Refusal::KeyExpired));
+        }
         let Replies { position, replayed, outcomes } = Replies::decode(reader.0)?;
         let outcomes = match outcomes {
             Ok(all) => Outcomes::PerScore(all.into_iter().map(|it| action.outcome(it)).collect()),

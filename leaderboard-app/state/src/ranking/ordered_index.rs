@@ -73,10 +73,13 @@ impl Default for OrderedIndex {
 }
 
 impl OrderedIndex {
+    /// The usual memory of a key, with its share of the tree.
+    pub(crate) const KEY_BYTES: usize = 28;
+
     /// An estimate of the memory of the index: a leaf, and more leaves that are about three quarters
     /// full.
     pub(crate) const fn memory_bytes(&self) -> usize {
-        size_of::<Keys>() + 28 * self.len()
+        size_of::<Keys>() + Self::KEY_BYTES * self.len()
     }
 
     /// Builds an index from these keys in O(n), instead of O(n log n) for single inserts.

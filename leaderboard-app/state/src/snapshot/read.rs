@@ -8,7 +8,7 @@ use std::time::Duration;
 use raft_state_machine::{LogIndex, LogPosition, Term, Timestamp};
 
 use super::source::Source;
-use super::{VERSION_1, VERSION_3, VERSION_4, VERSION_5};
+use super::{VERSION_1, VERSION_3, VERSION_4, VERSION_5, VERSION_6};
 use crate::bans::Bans;
 use crate::board::{BoardState, Effects, Seal, SeasonEnd, SeasonKind, SeasonState};
 use crate::board_rules;
@@ -17,7 +17,9 @@ use crate::calendar::Window;
 use crate::encoding::codec::{DecodeError, Reader};
 use crate::encoding::digest::Digest;
 use crate::extra_rules::{ExtraRules, ExtraRulesChange};
-use crate::idempotency::{Asked, Batch, Decision, IdempotencyKey, IdempotencyTable, Limits};
+use crate::idempotency::{
+    Asked, Batch, Decision, IdempotencyKey, IdempotencyTable, Limits, Timeline, Watermarks,
+};
 use crate::leaderboard::Leaderboard;
 use crate::ranking::names::Names;
 use crate::ranking::standings::{
@@ -26,6 +28,7 @@ use crate::ranking::standings::{
 use crate::reply::Outcome;
 use crate::rules::{METADATA_BYTES_MAX, Rules, RulesChange, SeasonName};
 use crate::types::{self, BoardId};
+use crate::version::Version;
 
 /// The contents of a snapshot that was only checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,6 +39,18 @@ pub struct Contents {
     pub scores: u64,
     /// The digest of the state.
     pub digest: Digest,
+}
+
+/// The state in a snapshot needs more memory than the node may use for it.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "its boards and keys need more than the {} KiB that this node has for them: raise --memory-max, \
+     or give the node more memory",
+    bytes_max >> 10
+)]
+#[non_exhaustive]
+pub struct TooLarge {
+    pub(super) bytes_max: u64,
 }
 
 /// Checks a snapshot, in memory that does not grow with the number of players: its hash and digest,
@@ -63,12 +78,33 @@ pub(super) struct Decoder<'a> {
     keeps: bool,
     /// The number of lines in the rankings of all time.
     scores: u64,
+    /// The memory of the rankings that are complete.
+    ranking_bytes: usize,
+    pub(super) bytes_max: u64,
+    /// Whether the decoder has given up at `bytes_max`.
+    pub(super) is_too_large: bool,
 }
 
 impl<'a> Decoder<'a> {
     pub(super) fn new(from: &'a mut dyn io::Read, keeps: bool) -> Self {
         let (source, names) = (Source::new(from), Names::default());
-        Self { source, version: 0, names, keeps, scores: 0 }
+        Self {
+            source,
+            version: 0,
+            names,
+            keeps,
+            scores: 0,
+            ranking_bytes: 0,
+            bytes_max: u64::MAX,
+            is_too_large: false,
+        }
+    }
+
+    /// Gives up if the state so far, with the part that is being read, takes too much memory.
+    fn check_memory(&mut self, part: usize) -> Result<(), DecodeError> {
+        let bytes = self.names.memory_bytes() + self.ranking_bytes + part;
+        self.is_too_large = bytes as u64 > self.bytes_max;
+        if self.is_too_large { Err(DecodeError::Damaged("the state is too large")) } else { Ok(()) }
     }
 
     /// Reads the state and what guards it, up to the last byte.
@@ -86,7 +122,7 @@ impl<'a> Decoder<'a> {
     /// Reads the state before the digest.
     pub(super) fn decode_state(&mut self) -> Result<Leaderboard, DecodeError> {
         self.version = match self.source.read_record(Reader::u8)? {
-            version @ VERSION_1..=VERSION_5 => version,
+            version @ VERSION_1..=VERSION_6 => version,
             version => return Err(DecodeError::UnknownVersion(version)),
         };
         let has_time = self.version >= VERSION_3;
@@ -106,6 +142,29 @@ impl<'a> Decoder<'a> {
         if !boards.contains_key(&BoardId::default()) {
             return Err(DecodeError::Damaged("the board that always exists does not"));
         }
+        let mut keys = self.decode_keys(limits)?;
+        if self.version >= VERSION_4 {
+            self.decode_batches(&mut keys)?;
+        }
+        let mut bans = Bans::default();
+        if self.version >= VERSION_5 {
+            let players = self.decode_names()?;
+            if !players.iter().all(|player| bans.insert(player)) {
+                return Err(DecodeError::Damaged("there are too many bans"));
+            }
+            if self.version == VERSION_5
+                && players.is_empty()
+                && boards.values().all(|board| !board.version.extends_boards())
+            {
+                return Err(DecodeError::Damaged("nothing needs their version"));
+            }
+        }
+        let commands = self.decode_key_history(&mut keys)?;
+        let names = std::mem::take(&mut self.names);
+        Ok(Leaderboard::from_parts(names, boards, keys, BoardTime { behind_ms }, bans, commands))
+    }
+
+    fn decode_keys(&mut self, limits: Limits) -> Result<IdempotencyTable, DecodeError> {
         let mut keys = IdempotencyTable::with_limits(limits);
         let mut left = self.source.read_record(Reader::u64)?;
         while left > 0 {
@@ -118,22 +177,32 @@ impl<'a> Decoder<'a> {
                     return Err(DecodeError::Damaged("an idempotency key is there twice"));
                 }
             }
+            self.check_memory(keys.memory_bytes())?;
         }
-        if self.version >= VERSION_4 {
-            self.decode_batches(&mut keys)?;
+        Ok(keys)
+    }
+
+    /// Reads the part of version 6, and returns the version of commands.
+    fn decode_key_history(&mut self, keys: &mut IdempotencyTable) -> Result<Version, DecodeError> {
+        if self.version < VERSION_6 {
+            keys.derive_history(LogIndex(0)); // For the timeline; the watermarks do not count yet.
+            return Ok(Version::BASE);
         }
-        let mut bans = Bans::default();
-        if self.version >= VERSION_5 {
-            let players = self.decode_names()?;
-            if !players.iter().all(|player| bans.insert(player)) {
-                return Err(DecodeError::Damaged("there are too many bans"));
+        self.source.read_record(|reader| {
+            let commands = Version::new(reader.u8()?);
+            if commands <= Version::BASE || commands > Version::NEWEST {
+                return Err(DecodeError::UnknownVersion(commands.get()));
             }
-            if players.is_empty() && boards.values().all(|board| !board.version.extends_boards()) {
-                return Err(DecodeError::Damaged("nothing needs their version"));
-            }
-        }
-        let names = std::mem::take(&mut self.names);
-        Ok(Leaderboard::from_parts(names, boards, keys, BoardTime { behind_ms }, bans))
+            let (single, batch) = (LogIndex(reader.u64()?), LogIndex(reader.u64()?));
+            const INVALID: DecodeError = DecodeError::Damaged("the timeline is not valid");
+            let count =
+                Some(reader.u64()?).filter(|it| *it <= Timeline::POINTS_MAX).ok_or(INVALID)?;
+            let points =
+                (0..count).map(|_| Ok((Timestamp(reader.u64()?), LogIndex(reader.u64()?))));
+            let timeline = Timeline::from_points(points.collect::<Result<_, DecodeError>>()?);
+            keys.restore_history(Watermarks { single, batch }, timeline.ok_or(INVALID)?);
+            Ok(commands)
+        })
     }
 
     /// A number, and as many names in ascending order.
@@ -170,6 +239,7 @@ impl<'a> Decoder<'a> {
             } else if !keys.restore_batch(batch) {
                 return Err(DecodeError::Damaged("an idempotency key is there twice"));
             }
+            self.check_memory(keys.memory_bytes())?;
         }
         if count == 0 && self.version == VERSION_4
             || self.keeps && keys.batches().len() as u64 != count
@@ -268,11 +338,11 @@ impl<'a> Decoder<'a> {
         rules: &Rules,
         is_sealed: bool,
     ) -> Result<(Standings, u64), DecodeError> {
-        let Self { source, names, version, keeps, .. } = self;
-        let [changes, lines] = source.read_record(|reader| Ok([reader.u64()?, reader.u64()?]))?;
+        let [changes, lines] = self.source.read_record(|it| Ok([it.u64()?, it.u64()?]))?;
         let mut ranking = StandingsBuilder::new(scope, rules, changes)?;
         let mut left = lines;
         while left > 0 {
+            let Self { source, names, version, keeps, .. } = self;
             let rows = source
                 .read_buffered_records(left, |reader| read_row(reader, *version, is_sealed))?;
             left -= rows.len() as u64;
@@ -284,8 +354,11 @@ impl<'a> Decoder<'a> {
             } else {
                 rows.iter().try_for_each(|row| ranking.check_row(row))?;
             }
+            self.check_memory(ranking.memory_bytes())?;
         }
-        Ok((ranking.finish()?, lines))
+        let standings = ranking.finish()?;
+        self.ranking_bytes += standings.memory_bytes();
+        Ok((standings, lines))
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use proptest::sample::Index;
-use raft_state_machine::{AppliedEntry, StateMachine as _};
+use raft_state_machine::{AppliedEntry, LogIndex, StateMachine as _};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::*;
@@ -15,6 +15,7 @@ use crate::log::change::Change;
 use crate::log::change::tests::arb_change;
 use crate::log::command::Command;
 use crate::log::condition::Condition;
+use crate::model;
 use crate::types::{BoardId, Score};
 
 /// Small enough that keys are dropped by number and by age within a few commands.
@@ -50,7 +51,18 @@ fn arb_steps(count: usize) -> impl Strategy<Value = Vec<Step>> {
         };
         (pause, bytes)
     });
-    prop::collection::vec(prop_oneof![vote, change], 0..count)
+    let newest = (0_u64..12, arb_change(), key(), 0_u64..30, 0..4).prop_map(
+        |(pause, change, key, since, kind)| {
+            let mut command = model::Command::from(match kind {
+                0 => model::Action::RaiseVersion,
+                _ => change.as_change().to_action(),
+            });
+            (command.key, command.since) =
+                (key.as_deref(), Some(model::Since::new(LogIndex(since))));
+            (pause, command.encode(Version::NEWEST))
+        },
+    );
+    prop::collection::vec(prop_oneof![3 => vote, 3 => change, 1 => newest], 0..count)
 }
 
 /// A state and its clock.
@@ -288,8 +300,8 @@ fn invalid_snapshot_is_rejected_with_specific_reason() {
     assert_eq!(refused(&|b| b[191] = b'1'), "an idempotency key is there twice");
     assert_eq!(refused(&|b| b[156] = 2), "a flag is neither 0 nor 1");
     assert_eq!(
-        Leaderboard::from_snapshot(b"\x06").unwrap_err(),
-        DecodeError::UnknownVersion(6),
+        Leaderboard::from_snapshot(b"\x07").unwrap_err(),
+        DecodeError::UnknownVersion(7),
         "whatever a later version looks like"
     );
 }

@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::{ALWAYS, Document, shared};
-use crate::problem::Code;
+use crate::problem::{Code, ErrorCode};
 
 /// An operation that is being described. [`Operation::finish`] adds it to the document.
 #[must_use = "it has to be ended"]
@@ -19,7 +19,7 @@ pub struct Operation<'d> {
     members: Map<String, Value>,
     parameters: Vec<Value>,
     responses: BTreeMap<u16, Value>,
-    refusals: Vec<Code>,
+    refusals: Vec<ErrorCode>,
     /// The headers of the responses.
     headers: Vec<&'static str>,
 }
@@ -63,7 +63,7 @@ impl<'d> Operation<'d> {
             path: path.to_owned(),
             members,
             responses: BTreeMap::new(),
-            refusals: ALWAYS.to_vec(),
+            refusals: ALWAYS.iter().copied().map(ErrorCode::from).collect(),
             headers: HEADERS.to_vec(),
         }
     }
@@ -141,7 +141,9 @@ impl<'d> Operation<'d> {
     /// A write that is committed before the response, and can be repeated with the same idempotency
     /// key.
     pub fn idempotent_write(mut self) -> Self {
-        self.add_shared_params(&["Idempotency-Key", "Request-Timeout"]);
+        self.add_shared_params(&["Idempotency-Key", "Idempotency-Since", "Request-Timeout"]);
+        self.refusals.push(ErrorCode::IdempotencyKeyExpired);
+        self.headers.push("Idempotency-Since");
         self.headers.extend(PLACE);
         self.headers.extend(["Idempotency-Key", "Idempotency-Recorded", "Idempotency-Replayed"]);
         self.error_codes(&[
@@ -306,9 +308,7 @@ impl<'d> Operation<'d> {
 
     /// Adds reasons for a refusal.
     pub fn error_codes(mut self, codes: &[Code]) -> Self {
-        let new = codes.iter().filter(|code| !self.refusals.contains(code));
-        let new: Vec<_> = new.copied().collect();
-        self.refusals.extend(new);
+        self.refusals.extend(codes.iter().copied().map(ErrorCode::from));
         self
     }
 
@@ -327,7 +327,7 @@ impl<'d> Operation<'d> {
             self = self.error_codes(&[Code::InvalidName, Code::UnknownPlayer]);
         }
         let mut by_status = BTreeMap::<StatusCode, BTreeSet<&str>>::new();
-        for code in self.refusals.iter().chain(&BEFORE_A_NODE) {
+        for code in self.refusals.iter().copied().chain(BEFORE_A_NODE.map(ErrorCode::from)) {
             let (status, word, _) = code.describe();
             by_status.entry(status).or_default().insert(word);
         }

@@ -90,6 +90,11 @@ pub(super) fn parameters() -> Value {
             "Repetitions with the same key count once and get the same answer.",
             &json!({ "type": "string", "pattern": "^[!-~]{1,128}$" }),
         ),
+        "Idempotency-Since": parameter(
+            "Idempotency-Since", "header",
+            "A `Raft-Index` that you saw before you first sent this key. With it, no copy counts after the key was dropped.",
+            &json!({ "type": "integer", "minimum": 0, "maximum": i64::MAX }),
+        ),
     })
 }
 
@@ -117,6 +122,9 @@ pub(super) fn headers() -> Value {
         "Retry-After": header("Seconds to wait.", integer()),
         "Idempotency-Key": header(
             "The key that the balancer added to the request.", json!({ "type": "string" }),
+        ),
+        "Idempotency-Since": header(
+            "With `idempotency_key_expired`: the value for another attempt, if you sent no other copy.", json!({ "type": "integer" }),
         ),
         "Idempotency-Recorded": header(
             "`true` if the refusal holds for every request with this key.", json!({ "type": "string" }),

@@ -257,3 +257,43 @@ impl Code {
         (status, word, title)
     }
 }
+
+/// Any code of a problem. Programs match on all variants of [`Code`], so a new code is a variant
+/// of this type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ErrorCode {
+    Of(Code),
+    IdempotencyKeyExpired,
+}
+
+impl ErrorCode {
+    /// Every code.
+    pub fn all() -> impl Iterator<Item = Self> {
+        Code::all().map(Self::Of).chain([Self::IdempotencyKeyExpired])
+    }
+
+    /// Status, word and title.
+    pub const fn describe(self) -> (StatusCode, &'static str, &'static str) {
+        match self {
+            Self::Of(code) => code.describe(),
+            Self::IdempotencyKeyExpired => (
+                S::CONFLICT,
+                "idempotency_key_expired",
+                "The idempotency key may have been dropped",
+            ),
+        }
+    }
+}
+
+impl From<Code> for ErrorCode {
+    fn from(code: Code) -> Self {
+        Self::Of(code)
+    }
+}
+
+impl PartialEq<Code> for ErrorCode {
+    fn eq(&self, code: &Code) -> bool {
+        *self == Self::from(*code)
+    }
+}

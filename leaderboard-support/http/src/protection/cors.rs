@@ -21,14 +21,14 @@ const METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD, POST, PUT, PAT
 /// Headers that a page may send besides those that every page may.
 const ACCEPTED: HeaderValue = HeaderValue::from_static(
     "Authorization, Consistency, Content-Type, Idempotency-Key, If-Match, If-None-Match, \
-     Last-Event-ID, Raft-Min-Index, Request-Timeout, X-Request-Id",
+     Last-Event-ID, Raft-Min-Index, Request-Timeout, X-Request-Id, Idempotency-Since",
 );
 
 /// Headers that a page may read besides those that every page may.
 const EXPOSED: HeaderValue = HeaderValue::from_static(
     "Consistency, ETag, Idempotency-Key, Idempotency-Recorded, Idempotency-Replayed, Link, \
      Location, Raft-Index, Raft-Leader, Raft-Node, Raft-Term, Retry-After, WWW-Authenticate, \
-     X-Request-Id, Export-Rows",
+     X-Request-Id, Export-Rows, Idempotency-Since",
 );
 
 /// How many seconds a browser may keep the answer to a preflight request.

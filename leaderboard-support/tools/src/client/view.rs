@@ -44,6 +44,10 @@ pub(crate) struct ClusterView {
     #[serde(default)]
     pub(crate) incarnation: String,
     #[serde(default)]
+    pub(crate) command_version: Option<u8>,
+    #[serde(default)]
+    pub(crate) outdated_members: Vec<u64>,
+    #[serde(default)]
     pub(crate) memory: Option<MemoryView>,
     #[serde(default)]
     pub(crate) links: Vec<LinkView>,
@@ -100,6 +104,9 @@ pub(crate) struct DiskView {
 #[derive(Clone, Copy, Debug, Deserialize)]
 pub(crate) struct MemoryView {
     pub(crate) full: bool,
+    /// The node whose limit applies.
+    #[serde(default)]
+    pub(crate) limiting_node: Option<u64>,
 }
 
 /// A member, as a node sees it.

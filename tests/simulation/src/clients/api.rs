@@ -33,6 +33,8 @@ pub(super) struct Call {
     pub(super) board: BoardId,
     pub(super) operation: Operation,
     pub(super) key: Option<String>,
+    /// The `Idempotency-Since` that goes with the key.
+    pub(super) since: u64,
     /// The bytes of metadata with each score, which make the log entry large.
     pub(super) padding: usize,
     pub(super) headers: Vec<(&'static str, String)>,
@@ -52,6 +54,10 @@ pub(super) enum Attempt {
     Unknown {
         key: Option<String>,
     },
+    /// The key may have been dropped. `renewal`: the index for another attempt, if this is the only one.
+    Expired {
+        renewal: Option<u64>,
+    },
 }
 
 impl History {
@@ -59,7 +65,7 @@ impl History {
         let cluster = self.shared.borrow().cluster.clone();
         let headers = cluster.map(|id| ("raft-cluster", id)).into_iter().collect();
         let key = (!operation.is_read()).then(|| self.new_idempotency_key());
-        Call { board, operation, key, padding: 0, headers }
+        Call { board, operation, key, since: self.shared.borrow().highest, padding: 0, headers }
     }
 
     /// Sends the call of the record `number` once. `timeout` is the `Request-Timeout`, and
@@ -132,6 +138,9 @@ fn build_request(
     ];
     let optional = optional.into_iter().filter_map(|(name, value)| Some((name, value?)));
     let mut request = Request::builder().method(method).uri(path);
+    if call.key.is_some() {
+        request = request.header("idempotency-since", call.since);
+    }
     for (name, value) in optional.chain(call.headers.iter().cloned()) {
         request = request.header(name, value);
     }
@@ -210,6 +219,11 @@ fn classify_response(action: &Action, response: &Response<Bytes>, body: &Value) 
     let (status, may_retry) = (response.status(), body["retry"] != "never");
     let (answer, is_final) = if status.is_success() {
         (parse_answer(action, body)?, true)
+    } else if body["code"] == "idempotency_key_expired" {
+        let renewal = header("idempotency-since").and_then(|it| it.parse().ok());
+        return Some(Attempt::Expired { renewal });
+    } else if body["code"] == "nodes_differ" {
+        return None; // All nodes run the same program.
     } else if body["outcome"] == "unknown" {
         return Some(Attempt::Unknown { key: header("idempotency-key") });
     } else if let Some(refusal) = parse_refusal(body) {

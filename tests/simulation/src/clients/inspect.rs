@@ -112,7 +112,7 @@ impl History {
                     return is_acknowledged;
                 }
                 Attempt::NotApplied { .. } => self.record_not_applied(number),
-                Attempt::Unknown { .. } => {}
+                Attempt::Unknown { .. } | Attempt::Expired { .. } => {}
             }
             false
         };

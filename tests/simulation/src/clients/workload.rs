@@ -199,6 +199,9 @@ impl Client {
             call.padding = 200;
             self.history.increment_stat("large_batch");
         }
+        if self.rng.u8(..8) == 0 {
+            call.since = self.rng.u64(..=call.since); // As after an idle time.
+        }
         if self.rng.u8(..8) == 0 && self.count_unresolved_writes(board) < UNKNOWN_MAX {
             call.key = None;
             self.history.increment_stat("without_key");
@@ -224,6 +227,14 @@ impl Client {
                     number = self.history.record_call(board, &call.operation, true);
                     continue;
                 }
+                Attempt::Expired { renewal: Some(index) } if !is_in_doubt => {
+                    self.history.increment_stat("renewed");
+                    self.history.record_not_applied(number);
+                    number = self.history.record_call(board, &call.operation, true);
+                    call.since = index;
+                    continue;
+                }
+                Attempt::Expired { .. } => return None,
                 Attempt::Unknown { key } => {
                     is_in_doubt = true;
                     call.key = call.key.or(key);
@@ -257,11 +268,13 @@ impl Client {
     async fn resend_answered_write(&mut self) {
         let (number, call, first) = self.replays[self.rng.usize(..self.replays.len())].clone();
         tracing::info!(target: "client", "#{number} again");
-        if let Attempt::Answered { seen, .. } = self.attempt(number, &call).await {
-            self.history.increment_stat("replayed");
-            if seen != first {
+        match self.attempt(number, &call).await {
+            Attempt::Answered { seen, .. } if seen != first => {
                 self.history.record_violation(number, &format!("the same key then got {seen}"));
             }
+            Attempt::Answered { .. } => self.history.increment_stat("replayed"),
+            Attempt::Expired { .. } => self.history.increment_stat("late_copy_refused"),
+            Attempt::NotApplied { .. } | Attempt::Unknown { .. } => {}
         }
     }
 

@@ -18,6 +18,7 @@ pub(crate) struct StandingsBuilder {
     /// The key of the last line, without the player.
     last: Option<Key>,
     index: Builder,
+    rows: usize,
 }
 
 impl StandingsBuilder {
@@ -27,7 +28,7 @@ impl StandingsBuilder {
             return Err(DecodeError::Damaged("a board has had more changes than a log can hold"));
         }
         let standings = Standings::empty_with_change_count(scope, rules, changes);
-        Ok(Self { standings, last: None, index: Builder::default() })
+        Ok(Self { standings, last: None, index: Builder::default(), rows: 0 })
     }
 
     /// Checks the next line, and adds it to the digest only. Ignores its rank.
@@ -59,7 +60,13 @@ impl StandingsBuilder {
             self.standings.replace_metadata(player, metadata);
         }
         self.index.push(row.place.index_key(self.standings.order, player)).expect(ASCEND);
+        self.rows += 1;
         Ok(())
+    }
+
+    /// An estimate of the memory of the lines so far.
+    pub(crate) const fn memory_bytes(&self) -> usize {
+        self.standings.memory_bytes() + self.rows * OrderedIndex::KEY_BYTES
     }
 
     /// The ranking with the lines that were added.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use leaderboard_app_http::duration::format_duration;
+use leaderboard_app_state::model::Version;
 
 use super::network;
 use crate::admin::members::format_add_command;
@@ -76,8 +77,9 @@ pub(super) fn diagnose(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<F
     for view in &active {
         found.extend(report_disk_space(view).map(|text| Severity::Lasting.to_finding(text)));
         found.extend(report_corruption(view));
-        found.extend(report_memory_full(view).map(|text| Severity::AllowsRestart.to_finding(text)));
     }
+    found.extend(report_memory_full(&active).map(|text| Severity::AllowsRestart.to_finding(text)));
+    found.extend(report_command_version(&active).map(|text| Severity::Note.to_finding(text)));
     found.extend(report_version_skew(&active).map(|text| Severity::Note.to_finding(text)));
     found.extend(
         report_clock_skew(reference).into_iter().map(|text| Severity::Lasting.to_finding(text)),
@@ -177,13 +179,33 @@ fn report_corruption(view: &ClusterView) -> Option<Finding> {
     })
 }
 
-fn report_memory_full(view: &ClusterView) -> Option<String> {
-    view.memory?.full.then(|| {
+/// The nodes whose limit refuses writes, each once.
+fn report_memory_full(views: &[&ClusterView]) -> impl Iterator<Item = String> {
+    let full = views.iter().filter_map(|view| Some((view.node, view.memory.filter(|it| it.full)?)));
+    let nodes: BTreeSet<u64> =
+        full.map(|(node, memory)| memory.limiting_node.unwrap_or(node)).collect();
+    nodes.into_iter().map(|node| {
         format!(
-            "the memory of node {} is full, so new players and boards are refused: delete some, or \
-             raise --memory-max",
-            view.node
+            "the memory of node {node} is full, so new players and boards are refused: delete some, \
+             or raise its --memory-max"
         )
+    })
+}
+
+/// A member that holds the version of commands back, or that it has left behind.
+fn report_command_version(views: &[&ClusterView]) -> Option<String> {
+    views.iter().find_map(|view| {
+        let (version, node) = (view.command_version?, view.outdated_members.first()?);
+        Some(match Version::new(version) < Version::NEWEST {
+            true => format!(
+                "the cluster writes commands of version {version}, which cannot refuse late copies \
+                 of requests, until node {node} is upgraded or removed"
+            ),
+            false => format!(
+                "node {node} last ran a program that does not know commands of version {version}: \
+                 upgrade or remove it"
+            ),
+        })
     })
 }
 

@@ -4,11 +4,9 @@ use leaderboard_app_http::hex;
 use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::encoding::codec::DecodeError;
 use leaderboard_app_state::extra_rules::ExtraRules;
-use leaderboard_app_state::log::admin::{self, AdminChange, AdminCommand, SeasonAction};
-use leaderboard_app_state::log::change::{Change, Presence};
-use leaderboard_app_state::log::command::{self, AddVote, Command};
-use leaderboard_app_state::log::trim::TrimKeys;
-use leaderboard_app_state::rules::{Rules, RulesChange};
+use leaderboard_app_state::log::change::Presence;
+use leaderboard_app_state::model::{Action, Logged, RulesChange, SeasonAction, Version};
+use leaderboard_app_state::rules::Rules;
 use serde::Serialize;
 
 use super::text;
@@ -79,6 +77,9 @@ pub(super) enum CommandField {
         key: Option<String>,
     },
     Turn,
+    RaiseVersion {
+        version: u8,
+    },
     TrimKeys {
         through: u64,
         count: u64,
@@ -120,89 +121,61 @@ pub(super) struct ScoreField {
 
 impl CommandField {
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        if let Some(TrimKeys { through, count }) = TrimKeys::decode(bytes).transpose()? {
-            return Ok(Self::TrimKeys { through: through.0, count });
-        }
-        if command::is_vote(bytes) {
-            let Command::AddVote(AddVote { board, player, delta, idempotency }) =
-                Command::decode(bytes)?;
-            return Ok(Self::AddVote {
-                board: board.as_str().to_owned(),
-                player: player.as_str().to_owned(),
+        let Logged { command, version, .. } = Logged::decode(bytes)?;
+        let key = command.key.map(str::to_owned);
+        Ok(match command.action {
+            Action::Vote { board, player, delta } => Self::AddVote {
+                board: board.into(),
+                player: player.into(),
                 delta: delta.get(),
-                key: idempotency.map(|it| it.key.as_str().to_owned()),
-            });
-        }
-        if admin::is_admin_command(bytes) {
-            return Self::decode_admin(bytes);
-        }
-        let (asked, change) = Change::decode(bytes)?;
-        let key = asked.map(|asked| asked.key.to_owned());
-        Ok(match change {
-            Change::Submit { board, season, scores } => Self::Submit {
-                board: board.to_owned(),
-                season: season.map(str::to_owned),
+                key,
+            },
+            Action::Submit { board, season, scores } => Self::Submit {
+                board: board.into(),
+                season: season.map(Into::into),
                 scores: scores.into_iter().map(ScoreField::from).collect(),
                 key,
             },
-            Change::SetBoard { board, presence, rules } => {
-                Self::set_board(board, presence, &rules, None, key)
+            Action::SetBoard { board, presence, rules } => {
+                Self::set_board(board, presence, &rules, version, key)
             }
-            Change::DeleteBoard { board } => Self::DeleteBoard { board: board.to_owned(), key },
-            Change::RemovePlayer { board, player } => Self::RemovePlayer {
-                board: board.map(str::to_owned),
-                player: player.to_owned(),
-                key,
-            },
-            Change::Turn => Self::Turn,
-            Change::Compare { before } => Self::Compare {
-                index: before.map(|mark| mark.index.0),
-                digest: before.map(|mark| mark.digest.to_string()),
-            },
-            Change::SetTime { now, back } => Self::SetTime { now_ms: now.0, back },
-            Change::SetScore { board, season, score } => Self::SetScore {
-                board: board.to_owned(),
-                season: season.map(str::to_owned),
-                score: score.into(),
-                key,
-            },
-            Change::RenamePlayer { player, to } => {
-                Self::RenamePlayer { player: player.to_owned(), to: to.to_owned(), key }
-            }
-            Change::RemoveFromSeason { board, season, player } => Self::RemoveFromSeason {
-                board: board.to_owned(),
-                season: season.to_owned(),
-                player: player.to_owned(),
-                key,
-            },
-        })
-    }
-
-    fn decode_admin(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let AdminCommand { asked, change, .. } = AdminCommand::decode(bytes)?;
-        let key = asked.map(|asked| asked.key.to_owned());
-        Ok(match change {
-            AdminChange::SetBoard { board, presence, rules, extra, .. } => Self::set_board(
-                board,
-                presence,
-                &rules,
-                Some(extra.applied_to(&ExtraRules::default())),
-                key,
-            ),
-            AdminChange::Season { board, season, action } => {
+            Action::DeleteBoard { board } => Self::DeleteBoard { board: board.into(), key },
+            Action::ChangeSeason { board, season, action } => {
                 let action = match action {
                     SeasonAction::End => "end",
                     SeasonAction::Seal => "seal",
                     _ => "reopen",
                 };
-                Self::Season { action, board: board.to_owned(), season: season.to_owned(), key }
+                Self::Season { action, board: board.into(), season: season.into(), key }
             }
-            AdminChange::Ban { player } => {
-                Self::Ban { player: player.to_owned(), lifted: false, key }
+            Action::SetScore { board, season, score } => Self::SetScore {
+                board: board.into(),
+                season: season.map(Into::into),
+                score: score.into(),
+                key,
+            },
+            Action::RemovePlayer { board, player } => {
+                Self::RemovePlayer { board: board.map(Into::into), player: player.into(), key }
             }
-            AdminChange::Unban { player } => {
-                Self::Ban { player: player.to_owned(), lifted: true, key }
+            Action::RemoveFromSeason { board, season, player } => Self::RemoveFromSeason {
+                board: board.into(),
+                season: season.into(),
+                player: player.into(),
+                key,
+            },
+            Action::RenamePlayer { player, to } => {
+                Self::RenamePlayer { player: player.into(), to: to.into(), key }
             }
+            Action::Ban { player } => Self::Ban { player: player.into(), lifted: false, key },
+            Action::Unban { player } => Self::Ban { player: player.into(), lifted: true, key },
+            Action::Turn => Self::Turn,
+            Action::Compare { before } => Self::Compare {
+                index: before.map(|mark| mark.index.0),
+                digest: before.map(|mark| mark.digest.to_string()),
+            },
+            Action::SetTime { now, back } => Self::SetTime { now_ms: now.0, back },
+            Action::TrimKeys { through, count } => Self::TrimKeys { through: through.0, count },
+            Action::RaiseVersion => Self::RaiseVersion { version: version.get() },
             _ => return Err(DecodeError::UnknownKind(bytes[1])),
         })
     }
@@ -211,11 +184,13 @@ impl CommandField {
         board: &str,
         presence: Presence,
         rules: &RulesChange,
-        extra_rules: Option<ExtraRules>,
+        version: Version,
         key: Option<String>,
     ) -> Self {
         let exists = (presence != Presence::Either).then_some(presence == Presence::Present);
-        let rules = Box::new(rules.applied_to(&Rules::default()));
+        let extra_rules =
+            version.extends_boards().then(|| rules.extra.applied_to(&ExtraRules::default()));
+        let rules = Box::new(rules.basic.applied_to(&Rules::default()));
         Self::SetBoard { board: board.to_owned(), exists, rules, extra_rules, key }
     }
 
@@ -258,6 +233,9 @@ impl CommandField {
                 key,
             ),
             Self::Turn => ("turn seasons".to_owned(), &None),
+            Self::RaiseVersion { version } => {
+                (format!("raise commands to version {version}"), &None)
+            }
             Self::TrimKeys { through, .. } => (format!("trim keys through {through}"), &None),
             Self::Compare { index, .. } => {
                 let place = index.map_or("from now on".to_owned(), |index| format!("at {index}"));

@@ -1,0 +1,85 @@
+//! The check that a new member knows the cluster's version of commands. An older program stops at
+//! the first such command, and as a voter it would take a part of the majority with it.
+
+use std::time::Duration;
+
+use leaderboard_app_state::model::Version;
+use raft_grpc::{ChangeRefusal, Consistency, NodeId, OrderError};
+use tokio::time::{Instant, sleep};
+
+use crate::member_metadata;
+use crate::rest::support::api::Api;
+use crate::rest::support::problem::{Code, Problem};
+use crate::rest::support::request::Deadline;
+
+/// How long a node that runs may take to announce its version. Until then the last one that was
+/// heard under its number may be that of an earlier process.
+const ANNOUNCEMENT: Duration = Duration::from_secs(1);
+/// The time that is left for the request itself.
+const RESERVE: Duration = Duration::from_millis(300);
+const POLL: Duration = Duration::from_millis(20);
+
+/// Refuses a learner that runs an older program. If it is `to_vote`, waits until it has spoken or
+/// the time is almost over; otherwise only until it is known to be unreachable.
+pub(super) async fn refuse_if_too_old(
+    api: &Api,
+    id: NodeId,
+    to_vote: bool,
+    deadline: Deadline,
+) -> Result<(), Problem> {
+    let version = api.command_version.current(deadline.remaining()).await;
+    let version = version.map_err(Problem::from_read_error)?;
+    let heard_by = Instant::now() + ANNOUNCEMENT;
+    while version > Version::BASE && id != api.node {
+        let status = api.raft.status();
+        let (members, link) = (&status.raft.membership, status.peers.iter().find(|it| it.id == id));
+        let announced = link.and_then(|link| member_metadata::command_version(&link.note));
+        let is_connected = link.is_some_and(|link| link.connected);
+        let is_late = deadline.remaining() <= RESERVE;
+        let has_had_time = is_late || Instant::now() >= heard_by;
+        let is_settled = match announced {
+            _ if members.is_voter(id) => true,
+            Some(old) if old < version && (is_connected || has_had_time) => {
+                return Err(too_old(id, old, version));
+            }
+            Some(old) if old < version => false,
+            _ if is_connected => announced.is_some() || has_had_time,
+            _ if to_vote && members.contains(id) => is_late,
+            _ => has_had_time || link.is_some_and(|link| link.error.is_some()),
+        };
+        if is_settled {
+            break;
+        }
+        sleep(POLL).await;
+    }
+    Ok(())
+}
+
+/// Removes a member that was just added and is too old, but no successor of it. Returns whether it
+/// is gone.
+pub(super) async fn take_back(api: &Api, id: NodeId, deadline: Deadline) -> bool {
+    loop {
+        let state = api.raft.read_within(Consistency::Linearizable, deadline.remaining()).await;
+        let Ok(index) = state.map(|state| state.applied().index) else { return false };
+        let note = api.raft.addresses().remove(&id).unwrap_or_default().1;
+        if member_metadata::command_version(&note).is_none_or(|it| it >= Version::NEWEST) {
+            return false;
+        }
+        match api.raft.remove_member_as_of(id, index, deadline.remaining()).await {
+            // The leader has recorded the member's directory meanwhile.
+            Err(OrderError::Change(ChangeRefusal::Stale { .. })) => sleep(POLL).await,
+            removed => return removed.is_ok(),
+        }
+    }
+}
+
+fn too_old(id: NodeId, knows: Version, cluster: Version) -> Problem {
+    let detail = format!(
+        "Node {} runs an older program, which knows commands up to version {}, but the cluster \
+         writes version {}. Start the cluster's program there, and add the node again.",
+        id.get(),
+        knows.get(),
+        cluster.get()
+    );
+    Problem::client_error(Code::NodesDiffer, detail)
+}

@@ -1,0 +1,104 @@
+//! Refusals of the state machine, as problems for clients.
+
+use leaderboard_app_state::model::{BANS_MAX, Refusal};
+use leaderboard_app_state::types::BoardId;
+
+use super::problem::{Code, Problem};
+
+/// Why the state machine has refused a change of this board, or one of its scores.
+pub(crate) fn refusal_to_problem(refusal: Refusal, board: &BoardId) -> Problem {
+    use Refusal as R;
+    let (code, detail) = match refusal {
+        R::UnknownBoard => (Code::UnknownBoard, format!("There is no board {board}.")),
+        R::BoardExists => (Code::BoardExists, format!("The board {board} already exists.")),
+        R::BoardOfVotes => (
+            Code::BoardOfVotes,
+            format!(
+                "{board} is reserved for votes: it cannot be deleted, and its operator, order, \
+                 ranking and capacity cannot change."
+            ),
+        ),
+        R::UnknownSeason => (
+            Code::UnknownSeason,
+            format!(
+                "The board {board} has no such season now. A change needs its own name, as \
+                 `seasons` lists it."
+            ),
+        ),
+        R::OutOfBounds { score, delta } => (
+            Code::ScoreOutOfBounds,
+            format!(
+                "{delta} would exceed `bounds` or `submission_bounds` of the board; the current \
+                 score is {score}."
+            ),
+        ),
+        R::TooManyBans => {
+            (Code::TooManyPlayers, format!("There are {BANS_MAX} bans; lift one first."))
+        }
+        R::KeyExpired => return Problem::key_expired(),
+        _ => match fixed_explanation(refusal) {
+            Some((code, detail)) => (code, detail.to_owned()),
+            None => return not_understood(),
+        },
+    };
+    Problem::client_error(code, detail)
+}
+
+/// The problem for a result that does not fit its request. Newer nodes may have understood that.
+pub(crate) fn not_understood() -> Problem {
+    let why = "This node does not understand the result: the nodes run different versions. \
+        Upgrade them all";
+    Problem::unknown_outcome(Code::Internal, why, false)
+}
+
+const fn fixed_explanation(refusal: Refusal) -> Option<(Code, &'static str)> {
+    use Refusal as R;
+    Some(match refusal {
+        R::TooManyBoards => (
+            Code::TooManyBoards,
+            "There are as many boards as `--boards-max` allows; delete one first.",
+        ),
+        R::BoardNotEmpty => (
+            Code::BoardNotEmpty,
+            "`operator`, `order` and `ranking` can only change while the board has no scores.",
+        ),
+        R::InvalidRules => (
+            Code::InvalidRules,
+            "`season_until_ms` needs a `season`, and a future time in milliseconds.",
+        ),
+        R::TooManyEvictions => (
+            Code::TooManyPlayers,
+            "Too many players would be removed; change `capacity` first, in steps.",
+        ),
+        R::SeasonNotOpen => (
+            Code::SeasonOver,
+            "The season is not open: it has ended, or never was. One that has ended starts again \
+             only by `:reopen`.",
+        ),
+        R::SeasonSealed => (Code::SeasonSealed, "The ranks of a sealed season are final."),
+        R::SeasonState => (Code::SeasonState, "The state of the season does not allow this."),
+        R::UnknownPlayer => (
+            Code::UnknownPlayer,
+            "The player has no score, or the rankings spell the name otherwise.",
+        ),
+        R::NameTaken => (
+            Code::PlayerExists,
+            "Another player has the new name, or it is banned; rename or remove that one.",
+        ),
+        R::PlayerBanned => (Code::PlayerBanned, "The player is banned."),
+        R::NotBanned => (Code::UnknownPlayer, "The player is not banned."),
+        R::MetadataTooLong => (
+            Code::MetadataTooLong,
+            "`metadata` is longer than the `metadata_bytes_max` of the board.",
+        ),
+        R::ConditionFailed => (
+            Code::ConditionFailed,
+            "The state has changed since the one with this entity tag; read it again.",
+        ),
+        R::KeyReused => (
+            Code::IdempotencyKeyReused,
+            "The Idempotency-Key was used for a different request; use a new one for each request.",
+        ),
+        _ => return None,
+    })
+}

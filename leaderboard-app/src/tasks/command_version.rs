@@ -1,0 +1,196 @@
+//! The version of commands that the cluster writes. It is in the log, and only rises.
+//!
+//! The leader raises it as soon as no member is known to run the previous release, which would stop
+//! at that entry:
+//!
+//! | member | it has announced | holds the version back |
+//! |---|---|---|
+//! | any | the newest version | no |
+//! | a voter, or connected | the previous version | yes: going back stays possible |
+//! | a learner that is not connected | the previous version | for [`GRACE`]: it may be restarting |
+//! | connected, or not yet called | nothing | for [`GRACE`]: it is about to speak |
+//! | unreachable | nothing, or a version that cannot run beside this one | no |
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::model::{Action, Command, Version};
+use raft_grpc::{Consistency, NodeId, NodeStatus, RaftHandle, ReadError, RoleKind};
+use tokio::sync::{SetOnce, watch};
+use tokio::time::{Instant, timeout};
+
+use crate::member_metadata;
+
+/// How long a member holds the version back while it is unclear what it runs.
+const GRACE: Duration = Duration::from_secs(30);
+
+/// How often a node looks at the version, until it is the newest.
+const INTERVAL: Duration = Duration::from_millis(100);
+
+/// The cluster's version of commands, as far as this node has applied the log.
+pub(crate) struct CommandVersion {
+    raft: RaftHandle<Leaderboard>,
+    is_newest: AtomicBool,
+    /// Set once this node has tried to raise the version, or has found that it must not.
+    has_tried: SetOnce<()>,
+}
+
+impl CommandVersion {
+    pub(crate) fn new(raft: RaftHandle<Leaderboard>) -> Self {
+        Self { raft, is_newest: AtomicBool::new(false), has_tried: SetOnce::new() }
+    }
+
+    /// A version that the cluster has reached, without waiting.
+    pub(crate) fn at_least(&self) -> Version {
+        if self.is_newest.load(Ordering::Relaxed) { Version::NEWEST } else { Version::BASE }
+    }
+
+    /// The version now, also on a node that lags.
+    pub(crate) async fn current(&self, within: Duration) -> Result<Version, ReadError> {
+        self.read(Consistency::Linearizable, within).await
+    }
+
+    async fn read(&self, consistency: Consistency, within: Duration) -> Result<Version, ReadError> {
+        if self.at_least() < Version::NEWEST {
+            let version = self.raft.read_within(consistency, within).await?.command_version();
+            self.is_newest.fetch_or(version == Version::NEWEST, Ordering::Relaxed);
+        }
+        Ok(self.at_least())
+    }
+
+    /// Waits while this node is a new leader that is about to raise the version.
+    pub(crate) async fn wait_for_first_raise(&self, within: Duration) {
+        let leads = self.raft.watch_status().borrow().raft.role == RoleKind::Leader;
+        if leads && self.at_least() < Version::NEWEST {
+            let _ = timeout(within, self.has_tried.wait()).await;
+        }
+    }
+
+    /// Raises the version when this node leads and no member holds it back. Ends when the version
+    /// is the newest, or the node stops.
+    pub(crate) async fn raise_when_possible(&self, mut stopping: watch::Receiver<bool>) {
+        let (mut status, mut holds) = (self.raft.watch_status(), Holds::default());
+        while self.read(Consistency::Stale, INTERVAL).await != Ok(Version::NEWEST) {
+            let leads = status.borrow().raft.role == RoleKind::Leader;
+            if leads {
+                if !holds.any(members(&self.raft.status()), Instant::now()) {
+                    self.raise().await;
+                }
+                let _ = self.has_tried.set(());
+            } else {
+                holds = Holds::default();
+            }
+            // A new cluster should get its version before its first write.
+            let elected = status.wait_for(|it| !leads && it.raft.role == RoleKind::Leader);
+            tokio::select! {
+                biased;
+                _ = stopping.wait_for(|stopping| *stopping) => return,
+                elected = timeout(INTERVAL, elected) => {
+                    if matches!(elected, Ok(Err(_))) {
+                        return;
+                    }
+                }
+            }
+        }
+        let _ = self.has_tried.set(());
+    }
+
+    async fn raise(&self) {
+        let command = Command::from(Action::RaiseVersion).encode(Version::NEWEST);
+        // A new leader may not have applied the raise of its predecessor yet.
+        if self.current(INTERVAL * 10).await != Ok(Version::BASE) {
+            return;
+        }
+        match self.raft.propose(command).await {
+            Ok(applied) => {
+                self.is_newest.store(true, Ordering::Relaxed);
+                let version = Version::NEWEST.get();
+                tracing::info!(at = %applied.position, "the cluster writes commands of version {version} now");
+            }
+            Err(error) => tracing::debug!(%error, "cannot raise the version of commands yet"),
+        }
+    }
+}
+
+/// What the leader knows about another member.
+#[derive(Clone, Copy, Debug)]
+struct Member {
+    id: NodeId,
+    is_voter: bool,
+    link: Link,
+    announced: Option<Version>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Link {
+    Untried,
+    Connected,
+    Unreachable,
+}
+
+fn members(status: &NodeStatus) -> impl Iterator<Item = Member> {
+    let membership = &status.raft.membership;
+    membership.nodes().filter(|id| *id != status.raft.id).map(|id| {
+        let peer = status.peers.iter().find(|peer| peer.id == id);
+        let link = match peer {
+            Some(peer) if peer.connected => Link::Connected,
+            Some(peer) if peer.error.is_some() => Link::Unreachable,
+            _ => Link::Untried,
+        };
+        let announced = peer.and_then(|peer| member_metadata::command_version(&peer.note));
+        Member { id, is_voter: membership.is_voter(id), link, announced }
+    })
+}
+
+/// Since when each member has been in doubt.
+#[derive(Default)]
+struct Holds(BTreeMap<NodeId, Instant>);
+
+impl Holds {
+    /// Whether any of these members holds the version back.
+    fn any(&mut self, members: impl Iterator<Item = Member>, now: Instant) -> bool {
+        let (before, mut is_held) = (std::mem::take(&mut self.0), false);
+        for Member { id, is_voter, link, announced } in members {
+            match announced.filter(|version| *version >= Version::BASE) {
+                Some(version) if version >= Version::NEWEST => {}
+                Some(_) if is_voter || link == Link::Connected => is_held = true,
+                None if link == Link::Unreachable => {}
+                Some(_) | None => {
+                    let since = before.get(&id).copied().unwrap_or(now);
+                    self.0.insert(id, since);
+                    is_held |= now - since < GRACE;
+                }
+            }
+        }
+        is_held
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn member_holds_version_back_as_the_table_says() {
+        let (newest, previous) = (Some(Version::NEWEST), Some(Version::BASE));
+        for (is_voter, link, announced, at_first, after_grace) in [
+            (true, Link::Connected, newest, false, false),
+            (true, Link::Untried, newest, false, false),
+            (true, Link::Unreachable, previous, true, true),
+            (false, Link::Connected, previous, true, true),
+            (false, Link::Unreachable, previous, true, false),
+            (true, Link::Untried, None, true, false),
+            (true, Link::Connected, None, true, false),
+            (true, Link::Unreachable, None, false, false),
+            (false, Link::Unreachable, None, false, false),
+            (true, Link::Unreachable, Some(Version::new(2)), false, false),
+        ] {
+            let member = Member { id: NodeId::new(2).unwrap(), is_voter, link, announced };
+            let (mut holds, now) = (Holds::default(), Instant::now());
+            let held = [now, now + GRACE].map(|now| holds.any([member].into_iter(), now));
+            assert_eq!(held, [at_first, after_grace], "{member:?}");
+        }
+    }
+}
