@@ -71,6 +71,10 @@ kinds! {
         Add,
         /// A node is removed.
         Remove,
+        /// A node is removed, and later added again with its disk.
+        AddAgain,
+        /// A learner is added that never starts. It stays until the faults end.
+        AbsentLearner,
         /// Nodes move to new machines, one by one: one is added, and another removed right after.
         Migrate,
         /// A machine dies, and keeps its disk.
@@ -101,6 +105,8 @@ kinds! {
         FewKeys,
         /// A node is replaced under the same number.
         ReplaceSameNumber,
+        /// A node is added again after the disks of all others were replaced.
+        AddAgainAmongNewDisks,
         /// A removed node is not stopped.
         RemovedKeepsRunning,
         /// One node is restored from another backup, or from none.

@@ -2,7 +2,7 @@
 //!
 //! Those losses are here and not among the other faults, because they must leave a majority.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -15,6 +15,9 @@ use crate::site::{RunContext, Violation};
 
 const VOTERS_MAX: usize = 5;
 
+/// The number of the learner that never starts. No other node gets it.
+const ABSENT_LEARNER: u64 = 7;
+
 /// `TimeoutStopSec` of the systemd units.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -23,12 +26,16 @@ pub(crate) struct Operator {
     kinds: Vec<Kind>,
     /// While this is set, no procedure and no step of one begins.
     pub(crate) is_frozen: Cell<bool>,
+    /// The number of a removed node that is going to return.
+    reserved_id: Cell<Option<u64>>,
+    absent_learner: RefCell<Option<Rc<Server>>>,
 }
 
 impl Operator {
     pub(crate) fn new(site: &Rc<RunContext>) -> Self {
         let kinds = site.random_event_mix(Kind::PROCEDURES);
-        Self { site: Rc::clone(site), kinds, is_frozen: false.into() }
+        let (is_frozen, reserved_id, absent_learner) = Default::default();
+        Self { site: Rc::clone(site), kinds, is_frozen, reserved_id, absent_learner }
     }
 
     /// Whether this run restores a backup.
@@ -52,6 +59,7 @@ impl Operator {
         loop {
             self.pause(200..=8000).await;
             if site.world.now() >= until {
+                self.remove_absent_learner(cluster).await;
                 return Ok(());
             }
             let members = cluster.members.borrow().clone();
@@ -91,6 +99,13 @@ impl Operator {
                     self.pause(100..=5000).await;
                     self.provision_and_add_node(cluster, None).await;
                 }
+            }
+            // In a restored cluster, the manual asks for an empty directory.
+            Kind::AddAgain if may_change && members.len() >= 3 && !self.has_restored() => {
+                self.remove_and_add_again(cluster, node).await;
+            }
+            Kind::AbsentLearner if may_change && self.absent_learner.borrow().is_none() => {
+                return Ok(self.add_absent_learner(cluster).await);
             }
             Kind::LoseMachine | Kind::Wipe | Kind::DeleteDirectory | Kind::DamageDisk
                 if may_change && members.len() >= 3 =>
@@ -175,10 +190,74 @@ impl Operator {
         self.add_member(cluster, old, all).await;
     }
 
-    async fn migrate_node(&self, cluster: &Cluster, old: &Rc<Server>) {
+    fn has_restored(&self) -> bool {
+        self.site.counts.borrow().contains_key(&Kind::Restore)
+    }
+
+    /// Shrinks the cluster, replaces some or all of the other disks, and grows it with the kept one.
+    async fn remove_and_add_again(&self, cluster: &Cluster, node: &Rc<Server>) {
+        let site = &self.site;
+        self.reserved_id.set(Some(node.id));
+        self.remove_member(cluster, node).await;
+        if !site.one_in(3) {
+            node.is_enabled.set(false);
+            node.machine.power_off();
+        }
+        let others = site.shuffled(cluster.members.borrow().clone());
+        let all = others.len() as u64;
+        let count = if site.one_in(2) { all } else { site.random_in(0..=all) };
+        let mut replaced = 0;
+        for other in others.iter().take(count as usize) {
+            if !self.may_continue(cluster).await {
+                break;
+            }
+            if all < 3 || site.one_in(2) {
+                self.migrate_node(cluster, other).await;
+            } else {
+                self.inject_data_loss(Kind::Wipe, other);
+                self.replace_node(cluster, other).await;
+            }
+            replaced += 1;
+        }
+        self.pause(10..=3000).await;
+        let members = [cluster.members.borrow().clone(), vec![Rc::clone(node)]].concat();
+        if site.one_in(2) {
+            cluster.set_command_line(node, &members, site.one_in(2));
+        }
+        self.add_member(cluster, node, members).await;
+        self.reserved_id.set(None);
+        if replaced == all {
+            site.count_event(Kind::AddAgainAmongNewDisks);
+        }
+    }
+
+    /// Returns whether the command has succeeded. It may have had its effect even if not.
+    async fn add_absent_learner(&self, cluster: &Cluster) -> bool {
+        let node = cluster.new_server(ABSENT_LEARNER);
+        node.is_empty.set(true);
+        let (raft, http) = (node.raft_address(), node.http_address());
+        self.absent_learner.replace(Some(node));
+        let line = format!("members add {ABSENT_LEARNER} {raft} {http} --learner");
+        self.try_command(cluster, &line).await
+    }
+
+    /// `status` fails while that learner is a member.
+    async fn remove_absent_learner(&self, cluster: &Cluster) {
+        if let Some(node) = self.absent_learner.take() {
+            self.remove_member(cluster, &node).await;
+            node.retire();
+        }
+    }
+
+    /// Waits until the next step of a procedure may begin. Returns whether it may replace a node.
+    async fn may_continue(&self, cluster: &Cluster) -> bool {
         self.site.world.until(|| !self.is_frozen.get()).await;
         let is_whole = cluster.members.borrow().iter().all(|it| it.impostors.get() == 0);
-        if is_whole && self.site.has_free_addresses() {
+        is_whole && self.site.has_free_addresses()
+    }
+
+    async fn migrate_node(&self, cluster: &Cluster, old: &Rc<Server>) {
+        if self.may_continue(cluster).await {
             self.provision_and_add_node(cluster, None).await;
             self.remove_member(cluster, old).await;
             self.decommission(old);
@@ -201,7 +280,9 @@ impl Operator {
 
     async fn provision_and_add_node(&self, cluster: &Cluster, old: Option<&Rc<Server>>) {
         let (site, members) = (&self.site, cluster.members.borrow().clone());
-        let unused: Vec<u64> = (1..=6).filter(|&id| members.iter().all(|it| it.id != id)).collect();
+        let is_free =
+            |id| members.iter().all(|it| it.id != id) && self.reserved_id.get() != Some(id);
+        let unused: Vec<u64> = (1..ABSENT_LEARNER).filter(|&id| is_free(id)).collect();
         let same = old.map(|old| old.id).filter(|_| !site.one_in(4));
         let id = same.or_else(|| site.pick(&unused)).expect("there are more numbers than voters");
         same.inspect(|_| site.count_event(Kind::ReplaceSameNumber));
