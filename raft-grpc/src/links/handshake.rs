@@ -54,7 +54,7 @@ pub(crate) struct Identity {
     /// How this node and the others authenticate each other.
     pub(crate) security: Security,
     /// The processes that are connected.
-    visitors: Arc<Sessions>,
+    sessions: Sessions,
     /// The members in the logs of this node, which decide who is accepted.
     admission: Mutex<Admission>,
     /// Wakes the open streams when that decision may have changed.
@@ -107,7 +107,7 @@ impl Identity {
             resolver: Resolver::new(LOOKUP_TIMEOUT),
             network: None,
             security,
-            visitors: Arc::default(),
+            sessions: Sessions::default(),
             admission: Mutex::new(Admission::with_directory(id, DirectoryId::new(incarnation))),
             changes: watch::Sender::new(()),
             added_by: Mutex::default(),
@@ -202,24 +202,17 @@ impl Identity {
             return Err(Reason::Itself.with("it has called itself"));
         }
         self.check_admission(&peer, Admission::admit).inspect_err(|why| {
-            let lists = |it: &GroupMembers| it.cluster.is_some() && it.membership.contains(self.id);
-            // A removed member knows this node by its directory.
-            let knows = |it: &GroupMembers| it.membership.directory(self.id) == self.directory_id();
-            let groups = &peer.greeting.groups;
-            let is_listed = why.reason == Reason::NonMember
-                && groups.iter().any(lists)
-                && !groups.iter().any(knows);
-            if is_listed || why.reason == Reason::Displaced {
+            if why.reason == Reason::Displaced {
                 let _ = self.displaced_by.set(id); // The first one stays.
             }
         })?;
-        let (visit, is_first) = Sessions::open(&self.visitors, peer)?;
-        self.record_peer(&visit.peer, hello.members.clone());
+        let (session, is_first) = self.sessions.open(peer)?;
+        self.record_peer(&session.peer, hello.members.clone());
         if is_first {
             // Streams in either direction may lead to its predecessor.
             self.changes.send_replace(());
         }
-        Ok(visit)
+        Ok(session)
     }
 
     /// Converts what the other node said about itself.
@@ -267,7 +260,7 @@ impl Identity {
                  it is the new node, add it again"
             )));
         }
-        self.visitors.check_node_id_conflict(process)
+        self.sessions.check_node_id_conflict(process)
     }
 
     /// Returns when a change of members has ended the admission of a peer, with the reason.

@@ -1,9 +1,10 @@
 //! Sessions: the connected processes, one for each node id.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, Weak};
 
 use raft_core::{DirectoryId, LogIndex, NodeId};
+use raft_env::sync::lock;
 
 use super::{Peer, Reason, Refusal};
 
@@ -14,8 +15,8 @@ use super::{Peer, Reason, Refusal};
 /// node id: it has replaced the other, in entries that this node may lack.
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
-    /// The process with each id, and the number of its streams.
-    connected: Mutex<BTreeMap<NodeId, (Process, usize)>>,
+    /// The process with each id, and a token that lives as long as any of its streams.
+    connected: Mutex<BTreeMap<NodeId, (Process, Weak<()>)>>,
 }
 
 /// A process of another node.
@@ -32,7 +33,7 @@ pub(crate) struct Process {
 /// An open stream of a caller.
 #[derive(Debug)]
 pub(crate) struct Session {
-    visitors: Arc<Sessions>,
+    _token: Arc<()>,
     pub(crate) peer: Peer,
 }
 
@@ -57,42 +58,24 @@ impl Process {
 
 impl Sessions {
     /// Registers a new stream, and returns whether it is the first of its process.
-    pub(crate) fn open(visitors: &Arc<Self>, peer: Peer) -> Result<(Session, bool), Refusal> {
-        let (mut connected, process) = (visitors.lock_connected(), peer.process);
-        let (known, streams) = connected.entry(process.id).or_insert((process, 0));
-        known.check_replaceable_by(&process)?;
-        (*known, *streams) = (process, if known.is_same(&process) { *streams + 1 } else { 1 });
-        Ok((Session { visitors: Arc::clone(visitors), peer }, *streams == 1))
+    pub(crate) fn open(&self, peer: Peer) -> Result<(Session, bool), Refusal> {
+        let (mut connected, process) = (lock(&self.connected), peer.process);
+        connected.retain(|_, (_, token)| token.strong_count() > 0);
+        let known = connected.get(&process.id);
+        known.map_or(Ok(()), |(known, _)| known.check_replaceable_by(&process))?;
+        let shared = known.filter(|it| it.0.is_same(&process)).and_then(|it| it.1.upgrade());
+        let (is_first, token) = (shared.is_none(), shared.unwrap_or_default());
+        connected.insert(process.id, (process, Arc::downgrade(&token)));
+        Ok((Session { _token: token, peer }, is_first))
     }
 
     /// Checks that no other process has a better claim to this node id.
     pub(crate) fn check_node_id_conflict(&self, other: &Process) -> Result<(), Refusal> {
-        self.lock_connected()
-            .get(&other.id)
-            .map_or(Ok(()), |(known, _)| known.check_replaceable_by(other))
+        self.get(other.id).map_or(Ok(()), |known| known.check_replaceable_by(other))
     }
 
     /// The process that is connected with this node id.
     pub(crate) fn get(&self, id: NodeId) -> Option<Process> {
-        self.lock_connected().get(&id).map(|(process, _)| *process)
-    }
-
-    fn lock_connected(&self) -> MutexGuard<'_, BTreeMap<NodeId, (Process, usize)>> {
-        // Each statement leaves the map consistent, so a poisoned lock is harmless.
-        self.connected.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Drop for Session {
-    fn drop(&mut self) {
-        let (mut connected, process) = (self.visitors.lock_connected(), self.peer.process);
-        if let Some((_, streams)) =
-            connected.get_mut(&process.id).filter(|it| it.0.is_same(&process))
-        {
-            *streams = streams.saturating_sub(1);
-            if *streams == 0 {
-                connected.remove(&process.id);
-            }
-        }
+        lock(&self.connected).get(&id).filter(|it| it.1.strong_count() > 0).map(|it| it.0)
     }
 }
