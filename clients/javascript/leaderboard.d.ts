@@ -15,13 +15,15 @@ export class LeaderboardError extends Error {
     });
     /** A code of `docs/errors.md`, or `no_answer`, `unexpected_response`, `no_token` or `aborted`. */
     code: string;
-    /** Covers all attempts. After `unknown`, repeat the write with `key`. */
+    /** Covers all attempts. After `unknown`, repeat the write with `key` and `since`. */
     outcome: "not_applied" | "unknown";
     retry: "never" | "safe" | "same_key_only";
     status: number | undefined;
     headers: Headers | undefined;
     /** @type {string | undefined} The idempotency key of a write. */
     key: string | undefined;
+    /** @type {number | undefined} A log index from before the write's first attempt in doubt. */
+    since: number | undefined;
 }
 export class Leaderboard {
     /**
@@ -47,7 +49,7 @@ export class Leaderboard {
      * @param {WriteOptions & { metadata?: unknown, season?: string }} [options]
      * @returns {Promise<Receipt>}
      */
-    submit(board: string, player: string, score: number | bigint, { metadata, season, key, signal }?: WriteOptions & {
+    submit(board: string, player: string, score: number | bigint, { metadata, season, key, since, signal }?: WriteOptions & {
         metadata?: unknown;
         season?: string;
     }): Promise<Receipt>;
@@ -58,7 +60,7 @@ export class Leaderboard {
      * @param {WriteOptions} [options]
      * @returns {Promise<(Receipt | Refusal)[]>}
      */
-    submitMany(board: string, scores: Score[], { key, signal }?: WriteOptions): Promise<(Receipt | Refusal)[]>;
+    submitMany(board: string, scores: Score[], { key, since, signal }?: WriteOptions): Promise<(Receipt | Refusal)[]>;
     /**
      * Reads the first `n` rows.
      * @param {string} board
@@ -88,7 +90,7 @@ export class Leaderboard {
      *   the others go into the query.
      * @returns {Promise<any>}
      */
-    request(method: string, route: string, { params, body, key, signal }?: WriteOptions & {
+    request(method: string, route: string, { params, body, key, since, signal }?: WriteOptions & {
         params?: Params;
         body?: unknown;
     }): Promise<any>;
@@ -173,6 +175,10 @@ export type WriteOptions = {
      * The idempotency key, to repeat a write whose outcome is unknown.
      */
     key?: string | undefined;
+    /**
+     * The `since` of the error that has this `key`.
+     */
+    since?: number | undefined;
     signal?: AbortSignal | undefined;
 };
 export type Params = Record<string, string | number | boolean | undefined>;

@@ -1,7 +1,9 @@
 // Client of the leaderboard service, for browsers and Node.js. `docs/clients.md` is its manual.
 //
 // Invariant: all attempts of a write carry one idempotency key, and an error has the outcome
-// `not_applied` only if none of them can take effect. `Leaderboard.#retry` enforces it.
+// `not_applied` only if none of them can take effect. From the first attempt in doubt on, they also
+// carry one `Idempotency-Since`, so that none counts after the key is dropped. `Leaderboard.#retry`
+// enforces both.
 
 /**
  * @typedef {object} Row
@@ -31,6 +33,7 @@
 /**
  * @typedef {object} WriteOptions
  * @property {string} [key] The idempotency key, to repeat a write whose outcome is unknown.
+ * @property {number} [since] The `since` of the error that has this `key`.
  * @property {AbortSignal} [signal]
  */
 /** @typedef {Record<string, string | number | boolean | undefined>} Params */
@@ -43,6 +46,11 @@ const ATTEMPT_MIN_MS = 100;
 const SERVICE_SHARE = 0.8;
 /** Half the time for which the cluster keeps the key of a score. Later, a repetition could count again. */
 const DOUBT_MAX_MS = 300_000;
+/** An older index may have expired, and a write in doubt cannot renew it. */
+const INDEX_AGE_MAX_MS = 60_000;
+const INDEX_REFRESH_MS = 1000;
+/** One is enough, unless the cluster drops keys within a round trip. */
+const RENEWALS_MAX = 3;
 /** The limit of `setTimeout`. */
 const DELAY_MAX_MS = 2 ** 31 - 1;
 /** Browsers silently send a request again if a reused connection breaks. */
@@ -63,19 +71,26 @@ export class LeaderboardError extends Error {
     this.name = "LeaderboardError";
     /** A code of `docs/errors.md`, or `no_answer`, `unexpected_response`, `no_token` or `aborted`. */
     this.code = code;
-    /** Covers all attempts. After `unknown`, repeat the write with `key`. */
+    /** Covers all attempts. After `unknown`, repeat the write with `key` and `since`. */
     this.outcome = outcome;
     this.retry = retry;
     this.status = status;
     this.headers = headers;
     /** @type {string | undefined} The idempotency key of a write. */
     this.key = undefined;
+    /** @type {number | undefined} A log index from before the write's first attempt in doubt. */
+    this.since = undefined;
   }
 }
 
 export class Leaderboard {
   #endpoints;
   #current = 0;
+  /** @type {number | undefined} The highest log index of all answers. */
+  #index;
+  #indexSeenAt = 0;
+  /** The CORS of release 0.1.1 forbids `Idempotency-Since`. A `/readyz` with an index shows a later one. */
+  #maySendSince = !MAY_RESEND;
   #token;
   /** @type {Promise<string> | undefined} */
   #cachedToken;
@@ -110,9 +125,9 @@ export class Leaderboard {
    * @param {WriteOptions & { metadata?: unknown, season?: string }} [options]
    * @returns {Promise<Receipt>}
    */
-  async submit(board, player, score, { metadata, season, key, signal } = {}) {
+  async submit(board, player, score, { metadata, season, key, since, signal } = {}) {
     const body = { player, score: exactScore(score), metadata, season };
-    return this.request("POST", "/v1/boards/{board}/scores", { params: { board }, body, key, signal });
+    return this.request("POST", "/v1/boards/{board}/scores", { params: { board }, body, key, since, signal });
   }
 
   /**
@@ -122,9 +137,9 @@ export class Leaderboard {
    * @param {WriteOptions} [options]
    * @returns {Promise<(Receipt | Refusal)[]>}
    */
-  async submitMany(board, scores, { key, signal } = {}) {
+  async submitMany(board, scores, { key, since, signal } = {}) {
     const body = { scores: scores.map((row) => ({ ...row, score: exactScore(row.score) })) };
-    return (await this.request("POST", "/v1/boards/{board}/scores", { params: { board }, body, key, signal })).results;
+    return (await this.request("POST", "/v1/boards/{board}/scores", { params: { board }, body, key, since, signal })).results;
   }
 
   /**
@@ -156,7 +171,7 @@ export class Leaderboard {
    *   the others go into the query.
    * @returns {Promise<any>}
    */
-  async request(method, route, { params = {}, body, key, signal } = {}) {
+  async request(method, route, { params = {}, body, key, since, signal } = {}) {
     method = method.toUpperCase();
     const target = expandRoute(route, params);
     if (method === "GET" && body !== undefined) throw new TypeError("GET takes `params`, not a body.");
@@ -164,14 +179,21 @@ export class Leaderboard {
     if (key !== undefined && !(typeof key === "string" && /^[ -~]{1,128}$/.test(key))) {
       throw new TypeError("A key is a string of 1 to 128 printable ASCII characters.");
     }
-    // The caller may have used its own key before. Requests for operators ignore keys.
-    const write = { key: key ?? randomKey(), isInDoubt: key !== undefined, isKeyed: !/^\/v1\/(cluster|snapshots)/.test(route) };
+    if (since !== undefined && !(key !== undefined && Number.isSafeInteger(since) && since >= 0)) {
+      throw new TypeError("`since` is the log index of an error, and needs its `key`.");
+    }
+    // Requests for operators ignore keys.
+    const isKeyed = isWrite && !/^\/v1\/(cluster|snapshots)/.test(route);
+    // The caller may have used its own key before.
+    const write = { key: key ?? randomKey(), isInDoubt: key !== undefined, isKeyed, since, mayMoveSince: isKeyed && since === undefined };
     const headers = {
       ...(isWrite && { "Idempotency-Key": write.key }),
       ...(body !== undefined && { "Content-Type": "application/json" }),
     };
     const init = { method, headers, body: JSON.stringify(body) };
-    return this.#retry(target, init, { write: isWrite ? write : undefined, signal }, async (response) => {
+    const deadline = performance.now() + this.#timeoutMs;
+    if (write.mayMoveSince) await this.#refreshOldIndex(signal);
+    return this.#retry(target, init, { write: isWrite ? write : undefined, signal, deadline }, async (response) => {
       const text = await response.text();
       const answer = parseJson(text);
       if (answer === undefined) throw unexpected(response);
@@ -201,21 +223,23 @@ export class Leaderboard {
     let deadline = performance.now() + this.#timeoutMs;
     for (let failures = 0; !signal?.aborted; failures++) {
       const init = { headers: { ...(list && resumes && { "Last-Event-ID": String(list.index) }) } };
-      const body = await this.#retry(target, init, { signal, deadline }, async (response) => {
-        if (response.body && response.headers.get("Content-Type")?.startsWith("text/event-stream")) return response.body;
+      const stream = await this.#retry(target, init, { signal, deadline }, async (response) => {
+        const { body, headers } = response;
+        if (body && headers.get("Content-Type")?.startsWith("text/event-stream")) return { body, headers };
         throw unexpected(response);
       }).catch((error) => {
         if (!signal?.aborted) throw error;
       });
-      if (!body) return;
+      if (!stream) return;
       const endpoint = this.#current;
       // An idle node may have no event for a resumed stream, but it always has a snapshot for a new one.
       resumes = false;
-      for await (const [event, data] of readEvents(body, this.#silenceMs, signal)) {
+      for await (const [event, data] of readEvents(stream.body, this.#silenceMs, signal)) {
         // A node without a leader may be cut off from the others, which go on.
         if (event === "bookmark" && data.leader === null) break;
         const next = applyEvent(list, event, data);
         if (!next) continue;
+        this.#recordIndex(next.index, stream.headers);
         const isNews = event !== "bookmark" || !list?.live;
         [list, resumes, deadline, failures] = [next, true, Infinity, 0];
         // A copy, because later deltas need the rows as they are.
@@ -234,31 +258,40 @@ export class Leaderboard {
    * @template T
    * @param {string} target
    * @param {{ method?: string, headers: Record<string, string>, body?: string }} init
-   * @param {{ write?: { key: string, isInDoubt: boolean, isKeyed: boolean }, signal?: AbortSignal, deadline?: number }} call
+   * @param {{ write?: { key: string, isInDoubt: boolean, isKeyed: boolean, since?: number, mayMoveSince: boolean },
+   *   signal?: AbortSignal, deadline: number }} call
    * @param {(response: Response) => Promise<T>} read Reads a successful response.
    * @returns {Promise<T>}
    */
-  async #retry(target, init, { write, signal, deadline = performance.now() + this.#timeoutMs }, read) {
+  async #retry(target, init, { write, signal, deadline }, read) {
     let mayRefresh = typeof this.#token === "function";
     // By the wall clock, which also runs while the device sleeps.
     let doubtSince = Date.now();
-    for (let failures = 0; ; failures++) {
-      if (!write?.isInDoubt) doubtSince = Date.now();
+    for (let failures = 0, renewals = 0; ; failures++) {
+      const sentAt = Date.now();
+      if (!write?.isInDoubt) doubtSince = sentAt;
+      if (write?.mayMoveSince && this.#maySendSince) write.since = this.#index;
+      const headers = { ...init.headers, ...(write?.since !== undefined && { "Idempotency-Since": String(write.since) }) };
       const endpoint = this.#current;
       const limitMs = Math.min(this.#attemptMs, deadline - performance.now());
       try {
-        return await this.#attempt(this.#endpoints[endpoint] + target, init, limitMs, signal, read);
+        return await this.#attempt(this.#endpoints[endpoint] + target, { ...init, headers }, limitMs, signal, read);
       } catch (error) {
         if (!(error instanceof LeaderboardError)) throw error;
         if (signal?.aborted) {
           Object.assign(error, { code: "aborted", message: "aborted: The caller has ended the request.", cause: signal.reason });
         }
         if (write) {
+          // The index has expired. Had the browser sent a copy that counted, its key would be known, unless the device slept.
+          const isRenewable = error.headers?.has("Idempotency-Since") && Date.now() - sentAt <= DOUBT_MAX_MS;
+          const hasTime = performance.now() + ATTEMPT_MIN_MS <= deadline;
+          if (write.mayMoveSince && isRenewable && hasTime && renewals++ < RENEWALS_MAX) continue;
           const mayBeResent = MAY_RESEND && error.status !== undefined && !INVALID_CONTENT.includes(error.status);
-          write.isInDoubt ||= error.outcome === "unknown" || mayBeResent;
+          // A later index would hide that this copy has counted.
+          if (error.outcome === "unknown" || mayBeResent) [write.isInDoubt, write.mayMoveSince] = [true, false];
           // Only a recorded refusal also settles the earlier attempts.
           if (error.headers?.get("Idempotency-Recorded") === "true") write.isInDoubt = false;
-          error.key = write.key;
+          [error.key, error.since] = [write.key, write.since];
           if (write.isInDoubt && error.retry !== "never") error.retry = write.isKeyed ? "same_key_only" : "never";
         }
         error.outcome = write?.isInDoubt ? "unknown" : "not_applied";
@@ -302,6 +335,7 @@ export class Leaderboard {
       }
       // The service never redirects, and the token must not go anywhere else.
       const response = await fetch(url, { ...init, headers, redirect: "manual", signal: attempt.signal });
+      this.#recordAnswer(response.headers);
       if (response.ok) return await read(response);
       if (response.status === 401) this.#forgetToken(token);
       const { code, detail, outcome, retry } = parseJson(await response.text()) ?? {};
@@ -315,6 +349,49 @@ export class Leaderboard {
       const outcome = reason === "ECONNREFUSED" || reason === "ENOTFOUND" ? "not_applied" : "unknown";
       const hint = MAY_RESEND ? " Does the service run, and does its --cors-origin allow this page?" : "";
       throw new LeaderboardError("no_answer", `${new URL(url).origin} did not answer (${reason ?? cause}).${hint}`, { outcome, cause });
+    } finally {
+      cancel();
+    }
+  }
+
+  /** @param {Headers} headers */
+  #recordAnswer(headers) {
+    const [offered, index] = ["Idempotency-Since", "Raft-Index"].map((name) => parseIndex(headers.get(name)));
+    // An offer replaces a higher index too: that would be of another log.
+    if (offered !== undefined) [this.#index, this.#indexSeenAt] = [offered, Date.now()];
+    else if (index !== undefined) this.#recordIndex(index, headers);
+  }
+
+  /**
+   * @param {number} index
+   * @param {Headers} headers Of the answer that has it.
+   */
+  #recordIndex(index, headers) {
+    if (headers.get("Raft-Cluster") === "unconfirmed") return;
+    [this.#index, this.#indexSeenAt] = [Math.max(index, this.#index ?? 0), Date.now()];
+  }
+
+  /**
+   * Asks once for a newer index after an idle time, by the wall clock, or to set `#maySendSince`.
+   * A failure keeps the old one.
+   * @param {AbortSignal | undefined} signal
+   */
+  async #refreshOldIndex(signal) {
+    const isFresh = Date.now() - this.#indexSeenAt <= INDEX_AGE_MAX_MS;
+    if (this.#index === undefined || (isFresh && this.#maySendSince)) return;
+    const endpoint = this.#current;
+    const attempt = new AbortController();
+    // Most of the call's time is for the write.
+    const cancel = watchdog(Math.min(INDEX_REFRESH_MS, this.#attemptMs, this.#timeoutMs / 4), signal, () => attempt.abort());
+    try {
+      // Without headers, a browser needs no preflight.
+      const response = await fetch(`${this.#endpoints[endpoint]}/readyz?level=stale`, { redirect: "manual", signal: attempt.signal });
+      this.#recordAnswer(response.headers);
+      this.#maySendSince ||= response.headers.has("Raft-Index");
+      await response.text();
+    } catch {
+      // There, the write would probably end in doubt, with the old index.
+      if (!signal?.aborted) this.#failOver(endpoint);
     } finally {
       cancel();
     }
@@ -400,6 +477,11 @@ function matchesRequest(answer, route, params, body) {
   const asked = String(body?.player ?? params.player).normalize();
   const rows = Array.isArray(answer?.rows) ? answer.rows : [answer];
   return rows.some((/** @type {any} */ row) => typeof row?.player === "string" && row.player.normalize() === asked);
+}
+
+/** @param {string | null} text */
+function parseIndex(text) {
+  return /^\d{1,15}$/.test(text ?? "") ? Number(text) : undefined;
 }
 
 /**

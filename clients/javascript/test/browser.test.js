@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { createRequire } from "node:module";
 import { after, test } from "node:test";
-import { answer, Cluster, loseAnswer, pass, proxy, refuse, serve } from "./servers.js";
+import { answer, Cluster, loseAnswer, pass, proxy, refuse, serve, sinces, succeed } from "./servers.js";
 
 // `require` finds the tools of `clients/check` through NODE_PATH.
 const { chromium } = createRequire(import.meta.url)("playwright-core");
@@ -36,6 +36,14 @@ const submit = (page, url, options) => page.evaluate(async ([url, options]) => {
   return new Leaderboard(url, options).submit("default", "alice", 1).catch(({ code, outcome }) => ({ code, outcome }));
 }, [url, options]);
 
+/** Submits a point from a client that has had an answer. */
+const submitAfterRead = (page, url) => page.evaluate(async (url) => {
+  const { Leaderboard } = await import("/leaderboard.js");
+  const client = new Leaderboard(url);
+  await client.top("default");
+  return client.submit("default", "alice", 1);
+}, url);
+
 test("page_of_other_origin_with_token_counts_once", async (t) => {
   const { cluster, page, origin, site } = await setUp(t, { size: 1 });
   const token = cluster.sign("alice", "default");
@@ -55,6 +63,22 @@ test("page_of_other_origin_with_token_counts_once", async (t) => {
   await page.goto(`${site}/blank`);
   assert.equal((await submit(page, cluster.balancer, { token, timeoutMs: 300 })).code, "no_answer");
   assert.equal((await cluster.admin.player("default", "alice")).score, 3);
+});
+
+test("page_of_other_origin_with_expired_since_renews_it", async (t) => {
+  const { cluster, page, origin } = await setUp(t, { size: 1, isOpen: true });
+  await page.goto(`${origin}/blank`);
+  const { url, seen } = await proxy(t, cluster.balancer, succeed(1e9, { "Access-Control-Expose-Headers": "Raft-Index" }), pass);
+  assert.equal((await submitAfterRead(page, url)).score, 1);
+  assert.deepEqual(sinces(seen).map((it) => it === 1e9), [true, false]);
+});
+
+test("page_of_other_origin_at_release_without_since_sends_none", async (t) => {
+  const { cluster, page, origin } = await setUp(t, { size: 1, isOpen: true });
+  await page.goto(`${origin}/blank`);
+  const { url, seen } = await proxy(t, cluster.balancer, pass, answer(200, "{}"), pass);
+  assert.equal((await submitAfterRead(page, url)).score, 1);
+  assert.deepEqual(sinces(seen), [undefined]);
 });
 
 test("game_leader_and_balancer_killed_saves_score_and_shows_top", async (t) => {

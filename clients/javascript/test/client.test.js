@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { Leaderboard, LeaderboardError } from "raft-leaderboard-client";
-import { answer, closedUrl, Cluster, freezeAfterSnapshot, hang, loseAnswer, pass, proxy, refuse, until } from "./servers.js";
+import { answer, closedUrl, Cluster, expire, freezeAfterSnapshot, hang, loseAnswer, pass, proxy, refuse, sinces, succeed, until } from "./servers.js";
 
 const cluster = new Cluster();
 const { admin, balancer } = cluster;
@@ -80,6 +80,79 @@ test("submit_aborted_in_flight_is_unknown", async (t) => {
   const error = await failure(connect(url).submit("default", "a", 1, { signal: stop.signal }));
   assert.deepEqual([error.code, error.outcome, error.key], ["aborted", "unknown", seen[0]["idempotency-key"]]);
   await assert.rejects(connect(url).submit("default", "a", 1, { signal: stop.signal }), { code: "aborted", outcome: "not_applied" });
+});
+
+test("since_is_highest_index_of_confirmed_answers", async (t) => {
+  const [stranger, busy] = [succeed(50, { "Raft-Cluster": "unconfirmed" }), refuse(503, "no_leader", "safe", { "Raft-Index": 9 })];
+  const { url, seen } = await proxy(t, balancer, succeed(7), succeed(5), stranger, busy, succeed(10));
+  const client = connect(url);
+  for (let calls = 0; calls < 4; calls++) await client.submit("default", "a", 1);
+  assert.deepEqual(sinces(seen), [undefined, 7, 7, 7, 9]);
+});
+
+test("since_after_stream_event_is_its_index", async (t) => {
+  await cluster.createBoard("events");
+  const { url, seen } = await proxy(t, balancer, pass);
+  const client = connect(url);
+  const lists = client.follow("events");
+  await lists.next();
+  await admin.submit("events", "a", 1);
+  const { index } = (await lists.next()).value;
+  await lists.return();
+  await client.submit("events", "a", 1);
+  assert.deepEqual(sinces(seen), [index]);
+});
+
+test("since_in_doubt_is_frozen_and_not_renewed", async (t) => {
+  for (const [first, since] of [[succeed(7), 7], [answer(200, "{}"), undefined]]) {
+    const { url, seen } = await proxy(t, balancer, first, answer(502), refuse(503, "no_leader", "safe", { "Raft-Index": 9 }), expire(20));
+    const client = connect(url);
+    await client.top("default");
+    await assert.rejects(client.submit("default", "a", 1), { outcome: "unknown", retry: "never", since });
+    assert.deepEqual(sinces(seen), [since, since, since]);
+  }
+});
+
+test("since_beyond_the_log_is_renewed_and_counts_once", async (t) => {
+  for (const key of [undefined, "own-key"]) {
+    const { url, seen } = await proxy(t, balancer, succeed(1e9), pass);
+    const client = connect(url);
+    await client.top("default");
+    assert.equal((await client.submit("default", `renewed ${key}`, 5, { key })).score, 5);
+    assert.deepEqual(sinces(seen).map((it) => it === 1e9), [true, false]);
+    assert.equal(keysOf({ seen: seen.slice(1) }).size, 1);
+  }
+});
+
+test("since_expired_without_offer_or_too_often_is_unknown", async (t) => {
+  for (const [offer, sent] of [[undefined, [undefined]], [3, [undefined, 3, 3, 3]]]) {
+    const { url, seen } = await proxy(t, balancer, expire(offer));
+    await assert.rejects(connect(url).submit("default", "a", 1), { outcome: "unknown", retry: "never" });
+    assert.deepEqual(sinces(seen), sent);
+  }
+});
+
+test("since_of_caller_is_never_renewed", async (t) => {
+  const { url, seen } = await proxy(t, balancer, succeed(7), expire(20));
+  const client = connect(url);
+  await client.top("default");
+  await assert.rejects(client.submit("default", "a", 1, { key: "k", since: 0 }), { outcome: "unknown", since: 0 });
+  await assert.rejects(client.submitMany("default", [], { key: "k", since: 3 }), { since: 3 });
+  assert.deepEqual(sinces(seen), [0, 3]);
+  await assert.rejects(client.submit("default", "a", 1, { since: 3 }), TypeError);
+});
+
+test("since_after_idle_time_is_refreshed_if_possible", async (t) => {
+  t.mock.timers.enable({ apis: ["Date"], now: Date.now() });
+  for (const [refresh, isNewer] of [[pass, true], [hang, false]]) {
+    const { url, seen } = await proxy(t, balancer, succeed(0), refresh, succeed(0));
+    const client = connect(url, { timeoutMs: isNewer ? 30_000 : 2000 });
+    await client.top("default");
+    t.mock.timers.tick(61_000);
+    for (let calls = 0; calls < 2; calls++) await client.submit("default", "a", 1);
+    assert.deepEqual(seen.map((it) => "authorization" in it), [true, false, true, true]);
+    assert.equal(sinces(seen)[0] > 0, isNewer);
+  }
 });
 
 test("retry_never_or_retry_after_beyond_deadline_sends_once", async (t) => {

@@ -117,6 +117,15 @@ export const answer = (status, body = "", headers = {}) => (outgoing) =>
   outgoing.writeHead(status, { "Access-Control-Allow-Origin": "*", ...headers }).end(body);
 export const refuse = (status, code, retry, headers) =>
   answer(status, JSON.stringify({ code, detail: "", outcome: "not_applied", retry }), headers);
+export const succeed = (index, headers) => answer(200, "{}", { "Raft-Index": index, ...headers });
+/** Refuses a write's `Idempotency-Since`, and perhaps offers another. */
+export const expire = (offer) => answer(
+  409,
+  JSON.stringify({ code: "idempotency_key_expired", detail: "", outcome: "unknown", retry: "never" }),
+  offer && { "Idempotency-Since": offer },
+);
+/** The `Idempotency-Since` of each write that a proxy has seen. */
+export const sinces = (seen) => seen.filter((it) => it["idempotency-key"]).map((it) => it["idempotency-since"] && Number(it["idempotency-since"]));
 
 /** Passes on a stream up to its snapshot, and then keeps the connection open in silence. */
 export const freezeAfterSnapshot = (outgoing, forward) => forward((stream) => {

@@ -1,7 +1,9 @@
 """Client of the leaderboard service. `docs/clients.md` is its manual.
 
 Invariant: all attempts of a write carry one idempotency key, and an error has the outcome
-`not_applied` only if none of them can take effect. `Leaderboard._retry` enforces it.
+`not_applied` only if none of them can take effect. From the first attempt in doubt on, they also
+carry one `Idempotency-Since`, so that none counts after the key is dropped. `Leaderboard._retry`
+enforces both.
 """
 
 import copy
@@ -30,6 +32,11 @@ _ATTEMPT_MIN = 0.1
 _SERVICE_SHARE = 0.8
 # Half the time for which the cluster keeps the key of a score. Later, a repetition could count again.
 _DOUBT_MAX = 300
+# An older index may have expired, and a write in doubt cannot renew it.
+_INDEX_AGE_MAX = 60
+_INDEX_REFRESH_TIMEOUT = 1.0
+# One is enough, unless the cluster drops keys within a round trip.
+_RENEWALS_MAX = 3
 
 _T = TypeVar("_T")
 _Params = Mapping[str, str | int | bool | None]
@@ -95,7 +102,7 @@ class LeaderboardError(Exception):
     """A request that was refused, or did not succeed in time.
 
     `code` is one of `docs/errors.md`, or `no_answer`, `unexpected_response` or `no_token`.
-    `outcome` covers all attempts. After `unknown`, repeat the write with `key`.
+    `outcome` covers all attempts. After `unknown`, repeat the write with `key` and `since`.
     """
 
     code: str
@@ -105,6 +112,7 @@ class LeaderboardError(Exception):
     status: int | None = None
     headers: HTTPMessage | None = None
     key: str | None = None
+    since: int | None = None
 
     def __str__(self) -> str:
         doubt = f" The outcome is unknown; the key is {self.key}." if self.outcome == "unknown" else ""
@@ -118,7 +126,16 @@ class _Request:
     headers: dict[str, str]
     body: bytes | None = None
     key: str | None = None
+    is_anonymous: bool = False
     is_in_doubt: bool = False
+    since: int | None = None
+    # Whether `since` follows the latest index. A later one would hide that a copy in doubt has counted.
+    may_move_since: bool = False
+
+    @property
+    def is_keyed(self) -> bool:
+        """Requests for operators ignore keys."""
+        return self.key is not None and not self.target.startswith(("/v1/cluster", "/v1/snapshots"))
 
 
 class Leaderboard:
@@ -146,6 +163,9 @@ class Leaderboard:
         if not (timeout > 0 and 0 < attempt_timeout < math.inf and 0 < silence_timeout < math.inf):
             raise ValueError("Time limits must be positive, and only `timeout` may be infinite.")
         self._current = 0
+        # Without a lock: if threads race, an older index stays, which is as safe.
+        self._index: int | None = None
+        self._index_seen_at = 0.0
         self._fetch_token = token if callable(token) else None
         self._token = None if token is None or callable(token) else _check_token(token)
         self._token_lock = threading.Lock()
@@ -164,18 +184,29 @@ class Leaderboard:
         metadata: object = None,
         season: str | None = None,
         key: str | None = None,
+        since: int | None = None,
     ) -> Receipt:
-        """Submits a score, which counts at most once. `key` repeats a write whose outcome is unknown."""
+        """Submits a score, which counts at most once.
+
+        `key` and `since` of an error repeat a write whose outcome is unknown.
+        """
         optional = _without_none({"metadata": metadata, "season": season})
         body = {"player": player, "score": score, **optional}
-        return cast(Receipt, self.request("POST", "/v1/boards/{board}/scores", {"board": board}, body, key))
+        answer = self.request("POST", "/v1/boards/{board}/scores", {"board": board}, body, key, since)
+        return cast(Receipt, answer)
 
     def submit_many(
-        self, board: str, scores: Iterable[Mapping[str, object]], *, key: str | None = None
+        self,
+        board: str,
+        scores: Iterable[Mapping[str, object]],
+        *,
+        key: str | None = None,
+        since: int | None = None,
     ) -> list[dict[str, Any]]:
         """Submits up to 1,000 scores. Each gets a receipt or an `error`, in the same order."""
         body = {"scores": [dict(score) for score in scores]}
-        return list(self.request("POST", "/v1/boards/{board}/scores", {"board": board}, body, key)["results"])
+        answer = self.request("POST", "/v1/boards/{board}/scores", {"board": board}, body, key, since)
+        return list(answer["results"])
 
     def top(self, board: str, *, n: int | None = None, season: str | None = None) -> Page:
         """Reads the first `n` rows."""
@@ -194,6 +225,7 @@ class Leaderboard:
         params: _Params | None = None,
         body: object = None,
         key: str | None = None,
+        since: int | None = None,
     ) -> Any:
         """Calls any route of `docs/interface.md` that takes and returns JSON.
 
@@ -201,6 +233,8 @@ class Leaderboard:
         """
         if key is not None and not re.fullmatch(r"[ -~]{1,128}", key):
             raise ValueError("A key is 1 to 128 printable ASCII characters.")
+        if since is not None and (key is None or type(since) is not int or since < 0):
+            raise ValueError("`since` is the log index of an error, and needs its `key`.")
         request = _Request(method.upper(), _expand_route(route, params or {}), {})
         if body is not None:
             request.headers["Content-Type"] = "application/json"
@@ -209,6 +243,7 @@ class Leaderboard:
             request.key = request.headers["Idempotency-Key"] = key or secrets.token_hex(16)
             # The caller may have used its own key before.
             request.is_in_doubt = key is not None
+            request.since, request.may_move_since = since, since is None and request.is_keyed
 
         def read(response: HTTPResponse) -> Any:
             with response:
@@ -224,7 +259,10 @@ class Leaderboard:
                 raise LeaderboardError("unexpected_response", detail, retry="never")
             return answer
 
-        return self._retry(request, time.monotonic() + self._timeout, read)
+        deadline = time.monotonic() + self._timeout
+        if request.may_move_since:
+            self._refresh_old_index()
+        return self._retry(request, deadline, read)
 
     def follow(
         self, board: str, *, n: int | None = None, season: str | None = None, metadata: bool = False
@@ -249,6 +287,7 @@ class Leaderboard:
                         break
                     if (changed := _apply_event(current, event, data)) is None:
                         continue
+                    self._record_index(changed["index"], response.headers)
                     is_news = event != "bookmark" or not (current and current["live"])
                     current, deadline, failures = changed, math.inf, 0
                     request.headers["Last-Event-ID"] = str(current["index"])
@@ -272,28 +311,34 @@ class Leaderboard:
         body_timeout: float | None = None,
     ) -> _T:
         """Sends a request until it succeeds, is refused for good, or the time is over."""
-        # Requests for operators ignore keys.
-        is_keyed = not request.target.startswith(("/v1/cluster", "/v1/snapshots"))
         was_unauthorized = False
-        failures = 0
+        failures = renewals = 0
         # By the wall clock, which also runs while the device sleeps.
         doubt_since = time.time()
         while True:
             if not request.is_in_doubt:
                 doubt_since = time.time()
+            if request.may_move_since:
+                request.since = self._index
             endpoint = self._current
             try:
                 return self._attempt(self._endpoints[endpoint], request, deadline, read, body_timeout)
             except LeaderboardError as error:
                 headers = error.headers or HTTPMessage()
+                may_renew = renewals < _RENEWALS_MAX and time.monotonic() + _ATTEMPT_MIN <= deadline
+                # The index has expired, and no copy has counted.
+                if request.may_move_since and may_renew and "Idempotency-Since" in headers:
+                    renewals += 1
+                    continue
                 if request.key is not None:
+                    request.may_move_since &= error.outcome != "unknown"
                     request.is_in_doubt |= error.outcome == "unknown"
                     # Only a recorded refusal also settles the earlier attempts.
                     if headers["Idempotency-Recorded"] == "true":
                         request.is_in_doubt = False
                     if request.is_in_doubt and error.retry != "never":
-                        error.retry = "same_key_only" if is_keyed else "never"
-                error.key = request.key
+                        error.retry = "same_key_only" if request.is_keyed else "never"
+                error.key, error.since = request.key, request.since
                 error.outcome = "unknown" if request.is_in_doubt else "not_applied"
                 refreshes = error.status == 401 and self._fetch_token is not None and not was_unauthorized
                 was_unauthorized = error.status == 401
@@ -319,10 +364,12 @@ class Leaderboard:
         body_timeout: float | None,
     ) -> _T:
         """Sends a request once. The outcome of its error is that of this attempt alone."""
-        token = self._get_token()
+        token = None if request.is_anonymous else self._get_token()
         limit = max(0.001, min(self._attempt_timeout, deadline - time.monotonic()))
         timeout_ms = max(1, min(60_000, int(limit * _SERVICE_SHARE * 1000)))
         headers = {**request.headers, "Request-Timeout": f"{timeout_ms}ms"}
+        if request.since is not None:
+            headers["Idempotency-Since"] = str(request.since)
         if token is not None:
             headers["Authorization"] = f"Bearer {token}"
         # Unlike urllib, http.client follows no redirect, which would take the token elsewhere.
@@ -338,6 +385,7 @@ class Leaderboard:
             connection.request(request.method, url.path + request.target, request.body, headers)
             socket = connection.sock
             response = connection.getresponse()
+            self._record_answer(response.headers)
             if 200 <= response.status < 300:
                 socket.settimeout(body_timeout or limit)
                 return read(response)
@@ -359,6 +407,32 @@ class Leaderboard:
             raise _unexpected(response)
         code, detail, outcome, retry = (problem[it] for it in ("code", "detail", "outcome", "retry"))
         raise LeaderboardError(code, detail, outcome, retry, response.status, response.headers)
+
+    def _record_answer(self, headers: HTTPMessage) -> None:
+        if (offered := _parse_index(headers["Idempotency-Since"])) is not None:
+            # It replaces a higher one too: that would be of another log.
+            self._index, self._index_seen_at = offered, time.time()
+        elif (index := _parse_index(headers["Raft-Index"])) is not None:
+            self._record_index(index, headers)
+
+    def _record_index(self, index: int, headers: HTTPMessage) -> None:
+        if headers["Raft-Cluster"] != "unconfirmed":
+            self._index, self._index_seen_at = max(index, self._index or 0), time.time()
+
+    def _refresh_old_index(self) -> None:
+        """Asks once for a newer index after an idle time, by the wall clock. A failure keeps the old one."""
+        if self._index is None or time.time() - self._index_seen_at <= _INDEX_AGE_MAX:
+            return
+        endpoint = self._current
+        request = _Request("GET", "/readyz?level=stale", {}, is_anonymous=True)
+        # Most of the call's time is for the write.
+        deadline = time.monotonic() + min(_INDEX_REFRESH_TIMEOUT, self._timeout / 4)
+        try:
+            self._attempt(self._endpoints[endpoint], request, deadline, HTTPResponse.close, None)
+        except LeaderboardError as error:
+            # There, the write would probably end in doubt, with the old index.
+            if error.code == "no_answer":
+                self._fail_over(endpoint)
 
     def _get_token(self) -> str | None:
         with self._token_lock:
@@ -434,6 +508,10 @@ def _matches_request(answer: Any, route: str, params: _Params, body: object) -> 
     names = (row.get("player") for row in rows if isinstance(row, dict))
     composed = (unicodedata.normalize("NFC", name) for name in names if isinstance(name, str))
     return unicodedata.normalize("NFC", str(asked)) in composed
+
+
+def _parse_index(text: str | None) -> int | None:
+    return int(text) if text and re.fullmatch(r"[0-9]{1,19}", text) else None
 
 
 def _parse_json(text: bytes) -> Any:

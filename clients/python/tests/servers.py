@@ -154,6 +154,17 @@ def refuse(status: int, code: str, retry: str, *headers: tuple[str, str]) -> Ste
     return lambda exchange: exchange.answer(status, headers, json.dumps(problem).encode())
 
 
+def succeed(index: int, *headers: tuple[str, str]) -> Step:
+    return lambda exchange: exchange.answer(200, [("Raft-Index", str(index)), *headers], b"{}")
+
+
+def expire(offer: int | None) -> Step:
+    """Refuses a write's `Idempotency-Since`, and perhaps offers another."""
+    problem = {"code": "idempotency_key_expired", "detail": "", "outcome": "unknown", "retry": "never"}
+    headers = [] if offer is None else [("Idempotency-Since", str(offer))]
+    return lambda exchange: exchange.answer(409, headers, json.dumps(problem).encode())
+
+
 class Proxy(ThreadingHTTPServer):
     """Treats each request by the next of `steps`, and repeats the last. `seen` has the headers."""
 

@@ -11,7 +11,7 @@ from typing import Any
 from unittest import mock
 
 from leaderboard_client import Leaderboard, LeaderboardError, LiveList, Row
-from servers import Cluster, Exchange, Proxy, Step, address, refuse, until
+from servers import Cluster, Exchange, Proxy, Step, address, expire, refuse, succeed, until
 
 CLUSTER = Cluster()
 ADMIN = CLUSTER.admin
@@ -28,6 +28,12 @@ def connect(endpoints: str | list[str], **options: Any) -> Leaderboard:
 
 def closed_url() -> str:
     return f"http://{address()}"
+
+
+def sinces(proxy: Proxy) -> list[int | None]:
+    """The `Idempotency-Since` of each write."""
+    writes = (it for it in proxy.seen if "Idempotency-Key" in it)
+    return [int(it["Idempotency-Since"]) if "Idempotency-Since" in it else None for it in writes]
 
 
 def await_rows(lists: Iterator[LiveList], rows: Callable[[], list[Row]]) -> None:
@@ -90,6 +96,74 @@ class ClientTest(unittest.TestCase):
         with mock.patch("time.time", lambda: now + 3600 * len(proxy.seen)):
             self.fails(lambda: connect(proxy.url).submit("default", "a", 1), outcome="unknown")
         self.assertEqual(len(proxy.seen), 1)
+
+    def test_since_is_highest_index_of_confirmed_answers(self) -> None:
+        busy = refuse(503, "no_leader", "safe", ("Raft-Index", "9"))
+        stranger = succeed(50, ("Raft-Cluster", "unconfirmed"))
+        proxy = self.proxy(succeed(7), succeed(5), stranger, busy, succeed(10))
+        client = connect(proxy.url)
+        for _ in range(4):
+            client.submit("default", "a", 1)
+        self.assertEqual(sinces(proxy), [None, 7, 7, 7, 9])
+
+    def test_since_after_stream_event_is_its_index(self) -> None:
+        CLUSTER.create_board("events")
+        proxy = self.proxy(Exchange.relay)
+        client = connect(proxy.url)
+        with closing(client.follow("events")) as lists:
+            next(lists)
+            ADMIN.submit("events", "a", 1)
+            index = next(lists)["index"]
+        client.submit("events", "a", 1)
+        self.assertEqual(sinces(proxy), [index])
+
+    def test_since_in_doubt_is_frozen_and_not_renewed(self) -> None:
+        busy = refuse(503, "no_leader", "safe", ("Raft-Index", "9"))
+        for first, since in ((succeed(7), 7), (lambda it: it.answer(200, body=b"{}"), None)):
+            proxy = self.proxy(first, lambda it: it.answer(502), busy, expire(20))
+            client = connect(proxy.url)
+            client.top("default")
+            self.fails(
+                lambda it=client: it.submit("default", "a", 1), outcome="unknown", retry="never", since=since
+            )
+            self.assertEqual(sinces(proxy), [since] * 3)
+
+    def test_since_beyond_the_log_is_renewed_and_counts_once(self) -> None:
+        for key in (None, "own-key"):
+            proxy = self.proxy(succeed(10**9), Exchange.relay)
+            client = connect(proxy.url)
+            client.top("default")
+            self.assertEqual(client.submit("default", f"renewed {key}", 5, key=key)["score"], 5)
+            self.assertEqual([it == 10**9 for it in sinces(proxy)], [True, False])
+            self.assertEqual(len({it["Idempotency-Key"] for it in proxy.seen[1:]}), 1)
+
+    def test_since_expired_without_offer_or_too_often_is_unknown(self) -> None:
+        for offer, sent in ((None, [None]), (3, [None, 3, 3, 3])):
+            proxy = self.proxy(expire(offer))
+            self.fails(
+                lambda it=proxy: connect(it.url).submit("default", "a", 1), outcome="unknown", retry="never"
+            )
+            self.assertEqual(sinces(proxy), sent)
+
+    def test_since_of_caller_is_never_renewed(self) -> None:
+        proxy = self.proxy(succeed(7), expire(20))
+        client = connect(proxy.url)
+        client.top("default")
+        self.fails(lambda: client.submit("default", "a", 1, key="k", since=0), outcome="unknown", since=0)
+        self.fails(lambda: client.submit_many("default", [], key="k", since=3), since=3)
+        self.assertEqual(sinces(proxy), [0, 3])
+        self.assertRaises(ValueError, client.submit, "default", "a", 1, since=3)
+
+    def test_since_after_idle_time_is_refreshed_if_possible(self) -> None:
+        for refresh, is_newer in ((Exchange.relay, True), (Exchange.hang, False)):
+            proxy = self.proxy(succeed(0), refresh, succeed(0))
+            client = connect(proxy.url, timeout=30 if is_newer else 2)
+            client.top("default")
+            with mock.patch("time.time", return_value=time.time() + 61):
+                client.submit("default", "a", 1)
+                client.submit("default", "a", 1)
+            self.assertEqual(["Authorization" in it for it in proxy.seen], [True, False, True, True])
+            self.assertEqual(sinces(proxy)[0] > 0, is_newer)
 
     def test_retry_never_or_retry_after_beyond_deadline_sends_once(self) -> None:
         late = refuse(429, "too_many_requests", "safe", ("Retry-After", "3600"))
