@@ -2,7 +2,7 @@
 // had, asked for again and again. `docs/stream.md` of the service describes the events.
 
 import { pathOf } from "./boards.js";
-import { ask, parsed, patience, Problem, reach, refusal } from "./service.js";
+import { ask, parsed, patience, Problem, reach, recordIndex, refusal } from "./service.js";
 
 const HEAD_MS_MAX = 6000; // until the first bytes of a stream are here
 const SILENCE_MS_MAX = 8000; // a stream gives a sign of life every five seconds
@@ -94,12 +94,11 @@ export function follow({ board, season, from, n }, told) {
       if (!response.headers.get("Content-Type")?.startsWith("text/event-stream")) {
         throw refusal(response, parsed(await response.text().catch(() => "")));
       }
-      const by = response.headers.get("Raft-Node");
       for await (const event of events(response.body)) {
         clearTimeout(silence);
         silence = setTimeout(end, SILENCE_MS_MAX);
         if (event.retry !== undefined) rest = Number(event.retry);
-        else take(event, by);
+        else take(event, response.headers);
       }
     } catch (problem) {
       if (!document.hidden) throw problem;
@@ -110,13 +109,15 @@ export function follow({ board, season, from, n }, told) {
     return rest;
   }
 
-  function take({ event, data }, by) {
+  function take({ event, data }, headers) {
+    const by = headers.get("Raft-Node");
     const said = JSON.parse(data);
     const before = list?.index;
     if (event === "snapshot") list = said;
     else if (event === "delta") list = changed(list, said);
     else if (event === "bookmark") list = { ...list, index: said.index };
     else return; // `resync`: the whole list follows, or the end and then a refusal that tells why
+    recordIndex(list.index, headers);
     told.alive(event === "bookmark" ? String(said.leader ?? "") : undefined);
     if (list.index !== before || event === "snapshot") told.list({ ...list, by });
   }

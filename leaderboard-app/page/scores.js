@@ -3,7 +3,7 @@
 
 import { address, ending, hasRules, pathOf, rules, seasonName, view } from "./boards.js";
 import { TOP } from "./ranking.js";
-import { ask, download, Problem } from "./service.js";
+import { askWithKey, download, Problem } from "./service.js";
 import { drawId } from "./status.js";
 import {
   $, duration, fromTemplate, known, node, number, parseScore, plural, points, scoreText, setData,
@@ -85,11 +85,12 @@ async function importFile(file, board, options) {
   const problem = await tellOf(async () => {
     const about = JSON.stringify([board, file.name, file.size, file.lastModified]);
     // The same key for a file that is chosen again because it was not answered.
-    if (unanswered?.about !== about) unanswered = { about, key: makeKey() };
-    const { body } = await ask(`${pathOf(board)}/import?${new URLSearchParams(options)}`, {
+    if (unanswered?.about !== about) unanswered = { about, key: makeKey(), triesInDoubt: 0 };
+    const path = `${pathOf(board)}/import?${new URLSearchParams(options)}`;
+    const { body } = await askWithKey(unanswered, path, {
       method: "POST",
       body: file,
-      headers: { "Content-Type": "application/octet-stream", "Idempotency-Key": unanswered.key },
+      headers: { "Content-Type": "application/octet-stream" },
       timeout: IMPORT_MS_MAX,
     });
     unanswered = null;
@@ -101,6 +102,10 @@ async function importFile(file, board, options) {
     return `${counted} ${plural(body.refused, "row was", "rows were")} refused: `
       + `${[...refused, ...others].join("; ")}. ${reading}`;
   });
+  if (problem?.code === "idempotency_key_expired") {
+    unanswered = null; // No try with this key can settle it.
+    $("file-told").append(" Its rows may have counted: look at the ranking before you import it again.");
+  }
   if (problem?.code !== "unclear_file") return;
   for (const [option] of problem.detail.matchAll(OPTION)) {
     const [, name, value] = option.replaceAll('"', "").match(/(\w+)=(.*)/);
@@ -174,7 +179,7 @@ async function submit(event) {
   const [adds, style] = [operator === "sum", { order, format, decimals }];
   // With the season, the receipt is about the ranking on the page, and no other season gets it.
   const sent = { key: makeKey(), board, season: seasonName(), player, score };
-  begin({ ...sent, adds, style, at: Date.now(), mayHaveCounted: false });
+  begin({ ...sent, adds, style, at: Date.now(), triesInDoubt: 0 });
   $("player").select();
 }
 
@@ -242,9 +247,8 @@ async function deliver(s) {
       s.problem = problem;
       // Once a try may have counted, a later "not applied" only speaks for itself; only a refusal
       // that is recorded under the key also tells that no earlier try got through.
-      s.mayHaveCounted ||= problem.outcome !== "not_applied";
       if (problem.retry === "never") {
-        settle(s, s.mayHaveCounted && !problem.recorded ? "unknown" : "refused");
+        settle(s, s.triesInDoubt > 0 && !problem.recorded ? "unknown" : "refused");
         return;
       }
       if (Date.now() - s.patienceFrom > PATIENCE_MS) break;
@@ -252,15 +256,15 @@ async function deliver(s) {
       await rest(round, problem);
     }
   }
-  settle(s, s.mayHaveCounted ? "unknown" : "refused");
+  settle(s, s.triesInDoubt > 0 ? "unknown" : "refused");
 }
 
-const send = ({ key, board, season, player, score }) => ask(`${pathOf(board)}/scores`, {
+const send = (s) => askWithKey(s, `${pathOf(s.board)}/scores`, {
   method: "POST",
-  headers: { "Content-Type": "application/json", "Idempotency-Key": key },
-  body: JSON.stringify({ player, score, season }),
+  headers: { "Content-Type": "application/json" },
+  body: JSON.stringify({ player: s.player, score: s.score, season: s.season }),
   timeout: TRY_MS_MAX,
-});
+}, remember);
 
 function rest(round, problem) {
   const backoff = Math.min(300 * 1.7 ** round, 5000) * (0.8 + Math.random() * 0.4);
@@ -339,8 +343,8 @@ function receipt({ item, score, adds, style, answer: { body, headers } }) {
 function remember() {
   const kept = scores
     .filter((s) => s.state === "pending" || s.state === "unknown")
-    .map(({ key, board, season, player, score, adds, style, at }) =>
-      ({ key, board, season, player, score, adds, style, at }));
+    .map(({ key, since, board, season, player, score, adds, style, at }) =>
+      ({ key, since, board, season, player, score, adds, style, at }));
   try {
     sessionStorage.setItem(STORE, JSON.stringify(kept));
   } catch {
@@ -356,5 +360,5 @@ function recall() {
     return;
   }
   // Whether a try was under way when the page was left is not known any more.
-  for (const s of kept.slice(0, WAITING_MAX).reverse()) begin({ ...s, mayHaveCounted: true });
+  for (const s of kept.slice(0, WAITING_MAX).reverse()) begin({ ...s, triesInDoubt: 1 });
 }

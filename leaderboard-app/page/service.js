@@ -9,10 +9,13 @@ const REQUEST_MS_MAX = 3000;
 const GRACE_MS = 2000;
 const DOWNLOAD_MS_MAX = 10 * 60_000;
 const PATIENCE_MS_MAX = 60_000; // whatever `Retry-After` says
+const RENEWALS_MAX = 3; // one is enough, unless the cluster drops keys within a round trip
+
+let latestIndex = null; // the highest log index of all answers
 
 /** An answer that is not a success, or no answer at all (`status` 0), in the words of RFC 9457. */
 export class Problem extends Error {
-  constructor(status, body, { retryAfterMs = 0, id = "", recorded = false } = {}) {
+  constructor(status, body, { retryAfterMs = 0, id = "", recorded = false, renewable = false } = {}) {
     super(body.title);
     this.status = status;
     this.title = String(body.title);
@@ -21,6 +24,7 @@ export class Problem extends Error {
     this.retryAfterMs = retryAfterMs;
     this.id = id; // of the request, by which it is found in the logs
     this.recorded = recorded; // under the idempotency key, so it holds for earlier tries too
+    this.renewable = renewable; // this try had no effect, and `latestIndex` suits another
     this.at = Date.now();
     // What a reply does not say is assumed as badly as its status allows.
     const mine = status >= 400 && status < 500; // the fault of the request
@@ -67,6 +71,41 @@ export async function ask(path, { timeout = REQUEST_MS_MAX, headers, ...init } =
 }
 
 /**
+ * Like `ask`, for one try of the write `{ key, since, triesInDoubt }`. From its first try in doubt
+ * on, `since` stays: with a later index, it could count again once the cluster has dropped its key.
+ * `sending` is called whenever the write is about to leave.
+ */
+export async function askWithKey(write, path, { headers, ...init }, sending = () => {}) {
+  for (let renewals = 0; ; renewals += 1) {
+    if (write.triesInDoubt === 0) write.since = latestIndex;
+    write.triesInDoubt += 1;
+    sending();
+    const keyed = { ...headers, "Idempotency-Key": write.key };
+    if (Number.isInteger(write.since)) keyed["Idempotency-Since"] = String(write.since);
+    try {
+      return await ask(path, { ...init, headers: keyed });
+    } catch (problem) {
+      const renews = problem.renewable && write.triesInDoubt === 1 && renewals < RENEWALS_MAX;
+      if (renews || problem.outcome === "not_applied") write.triesInDoubt -= 1;
+      if (!renews) throw problem;
+    }
+  }
+}
+
+/** Takes note of a log index that came in the answer with these headers. */
+export function recordIndex(index, headers) {
+  if (!Number.isSafeInteger(index) || headers.get("Raft-Cluster") === "unconfirmed") return;
+  latestIndex = Math.max(index, latestIndex ?? 0);
+}
+
+function recordAnswer({ headers }) {
+  const offered = Number(headers.get("Idempotency-Since") ?? NaN);
+  // It replaces a higher one too: that would be of another log.
+  if (Number.isSafeInteger(offered)) latestIndex = offered;
+  else recordIndex(Number(headers.get("Raft-Index") ?? NaN), headers);
+}
+
+/**
  * Has the browser keep a file, and tells its `{ body: { name, bytes } }`. A link would do the same,
  * but cannot show the API key.
  */
@@ -91,9 +130,11 @@ export async function download(path) {
 /** A response whose head is there, or a `Problem`. A proxy may have the service below any path. */
 export async function reach(path, { headers, ...init }) {
   try {
-    return await fetch(`.${path}`, {
+    const response = await fetch(`.${path}`, {
       cache: "no-store", headers: { ...headers, ...credentials() }, ...init,
     });
+    recordAnswer(response);
+    return response;
   } catch {
     throw unreached(init.signal);
   }
@@ -112,7 +153,10 @@ export function refusal(response, body) {
   const retryAfterMs = Number.isFinite(wait) ? Math.min(Math.max(0, wait), PATIENCE_MS_MAX) : 0;
   const id = response.headers.get("X-Request-Id") ?? "";
   const recorded = response.headers.has("Idempotency-Recorded");
-  return new Problem(response.status, { title, ...told }, { retryAfterMs, id, recorded });
+  const renewable = response.headers.has("Idempotency-Since");
+  // The service's detail is advice about headers, for programs.
+  if (told.code === "idempotency_key_expired") told.detail = "";
+  return new Problem(response.status, { title, ...told }, { retryAfterMs, id, recorded, renewable });
 }
 
 export function parsed(text) {

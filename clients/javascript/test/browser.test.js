@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { createRequire } from "node:module";
 import { after, test } from "node:test";
-import { answer, Cluster, loseAnswer, pass, proxy, refuse, serve, sinces, succeed } from "./servers.js";
+import { answer, Cluster, hang, loseAnswer, pass, proxy, refuse, serve, sinces, succeed, until } from "./servers.js";
 
 // `require` finds the tools of `clients/check` through NODE_PATH.
 const { chromium } = createRequire(import.meta.url)("playwright-core");
@@ -79,6 +79,26 @@ test("page_of_other_origin_at_release_without_since_sends_none", async (t) => {
   const { url, seen } = await proxy(t, cluster.balancer, pass, answer(200, "{}"), pass);
   assert.equal((await submitAfterRead(page, url)).score, 1);
   assert.deepEqual(sinces(seen), [undefined]);
+});
+
+test("built_in_page_since_is_renewed_only_without_doubt", async (t) => {
+  const { cluster, page } = await setUp(t, { size: 1, isOpen: true });
+  const json = { title: "Expired", code: "idempotency_key_expired", outcome: "unknown", retry: "never" };
+  const expire = (offer) => (route) => route.fulfill({ status: 409, headers: { "Idempotency-Since": offer }, json });
+  const steps = [expire("1"), (route) => route.fulfill({ status: 504, headers: { "Raft-Index": "900" } }), hang, expire("901")];
+  const seen = [];
+  await page.route("**/scores", (route) => steps[Math.min(seen.push(route.request().headers()), steps.length) - 1](route));
+  await cluster.admin.submit("default", "bob", 1);
+  await page.goto(cluster.balancer);
+  await page.getByText("bob").first().waitFor();
+  await page.locator("#player").fill("alice");
+  await page.locator("#score").fill("1");
+  await page.locator("#score").press("Enter");
+  await until(() => seen.length === 3);
+  await page.reload();
+  await page.locator('#receipt[data-state="unknown"]').waitFor();
+  assert.ok(sinces(seen)[0] > 1);
+  assert.deepEqual(sinces(seen).slice(1), [1, 1, 1]);
 });
 
 test("game_leader_and_balancer_killed_saves_score_and_shows_top", async (t) => {
