@@ -1,7 +1,8 @@
 //! The HTTP client of the commands: requests to one address.
 //!
 //! `failover` tries one address after another; `download` saves long responses; `view` has the types
-//! of responses, `request_error` the errors, and `args` the options that all commands share.
+//! of responses, `request_error` the errors, `keyed_write` what the attempts of a write share, and
+//! `args` the options that all commands share.
 
 use std::error::Error as _;
 use std::io;
@@ -17,15 +18,16 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::client::legacy;
+use keyed_write::{KeyedWrite, LatestIndex};
 use leaderboard_app_http::address::{NodeAddress, NodeAddressError};
 use leaderboard_app_http::connector::Connector;
-use leaderboard_app_http::headers::RAFT_CLUSTER;
+use leaderboard_app_http::headers::{IDEMPOTENCY_SINCE, RAFT_CLUSTER};
 use leaderboard_app_http::pool::Pool;
 use leaderboard_app_http::protection::{Authorities, bearer_header};
 use request_error::RequestError;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use view::{ClusterView, Refusal};
 
 use crate::exit::{FAILED, Failure};
@@ -34,6 +36,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How much longer than the server this client waits, so that a timeout response arrives.
 const MARGIN: Duration = Duration::from_secs(1);
+
+/// How often an attempt gets another `Idempotency-Since`. Once is enough, unless the cluster drops
+/// keys within a round trip.
+const RENEWALS_MAX: u32 = 3;
 
 /// Maximum bytes of an answer.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
@@ -53,6 +59,8 @@ pub(crate) struct Client {
     /// The id of the cluster, once it is known. Requests name it, so that no other cluster accepts
     /// them. Clones share it.
     cluster_id: Arc<OnceLock<HeaderValue>>,
+    /// Clones share it.
+    latest_index: Arc<LatestIndex>,
 }
 
 /// An API key as a header value. It is never printed.
@@ -78,8 +86,17 @@ impl Client {
         let connector = Connector::new(CONNECT_TIMEOUT, authorities);
         // A new connection for each request, because an idle one might be closed in the meantime.
         let http = build_pool(&connector, 0);
-        let cluster_id = Arc::default();
-        Self { http, connector, endpoints, timeout, guessing, key, create_only: false, cluster_id }
+        Self {
+            http,
+            connector,
+            endpoints,
+            timeout,
+            guessing,
+            key,
+            create_only: false,
+            cluster_id: Arc::default(),
+            latest_index: Arc::default(),
+        }
     }
 
     /// The launcher's client: each request names its address and its time limit, and connections
@@ -101,7 +118,7 @@ impl Client {
 
     /// The same client, for a look at an address that may belong to another cluster.
     pub(crate) fn for_any_cluster(&self) -> Self {
-        Self { cluster_id: Arc::default(), ..self.clone() }
+        Self { cluster_id: Arc::default(), latest_index: Arc::default(), ..self.clone() }
     }
 
     /// Keeps to the cluster of this view, unless it has one already. False if that is another one.
@@ -124,11 +141,11 @@ impl Client {
         method: &Method,
         path: &str,
         body: Option<&Value>,
-        key: Option<&str>,
+        write: Option<&KeyedWrite<'_>>,
         limit: Duration,
     ) -> Result<Value, RequestError> {
         let body = body.map(|body| body.to_string().into());
-        let said = self.request_raw(endpoint, method, path, body, key, limit).await?;
+        let said = self.request_raw(endpoint, method, path, body, write, limit).await?;
         parse_response(&said)
     }
 
@@ -139,13 +156,43 @@ impl Client {
         method: &Method,
         path: &str,
         body: Option<Bytes>,
-        key: Option<&str>,
+        write: Option<&KeyedWrite<'_>>,
+        limit: Duration,
+    ) -> Result<Bytes, RequestError> {
+        let (begin, mut left, mut renewals) = (Instant::now(), limit, 0);
+        loop {
+            let said = self.request_once(endpoint, method, path, body.clone(), write, left).await;
+            let Some(write) = write.filter(|it| !it.is_in_doubt()) else { return said };
+            left = limit.saturating_sub(begin.elapsed());
+            match &said {
+                Err(RequestError::Refused(refusal))
+                    if refusal.offers_renewal && renewals < RENEWALS_MAX && !left.is_zero() =>
+                {
+                    renewals += 1;
+                }
+                Err(request_error) if !request_error.is_outcome_unknown() => return said,
+                // Also after a success: the caller sends the write again if it cannot parse that.
+                _ => {
+                    write.mark_in_doubt();
+                    return said;
+                }
+            }
+        }
+    }
+
+    async fn request_once(
+        &self,
+        endpoint: &str,
+        method: &Method,
+        path: &str,
+        body: Option<Bytes>,
+        write: Option<&KeyedWrite<'_>>,
         limit: Duration,
     ) -> Result<Bytes, RequestError> {
         let mut request =
             Request::builder().method(method).header("request-timeout", timeout_header(limit));
-        if let Some(key) = key {
-            request = request.header("idempotency-key", key);
+        if let Some(write) = write {
+            request = write.add_headers(request, &self.latest_index);
         }
         if self.create_only {
             request = request.header(IF_NONE_MATCH, "*");
@@ -223,10 +270,12 @@ impl Client {
         }
         let request = request.uri(uri(endpoint, path)?).body(Full::new(body));
         let request = request.map_err(|error| RequestError::NotSent(error.to_string()))?;
-        self.http.request(request).await.map_err(|error| {
+        let answer = self.http.request(request).await.map_err(|error| {
             let why = root_cause(&error);
             if error.is_connect() { RequestError::NotSent(why) } else { RequestError::Broken(why) }
-        })
+        })?;
+        self.latest_index.record(answer.headers());
+        Ok(answer)
     }
 
     /// The view from this address, of whichever cluster it belongs to.
@@ -290,10 +339,9 @@ async fn read_response(answer: Response<Incoming>) -> Result<Bytes, RequestError
         return Ok(body);
     }
     // The status tells enough if a proxy sends an error page.
-    Err(RequestError::Refused(Refusal::from_response(
-        head.status,
-        &parse_response(&body).unwrap_or_default(),
-    )))
+    let refusal = Refusal::from_response(head.status, &parse_response(&body).unwrap_or_default());
+    let offers_renewal = head.headers.contains_key(IDEMPOTENCY_SINCE);
+    Err(RequestError::Refused(Refusal { offers_renewal, ..refusal }))
 }
 
 /// Parses an answer. The error does not quote it, because a terminal could obey its characters.
@@ -349,5 +397,6 @@ fn root_cause(error: &legacy::Error) -> String {
 pub(crate) mod args;
 pub(crate) mod download;
 pub(crate) mod failover;
+pub(crate) mod keyed_write;
 pub(crate) mod request_error;
 pub(crate) mod view;

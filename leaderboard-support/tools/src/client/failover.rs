@@ -1,6 +1,5 @@
 //! Requests to one address after another, and the policies for when to ask the next one.
 
-use std::cell::Cell;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,6 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::Instant;
 
+use super::keyed_write::KeyedWrite;
 use super::request_error::RequestError;
 use super::view::ClusterView;
 use super::{Client, parse_response};
@@ -38,6 +38,7 @@ impl RetryPolicy {
     /// Whether another node may still carry out the request.
     pub(crate) fn should_retry(self, request_error: &RequestError) -> bool {
         match request_error {
+            _ if request_error.is_key_expired() => false,
             RequestError::NotSent(_) => true,
             RequestError::Broken(_) => self == Self::UntilAnswered,
             RequestError::Refused(refusal) => match self {
@@ -109,22 +110,19 @@ impl Client {
         let body = body.map(|body| Bytes::from(body.to_string()));
         let policy = RetryPolicy::UntilAnswered;
         let begin = Instant::now();
-        // A later refusal without effect says nothing about an earlier attempt whose answer was
-        // lost.
-        let unknown = Cell::new(false);
+        let write = key.map(KeyedWrite::new);
         loop {
             let asked = self.try_endpoints(policy, |endpoint, limit| {
                 let left = self.timeout.saturating_sub(begin.elapsed()).max(PAUSE);
-                let asked =
-                    self.request_raw(endpoint, method, path, body.clone(), key, limit.min(left));
-                let unknown = &unknown;
-                async move {
-                    asked.await.and_then(|said| parse_response(&said)).inspect_err(
-                        |request_error| {
-                            unknown.set(unknown.get() | request_error.is_outcome_unknown());
-                        },
-                    )
-                }
+                let asked = self.request_raw(
+                    endpoint,
+                    method,
+                    path,
+                    body.clone(),
+                    write.as_ref(),
+                    limit.min(left),
+                );
+                async move { parse_response(&asked.await?) }
             });
             match asked.await {
                 Ok(answer) => return Ok(answer),
@@ -136,8 +134,11 @@ impl Client {
                     tokio::time::sleep(PAUSE).await;
                 }
                 Err(request_error) => {
+                    // A later refusal without effect says nothing about an earlier attempt whose
+                    // answer was lost.
+                    let is_in_doubt = write.as_ref().is_some_and(KeyedWrite::is_in_doubt);
                     return Err(match key {
-                        Some(key) if unknown.get() => {
+                        Some(key) if is_in_doubt && !request_error.is_key_expired() => {
                             unknown_outcome_failure(key, &request_error.reason())
                         }
                         _ => request_error.into_failure(self.guessing),

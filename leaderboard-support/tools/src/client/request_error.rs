@@ -26,6 +26,11 @@ impl RequestError {
         }
     }
 
+    /// Whether the cluster may have dropped the idempotency key, so that no repetition is safe.
+    pub(crate) fn is_key_expired(&self) -> bool {
+        matches!(self, Self::Refused(refusal) if refusal.code == "idempotency_key_expired")
+    }
+
     /// The reason at one address, in a line.
     pub(crate) fn reason(self) -> String {
         match self {
@@ -41,6 +46,7 @@ impl RequestError {
     /// The message for the user, with advice. `guessing` means that the user has named no address.
     pub(crate) fn into_failure(self, guessing: bool) -> Failure {
         let message = match self {
+            _ if self.is_key_expired() => KEY_EXPIRED.to_owned(),
             Self::Failed(failure) => return failure,
             Self::NotSent(why) if guessing => format!(
                 "no node answers\n{why}\nIs the cluster running? `leaderboard cluster` starts one on \
@@ -63,6 +69,11 @@ impl RequestError {
 /// Advice if a request may have been carried out.
 const UNKNOWN: &str = "The outcome is unknown: check it with `leaderboard members list`, or with \
     `leaderboard rank` for a score. You can safely repeat any command but `submit`.";
+
+/// Replaces the node's detail, which is about headers.
+const KEY_EXPIRED: &str = "the cluster may have dropped the idempotency key of this request\nThe \
+    outcome is unknown, and a repetition could count again: check it first, with `leaderboard rank` \
+    for a score.";
 
 /// Advice about a refusal.
 fn advice_for_refusal(refusal: &Refusal) -> &'static str {
@@ -126,6 +137,7 @@ mod tests {
                 may_try_again: false,
                 is_final: false,
                 unknown,
+                offers_renewal: false,
             };
             RequestError::Refused(refusal).into_failure(true).message
         };

@@ -164,6 +164,8 @@ pub(crate) struct Refusal {
     pub(crate) is_final: bool,
     /// The request may have been carried out.
     pub(crate) unknown: bool,
+    /// This copy has had no effect, and the answer has an `Idempotency-Since` for another.
+    pub(crate) offers_renewal: bool,
 }
 
 impl Refusal {
@@ -187,6 +189,7 @@ impl Refusal {
             may_try_again: !unknown && text("retry") == Some("safe"),
             is_final: text("retry") == Some("never"),
             unknown,
+            offers_renewal: false,
         }
     }
 }

@@ -17,6 +17,7 @@ mod tally;
 
 use tally::Tally;
 
+use crate::client::keyed_write::KeyedWrite;
 use crate::client::request_error::RequestError;
 use crate::client::{Client, parse_response};
 use crate::scores::submit::new_idempotency_key;
@@ -244,8 +245,9 @@ impl Workload {
     /// then the load stops.
     async fn retry_until_success(&self, method: Method, path: &str, body: &Value) -> bool {
         let key = new_idempotency_key();
+        let write = KeyedWrite::new(&key);
         loop {
-            match self.request(&method, path, body, Some(&key)).await {
+            match self.request(&method, path, body, Some(&write)).await {
                 Ok(_) => return true,
                 Err(RequestError::Refused(refusal)) if refusal.is_final => {
                     *self.lock_error_message() = Some(refusal.title);
@@ -265,10 +267,10 @@ impl Workload {
         method: &Method,
         path: &str,
         body: &Value,
-        key: Option<&str>,
+        write: Option<&KeyedWrite<'_>>,
     ) -> Result<Bytes, RequestError> {
         let (balancer, path) = (self.balancer.to_string(), format!("{BOARD}{path}"));
         let body = Some(body.to_string().into());
-        self.client.request_raw(&balancer, method, &path, body, key, REQUEST_TIMEOUT).await
+        self.client.request_raw(&balancer, method, &path, body, write, REQUEST_TIMEOUT).await
     }
 }

@@ -27,6 +27,7 @@ use super::submit::{
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
 use crate::client::failover::RetryPolicy;
+use crate::client::keyed_write::KeyedWrite;
 use crate::client::request_error::RequestError;
 use crate::exit::{BAD_USAGE, FAILED, Failure};
 use crate::output::escape::sanitize;
@@ -400,6 +401,9 @@ impl Import<'_> {
             Err(RequestError::Refused(refusal)) if refusal.code == "season_over" => {
                 return Err(self.give_up_after_season_end(rows));
             }
+            Err(request_error) if request_error.is_key_expired() => {
+                return Err(self.give_up_after_key_expiry(rows));
+            }
             said => said.map_err(|error| error.into_failure(self.client.guessing))?,
         };
         let Results { results } =
@@ -434,6 +438,17 @@ impl Import<'_> {
         Failure { exit_code: FAILED, message }
     }
 
+    /// The failure for a batch that may have counted under a key that the cluster has dropped.
+    fn give_up_after_key_expiry(&mut self, rows: &[Row]) -> Failure {
+        self.is_refused_for_good = true;
+        let (line, count) = (rows.first().map_or(1, |row| row.line), rows.len());
+        let message = format!(
+            "the cluster does not remember whether the {count} rows from line {line} on have counted. \
+             See which are on the board, and choose where to go on with --from-line"
+        );
+        Failure { exit_code: FAILED, message }
+    }
+
     /// Checks that release 0.1.1 has not imported piped input that begins with this first batch. Its
     /// keys lack the hash of the whole input, so the rows would count again.
     async fn check_not_piped_by_older_release(
@@ -455,6 +470,7 @@ impl Import<'_> {
     async fn send_with_retries(&self, request: Bytes, key: &str) -> Result<Bytes, RequestError> {
         let policy = RetryPolicy::UntilAnswered;
         let begin = Instant::now();
+        let write = KeyedWrite::new(key);
         let mut is_waiting = false;
         loop {
             let sent = self.client.try_endpoints(policy, |endpoint, limit| {
@@ -464,7 +480,7 @@ impl Import<'_> {
                     &Method::POST,
                     &self.path,
                     request,
-                    Some(key),
+                    Some(&write),
                     limit,
                 )
             });
