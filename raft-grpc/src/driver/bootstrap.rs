@@ -128,8 +128,9 @@ impl Driver {
         {
             return Err(Fatal::NoFounder { by, why: refused.text.clone() });
         }
-        let is_asking =
-            answers.iter().any(|(_, answer)| matches!(answer, HandshakeResult::Pending));
+        let is_asking = answers.iter().any(|(_, answer)| {
+            matches!(answer, HandshakeResult::Pending | HandshakeResult::Outdated)
+        });
         let Bootstrap { wait, patience, abstains, .. } = &mut self.bootstrap;
         *abstains = has_cluster || is_asking || disagrees.is_some();
         let is_new = wait.is_new();

@@ -8,11 +8,13 @@ use crate::links::handshake::{Reason, Refusal};
 /// The last answer of a peer. It outlasts the peer: a cluster still exists while it is down.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum HandshakeResult {
-    /// The first call has not ended yet, or the answer is of a release that is refused.
+    /// The first call has not ended yet.
     #[default]
     Pending,
     /// No call has reached the peer.
     Unreachable,
+    /// It runs a release that is refused, and may have a cluster.
+    Outdated,
     Welcome(Greeting),
     /// With a reason that forbids a bootstrap.
     Refused(Refusal),
@@ -23,9 +25,8 @@ impl HandshakeResult {
     pub(super) fn record_failure(&mut self, why: &LinkError) {
         match why.refusal() {
             Some(refused) if refused.reason.ends_founder() => *self = Self::Refused(refused),
-            // It may have a cluster.
             _ if matches!(why, LinkError::Refused(it) if it.reason == Reason::Version) => {
-                *self = Self::Pending;
+                *self = Self::Outdated;
             }
             _ if matches!(self, Self::Pending) => *self = Self::Unreachable,
             _ => {}
