@@ -86,24 +86,17 @@ impl SigningKey {
 /// All signing keys that are valid.
 pub(super) struct SigningKeys(Vec<Arc<SigningKey>>);
 
-/// The claims. All registered ones (RFC 7519 §4.1) are checked here, because `jsonwebtoken` takes a
-/// malformed claim for an absent one.
+/// The claims that the service uses. They are checked here, because `jsonwebtoken` takes a malformed
+/// claim for an absent one.
 #[derive(Deserialize)]
 struct Claims {
     sub: String,
     boards: Vec<String>,
     /// Seconds since 1970, perhaps with a fraction.
     exp: f64,
-    #[serde(default, deserialize_with = "present")]
     nbf: Option<f64>,
     #[serde(default, deserialize_with = "present")]
     aud: Option<Value>,
-    #[serde(default, rename = "iat")]
-    _issued_at: f64,
-    #[serde(default, rename = "iss")]
-    _issuer: String,
-    #[serde(default, rename = "jti")]
-    _id: String,
 }
 
 /// What `jsonwebtoken` ignores in a header.
@@ -168,8 +161,8 @@ impl SigningKeys {
                 Err(ErrorKind::InvalidSignature | ErrorKind::InvalidAlgorithm) => {}
                 Err(_) => {
                     return Err("needs `sub` (a string), `boards` (an array of strings) and \
-                        `exp` (a number). If it has them, `nbf` and `iat` must be numbers, `iss` \
-                        and `jti` strings, and `aud` a string or an array of strings");
+                        `exp` (a number). If it has them, `nbf` must be a number, and `aud` a \
+                        string or an array of strings");
                 }
             }
         }
@@ -296,10 +289,7 @@ mod tests {
         for aud in [r#""chat""#, "480", "[480]", r#"["leaderboard",null]"#, "[]", "{}", "null"] {
             assert!(!is_valid("", &format!(r#""aud":{aud}"#)), "{aud}");
         }
-        for claim in
-            [r#""nbf":"9e10""#, r#""nbf":null"#, r#""iat":"1""#, r#""iss":1"#, r#""jti":1"#]
-        {
-            assert!(!is_valid("", claim), "{claim}");
-        }
+        assert!(!is_valid("", r#""nbf":"9e10""#));
+        assert!(is_valid("", r#""nbf":null,"jti":1"#));
     }
 }
