@@ -296,10 +296,12 @@ fn import_refused_before_its_season_counts_once_after_it_has_begun() {
     run_cli_ok("boards set sums --operator sum --season winter", &at);
     let import = || import_piped("player,score\nann,1\n", &["--season=spring"], &at);
     let (code, said) = import();
-    assert!(code == Some(1) && said.contains("name an open season: winter"), "{said}");
+    assert!(code == Some(1) && said.contains("has no season spring"), "{said}");
     run_cli_ok("boards set sums --season spring", &at);
     assert_eq!((import().0, import().0), (Some(0), Some(0)));
-    assert!(run_cli_ok("rank sums ann --season spring", &at).contains("ann has 1,"));
+    run_cli_ok("boards set sums --season summer", &at);
+    assert_eq!(import().0, Some(0), "it is recognised after the season too");
+    assert!(run_cli_ok("rank sums ann", &at).contains("ann has 1,"));
 }
 
 #[test]

@@ -144,8 +144,8 @@ fn backup_restores_into_new_cluster() {
     assert_eq!(again, "alice has 10, rank 1 of 1\n", "it was counted in the old one");
 
     let mut damaged = std::fs::read(&file).unwrap();
-    let middle = damaged.len() / 2;
-    damaged[middle] ^= 1;
+    let in_digest = damaged.len() - 20;
+    damaged[in_digest] ^= 1;
     std::fs::write(path("damaged"), damaged).unwrap();
     std::fs::write(path("saved.txt"), "a letter").unwrap();
     for (file, told) in [
@@ -359,4 +359,26 @@ fn watch_leaves_node_without_leader_and_says_so() {
     let (other, _) = start_mock("event: resync\ndata: {\"why\":\"board_deleted\"}\n\n");
     let (code, _, stderr) = run_cli("watch b", &[cut_off, other]);
     assert!(code == Some(0) && stderr.contains("the list may be old"), "{stderr}");
+}
+
+#[test]
+fn write_that_fails_in_one_cluster_does_not_go_on_to_another() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_node, other) = start_single_node(directory.path());
+    run_cli_ok("boards set kept", &other);
+    // A node of the first cluster, which has lost its majority.
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let first = listener.local_addr().unwrap().to_string();
+    std::thread::spawn(move || {
+        let refusal = r#"{"code":"no_leader","outcome":"not_applied","retry":"safe"}"#;
+        for mut stream in listener.incoming().flatten() {
+            let lines = BufReader::new(&stream).lines();
+            lines.map_while(Result::ok).take_while(|line| !line.is_empty()).for_each(drop);
+            let answer = format!("HTTP/1.1 503 -\r\nraft-cluster: {:032x}\r\n\r\n{refusal}", 1);
+            let _ = stream.write_all(answer.as_bytes());
+        }
+    });
+    let (code, _, said) = run_cli("boards delete kept --yes --timeout 1s", &[first, other.clone()]);
+    assert_eq!(code, Some(1), "{said}");
+    assert!(run_cli_ok("boards list", &other).contains("kept"));
 }

@@ -160,6 +160,10 @@ impl Client {
         limit: Duration,
     ) -> Result<Bytes, RequestError> {
         let (begin, mut left, mut renewals) = (Instant::now(), limit, 0);
+        if write.is_some() && self.endpoints.len() > 1 && self.cluster_id.get().is_none() {
+            self.learn_cluster(endpoint, limit / 2).await?;
+            left = limit.saturating_sub(begin.elapsed());
+        }
         loop {
             let said = self.request_once(endpoint, method, path, body.clone(), write, left).await;
             let Some(write) = write.filter(|it| !it.is_in_doubt()) else { return said };
@@ -178,6 +182,18 @@ impl Client {
                 }
             }
         }
+    }
+
+    /// Keeps to the cluster at this address, if it has one, so that a write which fails there does
+    /// not go on to another cluster.
+    async fn learn_cluster(&self, endpoint: &str, limit: Duration) -> Result<(), RequestError> {
+        let probe = self.send(endpoint, "/readyz?level=stale", Request::builder(), Bytes::new());
+        let answer = with_timeout(limit, probe).await;
+        let answer = answer.map_err(|error| RequestError::NotSent(error.reason()))?;
+        if let Some(id) = answer.headers().get(RAFT_CLUSTER).filter(|id| *id != "unconfirmed") {
+            self.cluster_id.get_or_init(|| id.clone());
+        }
+        Ok(())
     }
 
     async fn request_once(

@@ -278,6 +278,7 @@ mod tests {
             [&loses, &is_down].map(|it| it.local_addr().unwrap().to_string().parse().unwrap());
         drop(is_down);
         let client = Client::new(endpoints.into(), Duration::from_secs(20), false, None, None);
+        client.cluster_id.set("a".parse().unwrap()).unwrap();
         let body = Value::Null;
         let (method, key) = (Method::POST, Some("key-7"));
         let asked = client.request(&method, "/v1/boards/b/scores", Some(&body), key);

@@ -15,11 +15,12 @@ use http::Method;
 use indicatif::ProgressBar;
 use leaderboard_app_score_files::{Format, Hints, Reader, Row, RowError, Writer, is_failure};
 use leaderboard_app_state::log::change::SCORES_MAX;
+use leaderboard_app_state::rules::SeasonName;
 use serde::Deserialize;
 use serde_json::json;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
-use super::seasons::fetch_open_seasons;
+use super::seasons::fetch_season_names;
 use super::style::ScoreStyle;
 use super::submit::{
     from_json, new_idempotency_key, parse_name, percent_encode, unexpected_response,
@@ -97,23 +98,9 @@ pub(crate) struct ImportArgs {
 
 #[derive(Deserialize)]
 struct Board {
-    /// Older versions do not send it.
-    created_index: Option<u64>,
+    created_index: u64,
     #[serde(flatten)]
     style: ScoreStyle,
-}
-
-impl Board {
-    /// The log index at which the board was created. All idempotency keys depend on it, so without
-    /// it, a repeated import would count twice.
-    fn require_created_index(&self) -> Result<u64, Failure> {
-        self.created_index.ok_or_else(|| Failure {
-            exit_code: FAILED,
-            message: "the node runs an older version, with which rows could count twice: upgrade \
-                      all nodes first"
-                .to_owned(),
-        })
-    }
 }
 
 #[derive(Deserialize)]
@@ -147,8 +134,7 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
     let (cluster, _) = client.fetch_any_view().await?;
     let path = format!("/v1/boards/{}", percent_encode(&args.board));
     let board: Board = from_json(client.request(&Method::GET, &path, None, None).await?)?;
-    let created = board.require_created_index()?;
-    check_season_open(&client, &path, args.season.as_deref()).await?;
+    check_season_begun(&client, &path, args.season.as_deref()).await?;
     let Source { text, hints, survey, version } =
         Source::open(&args.file, &args.reading, board.style.scale())?;
     if let Some(row) = survey.first_refused.filter(|_| args.strict && args.from_line.is_none()) {
@@ -161,7 +147,7 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
     let size = fs::metadata(&args.file).ok().filter(fs::Metadata::is_file).map(|file| file.len());
     let bar = progress::byte_progress_bar("importing", text.metadata().ok().map(|file| file.len()));
     // A board that was deleted and created again has none of the rows.
-    let target = json!([args.board, created, args.season]).to_string();
+    let target = json!([args.board, board.created_index, args.season]).to_string();
     let counts_anyway = args.again || args.from_line.is_some();
     let source = match counts_anyway {
         true => new_idempotency_key(),
@@ -199,22 +185,24 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
     check_refusals(counted, refused, args.strict)
 }
 
-/// Checks the season with a read. The refusal of a batch would be recorded under its key, and
-/// repeated after the season has begun.
-async fn check_season_open(
+/// Checks with a read that the board has the season. The refusal of a batch would be recorded under
+/// its key, and repeated after the season has begun. One that has ended passes: the keys say which
+/// rows have counted in it.
+async fn check_season_begun(
     client: &Client,
     board_path: &str,
     season: Option<&str>,
 ) -> Result<(), Failure> {
-    let Some(season) = season else { return Ok(()) };
-    let open = fetch_open_seasons(client, board_path).await?;
-    if open.iter().any(|it| it == season) {
+    // A node explains why an alias is not allowed.
+    let is_name =
+        |it: &&str| SeasonName::new(it).is_ok() || it.starts_with(|c: char| c.is_ascii_digit());
+    let Some(season) = season.filter(is_name) else { return Ok(()) };
+    if fetch_season_names(client, board_path).await?.iter().any(|it| it == season) {
         return Ok(());
     }
-    let open = if open.is_empty() { "none".to_owned() } else { open.join(", ") };
     let message = format!(
-        "the season {season} is not open, so nothing was submitted now. Run the command again when it \
-         is, or name an open season: {open}"
+        "the board has no season {season}, so nothing was submitted now. If it is still to come, run \
+         the command again then; `leaderboard seasons list` has the names"
     );
     Err(Failure { exit_code: FAILED, message: sanitize(&message) })
 }
@@ -570,6 +558,16 @@ impl Import<'_> {
             if self.done.place.rows == 0 {
                 self.bad.discard(); // The next attempt reads them again.
             }
+            // Its keys are random and no file notes them, so the client's advice to repeat is wrong.
+            if self.counts_anyway && self.note.is_none() && !self.is_refused_for_good {
+                let (why, line) =
+                    (message.lines().next().unwrap_or_default(), self.done.place.line);
+                let message = format!(
+                    "{why}\n{counted} counted up to line {line}, and up to {SCORES_MAX} more may have. The same \
+                     command would count them again: name the first row that is not on the board with --from-line."
+                );
+                return Err(Failure { exit_code, message });
+            }
             let advice = match counted {
                 0 => String::new(),
                 _ if self.is_refused_for_good => format!("\n{counted} counted before them."),
@@ -602,20 +600,5 @@ impl Import<'_> {
             ));
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::Value;
-
-    use super::*;
-
-    #[test]
-    fn board_without_created_index_is_rejected() {
-        let created = |said: Value| from_json::<Board>(said).unwrap().require_created_index();
-        assert_eq!(created(json!({ "board": "race", "created_index": 7 })).ok(), Some(7));
-        let failure = created(json!({ "board": "race" })).unwrap_err();
-        assert!(failure.message.contains("upgrade all nodes first"), "{}", failure.message);
     }
 }

@@ -124,14 +124,14 @@ pub(crate) async fn seasons(args: &SeasonsArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The names of the open seasons of the board with this path.
-pub(super) async fn fetch_open_seasons(
+/// The names of the seasons of the board with this path.
+pub(super) async fn fetch_season_names(
     client: &Client,
     board_path: &str,
 ) -> Result<Vec<String>, Failure> {
     let path = format!("{board_path}/seasons");
     let Seasons { seasons } = client.request_typed(&Method::GET, &path, None, None).await?;
-    Ok(seasons.into_iter().filter(|it| it.open).map(|it| it.season).collect())
+    Ok(seasons.into_iter().map(|it| it.season).collect())
 }
 
 pub(super) async fn list_seasons(

@@ -201,17 +201,9 @@ impl CommandField {
                 (format!("add_vote {board} {player} {delta:+}"), key)
             }
             Self::Submit { board, season, scores, key } => {
-                let shown = scores.iter().take(SCORES_SHOWN);
-                let shown: Vec<String> = shown
-                    .map(|it| format!("{} {}", text::quote_if_needed(&it.player), it.score))
-                    .collect();
-                let more = match scores.len().saturating_sub(SCORES_SHOWN) {
-                    0 => String::new(),
-                    more => format!(" and {more} more"),
-                };
                 let (board, season) =
                     (text::quote_if_needed(board), season_suffix(season.as_deref()));
-                (format!("submit {board} {}{more}{season}", shown.join(", ")), key)
+                (format!("submit {board} {}{season}", format_scores(scores)), key)
             }
             Self::SetBoard { board, key, .. } => {
                 (format!("set_board {}", text::quote_if_needed(board)), key)
@@ -268,6 +260,16 @@ impl CommandField {
         };
         let key = key.as_deref().map(|key| format!("  key={}", text::quote_if_needed(key)));
         format!("{what}{}", key.unwrap_or_default())
+    }
+}
+
+/// The first scores, and how many more there are.
+fn format_scores(scores: &[ScoreField]) -> String {
+    let format = |it: &ScoreField| format!("{} {}", text::quote_if_needed(&it.player), it.score);
+    let shown = scores.iter().take(SCORES_SHOWN).map(format).collect::<Vec<_>>().join(", ");
+    match scores.len().saturating_sub(SCORES_SHOWN) {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
     }
 }
 
