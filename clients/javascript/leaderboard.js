@@ -89,7 +89,7 @@ export class Leaderboard {
   /** @type {number | undefined} The highest log index of all answers. */
   #index;
   #indexSeenAt = 0;
-  /** The CORS of release 0.1.1 forbids `Idempotency-Since`. A `/readyz` with an index shows a later one. */
+  /** The CORS of release 0.1.1 forbids `Idempotency-Since`. A `/readyz` that passes with it shows a later one. */
   #maySendSince = !MAY_RESEND;
   #token;
   /** @type {Promise<string> | undefined} */
@@ -282,6 +282,8 @@ export class Leaderboard {
           Object.assign(error, { code: "aborted", message: "aborted: The caller has ended the request.", cause: signal.reason });
         }
         if (write) {
+          // It may be CORS, after a step back or at another endpoint.
+          if (error.code === "no_answer") this.#maySendSince = !MAY_RESEND;
           // The index has expired. Had the browser sent a copy that counted, its key would be known, unless the device slept.
           const isRenewable = error.headers?.has("Idempotency-Since") && Date.now() - sentAt <= DOUBT_MAX_MS;
           const hasTime = performance.now() + ATTEMPT_MIN_MS <= deadline;
@@ -384,14 +386,15 @@ export class Leaderboard {
     // Most of the call's time is for the write.
     const cancel = watchdog(Math.min(INDEX_REFRESH_MS, this.#attemptMs, this.#timeoutMs / 4), signal, () => attempt.abort());
     try {
-      // Without headers, a browser needs no preflight.
-      const response = await fetch(`${this.#endpoints[endpoint]}/readyz?level=stale`, { redirect: "manual", signal: attempt.signal });
+      const headers = { "Idempotency-Since": "0" };
+      const response = await fetch(`${this.#endpoints[endpoint]}/readyz?level=stale`, { headers, redirect: "manual", signal: attempt.signal });
       this.#recordAnswer(response.headers);
-      this.#maySendSince ||= response.headers.has("Raft-Index");
+      this.#maySendSince = true;
       await response.text();
     } catch {
       // There, the write would probably end in doubt, with the old index.
-      if (!signal?.aborted) this.#failOver(endpoint);
+      if (!signal?.aborted && this.#maySendSince) this.#failOver(endpoint);
+      this.#maySendSince = !MAY_RESEND;
     } finally {
       cancel();
     }

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
+import { request } from "node:http";
 import { createRequire } from "node:module";
 import { after, test } from "node:test";
 import { answer, Cluster, hang, loseAnswer, pass, proxy, refuse, serve, sinces, succeed, until } from "./servers.js";
@@ -76,7 +77,14 @@ test("page_of_other_origin_with_expired_since_renews_it", async (t) => {
 test("page_of_other_origin_at_release_without_since_sends_none", async (t) => {
   const { cluster, page, origin } = await setUp(t, { size: 1, isOpen: true });
   await page.goto(`${origin}/blank`);
-  const { url, seen } = await proxy(t, cluster.balancer, pass, answer(200, "{}"), pass);
+  // The preflight of 0.1.1, whose balancer may stand before newer nodes.
+  const preflight = answer(204, "", { "Access-Control-Allow-Headers": "Content-Type, Idempotency-Key, Request-Timeout" });
+  const seen = [];
+  const url = await serve(t, (incoming, outgoing) => {
+    if (incoming.method === "OPTIONS") return preflight(outgoing);
+    seen.push(incoming.headers);
+    pass(outgoing, (then) => incoming.pipe(request(cluster.balancer + incoming.url, { method: incoming.method, headers: incoming.headers }, then)));
+  });
   assert.equal((await submitAfterRead(page, url)).score, 1);
   assert.deepEqual(sinces(seen), [undefined]);
 });

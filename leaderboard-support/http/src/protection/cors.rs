@@ -28,7 +28,7 @@ const ACCEPTED: HeaderValue = HeaderValue::from_static(
 const EXPOSED: HeaderValue = HeaderValue::from_static(
     "Consistency, ETag, Idempotency-Key, Idempotency-Recorded, Idempotency-Replayed, Link, \
      Location, Raft-Index, Raft-Leader, Raft-Node, Raft-Term, Retry-After, WWW-Authenticate, \
-     X-Request-Id, Export-Rows, Idempotency-Since",
+     X-Request-Id, Export-Rows, Idempotency-Since, Raft-Cluster",
 );
 
 /// How many seconds a browser may keep the answer to a preflight request.
