@@ -26,7 +26,7 @@ use leaderboard_app_tools::offline::log::LogArgs;
 use leaderboard_app_tools::offline::{certs, generated, log};
 use leaderboard_app_tools::process::{open_files, shutdown};
 use leaderboard_app_tools::{ClientCommand, config_file, exit, launcher, variables};
-use raft_grpc::Fatal;
+use raft_grpc::{Fatal, StartError};
 use tracing_subscriber::EnvFilter;
 
 use crate::node::{self, NodeError, NodeOptions};
@@ -311,6 +311,13 @@ fn shutdown_signal(cli: &Cli) -> Result<BoxFuture<'static, ()>, Failure> {
 }
 
 fn node_failure(error: &NodeError) -> Failure {
+    if let NodeError::Fatal(fatal) | NodeError::Start(StartError::Snapshot(fatal)) = error
+        && let Fatal::Restore { error, .. } = fatal
+        && error.is::<TooLarge>()
+    {
+        // The library's advice is about versions.
+        return Failure { exit_code: REFUSED_FOR_SAFETY, message: fatal.to_string() };
+    }
     let exit_code = match error {
         NodeError::Usage(_) => BAD_USAGE,
         NodeError::Start(error) => exit::code_of(error),
@@ -320,9 +327,6 @@ fn node_failure(error: &NodeError) -> Failure {
             Fatal::UnknownCommand { .. } | Fatal::LostDirectory { .. } | Fatal::NoFounder { .. },
         )
         | NodeError::Memory(_) => REFUSED_FOR_SAFETY,
-        NodeError::Fatal(Fatal::Restore { error, .. }) if error.is::<TooLarge>() => {
-            REFUSED_FOR_SAFETY
-        }
         _ => FAILED,
     };
     Failure { exit_code, message: error.to_string() }

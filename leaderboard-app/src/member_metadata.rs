@@ -23,6 +23,13 @@ pub(crate) fn from_http_address(address: &str) -> String {
     format!("{HTTP}{address}")
 }
 
+/// The note that an operator gives a member, with all else that the member has `announced`.
+pub(crate) fn with_announced(given: &str, announced: &str) -> String {
+    let rest = announced.split(' ').filter(|word| !word.starts_with(HTTP));
+    let note = std::iter::once(given).chain(rest).collect::<Vec<_>>().join(" ");
+    if given.is_empty() || note.len() > BYTES_MAX { given } else { note.trim_end() }.to_owned()
+}
+
 /// The HTTP address in a note, if there is one.
 pub(crate) fn http_address(note: &str) -> Option<&str> {
     let address = note.split(' ').find_map(|word| word.strip_prefix(HTTP));

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use leaderboard_app_state::agreement::Difference;
 use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::model::Command;
 use metrics::Gauge;
 use raft_grpc::{Consistency, RaftHandle, RoleKind};
 use tokio::sync::watch;
@@ -29,7 +30,11 @@ pub(crate) async fn run_divergence_checks(
     let mut told = None;
     while tokio::time::timeout(interval, stopping.wait_for(|stopping| *stopping)).await.is_err() {
         let look = |state: &Leaderboard| {
-            (state.agreement().difference(), state.agreement().next(state.digest()))
+            let next = state.agreement().next(state.digest());
+            (
+                state.agreement().difference(),
+                next.map(|it| Command::from(it).encode(state.command_version())),
+            )
         };
         let Ok((difference, next)) = raft.query(Consistency::Stale, look).await else { continue };
         alarm.set(if difference.is_some() { 1.0 } else { 0.0 });
@@ -38,7 +43,7 @@ pub(crate) async fn run_divergence_checks(
             told = difference;
         }
         if let Some(next) = next.filter(|_| raft.status().raft.role == RoleKind::Leader)
-            && let Err(error) = raft.propose(next.encode(None)).await
+            && let Err(error) = raft.propose(next).await
         {
             tracing::debug!(target: "leaderboard_app::agreement", %error, "cannot compare states \
                 yet");

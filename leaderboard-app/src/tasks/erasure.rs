@@ -8,7 +8,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::log::change::Change;
+use leaderboard_app_state::model::{Action, Command};
 use raft_grpc::{Consistency, LogIndex, RaftHandle, ReadError, SnapshotId};
 use tokio::sync::watch;
 
@@ -84,7 +84,12 @@ impl Erasure {
     async fn purge_log(&self, timeout: Duration) -> Result<SnapshotId, String> {
         let raft = &self.raft;
         // It needs a newer entry, and this one changes nothing.
-        let turn = Change::Turn.encode(None);
+        let version = raft
+            .read_within(Consistency::Stale, timeout)
+            .await
+            .map_err(error_text)?
+            .command_version();
+        let turn = Command::from(Action::Turn).encode(version);
         let entry = raft.propose_within(turn, timeout).await.map_err(error_text)?;
         let applied = Consistency::AtLeast(entry.position.index);
         drop(raft.read_within(applied, timeout).await.map_err(error_text)?);

@@ -10,6 +10,7 @@ use leaderboard_app_http::duration::format_duration;
 use leaderboard_app_state::board_time::AHEAD_MAX;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::change::Change;
+use leaderboard_app_state::model::Command;
 use metrics::Gauge;
 use raft_grpc::{Consistency, RaftHandle, RoleKind};
 use tokio::sync::watch;
@@ -36,9 +37,11 @@ pub(crate) async fn end_seasons_when_due(
         }
         let look = |state: &Leaderboard| {
             let now = raft.time();
-            (state.ahead_of(now), state.due(now))
+            (state.ahead_of(now), state.due(now), state.command_version())
         };
-        let Ok((ahead, due)) = raft.query(Consistency::Stale, look).await else { continue };
+        let Ok((ahead, due, version)) = raft.query(Consistency::Stale, look).await else {
+            continue;
+        };
         gauge.set(ahead.as_secs_f64());
         if ahead > AHEAD_MAX && !told {
             tracing::warn!(
@@ -49,7 +52,7 @@ pub(crate) async fn end_seasons_when_due(
         }
         told = ahead > AHEAD_MAX;
         let Some(change) = due else { continue };
-        match raft.propose(change.encode(None)).await {
+        match raft.propose(Command::from(change.clone()).encode(version)).await {
             Ok(applied) if change == Change::Turn => {
                 tracing::info!(target: "leaderboard_app::season_clock", at = %applied.position, "a season has ended");
             }

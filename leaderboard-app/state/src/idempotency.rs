@@ -53,7 +53,8 @@ use packed_key::PackedKey;
 use records::{RECORDS_MAX, encode_record_value};
 pub(crate) use records::{Record, Records};
 pub(crate) use timeline::Timeline;
-pub(crate) use watermarks::Watermarks;
+use watermarks::Since;
+pub(crate) use watermarks::Watermark;
 
 /// The maximum length of a key, in characters of one byte each.
 pub const KEY_CHARACTERS_MAX: usize = 128;
@@ -201,8 +202,8 @@ pub struct IdempotencyTable {
     records: Records,
     numbers: HashIndex,
     batches: Batches,
-    /// The last entry of a dropped record of `records`.
-    dropped: LogIndex,
+    /// The watermark of `records`.
+    watermark: Watermark,
     timeline: Timeline,
     /// Each table has a secret, so that clients cannot choose keys with equal hashes.
     hasher: RandomState,
@@ -231,8 +232,27 @@ impl IdempotencyTable {
         self.batches.records()
     }
 
-    pub(crate) const fn watermarks(&self) -> Watermarks {
-        Watermarks { single: self.dropped, batch: self.batches.dropped }
+    /// The watermark of each room.
+    pub(crate) const fn watermarks(&self) -> [&Watermark; 3] {
+        [&self.watermark, &self.batches.watermarks[0], &self.batches.watermarks[1]]
+    }
+
+    /// Whether the key of such a request may have been dropped.
+    pub(crate) fn may_have_dropped(&self, since: Since) -> bool {
+        self.watermarks()[..=since.room as usize].iter().any(|it| since.index < it.dropped)
+    }
+
+    /// Notes that the entry `at` has found this key. Other copies may be under way, with any index
+    /// before that entry.
+    pub(crate) fn note_reuse(&mut self, key: &str, at: LogIndex) {
+        let hash = self.hasher.hash_one(key);
+        if let Some(decided) = self.find(hash, key).map(|record| record.decision.position.index) {
+            self.watermark.note_reuse(decided, at);
+        }
+        let batch = self.batches.find(hash, key).map(|it| (it.room(), it.position.index));
+        if let Some((room, decided)) = batch {
+            self.batches.watermarks[room].note_reuse(decided, at);
+        }
     }
 
     pub(crate) const fn timeline(&self) -> &Timeline {
@@ -240,8 +260,9 @@ impl IdempotencyTable {
     }
 
     /// Sets the watermarks and the timeline, as a snapshot has them.
-    pub(crate) fn restore_history(&mut self, watermarks: Watermarks, timeline: Timeline) {
-        (self.dropped, self.batches.dropped) = (watermarks.single, watermarks.batch);
+    pub(crate) fn restore_history(&mut self, watermarks: [Watermark; 3], timeline: Timeline) {
+        let [single, small, large] = watermarks;
+        (self.watermark, self.batches.watermarks) = (single, [small, large]);
         self.timeline = timeline;
     }
 
@@ -255,8 +276,8 @@ impl IdempotencyTable {
         }
         let oldest = self.records.iter().find(|record| !record.is_of_import());
         let single = oldest.map_or(now, |record| record.decision.position.index);
-        let batch = self.batches().last_maybe_dropped().unwrap_or(now);
-        self.restore_history(Watermarks { single, batch }, timeline);
+        let [small, large] = self.batches().last_maybe_dropped(now);
+        self.restore_history([single, small, large].map(Watermark::at), timeline);
     }
 
     /// Notes the time of an entry, which is the age of the keys that it has decided.
@@ -448,7 +469,7 @@ impl IdempotencyTable {
     /// Drops the oldest record for good.
     fn evict_oldest(&mut self) {
         if let Some((_, record)) = self.records.oldest() {
-            self.dropped = self.dropped.max(record.decision.position.index);
+            self.watermark.note_drop(record.decision.position.index);
         }
         self.drop_oldest();
     }

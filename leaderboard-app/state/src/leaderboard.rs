@@ -161,7 +161,7 @@ impl Leaderboard {
         let mut rest = self.keys.digest().and(self.time.digest()).and(self.bans.digest());
         if self.version.has_watermarks() {
             let mut bytes = vec![b'v', self.version.get()];
-            self.keys.watermarks().encode_into(&mut bytes);
+            bytes.extend(self.keys.watermarks().iter().flat_map(|it| it.dropped.0.to_le_bytes()));
             rest.add(&bytes);
         }
         self.boards.values().fold(rest, |sum, board| sum.and(board.digest()))

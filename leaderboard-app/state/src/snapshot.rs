@@ -65,14 +65,15 @@
 //! | bytes | version 6 |
 //! |---|---|
 //! | 1 | the version of commands |
-//! | 8, 8 | the last entries whose keys may have been dropped: single ones, and those of batches |
+//! | 8, 1 | three *watermarks*, for single keys, small batches and large ones: the last entry whose key may have been dropped, and how many pairs follow |
+//! | 8, 8 | *watermark*, ascending: an entry that decided a key, and the last one that found it again |
 //! | 8 | how many points of the timeline follow, ascending |
 //! | 8, 8 | *point*: a timestamp, and an index up to which no entry is later |
 //!
 //! Version 1 had no rules, no seasons and no metadata: a board had its name and one ranking.
 //!
 //! No bytes follow. The digest covers the records; the hash at the end also covers the limits, the
-//! timeline and the order of the keys, which the digest does not. Both guard against bugs and broken memory, not
+//! timeline, those pairs and the order of the keys, which the digest does not. Both guard against bugs and broken memory, not
 //! against forged snapshots. A forged snapshot is refused, or it is a state that some log could
 //! have led to, as far as later commands can tell. The decoder trusts no length until it has the
 //! bytes.
@@ -89,7 +90,7 @@ use crate::board_time::BoardTime;
 use crate::calendar::Window;
 use crate::encoding::codec::{self, DecodeError};
 use crate::encoding::digest::Digest;
-use crate::idempotency::{BatchRecords, Limits, Records, Timeline, Watermarks};
+use crate::idempotency::{BatchRecords, Limits, Records, Timeline, Watermark};
 use crate::leaderboard::Leaderboard;
 use crate::ranking::names::NameStore;
 use crate::ranking::standings::Standings;
@@ -132,7 +133,7 @@ pub struct Captured {
     batches: BatchRecords,
     bans: Bans,
     commands: Version,
-    watermarks: Watermarks,
+    watermarks: [Watermark; 3],
     timeline: Timeline,
     digest: Digest,
 }
@@ -152,7 +153,7 @@ impl Leaderboard {
             batches: self.keys().batches().clone(),
             bans: self.bans().clone(),
             commands: self.command_version(),
-            watermarks: self.keys().watermarks(),
+            watermarks: self.keys().watermarks().map(Watermark::clone),
             timeline: self.keys().timeline().clone(),
             digest: self.digest(),
         }
@@ -226,7 +227,7 @@ impl Captured {
         if version >= VERSION_6 {
             let tail = out.buffer()?;
             tail.put_u8(self.commands.get());
-            self.watermarks.encode_into(tail);
+            self.watermarks.iter().for_each(|watermark| watermark.encode_into(tail));
             self.timeline.encode_into(tail);
         }
         out.buffer()?.extend_from_slice(&self.digest.get().to_le_bytes());

@@ -108,6 +108,10 @@ async fn version_rises_once_old_voter_is_upgraded() {
     let view = client.get("/v1/cluster").await.json();
     assert_eq!((&view["command_version"], &view["outdated_members"]), (&json!(5), &json!([2])));
     old.shutdown().await;
+    let again = json!({ "id": 2, "raft": plan.address(2).to_string(), "http": "127.0.0.1:1" });
+    let headers = [("content-type", "application/json"), ("request-timeout", "200ms")];
+    client.send("POST", "/v1/cluster/members", &headers, again.to_string()).await;
+    assert_eq!(client.get("/v1/cluster").await.json()["outdated_members"], json!([2]));
     let second = plan.start(2, LARGE).await;
     for client in [client, Client(second.http_address())] {
         wait_for(client, "/command_version", json!(6)).await;

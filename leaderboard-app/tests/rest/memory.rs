@@ -137,3 +137,19 @@ async fn full_idempotency_table_rejects_only_large_batches() {
     send_ok(server.client, "DELETE /v1/players/a", Some("last")).await;
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_of_deletions_are_bounded_and_stop_no_node() {
+    let tiny = |settings: &mut NodeSettings| settings.protection.memory_max = Some(LIMIT / 8);
+    let server = Server::start_in(tempfile::tempdir().unwrap(), tiny).await;
+    let delete =
+        async |key| send(server.client, "DELETE /v1/players/a", Some(&format!("{key:0128}"))).await;
+    let mut key = 0;
+    while delete(key).await.status == StatusCode::NOT_FOUND {
+        key += 1;
+        assert!(key < 20_000, "the keys have no bound");
+    }
+    assert_eq!(delete(key).await.json()["code"], "memory_full");
+    send_ok(server.client, "PUT /v1/bans/a", None).await;
+    server.stop().await;
+}

@@ -29,8 +29,11 @@ pub(super) async fn refuse_if_too_old(
 ) -> Result<(), Problem> {
     let version = api.command_version.current(deadline.remaining()).await;
     let version = version.map_err(Problem::from_read_error)?;
+    if version == Version::BASE || id == api.node {
+        return Ok(());
+    }
     let heard_by = Instant::now() + ANNOUNCEMENT;
-    while version > Version::BASE && id != api.node {
+    loop {
         let status = api.raft.status();
         let (members, link) = (&status.raft.membership, status.peers.iter().find(|it| it.id == id));
         let announced = link.and_then(|link| member_metadata::command_version(&link.note));
@@ -48,11 +51,10 @@ pub(super) async fn refuse_if_too_old(
             _ => has_had_time || link.is_some_and(|link| link.error.is_some()),
         };
         if is_settled {
-            break;
+            return Ok(());
         }
         sleep(POLL).await;
     }
-    Ok(())
 }
 
 /// Removes a member that was just added and is too old, but no successor of it. Returns whether it

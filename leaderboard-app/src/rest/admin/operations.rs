@@ -56,6 +56,9 @@ pub(crate) async fn add_member(api: Arc<Api>, request: Request) -> Result<Respon
     refuse_if_stopping(&api)?;
     let NewMember { id, raft, note, stays_learner } = addition;
     let was_member = api.raft.status().raft.membership.contains(id);
+    // A member must not become one that has never spoken.
+    let announced = api.raft.addresses().remove(&id).filter(|_| was_member).unwrap_or_default().1;
+    let note = member_metadata::with_announced(&note, &announced);
     let added = api.raft.add_member_with_note(id, &raft, &note, deadline.remaining()).await;
     added.map_err(|error| admin_error_to_problem(&error))?;
     if let Err(problem) = refuse_if_too_old(&api, id, !stays_learner, deadline).await {

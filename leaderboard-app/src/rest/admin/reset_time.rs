@@ -8,7 +8,7 @@ use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::board_time::AHEAD_MAX;
-use leaderboard_app_state::log::change::Change;
+use leaderboard_app_state::model::{Action, Command};
 use raft_grpc::{Consistency, Membership, PeerLink, RoleKind};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -67,7 +67,8 @@ pub(crate) async fn reset_board_time(api: Arc<Api>, request: Request) -> Result<
     if ahead <= AHEAD_MAX {
         return Ok(json(&Reset { ahead_seconds: 0 }));
     }
-    let command = Change::SetTime { now, back: true }.encode(None);
+    let command =
+        Command::from(Action::SetTime { now, back: true }).encode(api.command_version.at_least());
     let done = api.raft.propose_within(command, deadline.remaining()).await;
     done.map_err(|error| Problem::from_write_error(&error, true))?;
     tracing::warn!(target: LOG_TARGET, "the time of the boards was set back by {} s", ahead.as_secs());

@@ -109,7 +109,7 @@ struct RefusedRows {
 pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
     let (head, body) = request.into_parts();
-    let writing = WriteOptions::from_head(&head, api.request_timeout)?.for_batch();
+    let writing = WriteOptions::from_head(&head, api.request_timeout)?.for_batch(SCORES_MAX);
     let mut params = Params::from_query(head.uri.query(), PARAMETERS)?;
     let mut hints = hints(&mut params, parse_upload_charset(&head.headers)?)?;
     let (is_dry_run, is_strict) = (flag(&mut params, "dry_run")?, flag(&mut params, "strict")?);

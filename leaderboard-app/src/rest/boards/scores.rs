@@ -244,7 +244,14 @@ pub(super) async fn submit(api: Arc<Api>, request: Request) -> Result<Response, 
     }
     if let Some(rows) = read_batch(&mut params)? {
         let rows = normalize_player_names(&api, &writing, rows).await?;
-        return submit_batch(&api, &writing.for_batch(), &board, season.as_deref(), &rows).await;
+        return submit_batch(
+            &api,
+            &writing.for_batch(rows.len()),
+            &board,
+            season.as_deref(),
+            &rows,
+        )
+        .await;
     }
     let sent = ParsedScore::from_params(&mut params)?
         .normalize_player_name(&api, writing.deadline)

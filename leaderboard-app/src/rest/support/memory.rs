@@ -40,6 +40,7 @@ const BASE_BYTES: u64 = 48 << 20;
 /// The memory of a new line with its name, and that of a new board, roughly.
 const LINE_BYTES: usize = 160;
 const BOARD_BYTES: usize = 10 << 10;
+const KEY_BYTES: u64 = 80;
 /// A node admits writes for this fraction of the free memory before it measures again: the other
 /// nodes admit some too, and a score may count in several rankings.
 const UNMEASURED_SHARE: u64 = 32;
@@ -146,7 +147,7 @@ impl MemoryBudget {
 
     /// The most memory that boards and keys may take on this node.
     pub(crate) fn state_bytes_max(&self) -> u64 {
-        self.own.state_bytes_max()
+        limit::state_bytes_max(self.own.bytes)
     }
 
     /// Resolves when this node must stop, with the reason.
@@ -183,6 +184,23 @@ impl MemoryBudget {
         let (Usage { used_bytes, max_bytes, .. }, footprint) = *self.lock_measurement();
         let keys = footprint.keys - if is_large { 0 } else { footprint.large_keys };
         keys > max_bytes / 8 && used_bytes - footprint.boards >= max_bytes
+    }
+
+    /// Whether keys have brought the state so close to what a node holds with a snapshot that not even a deletion may
+    /// add one.
+    fn has_no_room_for_any_key(&self) -> bool {
+        let (Usage { max_bytes, .. }, Footprint { boards, keys, large_keys }) =
+            *self.lock_measurement();
+        keys - large_keys > max_bytes / 8
+            && 2 * boards + keys > limit::state_bytes_max(max_bytes) - max_bytes / 16
+    }
+
+    /// Refuses a write that adds only its idempotency key, if there is no room for that.
+    pub(crate) fn check_room_for_key(&self) -> Result<(), Problem> {
+        match self.has_no_room_for_any_key() {
+            true => Err(memory_full(self.usage(), "idempotency keys", TRY_LATER)),
+            false => Ok(()),
+        }
     }
 
     /// Whether the free memory holds this many more copies of the boards.
@@ -229,7 +247,8 @@ pub(crate) async fn reserve_for_write<'a>(
         memory.pending.fetch_add(bytes, Relaxed);
         Ok(Reservation { memory, bytes })
     };
-    if memory.credit.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(bytes)).is_ok() {
+    let cost = bytes.max(KEY_BYTES);
+    if memory.credit.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(cost)).is_ok() {
         return admitted(bytes);
     }
     let read = async |consistency| {
@@ -238,10 +257,13 @@ pub(crate) async fn reserve_for_write<'a>(
             .await
             .map_err(Problem::from_read_error)
     };
-    // Deletions go on under a key too.
+    // Deletions go on under a key for longer than scores.
     let scores = action.scores().len();
     let (adds_key, is_large) = (key.is_some() && scores > 0, scores > SMALL_MAX);
-    let lacks_room_for_key = || adds_key && memory.idempotency_keys_over_budget(is_large);
+    let lacks_room_for_key = || {
+        adds_key && memory.idempotency_keys_over_budget(is_large)
+            || key.is_some() && memory.has_no_room_for_any_key()
+    };
     if memory.usage().full
         && !lacks_room_for_key()
         && action.growth(&*read(Consistency::Stale).await?) == Growth::None
@@ -269,17 +291,23 @@ pub(crate) async fn reserve_for_write<'a>(
     } else if lacks_room_for_key() && is_large && footprint.large_keys > usage.max_bytes / 16 {
         ("idempotency keys", "Send at most 20 scores at once")
     } else if lacks_room_for_key() || !fits {
-        ("idempotency keys", "Try later, when old ones have been dropped")
+        ("idempotency keys", TRY_LATER)
     } else {
         return admitted(if growth == Growth::None { 0 } else { bytes });
     };
+    Err(memory_full(usage, what, advice))
+}
+
+const TRY_LATER: &str = "Try later, when old ones have been dropped";
+
+fn memory_full(usage: Usage, what: &str, advice: &str) -> Problem {
     let detail = format!(
         "Nothing was added: {what} fill the {} that node {} may use. {advice}, or raise its \
          `--memory-max`.",
         format_bytes(usage.max_bytes),
         usage.limiting_node
     );
-    Err(Problem::client_error(Code::MemoryFull, detail))
+    Problem::client_error(Code::MemoryFull, detail)
 }
 
 fn format_bytes(bytes: u64) -> String {
@@ -392,6 +420,7 @@ mod tests {
                 !memory.idempotency_keys_over_budget(false)
                     || memory.should_trim_idempotency_keys()
             );
+            assert!(!memory.has_no_room_for_any_key() || memory.should_trim_idempotency_keys());
             assert!(!memory.should_trim_idempotency_keys() || used_bytes > 175 && small > 6);
         }
     }

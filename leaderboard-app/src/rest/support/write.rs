@@ -85,14 +85,15 @@ impl WriteOptions {
             let scoped = token.scoped_idempotency_key(key.as_str());
             *key = IdempotencyKey::new(&scoped).expect("letters and digits");
         }
-        let since = request::idempotency_since(headers)?.filter(|_| key.is_some()).map(Since::new);
+        let since = request::idempotency_since(headers)?
+            .filter(|_| key.is_some())
+            .map(|index| Since::new(index, 1));
         Ok(Self { key, since, condition: etag::parse_if_match(headers)?, deadline, token })
     }
 
-    /// The options for a request that may have several scores.
-    pub(crate) fn for_batch(mut self) -> Self {
-        self.since.iter_mut().for_each(|since| since.is_batch = true);
-        self
+    /// The options for a request with up to so many scores.
+    pub(crate) fn for_batch(self, scores: usize) -> Self {
+        Self { since: self.since.map(|since| Since::new(since.index, scores)), ..self }
     }
 
     /// The options for a later one of several changes that a request makes, each with a key of its
@@ -143,7 +144,7 @@ impl WriteOptions {
         }
         let _reservation = match &veto {
             Some(veto) if self.key.is_none() => return Err(veto.problem.clone()),
-            Some(_) => None,
+            Some(_) => api.memory.check_room_for_key().map(|()| None)?,
             None => Some(
                 memory::reserve_for_write(api, &action, self.key.as_ref(), self.deadline).await?,
             ),

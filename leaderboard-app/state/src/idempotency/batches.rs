@@ -10,6 +10,7 @@ use raft_state_machine::{LogIndex, LogPosition};
 
 use super::is_import_key;
 use super::records::{put_outcome, read_outcome};
+use super::watermarks::Watermark;
 use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::encoding::digest::Digest;
 use crate::hash_index::HashIndex;
@@ -51,6 +52,11 @@ impl Batch {
         }
         let is_large = outcomes.len() > SMALL_MAX;
         Self { key: key.into(), fingerprint, position, is_large, outcomes: packed.into() }
+    }
+
+    /// 0 for a small request, 1 for a large one.
+    pub(super) const fn room(&self) -> usize {
+        self.is_large as usize
     }
 
     /// The entry that decided the request.
@@ -119,8 +125,8 @@ pub(crate) struct Batches {
     records: BatchRecords,
     numbers: HashIndex,
     digest: Digest,
-    /// The last entry of a dropped record.
-    pub(super) dropped: LogIndex,
+    /// The watermark of each room.
+    pub(super) watermarks: [Watermark; 2],
 }
 
 /// The records of both rooms. A clone takes O(1).
@@ -165,12 +171,12 @@ impl BatchRecords {
         slots.filter_map(|slot| self.get(slot))
     }
 
-    /// An upper bound for the entries of dropped records, if the oldest records give one.
-    pub(super) fn last_maybe_dropped(&self) -> Option<LogIndex> {
+    /// For each room, an upper bound for the entries of dropped records; at most `now`.
+    pub(super) fn last_maybe_dropped(&self, now: LogIndex) -> [LogIndex; 2] {
+        let small = self.iter().find(|it| !it.is_large && !is_import_key(&it.key));
         // Large records are never trimmed, so they are all in order, and one of them always stays.
-        let small = self.iter().find(|it| !it.is_large && !is_import_key(&it.key))?;
         let large = self.get(record_slot_index(1, self.rooms[1].first));
-        Some(large.map_or(LogIndex(0), |it| it.position.index).max(small.position.index))
+        [(small, now), (large, LogIndex(0))].map(|(it, or)| it.map_or(or, |it| it.position.index))
     }
 
     fn get(&self, slot: u32) -> Option<&Batch> {
@@ -203,7 +209,7 @@ impl Batches {
     /// Adds the record of a new key, and drops the oldest ones that have no room beside it. `hash`
     /// computes the hash of a key.
     pub(super) fn push(&mut self, batch: Batch, hash: impl Fn(&str) -> u64) {
-        let (room, bytes) = (usize::from(batch.is_large), batch.memory_bytes());
+        let (room, bytes) = (batch.room(), batch.memory_bytes());
         while self.records.rooms[room].len > 0
             && self.records.rooms[room].bytes + bytes > BYTES_MAX[room]
         {
@@ -245,8 +251,11 @@ impl Batches {
 
     /// Drops the oldest record for good.
     fn evict_oldest(&mut self, room: usize, hash: impl Fn(&str) -> u64) {
-        let oldest = self.records.get(record_slot_index(room, self.records.rooms[room].first));
-        self.dropped = self.dropped.max(oldest.map_or(LogIndex(0), |it| it.position.index));
+        if let Some(oldest) =
+            self.records.get(record_slot_index(room, self.records.rooms[room].first))
+        {
+            self.watermarks[room].note_drop(oldest.position.index);
+        }
         self.drop_oldest(room, hash);
     }
 
@@ -296,7 +305,7 @@ mod tests {
             assert_eq!(found.is_some(), number >= 5_000 - kept, "{number}");
             assert!(found.is_none_or(|found| found.outcomes() == outcomes));
         }
-        assert_eq!(batches.dropped, LogIndex(5_000 - kept - 1));
+        assert_eq!(batches.watermarks.each_ref().map(|it| it.dropped.0), [0, 5_000 - kept - 1]);
         assert!(batches.find(hash("small"), "small").is_some(), "it has a room of its own");
         let indexes: Vec<u64> = batches.records().iter().map(|it| it.position.index.0).collect();
         assert_eq!(indexes, Vec::from_iter(std::iter::once(0).chain(5_000 - kept..5_000)));

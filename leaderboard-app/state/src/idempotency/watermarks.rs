@@ -3,9 +3,34 @@
 //! Invariant: a request takes effect only while the table would recognise its repetition. Its
 //! sender attaches a log index that it saw before it first sent the request, so every copy is
 //! decided after that index. If no key from after that index was dropped, an unknown key is new.
+//!
+//! A balancer cannot know when a client first sent its own key, and attaches the index of now. So a
+//! key that is found again counts as decided at that later entry too. A watermark may run ahead of the
+//! dropped keys, never behind them: too high, it only costs a renewal or an `unknown`.
+
+use std::collections::BTreeMap;
 
 use bytes::BufMut;
 use raft_state_machine::LogIndex;
+
+use super::SMALL_MAX;
+use crate::encoding::codec::{DecodeError, Reader};
+
+/// The most entries for which a watermark notes a later use of their key.
+const REUSES_MAX: usize = 64;
+
+/// The queues of records. Each has its own watermark, so that an import expires no other request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Room {
+    /// One outcome, which may be the refusal of a whole batch.
+    Single,
+    Small,
+    Large,
+}
+
+impl Room {
+    pub(crate) const ALL: [Self; 3] = [Self::Single, Self::Small, Self::Large];
+}
 
 /// The sender's promise that no copy of a request was decided up to an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,36 +38,106 @@ use raft_state_machine::LogIndex;
 pub struct Since {
     /// The index.
     pub index: LogIndex,
-    /// Whether a copy of the request may have several scores. This one need not: nodes leave out
-    /// the rows that they refuse.
-    pub is_batch: bool,
+    /// The last room in which a copy may be recorded.
+    pub(crate) room: Room,
 }
 
 impl Since {
-    /// The promise for a request that never has more than one score.
+    /// The promise for a request of which no copy has more than so many scores. A copy may have
+    /// fewer: nodes leave out the rows that they refuse.
     #[must_use]
-    pub const fn new(index: LogIndex) -> Self {
-        Self { index, is_batch: false }
+    pub const fn new(index: LogIndex, scores: usize) -> Self {
+        let room = match scores {
+            ..=1 => Room::Single,
+            2..=SMALL_MAX => Room::Small,
+            _ => Room::Large,
+        };
+        Self { index, room }
     }
 }
 
-/// The last entries whose keys may have been dropped. Batches have their own, so that an import
-/// does not expire single scores.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Watermarks {
-    pub(crate) single: LogIndex,
-    pub(crate) batch: LogIndex,
+/// The watermark of one room.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Watermark {
+    /// The last entry that may have decided or found a dropped key.
+    pub(crate) dropped: LogIndex,
+    /// For an entry whose key is still there, the last entry that has found it.
+    reuses: BTreeMap<LogIndex, LogIndex>,
 }
 
-impl Watermarks {
-    /// Whether the key of such a request may have been dropped.
-    pub(crate) fn have_passed(self, since: Since) -> bool {
-        // The refusal of a whole batch is a single record.
-        since.index < self.single || since.is_batch && since.index < self.batch
+impl Watermark {
+    pub(super) fn at(dropped: LogIndex) -> Self {
+        Self { dropped, reuses: BTreeMap::new() }
     }
 
-    pub(crate) fn encode_into(self, bytes: &mut impl BufMut) {
-        bytes.put_u64_le(self.single.0);
-        bytes.put_u64_le(self.batch.0);
+    /// Notes that the entry `at` has found the key that was `decided` earlier.
+    pub(super) fn note_reuse(&mut self, decided: LogIndex, at: LogIndex) {
+        self.reuses.insert(decided, at);
+        if self.reuses.len() <= REUSES_MAX {
+            return;
+        }
+        // It is safe to raise the watermark early. Merge the neighbours for which that costs least.
+        let pairs = self.reuses.iter().zip(self.reuses.iter().skip(1));
+        let cheapest = pairs.min_by_key(|((first, _), (_, at))| at.0.saturating_sub(first.0));
+        if let Some(((&first, &one), (&second, &other))) = cheapest {
+            self.reuses.remove(&second);
+            self.reuses.insert(first, one.max(other));
+        }
+    }
+
+    /// Notes that the key which this entry has decided is dropped.
+    pub(super) fn note_drop(&mut self, decided: LogIndex) {
+        self.dropped = self.dropped.max(decided);
+        while let Some(reuse) = self.reuses.first_entry().filter(|it| *it.key() <= decided) {
+            self.dropped = self.dropped.max(reuse.remove());
+        }
+    }
+
+    pub(crate) fn encode_into(&self, bytes: &mut impl BufMut) {
+        bytes.put_u64_le(self.dropped.0);
+        bytes.put_u8(self.reuses.len() as u8);
+        for (decided, at) in &self.reuses {
+            bytes.put_u64_le(decided.0);
+            bytes.put_u64_le(at.0);
+        }
+    }
+
+    /// Reads what [`Self::encode_into`] wrote.
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let mut watermark = Self::at(LogIndex(reader.u64()?));
+        for _ in 0..reader.u8()? {
+            let (decided, at) = (LogIndex(reader.u64()?), LogIndex(reader.u64()?));
+            let is_next = watermark.reuses.last_key_value().is_none_or(|(last, _)| *last < decided);
+            if !is_next || watermark.reuses.len() == REUSES_MAX {
+                return Err(DecodeError::Damaged("a watermark is not valid"));
+            }
+            watermark.reuses.insert(decided, at);
+        }
+        Ok(watermark)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn watermark_covers_last_use_of_every_dropped_key(
+            reused in prop::collection::vec(1_u64..200, 0..300),
+        ) {
+            let (mut watermark, mut last_use) = (Watermark::default(), BTreeMap::new());
+            for (at, decided) in (200..).zip(reused) {
+                watermark.note_reuse(LogIndex(decided), LogIndex(at));
+                last_use.insert(decided, at);
+                prop_assert!(watermark.reuses.len() <= REUSES_MAX);
+            }
+            for decided in 1..200 {
+                watermark.note_drop(LogIndex(decided));
+                prop_assert!(watermark.dropped.0 >= *last_use.get(&decided).unwrap_or(&decided));
+            }
+        }
     }
 }

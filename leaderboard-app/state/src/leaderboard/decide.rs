@@ -30,11 +30,14 @@ impl Leaderboard {
                 return Response::refusal(position, Refusal::Unreadable);
             }
         };
-        let mut response = self.recall(&logged, position).unwrap_or_else(|| {
+        let mut response = if let Some(response) = self.recall(&logged, position) {
+            self.keys.note_reuse(logged.command.key.unwrap_or_default(), position.index);
+            response
+        } else {
             let response = Response::new(position, self.decide(&logged, position, timestamp));
             self.record(&logged, timestamp, &response);
             response
-        });
+        };
         self.keys.note_entry(timestamp, position.index);
         if let Action::SetBoard { board, .. } | Action::ChangeSeason { board, .. } =
             logged.command.action
@@ -82,7 +85,7 @@ impl Leaderboard {
     fn refuse_if_expired(&self, command: &Command<'_>, position: LogPosition) -> Option<Response> {
         let since = command.since.filter(|_| self.version.has_watermarks())?;
         // An index that this log had not reached is that of another cluster, and proves nothing.
-        (self.keys.watermarks().have_passed(since) || since.index >= position.index)
+        (self.keys.may_have_dropped(since) || since.index >= position.index)
             .then(|| Response::refusal(position, Refusal::KeyExpired))
     }
 

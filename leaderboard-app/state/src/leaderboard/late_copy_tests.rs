@@ -51,7 +51,7 @@ impl Cluster {
             }
         });
         command.key = Some(key);
-        command.since = Some(Since { index: LogIndex(since), is_batch: scores > 1 });
+        command.since = Some(Since::new(LogIndex(since), scores));
         self.apply(&command, self.state.command_version())
     }
 
@@ -93,6 +93,20 @@ fn late_copy_of_refused_request_stays_without_effect() {
     cluster.trim();
     assert_eq!(cluster.send("eve", 1, 2).outcome(), Err(Refusal::KeyExpired));
     assert_eq!(cluster.score("eve"), 0);
+}
+
+/// A balancer attaches the index of now to a client's retry.
+#[test]
+fn late_copy_of_retry_with_later_index_is_refused() {
+    for scores in [0, 1, 2] {
+        let mut cluster = Cluster::new(Limits::default());
+        cluster.run(Action::RaiseVersion);
+        cluster.send("a", scores, 1);
+        cluster.run(Action::Turn);
+        assert!(cluster.send("a", scores, 3).replayed);
+        cluster.trim();
+        assert_eq!(cluster.send("a", scores, 3).outcome(), Err(Refusal::KeyExpired));
+    }
 }
 
 #[test]

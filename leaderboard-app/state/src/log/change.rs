@@ -192,6 +192,12 @@ impl<'a> Change<'a> {
     }
 }
 
+impl<'a> From<Change<'a>> for Command<'a> {
+    fn from(change: Change<'a>) -> Self {
+        change.to_action().into()
+    }
+}
+
 impl<'a> Command<'a> {
     /// The command for the arguments of a released encoder.
     pub(super) fn from_released(

@@ -12,7 +12,7 @@
 //! | text | the idempotency key; empty if there is none | all but 4 |
 //! | condition | the [state](super::condition) in which the action is wanted | 2, 3, and from 5 |
 //! | 1 | the number of the [refusal](reply::Refusal) that is the veto, or 0 | 3, and from 5 |
-//! | 1, number | 0; or 1, for a batch 2, and the index of [`Since`] | from 6 |
+//! | 1, number | 0; or 1 for at most one score, 2 for at most 20, 3 for more, and the index of [`Since`] | from 6 |
 //!
 //! | bytes | then, by the kind | in version 6, and in |
 //! |---|---|---|
@@ -49,7 +49,7 @@ use crate::board_rules::RulesChange;
 use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::encoding::digest::{Digest, Mark};
 use crate::extra_rules::ExtraRulesChange;
-use crate::idempotency::watermarks::Since;
+use crate::idempotency::watermarks::{Room, Since};
 use crate::idempotency::{Asked, IdempotencyKey};
 use crate::outcome::to_stored;
 use crate::rules::{self, METADATA_BYTES_MAX};
@@ -375,18 +375,16 @@ pub(super) fn read_key<'a>(reader: &mut Reader<'a>) -> Result<Option<&'a str>, D
 }
 
 fn put_since(bytes: &mut Vec<u8>, since: Option<Since>) {
-    bytes.put_u8(since.map_or(0, |since| 1 + u8::from(since.is_batch)));
+    bytes.put_u8(since.map_or(0, |since| 1 + since.room as u8));
     if let Some(since) = since {
         codec::put_varint(bytes, since.index.0);
     }
 }
 
 fn read_since(reader: &mut Reader<'_>) -> Result<Option<Since>, DecodeError> {
-    match reader.u8()? {
-        0 => Ok(None),
-        tag @ (1 | 2) => Ok(Some(Since { index: LogIndex(reader.varint()?), is_batch: tag == 2 })),
-        _ => Err(DecodeError::Damaged("a request has no such age")),
-    }
+    let Some(at) = reader.u8()?.checked_sub(1) else { return Ok(None) };
+    let room = Room::ALL.get(usize::from(at)).ok_or(DecodeError::Damaged("no such room"))?;
+    Ok(Some(Since { index: LogIndex(reader.varint()?), room: *room }))
 }
 
 fn read_submit<'a>(reader: &mut Reader<'a>) -> Result<Action<'a>, DecodeError> {

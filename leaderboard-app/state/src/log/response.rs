@@ -44,7 +44,6 @@ pub enum Outcomes {
 
 impl Outcomes {
     /// The outcome of each score, or the single one.
-    #[must_use]
     pub fn as_slice(&self) -> &[Outcome] {
         match self {
             Self::PerScore(outcomes) => outcomes,

@@ -18,7 +18,7 @@ use crate::encoding::codec::{DecodeError, Reader};
 use crate::encoding::digest::Digest;
 use crate::extra_rules::{ExtraRules, ExtraRulesChange};
 use crate::idempotency::{
-    Asked, Batch, Decision, IdempotencyKey, IdempotencyTable, Limits, Timeline, Watermarks,
+    Asked, Batch, Decision, IdempotencyKey, IdempotencyTable, Limits, Timeline, Watermark,
 };
 use crate::leaderboard::Leaderboard;
 use crate::ranking::names::Names;
@@ -193,14 +193,15 @@ impl<'a> Decoder<'a> {
             if commands <= Version::BASE || commands > Version::NEWEST {
                 return Err(DecodeError::UnknownVersion(commands.get()));
             }
-            let (single, batch) = (LogIndex(reader.u64()?), LogIndex(reader.u64()?));
+            let watermarks =
+                [Watermark::read(reader)?, Watermark::read(reader)?, Watermark::read(reader)?];
             const INVALID: DecodeError = DecodeError::Damaged("the timeline is not valid");
             let count =
                 Some(reader.u64()?).filter(|it| *it <= Timeline::POINTS_MAX).ok_or(INVALID)?;
             let points =
                 (0..count).map(|_| Ok((Timestamp(reader.u64()?), LogIndex(reader.u64()?))));
             let timeline = Timeline::from_points(points.collect::<Result<_, DecodeError>>()?);
-            keys.restore_history(Watermarks { single, batch }, timeline.ok_or(INVALID)?);
+            keys.restore_history(watermarks, timeline.ok_or(INVALID)?);
             Ok(commands)
         })
     }

@@ -58,7 +58,7 @@ fn arb_steps(count: usize) -> impl Strategy<Value = Vec<Step>> {
                 _ => change.as_change().to_action(),
             });
             (command.key, command.since) =
-                (key.as_deref(), Some(model::Since::new(LogIndex(since))));
+                (key.as_deref(), Some(model::Since::new(LogIndex(since), 30)));
             (pause, command.encode(Version::NEWEST))
         },
     );

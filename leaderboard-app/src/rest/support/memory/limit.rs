@@ -17,15 +17,15 @@ pub(super) struct Limit {
     pub(super) node: NodeId,
 }
 
-impl Limit {
-    /// The memory that is left for boards and keys, beside the program.
-    pub(super) fn state_bytes_max(self) -> u64 {
-        self.bytes - BASE_BYTES.min(self.bytes / 4)
-    }
+/// The part of a limit that is left for boards and keys, beside the program.
+pub(super) fn state_bytes_max(limit: u64) -> u64 {
+    limit - BASE_BYTES.min(limit / 4)
+}
 
+impl Limit {
     /// Whether the node holds the keys, and this many copies of the boards.
     fn holds(self, state: Footprint, copies: u64) -> bool {
-        copies * state.boards + state.keys <= self.state_bytes_max()
+        copies * state.boards + state.keys <= state_bytes_max(self.bytes)
     }
 
     /// The limit for the writes that this node admits.
@@ -42,7 +42,9 @@ impl Limit {
     /// Whether this node must stop: it cannot hold the state, or it has no room for a snapshot of a
     /// state that goes on growing, because a larger limit applies.
     pub(super) fn is_outgrown(self, state: Footprint, of_cluster: Self) -> bool {
-        !self.holds(state, 1) || !self.holds(state, 2) && of_cluster.holds(state, 2)
+        // Keys that can be trimmed stop no node by themselves: all nodes have them.
+        let lasting = Footprint { keys: state.large_keys, ..state };
+        !self.holds(lasting, 1) || !self.holds(state, 2) && of_cluster.holds(state, 2)
     }
 }
 
@@ -84,5 +86,6 @@ mod tests {
         {
             assert_eq!(limit(own).is_outgrown(STATE, limit(applies)), stops, "{own} {applies}");
         }
+        assert!(!limit(50).is_outgrown(Footprint { keys: 50, ..STATE }, limit(50)));
     }
 }
