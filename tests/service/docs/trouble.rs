@@ -33,6 +33,7 @@ const CASES: &[(&str, &str, Case)] = cases! {
     "all writes fail" => status_reports_no_leader_in_minority,
     "clients cannot connect" => status_reports_unreachable_endpoint,
     "two nodes cannot reach each other" => status_reports_cut_link_between_followers,
+    "nodes refuse each other" => status_reports_reason_of_refusal,
     "a node falls behind after a large write" => status_reports_link_dropping_large_packets,
     "writes time out, although a node leads" => leader_unable_to_commit_is_not_ready,
     "a node answers no reads" => node_with_hung_state_machine_is_not_ready,
@@ -208,6 +209,14 @@ async fn status_reports_cut_link_between_followers(
     lab.set_link(one, other, LinkState::Cut);
     lab.set_link(other, one, LinkState::Cut);
     expect_status(text, lab.address_of(leader)).await
+}
+
+async fn status_reports_reason_of_refusal(lab: &mut ProxiedCluster, text: &str) -> Result<()> {
+    let refused = |view: &mut Value| {
+        view["links"][0]["connected"] = json!(false);
+        view["links"][0]["error"] = json!("refused: it belongs to another cluster");
+    };
+    expect_mocked_status(lab, text, refused).await
 }
 
 async fn status_reports_link_dropping_large_packets(
