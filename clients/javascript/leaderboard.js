@@ -474,7 +474,8 @@ function expandRoute(route, params) {
  * @param {any} body
  */
 function matchesRequest(answer, route, params, body) {
-  if (route.includes("{board}") && answer?.board !== undefined && answer.board !== String(params.board)) return false;
+  const namesBoard = route.endsWith("{board}") || (route.includes("{board}") && answer?.board !== undefined);
+  if (namesBoard && answer?.board !== String(params.board)) return false;
   if (!route.includes("{player}")) return true;
   // A renamed player has the name in the body, and the service composes names.
   const asked = String(body?.player ?? params.player).normalize();

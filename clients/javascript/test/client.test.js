@@ -219,6 +219,12 @@ test("answer_about_other_player_or_board_is_refused", async (t) => {
   await assert.rejects(erased, { code: "unexpected_response", outcome: "unknown", retry: "never" });
 });
 
+test("board_deletion_answered_about_player_is_refused", async (t) => {
+  const client = connect((await proxy(t, balancer, answer(200, '{"player":"al","removed":1}'))).url);
+  const deleted = client.request("DELETE", "/v1/boards/{board}", { params: { board: "cup/players/al" } });
+  await assert.rejects(deleted, { code: "unexpected_response", outcome: "unknown" });
+});
+
 test("large_integers_are_exact_or_refused", async () => {
   assert.equal((await admin.submit("default", "large", 2n ** 53n - 1n)).score, Number.MAX_SAFE_INTEGER);
   for (const score of [2n ** 53n + 1n, 2 ** 53, 1.5, NaN, "1", undefined]) await assert.rejects(admin.submit("default", "a", score), RangeError);

@@ -498,7 +498,8 @@ def _matches_request(answer: Any, route: str, params: _Params, body: object) -> 
     A proxy that rewrites the path, or ignores the query, brings another one.
     """
     fields = answer if isinstance(answer, dict) else {}
-    if "{board}" in route and "board" in fields and fields["board"] != str(params["board"]):
+    names_board = route.endswith("{board}") or ("{board}" in route and "board" in fields)
+    if names_board and fields.get("board") != str(params["board"]):
         return False
     if "{player}" not in route:
         return True

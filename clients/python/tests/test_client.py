@@ -225,6 +225,11 @@ class ClientTest(unittest.TestCase):
             lambda: client.request("DELETE", "/v1/players/{player}", {"player": "alice"}), outcome="unknown"
         )
 
+    def test_board_deletion_answered_about_player_is_refused(self) -> None:
+        client = connect(self.proxy(lambda it: it.answer(200, body=b'{"player":"al","removed":1}')).url)
+        params = {"board": "cup/players/al"}
+        self.fails(lambda: client.request("DELETE", "/v1/boards/{board}", params), code="unexpected_response")
+
     def test_arguments_invalid_are_refused(self) -> None:
         for endpoints in ([], "localhost:8080", "http://user:secret@localhost", "http://localhost:x"):
             self.assertRaises(ValueError, connect, endpoints)
