@@ -88,7 +88,7 @@ impl History {
         Ok(lines.join("\n"))
     }
 
-    /// Whether one attempt at a write is acknowledged in time. The first probes also create their
+    /// Whether a write is acknowledged in time, without a retry. The first probes also create their
     /// board.
     pub async fn probe_write(&self, endpoint: &str, timeout: Duration) -> bool {
         self.probe_padded_write(endpoint, timeout, 0).await
@@ -102,19 +102,28 @@ impl History {
     async fn probe_padded_write(&self, endpoint: &str, timeout: Duration, padding: usize) -> bool {
         let (mut connection, start) = (Connection::for_endpoint(endpoint), Instant::now());
         let mut write = async |action: Action| {
-            let call = Call { padding, ..self.new_call(BoardId::Probe, action.into()) };
-            let number = self.record_call(call.board, &call.operation, true);
-            let left = timeout.saturating_sub(start.elapsed());
-            match self.send_attempt(&mut connection, (number, &call), Some(left), left).await {
-                Attempt::Answered { seen, .. } => {
-                    let is_acknowledged = !matches!(seen.answer, Answer::Refused(_));
-                    self.record_answer(number, seen);
-                    return is_acknowledged;
+            let mut call = Call { padding, ..self.new_call(BoardId::Probe, action.into()) };
+            loop {
+                let number = self.record_call(call.board, &call.operation, true);
+                let left = timeout.saturating_sub(start.elapsed());
+                match self.send_attempt(&mut connection, (number, &call), Some(left), left).await {
+                    Attempt::Answered { seen, .. } => {
+                        let is_acknowledged = !matches!(seen.answer, Answer::Refused(_));
+                        self.record_answer(number, seen);
+                        return is_acknowledged;
+                    }
+                    // Writes whose answers were lost have moved the watermark past every index
+                    // that a client has seen.
+                    Attempt::Expired { renewal: Some(index) } => {
+                        self.record_not_applied(number);
+                        call.since = index;
+                        continue;
+                    }
+                    Attempt::NotApplied { .. } => self.record_not_applied(number),
+                    Attempt::Unknown { .. } | Attempt::Expired { .. } => {}
                 }
-                Attempt::NotApplied { .. } => self.record_not_applied(number),
-                Attempt::Unknown { .. } | Attempt::Expired { .. } => {}
+                return false;
             }
-            false
         };
         let has_board = self.shared.borrow().has_probe_board;
         if !has_board && !write(Action::Put(Rules::SUM)).await {
