@@ -181,6 +181,21 @@ async fn small_learner_stops_itself_and_no_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn node_too_small_for_state_is_not_promoted() {
+    let plan = Plan::new(1);
+    let (first, small) = tokio::join!(plan.start(1, LARGE), plan.start(2, SMALL));
+    let client = ready_client(&first).await;
+    for round in 0..40 {
+        add_players(client, round).await;
+    }
+    let refused = plan.add(client, 2, false).await.json();
+    assert_eq!(refused["code"], "memory_full", "{refused}");
+    wait_for(client, "/members/1/kind", json!("learner")).await;
+    first.stop().await.unwrap();
+    let _outgrown_or_not = small.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn snapshot_beyond_memory_limit_prevents_start() {
     let server = Server::start().await;
     for round in 0..40 {

@@ -1,5 +1,5 @@
-//! The check that a new member knows the cluster's version of commands. An older program stops at
-//! the first such command, and as a voter it would take a part of the majority with it.
+//! The checks that a new member knows the cluster's version of commands, and that a new voter holds
+//! the state. Otherwise it would stop, and as a voter take a part of the majority with it.
 
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::member_metadata;
 use crate::rest::support::api::Api;
+use crate::rest::support::memory;
 use crate::rest::support::problem::{Code, Problem};
 use crate::rest::support::request::Deadline;
 
@@ -19,19 +20,19 @@ const ANNOUNCEMENT: Duration = Duration::from_secs(1);
 const RESERVE: Duration = Duration::from_millis(300);
 const POLL: Duration = Duration::from_millis(20);
 
-/// Refuses a learner that runs an older program. If it is `to_vote`, waits until it has spoken or
-/// the time is almost over; otherwise only until it is known to be unreachable.
-pub(super) async fn refuse_if_too_old(
+/// Refuses a learner that runs an older program or, if it is `to_vote`, has too little memory. For a
+/// vote, waits until it has spoken or the time is almost over; otherwise only for a moment.
+pub(super) async fn check_newcomer(
     api: &Api,
     id: NodeId,
     to_vote: bool,
     deadline: Deadline,
 ) -> Result<(), Problem> {
-    let version = api.command_version.current(deadline.remaining()).await;
-    let version = version.map_err(Problem::from_read_error)?;
-    if version == Version::BASE || id == api.node {
+    if id == api.node {
         return Ok(());
     }
+    let version = api.command_version.current(deadline.remaining()).await;
+    let version = version.map_err(Problem::from_read_error)?;
     let heard_by = Instant::now() + ANNOUNCEMENT;
     loop {
         let status = api.raft.status();
@@ -41,17 +42,19 @@ pub(super) async fn refuse_if_too_old(
         let is_late = deadline.remaining() <= RESERVE;
         let has_had_time = is_late || Instant::now() >= heard_by;
         let is_settled = match announced {
-            _ if members.is_voter(id) => true,
+            _ if members.is_voter(id) => return Ok(()),
             Some(old) if old < version && (is_connected || has_had_time) => {
                 return Err(too_old(id, old, version));
             }
             Some(old) if old < version => false,
             _ if is_connected => announced.is_some() || has_had_time,
             _ if to_vote && members.contains(id) => is_late,
-            _ => has_had_time || link.is_some_and(|link| link.error.is_some()),
+            _ => has_had_time,
         };
         if is_settled {
-            return Ok(());
+            let limit = link.and_then(|link| member_metadata::memory_max(&link.note));
+            let Some(limit) = limit.filter(|_| to_vote) else { return Ok(()) };
+            return memory::check_new_voter(api, id, limit, deadline).await;
         }
         sleep(POLL).await;
     }

@@ -19,7 +19,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::newcomer::{refuse_if_too_old, take_back};
+use super::newcomer::{check_newcomer, take_back};
 use crate::member_metadata;
 use crate::rest::support::api::Api;
 use crate::rest::support::params::Params;
@@ -61,7 +61,7 @@ pub(crate) async fn add_member(api: Arc<Api>, request: Request) -> Result<Respon
     let note = member_metadata::with_announced(&note, &announced);
     let added = api.raft.add_member_with_note(id, &raft, &note, deadline.remaining()).await;
     added.map_err(|error| admin_error_to_problem(&error))?;
-    if let Err(problem) = refuse_if_too_old(&api, id, !stays_learner, deadline).await {
+    if let Err(problem) = check_newcomer(&api, id, !stays_learner, deadline).await {
         let is_too_old = problem.code_and_detail().0 == Code::NodesDiffer;
         if is_too_old && (was_member || take_back(&api, id, deadline).await) {
             return Err(problem);
@@ -110,7 +110,7 @@ pub(crate) async fn promote_learner(api: Arc<Api>, request: Request) -> Result<R
     let id = member.strip_suffix(":promote").and_then(parse_node_id).ok_or_else(no_such_path)?;
     let (_, deadline) = read_params(api.request_timeout, request, &[]).await?;
     refuse_if_stopping(&api)?;
-    refuse_if_too_old(&api, id, true, deadline).await?;
+    check_newcomer(&api, id, true, deadline).await?;
     api.raft
         .promote(id, deadline.remaining())
         .await
@@ -316,8 +316,13 @@ pub(crate) fn add_to_openapi(document: &mut Document) {
         "additionalProperties": false,
     });
     let example = json!({ "node": { "value": { "id": 4, "raft": "127.0.0.1:7084" } } });
-    let refusals =
-        &[Code::ChangeInProgress, Code::NodesDiffer, Code::NotCaughtUp, Code::WouldLoseQuorum];
+    let refusals = &[
+        Code::ChangeInProgress,
+        Code::NodesDiffer,
+        Code::MemoryFull,
+        Code::NotCaughtUp,
+        Code::WouldLoseQuorum,
+    ];
     document
         .operation(&routes::ADD_MEMBER, "addMember", "Add a node")
         .with_description(

@@ -13,7 +13,7 @@ use leaderboard_app_state::idempotency::{IdempotencyKey, SMALL_MAX};
 use leaderboard_app_state::memory::{Footprint, Growth};
 use leaderboard_app_state::model::Action;
 use leaderboard_app_tools::process::memory_limit;
-use raft_grpc::{Consistency, NodeConfig};
+use raft_grpc::{Consistency, NodeConfig, NodeId};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SetOnce};
@@ -40,7 +40,8 @@ const BASE_BYTES: u64 = 48 << 20;
 /// The memory of a new line with its name, and that of a new board, roughly.
 const LINE_BYTES: usize = 160;
 const BOARD_BYTES: usize = 10 << 10;
-const KEY_BYTES: u64 = 80;
+/// The memory of a key's record, without its text.
+const KEY_BYTES: u64 = 50;
 /// A node admits writes for this fraction of the free memory before it measures again: the other
 /// nodes admit some too, and a score may count in several rankings.
 const UNMEASURED_SHARE: u64 = 32;
@@ -92,6 +93,8 @@ pub(crate) struct MemoryBudget {
     last: Mutex<(Usage, Footprint)>,
     /// How many bytes writes may need before the next one measures the state.
     credit: AtomicU64,
+    /// How many bytes of keys a full node has admitted since it last measured the state.
+    unmeasured_keys: AtomicU64,
     /// How many bytes the writes in progress may need.
     pending: AtomicU64,
     imports: Arc<Semaphore>,
@@ -138,6 +141,7 @@ impl MemoryBudget {
             log_bytes: after + raft.trailing_bytes_max,
             last: Mutex::new((usage, Footprint::default())),
             credit: AtomicU64::new(0),
+            unmeasured_keys: AtomicU64::new(0),
             pending: AtomicU64::new(0),
             imports: Arc::new(Semaphore::new(
                 (own_max / LIMIT_PER_IMPORT).clamp(1, IMPORTS_MAX) as usize
@@ -216,9 +220,9 @@ fn update_usage(api: &Api, footprint: Footprint) -> Usage {
     let limit = memory.own.of_cluster(&api.raft.watch_status().borrow(), footprint);
     if memory.own.is_outgrown(footprint, limit) {
         let _ = memory.outgrown.set(format!(
-            "the state has outgrown this node: boards and keys take {}, snapshots need room for \
-             copies, and the node may use {}. Raise --memory-max, or give it more memory",
-            format_bytes(footprint.boards + footprint.keys),
+            "the state has outgrown this node: it needs room for the program, and for {} of boards and \
+             keys with their copies for snapshots, but may use {}. Raise --memory-max, or give it more memory",
+            format_bytes(peak_bytes_for_state(footprint.boards) + footprint.keys),
             format_bytes(memory.own.bytes)
         ));
     }
@@ -231,6 +235,7 @@ fn update_usage(api: &Api, footprint: Footprint) -> Usage {
     *memory.lock_measurement() = (usage, footprint);
     let free = usage.free_bytes().saturating_sub(memory.pending.load(Relaxed));
     memory.credit.store(free / UNMEASURED_SHARE, Relaxed);
+    memory.unmeasured_keys.store(0, Relaxed);
     usage
 }
 
@@ -247,7 +252,8 @@ pub(crate) async fn reserve_for_write<'a>(
         memory.pending.fetch_add(bytes, Relaxed);
         Ok(Reservation { memory, bytes })
     };
-    let cost = bytes.max(KEY_BYTES);
+    let key_bytes = key.map_or(0, |key| KEY_BYTES + key.as_str().len() as u64);
+    let cost = bytes + key_bytes;
     if memory.credit.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(cost)).is_ok() {
         return admitted(bytes);
     }
@@ -264,7 +270,9 @@ pub(crate) async fn reserve_for_write<'a>(
         adds_key && memory.idempotency_keys_over_budget(is_large)
             || key.is_some() && memory.has_no_room_for_any_key()
     };
-    if memory.usage().full
+    let Usage { full, max_bytes, .. } = memory.usage();
+    if full
+        && memory.unmeasured_keys.fetch_add(key_bytes, Relaxed) < max_bytes / (2 * UNMEASURED_SHARE)
         && !lacks_room_for_key()
         && action.growth(&*read(Consistency::Stale).await?) == Growth::None
     {
@@ -296,6 +304,29 @@ pub(crate) async fn reserve_for_write<'a>(
         return admitted(if growth == Growth::None { 0 } else { bytes });
     };
     Err(memory_full(usage, what, advice))
+}
+
+/// Refuses a new voter with this limit if the state would outgrow it at once.
+pub(crate) async fn check_new_voter(
+    api: &Api,
+    node: NodeId,
+    bytes: u64,
+    deadline: Deadline,
+) -> Result<(), Problem> {
+    let state = api.raft.read_within(Consistency::Stale, deadline.remaining()).await;
+    let (footprint, usage) =
+        (state.map_err(Problem::from_read_error)?.footprint(), api.memory.usage());
+    if bytes >= usage.max_bytes || (Limit { bytes, node }).holds(footprint, 2) {
+        return Ok(());
+    }
+    let detail = format!(
+        "Node {} may use {}, which is too little for the state. Give it the {} of the other voters \
+             with `--memory-max`, and promote it then.",
+        node.get(),
+        format_bytes(bytes),
+        format_bytes(usage.max_bytes)
+    );
+    Err(Problem::client_error(Code::MemoryFull, detail))
 }
 
 const TRY_LATER: &str = "Try later, when old ones have been dropped";

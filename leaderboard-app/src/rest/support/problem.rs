@@ -104,8 +104,8 @@ impl Problem {
 
     /// A write whose key the cluster may have dropped.
     pub(crate) fn key_expired() -> Self {
-        let detail = "The cluster has dropped idempotency keys from after Idempotency-Since, so it \
-            cannot tell whether an earlier copy of this request has counted. This copy has not. If \
+        let detail = "The cluster has dropped idempotency keys from after Idempotency-Since, or has \
+            not reached that index, so it cannot tell whether an earlier copy of this request has counted. This copy has not. If \
             you sent no other, send it again with the Idempotency-Since of this answer.";
         Self {
             outcome: Outcome::Unknown,

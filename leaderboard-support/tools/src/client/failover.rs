@@ -256,8 +256,8 @@ impl Client {
 /// Advice about a write that may have been carried out. Under a new key, a score could count twice.
 fn unknown_outcome_failure(key: &str, why: &str) -> Failure {
     let message = format!(
-        "{why}\nThe outcome is unknown. You can safely repeat the command; if it is `submit`, add \
-         --idempotency-key {key}"
+        "{why}\nThe outcome is unknown. You can safely repeat the command; if it is `submit`, do so \
+         within ten minutes, and add --idempotency-key {key}"
     );
     Failure { exit_code: FAILED, message }
 }

@@ -70,7 +70,7 @@ pub(crate) struct SubmitArgs {
     /// Count the score only while this season is open, such as 2026-W51
     #[arg(long, value_name = "NAME")]
     season: Option<String>,
-    /// Repeated submissions with the same key count once [default: a new key]
+    /// Repeated submissions with the same key count once, while the cluster keeps the key [default: a new key]
     #[arg(long, value_name = "KEY")]
     idempotency_key: Option<String>,
     /// Output format

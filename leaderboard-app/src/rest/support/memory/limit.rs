@@ -24,7 +24,7 @@ pub(super) fn state_bytes_max(limit: u64) -> u64 {
 
 impl Limit {
     /// Whether the node holds the keys, and this many copies of the boards.
-    fn holds(self, state: Footprint, copies: u64) -> bool {
+    pub(super) fn holds(self, state: Footprint, copies: u64) -> bool {
         copies * state.boards + state.keys <= state_bytes_max(self.bytes)
     }
 
