@@ -89,8 +89,11 @@ export class Leaderboard {
   /** @type {number | undefined} The highest log index of all answers. */
   #index;
   #indexSeenAt = 0;
-  /** The CORS of release 0.1.1 forbids `Idempotency-Since`. A `/readyz` that passes with it shows a later one. */
-  #maySendSince = !MAY_RESEND;
+  /**
+   * Whether CORS lets `Idempotency-Since` pass, which that of release 0.1.1 does not. Until that is known, it is sent.
+   * @type {boolean | undefined}
+   */
+  #sincePasses = MAY_RESEND ? undefined : true;
   #token;
   /** @type {Promise<string> | undefined} */
   #cachedToken;
@@ -270,7 +273,7 @@ export class Leaderboard {
     for (let failures = 0, renewals = 0; ; failures++) {
       const sentAt = Date.now();
       if (!write?.isInDoubt) doubtSince = sentAt;
-      if (write?.mayMoveSince && this.#maySendSince) write.since = this.#index;
+      if (write?.mayMoveSince && this.#sincePasses !== false) write.since = this.#index;
       const headers = { ...init.headers, ...(write?.since !== undefined && { "Idempotency-Since": String(write.since) }) };
       const endpoint = this.#current;
       const limitMs = Math.min(this.#attemptMs, deadline - performance.now());
@@ -283,7 +286,7 @@ export class Leaderboard {
         }
         if (write) {
           // It may be CORS, after a step back or at another endpoint.
-          if (error.code === "no_answer") this.#maySendSince = !MAY_RESEND;
+          if (MAY_RESEND && error.code === "no_answer") this.#sincePasses = undefined;
           // The index has expired. Had the browser sent a copy that counted, its key would be known, unless the device slept.
           const isRenewable = error.headers?.has("Idempotency-Since") && Date.now() - sentAt <= DOUBT_MAX_MS;
           const hasTime = performance.now() + ATTEMPT_MIN_MS <= deadline;
@@ -374,27 +377,36 @@ export class Leaderboard {
   }
 
   /**
-   * Asks once for a newer index after an idle time, by the wall clock, or to set `#maySendSince`.
+   * Asks once for a newer index after an idle time, by the wall clock, or to set `#sincePasses`.
    * A failure keeps the old one.
    * @param {AbortSignal | undefined} signal
    */
   async #refreshOldIndex(signal) {
     const isFresh = Date.now() - this.#indexSeenAt <= INDEX_AGE_MAX_MS;
-    if (this.#index === undefined || (isFresh && this.#maySendSince)) return;
+    if (this.#index === undefined || (isFresh && this.#sincePasses)) return;
     const endpoint = this.#current;
     const attempt = new AbortController();
     // Most of the call's time is for the write.
     const cancel = watchdog(Math.min(INDEX_REFRESH_MS, this.#attemptMs, this.#timeoutMs / 4), signal, () => attempt.abort());
-    try {
-      const headers = { "Idempotency-Since": "0" };
+    /** @param {Record<string, string>} headers */
+    const ask = async (headers) => {
       const response = await fetch(`${this.#endpoints[endpoint]}/readyz?level=stale`, { headers, redirect: "manual", signal: attempt.signal });
       this.#recordAnswer(response.headers);
-      this.#maySendSince = true;
       await response.text();
+    };
+    const since = { "Idempotency-Since": "0" };
+    const passes = () => ask(since).then(() => true, () => false);
+    try {
+      if (!MAY_RESEND) return await ask(since);
+      // A browser does not tell a refusal by CORS from an outage. Only the first lets a request without
+      // the header through, between two that fail with it.
+      const isAllowed = (await passes()) || (await ask({}).then(passes));
+      attempt.signal.throwIfAborted();
+      this.#sincePasses = isAllowed;
     } catch {
       // There, the write would probably end in doubt, with the old index.
-      if (!signal?.aborted && this.#maySendSince) this.#failOver(endpoint);
-      this.#maySendSince = !MAY_RESEND;
+      if (!signal?.aborted) this.#failOver(endpoint);
+      if (MAY_RESEND) this.#sincePasses = undefined;
     } finally {
       cancel();
     }
