@@ -403,6 +403,7 @@ pub(crate) fn add_to_openapi(document: &mut Document) {
     document
         .operation(&routes::READYZ, "ready", "Is the node ready?")
         .with_cluster_header()
+        .with_index_header()
         .query(
             "level",
             "`linearizable`: all reads and writes. `stale`: only reads of this node's own state.",

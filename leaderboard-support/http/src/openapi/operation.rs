@@ -240,6 +240,12 @@ impl<'d> Operation<'d> {
         self
     }
 
+    /// The header `Raft-Index` tells how far the node has applied the log.
+    pub fn with_index_header(mut self) -> Self {
+        self.headers.push("Raft-Index");
+        self
+    }
+
     /// The header `Link` refers to the next page.
     pub fn paginated(mut self) -> Self {
         self.headers.push("Link");

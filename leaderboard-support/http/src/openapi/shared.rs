@@ -87,13 +87,13 @@ pub(super) fn parameters() -> Value {
         ),
         "Idempotency-Key": parameter(
             "Idempotency-Key", "header",
-            "Repetitions with the same key count once and get the same answer.",
+            "Repetitions with the same key count once and get the same answer, while the key is kept.",
             &json!({ "type": "string", "pattern": "^[!-~]{1,128}$" }),
         ),
         "Idempotency-Since": parameter(
             "Idempotency-Since", "header",
             "A `Raft-Index` that you saw before you first sent this key. With it, no copy counts after the key was dropped.",
-            &json!({ "type": "integer", "minimum": 0, "maximum": i64::MAX }),
+            &json!({ "type": "string", "pattern": "^[0-9]{1,18}$" }),
         ),
     })
 }
