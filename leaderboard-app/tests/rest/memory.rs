@@ -144,12 +144,20 @@ async fn keys_of_deletions_are_bounded_and_stop_no_node() {
     let server = Server::start_in(tempfile::tempdir().unwrap(), tiny).await;
     let delete =
         async |key| send(server.client, "DELETE /v1/players/a", Some(&format!("{key:0128}"))).await;
+    let create = async |key| {
+        let json = ("content-type", "application/json");
+        let headers = [json, ("if-none-match", "*"), ("idempotency-key", key)];
+        server.client.send("PUT", "/v1/boards/default/players/b", &headers, r#"{"score":1}"#).await
+    };
+    assert_eq!(create("first").await.status, StatusCode::OK);
     let mut key = 0;
     while delete(key).await.status == StatusCode::NOT_FOUND {
         key += 1;
         assert!(key < 20_000, "the keys have no bound");
     }
     assert_eq!(delete(key).await.json()["code"], "memory_full");
+    assert_eq!(create("second").await.json()["code"], "memory_full");
+    assert_eq!(create("first").await.status, StatusCode::OK, "a retry needs no room");
     send_ok(server.client, "PUT /v1/bans/a", None).await;
     server.stop().await;
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use leaderboard_app_state::model::Version;
-use raft_grpc::{ChangeRefusal, Consistency, NodeId, OrderError};
+use raft_grpc::{ChangeRefusal, Consistency, Lag, NodeId, OrderError};
 use tokio::time::{Instant, sleep};
 
 use crate::member_metadata;
@@ -21,7 +21,7 @@ const RESERVE: Duration = Duration::from_millis(300);
 const POLL: Duration = Duration::from_millis(20);
 
 /// Refuses a learner that runs an older program or, if it is `to_vote`, has too little memory. For a
-/// vote, waits until it has spoken or the time is almost over; otherwise only for a moment.
+/// vote it must have spoken before the time is almost over; otherwise this waits only for a moment.
 pub(super) async fn check_newcomer(
     api: &Api,
     id: NodeId,
@@ -29,7 +29,10 @@ pub(super) async fn check_newcomer(
     deadline: Deadline,
 ) -> Result<(), Problem> {
     if id == api.node {
-        return Ok(());
+        if !to_vote || api.raft.status().raft.membership.is_voter(id) {
+            return Ok(());
+        }
+        return memory::check_new_voter(api, id, api.memory.own_bytes(), deadline).await;
     }
     let version = api.command_version.current(deadline.remaining()).await;
     let version = version.map_err(Problem::from_read_error)?;
@@ -47,6 +50,10 @@ pub(super) async fn check_newcomer(
                 return Err(too_old(id, old, version));
             }
             Some(old) if old < version => false,
+            None if is_late && to_vote && members.contains(id) => {
+                let silent = OrderError::NotCaughtUp { id, lag: Lag::Silent };
+                return Err(Problem::retryable(Code::NotCaughtUp, format!("{silent}.")));
+            }
             _ if is_connected => announced.is_some() || has_had_time,
             _ if to_vote && members.contains(id) => is_late,
             _ => has_had_time,

@@ -149,6 +149,11 @@ impl MemoryBudget {
         }
     }
 
+    /// The `--memory-max` of this node.
+    pub(crate) fn own_bytes(&self) -> u64 {
+        self.own.bytes
+    }
+
     /// The most memory that boards and keys may take on this node.
     pub(crate) fn state_bytes_max(&self) -> u64 {
         limit::state_bytes_max(self.own.bytes)
@@ -197,14 +202,6 @@ impl MemoryBudget {
             *self.lock_measurement();
         keys - large_keys > max_bytes / 8
             && 2 * boards + keys > limit::state_bytes_max(max_bytes) - max_bytes / 16
-    }
-
-    /// Refuses a write that adds only its idempotency key, if there is no room for that.
-    pub(crate) fn check_room_for_key(&self) -> Result<(), Problem> {
-        match self.has_no_room_for_any_key() {
-            true => Err(memory_full(self.usage(), "idempotency keys", TRY_LATER)),
-            false => Ok(()),
-        }
     }
 
     /// Whether the free memory holds this many more copies of the boards.
@@ -271,24 +268,28 @@ pub(crate) async fn reserve_for_write<'a>(
             || key.is_some() && memory.has_no_room_for_any_key()
     };
     let Usage { full, max_bytes, .. } = memory.usage();
-    if full
-        && memory.unmeasured_keys.fetch_add(key_bytes, Relaxed) < max_bytes / (2 * UNMEASURED_SHARE)
+    let may_skip_measuring = full
+        && memory.unmeasured_keys.fetch_add(key_bytes, Relaxed)
+            < max_bytes / (2 * UNMEASURED_SHARE);
+    if may_skip_measuring
         && !lacks_room_for_key()
         && action.growth(&*read(Consistency::Stale).await?) == Growth::None
     {
         return admitted(0);
     }
     // A node that lags would miss players, deletions, and an earlier attempt of this write.
-    let (growth, footprint) = {
+    let (growth, measured) = {
         let state = read(Consistency::Linearizable).await?;
         if key.is_some_and(|key| state.keys().knows(key)) {
             return admitted(0);
         }
-        let (usage, last) = *memory.lock_measurement();
-        let is_costly = usage.full && state.boards().nth(MEASURED_BOARDS_MAX).is_some();
-        (action.growth(&state), if is_costly { last } else { state.footprint() })
+        let skips = may_skip_measuring && state.boards().nth(MEASURED_BOARDS_MAX).is_some();
+        (action.growth(&state), (!skips).then(|| state.footprint()))
     };
-    let usage = update_usage(api, footprint);
+    let (usage, footprint) = match measured {
+        Some(footprint) => (update_usage(api, footprint), footprint),
+        None => *memory.lock_measurement(),
+    };
     let fits = usage.has_capacity_for(growth, memory.pending.load(Relaxed));
     let (what, advice) = if !fits
         && (footprint.keys <= peak_bytes_for_state(footprint.boards)
@@ -306,6 +307,22 @@ pub(crate) async fn reserve_for_write<'a>(
     Err(memory_full(usage, what, advice))
 }
 
+/// Refuses a write that adds only its idempotency key, if that is new and there is no room for it.
+pub(crate) async fn check_room_for_key(
+    api: &Api,
+    key: &IdempotencyKey,
+    deadline: Deadline,
+) -> Result<(), Problem> {
+    if !api.memory.has_no_room_for_any_key() {
+        return Ok(());
+    }
+    let state = api.raft.read_within(Consistency::Linearizable, deadline.remaining()).await;
+    if state.map_err(Problem::from_read_error)?.keys().knows(key) {
+        return Ok(());
+    }
+    Err(memory_full(api.memory.usage(), "idempotency keys", TRY_LATER))
+}
+
 /// Refuses a new voter with this limit if the state would outgrow it at once.
 pub(crate) async fn check_new_voter(
     api: &Api,
@@ -313,9 +330,9 @@ pub(crate) async fn check_new_voter(
     bytes: u64,
     deadline: Deadline,
 ) -> Result<(), Problem> {
-    let state = api.raft.read_within(Consistency::Stale, deadline.remaining()).await;
-    let (footprint, usage) =
-        (state.map_err(Problem::from_read_error)?.footprint(), api.memory.usage());
+    let state = api.raft.read_within(Consistency::Linearizable, deadline.remaining()).await;
+    let footprint = state.map_err(Problem::from_read_error)?.footprint();
+    let usage = update_usage(api, footprint);
     if bytes >= usage.max_bytes || (Limit { bytes, node }).holds(footprint, 2) {
         return Ok(());
     }

@@ -142,12 +142,12 @@ impl WriteOptions {
                 .authorize_players(action.scores().iter().map(|it| it.player))
                 .map_err(Problem::denied)?;
         }
-        let _reservation = match &veto {
-            Some(veto) if self.key.is_none() => return Err(veto.problem.clone()),
-            Some(_) => api.memory.check_room_for_key().map(|()| None)?,
-            None => Some(
-                memory::reserve_for_write(api, &action, self.key.as_ref(), self.deadline).await?,
-            ),
+        let _reservation = match (&veto, self.key.as_ref()) {
+            (Some(veto), None) => return Err(veto.problem.clone()),
+            (Some(_), Some(key)) => {
+                memory::check_room_for_key(api, key, self.deadline).await.map(|()| None)?
+            }
+            (None, key) => Some(memory::reserve_for_write(api, &action, key, self.deadline).await?),
         };
         let mut command = Command::from(action);
         (command.key, command.since) = (self.key.as_ref().map(IdempotencyKey::as_str), self.since);

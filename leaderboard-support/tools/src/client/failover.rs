@@ -257,7 +257,7 @@ impl Client {
 fn unknown_outcome_failure(key: &str, why: &str) -> Failure {
     let message = format!(
         "{why}\nThe outcome is unknown. You can safely repeat the command; if it is `submit`, do so \
-         within ten minutes, and add --idempotency-key {key}"
+         soon, while the cluster keeps the key, and add --idempotency-key {key}"
     );
     Failure { exit_code: FAILED, message }
 }
