@@ -286,7 +286,7 @@ export class Leaderboard {
         }
         if (write) {
           // It may be CORS, after a step back or at another endpoint.
-          if (MAY_RESEND && error.code === "no_answer") this.#sincePasses = undefined;
+          if (error.code === "no_answer") this.#doubtThatSincePasses();
           // The index has expired. Had the browser sent a copy that counted, its key would be known, unless the device slept.
           const isRenewable = error.headers?.has("Idempotency-Since") && Date.now() - sentAt <= DOUBT_MAX_MS;
           const hasTime = performance.now() + ATTEMPT_MIN_MS <= deadline;
@@ -387,7 +387,8 @@ export class Leaderboard {
     const endpoint = this.#current;
     const attempt = new AbortController();
     // Most of the call's time is for the write.
-    const cancel = watchdog(Math.min(INDEX_REFRESH_MS, this.#attemptMs, this.#timeoutMs / 4), signal, () => attempt.abort());
+    const limitMs = this.#sincePasses === undefined ? 3 * INDEX_REFRESH_MS : INDEX_REFRESH_MS;
+    const cancel = watchdog(Math.min(limitMs, this.#attemptMs, this.#timeoutMs / 4), signal, () => attempt.abort());
     /** @param {Record<string, string>} headers */
     const ask = async (headers) => {
       const response = await fetch(`${this.#endpoints[endpoint]}/readyz?level=stale`, { headers, redirect: "manual", signal: attempt.signal });
@@ -400,16 +401,21 @@ export class Leaderboard {
       if (!MAY_RESEND) return await ask(since);
       // A browser does not tell a refusal by CORS from an outage. Only the first lets a request without
       // the header through, between two that fail with it.
-      const isAllowed = (await passes()) || (await ask({}).then(passes));
-      attempt.signal.throwIfAborted();
+      const isAllowed = (await passes()) || (this.#sincePasses !== false && (await ask({}).then(passes)));
+      if (this.#sincePasses !== false) attempt.signal.throwIfAborted();
       this.#sincePasses = isAllowed;
     } catch {
       // There, the write would probably end in doubt, with the old index.
       if (!signal?.aborted) this.#failOver(endpoint);
-      if (MAY_RESEND) this.#sincePasses = undefined;
+      this.#doubtThatSincePasses();
     } finally {
       cancel();
     }
+  }
+
+  /** Makes the next write ask again. A known refusal stands until the header passes. */
+  #doubtThatSincePasses() {
+    if (MAY_RESEND && this.#sincePasses) this.#sincePasses = undefined;
   }
 
   /** Simultaneous requests share one call of the token function. */
