@@ -34,6 +34,11 @@ pub(super) async fn check_newcomer(
         }
         return memory::check_new_voter(api, id, api.memory.own_bytes(), deadline).await;
     }
+    if to_vote {
+        // A node that lags would not know the learner, and so find nothing wrong with it.
+        let read = api.raft.read_within(Consistency::Linearizable, deadline.remaining()).await;
+        drop(read.map_err(Problem::from_read_error)?);
+    }
     let version = api.command_version.current(deadline.remaining()).await;
     let version = version.map_err(Problem::from_read_error)?;
     let heard_by = Instant::now() + ANNOUNCEMENT;
