@@ -53,7 +53,8 @@ fn trial(name: &'static str, test: Test) -> Trial {
 }
 
 /// A sync fails while a cluster of one counts votes. The node ends with exit code 4 and one line
-/// that says why, answers nothing after it, and restarts with all acknowledged votes.
+/// that says why, acknowledges no vote that came after the last good sync, and restarts with all
+/// acknowledged votes.
 async fn failed_sync_terminates_node(keep: &Path) -> Result<()> {
     let trace = keep.join("trace");
     let calls = format!("{SOCKET_CALLS},{}", order::CALLS);
@@ -87,15 +88,15 @@ async fn failed_sync_terminates_node(keep: &Path) -> Result<()> {
     let calls = strace::parse(&std::fs::read_to_string(&trace)?);
     let failed = calls.iter().find(|call| call.injected).ok_or("no sync failed")?;
     let later = |call: &&Call| call.began > failed.ended;
+    let is_log_sync = |call: &&Call| call.name == "fdatasync" && call.fd_path() == failed.fd_path();
+    // The sync that fails may be that of an empty batch, after the last vote's own.
+    let synced = calls.iter().filter(is_log_sync).rfind(|call| call.ended <= failed.began);
+    let synced = synced.ok_or("no sync succeeded")?;
     let answers = ok_responses(&calls);
-    if let Some(answer) = answers.iter().map(|(_, answer)| *answer).find(later) {
-        return Err(format!("answered after the failure: {answer:?}").into());
+    if let Some((_, answer)) = answers.iter().find(|(asked, _)| *asked > synced.began) {
+        return Err(format!("acknowledged without a sync: {answer:?}").into());
     }
-    if let Some(again) = calls
-        .iter()
-        .filter(later)
-        .find(|call| call.name == "fdatasync" && call.fd_path() == failed.fd_path())
-    {
+    if let Some(again) = calls.iter().filter(later).find(is_log_sync) {
         return Err(format!("synced again after the failure: {again:?}").into());
     }
     cluster.restart(1)?;
