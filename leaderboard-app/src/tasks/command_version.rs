@@ -114,7 +114,7 @@ impl CommandVersion {
     }
 }
 
-/// What the leader knows about another member.
+/// The leader's view of another member.
 #[derive(Clone, Copy, Debug)]
 struct Member {
     id: NodeId,

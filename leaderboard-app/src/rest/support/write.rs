@@ -219,7 +219,7 @@ impl WriteResult {
         self.response.position
     }
 
-    /// What `take` finds in the effect of a change of `board`, unless that was refused.
+    /// The part that `take` finds in the effect of a change of `board`, unless that was refused.
     pub(crate) fn applied<T>(
         &self,
         board: &BoardId,

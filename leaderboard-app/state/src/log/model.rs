@@ -18,7 +18,7 @@ use crate::types::Score;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Command<'a> {
-    /// What to do.
+    /// The change to make.
     pub action: Action<'a>,
     /// The text of a valid idempotency key.
     pub key: Option<&'a str>,
@@ -37,7 +37,7 @@ impl<'a> From<Action<'a>> for Command<'a> {
     }
 }
 
-/// What a command does. All names in it follow the rules of [`types`](crate::types).
+/// The change that a command makes. All names in it follow the rules of [`types`](crate::types).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "each variant describes its fields")]

@@ -99,7 +99,7 @@ struct Claims {
     aud: Option<Value>,
 }
 
-/// What `jsonwebtoken` ignores in a header.
+/// The fields of a header that `jsonwebtoken` ignores.
 #[derive(Deserialize)]
 struct Extensions {
     #[serde(default, deserialize_with = "present")]

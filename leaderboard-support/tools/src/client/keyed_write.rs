@@ -25,7 +25,7 @@ impl LatestIndex {
     }
 }
 
-/// What the attempts of one write share. They run one after another.
+/// The state that the attempts of one write share. They run one after another.
 #[derive(Debug)]
 pub(crate) struct KeyedWrite<'a> {
     key: &'a str,
