@@ -1,11 +1,52 @@
 //! The static files that nodes serve, embedded in the binary: pages, documents, API reference.
 
+use bytes::Bytes;
+
 /// One static file.
 #[derive(Debug)]
 pub(crate) struct StaticFile {
     pub(crate) path: &'static str,
     pub(crate) media_type: &'static str,
-    pub(crate) content: &'static [u8],
+    /// The file as it is in the repository.
+    content: &'static [u8],
+}
+
+impl StaticFile {
+    /// The file as a node serves it.
+    pub(crate) fn body(&self) -> Bytes {
+        if self.media_type == MARKDOWN {
+            unlink_unserved_files(&String::from_utf8_lossy(self.content)).into()
+        } else {
+            Bytes::from_static(self.content)
+        }
+    }
+}
+
+/// Replaces each link to a file that nodes do not serve with its text and the file's path in the
+/// repository. Nodes serve only some pages of the manual, and these link to the others.
+fn unlink_unserved_files(mut markdown: &str) -> String {
+    let mut served = String::with_capacity(markdown.len());
+    while let Some((before, rest)) = markdown.split_once("](")
+        && let Some((target, after)) = rest.split_once(')')
+    {
+        let pieces: &[&str] = match (before.rsplit_once('['), target.strip_prefix("../")) {
+            (Some((before, text)), from_root) if is_unserved_file(target) => {
+                let (directory, path) = from_root.map_or(("docs/", target), |path| ("", path));
+                &[before, text, " (", directory, path, " in the repository)"]
+            }
+            _ => &[before, "](", target, ")"],
+        };
+        served.extend(pieces.iter().copied());
+        markdown = after;
+    }
+    served + markdown
+}
+
+/// Whether the target of a link in `/docs/` is a file of the repository that nodes lack.
+fn is_unserved_file(target: &str) -> bool {
+    let name = target.split_once('#').map_or(target, |(name, _anchor)| name);
+    let is_served = FILES.iter().any(|file| file.path.strip_prefix("/docs/") == Some(name));
+    !name.is_empty() && !name.contains(':') && !is_served
 }
 
 pub(crate) const HTML: &str = "text/html; charset=utf-8";
@@ -102,6 +143,40 @@ mod tests {
                     name => format!("{under}/{name}"),
                 };
                 assert!(FILES.iter().any(|file| file.path == path), "{path}");
+            }
+        }
+    }
+
+    #[test]
+    fn link_to_unserved_file_becomes_text() {
+        let kept = "[a](errors.md#internal), [b](#c), [d](https://example.com/e.md), [[1]] (f)";
+        assert_eq!(unlink_unserved_files(kept), kept);
+        assert_eq!(
+            unlink_unserved_files("[1] [Ban](recipes.md#ban) or [upgrade](../CHANGELOG.md)."),
+            "[1] Ban (docs/recipes.md#ban in the repository) or upgrade (CHANGELOG.md in the repository)."
+        );
+    }
+
+    #[test]
+    fn links_of_served_documents_lead_to_served_headings() {
+        let served = |path: &str| {
+            let file = FILES.iter().find(|file| file.path == path)?;
+            String::from_utf8(file.body().into()).ok()
+        };
+        let anchor_of = |heading: &str| {
+            let title = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+            title.replace(|it: char| !it.is_alphanumeric() && !matches!(it, '-' | '_'), "")
+        };
+        for file in FILES.iter().filter(|file| file.media_type == MARKDOWN) {
+            let document = served(file.path).unwrap();
+            let targets = document.split("](").skip(1).map(|rest| rest.split_once(')').unwrap().0);
+            for target in targets.filter(|target| !target.starts_with("https://")) {
+                let (name, anchor) = target.split_once('#').unwrap_or((target, ""));
+                let path = if name.is_empty() { file.path } else { &format!("/docs/{name}") };
+                let linked = served(path).unwrap_or_else(|| panic!("{}: {target}", file.path));
+                let mut headings = linked.lines().filter(|line| line.starts_with('#'));
+                let exists = anchor.is_empty() || headings.any(|it| anchor_of(it) == anchor);
+                assert!(exists, "{}: {target} has no such heading", file.path);
             }
         }
     }

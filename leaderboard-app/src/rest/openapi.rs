@@ -25,7 +25,8 @@ static DOCUMENT: LazyLock<Vec<u8>> = LazyLock::new(|| {
 /// Adds the route of the description.
 pub(super) fn routes(routes: Routes) -> Routes {
     // Made at the first request, so that a start does not wait for it.
-    let serve = LazyLock::new(|| page::file_handler("application/json", &DOCUMENT));
+    let serve =
+        LazyLock::new(|| page::file_handler("application/json", DOCUMENT.as_slice().into()));
     routes.file_route(routes::OPENAPI.pattern, move |request| serve(request))
 }
 

@@ -21,17 +21,17 @@ const CROSS_ORIGIN_OPENER_POLICY: HeaderName =
 /// Adds a route for each file.
 pub(crate) fn routes(routes: Routes) -> Routes {
     FILES.iter().fold(routes, |routes, file| {
-        routes.file_route(file.path, file_handler(file.media_type, file.content))
+        routes.file_route(file.path, file_handler(file.media_type, file.body()))
     })
 }
 
 /// Responds with a file.
 pub(crate) fn file_handler(
     media_type: &'static str,
-    content: &'static [u8],
+    content: Bytes,
 ) -> impl Fn(&Request) -> Response + Send + Sync + 'static {
-    let tag = strong_etag(&format!("{:032x}", xxh3_128(content)));
-    move |request| file_response(media_type, content, &tag, request.headers())
+    let tag = strong_etag(&format!("{:032x}", xxh3_128(&content)));
+    move |request| file_response(media_type, &content, &tag, request.headers())
 }
 
 pub(crate) fn add_to_openapi(document: &mut Document) {
@@ -52,12 +52,12 @@ pub(crate) fn add_to_openapi(document: &mut Document) {
 /// The file, or 304 if the browser has this very content.
 fn file_response(
     media_type: &'static str,
-    content: &'static [u8],
+    content: &Bytes,
     tag: &HeaderValue,
     asked: &HeaderMap,
 ) -> Response {
     let known = IfNoneMatch::from_headers(asked).matches(tag);
-    let body = if known { Body::empty() } else { Body::from(Bytes::from_static(content)) };
+    let body = if known { Body::empty() } else { Body::from(content.clone()) };
     let mut response = Response::new(body);
     if known {
         *response.status_mut() = StatusCode::NOT_MODIFIED;
