@@ -1,5 +1,5 @@
 //! Checks that the alerts and the dashboard are valid, and use only metrics that nodes and
-//! balancers have.
+//! balancers have. Checks that the manual lists every alert.
 
 use std::collections::BTreeSet;
 use std::fs::read_to_string;
@@ -17,6 +17,7 @@ use crate::real::client::{Client, Vote};
 use crate::real::cluster::Cluster;
 
 pub(super) const ALERTS: &str = "docs/files/leaderboard-alerts.yml";
+const PAGE: &str = "docs/monitor.md";
 const DASHBOARD: &str = "docs/files/leaderboard-dashboard.json";
 
 /// Prometheus itself provides the first one. The others need TLS, and
@@ -30,9 +31,18 @@ const ELSEWHERE: [&str; 3] = [
 /// The timeout for nodes to compare their states, which some metrics need.
 const METRICS_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// A rule of the file of alerts.
+struct Alert {
+    name: String,
+    severity: String,
+    expression: String,
+}
+
 pub(crate) fn check_alerts_and_dashboard() -> Result<()> {
+    let alerts = read_alerts()?;
+    check_page_lists_alerts(&alerts)?;
     let mut asked = BTreeSet::new();
-    for question in alert_expressions()?.iter().chain(&panel_expressions()?) {
+    for question in alerts.iter().map(|alert| &alert.expression).chain(&panel_expressions()?) {
         asked.extend(metrics_of(question)?);
     }
     asked.retain(|name| !ELSEWHERE.contains(&name.as_str()));
@@ -80,8 +90,26 @@ pub(crate) fn promtool_trial() -> Trial {
     trial.with_ignored_flag(promtool().arg("--version").output().is_err())
 }
 
-/// The expressions of the alerts.
-fn alert_expressions() -> Result<Vec<String>> {
+/// Checks that the page has a row for every alert and for no other, under the heading of its
+/// severity.
+fn check_page_lists_alerts(alerts: &[Alert]) -> Result<()> {
+    let page = read_to_string(repo_root().join(PAGE))?;
+    let row = Regex::new(r"(?m)^\| `(Leaderboard\w+)` \|")?;
+    let mut listed = BTreeSet::new();
+    for section in page.split("### Severity `").skip(1) {
+        let (severity, table) = section.split_once('`').ok_or("a heading without a severity")?;
+        listed.extend(row.captures_iter(table).map(|row| format!("{} ({severity})", &row[1])));
+    }
+    let defined: BTreeSet<_> =
+        alerts.iter().map(|alert| format!("{} ({})", alert.name, alert.severity)).collect();
+    if listed == defined {
+        return Ok(());
+    }
+    let (missing, unknown) = (&defined - &listed, &listed - &defined);
+    Err(format!("{PAGE} lacks the alerts {missing:?}, and has the unknown ones {unknown:?}").into())
+}
+
+fn read_alerts() -> Result<Vec<Alert>> {
     let file = YamlLoader::load_from_str(&read_to_string(repo_root().join(ALERTS))?)?;
     let groups = file.first().and_then(|file| file["groups"].as_vec()).ok_or("no groups")?;
     let rules = groups.iter().filter_map(|group| group["rules"].as_vec()).flatten();
@@ -94,7 +122,12 @@ fn alert_expressions() -> Result<Vec<String>> {
             if !is_whole || !matches!(severity, Some("page" | "ticket")) {
                 return Err(format!("an alert lacks something: {rule:?}").into());
             }
-            Ok(rule["expr"].as_str().ok_or("an alert without a condition")?.to_owned())
+            let text = |value: &Yaml| value.as_str().map(str::to_owned);
+            Ok(Alert {
+                name: text(&rule["alert"]).unwrap_or_default(),
+                severity: severity.unwrap_or_default().to_owned(),
+                expression: text(&rule["expr"]).ok_or("an alert without a condition")?,
+            })
         })
         .collect()
 }
