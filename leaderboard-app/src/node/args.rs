@@ -51,9 +51,10 @@ pub struct NodeArgs {
         value_parser = parse_listen_address
     )]
     pub raft: String,
-    /// Raft addresses of all members, including this node; with --join, of the existing members. Decides
-    /// the membership only when the cluster first starts. Afterwards the log holds the members, and this
-    /// list is only used to find them [default: only this node, if --id is not given either]
+    /// Raft addresses of all members, including this node; with --join, of some existing members.
+    /// The list decides the membership only when the cluster first starts. Afterwards the log holds
+    /// the members, and the list is only used to find them [default: only this node, if --id is not
+    /// given either]
     #[arg(
         long,
         env = "LEADERBOARD_PEERS",
@@ -62,8 +63,9 @@ pub struct NodeArgs {
         value_parser = parse_member
     )]
     pub peers: Vec<(NodeId, String)>,
-    /// Never found a cluster: wait until `leaderboard members add` adds this node. Without this, an empty
-    /// node waits only if one of its --peers has a cluster. Ignored once the node has a log
+    /// Never bootstrap a new cluster: wait until `leaderboard members add` adds this node. Without
+    /// this option, an empty node waits only if one of its --peers already has a cluster. Ignored
+    /// once the node has a log
     #[arg(long, env = "LEADERBOARD_JOIN")]
     pub join: bool,
     /// Raft address that this node reports to the others [default: --raft with --join; otherwise the others
@@ -143,8 +145,9 @@ pub struct NodeArgs {
         value_parser = parse_nonzero_duration
     )]
     pub drain_timeout: Duration,
-    /// How long a client may leave its connection idle, or take to send the head of a request or to read
-    /// on (ms, s, m). Must exceed the idle timeout of a proxy in front
+    /// Close a connection after this long without a request (ms, s, m). The same limit applies to a
+    /// client that is slow to send a request's headers, or stops reading a response. Must exceed
+    /// the idle timeout of a proxy in front
     #[arg(
         long,
         env = "LEADERBOARD_IDLE_TIMEOUT",
@@ -172,10 +175,11 @@ pub struct NodeArgs {
         value_parser = clap::value_parser!(u32).range(1..=1_000_000)
     )]
     pub boards_max: u32,
-    /// Take a snapshot and shorten the log when it has about this size, or that of the last snapshot if
-    /// larger. This threshold is at most a sixteenth of --memory-max, and up to a quarter lower on some
-    /// nodes, so that they are not all busy at once. While a leader brings another node up to date, its
-    /// log may grow further, by the size of the last snapshot (bytes, KiB, MiB, GiB)
+    /// Take a snapshot and shorten the log when the log has about this size (bytes, KiB, MiB, GiB).
+    /// If the last snapshot is larger, its size is the threshold instead. The threshold is at most
+    /// a sixteenth of --memory-max. Some nodes use up to a quarter less, so that not all take a
+    /// snapshot at once. While a leader brings another node up to date, its log may exceed the
+    /// threshold by the size of the last snapshot
     #[arg(
         long,
         env = "LEADERBOARD_SNAPSHOT_AFTER_BYTES",
@@ -213,8 +217,9 @@ pub struct NodeArgs {
         value_parser = parse_duration_or_zero
     )]
     pub scrub_interval: Duration,
-    /// Start although the log is damaged and no other voter has the lost entries. Keeps what precedes the
-    /// damage, and sets the remaining files aside. Applies to one start, so it has no variable
+    /// Start although the log is damaged and no other voter has the lost entries. Acknowledged
+    /// writes may be lost: the node keeps the entries before the damage, and sets the remaining
+    /// files aside. Applies to one start, so it has no variable
     #[arg(long)]
     pub accept_data_loss: bool,
     /// API keys, limits and TLS for clients
@@ -232,13 +237,16 @@ pub(crate) struct NodeOptions {
     pub(crate) args: NodeArgs,
     #[command(flatten)]
     pub(crate) players: PlayerArgs,
-    /// For nodes with one command line, as in a StatefulSet: the id is the number that ends the host name,
-    /// plus 1. Replaces `{id}` and `{hostname}` in --advertise, --advertise-http, --tls-cert and --tls-key. A
-    /// node that --peers does not name joins; the others bootstrap a cluster only when all of them are empty
+    /// Take the id from the host name, so that all nodes can share one command line, as in a
+    /// StatefulSet: leaderboard-0 is node 1. Replaces `{id}` and `{hostname}` in --advertise,
+    /// --advertise-http, --tls-cert and --tls-key. A node that is not in --peers waits to be added.
+    /// The nodes in --peers bootstrap a cluster only when all of them are empty
     #[arg(long, env = "LEADERBOARD_ID_FROM_HOSTNAME")]
     pub(crate) id_from_hostname: bool,
-    /// Memory that this node may use (bytes, KiB, MiB, GiB). Near the smallest limit of the connected voters,
-    /// writes that add players or boards are refused. A node that cannot hold the state stops [default: the limit of the cgroup, the process or the machine]
+    /// Memory that this node may use (bytes, KiB, MiB, GiB). The smallest limit among the connected
+    /// voters applies to the cluster: at that limit, writes that add players or boards are refused.
+    /// A node that cannot hold the state stops [default: the limit of the cgroup, the process or
+    /// the machine]
     #[arg(long, env = "LEADERBOARD_MEMORY_MAX", value_name = "SIZE", value_parser = parse_memory)]
     pub(crate) memory_max: Option<u64>,
     /// How many single idempotency keys a new cluster keeps, for tests. All its nodes need the same

@@ -23,8 +23,8 @@ pub struct BalancerArgs {
         default_value = "127.0.0.1:8080"
     )]
     pub listen: SocketAddr,
-    /// HTTP addresses of nodes to begin with, separated by commas; https://HOST:PORT for a node with TLS. The
-    /// balancer follows the members of the cluster from there
+    /// HTTP addresses of nodes, separated by commas; https://HOST:PORT for a node with TLS. The
+    /// balancer discovers the other members from these nodes
     #[arg(
         long,
         env = "LEADERBOARD_NODES",
@@ -36,7 +36,8 @@ pub struct BalancerArgs {
     /// Certificate authorities for nodes at https:// addresses, in PEM. Reloaded when the file changes
     #[arg(long, env = "LEADERBOARD_NODES_CA", value_name = "FILE")]
     pub nodes_ca: Option<PathBuf>,
-    /// API key with the scope `read`, with which the balancer asks the nodes for the members, if they need one
+    /// API key with the scope `read`, for the balancer's own requests to the nodes. If the nodes
+    /// require API keys, the balancer discovers members only with this key
     #[arg(
         long,
         env = "LEADERBOARD_NODES_KEY",
@@ -74,8 +75,8 @@ pub struct BalancerArgs {
         value_parser = clap::value_parser!(u32).range(0..=100)
     )]
     pub retry_budget: u32,
-    /// When a node returns, how long its share of the requests takes to grow to its full size (e.g. 5s; 0s
-    /// for at once)
+    /// Time over which a recovered node's share of the requests grows back to its full size (e.g.
+    /// 5s; 0s for at once)
     #[arg(
         long,
         env = "LEADERBOARD_SLOW_START",
@@ -84,7 +85,7 @@ pub struct BalancerArgs {
         value_parser = parse_duration_arg
     )]
     pub slow_start: Duration,
-    /// Node that gets a write first
+    /// Where the balancer sends the first attempt of a write
     #[arg(long, env = "LEADERBOARD_WRITES", value_name = "WHERE", default_value = "leader")]
     pub writes: WritesTo,
     /// At shutdown, how long to wait for requests in progress (e.g. 10s)
@@ -96,8 +97,9 @@ pub struct BalancerArgs {
         value_parser = parse_nonzero_duration
     )]
     pub drain_timeout: Duration,
-    /// How long a client may leave its connection idle, or take to send the head of a request or to read
-    /// on (ms, s, m). Must exceed the idle timeout of a proxy in front
+    /// Close a connection after this long without a request (ms, s, m). The same limit applies to a
+    /// client that is slow to send a request's headers, or stops reading a response. Must exceed
+    /// the idle timeout of a proxy in front
     #[arg(
         long,
         env = "LEADERBOARD_IDLE_TIMEOUT",

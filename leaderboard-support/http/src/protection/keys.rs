@@ -28,11 +28,11 @@ type Hash = [u8; 32];
 /// The scope of an API key. Each scope includes those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum Scope {
-    /// Look at rankings, the cluster and metrics
+    /// Read rankings, the cluster's status and metrics
     Read,
-    /// Add scores too
+    /// Read, and submit scores
     Submit,
-    /// Operate the cluster too
+    /// Everything, including changes of boards and members
     Admin,
 }
 

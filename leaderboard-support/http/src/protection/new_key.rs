@@ -36,9 +36,9 @@ enum KeyCommand {
         #[arg(long, value_name = "NAME", value_parser = parse_name)]
         name: String,
     },
-    /// Sign a player token to try things; it is valid for an hour
+    /// Sign a player token for testing; it is valid for an hour
     Sign {
-        /// File with the signing keys, of which the last one is used
+        /// File with the signing keys; the last key in it signs the token
         #[arg(long, value_name = "FILE")]
         token_keys: PathBuf,
         /// The player for whom the token submits

@@ -66,11 +66,12 @@ enum BackupCommand {
     /// Save the state of the cluster to a new file
     #[command(after_help = SAVE_HELP)]
     Save {
-        /// Backup file to create; it must not exist yet. `-` is standard output, which is not checked
+        /// Backup file to create; it must not exist yet. With `-`, the backup goes to standard
+        /// output, and is not verified
         #[arg(value_name = "FILE")]
         file: PathBuf,
-        /// Save the state of a single running node, even if it is out of date. After a restart without a
-        /// majority, it has only its last snapshot: use --data-dir then
+        /// Save the state of a single running node, even if it is out of date. A node that was
+        /// restarted without a majority has only its last snapshot to save: use --data-dir then
         #[arg(long)]
         stale: bool,
         /// Save everything that a stopped node has on its disk. Use this when most nodes are lost for
@@ -82,14 +83,14 @@ enum BackupCommand {
     },
     /// Check a backup file, and show its contents
     Verify {
-        /// The file; `-` is standard input
+        /// The backup file; `-` is standard input
         #[arg(value_name = "FILE")]
         file: PathBuf,
     },
     /// Create a node's data directory for a new cluster that starts from a backup
     #[command(after_help = RESTORE_HELP)]
     Restore {
-        /// The file
+        /// The backup file
         #[arg(value_name = "FILE")]
         file: PathBuf,
         #[command(flatten)]

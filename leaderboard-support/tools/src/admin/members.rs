@@ -72,10 +72,10 @@ enum MembersCommand {
         /// The node's number; no other member may have it
         #[arg(value_name = "ID", value_parser = parse_node_id)]
         id: u64,
-        /// Its Raft address, for the other nodes
+        /// The node's Raft address, at which the other nodes reach it
         #[arg(value_name = "RAFT_ADDR", value_parser = parse_host_port)]
         raft: NodeAddress,
-        /// Its HTTP address
+        /// The node's HTTP address
         #[arg(value_name = "HTTP_ADDR", value_parser = parse_host_port)]
         http: NodeAddress,
         /// Keep the node a learner, which receives the log but doesn't vote
@@ -96,7 +96,8 @@ enum MembersCommand {
         #[arg(value_name = "ID", value_parser = parse_node_id)]
         id: u64,
     },
-    /// Make the first COUNT nodes with --id-from-hostname the voters: add, replace and remove members
+    /// Add, replace and remove members until nodes 1 to COUNT are the voters; for nodes with
+    /// --id-from-hostname
     #[command(after_help = reconcile::HELP)]
     Reconcile(reconcile::ReconcileArgs),
 }

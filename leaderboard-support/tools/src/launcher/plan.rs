@@ -50,7 +50,7 @@ const LAUNCHER_FILE: &str = "launcher";
 /// Options of `leaderboard cluster`.
 #[derive(Clone, Debug, Args)]
 pub struct ClusterArgs {
-    /// How many nodes; a majority of them must be up
+    /// Number of nodes, from 1 to 9
     #[arg(long, value_name = "COUNT", default_value_t = 3,
           value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
@@ -61,7 +61,8 @@ pub struct ClusterArgs {
     /// Where the balancer serves the page and the API [default: port --base-port of 127.0.0.1]
     #[arg(long, value_name = "HOST:PORT")]
     listen: Option<SocketAddr>,
-    /// Node I answers HTTP at port BASE+I and talks Raft at port BASE+I-1000
+    /// First port. The balancer listens at BASE; node 1 has the HTTP port BASE+1 and the Raft port
+    /// BASE+1-1000, and so on
     #[arg(long, value_name = "BASE", default_value_t = BASE_PORT,
           value_parser = clap::value_parser!(u16).range(1024..=65_000))]
     base_port: u16,
@@ -74,10 +75,12 @@ pub struct ClusterArgs {
     /// File with the API keys that clients need; `leaderboard key new` creates keys
     #[arg(long, value_name = "FILE", requires = "api_key")]
     api_keys: Option<PathBuf>,
-    /// Require no API keys even if other machines can reach --listen
+    /// Require no API keys even if other machines can reach --listen. Anyone who can connect may
+    /// then read, submit and administer the cluster
     #[arg(long, conflicts_with = "api_keys")]
     no_api_keys: bool,
-    /// API key of this program. The status needs the scope read; writing and checking scores needs admin
+    /// API key for this command's own requests. Showing the status needs the scope read; writing
+    /// and checking scores needs admin
     #[arg(long, env = "LEADERBOARD_API_KEY", hide_env_values = true, value_name = "KEY")]
     api_key: Option<String>,
     /// File with the keys that sign player tokens; `leaderboard key new-secret` creates one

@@ -88,7 +88,7 @@ enum BoardsCommand {
         /// The board
         #[arg(value_name = "BOARD", value_parser = parse_name)]
         board: String,
-        /// Take the rules that are not given from this board
+        /// Copy the rules of this other board; further options override them
         #[arg(long, value_name = "BOARD", value_parser = parse_name)]
         like: Option<String>,
         #[command(flatten)]
@@ -99,7 +99,7 @@ enum BoardsCommand {
         /// The board
         #[arg(value_name = "BOARD", value_parser = parse_name)]
         board: String,
-        /// Don't ask
+        /// Don't ask for confirmation
         #[arg(short, long)]
         yes: bool,
     },

@@ -30,13 +30,15 @@ pub(crate) struct ExportArgs {
     /// File to create; it must not exist yet. `-` is standard output
     #[arg(value_name = "FILE", default_value = "-")]
     file: PathBuf,
-    /// day, week, month, current, or a season's name, also of one that has ended [default: all time]
+    /// Season to export: day, week, month, current, or the name of an open or ended season
+    /// [default: all time]
     #[arg(long, value_name = "SEASON")]
     season: Option<String>,
     /// Format of the file [default: by its extension, else csv]
     #[arg(long, value_name = "FORMAT")]
     format: Option<Format>,
-    /// Write CSV or TSV in which a spreadsheet keeps accents, 007 and long ids
+    /// Write CSV or TSV for a spreadsheet program, so that it keeps accents, leading zeros and long
+    /// numeric names
     #[arg(long)]
     spreadsheet: bool,
     #[command(flatten)]

@@ -77,19 +77,22 @@ pub(crate) struct ImportArgs {
     file: PathBuf,
     #[command(flatten)]
     reading: ReadingArgs,
-    /// Show how the file is read, its first rows and the counts, without asking the cluster
+    /// Submit nothing: show how the file is read, its first rows, and how many rows would be
+    /// refused. Does not contact the cluster
     #[arg(long)]
     dry_run: bool,
-    /// Fail if any row is refused; before anything counts, unless only the board refuses it
+    /// Fail if any row is refused. If a row cannot be read, nothing is submitted, except with
+    /// --from-line. If the board refuses a row, the other rows still count
     #[arg(long)]
     strict: bool,
     /// Count the scores only while this season is open, such as 2026-W51
     #[arg(long, value_name = "NAME")]
     season: Option<String>,
-    /// Begin at this line of the file, whatever an earlier import has done
+    /// Begin at this line of the file. The rows from there on count even if an earlier import has
+    /// counted them
     #[arg(long, value_name = "LINE")]
     from_line: Option<u64>,
-    /// Count the rows again that an earlier import of the same file has brought
+    /// Count all rows, even if an earlier import of the same file has counted them
     #[arg(long)]
     again: bool,
     #[command(flatten)]

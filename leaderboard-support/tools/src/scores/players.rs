@@ -58,7 +58,8 @@ enum PlayersCommand {
     Set {
         #[command(flatten)]
         new: ScoreArgs,
-        /// day, week, month, current, or a season's name [default: all time]
+        /// Season in which to set the score: day, week, month, current, or a season's name
+        /// [default: all time]
         #[arg(long, value_name = "SEASON", value_parser = parse_name)]
         season: Option<String>,
     },
@@ -78,10 +79,11 @@ enum PlayersCommand {
         /// Name of the player
         #[arg(value_name = "PLAYER", value_parser = parse_name)]
         player: String,
-        /// Only from this board
+        /// Remove the player only from this board
         #[arg(long, value_name = "BOARD", value_parser = parse_name)]
         board: Option<String>,
-        /// Only from this season of the board: day, week, month, current, or its name
+        /// Remove the player only from this season of --board: day, week, month, current, or a
+        /// season's name
         #[arg(long, value_name = "SEASON", value_parser = parse_name, requires = "board")]
         season: Option<String>,
     },

@@ -12,43 +12,49 @@ use crate::output::table::{format_table, format_timestamp};
 /// Options for a board's rules. The nodes check the values, so that newer nodes can accept more.
 #[derive(Clone, Debug, Args)]
 pub(super) struct RulesArgs {
-    /// How scores of one player combine: best, latest, sum, min, max or first
+    /// How a player's scores combine: best, latest, sum, min, max or first. A new board has best
     #[arg(long, value_name = "OPERATOR")]
     operator: Option<String>,
-    /// Order of the ranking: desc (high scores first) or asc
+    /// Order of the ranking: desc (high scores first) or asc (low scores first). A new board has
+    /// desc
     #[arg(long, value_name = "ORDER")]
     order: Option<String>,
-    /// How equal scores are ranked: ordinal, competition or dense
+    /// How equal scores are ranked: ordinal (1, 2, 3, 4), competition (1, 2, 2, 4) or dense (1, 2,
+    /// 2, 3). A new board has ordinal
     #[arg(long, value_name = "RANKING")]
     ranking: Option<String>,
     /// Keep only this many of the best players
     #[arg(long, value_name = "N")]
     capacity: Option<u64>,
-    /// Also keep separate rankings for: day, week, month
+    /// Also keep a ranking for each calendar period of these kinds: day, week, month
     #[arg(long, value_name = "WINDOW,…", value_delimiter = ',')]
     windows: Option<Vec<String>>,
     /// Start a season with this name, and end the current one
     #[arg(long, value_name = "NAME")]
     season: Option<String>,
-    /// When the named season ends by itself, as in '2030-12-31 18:00 +09:00', or never
+    /// End the named season automatically at this time, such as '2030-12-31 18:00 +09:00'; `never`
+    /// removes the time
     #[arg(long, value_name = "TIME", value_parser = parse_end_time)]
     season_until: Option<Value>,
-    /// Seal each season this long after its end (s, m, h, d), also those that have ended; or never
+    /// Seal each season this long after its end (s, m, h, d), which makes its ranks final. Also
+    /// applies to seasons that have already ended; `never` turns it off
     #[arg(long, value_name = "DURATION", value_parser = parse_grace_period)]
     seal_after: Option<Value>,
-    /// Keep this many ended seasons of each kind, and discard older ones
+    /// Keep this many ended seasons of each kind (days, weeks, months, named seasons), and discard
+    /// older ones. A new board keeps 10
     #[arg(long, value_name = "N")]
     seasons_kept: Option<u64>,
-    /// Time zone of days, weeks and months, as in +09:00
+    /// Offset from UTC at which days, weeks and months begin, such as +09:00
     #[arg(long, value_name = "OFFSET", value_parser = parse_offset, allow_hyphen_values = true)]
     utc_offset: Option<i64>,
     /// First day of a week, as in sunday
     #[arg(long, value_name = "DAY")]
     week_start: Option<String>,
-    /// Range of a player's score; a missing end is no limit
+    /// Allowed range of a player's resulting score, such as 0..1000; with 0.. there is no upper
+    /// limit
     #[arg(long, value_name = "MIN..MAX", value_parser = parse_bounds, allow_hyphen_values = true)]
     bounds: Option<Value>,
-    /// Range of one submitted score
+    /// Allowed range of a single submitted score, such as 1..100
     #[arg(long, value_name = "MIN..MAX", value_parser = parse_bounds, allow_hyphen_values = true)]
     submission_bounds: Option<Value>,
     /// How scores are shown: number, or time (in seconds)

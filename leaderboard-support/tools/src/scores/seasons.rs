@@ -39,7 +39,7 @@ enum SeasonsCommand {
     Seal {
         #[command(flatten)]
         which: SeasonArgs,
-        /// Don't ask
+        /// Don't ask for confirmation
         #[arg(short, long)]
         yes: bool,
     },
@@ -52,7 +52,7 @@ struct SeasonArgs {
     /// The board
     #[arg(value_name = "BOARD", value_parser = parse_name)]
     board: String,
-    /// The season's name, current or previous
+    /// A season's name, or `current` or `previous`
     #[arg(value_name = "SEASON", value_parser = parse_name)]
     season: String,
 }

@@ -56,8 +56,8 @@ pub(crate) struct ScoreArgs {
     /// A whole number from -9007199254740991 to 9007199254740991
     #[arg(value_name = "SCORE", value_parser = parse_score, allow_negative_numbers = true)]
     pub(crate) score: i64,
-    /// JSON to store with the score; the board limits its size. A changed score without it loses
-    /// its metadata
+    /// JSON to store with the score; the board limits its size. If the score changes and this
+    /// option is missing, the player's metadata is removed
     #[arg(long, value_name = "JSON", value_parser = parse_metadata)]
     pub(crate) metadata: Option<Value>,
 }
@@ -86,7 +86,7 @@ pub(crate) struct RankingArgs {
     /// The board
     #[arg(value_name = "BOARD", value_parser = parse_name)]
     pub(crate) board: String,
-    /// day, week, month, current, previous, or a season's name [default: all time]
+    /// Season to show: day, week, month, current, previous, or a season's name [default: all time]
     #[arg(long, value_name = "SEASON")]
     pub(crate) season: Option<String>,
     /// Output format

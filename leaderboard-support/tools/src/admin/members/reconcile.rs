@@ -36,7 +36,7 @@ pub(super) struct ReconcileArgs {
     /// Number of voters, at least 3
     #[arg(value_name = "COUNT", value_parser = clap::value_parser!(u64).range(3..=255))]
     count: u64,
-    /// Fail if that takes longer than this (e.g. 30s, 5m)
+    /// Time limit for the whole command (e.g. 30s, 5m)
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse_duration_arg)]
     wait: Duration,
 }

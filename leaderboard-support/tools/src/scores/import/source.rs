@@ -21,16 +21,18 @@ const PIPED_BYTES_MAX: u64 = 16 << 30;
 /// The options that say how to read a file.
 #[derive(Clone, Debug, Args)]
 pub(super) struct ReadingArgs {
-    /// Format of the file [default: by its content]
+    /// Format of the file [default: detected from the content]
     #[arg(long, value_name = "FORMAT")]
     format: Option<Format>,
     /// Encoding of the file, such as windows-1252 or shift_jis [default: UTF-8 or UTF-16]
     #[arg(long, value_name = "NAME")]
     encoding: Option<String>,
-    /// The character before a fraction, if 1.234 or 1,234 is in the file
+    /// The decimal mark of the file. It decides whether 1.234 and 1,234 are fractions or whole
+    /// numbers
     #[arg(long, value_name = "MARK")]
     decimal_mark: Option<DecimalMark>,
-    /// Multiply all scores by this power of ten: with 1000, 1:23.456 and 83.456 are 83456
+    /// Multiply all scores by this power of ten. With 1000, both 83.456 and the time 1:23.456
+    /// become 83456
     #[arg(long, value_name = "FACTOR")]
     scale: Option<Scale>,
     /// The column with the player: its name, or its number from 1
@@ -39,13 +41,14 @@ pub(super) struct ReadingArgs {
     /// The column with the score: its name, or its number from 1
     #[arg(long, value_name = "COLUMN")]
     score_column: Option<String>,
-    /// What is between the cells of a line [default: by its content]
+    /// Separator between the cells of a line [default: detected from the content]
     #[arg(long, value_name = "NAME")]
     separator: Option<Separator>,
-    /// The list or object with the rows of a JSON file, such as levels.easy
+    /// In a JSON file with several lists, the path of the list or object that has the rows, such as
+    /// levels.easy
     #[arg(long, value_name = "PATH")]
     list: Option<String>,
-    /// The sheet of an Excel workbook
+    /// In an Excel workbook with several sheets, the sheet to read
     #[arg(long, value_name = "NAME")]
     sheet: Option<String>,
 }
