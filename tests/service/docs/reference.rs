@@ -1,9 +1,10 @@
-//! Generates `docs/commands.md`, the index of all commands and options, from the definition that
+//! Generates `docs/commands.md`, the reference of all commands and options, from the definition that
 //! `--help` shows.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use clap::builder::{PossibleValue, StyledStr};
 use clap::{Arg, Command};
 
 use super::check_generated;
@@ -16,19 +17,55 @@ const HEAD: &str = "\
 
 # Command reference
 
-This page lists every command and option of `leaderboard`. `leaderboard COMMAND --help` and the manual pages describe them in full, with examples and exit codes.
+This page describes every command and option of `leaderboard`, as `leaderboard COMMAND --help` and the man pages do. [Command line](command-line.md) is the introduction.
 
-The options in the sections below have environment variables: `--data-dir` is `LEADERBOARD_DATA_DIR`, and so on. The command line overrides the variable,
-and the variable overrides the `--config` file. An empty variable counts as unset.
+An option gets its value from the first of these that sets it:
+
+1. The command line.
+2. The option's environment variable, if this page names one. An empty variable counts as unset.
+3. The TOML file of `--config`. The file has a table for each command, such as `[node]`, whose keys are named like the flags; [Deployment](deploy.md#3-the-configuration) has an example.
+   The file cannot set the options that belong to a single subcommand, such as those of `boards set`.
+
+Options that several commands share are described once, [at the end](#shared-options).
 ";
 
-const COMMAND_TABLE: &str = "| command | purpose | options |\n|---|---|---|\n";
+const OPTION_TABLE: &str = "| option | description |\n|---|---|\n";
 
-/// The commands whose own options get a section: operators write configuration files for them.
-const SERVERS: [&str; 2] = ["node", "balancer"];
+/// A set of options that several commands share, and that the page describes once.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Group {
+    EveryCommand,
+    Connection,
+    Output,
+    Servers,
+    BoardRules,
+}
 
-const EVERY_COMMAND: &str = "every command";
-const CLIENTS: &str = "clients";
+impl Group {
+    /// The group of an option that these commands have, out of `command_count`.
+    fn of(arg: &Arg, users: &[&str], command_count: usize) -> Option<Self> {
+        match users {
+            _ if arg.is_positional() => None,
+            _ if users.len() == command_count => Some(Self::EveryCommand),
+            ["node", "balancer"] => Some(Self::Servers),
+            ["boards create", "boards set"] => Some(Self::BoardRules),
+            _ if users.contains(&"status") && users.contains(&"submit") => {
+                Some(if arg.get_id() == "output" { Self::Output } else { Self::Connection })
+            }
+            _ => None,
+        }
+    }
+
+    const fn title(self) -> &'static str {
+        match self {
+            Self::EveryCommand => "Options of every command",
+            Self::Connection => "Connection to the cluster",
+            Self::Output => "Output format",
+            Self::Servers => "Options of node and balancer",
+            Self::BoardRules => "Rules of a board",
+        }
+    }
+}
 
 /// Checks that the page is up to date, or updates it on request.
 pub(crate) fn check_command_reference() -> Result<()> {
@@ -42,70 +79,62 @@ fn render_page() -> Result<String> {
     collect_commands(&root, "", &mut commands);
     let mut users: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (name, command) in &commands {
-        for arg in visible_options(command) {
-            check_env_var_name(arg)?;
-            users.entry(option_row(arg)).or_default().push(name);
+        for arg in visible_args(command) {
+            users.entry(option_row(arg)?).or_default().push(name);
         }
     }
 
-    let (mut clients, mut others) = (String::new(), String::new());
-    let mut sections: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for (_, command) in &commands {
-        let (mut names, mut links) = (Vec::new(), Vec::new());
-        let mut is_client = false;
-        for arg in visible_options(command) {
-            let row = option_row(arg);
-            let Some(section) = section_of(arg, &users[&row], commands.len()) else {
-                // The usage shows the required ones.
-                names.extend((!arg.is_required_set()).then(|| format!("`{}`", flag_name(arg))));
-                continue;
-            };
-            if section == CLIENTS {
-                is_client = true;
-            } else if section != EVERY_COMMAND {
-                let anchor = section.replace(' ', "-");
-                push_unique(&mut links, format!("[of {section}](#options-of-{anchor})"));
-            }
-            push_unique(sections.entry(section).or_default(), row);
-        }
-        let usage = Command::clone(command).render_usage().to_string();
-        let usage = usage.trim_start_matches("Usage: leaderboard ").replace(" [OPTIONS]", "");
-        let (about, options) = (help_text(command.get_about()), [names, links].concat().join(", "));
-        let table = if is_client { &mut clients } else { &mut others };
-        writeln!(table, "| `{usage}` | {about} | {options} |")?;
+    let mut page = format!("{HEAD}\n## Commands\n\n| command | purpose |\n|---|---|\n");
+    for (name, command) in &commands {
+        writeln!(page, "| [`{name}`](#{}) | {} |", anchor(name), help_text(command.get_about()))?;
     }
-    let mut page = format!("{HEAD}\n## Servers and local tools\n\n{COMMAND_TABLE}{others}");
-    write!(page, "\n## Clients of a running cluster\n\n{COMMAND_TABLE}{clients}")?;
-    for (section, rows) in sections {
-        write!(page, "\n## Options of {section}\n\n| option | |\n|---|---|\n{}", rows.concat())?;
+    let mut shared_rows: BTreeMap<Group, Vec<String>> = BTreeMap::new();
+    for (name, command) in &commands {
+        let (mut own_rows, mut groups) = (String::new(), Vec::new());
+        for arg in visible_args(command) {
+            let row = option_row(arg)?;
+            match Group::of(arg, &users[&row], commands.len()) {
+                None => own_rows += &row,
+                Some(group) => {
+                    push_unique(shared_rows.entry(group).or_default(), row);
+                    push_unique(&mut groups, group);
+                }
+            }
+        }
+        groups.retain(|group| *group != Group::EveryCommand);
+        page += &render_command(name, command, &own_rows, &groups)?;
+    }
+    page += "\n## Shared options\n";
+    for (group, rows) in shared_rows {
+        write!(page, "\n### {}\n\n{OPTION_TABLE}{}", group.title(), rows.concat())?;
     }
     Ok(page)
 }
 
-/// The section that describes an option of these commands. `None`: the page only names it.
-fn section_of(arg: &Arg, users: &[&str], command_count: usize) -> Option<String> {
-    if users.len() == command_count {
-        Some(EVERY_COMMAND.to_owned())
-    } else if users.iter().all(|user| SERVERS.contains(user)) {
-        Some(users.join(" and "))
-    } else {
-        (users.len() > 1 && arg.get_env().is_some()).then(|| CLIENTS.to_owned())
+/// The section of a command: its usage, its own options, links to its shared options, and examples.
+fn render_command(name: &str, command: &Command, rows: &str, groups: &[Group]) -> Result<String> {
+    let usage = Command::clone(command).render_usage().to_string();
+    let (about, usage) = (help_text(command.get_about()), usage.trim_start_matches("Usage: "));
+    let mut section = format!("\n### {name}\n\n{about}.\n\n```text\n{usage}\n```\n");
+    if !rows.is_empty() {
+        write!(section, "\n{OPTION_TABLE}{rows}")?;
     }
+    if !groups.is_empty() {
+        let link = |group: &Group| format!("[{}](#{})", group.title(), anchor(group.title()));
+        let links: Vec<_> = groups.iter().map(link).collect();
+        write!(section, "\nMore options: {}.\n", links.join(", "))?;
+    }
+    if let Some(details) = command.get_after_long_help().or_else(|| command.get_after_help()) {
+        write!(section, "\n```text\n{details}\n```\n")?;
+    }
+    Ok(section)
 }
 
-/// The page gives a rule for the names of variables, in place of the names.
-fn check_env_var_name(arg: &Arg) -> Result<()> {
-    let name = arg.get_long().unwrap_or_default().to_uppercase().replace('-', "_");
-    let expected = format!("LEADERBOARD_{name}");
-    if arg.get_env().is_some_and(|variable| variable != expected.as_str()) {
-        return Err(
-            format!("{PAGE} says that the variable of {} is {expected}", flag_name(arg)).into()
-        );
-    }
-    Ok(())
+fn anchor(title: &str) -> String {
+    title.to_lowercase().replace(' ', "-")
 }
 
-fn push_unique(list: &mut Vec<String>, item: String) {
+fn push_unique<T: PartialEq>(list: &mut Vec<T>, item: T) {
     if !list.contains(&item) {
         list.push(item);
     }
@@ -123,46 +152,55 @@ fn collect_commands<'c>(command: &'c Command, path: &str, found: &mut Vec<(Strin
     }
 }
 
-fn visible_options(command: &Command) -> impl Iterator<Item = &Arg> {
+/// The positional arguments, then the options.
+fn visible_args(command: &Command) -> impl Iterator<Item = &Arg> {
+    let options = command.get_arguments().filter(|arg| !arg.is_positional());
     let is_help = |arg: &Arg| matches!(arg.get_id().as_str(), "help" | "version");
-    let is_listed = move |arg: &&Arg| !arg.is_positional() && !arg.is_hide_set() && !is_help(arg);
-    command.get_arguments().filter(is_listed)
+    command.get_positionals().chain(options).filter(move |arg| !arg.is_hide_set() && !is_help(arg))
 }
 
-/// The row of an option in a table: its syntax, its meaning and its default.
-fn option_row(arg: &Arg) -> String {
-    let (mut syntax, mut about) = (flag_name(arg), vec![help_summary(&help_text(arg.get_help()))]);
+/// The row of an option in a table. Fails if the option has no help.
+fn option_row(arg: &Arg) -> Result<String> {
+    let help = arg.get_help().ok_or_else(|| format!("{} has no help", syntax(arg)))?.to_string();
+    // A default that clap does not know stands at the end of the help.
+    let (help, described_default) =
+        match help.strip_suffix(']').and_then(|help| help.split_once(" [default: ")) {
+            Some((help, default)) => (help, Some(default)),
+            None => (help.as_str(), None),
+        };
+    let mut sentences = vec![help.to_owned()];
     if arg.get_action().takes_values() {
-        let values = arg.get_value_names().unwrap_or_default().iter();
-        syntax.extend(values.map(|name| format!(" <{name}>")));
-        let choices = arg.get_possible_values();
-        let choices: Vec<_> = choices.iter().map(|it| format!("`{}`", it.get_name())).collect();
-        let defaults = arg.get_default_values().iter().map(|it| it.to_string_lossy());
-        let defaults: Vec<_> = defaults.map(|it| format!("`{it}`")).collect();
-        about.extend((!choices.is_empty()).then(|| format!("One of {}", choices.join(", "))));
-        about.extend((!defaults.is_empty()).then(|| format!("Default: {}", defaults.join(", "))));
+        let choices: Vec<_> = arg.get_possible_values().iter().map(describe_choice).collect();
+        if !choices.is_empty() {
+            sentences.push(format!("Values: {}", choices.join(", ")));
+        }
+        if let ([default], false) = (arg.get_default_values(), arg.is_hide_default_value_set()) {
+            sentences.push(format!("Default: `{}`", default.to_string_lossy()));
+        }
     }
-    about.extend(arg.get_env().is_none().then(|| "No variable".to_owned()));
-    let about = about.join(". ").replace('|', "\\|").replace('<', "&lt;");
-    format!("| `{syntax}` | {about} |\n")
+    sentences.extend(described_default.map(|default| format!("Default: {default}")));
+    sentences.extend(arg.get_env().map(|name| format!("Variable: `{}`", name.to_string_lossy())));
+    let description = sentences.join(". ").replace('|', "\\|").replace('<', "&lt;");
+    Ok(format!("| `{}` | {description} |\n", syntax(arg)))
 }
 
-/// The first sentence of an option's help, and the `[default: …]` at its end.
-fn help_summary(help: &str) -> String {
-    let (text, default) = help.split_at(help.find(" [default: ").unwrap_or(help.len()));
-    // "e.g. 3s" does not end a sentence.
-    let begins_sentence = |next: char| next.is_uppercase() || next == '`';
-    let mut stops = text.match_indices(". ").map(|(at, _)| at);
-    let end = stops.find(|at| text[at + 2..].starts_with(begins_sentence)).unwrap_or(text.len());
-    format!("{}{default}", &text[..end])
+fn describe_choice(choice: &PossibleValue) -> String {
+    let help = choice.get_help().map(|help| format!(" ({help})")).unwrap_or_default();
+    format!("`{}`{help}", choice.get_name())
 }
 
-/// The long name of an option, or else the short one.
-fn flag_name(arg: &Arg) -> String {
-    let short = || arg.get_short().map(|short| format!("-{short}"));
-    arg.get_long().map(|long| format!("--{long}")).or_else(short).unwrap_or_default()
+/// How an option is written: `-o, --output <FORMAT>`, or `<FILE>`.
+fn syntax(arg: &Arg) -> String {
+    let short = arg.get_short().map(|short| format!("-{short}"));
+    let long = arg.get_long().map(|long| format!("--{long}"));
+    let mut syntax = short.into_iter().chain(long).collect::<Vec<_>>().join(", ");
+    if arg.get_action().takes_values() {
+        let values = arg.get_value_names().unwrap_or_default();
+        syntax.extend(values.iter().map(|name| format!(" <{name}>")));
+    }
+    syntax.trim_start().to_owned()
 }
 
-fn help_text(help: Option<&clap::builder::StyledStr>) -> String {
+fn help_text(help: Option<&StyledStr>) -> String {
     help.map(ToString::to_string).unwrap_or_default()
 }
