@@ -18,14 +18,14 @@ use leaderboard_app_http::build_info::Build;
 pub use leaderboard_app_http::build_info::set_commit;
 use leaderboard_app_http::protection;
 use leaderboard_app_http::protection::KeyArgs;
+use leaderboard_app_process::{config_file, open_files, shutdown, variables};
 use leaderboard_app_state::model::TooLarge;
 use leaderboard_app_tools::exit::{BAD_USAGE, DISK_FAILURE, FAILED, Failure, REFUSED_FOR_SAFETY};
 use leaderboard_app_tools::launcher::ClusterArgs;
 use leaderboard_app_tools::offline::certs::{CertsArgs, CertsError};
 use leaderboard_app_tools::offline::log::LogArgs;
 use leaderboard_app_tools::offline::{certs, generated, log};
-use leaderboard_app_tools::process::{open_files, shutdown};
-use leaderboard_app_tools::{ClientCommand, config_file, exit, launcher, variables};
+use leaderboard_app_tools::{ClientCommand, exit, launcher};
 use raft_grpc::{Fatal, StartError};
 use tracing_subscriber::EnvFilter;
 
@@ -38,8 +38,8 @@ mod tests;
 
 #[doc(hidden)]
 pub use embedded::{Embedded, run_embedded};
+use leaderboard_app_process::log_lines::LogWriter;
 use leaderboard_app_tools::offline::generated::{CompletionsArgs, ManArgs};
-use leaderboard_app_tools::process::log_lines::LogWriter;
 
 /// A leaderboard replicated with Raft
 #[derive(Debug, Parser)]

@@ -4,9 +4,9 @@ use std::cell::RefCell;
 use std::ffi::OsString;
 
 use clap::{CommandFactory as _, FromArgMatches as _};
+use leaderboard_app_process::variables;
 use leaderboard_app_tools::exit::{BAD_USAGE, Failure};
 use leaderboard_app_tools::output::console;
-use leaderboard_app_tools::variables;
 
 use super::{Cli, Command, parse_with_definition, run_async};
 

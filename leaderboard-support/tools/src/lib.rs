@@ -7,14 +7,13 @@
 //! | [`offline`] | commands for files: logs, certificates, manual pages |
 //! | [`launcher`] | `leaderboard cluster`, which supervises a cluster's processes on one machine |
 //! | [`output`], [`exit`] | what commands print, and their exit codes |
-//! | [`config_file`], [`variables`], [`peers`], [`hostname`], [`data_home`], [`process`] | options and set-up that the tools share with the servers |
+//! | [`peers`], [`hostname`], [`data_home`] | options and set-up that the tools share with the servers |
 //!
 //! `leaderboard-app` re-exports the stable API. The rest is public for that crate alone.
 
 mod admin;
 mod client;
 mod command;
-pub mod config_file;
 pub mod data_home;
 pub mod exit;
 pub mod hostname;
@@ -22,8 +21,14 @@ pub mod launcher;
 pub mod offline;
 pub mod output;
 pub mod peers;
-pub mod process;
 mod scores;
-pub mod variables;
 
 pub use command::ClientCommand;
+// No tool uses these modules. They are re-exported because their paths here are released.
+#[doc(hidden)]
+pub use leaderboard_app_process::{config_file, variables};
+
+#[doc(hidden)]
+pub mod process {
+    pub use leaderboard_app_process::{log_lines, memory_limit, open_files, shutdown};
+}

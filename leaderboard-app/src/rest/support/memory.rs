@@ -9,10 +9,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 use std::time::Duration;
 
+use leaderboard_app_process::memory_limit;
 use leaderboard_app_state::idempotency::{IdempotencyKey, SMALL_MAX};
 use leaderboard_app_state::memory::{Footprint, Growth};
 use leaderboard_app_state::model::Action;
-use leaderboard_app_tools::process::memory_limit;
 use raft_grpc::{Consistency, NodeConfig, NodeId};
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -6,7 +6,7 @@ use std::io;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
-use super::log_lines::LogWriter;
+use crate::log_lines::LogWriter;
 
 /// Log filters depend on this name.
 const LOG_TARGET: &str = "leaderboard_app::cli::shutdown";

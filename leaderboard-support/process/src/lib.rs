@@ -1,0 +1,15 @@
+//! The set-up of a leaderboard process: what the program takes from its environment.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`config_file`], [`variables`] | options that the command line leaves out |
+//! | [`log_lines`] | log output that never blocks |
+//! | [`memory_limit`], [`open_files`] | the limits that the system sets |
+//! | [`shutdown`] | the signals that stop a server |
+
+pub mod config_file;
+pub mod log_lines;
+pub mod memory_limit;
+pub mod open_files;
+pub mod shutdown;
+pub mod variables;
