@@ -1,4 +1,4 @@
-//! The configuration of a node.
+//! The configuration of a node: its settings here, and its certificates in `security`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use raft_core::NodeId;
 
+use crate::config::security::PeerSecurity;
 use crate::error::ConfigError;
-use crate::security::PeerSecurity;
+
+pub(crate) mod security;
 
 /// The largest command that a cluster can be configured for: a command must fit into one frame of
 /// the wire protocol together with its metadata.
@@ -290,7 +292,7 @@ pub(crate) fn is_valid_contact(address: &str, note: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::security::TlsFiles;
+    use crate::config::security::TlsFiles;
 
     fn config() -> NodeConfig {
         let id = NodeId::new(1).unwrap();

@@ -9,24 +9,25 @@ use raft_core::{
 };
 use raft_wal::{Completion, Repair, Wal, WalError};
 
-use crate::admin::{Answer, PendingChanges, PendingTransfer};
-use crate::clock::Clock;
-use crate::closing::close_with_timeout;
 use crate::driver::apply::ApplyQueue;
 use crate::driver::full_disk::DiskSpace;
 use crate::driver::snapshots::Snapshots;
 use crate::error::{Fatal, Unknown};
+use crate::inbox::admin::{Answer, PendingChanges, PendingTransfer};
 use crate::inbox::pending::{PendingProposals, PendingReads};
 use crate::inbox::worker_result::{WorkerResult, first_failure};
 use crate::inbox::{Frame, Inbox, InputBatch, InputGate, QueueDepths};
 use crate::links::handshake::Identity;
 use crate::links::peer::Links;
-use crate::missing_log::MissingLog;
 use crate::requests::Requests;
 use crate::status::Publisher;
-use crate::{saved_state, trail};
+use crate::support::clock::Clock;
+use crate::support::closing::close_with_timeout;
+use crate::support::missing_log::MissingLog;
+use crate::support::saved_state;
+use crate::telemetry::trail;
 
-mod admin;
+mod admin_requests;
 pub(crate) mod apply;
 mod bootstrap;
 mod event_log;

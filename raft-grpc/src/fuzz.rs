@@ -13,6 +13,7 @@ use raft_core::{
     Message, Node, NodeId, Output, QuestionId, Restored, RoleKind, Term,
 };
 
+use crate::config::security::Security;
 use crate::error::Unknown;
 use crate::inbox::pending::Failure;
 use crate::links::address_book::{AddressBook, AddressFile};
@@ -22,7 +23,6 @@ use crate::links::convert::{
 };
 use crate::links::handshake::{Identity, Process, Reason, Refusal};
 use crate::links::wire;
-use crate::security::Security;
 
 const SEED: u64 = 1;
 

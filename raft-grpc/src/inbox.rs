@@ -11,11 +11,12 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 use worker_result::{ResultSender, WorkerResult, result_channel};
 
-use crate::admin::{AdminRequest, ORDERS_MAX};
 use crate::error::Fatal;
+use crate::inbox::admin::{AdminRequest, ORDERS_MAX};
 use crate::inbox::pending::{Proposal, ReadWaiter};
-use crate::queue::{ByteSize, Receiver, Sender, queue};
+use crate::support::queue::{ByteSize, Receiver, Sender, queue};
 
+pub(crate) mod admin;
 pub(crate) mod packing;
 pub(crate) mod pending;
 pub(crate) mod worker_result;

@@ -41,17 +41,20 @@
 //!
 //! # Source map
 //!
-//! | files | contents |
+//! Each module uses only those below it.
+//!
+//! | module | contents |
 //! |---|---|
-//! | `node.rs`, `handle.rs`, `requests.rs`, `local.rs`, `backup.rs`, `rescue.rs`, `config.rs`, `error.rs` | the public API: start a node, send requests, shut down |
-//! | `driver.rs`, `driver/` | the event loop that owns the node (begin here), the state machine's thread, snapshots |
-//! | `inbox.rs`, `inbox/` | the driver's queues, and the requests that wait in them |
-//! | `links/` | connections to the other nodes: outgoing, incoming, handshake, wire format |
-//! | `host.rs`, `groups/` | several Raft groups on one node: routing of messages, scheduling. Irrelevant with a single group |
-//! | `admin/` | admin requests: members, leadership, snapshots; `requests/admin.rs` forwards them |
-//! | `security/` | TLS certificates and their rotation |
-//! | `status.rs`, `telemetry/`, `trail.rs` | status, events, metrics, and log lines that trace a command |
-//! | `clock.rs`, `cluster_time.rs`, `queue.rs`, `closing.rs`, `missing_log.rs`, `saved_state.rs`, `state_lock.rs` | small parts that the others share |
+//! | `api` | what a program calls: start a node, its handle, several groups on one host, backups |
+//! | `driver` | the event loop that owns the node (begin here), the state machine's thread, snapshots |
+//! | `requests` | the caller's side of a request: finding the leader, timeouts, load shedding |
+//! | `status` | what a node publishes about itself |
+//! | `links` | connections to the other nodes: outgoing, incoming, handshake, wire format |
+//! | `inbox` | the driver's queues, and the proposals, reads and admin requests that wait in them |
+//! | `config` | the settings of a node, and its TLS certificates |
+//! | `support` | small shared parts: clocks, bounded queues, access to the state machine |
+//! | `telemetry` | events, metrics, and the log lines that trace a command |
+//! | `error` | the errors, and what each means for the caller |
 //!
 //! # Authentication
 //!
@@ -60,52 +63,37 @@
 //! each other, so a node listens only on loopback addresses unless [`PeerSecurity::Plaintext`] is
 //! set.
 
-mod admin;
-mod backup;
-mod clock;
-mod closing;
-mod cluster_time;
+mod api;
 mod config;
 mod driver;
 mod error;
 #[cfg(any(test, feature = "fuzz"))]
 #[doc(hidden)]
 pub mod fuzz;
-mod groups;
 pub mod guide;
-mod handle;
-mod host;
 mod inbox;
-mod io;
 mod links;
-mod local;
-mod missing_log;
-mod node;
-mod queue;
 mod requests;
-mod rescue;
-mod saved_state;
-mod security;
-mod state_lock;
 mod status;
+mod support;
 mod telemetry;
-mod trail;
 
-pub use admin::{Lag, OrderError};
-pub use backup::restore_backup;
+pub use api::backup::restore_backup;
+pub use api::handle::{Consistency, RaftHandle, ReadGuard};
+pub use api::host::Host;
+pub use api::io::NodeIo;
+pub use api::local::LocalCluster;
+pub use api::node::{NodeTask, start, start_on, start_with};
+pub use api::rescue::{Backup, RescueError, rescue_backup};
 pub use config::NodeConfig;
+pub use config::security::{PeerSecurity, TlsFiles};
 pub use error::{
     ConfigError, Fatal, NotApplied, ProposeError, ReadError, StartError, TlsError, Unknown,
 };
-pub use handle::{Consistency, RaftHandle, ReadGuard};
-pub use host::Host;
 pub use inbox::QueueDepths;
+pub use inbox::admin::{Lag, OrderError};
 pub use inbox::pending::Applied;
-pub use io::NodeIo;
 pub use links::peer::PeerLink;
-pub use local::LocalCluster;
-pub use missing_log::MissingLog;
-pub use node::{NodeTask, start, start_on, start_with};
 pub use raft_core::{
     ChangeRefusal, DirectoryId, Event, GroupId, Ignored, Incarnation, LogIndex, LogPosition,
     Membership, NodeId, NodeIdError, PeerPace, PeerStatus, RoleKind, SnapshotId, Status, Term,
@@ -118,9 +106,8 @@ pub use raft_state_machine::{
 };
 pub use raft_wal::inspect::Inspector;
 pub use raft_wal::{OpenError, SharedDiskStats, Space, WalError, WalStats};
-pub use rescue::{Backup, RescueError, rescue_backup};
-pub use security::{PeerSecurity, TlsFiles};
 pub use status::{Joining, LogStatus, NodeStatus, Stall};
+pub use support::missing_log::MissingLog;
 pub use telemetry::events::{Events, NodeEvent};
 
 #[cfg(doctest)]

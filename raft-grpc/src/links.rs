@@ -4,6 +4,7 @@ pub(crate) mod address_book;
 pub(crate) mod connect;
 pub(crate) mod convert;
 pub(crate) mod forward;
+pub(crate) mod groups;
 pub(crate) mod handshake;
 pub(crate) mod listener;
 pub(crate) mod network;

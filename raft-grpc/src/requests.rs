@@ -12,21 +12,21 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
-use crate::cluster_time::ClusterTime;
 use crate::error::{NotApplied, ProposeError, ReadError};
 use crate::inbox::Read;
 use crate::inbox::pending::{Answer, Applied, CommandLimits, Failure, Proposal, ReadFailure};
 use crate::links::forward::Forwarders;
-use crate::missing_log::MissingLog;
-use crate::queue::{ByteSize as _, SendError, Sender};
 use crate::status::Leadership;
+use crate::support::cluster_time::ClusterTime;
+use crate::support::missing_log::MissingLog;
+use crate::support::queue::{ByteSize as _, SendError, Sender};
 use crate::telemetry::meters::RequestMeters;
-use crate::trail;
+use crate::telemetry::trail;
 
-mod admin;
+mod admin_routing;
 mod shedding;
 
-pub(crate) use admin::send_to_leader;
+pub(crate) use admin_routing::send_to_leader;
 pub(crate) use shedding::LoadShedder;
 
 /// The bounds of the exponential backoff between attempts to find a leader during an election.
@@ -133,7 +133,7 @@ impl Requests {
             }
             error => error,
         });
-        trail::log_answered(&trail, &outcome);
+        trail::log_answered(&trail, outcome.as_ref().map(|applied| applied.position));
         self.meters.record_proposal(begin.elapsed(), &outcome);
         outcome
     }

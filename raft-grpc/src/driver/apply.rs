@@ -28,8 +28,8 @@ use tokio::time::Instant;
 use crate::error::{Fatal, Unknown, catch_panic, is_disk_full_error};
 use crate::inbox::pending::{Answer, Applied, Waiter};
 use crate::inbox::worker_result::{ResultSender, WorkerResult};
-use crate::saved_state::{self, Captured};
-use crate::state_lock::{StateLock, StateWriteGuard};
+use crate::support::saved_state::{self, Captured};
+use crate::support::state_lock::{StateLock, StateWriteGuard};
 
 mod restore;
 

@@ -8,8 +8,8 @@ use crate::error::NotApplied;
 use crate::inbox::Read;
 use crate::inbox::packing::pack_small_commands;
 use crate::inbox::pending::{Failure, Proposal, ReadFailure, Waiter, answer_reads};
-use crate::queue::ByteSize;
-use crate::trail;
+use crate::support::queue::ByteSize;
+use crate::telemetry::trail;
 
 /// How many bytes go into one call of [`Node::propose`](raft_core::Node::propose), which accepts
 /// all commands or none.

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use crate::driver::apply::ApplyQueue;
 use crate::error::{Fatal, catch_panic};
 use crate::inbox::worker_result::{ResultSender, WorkerResult};
-use crate::saved_state::{Captured, MARKER, is_placeholder_snapshot};
+use crate::support::saved_state::{Captured, MARKER, is_placeholder_snapshot};
 use crate::telemetry::meters::snapshot_time_histogram;
 
 /// The size of the buffer before the snapshot file.

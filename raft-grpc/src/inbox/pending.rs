@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use crate::error::{NotApplied, ProposeError, Unknown};
-use crate::queue::ByteSize;
+use crate::support::queue::ByteSize;
 
 /// A command that was committed and applied.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use raft_core::{ChunkOrder, LogIndex, Snapshot, SnapshotId};
 use tokio::sync::mpsc;
 
 use crate::error::Fatal;
-use crate::saved_state::Captured;
+use crate::support::saved_state::Captured;
 
 /// The capacity of the queue. Few results are ever in it: one new snapshot, one chunk for each
 /// peer, and the results of storing chunks that this node requested.

@@ -3,12 +3,12 @@
 //!
 //! Only the format is checked here. raft-core checks whether a message makes sense.
 
-mod admin;
+mod admin_messages;
 mod answer;
 
 use std::fmt;
 
-pub(crate) use admin::{
+pub(crate) use admin_messages::{
     admin_outcome_from_wire, admin_outcome_to_wire, admin_request_from_wire, admin_request_to_wire,
 };
 pub(crate) use answer::{answer_from_wire, answer_to_wire};

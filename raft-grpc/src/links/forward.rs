@@ -23,17 +23,17 @@ use tokio_util::task::TaskTracker;
 use tonic::Streaming;
 
 use crate::error::{NotApplied, Unknown};
-use crate::groups::fair_queue::{HasGroup, Receiver, Sender, fair_queue};
 use crate::inbox::pending::{Failure, Proposal, Waiter};
 use crate::links::connect::{
     Backoff, FRAME_BYTES_TARGET, LinkError, connect, with_handshake_timeout,
 };
 use crate::links::convert::answer_from_wire;
+use crate::links::groups::fair_queue::{HasGroup, Receiver, Sender, fair_queue};
 use crate::links::handshake::{Identity, Peer, Refusal};
 use crate::links::wire;
 use crate::links::wire::forward_reply::Content as Reply;
 use crate::links::wire::forward_request::Content as Request;
-use crate::queue::{ByteSize, SendError};
+use crate::support::queue::{ByteSize, SendError};
 
 /// The maximum number of proposals in one frame.
 pub(crate) const FRAME_PROPOSALS_MAX: usize = 1024;

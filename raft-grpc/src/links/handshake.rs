@@ -15,11 +15,11 @@ use raft_env::resolver::Resolver;
 use tokio::sync::watch;
 use tonic::metadata::MetadataMap;
 
+use crate::config::security::{CertificateNames, Security};
 use crate::links::address_book::AddressBook;
 use crate::links::convert::{decode_node_id, decode_raw_directory_id, directory_id_to_wire};
 use crate::links::receipts::RECEIPTS;
 use crate::links::wire;
-use crate::security::{CertificateNames, Security};
 
 mod members;
 mod refusal;

@@ -22,9 +22,9 @@ use tokio::time::{Sleep, sleep};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Connected;
 
+use crate::config::security::{CertificateNames, Security};
 use crate::links::throttle::Throttle;
 use crate::links::transport::{Remote, Transport, accept_tls, is_tls_first_byte};
-use crate::security::{CertificateNames, Security};
 use crate::telemetry::meters::refused_peers_counter;
 
 /// The maximum number of open connections. A cluster needs up to four for each peer.

@@ -12,18 +12,18 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::transport::Server;
 
-use crate::groups::dispatch::Groups;
+use crate::config::security::Security;
 use crate::links::connect::{
     CONNECTION_WINDOW_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
 };
 use crate::links::forward::Forwarders;
+use crate::links::groups::dispatch::Groups;
 use crate::links::handshake::Identity;
 use crate::links::listener::{self, ACCEPTED_MAX};
 use crate::links::peer::Links;
 use crate::links::port::port_services;
 use crate::links::service::Service;
 use crate::links::throttle::{LogDeduplicator, Throttle};
-use crate::security::Security;
 
 /// How long the streams to other nodes may take to end when the node stops.
 const STREAMS_GRACE: Duration = Duration::from_secs(1);

@@ -23,19 +23,19 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 use tonic::Streaming;
 
-use crate::clock::wall_clock;
-use crate::cluster_time::ClusterTime;
-use crate::groups::dispatch::Groups;
-use crate::groups::fair_queue::{HasGroup, Receiver, Sender, fair_queue};
 use crate::links::connect::{
     Backoff, FRAME_BYTES_TARGET, KEEPALIVE_TIMEOUT, LinkError, LinkLogger, PeerExitDetector,
     PeerStream, open_peer_stream,
 };
+use crate::links::groups::dispatch::Groups;
+use crate::links::groups::fair_queue::{HasGroup, Receiver, Sender, fair_queue};
 use crate::links::handshake::{Identity, Peer, Reason, Refusal};
 use crate::links::receipts::ReceiptTimer;
 use crate::links::wire;
 use crate::links::wire::peer_request::Content as Request;
-use crate::queue::ByteSize;
+use crate::support::clock::wall_clock;
+use crate::support::cluster_time::ClusterTime;
+use crate::support::queue::ByteSize;
 pub(crate) use answer::HandshakeResult;
 use lane::{Lane, LaneSelector};
 use state::LinkState;

@@ -4,8 +4,8 @@
 use raft_core::GroupId;
 use tokio::time::{Instant, timeout};
 
-use crate::admin::{AdminOutcome, AdminSender, LeaderRequest, MembershipEdit, OrderError};
 use crate::config::is_valid_contact;
+use crate::inbox::admin::{AdminOutcome, AdminSender, LeaderRequest, MembershipEdit, OrderError};
 use crate::links::connect::{KEEPALIVE_TIMEOUT, LinkError, open_peer_stream};
 use crate::links::handshake::{Identity, Reason};
 use crate::links::receipts::ReceiptTimer;

@@ -12,14 +12,14 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::admin::OrderError;
 use crate::error::NotApplied;
-use crate::groups::dispatch::Groups;
 use crate::inbox::Progress;
+use crate::inbox::admin::OrderError;
 use crate::inbox::pending::{Answer, Forwarded, Proposal, Waiter};
 use crate::links::connect::{FRAME_BYTES_TARGET, GREETING_TIMEOUT};
 use crate::links::convert::{admin_outcome_to_wire, admin_request_from_wire, answer_to_wire};
 use crate::links::forward::{FRAME_PROPOSALS_MAX, UNDER_WAY_MAX};
+use crate::links::groups::dispatch::Groups;
 use crate::links::handshake::{
     Identity, Peer, Reason, Refusal, Session, check_release, check_versions,
 };
@@ -30,7 +30,7 @@ use crate::links::throttle::{LogDeduplicator, Throttle};
 use crate::links::transport::Remote;
 use crate::links::wire;
 use crate::links::wire::raft_server::Raft;
-use crate::queue::SendError;
+use crate::support::queue::SendError;
 use crate::telemetry::meters::refused_peers_counter;
 
 /// How many replies of a stream may wait to be written to the connection.

@@ -21,7 +21,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use tonic::transport::Uri;
 use tower_service::Service;
 
-use crate::security::{CertificateNames, Credentials, Security};
+use crate::config::security::{CertificateNames, Credentials, Security};
 
 /// The time limit for the TLS handshake of an accepted connection.
 pub(crate) const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -321,7 +321,7 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
-    use crate::security::testing::{Authority, VALID};
+    use crate::config::security::testing::{Authority, VALID};
 
     const NAME: &str = "n1.prod.raft.internal";
 

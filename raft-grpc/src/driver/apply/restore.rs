@@ -8,7 +8,7 @@ use raft_state_machine::{NoRoom, StateMachine};
 use raft_wal::SnapshotStore;
 
 use crate::error::{Fatal, catch_panic, is_disk_full_error};
-use crate::saved_state;
+use crate::support::saved_state;
 
 /// Restores the state from a snapshot in the store. Fails if `stopping` is set meanwhile.
 pub(super) fn restore<S: StateMachine>(

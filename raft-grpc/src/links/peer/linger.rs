@@ -9,7 +9,7 @@ use std::time::Duration;
 use raft_core::{Envelope, Message};
 use tokio::time::{Instant, timeout};
 
-use crate::groups::fair_queue::Receiver;
+use crate::links::groups::fair_queue::Receiver;
 
 /// How long a notice waits. The runtime's timer may add a millisecond.
 const LINGER: Duration = Duration::from_millis(1);
@@ -51,7 +51,7 @@ mod tests {
     use futures_util::FutureExt as _;
 
     use super::*;
-    use crate::groups::fair_queue::fair_queue;
+    use crate::links::groups::fair_queue::fair_queue;
     use crate::links::peer::lane::tests::append_entries;
 
     #[tokio::test(start_paused = true)]

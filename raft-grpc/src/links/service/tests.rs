@@ -12,6 +12,7 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 use super::*;
+use crate::api::node::testing::start_on_disk;
 use crate::fuzz::test_identity;
 use crate::inbox::pending::Failure;
 use crate::links::connect::connect;
@@ -19,7 +20,6 @@ use crate::links::convert::answer_from_wire;
 use crate::links::wire::forward_request::Content as Forward;
 use crate::links::wire::peer_request::Content as Peer;
 use crate::links::wire::raft_client::RaftClient;
-use crate::node::testing::start_on_disk;
 
 mod impersonation;
 
@@ -29,7 +29,7 @@ fn id(number: u64) -> NodeId {
 
 /// A running node 1 of three, a connection to it, and the identity of node 2.
 struct Setup {
-    node: crate::RaftHandle<crate::node::testing::Count>,
+    node: crate::RaftHandle<crate::api::node::testing::Count>,
     client: RaftClient<Channel>,
     identity: Identity,
 }

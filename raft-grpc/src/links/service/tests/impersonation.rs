@@ -3,9 +3,9 @@
 use std::net::TcpListener;
 
 use super::*;
-use crate::node::testing::Count;
-use crate::security::Security;
-use crate::security::testing::{Authority, VALID};
+use crate::api::node::testing::Count;
+use crate::config::security::Security;
+use crate::config::security::testing::{Authority, VALID};
 use crate::{NodeConfig, PeerSecurity, RaftHandle, TlsFiles};
 
 /// Node 1 of the cluster `test`. Its certificate is valid in the cluster `another` too.

@@ -10,8 +10,11 @@ use std::time::Duration;
 
 use raft_core::{Clocks, NodeId, Timestamp};
 
-use crate::clock::{Clock, wall_clock};
+use crate::support::clock::{Clock, wall_clock};
 use crate::telemetry::meters::clock_skew_gauge;
+
+/// Log filters depend on this name.
+const LOG_TARGET: &str = "raft_grpc::cluster_time";
 
 /// How often the clocks are compared for the log and the metrics.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -79,13 +82,14 @@ impl ClusterTime {
             let is_apart = apart.is_some() && describe_clock_skew(&seen).is_some();
             if let Some(apart) = apart.filter(|_| is_apart && !told) {
                 tracing::warn!(
+                    target: LOG_TARGET,
                     %node,
                     "the nodes' clocks differ: {apart}. Correct the wrong one with NTP; until \
                      then entries get the time of the majority"
                 );
                 told = true;
             } else if told && !is_apart {
-                tracing::info!(%node, "the nodes' clocks agree again");
+                tracing::info!(target: LOG_TARGET, %node, "the nodes' clocks agree again");
                 told = false;
             }
             seen = ahead;

@@ -15,19 +15,19 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::admin::{AdminOutcome, AdminSender, LeaderRequest, MembershipEdit, OrderError};
-use crate::cluster_time::ClusterTime;
+use crate::api::rescue::Backup;
 #[cfg(doc)]
 use crate::config::NodeConfig;
 use crate::driver::apply::Machine;
 use crate::error::{ProposeError, ReadError};
+use crate::inbox::admin::{AdminOutcome, AdminSender, LeaderRequest, MembershipEdit, OrderError};
 use crate::inbox::pending::Applied;
 use crate::links::handshake::Identity;
-use crate::missing_log::MissingLog;
 use crate::requests::{Requests, send_to_leader};
-use crate::rescue::Backup;
-use crate::state_lock::{StateLock, StateReadGuard};
 use crate::status::NodeStatus;
+use crate::support::cluster_time::ClusterTime;
+use crate::support::missing_log::MissingLog;
+use crate::support::state_lock::{StateLock, StateReadGuard};
 use crate::telemetry::events::{EventReader, Events, NodeEvent};
 
 /// How fresh a read must be.

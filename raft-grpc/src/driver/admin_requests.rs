@@ -5,7 +5,7 @@ use raft_core::{
 };
 
 use super::Driver;
-use crate::admin::{
+use crate::inbox::admin::{
     AdminRequest, Answer, MembershipEdit, OrderError, check_caught_up, target_membership,
 };
 

@@ -11,7 +11,7 @@ use raft_core::{GroupId, NodeId};
 use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Status};
 
-use crate::admin::{AdminOutcome, AdminSender, LeaderRequest, OrderError};
+use crate::inbox::admin::{AdminOutcome, AdminSender, LeaderRequest, OrderError};
 use crate::links::connect::connect;
 use crate::links::convert::{admin_outcome_from_wire, admin_request_to_wire};
 use crate::links::handshake::{Identity, Reason, Refusal};

@@ -21,11 +21,14 @@ use crate::error::{ConfigError, TlsError};
 mod credentials;
 mod rotation;
 #[cfg(test)]
-#[path = "../tests/harness/certificates.rs"]
+#[path = "../../tests/harness/certificates.rs"]
 pub(crate) mod testing;
 
 pub(crate) use credentials::Credentials;
 use rotation::Rotation;
+
+/// Log filters depend on this name.
+const LOG_TARGET: &str = "raft_grpc::security";
 
 /// How nodes authenticate each other, and on which addresses they may listen.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -133,10 +136,12 @@ impl PeerSecurity {
         match self {
             Self::Tls(_) => {}
             Self::PlaintextOnLoopback => tracing::warn!(
+                target: LOG_TARGET,
                 %node,
                 "no TLS between nodes: every program on this machine can act as one"
             ),
             Self::Plaintext => tracing::warn!(
+                target: LOG_TARGET,
                 %node,
                 "no TLS between nodes: anyone who can reach the Raft port can act as a node, and \
                  read and change all data"

@@ -15,10 +15,10 @@ use raft_core::{Envelope, GroupId, LogIndex, NodeId, Origin};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::admin::AdminSender;
+use crate::inbox::admin::AdminSender;
 use crate::inbox::pending::{CommandLimits, Proposal};
 use crate::inbox::{Frame, Progress, Senders};
-use crate::queue::Sender;
+use crate::support::queue::Sender;
 use crate::telemetry::meters::undelivered_messages_counter;
 
 /// How long a stream waits for the full inbox of one group: much less than an election timeout.
@@ -188,7 +188,7 @@ mod tests {
     use raft_core::{Incarnation, Message, Term};
 
     use super::*;
-    use crate::queue::queue;
+    use crate::support::queue::queue;
 
     fn message(group: u64, term: u64) -> Envelope {
         let [from, to] = [1, 2].map(|id| NodeId::new(id).unwrap());

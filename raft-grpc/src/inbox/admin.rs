@@ -1,6 +1,6 @@
 //! Admin requests: membership changes, leadership transfers and snapshots. Requests wait in a short
 //! queue for the driver, which passes them to the node and returns the results. Membership changes
-//! and transfers go through the leader's queue; `requests/admin.rs` forwards them from other nodes.
+//! and transfers go through the leader's queue; `requests/admin_routing.rs` forwards them from other nodes.
 
 use std::collections::BTreeMap;
 use std::fmt;

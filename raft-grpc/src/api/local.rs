@@ -10,10 +10,10 @@ use std::time::Duration;
 use raft_core::{NodeId, RoleKind};
 use raft_state_machine::StateMachine;
 
+use crate::api::handle::RaftHandle;
+use crate::api::node::{NodeTask, start};
 use crate::config::NodeConfig;
 use crate::error::{Fatal, StartError};
-use crate::handle::RaftHandle;
-use crate::node::{NodeTask, start};
 
 /// How often [`LocalCluster::leader`] checks for a leader.
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);

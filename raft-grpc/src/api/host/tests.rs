@@ -7,9 +7,9 @@ use raft_wal::JOURNAL_HALF_BYTES_MIN;
 use raft_wal::sim::SimDisk;
 
 use super::*;
+use crate::api::node::testing::{Count, HangingDisk, config, run_in_own_runtime};
 use crate::error::Fatal;
 use crate::fuzz::test_identity;
-use crate::node::testing::{Count, HangingDisk, config, run_in_own_runtime};
 
 fn id(id: u64) -> NodeId {
     NodeId::new(id).unwrap()

@@ -6,6 +6,9 @@ use tokio::sync::oneshot;
 
 use crate::error::Fatal;
 
+/// Log filters depend on this name.
+const LOG_TARGET: &str = "raft_grpc::closing";
+
 /// The time limit for closing a log: enough for a few syncs and the queued writes.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -23,7 +26,7 @@ pub(crate) async fn close_with_timeout<T: Send + 'static>(
     if let Err(error) = raft_env::thread::spawn("closing", work) {
         // The failed spawn dropped `close` with what it was to close. That closes it too, but
         // returns no result.
-        tracing::error!("cannot start a thread to close the disk: {error}");
+        tracing::error!(target: LOG_TARGET, "cannot start a thread to close the disk: {error}");
     }
     match tokio::time::timeout(CLOSE_TIMEOUT, outcome).await {
         Ok(outcome) => outcome.map_err(|_| Fatal::Bug),

@@ -16,8 +16,11 @@ use raft_core::{
 use raft_state_machine::{Capture, StateMachine, SyncState};
 use raft_wal::{OpenError, Opened};
 
-use crate::clock::wall_clock;
 use crate::error::{Fatal, StartError, catch_panic};
+use crate::support::clock::wall_clock;
+
+/// Log filters depend on this name.
+const LOG_TARGET: &str = "raft_grpc::saved_state";
 
 /// The content of the file. The node stores no state that consists of these bytes.
 pub(crate) const MARKER: &[u8] = b"raft-grpc: the state is on the disk of the state machine\n";
@@ -124,7 +127,7 @@ impl SavedState {
         };
         // Recovery begins the log again at a snapshot that is ahead of it.
         store_snapshot(&opened, base, replacement)?;
-        tracing::warn!(%node, "the log begins again at {}, where the state machine is", self.position);
+        tracing::warn!(target: LOG_TARGET, %node, "the log begins again at {}, where the state machine is", self.position);
         drop(opened);
         open()
     }

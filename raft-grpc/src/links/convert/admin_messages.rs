@@ -3,7 +3,7 @@
 use raft_core::{ChangeRefusal, LogIndex, NodeId, TransferRefusal};
 
 use super::{Malformed, decode_node_id};
-use crate::admin::{AdminOutcome, Lag, LeaderRequest, MembershipEdit, OrderError};
+use crate::inbox::admin::{AdminOutcome, Lag, LeaderRequest, MembershipEdit, OrderError};
 use crate::links::wire;
 use crate::links::wire::order_reply::{self, Outcome, Reason, Refusal};
 use crate::links::wire::order_request::{AddMember, Order, SetVoters, TransferLeadership};

@@ -13,14 +13,17 @@ use raft_wal::{Disk, OpenError, SharedDisk, SharedDiskStats};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::closing::close_with_timeout;
+use crate::api::handle::RaftHandle;
+use crate::api::io::NodeIo;
+use crate::api::node::{NodeTask, RecoveredGroup, StopTokens, build_identity, check_config};
 use crate::config::NodeConfig;
 use crate::error::StartError;
-use crate::handle::RaftHandle;
-use crate::io::NodeIo;
 use crate::links::network::Network;
-use crate::node::{NodeTask, RecoveredGroup, StopTokens, build_identity, check_config};
-use crate::saved_state::SavedState;
+use crate::support::closing::close_with_timeout;
+use crate::support::saved_state::SavedState;
+
+/// Log filters depend on this name.
+const LOG_TARGET: &str = "raft_grpc::host";
 
 /// How long a restarted group waits until its last run has released its files.
 const LAST_LIFE_MAX: Duration = Duration::from_secs(5);
@@ -147,7 +150,7 @@ impl Host {
         let recovered =
             RecoveredGroup::open(&self.config, group, stop_tokens, Some(disk), saved, host).await;
         let recovered = recovered.inspect_err(|error| {
-            tracing::error!(node = %self.config.id, group = group.0, "cannot start a group: {error}");
+            tracing::error!(target: LOG_TARGET, node = %self.config.id, group = group.0, "cannot start a group: {error}");
         })?;
         let stages = recovered.start_apply_and_snapshots(&self.config, machine).await?;
         Ok(recovered.run(&self.config, stages, &self.network, false))
@@ -219,7 +222,7 @@ impl Host {
         }
         self.network.shutdown().await;
         if close_with_timeout(move || drop(self.disk)).await.is_err() {
-            tracing::error!(node = %self.config.id, "the disk does not answer: it is left as it is");
+            tracing::error!(target: LOG_TARGET, node = %self.config.id, "the disk does not answer: it is left as it is");
         }
     }
 }

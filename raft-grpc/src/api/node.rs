@@ -17,28 +17,31 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument as _, Span};
 
-use crate::admin::AdminSender;
-use crate::clock::{Clock, wall_clock};
+use crate::api::handle::{RaftHandle, Shared};
+use crate::api::io::NodeIo;
 use crate::config::NodeConfig;
+use crate::config::security::Security;
 use crate::driver::apply::{Applier, ApplyQueue, Machine};
 use crate::driver::snapshots::Snapshots;
 use crate::driver::{Bootstrap, Driver, DriverState, EventLogger, Watchdog};
 use crate::error::{ConfigError, Fatal, StartError, catch_panic};
-use crate::groups::dispatch::GroupEndpoint;
-use crate::handle::{RaftHandle, Shared};
+use crate::inbox::admin::AdminSender;
 use crate::inbox::pending::CommandLimits;
 use crate::inbox::worker_result::ResultSender;
 use crate::inbox::{Inbox, Senders, inbox};
-use crate::io::NodeIo;
 use crate::links::address_book::{AddressBook, AddressFile};
+use crate::links::groups::dispatch::GroupEndpoint;
 use crate::links::handshake::Identity;
 use crate::links::network::Network;
 use crate::requests::{LoadShedder, Requests};
-use crate::saved_state::SavedState;
-use crate::security::Security;
-use crate::state_lock::StateLock;
 use crate::status::{Publisher, StatusReceivers};
+use crate::support::clock::{Clock, wall_clock};
+use crate::support::saved_state::SavedState;
+use crate::support::state_lock::StateLock;
 use crate::telemetry::meters::{RequestMeters, apply_time_histogram};
+
+/// Log filters depend on this name.
+const LOG_TARGET: &str = "raft_grpc::node";
 
 /// The background task of a node. Dropping it does not stop the node.
 #[derive(Debug)]
@@ -170,7 +173,7 @@ impl RecoveredGroup {
             open_log(config, group, disk, saved, host, senders.completions.clone()).await?;
         let Opened { wal, restored, identity, report } = opened;
         let dir = config.data_dir.display();
-        tracing::info!(node = %config.id, group = group.0, %dir, "recovered: {report:?}");
+        tracing::info!(target: LOG_TARGET, node = %config.id, group = group.0, %dir, "recovered: {report:?}");
         let configurations = restored.configurations();
         log_member_mismatch(config, latest_membership(&configurations));
         let is_empty = restored.is_new();
@@ -405,6 +408,7 @@ fn log_member_mismatch(config: &NodeConfig, members: &Membership) {
         let configured: Vec<String> = configured.iter().map(ToString::to_string).collect();
         let configured = configured.join(" ");
         tracing::info!(
+            target: LOG_TARGET,
             node = %config.id,
             "the members are {members}, as the log says; the configured peers are {configured}, \
              and only their addresses are used"
@@ -468,7 +472,7 @@ impl ShutdownParts {
         // Adds the group to the program's log lines.
         let span = match self.is_alone {
             true => Span::none(),
-            false => tracing::info_span!("group", number = self.group.0),
+            false => tracing::info_span!(target: LOG_TARGET, "group", number = self.group.0),
         };
         let driver = tokio::spawn(driver.run().instrument(span));
         tokio::spawn(self.supervise(driver))

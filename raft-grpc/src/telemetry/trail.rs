@@ -7,11 +7,10 @@
 //! once, and log the first and last position of each batch. The span records the command's position
 //! when the command is answered, so the lines of all nodes can be matched.
 
-use raft_core::{Entry, LogIndex, Node, NodeId, Proposed, Write};
+use raft_core::{Entry, LogIndex, LogPosition, Node, NodeId, Proposed, Write};
 use tracing::{Level, Span, field, trace, trace_span};
 
 use crate::error::ProposeError;
-use crate::inbox::pending::Applied;
 
 /// The target to filter by: `RUST_LOG=info,raft_grpc::trail=trace`.
 const TARGET: &str = "raft_grpc::trail";
@@ -26,13 +25,13 @@ pub(crate) fn log_sent_to(leader: NodeId) {
     trace!(target: TARGET, "asks {leader}");
 }
 
-/// The caller gets the answer.
-pub(crate) fn log_answered(proposal: &Span, outcome: &Result<Applied, ProposeError>) {
+/// The caller gets the answer: the position of the applied command, or an error.
+pub(crate) fn log_answered(proposal: &Span, outcome: Result<LogPosition, &ProposeError>) {
     if proposal.is_disabled() {
         return;
     }
     match outcome {
-        Ok(Applied { position, .. }) => {
+        Ok(position) => {
             proposal.record("entry", field::display(position));
             trace!(target: TARGET, parent: proposal, "answered: it is applied");
         }

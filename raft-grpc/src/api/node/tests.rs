@@ -10,8 +10,8 @@ use raft_wal::sim::{Fault, FaultRule, Operation, SimDisk};
 
 use super::testing::{HangingDisk, run_in_own_runtime, start_member, start_on_disk};
 use super::*;
+use crate::api::handle::Consistency;
 use crate::error::{NotApplied, ProposeError, Unknown};
-use crate::handle::Consistency;
 
 #[tokio::test]
 async fn disk_error_stops_node_and_answers_all_callers() {

@@ -10,10 +10,10 @@ use raft_core::{
 };
 use raft_wal::{Completion, Wal, WalConfig};
 
-use crate::clock::wall_clock;
+use crate::api::node::configured_members;
 use crate::config::NodeConfig;
 use crate::error::StartError;
-use crate::node::configured_members;
+use crate::support::clock::wall_clock;
 
 /// The extension of a data directory that is not complete yet.
 const INCOMPLETE: &str = "incomplete";

@@ -1,0 +1,9 @@
+//! Small parts that several layers share: clocks, bounded queues, and access to the state machine.
+
+pub(crate) mod clock;
+pub(crate) mod closing;
+pub(crate) mod cluster_time;
+pub(crate) mod missing_log;
+pub(crate) mod queue;
+pub(crate) mod saved_state;
+pub(crate) mod state_lock;
