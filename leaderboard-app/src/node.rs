@@ -22,8 +22,8 @@ use tokio::task::JoinHandle;
 use crate::feeds::streams::Streams;
 use crate::rest::Rest;
 use crate::rest::support::api::Api;
-use crate::rest::support::memory;
 use crate::rest::support::memory::MemoryBudget;
+use crate::rest::support::memory_monitor;
 use crate::tasks::command_version::CommandVersion;
 use crate::tasks::disk_space::DiskMonitor;
 use crate::tasks::{divergence, season_clock, summary};
@@ -140,7 +140,7 @@ fn spawn_background_tasks(api: &Arc<Api>, data_dir: PathBuf, addresses: joining:
     tokio::spawn(joining::log_join_instructions(api.raft.watch_status(), addresses));
     let stopping = || api.stopping.subscribe();
     tokio::spawn(api.disk.clone().watch(data_dir, stopping()));
-    tokio::spawn(memory::monitor_usage(Arc::clone(api)));
+    tokio::spawn(memory_monitor::monitor_usage(Arc::clone(api)));
     let (raising, until) = (Arc::clone(api), stopping());
     tokio::spawn(async move { raising.command_version.raise_when_possible(until).await });
     let (erasing, until) = (Arc::clone(api), stopping());

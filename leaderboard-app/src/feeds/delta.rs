@@ -8,8 +8,7 @@ use std::collections::{HashMap, HashSet};
 use leaderboard_app_state::ranking::standings::Place;
 use serde::Serialize;
 
-use super::list::ListedPlayer;
-use super::messages::serialize_metadata;
+use super::list::{ListedPlayer, serialize_metadata};
 
 /// How to change a list: first remove all named players, then insert the rows one after the other.
 #[derive(Debug, PartialEq, Eq, Serialize)]

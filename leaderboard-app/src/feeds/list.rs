@@ -8,6 +8,8 @@ use leaderboard_app_state::ranking::standings::{Place, Scores};
 use leaderboard_app_state::rules::Ranking;
 use leaderboard_app_state::types::BoardId;
 use raft_grpc::{LogIndex, Timestamp};
+use serde::{Serialize, Serializer};
+use serde_json::value::RawValue;
 
 /// The ranking that a client requests.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -112,4 +114,12 @@ impl TopList {
     pub(crate) fn player_sort_keys(&self) -> impl Iterator<Item = (&str, (Place, Option<&str>))> {
         self.lines.iter().map(|line| (&*line.player, (line.place, line.metadata.as_deref())))
     }
+}
+
+/// Only JSON is accepted as metadata, but other versions write to the log too: the rest is `null`.
+pub(super) fn serialize_metadata<S: Serializer>(
+    json: &Option<&str>,
+    to: S,
+) -> Result<S::Ok, S::Error> {
+    json.and_then(|json| serde_json::from_str::<&RawValue>(json).ok()).serialize(to)
 }

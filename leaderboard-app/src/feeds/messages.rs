@@ -3,11 +3,10 @@
 use bytes::Bytes;
 use leaderboard_app_state::rules::Ranking;
 use raft_grpc::{LogIndex, NodeId};
-use serde::{Serialize, Serializer};
-use serde_json::value::RawValue;
+use serde::Serialize;
 
 use super::delta::Delta;
-use super::list::{ListedPlayer, NotFound, RankingId, TopList};
+use super::list::{ListedPlayer, NotFound, RankingId, TopList, serialize_metadata};
 
 #[derive(Serialize)]
 struct SnapshotEvent<'a> {
@@ -27,14 +26,6 @@ struct Row<'a> {
     score: i64,
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_metadata")]
     metadata: Option<&'a str>,
-}
-
-/// Only JSON is accepted as metadata, but other versions write to the log too: the rest is `null`.
-pub(super) fn serialize_metadata<S: Serializer>(
-    json: &Option<&str>,
-    to: S,
-) -> Result<S::Ok, S::Error> {
-    json.and_then(|json| serde_json::from_str::<&RawValue>(json).ok()).serialize(to)
 }
 
 /// The whole list.

@@ -5,6 +5,7 @@ pub(crate) mod cluster_check;
 pub(crate) mod download;
 pub(crate) mod etag;
 pub(crate) mod memory;
+pub(crate) mod memory_monitor;
 pub(crate) mod page;
 pub(crate) mod params;
 pub(crate) mod path;

@@ -46,14 +46,16 @@ mod timeline;
 pub(crate) mod watermarks;
 
 use batches::Batches;
-#[doc(hidden)]
-pub use batches::SMALL_MAX;
 pub(crate) use batches::{Batch, BatchRecords};
 use packed_key::PackedKey;
 use records::{RECORDS_MAX, encode_record_value};
 pub(crate) use records::{Record, Records};
 pub(crate) use timeline::Timeline;
 use watermarks::Since;
+
+/// The maximum number of scores of a small request.
+#[doc(hidden)]
+pub const SMALL_MAX: usize = 20;
 pub(crate) use watermarks::Watermark;
 
 /// The maximum length of a key, in characters of one byte each.

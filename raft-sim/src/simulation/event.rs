@@ -7,9 +7,18 @@ use std::time::Duration;
 use raft_core::{Envelope, Input, LogIndex, NodeId};
 
 use super::Simulation;
-use super::network::FlappingLinks;
 use super::traffic::Traffic;
 use crate::machine::Workload;
+
+/// Links that go up and down in turns.
+#[derive(Clone, Debug)]
+pub(super) struct FlappingLinks {
+    pub links: Vec<(NodeId, NodeId)>,
+    /// How many more changes there are; `None` means for ever.
+    pub left: Option<u32>,
+    /// The number of the current cut.
+    pub down: Option<u64>,
+}
 
 /// An event in the queue.
 #[derive(Clone, Debug)]

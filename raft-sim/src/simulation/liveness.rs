@@ -10,7 +10,7 @@ use raft_core::{
 use raft_wal::sim::{Fault, FaultRule, Operation};
 
 use super::clients::{Client, OPERATION_MAX, client_index};
-use super::network::FlappingLinks;
+use super::event::FlappingLinks;
 use super::traffic::Traffic;
 use super::{SimEvent, Simulation};
 use crate::kinds::Kind;

@@ -5,20 +5,11 @@ use std::time::Duration;
 
 use raft_core::{Envelope, NodeId};
 
+use super::event::FlappingLinks;
 use super::{SimEvent, Simulation};
 use crate::kinds::Kind;
 use crate::machine::Workload;
 use crate::transcript;
-
-/// Links that go up and down in turns.
-#[derive(Clone, Debug)]
-pub(super) struct FlappingLinks {
-    pub links: Vec<(NodeId, NodeId)>,
-    /// How many more changes there are; `None` means for ever.
-    pub left: Option<u32>,
-    /// The number of the current cut.
-    pub down: Option<u64>,
-}
 
 impl<W: Workload> Simulation<W> {
     pub(super) fn block_links_briefly(&mut self, links: &[(NodeId, NodeId)]) {

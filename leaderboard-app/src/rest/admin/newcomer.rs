@@ -9,7 +9,6 @@ use tokio::time::{Instant, sleep};
 
 use crate::member_metadata;
 use crate::rest::support::api::Api;
-use crate::rest::support::memory;
 use crate::rest::support::problem::{Code, Problem};
 use crate::rest::support::request::Deadline;
 
@@ -32,7 +31,7 @@ pub(super) async fn check_newcomer(
         if !to_vote || api.raft.status().raft.membership.is_voter(id) {
             return Ok(());
         }
-        return memory::check_new_voter(api, id, api.memory.own_bytes(), deadline).await;
+        return api.memory.check_new_voter(&api.raft, id, api.memory.own_bytes(), deadline).await;
     }
     if to_vote {
         // A node that lags would not know the learner, and so find nothing wrong with it.
@@ -66,7 +65,7 @@ pub(super) async fn check_newcomer(
         if is_settled {
             let limit = link.and_then(|link| member_metadata::memory_max(&link.note));
             let Some(limit) = limit.filter(|_| to_vote) else { return Ok(()) };
-            return memory::check_new_voter(api, id, limit, deadline).await;
+            return api.memory.check_new_voter(&api.raft, id, limit, deadline).await;
         }
         sleep(POLL).await;
     }

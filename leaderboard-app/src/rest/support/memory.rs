@@ -6,34 +6,27 @@
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use leaderboard_app_process::memory_limit;
 use leaderboard_app_state::idempotency::{IdempotencyKey, SMALL_MAX};
+use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::memory::{Footprint, Growth};
 use leaderboard_app_state::model::Action;
-use raft_grpc::{Consistency, NodeConfig, NodeId};
+use raft_grpc::{Consistency, NodeConfig, NodeId, RaftHandle};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SetOnce};
 
-use super::api::Api;
 use super::problem::{Code, Problem};
 use super::request::Deadline;
 use crate::member_metadata;
 
-mod keys;
 mod limit;
 
 use limit::Limit;
 
-/// Log filters depend on this name.
-const LOG_TARGET: &str = "leaderboard_app::rest::memory";
-
-/// How often the state is measured, apart from writes near the limit.
-const INTERVAL: Duration = Duration::from_secs(1);
-/// With more boards, refused writes wait for that measurement: each of their own would delay heartbeats.
+/// With more boards, refused writes wait for the regular measurement: each of their own would delay heartbeats.
 const MEASURED_BOARDS_MAX: usize = 1000;
 /// The room for the program, its threads, connections and buffers.
 const BASE_BYTES: u64 = 48 << 20;
@@ -182,7 +175,7 @@ impl MemoryBudget {
     }
 
     /// Whether old idempotency keys should go. That begins well before writes are refused.
-    fn should_trim_idempotency_keys(&self) -> bool {
+    pub(super) fn should_trim_idempotency_keys(&self) -> bool {
         let (usage, Footprint { keys, large_keys, .. }) = *self.lock_measurement();
         keys - large_keys > usage.max_bytes / 32 && usage.free_bytes() < usage.max_bytes / 8
     }
@@ -209,141 +202,146 @@ impl MemoryBudget {
         let (usage, footprint) = *self.lock_measurement();
         footprint.boards * copies as u64 <= usage.free_bytes()
     }
-}
 
-/// Records the size of the state.
-fn update_usage(api: &Api, footprint: Footprint) -> Usage {
-    let memory = &api.memory;
-    let limit = memory.own.of_cluster(&api.raft.watch_status().borrow(), footprint);
-    if memory.own.is_outgrown(footprint, limit) {
-        let _ = memory.outgrown.set(format!(
-            "the state has outgrown this node: it needs room for the program, and for {} of boards and \
-             keys with their copies for snapshots, but may use {}. Raise --memory-max, or give it more memory",
-            format_bytes(peak_bytes_for_state(footprint.boards) + footprint.keys),
-            format_bytes(memory.own.bytes)
-        ));
+    /// Records the size of the state.
+    pub(super) fn update_usage(
+        &self,
+        raft: &RaftHandle<Leaderboard>,
+        footprint: Footprint,
+    ) -> Usage {
+        let limit = self.own.of_cluster(&raft.watch_status().borrow(), footprint);
+        if self.own.is_outgrown(footprint, limit) {
+            let _ = self.outgrown.set(format!(
+                "the state has outgrown this node: it needs room for the program, and for {} of boards and \
+                 keys with their copies for snapshots, but may use {}. Raise --memory-max, or give it more memory",
+                format_bytes(peak_bytes_for_state(footprint.boards) + footprint.keys),
+                format_bytes(self.own.bytes)
+            ));
+        }
+        let (max_bytes, limiting_node) = (limit.bytes, limit.node.get());
+        let (after, before) = log_size_limits(max_bytes);
+        let log = self.log_bytes.min(after + before) * 3 / 2;
+        let base = BASE_BYTES.min(max_bytes / 2);
+        let used_bytes = base + log + peak_bytes_for_state(footprint.boards) + footprint.keys;
+        let usage = Usage { used_bytes, max_bytes, limiting_node, full: used_bytes >= max_bytes };
+        *self.lock_measurement() = (usage, footprint);
+        let free = usage.free_bytes().saturating_sub(self.pending.load(Relaxed));
+        self.credit.store(free / UNMEASURED_SHARE, Relaxed);
+        self.unmeasured_keys.store(0, Relaxed);
+        usage
     }
-    let (max_bytes, limiting_node) = (limit.bytes, limit.node.get());
-    let (after, before) = log_size_limits(max_bytes);
-    let log = memory.log_bytes.min(after + before) * 3 / 2;
-    let base = BASE_BYTES.min(max_bytes / 2);
-    let used_bytes = base + log + peak_bytes_for_state(footprint.boards) + footprint.keys;
-    let usage = Usage { used_bytes, max_bytes, limiting_node, full: used_bytes >= max_bytes };
-    *memory.lock_measurement() = (usage, footprint);
-    let free = usage.free_bytes().saturating_sub(memory.pending.load(Relaxed));
-    memory.credit.store(free / UNMEASURED_SHARE, Relaxed);
-    memory.unmeasured_keys.store(0, Relaxed);
-    usage
-}
 
-/// Lets a write proceed, unless it needs memory that is not there. Keep the result until the write
-/// is decided.
-pub(crate) async fn reserve_for_write<'a>(
-    api: &'a Api,
-    action: &Action<'_>,
-    key: Option<&IdempotencyKey>,
-    deadline: Deadline,
-) -> Result<Reservation<'a>, Problem> {
-    let (memory, bytes) = (&api.memory, peak_bytes_for_state(max_growth_bytes(action) as u64));
-    let admitted = |bytes| {
-        memory.pending.fetch_add(bytes, Relaxed);
-        Ok(Reservation { memory, bytes })
-    };
-    let key_bytes = key.map_or(0, |key| KEY_BYTES + key.as_str().len() as u64);
-    let cost = bytes + key_bytes;
-    if memory.credit.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(cost)).is_ok() {
-        return admitted(bytes);
-    }
-    let read = async |consistency| {
-        api.raft
-            .read_within(consistency, deadline.remaining())
-            .await
-            .map_err(Problem::from_read_error)
-    };
-    // Deletions go on under a key for longer than scores.
-    let scores = action.scores().len();
-    let (adds_key, is_large) = (key.is_some() && scores > 0, scores > SMALL_MAX);
-    let lacks_room_for_key = || {
-        adds_key && memory.idempotency_keys_over_budget(is_large)
-            || key.is_some() && memory.has_no_room_for_any_key()
-    };
-    let Usage { full, max_bytes, .. } = memory.usage();
-    let may_skip_measuring = full
-        && memory.unmeasured_keys.fetch_add(key_bytes, Relaxed)
-            < max_bytes / (2 * UNMEASURED_SHARE);
-    if may_skip_measuring
-        && !lacks_room_for_key()
-        && action.growth(&*read(Consistency::Stale).await?) == Growth::None
-    {
-        return admitted(0);
-    }
-    // A node that lags would miss players, deletions, and an earlier attempt of this write.
-    let (growth, measured) = {
-        let state = read(Consistency::Linearizable).await?;
-        if key.is_some_and(|key| state.keys().knows(key)) {
+    /// Lets a write proceed, unless it needs memory that is not there. Keep the result until the write
+    /// is decided.
+    pub(crate) async fn reserve_for_write(
+        &self,
+        raft: &RaftHandle<Leaderboard>,
+        action: &Action<'_>,
+        key: Option<&IdempotencyKey>,
+        deadline: Deadline,
+    ) -> Result<Reservation<'_>, Problem> {
+        let bytes = peak_bytes_for_state(max_growth_bytes(action) as u64);
+        let admitted = |bytes| {
+            self.pending.fetch_add(bytes, Relaxed);
+            Ok(Reservation { memory: self, bytes })
+        };
+        let key_bytes = key.map_or(0, |key| KEY_BYTES + key.as_str().len() as u64);
+        let cost = bytes + key_bytes;
+        if self.credit.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(cost)).is_ok() {
+            return admitted(bytes);
+        }
+        let read = async |consistency| {
+            raft.read_within(consistency, deadline.remaining())
+                .await
+                .map_err(Problem::from_read_error)
+        };
+        // Deletions go on under a key for longer than scores.
+        let scores = action.scores().len();
+        let (adds_key, is_large) = (key.is_some() && scores > 0, scores > SMALL_MAX);
+        let lacks_room_for_key = || {
+            adds_key && self.idempotency_keys_over_budget(is_large)
+                || key.is_some() && self.has_no_room_for_any_key()
+        };
+        let Usage { full, max_bytes, .. } = self.usage();
+        let may_skip_measuring = full
+            && self.unmeasured_keys.fetch_add(key_bytes, Relaxed)
+                < max_bytes / (2 * UNMEASURED_SHARE);
+        if may_skip_measuring
+            && !lacks_room_for_key()
+            && action.growth(&*read(Consistency::Stale).await?) == Growth::None
+        {
             return admitted(0);
         }
-        let skips = may_skip_measuring && state.boards().nth(MEASURED_BOARDS_MAX).is_some();
-        (action.growth(&state), (!skips).then(|| state.footprint()))
-    };
-    let (usage, footprint) = match measured {
-        Some(footprint) => (update_usage(api, footprint), footprint),
-        None => *memory.lock_measurement(),
-    };
-    let fits = usage.has_capacity_for(growth, memory.pending.load(Relaxed));
-    let (what, advice) = if !fits
-        && (footprint.keys <= peak_bytes_for_state(footprint.boards)
-            || !memory.should_trim_idempotency_keys())
-    {
-        let has_many_keys = footprint.keys > usage.max_bytes / 8;
-        (if has_many_keys { "boards and idempotency keys" } else { "boards" }, "Delete a board")
-    } else if lacks_room_for_key() && is_large && footprint.large_keys > usage.max_bytes / 16 {
-        ("idempotency keys", "Send at most 20 scores at once")
-    } else if lacks_room_for_key() || !fits {
-        ("idempotency keys", TRY_LATER)
-    } else {
-        return admitted(if growth == Growth::None { 0 } else { bytes });
-    };
-    Err(memory_full(usage, what, advice))
-}
+        // A node that lags would miss players, deletions, and an earlier attempt of this write.
+        let (growth, measured) = {
+            let state = read(Consistency::Linearizable).await?;
+            if key.is_some_and(|key| state.keys().knows(key)) {
+                return admitted(0);
+            }
+            let skips = may_skip_measuring && state.boards().nth(MEASURED_BOARDS_MAX).is_some();
+            (action.growth(&state), (!skips).then(|| state.footprint()))
+        };
+        let (usage, footprint) = match measured {
+            Some(footprint) => (self.update_usage(raft, footprint), footprint),
+            None => *self.lock_measurement(),
+        };
+        let fits = usage.has_capacity_for(growth, self.pending.load(Relaxed));
+        let (what, advice) = if !fits
+            && (footprint.keys <= peak_bytes_for_state(footprint.boards)
+                || !self.should_trim_idempotency_keys())
+        {
+            let has_many_keys = footprint.keys > usage.max_bytes / 8;
+            (if has_many_keys { "boards and idempotency keys" } else { "boards" }, "Delete a board")
+        } else if lacks_room_for_key() && is_large && footprint.large_keys > usage.max_bytes / 16 {
+            ("idempotency keys", "Send at most 20 scores at once")
+        } else if lacks_room_for_key() || !fits {
+            ("idempotency keys", TRY_LATER)
+        } else {
+            return admitted(if growth == Growth::None { 0 } else { bytes });
+        };
+        Err(memory_full(usage, what, advice))
+    }
 
-/// Refuses a write that adds only its idempotency key, if that is new and there is no room for it.
-pub(crate) async fn check_room_for_key(
-    api: &Api,
-    key: &IdempotencyKey,
-    deadline: Deadline,
-) -> Result<(), Problem> {
-    if !api.memory.has_no_room_for_any_key() {
-        return Ok(());
+    /// Refuses a write that adds only its idempotency key, if that is new and there is no room for it.
+    pub(crate) async fn check_room_for_key(
+        &self,
+        raft: &RaftHandle<Leaderboard>,
+        key: &IdempotencyKey,
+        deadline: Deadline,
+    ) -> Result<(), Problem> {
+        if !self.has_no_room_for_any_key() {
+            return Ok(());
+        }
+        let state = raft.read_within(Consistency::Linearizable, deadline.remaining()).await;
+        if state.map_err(Problem::from_read_error)?.keys().knows(key) {
+            return Ok(());
+        }
+        Err(memory_full(self.usage(), "idempotency keys", TRY_LATER))
     }
-    let state = api.raft.read_within(Consistency::Linearizable, deadline.remaining()).await;
-    if state.map_err(Problem::from_read_error)?.keys().knows(key) {
-        return Ok(());
-    }
-    Err(memory_full(api.memory.usage(), "idempotency keys", TRY_LATER))
-}
 
-/// Refuses a new voter with this limit if the state would outgrow it at once.
-pub(crate) async fn check_new_voter(
-    api: &Api,
-    node: NodeId,
-    bytes: u64,
-    deadline: Deadline,
-) -> Result<(), Problem> {
-    let state = api.raft.read_within(Consistency::Linearizable, deadline.remaining()).await;
-    let footprint = state.map_err(Problem::from_read_error)?.footprint();
-    let usage = update_usage(api, footprint);
-    if bytes >= usage.max_bytes || (Limit { bytes, node }).holds(footprint, 2) {
-        return Ok(());
+    /// Refuses a new voter with this limit if the state would outgrow it at once.
+    pub(crate) async fn check_new_voter(
+        &self,
+        raft: &RaftHandle<Leaderboard>,
+        node: NodeId,
+        bytes: u64,
+        deadline: Deadline,
+    ) -> Result<(), Problem> {
+        let state = raft.read_within(Consistency::Linearizable, deadline.remaining()).await;
+        let footprint = state.map_err(Problem::from_read_error)?.footprint();
+        let usage = self.update_usage(raft, footprint);
+        if bytes >= usage.max_bytes || (Limit { bytes, node }).holds(footprint, 2) {
+            return Ok(());
+        }
+        let detail = format!(
+            "Node {} may use {}, which is too little for the state. Give it the {} of the other voters \
+                 with `--memory-max`, and promote it then.",
+            node.get(),
+            format_bytes(bytes),
+            format_bytes(usage.max_bytes)
+        );
+        Err(Problem::client_error(Code::MemoryFull, detail))
     }
-    let detail = format!(
-        "Node {} may use {}, which is too little for the state. Give it the {} of the other voters \
-             with `--memory-max`, and promote it then.",
-        node.get(),
-        format_bytes(bytes),
-        format_bytes(usage.max_bytes)
-    );
-    Err(Problem::client_error(Code::MemoryFull, detail))
 }
 
 const TRY_LATER: &str = "Try later, when old ones have been dropped";
@@ -368,60 +366,6 @@ fn max_growth_bytes(action: &Action<'_>) -> usize {
         return BOARD_BYTES;
     }
     action.scores().iter().map(|score| LINE_BYTES + score.metadata.map_or(0, str::len)).sum()
-}
-
-/// Measures the state regularly, reports the result and has old keys trimmed, until the node stops.
-pub(crate) async fn monitor_usage(api: Arc<Api>) {
-    describe_metrics();
-    let (mut stopping, mut was_full) = (api.stopping.subscribe(), false);
-    let mut standstill = keys::Standstill::default();
-    loop {
-        let state = api.raft.read_within(Consistency::Stale, INTERVAL).await;
-        if let Ok(footprint) = state.map(|state| state.footprint()) {
-            let Usage { used_bytes, max_bytes, limiting_node, full } =
-                update_usage(&api, footprint);
-            metrics::gauge!("leaderboard_memory_used_bytes").set(used_bytes as f64);
-            metrics::gauge!("leaderboard_memory_max_bytes").set(max_bytes as f64);
-            metrics::gauge!("leaderboard_memory_full").set(u8::from(full));
-            match (std::mem::replace(&mut was_full, full), full) {
-                (false, true) => tracing::warn!(
-                    target: LOG_TARGET, used_bytes,
-                    max_bytes,
-                    own_max_bytes = api.memory.own.bytes,
-                    "memory is full, so new players and boards are refused: delete a board, or \
-                     raise --memory-max of node {limiting_node}"
-                ),
-                (true, false) => {
-                    tracing::info!(target: LOG_TARGET, used_bytes, max_bytes, "memory has room again");
-                }
-                _ => {}
-            }
-            keys::propose_key_trim(&api, &mut standstill).await;
-        }
-        if tokio::time::timeout(INTERVAL, stopping.wait_for(|stopping| *stopping)).await.is_ok() {
-            return;
-        }
-    }
-}
-
-fn describe_metrics() {
-    static ONCE: Once = Once::new();
-    ONCE.call_once(|| {
-        metrics::describe_gauge!(
-            "leaderboard_memory_used_bytes",
-            metrics::Unit::Bytes,
-            "Memory that the node may need for the state, copies of the boards, the log and buffers"
-        );
-        metrics::describe_gauge!(
-            "leaderboard_memory_max_bytes",
-            metrics::Unit::Bytes,
-            "The smallest --memory-max of the connected voters"
-        );
-        metrics::describe_gauge!(
-            "leaderboard_memory_full",
-            "1 while writes that add players or boards are refused"
-        );
-    });
 }
 
 #[cfg(test)]

@@ -25,7 +25,7 @@ use super::problem::{Code, Problem};
 use super::refusal::{not_understood, refusal_to_problem};
 use super::request::{Deadline, MediaType};
 use super::response::{json, mark_replayed, set_position_headers};
-use super::{etag, memory, request};
+use super::{etag, request};
 
 /// The options that all changes have in common.
 #[derive(Clone)]
@@ -145,9 +145,11 @@ impl WriteOptions {
         let _reservation = match (&veto, self.key.as_ref()) {
             (Some(veto), None) => return Err(veto.problem.clone()),
             (Some(_), Some(key)) => {
-                memory::check_room_for_key(api, key, self.deadline).await.map(|()| None)?
+                api.memory.check_room_for_key(&api.raft, key, self.deadline).await.map(|()| None)?
             }
-            (None, key) => Some(memory::reserve_for_write(api, &action, key, self.deadline).await?),
+            (None, key) => {
+                Some(api.memory.reserve_for_write(&api.raft, &action, key, self.deadline).await?)
+            }
         };
         let mut command = Command::from(action);
         (command.key, command.since) = (self.key.as_ref().map(IdempotencyKey::as_str), self.since);

@@ -8,17 +8,15 @@ use std::sync::Arc;
 use bytes::BufMut;
 use raft_state_machine::{LogIndex, LogPosition};
 
-use super::is_import_key;
 use super::records::{put_outcome, read_outcome};
 use super::watermarks::Watermark;
+use super::{SMALL_MAX, is_import_key};
 use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::encoding::digest::Digest;
 use crate::hash_index::HashIndex;
 use crate::ranking::sparse_array::SparseArray;
 use crate::reply::Outcome;
 
-/// The maximum number of scores of a small request.
-pub const SMALL_MAX: usize = 20;
 /// The maximum size of all records of small requests, and of all records of large ones. Every node
 /// needs the same ones. `docs/guarantees.md` says what they have room for.
 const BYTES_MAX: [usize; 2] = [128 << 20, 64 << 20];

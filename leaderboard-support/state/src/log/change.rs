@@ -7,6 +7,7 @@ use raft_state_machine::Timestamp;
 use super::codec::Logged;
 use super::condition::Condition;
 use super::model::{Action, Command};
+pub use super::model::{Presence, SCORES_MAX};
 use crate::board::Submission;
 use crate::encoding::codec::DecodeError;
 use crate::encoding::digest::Mark;
@@ -14,9 +15,6 @@ use crate::idempotency::{Asked, IdempotencyKey};
 use crate::reply::Refusal;
 use crate::rules::RulesChange;
 use crate::version::Version;
-
-/// The maximum number of scores in one command.
-pub const SCORES_MAX: usize = 1000;
 
 /// A change of the leaderboard. All names in it follow the rules of [`types`](crate::types).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,17 +90,6 @@ pub enum Change<'a> {
         /// The player.
         player: &'a str,
     },
-}
-
-/// Whether a board must exist before it is set.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Presence {
-    /// The board must exist.
-    Present,
-    /// The board is created if it does not exist.
-    Either,
-    /// The board must not exist.
-    Absent,
 }
 
 impl<'a> Change<'a> {

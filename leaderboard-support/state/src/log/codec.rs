@@ -40,10 +40,8 @@ use bytes::{BufMut as _, Bytes};
 use raft_state_machine::{LogIndex, Timestamp};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::change::{Presence, SCORES_MAX};
-use super::command::{VoteRef, vote_fingerprint};
 use super::condition::Condition;
-use super::model::{Action, Command};
+use super::model::{Action, Command, Presence, SCORES_MAX};
 use crate::board::{SeasonAction, Submission};
 use crate::board_rules::RulesChange;
 use crate::encoding::codec::{self, DecodeError, Reader};
@@ -55,6 +53,10 @@ use crate::outcome::to_stored;
 use crate::rules::{self, METADATA_BYTES_MAX};
 use crate::version::Version;
 use crate::{reply, types};
+
+pub(super) mod vote;
+
+use vote::{VoteRef, vote_fingerprint};
 
 pub(super) mod kind {
     pub(crate) const VOTE: u8 = 1;

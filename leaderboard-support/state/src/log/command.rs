@@ -13,16 +13,14 @@
 //!
 //! No bytes follow.
 
-use bytes::{BufMut, Bytes};
-use xxhash_rust::xxh3::xxh3_128;
+use bytes::Bytes;
 
-use crate::encoding::codec::{self, DecodeError, Reader};
+use crate::encoding::codec::DecodeError;
 use crate::idempotency::{Asked, Idempotency, IdempotencyKey};
-use crate::log::codec::{Logged, has_kind, kind, read_key};
+use crate::log::codec::vote::{VERSION, VoteRef, vote_fingerprint};
+use crate::log::codec::{Logged, has_kind, kind};
 use crate::log::model::Action;
-use crate::types::{self, BoardId, Player, Score};
-
-const VERSION: u8 = 1;
+use crate::types::{BoardId, Player, Score};
 
 /// A change of the leaderboard, replicated in the log and applied on every node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,16 +50,6 @@ impl AddVote {
     pub fn fingerprint(&self) -> u128 {
         vote_fingerprint(self.board.as_str(), self.player.as_str(), self.delta)
     }
-}
-
-pub(super) fn vote_fingerprint(board: &str, player: &str, delta: Score) -> u128 {
-    let put = |bytes: &mut &mut [u8]| {
-        bytes.put_slice(b"add_vote");
-        codec::put_short_string(bytes, board);
-        codec::put_short_string(bytes, player);
-        bytes.put_i64_le(delta.get());
-    };
-    codec::with_stack_buffer(put, xxh3_128)
 }
 
 impl Command {
@@ -110,60 +98,6 @@ pub fn is_vote(bytes: &[u8]) -> bool {
         [1..=3, kind, ..] => kind <= kind::VOTE,
         [version, kind, ..] => kind == kind::VOTE || !has_kind(version, kind),
         _ => true,
-    }
-}
-
-/// A borrowed [`AddVote`]: all that is needed to apply it, without an allocation.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct VoteRef<'a> {
-    pub(crate) board: &'a str,
-    pub(crate) player: &'a str,
-    pub(crate) delta: Score,
-    pub(crate) idempotency: Option<Asked<'a>>,
-}
-
-impl<'a> VoteRef<'a> {
-    pub(super) fn new(board: &'a str, player: &'a str, delta: Score, key: Option<&'a str>) -> Self {
-        let asked = |key| Asked { key, fingerprint: vote_fingerprint(board, player, delta) };
-        Self { board, player, delta, idempotency: key.map(asked) }
-    }
-
-    pub(super) fn encode(self) -> Bytes {
-        let mut bytes = Vec::with_capacity(128); // Enough for most votes.
-        bytes.extend_from_slice(&[VERSION, kind::VOTE]);
-        codec::put_short_string(&mut bytes, self.board);
-        codec::put_short_string(&mut bytes, self.player);
-        bytes.put_i64_le(self.delta.get());
-        codec::put_short_string(&mut bytes, self.idempotency.map_or("", |asked| asked.key));
-        if let Some(asked) = self.idempotency {
-            bytes.put_u128_le(asked.fingerprint);
-        }
-        bytes.into()
-    }
-
-    /// Reads a vote of version 1.
-    pub(crate) fn read(bytes: &'a [u8]) -> Result<Self, DecodeError> {
-        let mut reader = Reader(bytes);
-        match reader.u8()? {
-            VERSION => {}
-            version => return Err(DecodeError::UnknownVersion(version)),
-        }
-        match reader.u8()? {
-            kind::VOTE => {}
-            kind => return Err(DecodeError::UnknownKind(kind)),
-        }
-        let board = types::checked(reader.read_short_string()?)
-            .map_err(|_| DecodeError::Damaged("the board has no valid name"))?;
-        let player = types::checked(reader.read_short_string()?)
-            .map_err(|_| DecodeError::Damaged("the player has no valid name"))?;
-        let delta = Score::new(reader.i64()?)
-            .ok_or(DecodeError::Damaged("the score is beyond its bounds"))?;
-        let idempotency = match read_key(&mut reader)? {
-            Some(key) => Some(Asked { key, fingerprint: reader.u128()? }),
-            None => None,
-        };
-        reader.expect_end()?;
-        Ok(Self { board, player, delta, idempotency })
     }
 }
 

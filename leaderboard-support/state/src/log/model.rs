@@ -5,7 +5,6 @@ use std::borrow::Cow;
 
 use raft_state_machine::{LogIndex, Timestamp};
 
-use super::change::Presence;
 use super::condition::Condition;
 use crate::board::{SeasonAction, Submission};
 use crate::board_rules::RulesChange;
@@ -13,6 +12,9 @@ use crate::encoding::digest::Mark;
 use crate::idempotency::watermarks::Since;
 use crate::outcome::Refusal;
 use crate::types::Score;
+
+/// The maximum number of scores in one command.
+pub const SCORES_MAX: usize = 1000;
 
 /// An action, and the terms on which it is wanted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,6 +77,17 @@ pub enum Action<'a> {
     TrimKeys { through: LogIndex, count: u64 },
     /// Makes the version in which this command is written that of the cluster, unless it is lower.
     RaiseVersion,
+}
+
+/// Whether a board must exist before it is set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Presence {
+    /// The board must exist.
+    Present,
+    /// The board is created if it does not exist.
+    Either,
+    /// The board must not exist.
+    Absent,
 }
 
 impl<'a> Action<'a> {

@@ -20,7 +20,7 @@ use tally::Tally;
 use crate::client::keyed_write::KeyedWrite;
 use crate::client::request_error::RequestError;
 use crate::client::{Client, parse_response};
-use crate::scores::submit::new_idempotency_key;
+use crate::scores::requests::new_idempotency_key;
 
 const BOARD: &str = "/v1/boards/load";
 

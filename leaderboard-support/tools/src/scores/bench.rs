@@ -11,7 +11,8 @@ use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, sleep_until};
 
-use super::submit::{Row, from_json, new_idempotency_key};
+use super::requests::{from_json, new_idempotency_key};
+use super::submit::Row;
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
 use crate::client::failover::RetryPolicy;

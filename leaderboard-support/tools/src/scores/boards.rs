@@ -1,6 +1,5 @@
 //! `leaderboard boards`: lists, creates, changes and deletes boards.
 
-use std::io;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -9,15 +8,16 @@ use leaderboard_app_http::duration::format_duration;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::input::{confirm, parse_name};
+use super::requests::{board_path, from_json, new_idempotency_key};
 use super::rules::{RulesArgs, rules_table};
 use super::seasons::{Effects, list_seasons};
-use super::submit::{from_json, new_idempotency_key, parse_name, percent_encode};
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
-use crate::exit::{FAILED, Failure};
+use crate::exit::Failure;
 use crate::output::escape::sanitize;
 use crate::output::table::{format_table, or_dash};
-use crate::output::{Output, console, print_json, print_line, print_progress as tell};
+use crate::output::{Output, print_json, print_line};
 
 const SET_HELP: &str = "\
 Creates the board, or changes only the given rules of an existing one. --operator,
@@ -129,17 +129,17 @@ pub(crate) async fn boards(args: &BoardsArgs) -> Result<(), Failure> {
     let client = args.endpoints.client()?;
     match &args.what {
         BoardsCommand::List { output } => {
-            let said = client.request(&Method::GET, "/v1/boards", None, None).await?;
+            let answer = client.request(&Method::GET, "/v1/boards", None, None).await?;
             match output {
-                Output::Json => print_json(&said),
-                Output::Text => print_line(&boards_table(&from_json(said)?)),
+                Output::Json => print_json(&answer),
+                Output::Text => print_line(&boards_table(&from_json(answer)?)),
             }
         }
         BoardsCommand::Show { board, output } => {
-            let said = client.request(&Method::GET, &board_path(board), None, None).await?;
+            let answer = client.request(&Method::GET, &board_path(board), None, None).await?;
             match output {
-                Output::Json => print_json(&said),
-                Output::Text => print_line(&rules_table(&from_json(said)?)),
+                Output::Json => print_json(&answer),
+                Output::Text => print_line(&rules_table(&from_json(answer)?)),
             }
         }
         BoardsCommand::Seasons { board, output } => list_seasons(&client, board, *output).await?,
@@ -170,10 +170,6 @@ pub(crate) async fn boards(args: &BoardsArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(super) fn board_path(board: &str) -> String {
-    format!("/v1/boards/{}", percent_encode(board))
-}
-
 async fn create(client: &Client, board: &str, rules: &Value) -> Result<(), Failure> {
     let (client, key) = (client.create_only(), new_idempotency_key());
     client.request(&Method::PUT, &board_path(board), Some(rules), Some(&key)).await?;
@@ -188,23 +184,11 @@ async fn set(client: &Client, board: &str, rules: &Value) -> Result<(), Failure>
         return create(client, board, rules).await;
     }
     let key = new_idempotency_key();
-    let said = client.request(&Method::PATCH, &board_path(board), Some(rules), Some(&key)).await?;
+    let answer =
+        client.request(&Method::PATCH, &board_path(board), Some(rules), Some(&key)).await?;
     print_line(&format!("{} is changed", sanitize(board)));
-    from_json::<Effects>(said)?.print();
+    from_json::<Effects>(answer)?.print();
     Ok(())
-}
-
-/// Asks a person at a terminal for the name, which nobody types by mistake.
-pub(super) fn confirm(name: &str, warning: &str) -> Result<(), Failure> {
-    if !console::is_terminal(&io::stdin()) {
-        return Ok(());
-    }
-    tell(&format!("{} Type its name to go on:", sanitize(warning)));
-    let mut typed = String::new();
-    if io::stdin().read_line(&mut typed).is_ok() && typed.trim_end_matches(['\r', '\n']) == name {
-        return Ok(());
-    }
-    Err(Failure { exit_code: FAILED, message: format!("{} stays as it is", sanitize(name)) })
 }
 
 /// Tries the leader first: only it knows the clocks of all nodes.

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum as _};
 use leaderboard_app_score_files::{Format, Hints, Survey};
 
-use super::submit::{parse_name, percent_encode};
+use super::input::parse_name;
+use super::requests::percent_encode;
 use crate::client::args::EndpointArgs;
 use crate::client::download::{ORDINARY, download, download_to_stdout};
 use crate::exit::{BAD_USAGE, FAILED, Failure};

@@ -20,11 +20,10 @@ use serde::Deserialize;
 use serde_json::json;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
+use super::input::parse_name;
+use super::requests::{from_json, new_idempotency_key, percent_encode, unexpected_response};
 use super::seasons::fetch_season_names;
 use super::style::ScoreStyle;
-use super::submit::{
-    from_json, new_idempotency_key, parse_name, percent_encode, unexpected_response,
-};
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
 use crate::client::failover::RetryPolicy;

@@ -5,12 +5,12 @@ use http::Method;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::boards::board_path;
-use super::style::ScoreStyle;
-use super::submit::{
-    ScoreArgs, check_answer_names_player, format_receipt, new_idempotency_key, parse_name,
-    percent_encode, player_query,
+use super::input::parse_name;
+use super::requests::{
+    board_path, check_answer_names_player, new_idempotency_key, percent_encode, player_query,
 };
+use super::style::ScoreStyle;
+use super::submit::{ScoreArgs, format_receipt};
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
 use crate::exit::Failure;

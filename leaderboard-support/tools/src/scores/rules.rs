@@ -5,7 +5,7 @@ use leaderboard_app_state::types::Score;
 use serde_json::{Map, Value, json};
 use time::{Date, Month};
 
-use super::submit::parse_score;
+use super::input::parse_score;
 use crate::exit::{BAD_USAGE, Failure};
 use crate::output::table::{format_table, format_timestamp};
 

@@ -4,8 +4,8 @@ use clap::{Args, Subcommand};
 use http::Method;
 use serde::Deserialize;
 
-use super::boards::{board_path, confirm};
-use super::submit::{from_json, new_idempotency_key, parse_name, percent_encode};
+use super::input::{confirm, parse_name};
+use super::requests::{board_path, from_json, new_idempotency_key, percent_encode};
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
 use crate::exit::Failure;

@@ -5,7 +5,7 @@ use leaderboard_app_score_files::Scale;
 use leaderboard_app_state::extra_rules::{DECIMALS_MAX, ScoreFormat};
 use serde::Deserialize;
 
-use super::boards::board_path;
+use super::requests::board_path;
 use crate::client::Client;
 
 /// The rules of a board that say how its scores are shown. Older nodes have none.

@@ -2,24 +2,22 @@
 
 use clap::Args;
 use http::Method;
-use leaderboard_app_http::integer;
-use leaderboard_app_state::types::{self, Score};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
-use unicode_normalization::UnicodeNormalization as _;
 
+use super::input::{parse_metadata, parse_name, parse_score};
+use super::requests::{
+    check_answer_names_player, from_json, new_idempotency_key, percent_encode, player_query,
+    unexpected_response,
+};
 use super::style::ScoreStyle;
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
-use crate::exit::{FAILED, Failure};
+use crate::exit::Failure;
 use crate::output::escape::sanitize;
 use crate::output::table::format_table;
 use crate::output::{Output, print_json, print_line, print_progress};
-
-/// Characters that need no escape in a path segment or a query.
-const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 pub(crate) const SUBMIT_HELP: &str = "\
 The board's rules decide how the score counts: for instance it is added, or replaces
@@ -154,8 +152,8 @@ struct Receipt {
 }
 
 /// The message about a submitted or corrected score.
-pub(super) fn format_receipt(said: Value, style: ScoreStyle) -> Result<String, Failure> {
-    let Receipt { player, previous, score, improved, rank, of } = from_json(said)?;
+pub(super) fn format_receipt(answer: Value, style: ScoreStyle) -> Result<String, Failure> {
+    let Receipt { player, previous, score, improved, rank, of } = from_json(answer)?;
     let (player, shown) = (sanitize(&player), style.format(score));
     Ok(match (rank, previous) {
         (None, _) => format!(
@@ -189,20 +187,20 @@ pub(crate) async fn submit(args: &SubmitArgs) -> Result<(), Failure> {
     }
     let key = args.idempotency_key.clone().unwrap_or_else(new_idempotency_key);
     let path = format!("/v1/boards/{}/scores", percent_encode(&args.new.board));
-    let said = client.request(&Method::POST, &path, Some(&body), Some(&key)).await?;
+    let answer = client.request(&Method::POST, &path, Some(&body), Some(&key)).await?;
     if args.output == Output::Json {
-        print_json(&said);
+        print_json(&answer);
         return Ok(());
     }
-    print_line(&format_receipt(said, ScoreStyle::fetch(&client, &args.new.board).await)?);
+    print_line(&format_receipt(answer, ScoreStyle::fetch(&client, &args.new.board).await)?);
     Ok(())
 }
 
 pub(crate) async fn top(args: &TopArgs) -> Result<(), Failure> {
     let client = args.endpoints.client()?;
     let path = args.ranking.resource_path(&format!("top?n={}", args.n));
-    let said: Box<RawValue> = client.request_typed(&Method::GET, &path, None, None).await?;
-    args.ranking.print_response(&client, &said, None).await
+    let answer: Box<RawValue> = client.request_typed(&Method::GET, &path, None, None).await?;
+    args.ranking.print_response(&client, &answer, None).await
 }
 
 pub(crate) async fn rank(args: &RankArgs) -> Result<(), Failure> {
@@ -211,19 +209,19 @@ pub(crate) async fn rank(args: &RankArgs) -> Result<(), Failure> {
     if let Some(around) = args.around {
         let what = format!("players/-/around?{player}&above={around}&below={around}");
         let path = args.ranking.resource_path(&what);
-        let said: Box<RawValue> = client.request_typed(&Method::GET, &path, None, None).await?;
+        let answer: Box<RawValue> = client.request_typed(&Method::GET, &path, None, None).await?;
         let Rows { rows, .. } =
-            serde_json::from_str(said.get()).map_err(|_| unexpected_response())?;
+            serde_json::from_str(answer.get()).map_err(|_| unexpected_response())?;
         check_answer_names_player(rows.iter().filter_map(|it| it.player.as_deref()), &args.player)?;
-        return args.ranking.print_response(&client, &said, Some(&args.player)).await;
+        return args.ranking.print_response(&client, &answer, Some(&args.player)).await;
     }
     let path = args.ranking.resource_path(&format!("players/-?{player}"));
-    let said: Box<RawValue> = client.request_typed(&Method::GET, &path, None, None).await?;
+    let answer: Box<RawValue> = client.request_typed(&Method::GET, &path, None, None).await?;
     let PlayerRank { rank, player, score, of, percentile } =
-        serde_json::from_str(said.get()).map_err(|_| unexpected_response())?;
+        serde_json::from_str(answer.get()).map_err(|_| unexpected_response())?;
     check_answer_names_player([&*player], &args.player)?;
     if args.ranking.output == Output::Json {
-        print_json(&to_json_line(&said));
+        print_json(&to_json_line(&answer));
         return Ok(());
     }
     let style = ScoreStyle::fetch(&client, &args.ranking.board).await;
@@ -237,9 +235,9 @@ pub(crate) async fn rank(args: &RankArgs) -> Result<(), Failure> {
 
 /// An answer for `--output json`. Stored metadata may be more than a [`Value`] can hold, such as
 /// `1e999`; then it is the text of the node.
-fn to_json_line(said: &RawValue) -> String {
-    let value = serde_json::from_str::<Value>(said.get());
-    value.map_or_else(|_| said.get().replace(['\r', '\n'], " "), |value| value.to_string())
+fn to_json_line(answer: &RawValue) -> String {
+    let value = serde_json::from_str::<Value>(answer.get());
+    value.map_or_else(|_| answer.get().replace(['\r', '\n'], " "), |value| value.to_string())
 }
 
 impl RankingArgs {
@@ -254,15 +252,15 @@ impl RankingArgs {
     async fn print_response(
         &self,
         client: &Client,
-        said: &RawValue,
+        answer: &RawValue,
         marked: Option<&str>,
     ) -> Result<(), Failure> {
         if self.output == Output::Json {
-            print_json(&to_json_line(said));
+            print_json(&to_json_line(answer));
             return Ok(());
         }
         let Rows { of, rows: players } =
-            serde_json::from_str(said.get()).map_err(|_| unexpected_response())?;
+            serde_json::from_str(answer.get()).map_err(|_| unexpected_response())?;
         if players.is_empty() {
             print_progress("nobody has a score yet");
             return Ok(());
@@ -289,63 +287,4 @@ pub(super) fn ranking_table(players: &[Row], marked: Option<&str>, style: ScoreS
     });
     // Numbers come first: they line up whatever script the names are in.
     format_table(&["RANK", &format!("{:>width$}", "SCORE"), "PLAYER"], &cells.collect::<Vec<_>>())
-}
-
-/// A new random idempotency key.
-pub(crate) fn new_idempotency_key() -> String {
-    let random = match raft_env::is_simulated() {
-        true => Ok((raft_env::random(), raft_env::random())),
-        false => getrandom::u64().and_then(|high| Ok((high, getrandom::u64()?))),
-    };
-    let (high, low) = random.expect("the system has random numbers, or nothing here is safe");
-    format!("{high:016x}{low:016x}")
-}
-
-pub(crate) fn from_json<T: for<'a> Deserialize<'a>>(said: Value) -> Result<T, Failure> {
-    serde_json::from_value(said).map_err(|_| unexpected_response())
-}
-
-/// The failure for an answer that no node of ours would give.
-pub(crate) fn unexpected_response() -> Failure {
-    let message = "the answer is not from a leaderboard: check the address and the version";
-    Failure { exit_code: FAILED, message: message.to_owned() }
-}
-
-/// The parameter that names the player of a path with `-`. Proxies decode `%2F` and resolve `..`,
-/// so a name in the path could choose another route.
-pub(super) fn player_query(player: &str) -> String {
-    format!("player={}", percent_encode(player))
-}
-
-/// Fails unless one of the names in an answer is the requested one, which nodes may compose.
-pub(super) fn check_answer_names_player<'a>(
-    names: impl IntoIterator<Item = &'a str>,
-    asked: &str,
-) -> Result<(), Failure> {
-    if names.into_iter().any(|name| name.nfc().eq(asked.nfc())) {
-        return Ok(());
-    }
-    let message = format!(
-        "the answer is not about {}, so the request may have reached another player. A proxy must \
-         pass on path and query unchanged: correct it, or name a node in --endpoints",
-        sanitize(asked)
-    );
-    Err(Failure { exit_code: FAILED, message })
-}
-
-pub(crate) fn percent_encode(text: &str) -> String {
-    utf8_percent_encode(text, PLAIN).to_string()
-}
-
-pub(crate) fn parse_name(text: &str) -> Result<String, String> {
-    types::checked(text).map(str::to_owned).map_err(|error| format!("a name {error}"))
-}
-
-pub(crate) fn parse_score(text: &str) -> Result<i64, String> {
-    let score = integer::parse_integer(text).ok().flatten().and_then(Score::new).map(Score::get);
-    score.ok_or_else(|| "a score is a whole number within ±9007199254740991".to_owned())
-}
-
-pub(crate) fn parse_metadata(text: &str) -> Result<Value, String> {
-    serde_json::from_str(text).map_err(|error| format!("it must be JSON: {error}"))
 }

@@ -10,8 +10,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
+use super::requests::from_json;
 use super::style::ScoreStyle;
-use super::submit::{Row, TopArgs, from_json, ranking_table};
+use super::submit::{Row, TopArgs, ranking_table};
 use crate::client::failover::RetryPolicy;
 use crate::client::request_error::RequestError;
 use crate::client::{Client, next_frame};
