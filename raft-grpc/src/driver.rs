@@ -122,7 +122,7 @@ impl Driver {
                 break Err(fatal);
             }
             let now = self.clock.now();
-            if let Err(fatal) = self.step_inputs(now, &mut turn) {
+            if let Err(fatal) = self.step_node(now, &mut turn) {
                 break Err(fatal);
             }
             self.node.poll(&mut self.state.output);
@@ -169,7 +169,20 @@ impl Driver {
         }
     }
 
+    /// Does all that comes before the poll of a turn.
+    fn step_node(&mut self, now: Moment, turn: &mut InputBatch) -> Result<(), Fatal> {
+        // These two decide which input the node may take.
+        self.mark_joined_if_added()?;
+        self.state.full_disk.refresh(&self.wal, self.apply.is_disk_full());
+        self.step_inputs(now, turn)?;
+        self.run_periodic_duties(now)
+    }
+
     /// Passes all queued input to the node.
+    ///
+    /// This node's own threads come first, so that a failed disk stops the node before it takes
+    /// anything new. The peers come before the callers, so that a deposed leader learns of its
+    /// successor before it accepts a request.
     fn step_inputs(&mut self, now: Moment, turn: &mut InputBatch) -> Result<(), Fatal> {
         let InputBatch {
             completions,
@@ -182,8 +195,6 @@ impl Driver {
             news,
             orders,
         } = turn;
-        self.mark_joined_if_added()?;
-        self.state.full_disk.refresh(&self.wal, self.apply.is_disk_full());
         let is_written = !completions.is_empty();
         for completion in completions.drain(..) {
             match completion {
@@ -205,11 +216,8 @@ impl Driver {
         for news in news.drain(..) {
             self.on_worker_result(now, news)?;
         }
-        if !self.snapshots.start_writing(&self.node)? {
-            let newest = self.node.status().snapshot;
-            self.complete_snapshot_requests(newest, "there is nothing to keep yet");
-        }
-        self.serve_state_copy_requests(now);
+        self.advance_snapshots(now)?;
+
         for (peer, progress) in peer_progress.drain(..) {
             self.node.note_applied(peer, progress.applied);
             self.watchdog.record_peer_applied(peer, progress.applied);
@@ -219,9 +227,19 @@ impl Driver {
         for peer in gone.drain(..) {
             self.node.step(now, Input::PeerGone(peer));
         }
+
         self.propose_queued(now, proposals);
         self.start_reads(now, reads);
         orders.drain(..).for_each(|order| self.handle_admin(now, order));
+        Ok(())
+    }
+
+    /// Does what is due by the clock.
+    ///
+    /// This follows the input, so that a heartbeat that waited in the inbox prevents an election.
+    /// The bootstrap precedes the timer, because it decides whether the node may campaign. The
+    /// duties of a leader follow the timer, which may have changed the node's role.
+    fn run_periodic_duties(&mut self, now: Moment) -> Result<(), Fatal> {
         self.poll_bootstrap(now)?;
         if now >= self.node.deadline() {
             self.node.step(now, Input::Timer);
@@ -229,13 +247,19 @@ impl Driver {
         self.record_directory_ids(now);
         self.state.full_disk.transfer_leadership_if_full(now, &mut self.node);
         self.run_watchdog(now);
-        if now >= self.state.sweep_due {
-            self.state.sweep_due = now.after(SWEEP_INTERVAL);
-            self.state.proposals.remove_abandoned();
-            self.links.set_members(self.group, &self.node.status().membership);
-            self.state.reads.remove_abandoned();
-        }
+        self.sweep(now);
         Ok(())
+    }
+
+    /// Removes the requests whose callers have given up, and updates the members of the links.
+    fn sweep(&mut self, now: Moment) {
+        if now < self.state.sweep_due {
+            return;
+        }
+        self.state.sweep_due = now.after(SWEEP_INTERVAL);
+        self.state.proposals.remove_abandoned();
+        self.links.set_members(self.group, &self.node.status().membership);
+        self.state.reads.remove_abandoned();
     }
 
     fn receive_frame(&mut self, now: Moment, Frame { origin, envelopes }: Frame) {
@@ -273,6 +297,16 @@ impl Driver {
         if let Some(input) = input {
             self.node.step(now, input);
         }
+        Ok(())
+    }
+
+    /// Continues the snapshots that waited for a capture, for the applied index or for the disk.
+    fn advance_snapshots(&mut self, now: Moment) -> Result<(), Fatal> {
+        if !self.snapshots.start_writing(&self.node)? {
+            let newest = self.node.status().snapshot;
+            self.complete_snapshot_requests(newest, "there is nothing to keep yet");
+        }
+        self.serve_state_copy_requests(now);
         Ok(())
     }
 

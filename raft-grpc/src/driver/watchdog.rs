@@ -1,6 +1,24 @@
 //! The watchdog: health is progress. A heartbeat shows that a small packet arrived, not that
 //! entries replicate or apply. A leader that makes no progress gives up its role if another node
 //! could do better, and then lets the others campaign first.
+//!
+//! *T* is the stall timeout: four election timeouts, and at least two seconds. "The others" are the
+//! voters without this node. They must be a majority to replace it, because a shorter log does not
+//! get its vote.
+//!
+//! | row | stands still | situation | [`Stall`] | a leader |
+//! |--:|---|---|---|---|
+//! | 1 | commit index, for *T* | entries reach no majority; the others that answer heartbeats are one | `Replication` | steps down |
+//! | 2 | commit index, for *T* | entries reach no majority; too few others answer | `Replication` | steps down after 3 *T*, if all the others are a majority |
+//! | 3 | commit index, for 3 *T* | entries reach a majority, which does not store them | `Commit` | steps down, if the others that have stored more or do not answer are a majority |
+//! | 4 | applied index | a peer has been ahead for *T*, and for as long as it took to get there | `Apply` | transfers leadership to a peer that is ahead |
+//! | 5 | applied index, for 3 *T* | otherwise: the entry may be slow everywhere | `Apply` | stays |
+//!
+//! Rows 1 to 3 apply only to a leader, and take precedence. In rows 2 and 3 the silent voters may
+//! be down, and each step-down interrupts reads, so a node steps down only once in [`PROBATION`].
+//!
+//! A node that does not lead lets the others campaign first in rows 4 and 5, and for [`PROBATION`]
+//! after it has stepped down.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -62,6 +80,16 @@ impl StuckIndex {
     }
 }
 
+/// How a state machine hangs.
+#[derive(Debug)]
+enum ApplyStall {
+    /// Row 4. `successors` are the peers that have reported since the last check that they are
+    /// ahead, the one with most of the log first.
+    Overtaken { successors: Vec<NodeId> },
+    /// Row 5: no other node is known to do better.
+    Shared,
+}
+
 impl Watchdog {
     pub(crate) fn new(election_timeout: Duration) -> Self {
         Self {
@@ -92,9 +120,8 @@ impl Watchdog {
         now.since(standstill.since) >= self.stall_timeout().saturating_mul(SHARED_STALL_FACTOR)
     }
 
-    /// If the state machine hangs: the nodes that have applied what it waits for, the best
-    /// successor first.
-    fn detect_apply_stall(&mut self, now: Moment, status: &Status) -> Option<Vec<NodeId>> {
+    /// Rows 4 and 5: how the state machine hangs, if it does.
+    fn detect_apply_stall(&mut self, now: Moment, status: &Status) -> Option<ApplyStall> {
         let peers_applied = std::mem::take(&mut self.peers_applied);
         // A restore shows no progress until it ends.
         let is_restoring = status.snapshot.is_some_and(|it| it.position.index > status.applied);
@@ -113,12 +140,12 @@ impl Watchdog {
         let is_late =
             |at: Moment| now.since(at) >= self.stall_timeout().max(at.since(standstill.since));
         if self.overtaken_at.is_some_and(is_late) {
-            return Some(ahead);
+            return Some(ApplyStall::Overtaken { successors: ahead });
         }
-        self.is_long_stall(standstill, now).then(Vec::new)
+        self.is_long_stall(standstill, now).then_some(ApplyStall::Shared)
     }
 
-    /// Why the commit index of a leader stands still, if it does.
+    /// Rows 1 to 3: why the commit index of a leader stands still, if it does.
     fn detect_commit_stall(
         &mut self,
         now: Moment,
@@ -135,25 +162,32 @@ impl Watchdog {
         self.is_long_stall(standstill, now).then_some(Stall::Commit)
     }
 
-    /// Whether a leader with this stall should step down. The others must be a majority, because a
-    /// shorter log does not get its vote. A voter that it does not hear may still reach them.
+    /// Rows 1 to 3: whether a leader with this stall should step down.
     fn should_step_down(&self, stall: Stall, now: Moment, status: &Status) -> bool {
         let Some(standstill) = self.commit else { return false };
-        let others_are = |able: &dyn Fn(NodeId) -> bool| {
-            status.membership.is_quorum(|id| id != status.id && able(id))
+        let others_are_majority = |counts: &dyn Fn(NodeId) -> bool| {
+            status.membership.is_quorum(|id| id != status.id && counts(id))
         };
-        if stall == Stall::Replication && others_are(&|id| is_peer_active(status, id)) {
-            return true;
-        }
-        // The unheard voters may be down, and each step-down interrupts reads.
-        let is_due = self.is_long_stall(standstill, now)
-            && self.deposed_at.is_none_or(|at| now.since(at) >= PROBATION);
-        let stores =
+        let answers = |id| is_peer_active(status, id);
+        let has_stored_more =
             |id| status.peers.iter().any(|it| it.id == id && it.match_index > status.commit);
-        is_due
-            && others_are(&|id| {
-                stall == Stall::Replication || stores(id) || !is_peer_active(status, id)
-            })
+        let is_due = self.is_long_stall(standstill, now) && self.probation_start(now).is_none();
+        match stall {
+            // Row 1.
+            Stall::Replication if others_are_majority(&answers) => true,
+            // Row 2. A voter that this node does not hear may still reach the others.
+            Stall::Replication => is_due && others_are_majority(&|_| true),
+            // Row 3.
+            Stall::Commit => {
+                is_due && others_are_majority(&|id| has_stored_more(id) || !answers(id))
+            }
+            Stall::Apply => false,
+        }
+    }
+
+    /// When this node stepped down, if that was less than [`PROBATION`] ago.
+    fn probation_start(&self, now: Moment) -> Option<Moment> {
+        self.deposed_at.filter(|at| now.since(*at) < PROBATION)
     }
 }
 
@@ -170,29 +204,51 @@ impl Driver {
         }
         self.watchdog.due = now.after(CHECK_INTERVAL);
         let status = self.node.status();
-        let ahead = self.watchdog.detect_apply_stall(now, &status);
-        let stall = self
-            .watchdog
-            .detect_commit_stall(now, &status, |id| self.links.was_recently_stalled(id));
-        let node = status.id;
-        self.publisher.set_stall(stall.or(ahead.as_ref().map(|_| Stall::Apply)));
+        let apply_stall = self.watchdog.detect_apply_stall(now, &status);
+        let is_link_stalled = |id| self.links.was_recently_stalled(id);
+        let commit_stall = self.watchdog.detect_commit_stall(now, &status, is_link_stalled);
+        self.publisher.set_stall(commit_stall.or(apply_stall.is_some().then_some(Stall::Apply)));
 
-        if let Some(stall) = stall.filter(|&it| self.watchdog.should_step_down(it, now, &status)) {
-            tracing::warn!(%node, "steps down, so that a node whose entries get through leads");
-            self.publisher.count_step_down(stall);
-            self.node.step_down(now);
-            // The others take this node for alive for one more election timeout.
-            self.watchdog.deposed_at = Some(now.after(self.watchdog.election_timeout));
-        } else if let Some(to) = (ahead.iter().flatten())
-            .find_map(|&to| self.node.transfer_leadership(now, Some(to)).ok())
-        {
+        match (commit_stall, &apply_stall) {
+            // Rows 1 to 3.
+            (Some(stall), _) if self.watchdog.should_step_down(stall, now, &status) => {
+                self.step_down_stalled(now, stall);
+            }
+            // Row 4.
+            (_, Some(ApplyStall::Overtaken { successors })) => {
+                self.transfer_leadership_stalled(now, successors);
+            }
+            // Row 5, or the state machine makes progress.
+            (_, Some(ApplyStall::Shared) | None) => {}
+        }
+        self.defer_campaign_if_unfit(now, apply_stall.is_some());
+    }
+
+    fn step_down_stalled(&mut self, now: Moment, stall: Stall) {
+        let node = self.publisher.id();
+        tracing::warn!(%node, "steps down, so that a node whose entries get through leads");
+        self.publisher.count_step_down(stall);
+        self.node.step_down(now);
+        // The others take this node for alive for one more election timeout.
+        self.watchdog.deposed_at = Some(now.after(self.watchdog.election_timeout));
+    }
+
+    /// If this node leads, transfers its leadership to the first successor that can take over.
+    fn transfer_leadership_stalled(&mut self, now: Moment, successors: &[NodeId]) {
+        let transfer = |&to: &NodeId| self.node.transfer_leadership(now, Some(to)).ok();
+        if let Some(to) = successors.iter().find_map(transfer) {
+            let node = self.publisher.id();
             tracing::warn!(%node, "its state machine hangs: {to} is to lead");
             self.publisher.count_step_down(Stall::Apply);
         }
+    }
 
-        let on_probation = self.watchdog.deposed_at.filter(|at| now.since(*at) < PROBATION);
-        if self.node.role().0 != RoleKind::Leader && (ahead.is_some() || on_probation.is_some()) {
-            let leaderless_from = self.node.led_until().max(on_probation.unwrap_or_default());
+    /// Gives other candidates a head start while this node is on probation, or applies nothing.
+    fn defer_campaign_if_unfit(&mut self, now: Moment, is_apply_stalled: bool) {
+        let probation_start = self.watchdog.probation_start(now);
+        let is_unfit = is_apply_stalled || probation_start.is_some();
+        if is_unfit && self.node.role().0 != RoleKind::Leader {
+            let leaderless_from = self.node.led_until().max(probation_start.unwrap_or_default());
             self.node.campaign_from(
                 leaderless_from.after(self.watchdog.campaign_delay()).after(self.watchdog.jitter),
             );
