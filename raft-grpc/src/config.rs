@@ -333,11 +333,12 @@ mod tests {
         assert_eq!(config.advertised_address(), None, "the others know");
         (config.join, config.id) = (true, NodeId::new(2).unwrap());
         config.security = PeerSecurity::Plaintext;
-        for (listen, told) in [("10.0.0.4:7081", true), ("0.0.0.0:7081", false), ("[::1]:0", false)]
+        for (listen, is_advertised) in
+            [("10.0.0.4:7081", true), ("0.0.0.0:7081", false), ("[::1]:0", false)]
         {
             config.listen = listen.parse().unwrap();
-            assert_eq!(config.advertised_address(), told.then(|| listen.to_owned()));
-            assert_eq!(config.validate().is_ok(), told);
+            assert_eq!(config.advertised_address(), is_advertised.then(|| listen.to_owned()));
+            assert_eq!(config.validate().is_ok(), is_advertised);
         }
         config.advertise = Some("n2:7081".into());
         assert_eq!(config.advertised_address().as_deref(), Some("n2:7081"));

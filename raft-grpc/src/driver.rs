@@ -192,7 +192,7 @@ impl Driver {
             peer_progress,
             proposals,
             reads,
-            news,
+            results,
             orders,
         } = turn;
         let is_written = !completions.is_empty();
@@ -213,8 +213,8 @@ impl Driver {
             self.state.applied = index;
             self.state.reads.on_applied(index);
         }
-        for news in news.drain(..) {
-            self.on_worker_result(now, news)?;
+        for result in results.drain(..) {
+            self.on_worker_result(now, result)?;
         }
         self.advance_snapshots(now)?;
 
@@ -273,15 +273,15 @@ impl Driver {
     }
 
     /// Handles the results of work on snapshots.
-    fn on_worker_result(&mut self, now: Moment, news: WorkerResult) -> Result<(), Fatal> {
-        let input = match news {
+    fn on_worker_result(&mut self, now: Moment, result: WorkerResult) -> Result<(), Fatal> {
+        let input = match result {
             WorkerResult::Captured(index, capture) => {
                 self.snapshots.on_captured(index, capture);
                 None
             }
             WorkerResult::SnapshotTaken(cut) => {
-                let told = cut.as_ref().map(Snapshot::id);
-                self.complete_snapshot_requests(told, "there is no room on the disk");
+                let taken = cut.as_ref().map(Snapshot::id);
+                self.complete_snapshot_requests(taken, "there is no room on the disk");
                 if cut.is_some() && self.snapshots.is_copying() {
                     // Another one now would replace the copy before a peer has fetched it.
                     self.state.snapshot_due = !self.state.wants_snapshot.is_empty();

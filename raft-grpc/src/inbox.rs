@@ -85,7 +85,7 @@ pub(crate) struct Senders {
     pub(crate) peer_progress: mpsc::Sender<(NodeId, Progress)>,
     pub(crate) proposals: Sender<Proposal>,
     pub(crate) reads: mpsc::Sender<Read>,
-    pub(crate) news: ResultSender,
+    pub(crate) results: ResultSender,
     pub(crate) orders: mpsc::Sender<AdminRequest>,
 }
 
@@ -98,7 +98,7 @@ pub(crate) struct Inbox {
     peer_progress: mpsc::Receiver<(NodeId, Progress)>,
     proposals: Receiver<Proposal>,
     reads: mpsc::Receiver<Read>,
-    news: mpsc::Receiver<WorkerResult>,
+    results: mpsc::Receiver<WorkerResult>,
     orders: mpsc::Receiver<AdminRequest>,
     /// Asks the inbox to refuse new requests.
     draining: CancellationToken,
@@ -107,7 +107,7 @@ pub(crate) struct Inbox {
     /// Keeps every channel open, even if no other sender exists at the moment.
     _peers: (mpsc::Sender<Frame>, mpsc::Sender<NodeId>),
     _requests: (Sender<Proposal>, mpsc::Sender<Read>, mpsc::Sender<AdminRequest>),
-    _news: ResultSender,
+    _results: ResultSender,
 }
 
 /// The lengths of a node's queues. All of them are bounded, for backpressure: excess requests are
@@ -151,7 +151,7 @@ pub(crate) struct InputBatch {
     pub(crate) peer_progress: Vec<(NodeId, Progress)>,
     pub(crate) proposals: Vec<Proposal>,
     pub(crate) reads: Vec<Read>,
-    pub(crate) news: Vec<WorkerResult>,
+    pub(crate) results: Vec<WorkerResult>,
     pub(crate) orders: Vec<AdminRequest>,
 }
 
@@ -166,7 +166,7 @@ pub(crate) fn inbox(
     let (peer_progress_in, peer_progress) = mpsc::channel(PEER_PROGRESS_MAX);
     let (proposals_in, proposals) = queue(PROPOSALS_MAX, PROPOSALS_BYTES_MAX);
     let (reads_in, reads) = mpsc::channel(READS_MAX);
-    let (news_in, news) = result_channel();
+    let (results_in, results) = result_channel();
     let (orders_in, orders) = mpsc::channel(ORDERS_MAX);
     let inbox = Inbox {
         completions,
@@ -176,14 +176,14 @@ pub(crate) fn inbox(
         peer_progress,
         proposals,
         reads,
-        news,
+        results,
         orders,
         draining,
         takes_requests: true,
         timer: Box::pin(sleep_until(Instant::now())),
         _peers: (frames_in.clone(), gone_in.clone()),
         _requests: (proposals_in.clone(), reads_in.clone(), orders_in.clone()),
-        _news: news_in.clone(),
+        _results: results_in.clone(),
     };
     let senders = Senders {
         completions: completions_in,
@@ -192,7 +192,7 @@ pub(crate) fn inbox(
         peer_progress: peer_progress_in,
         proposals: proposals_in,
         reads: reads_in,
-        news: news_in,
+        results: results_in,
         orders: orders_in,
     };
     (senders, inbox)
@@ -206,7 +206,7 @@ impl Inbox {
 
     /// Closes all queues but the one of the worker threads, which may still fail.
     pub(crate) fn into_worker_results(self) -> mpsc::Receiver<WorkerResult> {
-        self.news
+        self.results
     }
 
     /// The current lengths of the queues.
@@ -242,7 +242,7 @@ impl Inbox {
                 turn.completions.push(completion.ok_or_else(wal_writer_panic_error)?);
             }
             // Before `applied`: its thread reports the reason here before it closes that channel.
-            news = self.news.recv() => turn.news.extend(news),
+            result = self.results.recv() => turn.results.extend(result),
             applied = self.applied.changed() => {
                 applied.map_err(|_| Fatal::StateMachinePanicked)?;
                 turn.applied = Some(*self.applied.borrow_and_update());
@@ -270,7 +270,7 @@ impl Inbox {
         if self.applied.has_changed().unwrap_or(false) {
             turn.applied = Some(*self.applied.borrow_and_update());
         }
-        fill_up_to(&mut turn.news, usize::MAX, || self.news.try_recv().ok());
+        fill_up_to(&mut turn.results, usize::MAX, || self.results.try_recv().ok());
         // These do not wake the driver, because a frame follows.
         fill_up_to(&mut turn.peer_progress, PEER_PROGRESS_MAX, || {
             self.peer_progress.try_recv().ok()

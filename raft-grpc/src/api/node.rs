@@ -221,7 +221,7 @@ impl RecoveredGroup {
         machine: S,
     ) -> Result<Stages<S>, StartError> {
         let (store, snapshot) = (self.wal.snapshots(), self.snapshot.clone());
-        Stages::start(config, machine, store, snapshot, self.applied.clone(), &self.senders.news)
+        Stages::start(config, machine, store, snapshot, self.applied.clone(), &self.senders.results)
             .await
     }
 
@@ -336,7 +336,7 @@ impl<S: StateMachine> Stages<S> {
         store: &SnapshotStore,
         snapshot: Option<Snapshot>,
         applied: watch::Sender<LogIndex>,
-        news: &ResultSender,
+        results: &ResultSender,
     ) -> Result<Self, StartError> {
         let base = snapshot.as_ref().map_or(LogIndex(0), Snapshot::index);
         let (machine, can_sync) = restore_machine(machine, store.clone(), snapshot).await?;
@@ -346,11 +346,11 @@ impl<S: StateMachine> Stages<S> {
             id,
             machine: Arc::clone(&machine),
             applied,
-            news: news.clone(),
+            results: results.clone(),
             seconds: apply_time_histogram(),
         };
         let apply = applier.spawn().map_err(StartError::Thread)?;
-        let snapshots = Snapshots::start(id, store.clone(), news.clone(), pace);
+        let snapshots = Snapshots::start(id, store.clone(), results.clone(), pace);
         let snapshots = snapshots.map_err(StartError::Thread)?;
         let state_length_min = if can_sync { config.snapshot_after_bytes_max } else { 0 };
         Ok(Self { machine, base, apply, snapshots, state_length_min })

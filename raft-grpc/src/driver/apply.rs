@@ -219,7 +219,7 @@ pub(crate) struct Applier<S> {
     pub(crate) machine: Arc<StateLock<Machine<S>>>,
     /// Publishes the last applied index; closed when the thread ends, also by a panic.
     pub(crate) applied: watch::Sender<LogIndex>,
-    pub(crate) news: ResultSender,
+    pub(crate) results: ResultSender,
     pub(crate) seconds: Histogram,
 }
 
@@ -261,7 +261,7 @@ impl<S: StateMachine> Applier<S> {
         let thread = thread::spawn(format!("apply-{}", this.id), move || {
             let (stopping, awaited, unfinished) = shared;
             if let Err(fatal) = this.run(&queue, &room, &stopping, &awaited, &unfinished) {
-                let _ = blocking_send(&this.news, WorkerResult::Failed(fatal)); // The driver may have ended.
+                let _ = blocking_send(&this.results, WorkerResult::Failed(fatal)); // The driver may have ended.
             }
         })?;
         Ok(ApplyQueue {
@@ -354,7 +354,7 @@ impl<S: StateMachine> Applier<S> {
         let (index, capture) = (machine.applied.index, Captured::from_state(&machine.state)?);
         drop(machine);
         // Fails only if the driver has ended, and then the capture is not needed.
-        let _ = blocking_send(&self.news, WorkerResult::Captured(index, capture));
+        let _ = blocking_send(&self.results, WorkerResult::Captured(index, capture));
         Ok(())
     }
 

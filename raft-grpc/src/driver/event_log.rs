@@ -105,7 +105,7 @@ impl EventLogger {
 /// second.
 #[derive(Debug, Default)]
 struct LeaderSearch {
-    told: Vec<RoleKind>,
+    logged_roles: Vec<RoleKind>,
     /// When the search was logged last.
     last: Option<Instant>,
 }
@@ -149,8 +149,8 @@ impl LeaderSearch {
     /// Logs each role once, then from time to time that the search continues.
     fn choose_log_message(&mut self, role: RoleKind, now: Instant) -> SearchMessage {
         let is_quiet = |last| now.saturating_duration_since(last) < SEARCH_INTERVAL;
-        let news = if !self.told.contains(&role) {
-            self.told.push(role);
+        let message = if !self.logged_roles.contains(&role) {
+            self.logged_roles.push(role);
             SearchMessage::Role
         } else if self.last.is_some_and(is_quiet) {
             return SearchMessage::Nothing;
@@ -158,7 +158,7 @@ impl LeaderSearch {
             SearchMessage::NoEnd
         };
         self.last = Some(now);
-        news
+        message
     }
 }
 
@@ -186,15 +186,15 @@ mod tests {
         use RoleKind::{Candidate, Follower, PreCandidate};
         let start = Instant::now();
         let mut search = LeaderSearch::default();
-        let mut told = Vec::new();
+        let mut messages = Vec::new();
         for half_seconds in 0..600 {
             let now = start + Duration::from_millis(500) * half_seconds;
             let roles = if half_seconds == 9 { [Candidate, Follower] } else { [PreCandidate; 2] };
-            told.extend(roles.map(|role| search.choose_log_message(role, now)));
+            messages.extend(roles.map(|role| search.choose_log_message(role, now)));
         }
-        told.retain(|news| *news != SearchMessage::Nothing);
-        assert_eq!(told[..3], [SearchMessage::Role; 3]);
+        messages.retain(|message| *message != SearchMessage::Nothing);
+        assert_eq!(messages[..3], [SearchMessage::Role; 3]);
         // Once a minute after the last new role, which comes after 4.5 seconds.
-        assert_eq!(told[3..], [SearchMessage::NoEnd; 4]);
+        assert_eq!(messages[3..], [SearchMessage::NoEnd; 4]);
     }
 }

@@ -32,7 +32,7 @@ const NO_SPACE_PAUSE: Duration = Duration::from_millis(500);
 pub(crate) struct Snapshots {
     id: NodeId,
     store: SnapshotStore,
-    news: ResultSender,
+    results: ResultSender,
     cutting: SnapshotProgress,
     copies: StateCopies,
     /// Tells the threads to stop.
@@ -112,21 +112,21 @@ impl Snapshots {
     pub(crate) fn start(
         id: NodeId,
         store: SnapshotStore,
-        news: ResultSender,
+        results: ResultSender,
         bytes_per_second_max: u64,
     ) -> io::Result<Self> {
         let cancelled = Arc::new(AtomicBool::new(false));
         let mut pace = RateLimit::new(bytes_per_second_max, Arc::clone(&cancelled));
-        let (store_to_read, news_of_reads) = (store.clone(), news.clone());
+        let (store_to_read, read_results) = (store.clone(), results.clone());
         let reading = Worker::start(format!("snapshots-out-{id}"), move |order| {
             let read = store_to_read.read_chunk(&order);
             if let Ok(Some(bytes)) = &read {
                 pace.throttle(bytes.len() as u64);
             }
             let read = read.map(|bytes| WorkerResult::ChunkRead(order, bytes));
-            send_result(&news_of_reads, read.map_err(Fatal::Disk));
+            send_result(&read_results, read.map_err(Fatal::Disk));
         })?;
-        let (store_to_write, news_of_writes) = (store.clone(), news.clone());
+        let (store_to_write, write_results) = (store.clone(), results.clone());
         let stopping = Arc::clone(&cancelled);
         let storing = Worker::start(format!("snapshots-in-{id}"), move |incoming| {
             let snapshot = match &incoming {
@@ -136,21 +136,21 @@ impl Snapshots {
             match store_to_write.store(incoming) {
                 Ok(None) => {}
                 Ok(Some((snapshot, held))) => {
-                    send_result(&news_of_writes, Ok(WorkerResult::ChunkStored(snapshot, held)));
+                    send_result(&write_results, Ok(WorkerResult::ChunkStored(snapshot, held)));
                 }
                 Err(error) if error.is_no_space() => {
                     tracing::warn!(target: "raft_grpc::snapshots", node = %id, "no room for an \
                         incoming snapshot: {error}");
                     cancellable_sleep(&stopping, NO_SPACE_PAUSE);
-                    send_result(&news_of_writes, Ok(WorkerResult::ChunkStored(snapshot, 0)));
+                    send_result(&write_results, Ok(WorkerResult::ChunkStored(snapshot, 0)));
                 }
-                Err(error) => send_result(&news_of_writes, Err(Fatal::Disk(error))),
+                Err(error) => send_result(&write_results, Err(Fatal::Disk(error))),
             }
         })?;
         Ok(Self {
             id,
             store,
-            news,
+            results,
             cutting: SnapshotProgress::Idle,
             copies: StateCopies::default(),
             cancelled,
@@ -248,10 +248,10 @@ impl Snapshots {
             wants_copy,
             cancelled: Arc::clone(&self.cancelled),
         };
-        let news = self.news.clone();
+        let results = self.results.clone();
         let thread = thread::spawn(format!("snapshot-{}", self.id), move || {
             let cut = catch_panic("its capture", || job.run()).and_then(|cut| cut);
-            send_result(&news, cut.map(WorkerResult::SnapshotTaken));
+            send_result(&results, cut.map(WorkerResult::SnapshotTaken));
         });
         self.cutting = SnapshotProgress::Writing(thread.map_err(Fatal::Thread)?);
         Ok(true)
@@ -290,10 +290,10 @@ impl Drop for Snapshots {
     }
 }
 
-fn send_result(news: &ResultSender, outcome: Result<WorkerResult, Fatal>) {
+fn send_result(results: &ResultSender, outcome: Result<WorkerResult, Fatal>) {
     let outcome = outcome.unwrap_or_else(WorkerResult::Failed);
     // Fails only if the driver has ended, and then the result is not needed.
-    let _ = raft_env::task::blocking_send(news, outcome);
+    let _ = raft_env::task::blocking_send(results, outcome);
 }
 
 /// The job of writing one snapshot.
@@ -397,9 +397,9 @@ impl io::Write for CancellableWriter<'_> {
                 Ok(bytes.len())
             }
             Err(error) => {
-                let told = io::Error::other(error.to_string());
+                let io_error = io::Error::other(error.to_string());
                 self.failed = Some(error);
-                Err(told)
+                Err(io_error)
             }
         }
     }

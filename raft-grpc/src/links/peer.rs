@@ -366,7 +366,7 @@ impl LinkTask {
 
     /// Runs one connection, from the handshake to its end.
     async fn connect_and_send(&mut self) -> Result<std::convert::Infallible, LinkError> {
-        let mut news = self.identity.book.watch();
+        let mut addresses = self.identity.book.watch();
         let state = Arc::clone(&self.state);
         let ((requests, mut replies), peer) =
             self.connect(KEEPALIVE_TIMEOUT, &state.urgent).await?;
@@ -384,7 +384,7 @@ impl LinkTask {
                 let room = requests.reserve().await.map_err(|_| LinkError::Closed)?;
                 let first = tokio::select! {
                     first = self.queue.recv() => Some(first.ok_or(LinkError::Closed)?),
-                    _ = news.changed() => None,
+                    _ = addresses.changed() => None,
                     why = &mut refused => return Err(LinkError::Refused(why)),
                 };
                 Ok::<_, LinkError>((room, first))

@@ -66,7 +66,7 @@ impl ClusterTime {
     /// Reports differences between the clocks to the log and the metrics, for ever.
     pub(crate) async fn monitor_skew(&self, node: NodeId) {
         let mut seen = BTreeMap::new();
-        let mut told = false;
+        let mut has_warned = false;
         loop {
             tokio::time::sleep(INTERVAL).await;
             let ahead = self.peer_offsets_ms();
@@ -80,17 +80,17 @@ impl ClusterTime {
             // Warns only after two comparisons in a row: messages that waited while this process
             // was suspended make a clock look wrong once.
             let is_apart = apart.is_some() && describe_clock_skew(&seen).is_some();
-            if let Some(apart) = apart.filter(|_| is_apart && !told) {
+            if let Some(apart) = apart.filter(|_| is_apart && !has_warned) {
                 tracing::warn!(
                     target: LOG_TARGET,
                     %node,
                     "the nodes' clocks differ: {apart}. Correct the wrong one with NTP; until \
                      then entries get the time of the majority"
                 );
-                told = true;
-            } else if told && !is_apart {
+                has_warned = true;
+            } else if has_warned && !is_apart {
                 tracing::info!(target: LOG_TARGET, %node, "the nodes' clocks agree again");
-                told = false;
+                has_warned = false;
             }
             seen = ahead;
         }
@@ -129,9 +129,9 @@ mod tests {
     fn clock_skew_warning_names_only_skewed_peers() {
         let id = |number| NodeId::new(number).unwrap();
         let ahead = BTreeMap::from([(id(2), 40 * 86_400_000), (id(3), -61_000), (id(4), 900)]);
-        let told = describe_clock_skew(&ahead).unwrap();
+        let warning = describe_clock_skew(&ahead).unwrap();
         assert_eq!(
-            told,
+            warning,
             "that of n2 is 40 days ahead of this node's, that of n3 is 61 s behind this node's"
         );
         assert_eq!(describe_clock_skew(&BTreeMap::from([(id(4), -1000)])), None);

@@ -60,7 +60,7 @@ struct Distribution<'a> {
 pub(super) async fn distribution(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
     let mut params = Params::from_query(request.uri().query(), &["buckets", "season", PARAMETER])?;
-    let looking = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
+    let query = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
     let count = params.integer("buckets", 1..=BUCKETS_MAX)?.unwrap_or(BUCKETS);
     let spread = |view: RankingView<'_>| {
         let order = view.board.rules().order;
@@ -70,7 +70,7 @@ pub(super) async fn distribution(api: Arc<Api>, request: Request) -> Result<Resp
             percentiles: percentiles(view.scores),
         }))
     };
-    looking.read_ranking(&api, &board, spread).await
+    query.read_ranking(&api, &board, spread).await
 }
 
 fn score_at(scores: Scores<'_>, position: u64) -> Option<i64> {

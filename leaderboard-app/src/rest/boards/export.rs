@@ -34,7 +34,7 @@ pub(super) async fn export(api: Arc<Api>, request: Request) -> Result<Response, 
     let board = path::board(&request)?;
     let allowed = &["format", "spreadsheet", "season", PARAMETER];
     let mut params = Params::from_query(request.uri().query(), allowed)?;
-    let looking = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
+    let query = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
     let format = enum_param(&mut params, "format")?.unwrap_or(Format::Csv);
     let for_spreadsheet = flag(&mut params, "spreadsheet")?;
     let (media_type, extension) = match format {
@@ -72,7 +72,7 @@ pub(super) async fn export(api: Arc<Api>, request: Request) -> Result<Response, 
         headers.insert(EXPORT_ROWS, view.scores.len().into());
         Ok(response)
     };
-    looking.read_ranking(&api, &board, file).await
+    query.read_ranking(&api, &board, file).await
 }
 
 fn write_export(

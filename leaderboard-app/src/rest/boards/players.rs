@@ -64,13 +64,13 @@ pub(super) async fn get_player(api: Arc<Api>, mut request: Request) -> Result<Re
     let board = path::board(&request)?;
     let player = path::player(&mut request)?;
     let mut params = Params::from_query(request.uri().query(), &["season", PARAMETER])?;
-    let looking = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
+    let query = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
     let line = |view: RankingView<'_>| {
         let row = view.row_of(&player)?;
         let percentile = view.percentile_of(row.place.score);
         Ok(json(&PlayerJson { head: view.common_response_fields(), row: row.into(), percentile }))
     };
-    looking.read_ranking(&api, &board, line).await
+    query.read_ranking(&api, &board, line).await
 }
 
 /// One of the requested players.
@@ -101,7 +101,7 @@ pub(super) async fn batch_get_players(
 ) -> Result<Response, Problem> {
     let board = path::board(&request)?;
     let mut params = Params::from_query(request.uri().query(), &["season", PARAMETER])?;
-    let looking = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
+    let query = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
     let body = std::mem::take(request.body_mut());
     let deadline = Deadline::from_headers(request.headers(), api.request_timeout)?;
     let params = read_object(request.headers(), body, deadline, &["players"]).await?;
@@ -118,7 +118,7 @@ pub(super) async fn batch_get_players(
         let unknown = unknown.into_iter().filter_map(Result::err).collect();
         Ok(json(&Group { head: view.common_response_fields(), players, unknown }))
     };
-    looking.read_ranking(&api, &board, group).await
+    query.read_ranking(&api, &board, group).await
 }
 
 fn read_players(mut params: Params) -> Result<Vec<Player>, Problem> {

@@ -63,10 +63,10 @@ pub(super) async fn get_top(api: Arc<Api>, request: Request) -> Result<Response,
     let board = path::board(&request)?;
     let mut params =
         Params::from_query(request.uri().query(), &["n", "cursor", "season", PARAMETER])?;
-    let looking = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
+    let query = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
     let rows = params.integer("n", 1..=ROWS_MAX)?.unwrap_or(ROWS).unsigned_abs();
     let all = |_: Scores<'_>| 0..u64::MAX;
-    respond_with_page(&api, &board, (looking, params), (rows, &format!("top?n={rows}")), all).await
+    respond_with_page(&api, &board, (query, params), (rows, &format!("top?n={rows}")), all).await
 }
 
 fn invalid_cursor() -> Problem {
@@ -82,16 +82,16 @@ fn invalid_cursor() -> Problem {
 async fn respond_with_page(
     api: &Api,
     board: &BoardId,
-    (looking, mut params): (RankingQuery, Params),
+    (query, mut params): (RankingQuery, Params),
     (rows, address): (u64, &str),
     positions: impl FnOnce(Scores<'_>) -> Range<u64>,
 ) -> Result<Response, Problem> {
     let cursor = params.text("cursor")?.map(|text| cursor::decode(board, &text));
     let cursor = cursor.map(|cursor| cursor.ok_or_else(invalid_cursor)).transpose()?;
-    let in_link = looking.consistency_query_param();
-    let looking = match cursor {
-        None => looking,
-        Some(cursor) => looking.with_min_index(cursor.index),
+    let in_link = query.consistency_query_param();
+    let query = match cursor {
+        None => query,
+        Some(cursor) => query.with_min_index(cursor.index),
     };
     let page = |view: RankingView<'_>| {
         let after =
@@ -110,7 +110,7 @@ async fn respond_with_page(
         response.headers_mut().extend(next.as_deref().map(cursor::next_link_header));
         Ok(response)
     };
-    looking.read_ranking(api, board, page).await
+    query.read_ranking(api, board, page).await
 }
 
 /// `GET /v1/boards/{board}/ranks`: the rows from one rank to another, both included.
@@ -118,7 +118,7 @@ pub(super) async fn get_rank_range(api: Arc<Api>, request: Request) -> Result<Re
     let board = path::board(&request)?;
     let allowed = &["from", "to", "by", "n", "cursor", "season", PARAMETER];
     let mut params = Params::from_query(request.uri().query(), allowed)?;
-    let looking = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
+    let query = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
     let last = Score::MAX.get();
     let from = params.integer("from", 1..=last)?.unwrap_or(1);
     let to = params.integer("to", from..=last)?.unwrap_or(last.min(from + ROWS - 1)).unsigned_abs();
@@ -131,7 +131,7 @@ pub(super) async fn get_rank_range(api: Arc<Api>, request: Request) -> Result<Re
     };
     let address = format!("ranks?from={from}&to={to}&by={by}&n={rows}");
     let range = |scores: Scores<'_>| positions(scores, from)..positions(scores, to + 1);
-    respond_with_page(&api, &board, (looking, params), (rows, &address), range).await
+    respond_with_page(&api, &board, (query, params), (rows, &address), range).await
 }
 
 /// `GET /v1/boards/{board}/players/{player}/around`: a player and the neighbours.
@@ -143,7 +143,7 @@ pub(super) async fn get_neighbours(
     let player = path::player(&mut request)?;
     let mut params =
         Params::from_query(request.uri().query(), &["above", "below", "season", PARAMETER])?;
-    let looking = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
+    let query = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
     let mut side = |name| params.integer(name, 0..=ROWS_MAX / 2);
     let above = side("above")?.unwrap_or(NEIGHBOURS).unsigned_abs();
     let below = side("below")?.unwrap_or(NEIGHBOURS).unsigned_abs();
@@ -154,7 +154,7 @@ pub(super) async fn get_neighbours(
         let count = usize::try_from(before - first + 1 + below).expect("at most 1001");
         Ok(json(&Window::from_rows(view, view.scores.rows_at(first).take(count))))
     };
-    looking.read_ranking(&api, &board, window).await
+    query.read_ranking(&api, &board, window).await
 }
 
 pub(super) fn add_to_openapi(document: &mut Document) {

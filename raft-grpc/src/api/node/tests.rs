@@ -122,12 +122,12 @@ async fn applied_index_is_published_only_after_state_is_readable() {
     for _ in 0..20 {
         let before = *applied.borrow_and_update();
         let proposed = handle.propose(Bytes::new());
-        let (proposed, told) = tokio::join!(proposed, async {
-            let told = *applied.wait_for(|index| *index > before).await.unwrap();
-            assert!(handle.read_stale().applied().index >= told);
-            told
+        let (proposed, announced) = tokio::join!(proposed, async {
+            let announced = *applied.wait_for(|index| *index > before).await.unwrap();
+            assert!(handle.read_stale().applied().index >= announced);
+            announced
         });
-        assert!(told <= proposed.unwrap().position.index);
+        assert!(announced <= proposed.unwrap().position.index);
     }
     handle.shutdown().await;
     task.wait().await.unwrap();
