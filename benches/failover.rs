@@ -7,7 +7,6 @@
 //! between two acknowledgements in the three seconds after each kill. With `-- rolling 50` it
 //! restarts each node in turn, fifty times, as in an upgrade. It counts the failed requests, of
 //! which there should be none.
-//! upgrade: every request that failed counts, and none should.
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
@@ -16,15 +15,12 @@ use std::process::ExitCode;
 use std::rc::Rc;
 use std::time::Duration;
 
+use service_tests::Result;
+use service_tests::client::Client;
+use service_tests::cluster::Cluster;
+use service_tests::votes::{Outcome, Vote};
 use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep};
-
-use real::Result;
-use real::client::{Client, Outcome, Vote};
-use real::cluster::{Cluster, RUN_LEADERBOARD};
-
-#[path = "../tests/service/real/mod.rs"]
-mod real;
 
 const CLIENTS: usize = 8;
 const TIMES: usize = 20;
@@ -36,13 +32,7 @@ const RESTART_WINDOW: Duration = Duration::from_millis(500);
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn main() -> ExitCode {
-    let mut arguments = std::env::args_os().skip(1).peekable();
-    if arguments.next_if(|first| first == RUN_LEADERBOARD).is_some() {
-        return leaderboard_app::cli::run_from(
-            std::iter::once("leaderboard".into()).chain(arguments),
-        );
-    }
-    let arguments: Vec<String> = arguments.filter_map(|text| text.into_string().ok()).collect();
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
     let rolling = arguments.iter().any(|word| word == "rolling");
     let times = arguments.iter().find_map(|text| text.parse().ok()).unwrap_or(TIMES);
     let how = if rolling { Disruption::Restarted } else { Disruption::Killed };

@@ -13,18 +13,15 @@ use std::process::ExitCode;
 use std::rc::Rc;
 use std::time::Duration;
 
+use service_tests::Result;
+use service_tests::client::Client;
+use service_tests::cluster::Cluster;
+use service_tests::votes::{Outcome, Vote};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep, timeout};
-
-use real::Result;
-use real::client::{Client, Outcome, Vote};
-use real::cluster::{Cluster, RUN_LEADERBOARD};
-
-#[path = "../tests/service/real/mod.rs"]
-mod real;
 
 const FOLLOWERS: usize = 1000;
 const ROUNDS: i64 = 50;
@@ -35,12 +32,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 const VOTERS: usize = 8;
 
 fn main() -> ExitCode {
-    let mut arguments = std::env::args_os().skip(1).peekable();
-    if arguments.next_if(|first| first == RUN_LEADERBOARD).is_some() {
-        let program = std::iter::once("leaderboard".into()).chain(arguments);
-        return leaderboard_app::cli::run_from(program.chain(["--connections-max=8192".into()]));
-    }
-    let arguments: Vec<String> = arguments.filter_map(|text| text.into_string().ok()).collect();
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
     let at_one_node = arguments.iter().any(|word| word == "one-node");
     let count = arguments.iter().find_map(|text| text.parse().ok()).unwrap_or(FOLLOWERS);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -88,7 +80,7 @@ impl ReceivedEvents {
 async fn measure_fan_out(count: usize, at_one_node: bool) -> Result<()> {
     let logs = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("stream");
     std::fs::create_dir_all(&logs)?;
-    let cluster = Cluster::start(&logs).await?;
+    let cluster = Cluster::start_with_arguments(&logs, &["--connections-max=8192"]).await?;
     let (http, balancer) = (Client::new(), cluster.balancer_address());
     for number in 0..200 {
         add_score(&http, balancer, &format!("player {number}"), number).await?;

@@ -1,4 +1,4 @@
-//! `cargo run --release --example cluster` is `leaderboard cluster` without an installation, and keeps its data in the
+//! `cargo run --example cluster` is `leaderboard cluster` without an installation, and keeps its data in the
 //! target directory. With `leaderboard` as its first argument, it is the whole program `leaderboard`.
 
 use std::ffi::OsString;

@@ -30,3 +30,12 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: tests/oldest-rust
+
+  # The comparisons with other programs build those too, which takes too long for the gate.
+  benches:
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - uses: dtolnay/rust-toolchain@stable
+      - run: cargo check --manifest-path benches/Cargo.toml --locked

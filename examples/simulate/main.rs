@@ -14,10 +14,6 @@
 //! - `screen`: progress, and the output at the end; `out`: how it is printed;
 //! - `record`: results that accumulate in a file; `total`: the sum of all of them.
 
-#[path = "../../tests/harness/leaderboard/mod.rs"]
-#[allow(unreachable_pub, reason = "a module of a test is nobody's library")]
-mod leaderboard;
-
 mod interrupt;
 mod out;
 mod pieces;

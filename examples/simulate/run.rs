@@ -3,8 +3,8 @@
 use raft_sim::campaign::{Broken, quietly};
 use raft_sim::shrink::shrink;
 use raft_sim::simulation::{Listener, Plan, Report, Watch, simulate};
+use search_tests::workload::VotingWorkload;
 
-use crate::leaderboard::VotingWorkload;
 use crate::{out, screen};
 
 /// The maximum number of runs to shrink a failing one.

@@ -1,5 +1,5 @@
 //! Fuzzing of the HTTP parsers, from the bytes of a client up to a command or a query. The fuzzer
-//! (`fuzz/targets/http.rs`) or the random test below chooses the bytes.
+//! (`tests/fuzz/targets/http.rs`) or the random test below chooses the bytes.
 //!
 //! The bytes are the requests of one connection. They go through the parser and the limits of the
 //! servers: once as in a node (`rest/fuzz.rs`), once as in the balancer (its `fuzz.rs`).

@@ -202,8 +202,3 @@ fn main() {
         println!("{id} has {:?}", words.lock().expect("nobody panics with it"));
     }
 }
-
-#[test]
-fn driver_example_runs_to_completion() {
-    main();
-}

@@ -184,7 +184,7 @@ impl Cluster {
     }
 }
 
-pub(crate) fn main() -> Outcome<()> {
+fn main() -> Outcome<()> {
     let id = |number| NodeId::new(number).expect("not zero");
     let (now, three) = (Instant::default(), Membership::new([1, 2, 3].map(id))?);
     let replica = |number, now| Replica::new(id(number), &three, now);

@@ -1,5 +1,5 @@
 //! The entry point for fuzzing: passes arbitrary bytes from a peer to the decoder and to a node.
-//! The bytes come from a fuzzer (`fuzz/targets/protobuf.rs`) or from the property tests below.
+//! The bytes come from a fuzzer (`tests/fuzz/targets/protobuf.rs`) or from the property tests below.
 //!
 //! The bytes are decoded as a frame, as in `service.rs`. The node must handle each valid envelope
 //! without a panic or a broken invariant, and this envelope and the node's replies must survive

@@ -10,17 +10,18 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use libtest_mimic::Trial;
+use serde_json::json;
+use service_tests::Result;
+use service_tests::client::Client;
+use service_tests::cluster::Cluster;
+use service_tests::votes::{Outcome, Vote};
+
+use crate::{TestFuture, must_not_skip};
 use chrome::{Chrome, ChromePaths};
 use launcher::Launcher;
-use libtest_mimic::Trial;
 use page::Page;
-use serde_json::json;
 use web_driver::ENTER;
-
-use crate::real::Result;
-use crate::real::client::{Client, Outcome, Vote};
-use crate::real::cluster::Cluster;
-use crate::{TestFuture, must_not_skip};
 
 mod axe;
 mod chrome;

@@ -27,13 +27,13 @@ mod trouble;
 const UPDATE: &str = "UPDATE_GOLDENFILES";
 
 /// The documentation pages, and transcripts that are only tests.
-const PLACES: [&str; 17] = [
+const PLACES: [&str; 19] = [
     "README.md",
     "ARCHITECTURE.md",
     "CHANGELOG.md",
     "CONTRIBUTING.md",
     "docs",
-    "fuzz/README.md",
+    "tests/fuzz/README.md",
     "leaderboard-app/README.md",
     "raft-core/README.md",
     "raft-grpc/README.md",
@@ -42,9 +42,11 @@ const PLACES: [&str; 17] = [
     "raft-wal/README.md",
     "tests/README.md",
     "tests/service/docs/commands",
-    "tests/golden/README.md",
-    "tests/search/model/README.md",
-    "tests/mutants/README.md",
+    "tests/raft/golden/README.md",
+    "tests/raft/search/model/README.md",
+    "tests/known-bugs/README.md",
+    "tests/service/simulation/README.md",
+    "tests/service/upgrade/README.md",
 ];
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -65,7 +67,9 @@ pub(crate) fn trials() -> Vec<Trial> {
         Trial::test("docs::command_reference_is_up_to_date", || {
             Ok(reference::check_command_reference()?)
         }),
+        Trial::test("docs::rust_in_readme_is_from_example", check_rust_in_readme),
         Trial::test("docs::route_table_is_up_to_date", || Ok(routes::check_route_table()?)),
+        Trial::test("docs::page_lists_all_alerts", || Ok(monitoring::check_page_lists_alerts()?)),
         Trial::test("docs::alerts_and_dashboard_use_existing_metrics", || {
             Ok(monitoring::check_alerts_and_dashboard()?)
         }),
@@ -93,6 +97,17 @@ pub(crate) fn trials() -> Vec<Trial> {
     trials
 }
 
+/// The README has no room for a whole program, so it shows lines of one that is compiled.
+fn check_rust_in_readme() -> Result<(), Failed> {
+    let read = |path| std::fs::read_to_string(repo_root().join(path));
+    let (readme, example) = (read("README.md")?, read("examples/counter.rs")?);
+    let (_, rust) = readme.split_once("```rust\n").ok_or("the README shows no Rust")?;
+    match rust.lines().take_while(|&line| line != "```").find(|it| !example.contains(it.trim())) {
+        Some(line) => Err(format!("examples/counter.rs has no `{line}`").into()),
+        None => Ok(()),
+    }
+}
+
 /// Whether this program exists and is new enough for `--json`.
 fn supports_json_flag(curl: &str) -> bool {
     let asked = std::process::Command::new(curl).args(["--json", "{}", "--version"]).output();
@@ -104,7 +119,7 @@ fn repo_root() -> PathBuf {
 }
 
 /// Checks that a page has the text that was generated for it, or updates it on request.
-fn check_generated(page: &str, text: &str) -> crate::real::Result<()> {
+fn check_generated(page: &str, text: &str) -> service_tests::Result<()> {
     let path = repo_root().join(page);
     if std::fs::read_to_string(&path).unwrap_or_default() == text {
         return Ok(());

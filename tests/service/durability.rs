@@ -3,7 +3,7 @@
 //!
 //! These tests need Linux and `strace`, and are skipped with one line where that is missing. They
 //! read the order of writes, syncs and answers from traces: a call had no effect before its
-//! recorded begin, and its full effect at its recorded end. `raft-wal/tests/real_disk.rs` tests
+//! recorded begin, and its full effect at its recorded end. `tests/raft/wal/real_disk` tests
 //! the log on its own, also under power cuts.
 
 use std::collections::BTreeMap;
@@ -11,20 +11,16 @@ use std::path::Path;
 use std::time::Duration;
 
 use libtest_mimic::Trial;
+use service_tests::Result;
+use service_tests::client::Client;
+use service_tests::cluster::Cluster;
+use service_tests::polling::{Polling, TEST_TIMEOUT};
+use service_tests::votes::{Outcome, Vote};
 use tokio::time::{Instant, sleep};
+use wal_tests::order::{self, Change};
+use wal_tests::strace::{self, Call};
 
 use crate::TestFuture;
-use crate::real::Result;
-use crate::real::client::{Client, Outcome, Vote};
-use crate::real::cluster::Cluster;
-use crate::real::polling::{POLL_TIMEOUT, Polling};
-use order::Change;
-use strace::Call;
-
-#[path = "../../raft-wal/tests/real/order.rs"]
-mod order;
-#[path = "../../raft-wal/tests/real/strace.rs"]
-mod strace;
 
 const DISK_FAILURE: i32 = 4;
 const PLAYER: &str = "alice";
@@ -119,7 +115,7 @@ async fn response_waits_for_sync_on_both_nodes(keep: &Path) -> Result<()> {
     let mut cluster = Cluster::start_with_prefix(keep, 2, under).await?;
     let client = Client::new();
     let mut acknowledged = 0;
-    let (mut node, deadline) = (1, Instant::now() + POLL_TIMEOUT);
+    let (mut node, deadline) = (1, Instant::now() + TEST_TIMEOUT);
     while acknowledged < VOTES {
         if add_score(&client, &cluster, node).await? == Outcome::Acknowledged {
             acknowledged += 1;

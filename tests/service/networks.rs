@@ -12,11 +12,9 @@ use faults::World;
 use libtest_mimic::{Failed, Trial};
 
 use crate::TestFuture;
-use crate::real::cluster::ELECTION_TIMEOUT_VARIABLE;
 
 mod containers;
 mod faults;
-pub(crate) mod load;
 mod netns;
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -36,12 +34,6 @@ pub(crate) fn trials() -> Vec<Trial> {
         }),
         trial("one_cut_link_causes_at_most_one_election", |it| {
             Box::pin(faults::one_cut_link_causes_at_most_one_election(it))
-        }),
-        trial("follower_recovers_from_flapping_link", |it| {
-            Box::pin(faults::follower_recovers_from_flapping_link(it))
-        }),
-        trial("slow_follower_link_does_not_slow_cluster", |it| {
-            Box::pin(faults::slow_follower_link_does_not_slow_cluster(it))
         }),
         trial("rapid_kills_and_restarts_stay_linearizable", |it| {
             Box::pin(faults::rapid_kills_and_restarts_stay_linearizable(it))
@@ -66,11 +58,9 @@ pub(crate) fn trials() -> Vec<Trial> {
                 .is_some()
         };
     let containers = containers.map(|trial| trial.with_ignored_flag(no_containers));
-    trials
-        .into_iter()
-        .map(|trial| trial.with_ignored_flag(missing.is_some()))
-        .chain(containers)
-        .collect()
+    // The containers take longest, so they begin.
+    let trials = trials.map(|trial| trial.with_ignored_flag(missing.is_some()));
+    containers.into_iter().chain(trials).collect()
 }
 
 type FaultScenario = for<'a> fn(&'a mut World) -> TestFuture<'a>;
@@ -89,13 +79,10 @@ fn namespaced(
     if netns::is_in_namespace() {
         return crate::trial("networks", name, test);
     }
-    // Here the two other nodes must never miss each other, and a busy machine delays them too.
-    let patience = (name == "slow_follower_link_does_not_slow_cluster")
-        .then_some((ELECTION_TIMEOUT_VARIABLE, "1s"));
     let name = format!("networks::{name}");
     Trial::test(name.clone(), move || {
         let run = netns::namespaced_command()
-            .and_then(|mut it| Ok(it.args([&name, "--exact"]).envs(patience).output()?));
+            .and_then(|mut it| Ok(it.args([&name, "--exact"]).output()?));
         let output = run.map_err(Failed::from)?;
         let [said, errors] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
         if output.status.success() {

@@ -7,19 +7,18 @@
 use std::path::Path;
 
 use libtest_mimic::Trial;
+use service_tests::cluster::Cluster;
 
-use crate::real::cluster::Cluster;
 use crate::{TestFuture, must_not_skip};
 
 pub(crate) mod chaos;
 mod clocks;
 mod deleted;
-mod moved;
-mod operators;
+mod members;
 mod refusals;
 mod released;
-mod replaced;
 mod rolling;
+mod upgraded;
 
 const GROUP: &str = "processes";
 
@@ -28,29 +27,26 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial("acknowledged_scores_count_once_despite_kills", |cluster, _| {
             Box::pin(chaos::acknowledged_scores_count_once_despite_kills(cluster))
         }),
-        trial("scores_count_once_on_every_board_kind", |cluster, _| {
-            Box::pin(operators::scores_count_once_on_every_board_kind(cluster))
-        }),
         trial("killing_all_nodes_loses_no_scores", |cluster, _| {
             Box::pin(chaos::killing_all_nodes_loses_no_scores(cluster))
         }),
         trial("rolling_restart_fails_no_request", |cluster, _| {
             Box::pin(rolling::rolling_restart_fails_no_request(cluster))
         }),
-        trial("replacing_all_members_stays_linearizable", |cluster, keep| {
-            Box::pin(replaced::replacing_all_members_stays_linearizable(cluster, keep))
+        trial("membership_changes_under_load_stay_linearizable", |cluster, _| {
+            Box::pin(members::membership_changes_under_load_stay_linearizable(cluster))
         }),
-        trial_with_nodes(5, "members_are_replaced_under_same_ids", |cluster, _| {
-            Box::pin(moved::members_are_replaced_under_same_ids(cluster))
+        trial("node_replacement_prints_next_command_at_each_step", |cluster, _| {
+            Box::pin(members::node_replacement_prints_next_command_at_each_step(cluster))
         }),
-        trial("cluster_restarts_at_new_addresses", |cluster, _| {
-            Box::pin(moved::cluster_restarts_at_new_addresses(cluster))
+        trial("cli_finds_tls_leader_through_any_node", |cluster, keep| {
+            Box::pin(members::cli_finds_tls_leader_through_any_node(cluster, keep))
         }),
         trial("format_2_directories_are_upgraded", |cluster, _| {
-            Box::pin(moved::check_upgrade_from(cluster, 2))
+            Box::pin(upgraded::check_upgrade_from(cluster, 2))
         }),
         trial("format_3_directories_are_upgraded", |cluster, _| {
-            Box::pin(moved::check_upgrade_from(cluster, 3))
+            Box::pin(upgraded::check_upgrade_from(cluster, 3))
         }),
         trial("release_0_1_1_directories_open_whole", |cluster, _| {
             Box::pin(released::release_0_1_1_directories_open_whole(cluster))
@@ -95,14 +91,9 @@ type Test = for<'a> fn(&'a mut Cluster, &'a Path) -> TestFuture<'a>;
 
 /// Gives a test its own cluster of three, and a directory for the logs of its processes.
 fn trial(name: &'static str, test: Test) -> Trial {
-    trial_with_nodes(3, name, test)
-}
-
-/// Like [`trial`], with this many nodes.
-fn trial_with_nodes(nodes: usize, name: &'static str, test: Test) -> Trial {
     crate::trial(GROUP, name, move |keep| {
         Box::pin(async move {
-            let mut cluster = Cluster::start_with_prefix(keep, nodes, |_| Vec::new()).await?;
+            let mut cluster = Cluster::start(keep).await?;
             test(&mut cluster, keep).await
         })
     })

@@ -6,12 +6,9 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use raft_tests::{applied, cluster};
 use rustix::time::{ClockId, clock_gettime};
 
-#[path = "../../cores/applied.rs"]
-mod applied;
-#[path = "../../cores/cluster.rs"]
-mod cluster;
 mod openraft;
 mod raft_rs;
 

@@ -20,9 +20,6 @@ use crate::error::{ConfigError, TlsError};
 
 mod credentials;
 mod rotation;
-#[cfg(test)]
-#[path = "../../tests/harness/certificates.rs"]
-pub(crate) mod testing;
 
 pub(crate) use credentials::Credentials;
 use rotation::Rotation;

@@ -321,7 +321,7 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
-    use crate::config::security::testing::{Authority, VALID};
+    use test_certificates::{Authority, VALID};
 
     const NAME: &str = "n1.prod.raft.internal";
 

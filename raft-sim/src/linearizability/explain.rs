@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::{Model, OperationOf, Search};
+use super::{Model, OperationOf, SearchResult, search};
 
 /// The explanation: a few operations whose answers no order explains, whatever the other operations
 /// did.
@@ -34,14 +34,11 @@ pub(super) fn explain_violation<M: Model>(
     let shrinking = Minimizer { model, budget: steps.saturating_mul(4).saturating_add(10_000) };
     let prefix = shrinking.shortest_illegal_prefix(history);
     let core = shrinking.drop_unneeded_responses(prefix);
-    let mut search = Search::new(model, &core);
-    // The history is known to be illegal; this run finds the longest order.
-    let _illegal = search.run(shrinking.budget);
-    let longest_order = search.longest;
+    let SearchResult { longest_order, state, .. } = search(model, &core, shrinking.budget);
     let mut contradiction: Vec<usize> =
         (0..core.len()).filter(|&number| core[number].returned.is_some()).collect();
     contradiction.sort_by_key(|&number| core[number].call);
-    let text = format_explanation(model, history, &core, &contradiction, &longest_order);
+    let text = format_explanation(model, history, &core, &contradiction, &longest_order, &state);
     Explanation { contradiction, longest_order, text }
 }
 
@@ -52,7 +49,7 @@ struct Minimizer<'a, M> {
 
 impl<M: Model> Minimizer<'_, M> {
     fn is_illegal(&self, history: &[OperationOf<M>]) -> bool {
-        Search::new(self.model, history).run(self.budget) == Some(false)
+        search(self.model, history, self.budget).is_linearizable == Some(false)
     }
 
     /// The history as it was known right after the return that made it illegal. Every prefix of a
@@ -107,6 +104,7 @@ fn format_explanation<M: Model>(
     core: &[OperationOf<M>],
     contradiction: &[usize],
     longest_order: &[usize],
+    state: &M::State,
 ) -> String {
     let mut lines = vec![format!(
         "not linearizable: no order explains these {} of {} answers, whatever else happened:",
@@ -129,13 +127,6 @@ fn format_explanation<M: Model>(
         if others.len() > OTHERS_MAX {
             lines.push(format!("  and {} more", others.len() - OTHERS_MAX));
         }
-    }
-    let mut state = model.initial();
-    for &number in longest_order {
-        let output = core[number].returned.as_ref().map(|(_, output)| output);
-        state = model
-            .step(&state, &core[number].input, output)
-            .expect("the search has taken these steps in this order");
     }
     let order: Vec<String> =
         longest_order.iter().map(|&number| format!("{:?}", core[number].input)).collect();

@@ -7,13 +7,13 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use service_tests::Result;
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::timeout;
 
 use super::web_driver::Session;
-use crate::real::Result;
 
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// chromedriver prints this before the number of its port.

@@ -7,13 +7,12 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
+use service_tests::Result;
+use service_tests::client::Client;
+use service_tests::program::command_under;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
-
-use crate::real::Result;
-use crate::real::client::Client;
-use crate::real::cluster::RUN_LEADERBOARD;
 
 const LAUNCHER_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(50);
@@ -82,14 +81,9 @@ impl Launcher {
 
 fn spawn(address: SocketAddr, data: &Path, log: &Path) -> Result<Child> {
     let log = File::create(log)?;
-    let mut command = Command::new(std::env::current_exe()?);
-    command.args([RUN_LEADERBOARD, "cluster", "--data-dir"]).arg(data);
+    let mut command = Command::from(command_under(&[]));
+    command.args(["cluster", "--data-dir"]).arg(data);
     command.args(["--base-port", &address.port().to_string()]);
-    for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("LEADERBOARD_") {
-            command.env_remove(name);
-        }
-    }
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).kill_on_drop(true);
     Ok(command.spawn()?)
 }

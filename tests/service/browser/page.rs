@@ -7,10 +7,10 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
+use service_tests::Result;
 use tokio::time::{Instant, sleep};
 
 use super::web_driver::{Element, Session, TAB};
-use crate::real::Result;
 
 /// The timeout for anything to appear. It is far more than needed, so only a failure waits so long.
 const SEE_TIMEOUT: Duration = Duration::from_secs(40);
@@ -49,19 +49,22 @@ impl Page {
 
     /// Waits until an element matches the selector.
     pub(crate) async fn wait_for(&self, css: &str) -> Result<()> {
+        self.element(css).await.map(drop)
+    }
+
+    /// The first element that matches the selector, as soon as there is one.
+    async fn element(&self, css: &str) -> Result<Element<'_>> {
         let deadline = Instant::now() + SEE_TIMEOUT;
-        while self.session.find(css).await?.is_none() {
+        loop {
+            if let Some(element) = self.session.find(css).await? {
+                return Ok(element);
+            }
             if Instant::now() > deadline {
                 let instead = self.dump_states().await;
                 return Err(format!("never saw {css}; instead there was {instead}").into());
             }
             sleep(POLL).await;
         }
-        Ok(())
-    }
-
-    async fn element(&self, css: &str) -> Result<Element<'_>> {
-        Ok(self.session.find(css).await?.ok_or_else(|| format!("there is no {css}"))?)
     }
 
     /// All elements with a state, for error messages.
@@ -76,7 +79,6 @@ impl Page {
 
     /// Waits for an element with this attribute, and returns its value.
     pub(crate) async fn attribute(&self, css: &str, name: &str) -> Result<String> {
-        self.wait_for(css).await?;
         let value = self.element(css).await?.attribute(name).await?;
         Ok(value.ok_or_else(|| format!("{css} has no {name}"))?)
     }

@@ -4,9 +4,8 @@ use std::net::SocketAddr;
 
 use http::{Method, Request, StatusCode};
 use serde_json::{Value, json};
-
-use crate::real::Result;
-use crate::real::client::Client;
+use service_tests::Result;
+use service_tests::client::Client;
 
 /// The tab and enter keys, as the protocol writes them.
 pub(crate) const TAB: &str = "\u{e004}";
@@ -19,7 +18,9 @@ const ELEMENT: &str = "element-6066-11e4-a52e-4f735466cecf";
 #[derive(Clone)]
 pub(crate) struct Session {
     http: Client,
-    url: String,
+    driver: SocketAddr,
+    /// The path of the session at the driver.
+    path: String,
 }
 
 /// An element of the page that the browser shows.
@@ -31,12 +32,11 @@ pub(crate) struct Element<'a> {
 impl Session {
     /// Has the driver at this address start a browser.
     pub(crate) async fn start(driver: SocketAddr, capabilities: Value) -> Result<Self> {
-        let url = format!("http://{driver}/session");
-        let driver = Self { http: Client::new(), url };
+        let driver = Self { http: Client::new(), driver, path: "/session".to_owned() };
         let wanted = json!({ "capabilities": { "alwaysMatch": capabilities } });
         let session = driver.request(Method::POST, "", &wanted).await?;
         let id = session["sessionId"].as_str().ok_or("the session has no name")?;
-        Ok(Self { url: format!("{}/{id}", driver.url), ..driver })
+        Ok(Self { path: format!("/session/{id}"), ..driver })
     }
 
     /// Ends the browser.
@@ -76,8 +76,8 @@ impl Session {
 
     async fn request(&self, method: Method, path: &str, body: &Value) -> Result<Value> {
         let body = if body.is_null() { String::new() } else { body.to_string() };
-        let request = Request::builder().method(method).uri(format!("{}{path}", self.url));
-        let (status, mut answer) = self.http.send(request.body(body.into())?).await?;
+        let request = Request::builder().method(method).uri(format!("{}{path}", self.path));
+        let (status, mut answer) = self.http.json(self.driver, request.body(body.into())?).await?;
         if status != StatusCode::OK {
             return Err(format!("{path}: {}", answer["value"]["message"]).into());
         }

@@ -6,9 +6,9 @@ use std::fs::read_to_string;
 use std::path::{Path, PathBuf};
 
 use regex::Regex;
+use service_tests::Result;
 
 use super::repo_root;
-use crate::real::Result;
 
 const MEASURED: &str = "docs/benchmarks.md";
 const HEADLINE: &str = "README.md";

@@ -7,9 +7,9 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::LazyLock;
 
 use regex::Regex;
+use service_tests::Result;
 
 use super::repo_root;
-use crate::real::Result;
 
 const BOOK: &str = "docs";
 

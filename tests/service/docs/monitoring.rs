@@ -9,19 +9,20 @@ use std::time::{Duration, Instant};
 use libtest_mimic::Trial;
 use regex::Regex;
 use serde_json::Value;
+use service_tests::Result;
+use service_tests::client::Client;
+use service_tests::cluster::Cluster;
+use service_tests::votes::Vote;
 use yaml_rust2::{Yaml, YamlLoader};
 
 use super::repo_root;
-use crate::real::Result;
-use crate::real::client::{Client, Vote};
-use crate::real::cluster::Cluster;
 
 pub(super) const ALERTS: &str = "docs/files/leaderboard-alerts.yml";
 const PAGE: &str = "docs/monitor.md";
 const DASHBOARD: &str = "docs/files/leaderboard-dashboard.json";
 
 /// Prometheus itself provides the first one. The others need TLS, and
-/// `leaderboard-app/tests/process` checks them.
+/// `tests/service/commands` checks them.
 const ELSEWHERE: [&str; 3] = [
     "up",
     "raft_certificate_expires_timestamp_seconds",
@@ -40,7 +41,6 @@ struct Alert {
 
 pub(crate) fn check_alerts_and_dashboard() -> Result<()> {
     let alerts = read_alerts()?;
-    check_page_lists_alerts(&alerts)?;
     let mut asked = BTreeSet::new();
     for question in alerts.iter().map(|alert| &alert.expression).chain(&panel_expressions()?) {
         asked.extend(metrics_of(question)?);
@@ -92,7 +92,8 @@ pub(crate) fn promtool_trial() -> Trial {
 
 /// Checks that the page has a row for every alert and for no other, under the heading of its
 /// severity.
-fn check_page_lists_alerts(alerts: &[Alert]) -> Result<()> {
+pub(crate) fn check_page_lists_alerts() -> Result<()> {
+    let alerts = &read_alerts()?;
     let page = read_to_string(repo_root().join(PAGE))?;
     let row = Regex::new(r"(?m)^\| `(Leaderboard\w+)` \|")?;
     let mut listed = BTreeSet::new();

@@ -6,9 +6,9 @@ use std::fmt::Write as _;
 
 use clap::builder::{PossibleValue, StyledStr};
 use clap::{Arg, Command};
+use service_tests::Result;
 
 use super::check_generated;
-use crate::real::Result;
 
 const PAGE: &str = "docs/commands.md";
 

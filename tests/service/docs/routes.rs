@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use leaderboard_app_http::routes;
+use service_tests::Result;
 
 use super::{check_generated, repo_root};
-use crate::real::Result;
 
 const PAGE: &str = "docs/interface.md";
 

@@ -2,17 +2,18 @@
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use service_tests::Result;
+use service_tests::client::Client;
+use service_tests::cluster::Cluster;
 use similar::TextDiff;
 
 use super::UPDATE;
 use super::compare::{corrected_lines, matches_output};
 use super::shell::{CommandOutput, Shell};
 use super::transcript::{Command, parse_blocks};
-use crate::real::Result;
-use crate::real::client::Client;
-use crate::real::cluster::Cluster;
 
 /// The last line of the output of a command that runs until Ctrl-C.
 const INTERRUPT: &str = "^C";
@@ -113,8 +114,11 @@ async fn start_cluster(keep: &Path) -> Result<(Cluster, Ports)> {
     let address = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
     let are_free = |ten: u16| (0..10).all(|one| TcpListener::bind(address(ten + one)).is_ok());
     // Below the ports that the system assigns, and those of the pages, which would be replaced twice.
-    let first = u16::try_from(std::process::id() % 500)?;
-    let mut tens = (first..first + 500).map(|at| 2000 + at % 500 * 10).filter(|&ten| are_free(ten));
+    // Pages that run at once never get the same range, because a page uses some ports only later.
+    static TAKEN: AtomicU32 = AtomicU32::new(0);
+    let next_ten =
+        |_| 2000 + ((std::process::id() * 50 + TAKEN.fetch_add(1, Relaxed)) % 500) as u16 * 10;
+    let mut tens = (0..500).map(next_ten).filter(|&ten| are_free(ten));
     while let (Some(http), Some(raft)) = (tens.next(), tens.next()) {
         let nodes = |ten: u16| [ten + 1, ten + 2, ten + 3].map(address);
         let balancer = address(http);

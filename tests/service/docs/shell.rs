@@ -2,16 +2,14 @@
 
 use std::fs::{self, File};
 use std::io::Write as _;
-use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process_group};
-
-use crate::real::Result;
-use crate::real::cluster::RUN_LEADERBOARD;
+use service_tests::Result;
+use service_tests::program::PROGRAM;
 
 /// The timeout for one command.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
@@ -38,13 +36,7 @@ pub(crate) struct CommandOutput {
 impl Shell {
     /// Starts the shell in `home`. Its command `leaderboard` uses these endpoints.
     pub(crate) fn start(home: &Path, endpoints: &str) -> Result<Self> {
-        let programs = home.join(".bin");
-        fs::create_dir(&programs)?;
-        let leaderboard = programs.join("leaderboard");
-        let this = std::env::current_exe()?;
-        let script = format!("#!/bin/sh\nexec '{}' {RUN_LEADERBOARD} \"$@\"\n", this.display());
-        fs::write(&leaderboard, script)?;
-        fs::set_permissions(&leaderboard, fs::Permissions::from_mode(0o755))?;
+        let programs = PROGRAM.parent().ok_or("the program is in a directory")?;
         // At a terminal curl shows no progress beside its output.
         fs::write(home.join(".curlrc"), "no-progress-meter\n")?;
         let output = home.join(".output");

@@ -6,15 +6,14 @@ use std::path::Path;
 
 use libtest_mimic::Trial;
 use serde_json::{Value, json};
-use tokio::process::Command;
+use service_tests::Result;
+use service_tests::client::Client;
+use service_tests::cluster::{Cluster, free_addresses, run_command};
+use service_tests::polling::Polling;
 
 use super::compare::matches_output;
 use super::monitoring::ALERTS;
 use super::repo_root;
-use crate::real::Result;
-use crate::real::client::Client;
-use crate::real::cluster::{Cluster, RUN_LEADERBOARD, free_addresses};
-use crate::real::polling::Polling;
 use lab::{LinkState, ProxiedCluster, start_stub_server};
 
 mod lab;
@@ -91,20 +90,11 @@ fn check_symptom_table() -> Result<()> {
     Ok(())
 }
 
-/// Runs a command. Returns whether it has succeeded, and all its output.
-async fn run_cli(words: &[&str], at: &[SocketAddr]) -> Result<(bool, String)> {
-    let endpoints: Vec<String> = at.iter().map(ToString::to_string).collect();
-    let mut command = Command::new(std::env::current_exe()?);
-    command.arg(RUN_LEADERBOARD).args(words).args(["--endpoints", &endpoints.join(",")]);
-    let output = command.output().await?;
-    Ok((output.status.success(), String::from_utf8([output.stdout, output.stderr].concat())?))
-}
-
 /// Waits until `status` prints this text. After a note it must succeed, otherwise fail.
 async fn wait_for_status_text(text: &str, at: &[SocketAddr]) -> Result<()> {
     let (polling, pattern) = (Polling::start(), format!("…{text}…"));
     loop {
-        let (succeeds, said) = run_cli(&["status"], at).await?;
+        let (succeeds, said) = run_command(&["status"], at).await?;
         if said.lines().any(|line| matches_output(&[&pattern], &[line]))
             && succeeds == text.starts_with("note:")
         {
@@ -119,7 +109,7 @@ async fn expect_status(text: &str, at: SocketAddr) -> Result<()> {
     wait_for_status_text(text, &[at]).await?;
     let is_note = text.starts_with("note:");
     let (succeeds, said) =
-        run_cli(&["status", "--wait", if is_note { "30s" } else { "300ms" }], &[at]).await?;
+        run_command(&["status", "--wait", if is_note { "30s" } else { "300ms" }], &[at]).await?;
     assert_eq!(succeeds, is_note, "{said}");
     Ok(())
 }
@@ -161,7 +151,7 @@ async fn wait_until_unhealthy(lab: &ProxiedCluster, number: u64) -> Result<()> {
 async fn status_via_balancer_reports_paused_node(keep: &Path) -> Result<()> {
     let (cluster, polling) = (Cluster::start(keep).await?, Polling::start());
     while let (false, said) =
-        run_cli(&["status", "--wait", "5s"], &[cluster.balancer_address()]).await?
+        run_command(&["status", "--wait", "5s"], &[cluster.balancer_address()]).await?
     {
         polling.sleep_or_fail(said).await?;
     }
@@ -172,7 +162,7 @@ async fn status_via_balancer_reports_paused_node(keep: &Path) -> Result<()> {
         cluster.address_of(2),
         cluster.address_of(3),
     ];
-    let (succeeds, said) = run_cli(&["status", "--wait", "30s"], &twice).await?;
+    let (succeeds, said) = run_command(&["status", "--wait", "30s"], &twice).await?;
     assert!(succeeds && !said.contains("note:"), "{said}");
     cluster.pause(3)?;
     expect_status("node 3 is down or cut off", cluster.balancer_address()).await
@@ -186,7 +176,8 @@ async fn status_via_follower_reports_stopped_voter(
     lab.stop(gone).await?;
     expect_status(text, lab.address_of(asked)).await?;
     lab.restart(gone).await?;
-    let (succeeds, said) = run_cli(&["status", "--wait", "30s"], &[lab.address_of(asked)]).await?;
+    let (succeeds, said) =
+        run_command(&["status", "--wait", "30s"], &[lab.address_of(asked)]).await?;
     assert!(succeeds, "{said}");
     Ok(())
 }

@@ -4,23 +4,26 @@
 use std::cell::Cell;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::time::Duration;
 
 use http::{Request, StatusCode};
 use http_body_util::Full;
 use serde_json::{Value, json};
 
-use crate::real::Result;
-use crate::real::client::Client;
-use crate::real::polling::Polling;
 pub(super) use engine::skip_reason;
 use engine::{Engine, HOST, prepare_host};
 use files::Manifests;
+use service_tests::Result;
+use service_tests::client::Client;
+use service_tests::polling::Polling;
 
 mod engine;
 mod files;
 
 /// The position of the balancer, after five nodes.
 const BALANCER_POD: usize = 5;
+/// Between two votes of a player, so that other tests get the processors too.
+const PAUSE: Duration = Duration::from_millis(50);
 
 pub(super) async fn statefulset_life_keeps_exact_sums(keep: &Path) -> Result<()> {
     prepare_host().await?;
@@ -121,9 +124,9 @@ async fn reconcile(engine: &Engine, at: usize, count: u64, load: &Load) -> Resul
 
 async fn cluster_view(engine: &Engine, at: usize) -> Result<Value> {
     let key = std::fs::read_to_string(format!("{HOST}/secrets/mounted/admin-key"))?;
-    let request = Request::get(format!("http://{}:8081/v1/cluster", engine.ip(at)))
-        .header("Authorization", format!("Bearer {key}"));
-    let (status, view) = Client::new().send(request.body(Full::default())?).await?;
+    let request = Request::get("/v1/cluster").header("Authorization", format!("Bearer {key}"));
+    let (status, view) =
+        Client::new().json((engine.ip(at), 8081).into(), request.body(Full::default())?).await?;
     assert_eq!(status, StatusCode::OK, "{view}");
     Ok(view)
 }
@@ -160,6 +163,7 @@ impl Load {
             if is_last {
                 break;
             }
+            tokio::time::sleep(PAUSE).await;
         }
         Ok(())
     }
@@ -168,12 +172,12 @@ impl Load {
     async fn vote(&self, client: &Client, player: &str, number: u64) -> Result<Value> {
         let polling = Polling::start();
         loop {
-            let request = Request::post(format!("http://{}/add_vote", self.balancer))
+            let request = Request::post("/add_vote")
                 .header("Authorization", format!("Bearer {}", self.key))
                 .header("Content-Type", "application/json")
                 .header("Idempotency-Key", format!("{player}-{number}"));
             let body = json!({ "player": player, "score": 1 }).to_string();
-            match client.send(request.body(Full::from(body))?).await? {
+            match client.json(self.balancer, request.body(Full::from(body))?).await? {
                 (StatusCode::OK, mut answer) => return Ok(answer["score"].take()),
                 (status, answer) => polling.sleep_or_fail(format!("{status}: {answer}")).await?,
             }

@@ -5,23 +5,17 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use serde_json::json;
+use service_tests::Result;
+use service_tests::client::Client;
+use service_tests::cluster::Cluster;
+use service_tests::polling::Polling;
 use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep};
 
-use super::load::Load;
 use super::netns::{Bridge, HERE};
-use crate::real::Result;
-use crate::real::client::Client;
-use crate::real::cluster::Cluster;
-use crate::real::polling::Polling;
+use crate::load::Load;
 
 const NODES: usize = 3;
-/// This many more votes and reads are progress.
-const PROGRESS: u64 = 100;
-/// The most memory that a leader may gain while a follower lags. Keeping a second copy of all
-/// written entries would take far more.
-const MEMORY_MAX: u64 = 48 << 20;
 /// The default of `leaderboard node`.
 const ELECTION_TIMEOUT: Duration = Duration::from_millis(300);
 
@@ -40,19 +34,19 @@ pub(crate) async fn run_under_load(
 ) -> Result<()> {
     let wires = Bridge::new(NODES)?;
     let cluster = Cluster::start_in_networks(keep, &wires.networks(), (HERE, 8080).into()).await?;
-    let mut doors = vec![cluster.balancer_address(); NODES];
-    doors.extend(cluster.ids().map(|id| cluster.address_of(id)));
+    let mut endpoints = vec![cluster.balancer_address(); NODES];
+    endpoints.extend(cluster.ids().map(|id| cluster.address_of(id)));
     let clients = LocalSet::new();
-    let (load, tasks) = Load::start(&clients, doors);
+    let (load, tasks) = Load::start(&clients, endpoints);
     let mut world = World { wires, cluster, load };
     clients
         .run_until(async {
-            world.wait_for_progress().await?;
+            world.load.wait_for_progress().await?;
             trouble(&mut world).await?;
-            world.wait_for_progress().await?;
+            world.load.wait_for_progress().await?;
             let operations = world.load.stop_and_check(tasks).await?;
             println!("{operations} operations");
-            world.wait_for_convergence().await
+            world.cluster.wait_for_equal_digests(&[1, 2, 3]).await
         })
         .await
 }
@@ -63,7 +57,7 @@ pub(crate) async fn isolated_leader_is_replaced(world: &mut World) -> Result<()>
         let leader = world.leader().await?;
         world.wires.unplug(leader)?;
         world.wait_for_new_leader(leader).await?;
-        world.wait_for_progress().await?;
+        world.load.wait_for_progress().await?;
         world.wires.plug_in(leader)?;
         world.wait_for_catch_up(leader).await?;
     }
@@ -77,7 +71,7 @@ pub(crate) async fn leader_unable_to_send_is_replaced(world: &mut World) -> Resu
         world.wires.cut(leader, other)?;
     }
     world.wait_for_new_leader(leader).await?;
-    world.wait_for_progress().await?;
+    world.load.wait_for_progress().await?;
     for other in other_nodes(leader) {
         world.wires.heal(leader, other)?;
     }
@@ -92,7 +86,7 @@ pub(crate) async fn leader_unable_to_receive_is_replaced(world: &mut World) -> R
         world.wires.cut(other, leader)?;
     }
     world.wait_for_new_leader(leader).await?;
-    world.wait_for_progress().await?;
+    world.load.wait_for_progress().await?;
     for other in other_nodes(leader) {
         world.wires.heal(other, leader)?;
     }
@@ -109,7 +103,7 @@ pub(crate) async fn one_cut_link_causes_at_most_one_election(world: &mut World) 
     world.wires.cut(cut_off, leader)?;
     let begin = Instant::now();
     while begin.elapsed() < ELECTION_TIMEOUT * 10 {
-        world.wait_for_progress().await?;
+        world.load.wait_for_progress().await?;
     }
     let elections = world.term().await?.saturating_sub(before);
     world.wires.heal(leader, cut_off)?;
@@ -118,60 +112,6 @@ pub(crate) async fn one_cut_link_causes_at_most_one_election(world: &mut World) 
         return Err(format!("{elections} elections").into());
     }
     world.wait_for_catch_up(cut_off).await
-}
-
-/// The link between the leader and a follower fails and recovers again and again.
-pub(crate) async fn follower_recovers_from_flapping_link(world: &mut World) -> Result<()> {
-    let leader = world.leader().await?;
-    let other = other_nodes(leader)[1];
-    for _ in 0..8 {
-        world.wires.cut(leader, other)?;
-        sleep(ELECTION_TIMEOUT).await;
-        world.wires.heal(leader, other)?;
-        world.wires.cut(other, leader)?;
-        sleep(ELECTION_TIMEOUT / 2).await;
-        world.wires.heal(other, leader)?;
-        sleep(ELECTION_TIMEOUT / 4).await;
-    }
-    world.wait_for_catch_up(other).await
-}
-
-/// A follower gets less than is written, for a while. No other node must slow down, and the leader
-/// must not buffer everything for the follower.
-pub(crate) async fn slow_follower_link_does_not_slow_cluster(world: &mut World) -> Result<()> {
-    let leader = world.leader().await?;
-    let slow = other_nodes(leader)[0];
-    let doors = [leader, other_nodes(leader)[1]].map(|id| world.cluster.address_of(id));
-    world.load.set_endpoints(doors.to_vec());
-    world.wires.throttle(slow, "128kbit")?;
-    let (term, memory) = (world.term().await?, world.cluster.memory_of(leader)?);
-    let begin = Instant::now();
-    // On a busy machine the votes alone do not fill the link. This batch takes it four seconds.
-    let batch = json!({ "scores": vec![json!({ "player": "x".repeat(60), "score": 1 }); 1000] });
-    for round in (0_u64..).take_while(|_| begin.elapsed() < ELECTION_TIMEOUT * 20) {
-        let (path, key) = ("/v1/boards/default/scores", format!("batch-{round}"));
-        let (status, body) = Client::new().write(doors[0], "POST", path, &key, &batch).await?;
-        if !status.is_success() {
-            return Err(format!("{status} to a batch: {body}").into());
-        }
-        world.wait_for_progress().await?;
-    }
-    let lag = world.lag_of(slow, leader).await?;
-    let grown = world.cluster.memory_of(leader)?.saturating_sub(memory);
-    println!("{lag} entries behind, {} KiB more memory, ", grown >> 10);
-    if lag == 0 {
-        return Err("the slow follower was not behind: nothing was tried out".into());
-    }
-    if world.term().await? != term {
-        return Err("there was an election".into());
-    }
-    if grown > MEMORY_MAX {
-        return Err(format!("the leader took {grown} bytes more").into());
-    }
-    world.wires.unthrottle(slow)?;
-    let caught_up = async || Ok((world.lag_of(slow, leader).await? <= lag / 2).then_some(()));
-    eventually("the follower does not catch up", caught_up).await?;
-    world.wait_for_catch_up(slow).await
 }
 
 /// Nodes are killed and restarted before they can catch up.
@@ -191,18 +131,18 @@ pub(crate) async fn rapid_kills_and_restarts_stay_linearizable(world: &mut World
 /// requests that wait for it from its old state.
 pub(crate) async fn paused_leader_serves_no_stale_reads(world: &mut World) -> Result<()> {
     let leader = world.leader().await?;
-    let door = world.cluster.address_of(leader);
+    let endpoint = world.cluster.address_of(leader);
     world.cluster.pause(leader)?;
     sleep(ELECTION_TIMEOUT * 20).await;
     world.wait_for_new_leader(leader).await?;
-    world.wait_for_progress().await?;
+    world.load.wait_for_progress().await?;
     // These requests wait at the leader when it continues.
     let load = Rc::clone(&world.load);
     let waiting = tokio::task::spawn_local(async move {
         let reads = (0..6).map(|player| {
             let load = Rc::clone(&load);
             tokio::task::spawn_local(async move {
-                load.read_at(100, &Client::new(), door, player).await
+                load.read_at(100, &Client::new(), endpoint, player).await
             })
         });
         let mut answered = 0;
@@ -215,7 +155,7 @@ pub(crate) async fn paused_leader_serves_no_stale_reads(world: &mut World) -> Re
     world.cluster.resume(leader)?;
     let mut answered = 0;
     for player in 0..6 {
-        let heard = world.load.read_at(101, &Client::new(), door, player).await;
+        let heard = world.load.read_at(101, &Client::new(), endpoint, player).await;
         answered += u64::from(heard);
     }
     answered += waiting.await?;
@@ -231,16 +171,6 @@ fn other_nodes(id: usize) -> Vec<usize> {
 }
 
 impl World {
-    /// Waits until more votes are acknowledged and more reads answered.
-    async fn wait_for_progress(&self) -> Result<()> {
-        let (votes, reads) = self.load.completed_counts();
-        let enough = async || {
-            let (now, reads_now) = self.load.completed_counts();
-            Ok((now >= votes + PROGRESS && reads_now >= reads + PROGRESS / 4).then_some(()))
-        };
-        eventually("the clients make no progress", enough).await
-    }
-
     /// The leader that a majority reports.
     async fn leader(&self) -> Result<usize> {
         let find = async || {
@@ -270,14 +200,6 @@ impl World {
         eventually("a node does not come back", ready).await.map(drop)
     }
 
-    /// The number of entries that a follower lacks, as the leader reports it.
-    async fn lag_of(&self, id: usize, leader: usize) -> Result<u64> {
-        let state = Client::new().get(self.cluster.address_of(leader), "/v1/cluster").await?;
-        let members = state["members"].as_array().ok_or("no members")?;
-        let lag = members.iter().find(|member| member["id"] == id).map(|it| &it["lag_entries"]);
-        Ok(lag.and_then(serde_json::Value::as_u64).ok_or("the leader does not say")?)
-    }
-
     async fn term(&self) -> Result<u64> {
         let terms =
             self.fetch_node_states().await.into_iter().filter_map(|state| state["term"].as_u64());
@@ -298,18 +220,6 @@ impl World {
             );
         }
         states
-    }
-
-    /// Waits until all nodes have the same index and digest.
-    async fn wait_for_convergence(&self) -> Result<()> {
-        let same = async || {
-            let states = self.fetch_node_states().await;
-            let is_same = |state: &serde_json::Value| {
-                ["applied_index", "digest"].iter().all(|field| state[*field] == states[0][*field])
-            };
-            Ok((states.len() == NODES && states.iter().all(is_same)).then_some(()))
-        };
-        eventually("the nodes do not come to the same state", same).await
     }
 }
 

@@ -4,8 +4,8 @@
 use std::net::Ipv4Addr;
 use std::process::Command;
 
-use crate::real::Result;
-use crate::real::cluster::Network;
+use service_tests::Result;
+use service_tests::cluster::Network;
 
 /// This variable is set for the process that runs in its own namespaces.
 const INSIDE: &str = "NETWORKS_INSIDE";
@@ -21,8 +21,7 @@ pub(crate) fn skip_reason() -> Option<String> {
     // Try all operations of a test once.
     let try_out = "mkdir -p /run/netns && mount -t tmpfs tmpfs /run/netns && ip netns add try \
                    && ip link add bridge0 type bridge \
-                   && ip link add wire0 type veth peer name eth0 netns try \
-                   && tc qdisc add dev wire0 root tbf rate 1mbit burst 16kb latency 200ms";
+                   && ip link add wire0 type veth peer name eth0 netns try";
     let tried = Command::new("unshare").args(UNSHARE).args(["sh", "-c", try_out]).output();
     match tried {
         Ok(output) if output.status.success() => None,
@@ -104,17 +103,6 @@ impl Bridge {
             "ip -n n{from} neigh flush to {} dev eth0 nud permanent",
             self.ip(to)
         ))
-    }
-
-    /// Limits what this node receives to a rate that `tc` understands, such as `1mbit`.
-    pub(crate) fn throttle(&self, id: usize, pace: &str) -> Result<()> {
-        run_command_line(&format!(
-            "tc qdisc add dev wire{id} root tbf rate {pace} burst 16kb latency 200ms"
-        ))
-    }
-
-    pub(crate) fn unthrottle(&self, id: usize) -> Result<()> {
-        run_command_line(&format!("tc qdisc del dev wire{id} root"))
     }
 
     /// Cuts a node off from all other nodes and from clients.

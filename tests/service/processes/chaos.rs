@@ -5,16 +5,17 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use service_tests::Result;
+use service_tests::client::Client;
+use service_tests::cluster::Cluster;
+use service_tests::polling::Polling;
+use service_tests::votes::{Outcome, Vote};
 use tokio::task::LocalSet;
 use tokio::time::{Instant, sleep};
 
-use crate::real::Result;
-use crate::real::client::{Client, Outcome, Vote};
-use crate::real::cluster::Cluster;
-use crate::real::polling::Polling;
-
 const CLIENTS: u64 = 32;
-const VOTES: u64 = 6_000;
+/// How many votes all nodes take before each kill, and at the end.
+const BETWEEN_KILLS: u64 = 200;
 /// How many votes a killed node misses: more than the log keeps, so that it needs a snapshot.
 const MISSED: u64 = 400;
 const PLAYERS: u64 = 150;
@@ -27,6 +28,7 @@ pub(super) struct Ledger {
     /// Votes without a client's key whose outcome is unknown.
     doubtful: RefCell<BTreeMap<String, Vec<i64>>>,
     unknown: Cell<u64>,
+    is_complete: Cell<bool>,
 }
 
 impl Ledger {
@@ -38,6 +40,11 @@ impl Ledger {
     pub(super) fn acknowledge(&self, vote: &Vote) {
         self.acknowledged.set(self.acknowledged.get() + 1);
         *self.totals.borrow_mut().entry(vote.player.clone()).or_default() += vote.score;
+    }
+
+    async fn wait_for_more(&self, votes: u64) -> Result<()> {
+        let goal = self.acknowledged() + votes;
+        wait_until(|| self.acknowledged() >= goal).await
     }
 
     /// Checks that the totals contain all acknowledged votes, and each doubtful vote at most once.
@@ -68,7 +75,7 @@ fn is_subset_sum(scores: &[i64], sum: i64) -> bool {
     }
 }
 
-/// 32 clients add 6,000 scores through the balancer, half of them with their own keys, while the
+/// 32 clients add scores through the balancer, half of them with their own keys, while the
 /// leader is killed and restarted three times and a follower once.
 pub(crate) async fn acknowledged_scores_count_once_despite_kills(
     cluster: &mut Cluster,
@@ -84,15 +91,16 @@ pub(crate) async fn acknowledged_scores_count_once_despite_kills(
     clients
         .run_until(async {
             for turn in 1..=4 {
-                wait_until(|| ledger.acknowledged.get() >= turn * VOTES / 6).await?;
+                ledger.wait_for_more(BETWEEN_KILLS).await?;
                 let leader = leader_of(cluster).await?;
                 let victim = if turn == 3 { leader % 3 + 1 } else { leader };
                 cluster.kill(victim).await?;
-                let done = ledger.acknowledged.get();
                 // The other nodes continue without the victim before it returns.
-                wait_until(|| ledger.acknowledged.get() >= done + MISSED).await?;
+                ledger.wait_for_more(MISSED).await?;
                 cluster.restart(victim)?;
             }
+            ledger.wait_for_more(BETWEEN_KILLS).await?;
+            ledger.is_complete.set(true);
             for task in tasks {
                 task.await??;
             }
@@ -148,14 +156,14 @@ async fn add_until_acknowledged(
     Ok(())
 }
 
-/// One client's share of the votes. It repeats each one until it is acknowledged, if that is safe.
+/// A client that votes until the ledger is complete. It repeats each one until it is acknowledged, if that is safe.
 async fn run_client(
     balancer: std::net::SocketAddr,
     client_number: u64,
     ledger: Rc<Ledger>,
 ) -> Result<()> {
     let client = Client::new();
-    for number in 0..VOTES / CLIENTS {
+    for number in (0..).take_while(|_| !ledger.is_complete.get()) {
         let mixed = (client_number * 1_000_003 + number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let vote = Vote {
             player: format!("player-{}", (mixed >> 32) % PLAYERS),
@@ -217,15 +225,15 @@ pub(crate) async fn leader_of(cluster: &Cluster) -> Result<usize> {
 /// Waits until all nodes have the same index and digest. Their totals must match the ledger.
 pub(super) async fn wait_for_convergence(cluster: &Cluster, ledger: &Ledger) -> Result<()> {
     let client = Client::new();
-    let polling = Polling::start();
-    loop {
-        let seen = fetch_applied_digests(&client, cluster).await;
-        if seen.as_ref().is_ok_and(|seen| seen.iter().all(|state| *state == seen[0])) {
-            break;
+    let (polling, ids): (_, Vec<usize>) = (Polling::start(), cluster.ids().collect());
+    for &id in &ids {
+        // A read makes the node catch up with all acknowledged writes.
+        while let Err(error) = client.get(cluster.address_of(id), "/top_n_scores?n=1").await {
+            polling.sleep_or_fail(error).await?;
         }
-        polling.sleep_or_fail(format!("the nodes do not come to the same state: {seen:?}")).await?;
     }
-    for id in cluster.ids() {
+    cluster.wait_for_equal_digests(&ids).await?;
+    for id in ids {
         let path = "/player_rankings?limit=1000";
         let rankings = client.get(cluster.address_of(id), path).await?;
         let rows = rankings.as_array().ok_or("the rankings are no list")?;
@@ -237,19 +245,4 @@ pub(super) async fn wait_for_convergence(cluster: &Cluster, ledger: &Ledger) -> 
         ledger.check_totals(&totals).map_err(|error| format!("node {id}: {error}"))?;
     }
     Ok(())
-}
-
-/// The applied index and the digest of each node.
-async fn fetch_applied_digests(client: &Client, cluster: &Cluster) -> Result<Vec<(u64, String)>> {
-    let mut states = Vec::new();
-    for id in cluster.ids() {
-        // A read makes the node catch up with all acknowledged writes.
-        client.get(cluster.address_of(id), "/top_n_scores?n=1").await?;
-    }
-    for id in cluster.ids() {
-        let seen = client.get(cluster.address_of(id), "/v1/cluster").await?;
-        let index = seen["applied_index"].as_u64().ok_or("no applied_index")?;
-        states.push((index, seen["digest"].as_str().ok_or("no digest")?.to_owned()));
-    }
-    Ok(states)
 }

@@ -7,10 +7,9 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
-
-use crate::real::Result;
-use crate::real::client::Client;
-use crate::real::cluster::Cluster;
+use service_tests::Result;
+use service_tests::client::Client;
+use service_tests::cluster::Cluster;
 
 /// The usual paths of the library.
 const LIBRARIES: [&str; 3] = [
@@ -64,7 +63,7 @@ pub(crate) async fn time_reset_recovers_from_cluster_wide_clock_jump(keep: &Path
     cluster.run_command(&["boards", "reset-time"], &ALL).await?;
     cluster.run_command(&["submit", "arcade", "cat", "80"], &ALL).await?;
     assert_eq!(seasons(&cluster).await?, [json!([today()?, true, 3])]);
-    cluster.run_command(&["status", "--wait", "30s"], &ALL).await
+    cluster.run_command(&["status", "--wait", "30s"], &ALL).await.map(drop)
 }
 
 /// Checks that `leaderboard status` fails with these words.

@@ -6,11 +6,11 @@ use std::path::Path;
 
 use leaderboard_app_state::backup::Head;
 use leaderboard_app_state::snapshot;
-
-use crate::real::Result;
-use crate::real::client::{Client, Outcome, Vote};
-use crate::real::cluster::Cluster;
-use crate::real::polling::Polling;
+use service_tests::Result;
+use service_tests::client::Client;
+use service_tests::cluster::Cluster;
+use service_tests::polling::Polling;
+use service_tests::votes::{Outcome, Vote};
 
 /// Node 1 loses its directory first, so it lacks later scores. It is the only node that the command
 /// is told of.

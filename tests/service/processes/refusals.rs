@@ -5,10 +5,11 @@ use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::real::Result;
-use crate::real::client::{Client, Outcome, Vote};
-use crate::real::cluster::Cluster;
-use crate::real::polling::{POLL_TIMEOUT, Polling};
+use service_tests::Result;
+use service_tests::client::Client;
+use service_tests::cluster::Cluster;
+use service_tests::polling::{Polling, TEST_TIMEOUT};
+use service_tests::votes::{Outcome, Vote};
 
 /// More than the usual variation of a node's memory, and less than a hundredth of one such message.
 const FLOOD_MEMORY_MAX: u64 = 12 << 20;
@@ -108,7 +109,7 @@ pub(crate) async fn garbage_connection_flood_keeps_memory_bounded(
                 {
                     let mut stream = TcpStream::connect(address)?;
                     stream.set_write_timeout(Some(Duration::from_secs(5)))?;
-                    stream.set_read_timeout(Some(POLL_TIMEOUT))?;
+                    stream.set_read_timeout(Some(TEST_TIMEOUT))?;
                     // The node may close the connection before it has read everything or this side
                     // has.
                     let _ = stream.write_all(nonsense);

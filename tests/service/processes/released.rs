@@ -20,13 +20,12 @@ use std::process::Command;
 
 use http::{Request, StatusCode};
 use serde_json::{Value, json};
+use service_tests::Result;
+use service_tests::client::Client;
+use service_tests::cluster::Cluster;
+use service_tests::polling::Polling;
+use service_tests::program::command_under;
 use tempfile::TempDir;
-
-use super::replaced::wait_for_equal_digests;
-use crate::real::Result;
-use crate::real::client::Client;
-use crate::real::cluster::{Cluster, RUN_LEADERBOARD};
-use crate::real::polling::Polling;
 
 const NODES: [usize; 3] = [1, 2, 3];
 
@@ -46,8 +45,8 @@ pub(crate) async fn release_0_1_1_backup_restores_whole(cluster: &mut Cluster) -
     for id in NODES {
         cluster.kill(id).await?;
         std::fs::remove_dir_all(cluster.directory_of(id))?;
-        run(Command::new(std::env::current_exe()?)
-            .args([RUN_LEADERBOARD, "backup", "restore", "--cluster=leaderboard"])
+        run(command_under(&[])
+            .args(["backup", "restore", "--cluster=leaderboard"])
             .args([format!("--id={id}"), format!("--peers={peers}")])
             .arg("--data-dir")
             .args([cluster.directory_of(id), files.path().join("backup")]))?;
@@ -97,7 +96,7 @@ async fn check_whole(cluster: &mut Cluster, files: &Path) -> Result<()> {
             "body": {"player": "lea", "score": 1}, "status": 200, "answer": {"score": 100 + round},
         });
         check_exchange(&client, cluster.address_of(round), &new).await?;
-        wait_for_equal_digests(cluster, &NODES).await?;
+        cluster.wait_for_equal_digests(&NODES).await?;
         cluster.run_command(&["snapshot"], &NODES).await?;
         for id in NODES {
             cluster.kill(id).await?;
@@ -111,8 +110,7 @@ async fn check_exchange(client: &Client, to: SocketAddr, exchange: &Value) -> Re
     let text = |name: &str| exchange[name].as_str().ok_or("an exchange lacks a field");
     let polling = Polling::start();
     let (status, answer) = loop {
-        let uri = format!("http://{to}{}", text("path")?);
-        let mut request = Request::builder().method(text("method")?).uri(uri);
+        let mut request = Request::builder().method(text("method")?).uri(text("path")?);
         if let Ok(key) = text("key") {
             request = request.header("Idempotency-Key", key);
         }
@@ -124,7 +122,7 @@ async fn check_exchange(client: &Client, to: SocketAddr, exchange: &Value) -> Re
             request = request.header("Content-Type", "application/json");
             body = exchange["body"].to_string();
         }
-        match client.send(request.body(body.into())?).await {
+        match client.json(to, request.body(body.into())?).await {
             Ok((StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT, problem)) => {
                 polling.sleep_or_fail(problem).await?;
             }

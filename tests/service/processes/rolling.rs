@@ -4,14 +4,15 @@ use std::cell::Cell;
 use std::net::SocketAddr;
 use std::rc::Rc;
 
+use service_tests::Result;
+use service_tests::client::Client;
+use service_tests::cluster::Cluster;
+use service_tests::polling::TEST_TIMEOUT;
+use service_tests::votes::{Outcome, Vote};
 use tokio::task::{JoinHandle, LocalSet};
 use tokio::time::Instant;
 
 use super::chaos::{Ledger, wait_for_convergence, wait_until};
-use crate::real::Result;
-use crate::real::client::{Client, Outcome, Vote};
-use crate::real::cluster::Cluster;
-use crate::real::polling::POLL_TIMEOUT;
 
 const CLIENTS: u64 = 16;
 const RESTARTS: usize = 6;
@@ -80,7 +81,7 @@ async fn restart_each(cluster: &mut Cluster, ledger: &Ledger) -> Result<()> {
 
 /// Waits until a node knows the leader, so that the next one may stop.
 async fn wait_for_rejoin(cluster: &Cluster, id: usize) -> Result<()> {
-    let (client, deadline) = (Client::new(), Instant::now() + POLL_TIMEOUT);
+    let (client, deadline) = (Client::new(), Instant::now() + TEST_TIMEOUT);
     while client.get(cluster.address_of(id), "/readyz").await.is_err() {
         if Instant::now() > deadline {
             return Err(format!("node {id} does not come back").into());

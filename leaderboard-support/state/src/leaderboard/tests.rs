@@ -416,6 +416,8 @@ proptest! {
                 ),
                 1 => arb_vote().prop_map(|vote| Command::AddVote(vote).encode()),
                 1 => prop::collection::vec(any::<u8>(), 0..80).prop_map(Bytes::from),
+                // A version and a kind that may exist.
+                1 => prop::collection::vec(0..20_u8, 2..6).prop_map(Bytes::from),
             ],
             0..60,
         ),
@@ -426,7 +428,7 @@ proptest! {
         for (index, command) in (1..).zip(commands) {
             let entry = AppliedEntry::new(log_position(index), Timestamp(index), command);
             let answer = one.apply(&entry);
-            if crate::log::admin::is_admin_command(&entry.command) {
+            if codec::version_of(&entry.command) >= crate::version::Version::V5 {
                 prop_assert!(crate::log::admin::AdminReply::decode(&answer).is_ok());
             } else {
                 prop_assert!(Replies::decode(&answer).is_ok());

@@ -2,9 +2,10 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use super::testing::{Authority, DAY, VALID};
-use super::*;
 use followed_files::{Validity, Validness, roughly};
+use test_certificates::{Authority, DAY, VALID};
+
+use super::*;
 
 const NAME: &str = "n1.prod.raft.internal";
 

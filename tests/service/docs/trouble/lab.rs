@@ -8,14 +8,12 @@ use std::path::{Path, PathBuf};
 use leaderboard_app::node::{Node, NodeSettings};
 use raft_grpc::{NodeConfig, NodeId};
 use serde_json::{Value, json};
+use service_tests::Result;
+use service_tests::client::Client;
+use service_tests::cluster::{free_addresses, run_command, unique_loopback};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
-
-use super::run_cli;
-use crate::real::Result;
-use crate::real::client::Client;
-use crate::real::cluster::free_addresses;
 
 /// The fate of the packets of a link.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -42,7 +40,7 @@ impl ProxiedCluster {
         for (&from, own) in &addresses {
             let mut peers = BTreeMap::from([(id(from)?, own[0].to_string())]);
             for (&to, other) in addresses.iter().filter(|(to, _)| **to != from) {
-                let listener = TcpListener::bind("127.0.0.1:0").await?;
+                let listener = TcpListener::bind(unique_loopback()).await?;
                 peers.insert(id(to)?, listener.local_addr()?.to_string());
                 let (wire, state) = watch::channel(LinkState::Sound);
                 tokio::spawn(proxy(listener, other[0], state));
@@ -63,7 +61,7 @@ impl ProxiedCluster {
     /// Runs a command at all nodes, and returns its output.
     pub(super) async fn run_ok(&self, words: &[&str]) -> Result<String> {
         let all: Vec<_> = self.nodes.values().map(Node::http_address).collect();
-        let (succeeds, said) = run_cli(words, &all).await?;
+        let (succeeds, said) = run_command(words, &all).await?;
         if succeeds { Ok(said) } else { Err(format!("{words:?}: {said}").into()) }
     }
 
@@ -142,7 +140,7 @@ async fn proxy(listener: TcpListener, target: SocketAddr, wire: watch::Receiver<
 
 /// The address of a server that gives this answer to every request.
 pub(super) async fn start_stub_server(answer: &Value) -> Result<SocketAddr> {
-    let (listener, body) = (TcpListener::bind("127.0.0.1:0").await?, answer.to_string());
+    let (listener, body) = (TcpListener::bind(unique_loopback()).await?, answer.to_string());
     let address = listener.local_addr()?;
     let answer = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
     tokio::spawn(async move {

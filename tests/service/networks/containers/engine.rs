@@ -8,15 +8,16 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, kill_process};
+use service_tests::Result;
+use service_tests::client::Client;
+use service_tests::cluster::Network;
+use service_tests::polling::Polling;
+use service_tests::program::PROGRAM;
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 
 use super::files::{Probe, Spec, repository_file};
 use crate::networks::netns::{Bridge, run_command_line};
-use crate::real::Result;
-use crate::real::client::Client;
-use crate::real::cluster::Network;
-use crate::real::polling::Polling;
 
 /// The directory of volumes and secrets, in a file system that only this test sees.
 pub(super) const HOST: &str = "/run/host";
@@ -50,7 +51,7 @@ pub(super) async fn prepare_host() -> Result<()> {
         "umask 022; mkdir -p {HOST}/bin; touch {program}; mount --bind \"$0\" {program}; cd {HOST}; \"$1\""
     );
     let mut shell = Command::new("sh");
-    shell.args(["-ec", &script]).arg(std::env::current_exe()?);
+    shell.args(["-ec", &script]).arg(&*PROGRAM);
     output_of(shell.arg(repository_file("deploy/make-secrets")).env_clear().env("PATH", PATH))
         .await?;
     Ok(())

@@ -2,9 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use service_tests::Result;
 use yaml_rust2::{Yaml, YamlLoader};
-
-use crate::real::Result;
 
 /// The specification of one container.
 #[derive(Clone, Debug, Default)]

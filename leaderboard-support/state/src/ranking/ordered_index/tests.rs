@@ -155,7 +155,7 @@ proptest! {
 
 /// Many more steps from one seed, as many as `ORDERED_INDEX_STEPS` says:
 ///
-///     ORDERED_INDEX_STEPS=1000000 cargo test -p leaderboard-app --lib ordered_index -- --nocapture
+///     ORDERED_INDEX_STEPS=1000000 cargo test -p leaderboard-app-state --lib ordered_index -- --nocapture
 #[test]
 fn btree_matches_model_in_long_random_run() {
     let steps = std::env::var("ORDERED_INDEX_STEPS").map_or(20_000, |text| text.parse().unwrap());

@@ -2,10 +2,11 @@
 
 use std::net::TcpListener;
 
+use test_certificates::{Authority, VALID};
+
 use super::*;
 use crate::api::node::testing::Count;
 use crate::config::security::Security;
-use crate::config::security::testing::{Authority, VALID};
 use crate::{NodeConfig, PeerSecurity, RaftHandle, TlsFiles};
 
 /// Node 1 of the cluster `test`. Its certificate is valid in the cluster `another` too.

@@ -1,0 +1,16 @@
+//! Tests of the driver of `raft-grpc` on virtual time. `SEED=7` runs them in another world.
+
+mod damage;
+mod failover;
+mod groups;
+mod loading;
+mod members;
+mod network;
+mod non_members;
+mod overload;
+mod removal;
+mod requests;
+mod safety;
+mod shutdown;
+mod snapshots;
+mod stalls;

@@ -1,0 +1,12 @@
+//! Tests of whole nodes. `cargo test --test nodes driver::` runs one module.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
+
+mod driver;
+mod real;
+
+/// Tests of the simulator itself.
+mod testkit {
+    mod own_io;
+    mod sim_cluster;
+    mod world;
+}

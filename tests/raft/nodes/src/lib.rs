@@ -1,0 +1,10 @@
+//! The harnesses for whole nodes, both with a counter as the state machine.
+//!
+//! A test belongs on [`simulated`] machines, unless it needs the kernel's sockets, files or locks:
+//! those are in [`real`].
+#![allow(missing_docs, reason = "only tests use it")]
+
+mod counter;
+pub mod logs;
+pub mod real;
+pub mod simulated;

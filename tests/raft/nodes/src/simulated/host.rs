@@ -1,0 +1,57 @@
+//! A host of several groups on a machine.
+
+use std::rc::{Rc, Weak};
+
+use raft_grpc::{GroupId, Host, SharedDiskStats, StartError};
+use raft_testkit::{Machine, Task};
+use tokio::sync::{Notify, oneshot};
+
+use super::{Cluster, Counter, Node, block_on, wait_for};
+
+/// A running host. Its process owns it, because only there can it wait for its threads.
+pub struct RunningHost {
+    machine: Machine,
+    host: Weak<Host>,
+    stop: Rc<Notify>,
+    life: Task<()>,
+}
+
+impl RunningHost {
+    pub fn start(cluster: &Cluster, number: usize) -> Self {
+        let (machine, config) =
+            (cluster.machine(number).clone(), cluster.configs[number - 1].clone());
+        let (stop, (started, mut host)) = (Rc::new(Notify::new()), oneshot::channel());
+        let stopped = Rc::clone(&stop);
+        let life = machine.spawn(async move {
+            let host = Rc::new(Host::start(config).await.expect("the host starts"));
+            let _ = started.send(Rc::downgrade(&host));
+            stopped.notified().await;
+            Rc::into_inner(host).expect("no group is starting").shutdown().await;
+        });
+        Self { machine, host: wait_for("a host to start", || host.try_recv().ok()), stop, life }
+    }
+
+    pub fn try_start_group(&self, group: u64) -> Result<Node, StartError> {
+        let host = self.host.upgrade().expect("it runs");
+        let start = async move { host.start_group(GroupId(group), Counter::default()).await };
+        block_on(self.machine.spawn(start)).map(|started| Node::new(&self.machine, started))
+    }
+
+    pub fn start_group(&self, group: u64) -> Node {
+        self.try_start_group(group).expect("the group starts")
+    }
+
+    pub fn disk_stats(&self) -> SharedDiskStats {
+        self.host.upgrade().expect("it runs").disk_stats()
+    }
+
+    pub fn stop(self) {
+        self.stop.notify_one();
+        block_on(self.life);
+        self.machine.kill();
+    }
+
+    pub fn kill(self) {
+        self.machine.kill();
+    }
+}

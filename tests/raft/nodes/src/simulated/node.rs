@@ -1,0 +1,141 @@
+//! Calls of a node's handle. They run in its process, because their timeouts need its clock.
+
+use std::cell::OnceCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use raft_grpc::{
+    Consistency, Fatal, NodeId, NodeStatus, NodeTask, OrderError, ProposeError, RaftHandle,
+    ReadError, ReadGuard,
+};
+use raft_testkit::{Machine, Task};
+use tokio::sync::oneshot;
+
+use super::{Counter, TEST_TIMEOUT, block_on, decode_number, number_command, wait_for};
+
+/// A running node.
+#[derive(Clone)]
+pub struct Node {
+    machine: Machine,
+    pub handle: RaftHandle<Counter>,
+    end: Rc<OnceCell<Result<(), Fatal>>>,
+    timeout: Duration,
+}
+
+impl Node {
+    pub(super) fn new(machine: &Machine, (handle, task): (RaftHandle<Counter>, NodeTask)) -> Self {
+        let end = Rc::new(OnceCell::new());
+        let ended = Rc::clone(&end);
+        machine.spawn(async move { ended.set(task.wait().await) });
+        Self { machine: machine.clone(), handle, end, timeout: TEST_TIMEOUT }
+    }
+
+    /// The same node with another timeout for each call.
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        Self { timeout, ..self.clone() }
+    }
+
+    /// Begins work in the node's process.
+    pub fn spawn<T: 'static>(
+        &self,
+        work: impl AsyncFnOnce(RaftHandle<Counter>) -> T + 'static,
+    ) -> Task<T> {
+        let handle = self.handle.clone();
+        self.machine.spawn(async move { work(handle).await })
+    }
+
+    /// Does work that takes the timeout.
+    pub fn call<T: 'static>(
+        &self,
+        work: impl AsyncFnOnce(RaftHandle<Counter>, Duration) -> T + 'static,
+    ) -> T {
+        let timeout = self.timeout;
+        block_on(self.spawn(async move |node| work(node, timeout).await))
+    }
+
+    pub fn status(&self) -> NodeStatus {
+        self.handle.status()
+    }
+
+    /// The result with which the node has ended, if it has.
+    pub fn exit_result(&self) -> Option<&Result<(), Fatal>> {
+        self.end.get()
+    }
+
+    /// Waits until the node has ended.
+    pub fn wait_for_exit(&self) -> &Result<(), Fatal> {
+        wait_for("a node to end", || self.exit_result())
+    }
+
+    pub fn shutdown(&self) {
+        block_on(self.spawn(async |node| node.shutdown().await));
+    }
+
+    /// Begins to propose a command.
+    pub fn submit(&self, command: Bytes) -> Task<Result<Bytes, ProposeError>> {
+        let timeout = self.timeout;
+        self.spawn(async move |node| Ok(node.propose_within(command, timeout).await?.response))
+    }
+
+    /// Adds a number, and returns the sum.
+    pub fn propose(&self, addend: u64) -> Result<u64, ProposeError> {
+        block_on(self.submit(number_command(addend))).map(|response| decode_number(&response))
+    }
+
+    /// Adds 1 `times` times, with a hundred clients.
+    pub fn increment(&self, times: u64) {
+        self.call(async move |node, timeout| {
+            let client = async |client| {
+                for _ in (client..times).step_by(100) {
+                    let applied = node.propose_within(number_command(1), timeout).await;
+                    applied.expect("a majority runs");
+                }
+            };
+            join_all((0..100).map(client)).await;
+        });
+    }
+
+    pub fn query<T: 'static>(
+        &self,
+        how: Consistency,
+        question: fn(&ReadGuard<'_, Counter>) -> T,
+    ) -> Result<T, ReadError> {
+        self.call(async move |node, timeout| Ok(question(&node.read_within(how, timeout).await?)))
+    }
+
+    /// Reads the sum.
+    pub fn read(&self, how: Consistency) -> Result<u64, ReadError> {
+        self.query(how, |counter| counter.sum)
+    }
+
+    /// Keeps the state machine from applying until the result is dropped.
+    pub fn block_apply(&self) -> oneshot::Sender<()> {
+        let (release, released) = oneshot::channel();
+        let (locked, mut is_locked) = oneshot::channel();
+        self.spawn(async |node| {
+            let _state = node.read(Consistency::Stale).await.expect("the node runs");
+            let _ = (locked.send(()), released.await);
+        });
+        wait_for("the lock of the state", || is_locked.try_recv().ok());
+        release
+    }
+
+    pub fn add_member(&self, id: NodeId, address: &str) -> Result<(), OrderError> {
+        let address = address.to_owned();
+        self.call(async move |node, timeout| node.add_member(id, &address, timeout).await)
+    }
+
+    pub fn promote(&self, id: NodeId) -> Result<(), OrderError> {
+        self.call(async move |node, timeout| node.promote(id, timeout).await)
+    }
+
+    pub fn remove_member(&self, id: NodeId) -> Result<(), OrderError> {
+        self.call(async move |node, timeout| node.remove_member(id, timeout).await)
+    }
+
+    pub fn transfer_leadership(&self, to: NodeId) -> Result<NodeId, OrderError> {
+        self.call(async move |node, timeout| node.transfer_leadership(Some(to), timeout).await)
+    }
+}

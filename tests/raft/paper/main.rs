@@ -1,0 +1,42 @@
+//! Tests the Raft paper and the dissertation, rule by rule: one test for each sentence that demands
+//! something of an implementation, named after the rule. `cargo test --test paper -- --list` shows
+//! them all. `ARCHITECTURE.md` lists where the code departs from the text.
+//!
+//! | text | subject | tests |
+//! |---|---|---|
+//! | paper §5.1, §5.2 | terms, roles, elections; RequestVote of Figure 2 | `s5_elections` |
+//! | paper §5.3 | replication; AppendEntries of Figure 2 | `s5_replication` |
+//! | paper §5.4 to §5.6, §8 | safety, the properties of Figure 3, crashes, timing | `s5_safety` |
+//! | paper §6 | joint consensus | `s6_membership` |
+//! | paper §7 | taking and sending snapshots | `s7_snapshots` |
+//! | paper §7 | receiving a snapshot: InstallSnapshot of Figure 13 | `s7_install` |
+//! | thesis §3.10 | leadership transfer | `thesis_3_10_transfer` |
+//! | thesis §4 | membership changes by one server and by any number | `thesis_4_membership` |
+//! | thesis §6.2, §6.4 | no majority, no leader; reads, leases | `thesis_6_4_reads` |
+//! | thesis §9.6 | pre-votes | `thesis_9_6_prevote` |
+//! | not in the texts | strangers, bounds, receipts of an earlier life | `own_rules` |
+//! | not in the texts | which directory and which cluster count | `own_identity` |
+//! | not in the texts | how much a leader sends to a slow follower | `own_sending` |
+//!
+//! Where the design departs from the text, the test says so and why that is safe.
+//!
+//! Most tests use a single node (`test_node`) and play all other nodes; some use a few nodes
+//! (`test_cluster`). The golden scripts (`golden/`) have whole traces, Figures 7 and 8 among them;
+//! the simulation has chance and faults.
+
+mod builders;
+mod own_identity;
+mod own_rules;
+mod own_sending;
+mod s5_elections;
+mod s5_replication;
+mod s5_safety;
+mod s6_membership;
+mod s7_install;
+mod s7_snapshots;
+mod test_cluster;
+mod test_node;
+mod thesis_3_10_transfer;
+mod thesis_4_membership;
+mod thesis_6_4_reads;
+mod thesis_9_6_prevote;

@@ -1,0 +1,125 @@
+//! Two nodes that differ only in time are equal once they have forgotten it, and a fingerprint
+//! contains every other difference.
+
+use std::hash::{DefaultHasher, Hasher as _};
+use std::time::Duration;
+
+use crate::random_cluster::Cluster;
+use bytes::Bytes;
+use raft_core::{Alarm, Input, Instant, Node, Output, RoleKind, Timestamp};
+
+const ALARMS: [Alarm; 7] = [
+    Alarm::Patience,
+    Alarm::Heartbeat,
+    Alarm::Election,
+    Alarm::Transfer,
+    Alarm::Disk,
+    Alarm::Quorum,
+    Alarm::Rest,
+];
+
+fn fingerprint(node: &Node) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    node.fingerprint(&mut hasher);
+    hasher.finish()
+}
+
+fn with_normalized_time(node: &Node, passed: Option<Alarm>) -> Node {
+    let mut node = node.clone();
+    node.forget_time(passed);
+    node
+}
+
+const DAY: Duration = Duration::from_secs(86_400);
+
+/// The moments lie all in the past of [`Alarm::ORIGIN`], or all in its future.
+#[test]
+fn time_shifted_nodes_are_equal_after_normalization() {
+    for (start, is_past) in [(Instant::default(), true), (Alarm::ORIGIN.after(DAY), false)] {
+        let rings = |at| ALARMS.iter().any(|alarm| alarm.rings_at() == at);
+        for seed in 1..=4 {
+            let new = |start| Cluster::new(seed, start, None);
+            let (mut cluster, mut twin) = (new(start), new(start.after(DAY)));
+            for step in 0..4_000 {
+                cluster.step();
+                twin.step();
+                assert!(cluster.digest == twin.digest, "seed {seed}, step {step}: no twins");
+                if step % 20 != 0 {
+                    continue;
+                }
+                for (node, other) in cluster.nodes.values().zip(twin.nodes.values()) {
+                    let context = format!("seed {seed}, step {step}, {node:?}");
+                    assert_ne!(fingerprint(node), fingerprint(other), "{context}");
+                    let [node, other] = [node, other].map(|node| with_normalized_time(node, None));
+                    assert_eq!(fingerprint(&node), fingerprint(&other), "{context}\n{other:?}");
+                    let due = node.deadline();
+                    let never = due == Instant::FAR_FUTURE;
+                    let at = if is_past { due == Alarm::ORIGIN } else { rings(due) };
+                    assert!(at || never, "{due:?}: {context}");
+                }
+            }
+        }
+    }
+}
+
+/// Alarms ring one after the other, far from the first and the last moment.
+#[test]
+fn timer_deadlines_are_strictly_ascending() {
+    let mut before = Alarm::ORIGIN;
+    for alarm in ALARMS {
+        assert!(alarm.rings_at() > before, "{alarm:?}");
+        before = alarm.rings_at();
+    }
+    assert!(before.since(Alarm::ORIGIN) < Duration::from_micros(1));
+    assert!(Alarm::ORIGIN.since(Instant::default()) > 36_500 * DAY);
+    assert!(Instant::FAR_FUTURE.since(Alarm::ORIGIN) > 36_500 * DAY);
+}
+
+/// An alarm that has rung is over: the next one is later.
+#[test]
+fn fired_timer_expires_all_earlier_deadlines() {
+    let nodes = (1..=40).flat_map(|seed| {
+        let mut cluster = Cluster::new(seed, Alarm::ORIGIN, None);
+        (0..500).for_each(|_| cluster.step());
+        cluster.nodes.into_values()
+    });
+    for node in nodes {
+        let node = with_normalized_time(&node, None);
+        for alarm in ALARMS {
+            let later = with_normalized_time(&node, Some(alarm));
+            assert!(later.deadline() == Alarm::ORIGIN || later.deadline() > alarm.rings_at());
+            // A follower whose disk hangs no longer waits for its election.
+            let hangs = alarm >= Alarm::Disk && node.status().durable < node.status().last.index;
+            if !hangs || node.role().0 == raft_core::RoleKind::Leader {
+                assert_eq!(later.deadline() == Alarm::ORIGIN, node.deadline() <= alarm.rings_at());
+            }
+        }
+    }
+}
+
+/// The nodes differ only in their logs, or only in the messages that wait to be sent.
+#[test]
+fn fingerprint_covers_entries_and_queued_messages() {
+    let mut cluster = Cluster::new(1, Instant::default(), None);
+    while cluster.leader().is_none() {
+        cluster.step();
+    }
+    let leader = &cluster.nodes[&cluster.leader().expect("it was seen just now")];
+    assert_eq!(leader.role().0, RoleKind::Leader);
+    let proposed = |command: u8| {
+        let mut node = leader.clone();
+        let commands = vec![Bytes::copy_from_slice(&[command])];
+        node.propose(cluster.now, Timestamp(1), commands).expect("a leader takes it");
+        node.poll(&mut Output::default());
+        fingerprint(&node)
+    };
+    assert_eq!(proposed(1), proposed(1));
+    assert_ne!(proposed(1), proposed(2));
+    let mut node = leader.clone();
+    node.poll(&mut Output::default());
+    node.step(node.deadline(), Input::Timer);
+    let (before, mut output) = (fingerprint(&node), Output::default());
+    node.poll(&mut output);
+    assert!(!output.messages.is_empty() && output.write.is_none(), "{output:?}");
+    assert_ne!(fingerprint(&node), before);
+}

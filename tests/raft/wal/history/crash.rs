@@ -1,0 +1,201 @@
+//! Power cuts and failing disks at every single operation: the log has every acknowledged write,
+//! only submitted writes, and keeps them.
+
+use raft_core::Write;
+use raft_wal::SpareJob;
+use raft_wal::sim::{Fault, SimDisk};
+use wal_tests::{LogModel, Random, model_from_restored, open};
+
+/// The writes of a node, and how many were acknowledged.
+struct Run {
+    /// The log after each number of writes, from zero.
+    twins: Vec<LogModel>,
+    /// The number of acknowledged writes, over all lives.
+    acknowledged: usize,
+}
+
+impl Run {
+    fn new() -> Self {
+        Self { twins: vec![LogModel::default()], acknowledged: 0 }
+    }
+
+    /// One life: opens the log, checks what it remembers, and writes until it is done or fails.
+    /// Returns whether it got through.
+    fn run_until_failure(
+        &mut self,
+        disk: &SimDisk,
+        random: &mut Random,
+        batches: usize,
+        context: &str,
+    ) -> bool {
+        let mut log = match open(disk) {
+            Ok(opened) => {
+                self.check_recovered(&model_from_restored(&opened.restored), context);
+                opened.log
+            }
+            Err(error) => {
+                assert!(error.is_disk_failure(), "{context}: {error}");
+                return false;
+            }
+        };
+        for _ in 0..batches {
+            // Usually one batch for each sync, sometimes several.
+            for _ in 0..1 + random.below(5) / 4 {
+                let writes: Vec<Write> = (0..1 + random.below(3))
+                    .map(|_| {
+                        let mut twin = self.twins.last().unwrap().clone();
+                        let write = twin.random_write(random);
+                        twin.apply(&write);
+                        self.twins.push(twin);
+                        write
+                    })
+                    .collect();
+                if log.append(&writes).is_err() {
+                    return false;
+                }
+            }
+            if random.one_in(3) {
+                match log.spare_wanted().map(SpareJob::run) {
+                    Some(Ok(spare)) => log.offer_spare(spare),
+                    Some(Err(_)) => log.spare_failed(),
+                    None => {}
+                }
+            }
+            if log.sync().is_err() {
+                return false;
+            }
+            self.acknowledged = self.twins.len() - 1;
+        }
+        log.close().is_ok()
+    }
+
+    /// Checks that the recovered log is one that was submitted, with every acknowledged write. From
+    /// here on it counts as acknowledged, because the node has told others what it remembers.
+    fn check_recovered(&mut self, recovered: &LogModel, context: &str) {
+        let known = self.twins[self.acknowledged..].iter().position(|twin| twin == recovered);
+        let Some(beyond) = known else {
+            panic!(
+                "{context}: recovered {} entries, {:?}; acknowledged {} of {} writes",
+                recovered.entries.len(),
+                recovered.hard_state,
+                self.acknowledged,
+                self.twins.len() - 1
+            );
+        };
+        self.acknowledged += beyond;
+        self.twins.truncate(self.acknowledged + 1);
+    }
+}
+
+/// Tests `fault` at every operation of a script of two lives, and checks the lives after it each
+/// time. Returns the number of operations.
+fn inject_at_every_operation(seed: u64, fault: Fault) -> u64 {
+    for place in 0.. {
+        let context = format!("seed {seed}, {fault:?} at operation {place}");
+        let disk = SimDisk::new(seed ^ place << 32);
+        let mut random = Random(seed);
+        let mut run = Run::new();
+        disk.inject(fault, place);
+        let done = run.run_until_failure(&disk, &mut random, 9, &context) && {
+            disk.restart();
+            disk.inject(fault, place.saturating_sub(disk.stats().operations));
+            run.run_until_failure(&disk, &mut random, 4, &context)
+        };
+        if done && disk.stats().operations <= place {
+            return place;
+        }
+        assert_eq!(disk.stats().syncs_after_failure, 0, "{context}");
+        match fault {
+            Fault::PowerCut => disk.crash(),
+            // The process restarts; a later power cut loses data that only the cache has.
+            _ => disk.restart(),
+        }
+        // The recovering life is interrupted at a random operation, and the next one is not.
+        disk.inject(Fault::PowerCut, random.below(40));
+        run.run_until_failure(&disk, &mut random, 2, &context);
+        disk.crash();
+        assert!(run.run_until_failure(&disk, &mut random, 2, &context), "{context}");
+        disk.crash();
+        assert!(run.run_until_failure(&disk, &mut random, 0, &context), "{context}");
+    }
+    unreachable!("a script ends")
+}
+
+#[test]
+fn power_cuts_after_every_operation_lose_nothing_acknowledged() {
+    for seed in 0..60 {
+        let places = inject_at_every_operation(seed, Fault::PowerCut);
+        assert!(places > 30, "seed {seed}: {places}");
+    }
+}
+
+#[test]
+fn errors_at_every_operation_lose_nothing_acknowledged() {
+    for seed in 100..140 {
+        inject_at_every_operation(seed, Fault::Error);
+    }
+}
+
+/// After a failed sync the system still shows data that it could not write. If recovery trusts that
+/// data without writing it again, the next power cut loses it.
+#[test]
+fn recovery_rewrites_cached_data_after_failed_sync() {
+    for seed in 0..50 {
+        let disk = SimDisk::new(seed);
+        let mut random = Random(seed);
+        let mut log = open(&disk).unwrap().log;
+        let mut twin = LogModel::default();
+        let write = twin.random_write(&mut random);
+        twin.apply(&write);
+        log.append(&[write]).unwrap();
+        disk.inject(Fault::Error, 0);
+        assert!(log.sync().is_err(), "seed {seed}");
+        assert!(log.sync().is_err(), "seed {seed}");
+        assert_eq!(disk.stats().syncs_after_failure, 0);
+        disk.restart();
+        let opened = open(&disk).unwrap();
+        assert_eq!(model_from_restored(&opened.restored), twin, "seed {seed}");
+        disk.crash();
+        assert_eq!(model_from_restored(&open(&disk).unwrap().restored), twin, "seed {seed}");
+    }
+}
+
+/// If any subset of a write's sectors arrived, recovery drops the whole write, without an error.
+#[test]
+fn torn_batches_are_dropped_whole() {
+    let mut torn = 0;
+    for seed in 0..400 {
+        let disk = SimDisk::new(seed);
+        let mut log = open(&disk).unwrap().log;
+        let first = wal_tests::command_entry(1, 1, 3000);
+        log.append(&[Write::detached(None, None, vec![first.clone()])]).unwrap();
+        log.sync().unwrap();
+        let second = wal_tests::command_entry(2, 1, 5000);
+        log.append(&[Write::detached(None, None, vec![second.clone()])]).unwrap();
+        disk.crash();
+        let opened = open(&disk).unwrap();
+        let kept = opened.restored.entries;
+        assert!(kept == [first.clone()] || kept == [first, second], "seed {seed}");
+        torn += u64::from(opened.report.torn_bytes > 0);
+    }
+    assert!(torn > 100, "only {torn} of 400 power cuts tore the write");
+}
+
+/// The report has the length of a torn write, in whole sectors.
+#[test]
+fn torn_bytes_are_reported_in_whole_sectors() {
+    let disk = SimDisk::new(1);
+    let mut log = open(&disk).unwrap().log;
+    log.append(&[Write::detached(None, None, vec![wal_tests::command_entry(1, 1, 3000)])]).unwrap();
+    log.sync().unwrap();
+    log.append(&[Write::detached(None, None, vec![wal_tests::command_entry(2, 1, 1800)])]).unwrap();
+    drop(log);
+    let sectors = disk.unsynced().len();
+    assert!(sectors >= 3, "{sectors}");
+    for kept in 0..sectors {
+        let cut = disk.after_power_cut(1, |item| item < kept);
+        let opened = open(&cut).unwrap();
+        assert_eq!(opened.restored.entries.len(), 1);
+        assert_eq!(opened.report.torn_bytes, 512 * kept as u64);
+    }
+}

@@ -1,0 +1,204 @@
+//! Power cuts: the log has every acknowledged write, in the order of submission, and only submitted
+//! writes.
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, sleep};
+use std::time::{Duration, Instant};
+
+use raft_wal::{FileDisk, Log, RecoveryReport};
+use wal_tests::{LogModel, Random, model_from_restored};
+
+use super::child::{ChildProcess, Plan, matching_write_count};
+use super::loop_device::FileSystem;
+use crate::scratch_dir;
+
+const FILE_SYSTEM_BYTES: u64 = 64 << 20;
+/// A log is replaced after this many lives or bytes, because it is never compacted here.
+const LIVES_MAX: u64 = 12;
+const LOG_BYTES_MAX: u64 = 16 << 20;
+const SEGMENT_BYTES: [u64; 4] = [16 << 10, 64 << 10, 256 << 10, 1 << 20];
+
+/// The effects of the cuts: a run without any proves nothing.
+#[derive(Debug, Default)]
+struct CutEffects {
+    cuts: u64,
+    /// The child had not opened its log yet.
+    while_opening: u64,
+    /// Recovery found a write that had reached the disk only in part.
+    torn: u64,
+    /// Submitted writes that were not acknowledged, and were lost.
+    lost: u64,
+    /// Writes that were recovered although they had not been acknowledged.
+    unacknowledged: u64,
+    acknowledged: u64,
+    submitted: u64,
+}
+
+/// Cuts the power `POWER_CUTS` times.
+pub(crate) fn run() {
+    let number = |name| std::env::var(name).ok().map(|value: String| value.parse().unwrap());
+    let cuts = number("POWER_CUTS").unwrap_or(50);
+    let seed = number("POWER_CUTS_SEED").unwrap_or_else(|| u64::from(std::process::id()));
+    eprintln!("POWER_CUTS={cuts} POWER_CUTS_SEED={seed}");
+    let dir = scratch_dir("power_cuts");
+    let (mut random, mut seen, started) = (Random(seed), CutEffects::default(), Instant::now());
+    while seen.cuts < cuts {
+        run_power_cuts_on_new_fs(&dir, &mut random, &mut seen, cuts);
+    }
+    eprintln!("{seen:?} in {:.1} s", started.elapsed().as_secs_f64());
+    assert!(seen.lost > 0, "no cut ever lost anything, so none was one: {seen:?}");
+    assert!(cuts < 1000 || seen.torn > 0, "no cut ever tore anything: {seen:?}");
+    fs::remove_dir_all(&dir).unwrap();
+}
+
+/// Tests a new log through several lives that all end with a power cut.
+fn run_power_cuts_on_new_fs(dir: &Path, random: &mut Random, seen: &mut CutEffects, cuts: u64) {
+    let mut file_system = FileSystem::create(dir, FILE_SYSTEM_BYTES);
+    let segment_bytes = SEGMENT_BYTES[random.below(4) as usize];
+    let mut log = LogModel::default();
+    let mut mounted = file_system.mount().to_owned();
+    for _ in 0..LIVES_MAX {
+        let plan = Plan {
+            dir: mounted.join("log"),
+            seed: random.next(),
+            segment_bytes,
+            burst_max: [1, 8, 64, 64][random.below(4) as usize],
+            writes: u64::MAX,
+        };
+        let moment = CutTiming::random(random);
+        let mut child = ChildProcess::start(&plan, &[]);
+        let switch = file_system.power_switch();
+        let flusher = moment.flushing.then(|| Flusher::start(&plan.dir));
+        if let Some(acknowledged) = moment.acknowledged {
+            child.wait_for_acks(acknowledged);
+            child.wait_for_submission();
+        }
+        sleep(moment.delay);
+        switch.cut_power();
+        drop(flusher);
+        let said = child.kill();
+        file_system.unmount();
+        mounted = file_system.mount().to_owned();
+
+        let context = || format!("cut {}: {plan:?} {moment:?} {said:?}", seen.cuts + 1);
+        let (restored, report) = recover_copy(&plan, &dir.join("copy"), &context);
+        let Some(number) = matching_write_count(plan.seed, &log, &said, &restored) else {
+            let (term, entries) = (restored.hard_state.term, restored.entries.len());
+            panic!("{}: restored {entries} entries, {term}, {report:?}", context());
+        };
+        seen.cuts += 1;
+        seen.while_opening += u64::from(!said.opened);
+        seen.torn += u64::from(report.torn_bytes > 0);
+        seen.lost += u64::from(number < said.submitted);
+        seen.unacknowledged += u64::from(number > said.acknowledged);
+        seen.acknowledged += said.acknowledged;
+        seen.submitted += said.submitted;
+        log = restored;
+        if report.bytes > LOG_BYTES_MAX || seen.cuts == cuts {
+            break;
+        }
+    }
+    file_system.unmount();
+}
+
+/// The moment of a power cut.
+#[derive(Debug)]
+struct CutTiming {
+    /// The delay counts from the first submission after this many acknowledgements; with `None`,
+    /// from the start of the child.
+    acknowledged: Option<u64>,
+    delay: Duration,
+    /// Whether the system writes out pages meanwhile.
+    flushing: bool,
+}
+
+impl CutTiming {
+    fn random(random: &mut Random) -> Self {
+        // A start takes some milliseconds, a write some hundred microseconds.
+        let (acknowledged, micros) = match random.below(5) {
+            0 => (None, 20_000),
+            1 => (Some(random.below(300)), 5000),
+            2 => (Some(random.below(3)), 600),
+            _ => (Some(random.below(300)), 600),
+        };
+        let delay = Duration::from_micros(random.below(micros));
+        Self { acknowledged, delay, flushing: random.one_in(2) }
+    }
+}
+
+/// Writes out dirty pages all the time, even in the middle of a write. The system does that only
+/// every few seconds. This is what tears writes.
+struct Flusher {
+    stop: Arc<AtomicBool>,
+    thread: Option<thread::JoinHandle<()>>,
+}
+
+impl Flusher {
+    fn start(log: &Path) -> Self {
+        let stop = Arc::new(AtomicBool::new(false));
+        let (stopped, log) = (Arc::clone(&stop), log.to_owned());
+        let flush = move || {
+            while !stopped.load(Ordering::Relaxed) {
+                flush_newest_segment(&log);
+            }
+        };
+        Self { stop, thread: Some(thread::spawn(flush)) }
+    }
+}
+
+impl Drop for Flusher {
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
+        self.thread.take().unwrap().join().unwrap();
+    }
+}
+
+/// Starts writing out the dirty pages of the newest segment, without waiting for it.
+fn flush_newest_segment(log: &Path) {
+    const TIMES: u32 = 50;
+    let newest = fs::read_dir(log).ok().and_then(|files| {
+        let names = files.filter_map(|file| file.ok()?.file_name().into_string().ok());
+        names.filter(|name| name.starts_with("segment-")).max()
+    });
+    match newest.and_then(|name| File::open(log.join(name)).ok()) {
+        Some(file) => (0..TIMES).for_each(|_| start_writeback(&file)),
+        None => sleep(Duration::from_micros(100)),
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn start_writeback(file: &File) {
+    // It fails when the power is off.
+    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+}
+
+#[cfg(not(target_os = "linux"))]
+fn start_writeback(_: &File) {
+    unreachable!("power cuts are skipped on other systems");
+}
+
+/// Recovers a copy. The next child recovers the original, and a cut may interrupt that too.
+fn recover_copy(
+    plan: &Plan,
+    copy: &Path,
+    context: &dyn Fn() -> String,
+) -> (LogModel, RecoveryReport) {
+    let _ = fs::remove_dir_all(copy);
+    fs::create_dir(copy).unwrap();
+    if let Ok(files) = fs::read_dir(&plan.dir) {
+        for file in files {
+            let file = file.unwrap();
+            fs::copy(file.path(), copy.join(file.file_name())).unwrap();
+        }
+    }
+    let disk = Arc::new(FileDisk::open(copy).unwrap());
+    let opened = Log::open(disk, &plan.wal_config());
+    let opened = opened.unwrap_or_else(|error| panic!("{}: {error}", context()));
+    let RecoveryReport { damage, limping, snapshots_damaged, .. } = &opened.report;
+    // A power cut damages nothing that was durable.
+    assert!(damage.is_none() && !limping && *snapshots_damaged == 0, "{}", context());
+    (model_from_restored(&opened.restored), opened.report)
+}

@@ -1,0 +1,433 @@
+//! Several groups on one disk, with one journal for their syncs. Synced data survives power cuts at
+//! any moment, even during the replay of the journal, and no data gets into the wrong file.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Arc;
+
+use raft_core::GroupId;
+use raft_wal::sim::{Damage, Fault, SimDisk};
+use raft_wal::{Disk, DiskFile, JOURNAL_HALF_BYTES_MIN, OpenError, SharedDisk};
+use wal_tests::Random;
+
+const GROUPS: [u64; 3] = [0, 1, 7];
+const NAMES: [&str; 4] = ["one", "two", "three", "four"];
+
+/// The unit of writes: half a sector, so that some writes cover only a part of a sector.
+const UNIT_BYTES: usize = 256;
+/// The length of a file in units: more than fits into the journal at once.
+const UNITS: usize = 48;
+
+/// The possible content of a file, whatever its name: the versions of both halves of each sector,
+/// at the last sync and after each write since.
+struct Content(Vec<Vec<[u64; 2]>>);
+
+impl Content {
+    fn new() -> Self {
+        Self(vec![vec![[0; 2]]; UNITS / 2])
+    }
+
+    fn write(&mut self, units: std::ops::Range<usize>, version: u64) {
+        for (sector, states) in self.0.iter_mut().enumerate() {
+            let mut state = *states.last().unwrap();
+            let written = (0..2).filter(|half| units.contains(&(2 * sector + half)));
+            if written.map(|half| state[half] = version).count() > 0 {
+                states.push(state);
+            }
+        }
+    }
+
+    fn sync(&mut self) {
+        self.0.iter_mut().for_each(|states| drop(states.drain(..states.len() - 1)));
+    }
+
+    fn was_synced(&self) -> bool {
+        self.0.iter().any(|states| states[0] != [0; 2])
+    }
+}
+
+struct OpenFile {
+    number: u64,
+    file: Box<dyn DiskFile>,
+}
+
+type Name = (u64, &'static str);
+
+/// The groups, and the content that must survive.
+struct Model {
+    random: Random,
+    versions: u64,
+    contents: Vec<Content>,
+    /// The names of the files, as the running system sees them, and after the last sync of the
+    /// directory.
+    names: BTreeMap<Name, u64>,
+    durable_names: BTreeMap<Name, u64>,
+    /// Names changed since that sync.
+    touched: BTreeSet<Name>,
+    /// Names changed before a failure: they may exist only in the memory of the system, whatever is
+    /// synced later.
+    doubtful: BTreeSet<Name>,
+}
+
+/// How a life ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum BootEnd {
+    InOrder,
+    Failed,
+    PowerCut,
+}
+
+/// A life of the process.
+struct Boot {
+    disks: BTreeMap<u64, Arc<dyn Disk>>,
+    open: BTreeMap<Name, OpenFile>,
+    shared: SharedDisk,
+}
+
+fn versioned_block(number: u64, unit: usize, version: u64) -> [u8; UNIT_BYTES] {
+    let mut bytes = [version as u8; UNIT_BYTES];
+    for (place, word) in [number + 1, unit as u64, version].into_iter().enumerate() {
+        bytes[place * 8..][..8].copy_from_slice(&word.to_le_bytes());
+    }
+    bytes
+}
+
+fn write_all(file: &dyn DiskFile, mut bytes: &[u8], mut offset: u64) -> io::Result<()> {
+    while !bytes.is_empty() {
+        let written = file.write_at(bytes, offset)?;
+        bytes = &bytes[written..];
+        offset += written as u64;
+    }
+    Ok(())
+}
+
+impl Model {
+    fn new(seed: u64) -> Self {
+        Self {
+            random: Random(seed),
+            versions: 0,
+            contents: Vec::new(),
+            names: BTreeMap::new(),
+            durable_names: BTreeMap::new(),
+            touched: BTreeSet::new(),
+            doubtful: BTreeSet::new(),
+        }
+    }
+
+    fn random_name(&mut self) -> Name {
+        let group = GROUPS[self.random.below(3) as usize];
+        (group, NAMES[self.random.below(4) as usize])
+    }
+
+    fn mark_name_changed(&mut self, name: Name) {
+        self.touched.insert(name);
+        self.doubtful.remove(&name);
+    }
+
+    fn write(&mut self, open: &OpenFile, units: std::ops::Range<usize>) -> io::Result<()> {
+        self.versions += 1;
+        let version = self.versions;
+        let bytes: Vec<u8> =
+            units.clone().flat_map(|unit| versioned_block(open.number, unit, version)).collect();
+        let start = units.start * UNIT_BYTES;
+        // The data may be there whether or not the write fails.
+        self.contents[open.number as usize].write(units, version);
+        write_all(open.file.as_ref(), &bytes, start as u64)
+    }
+
+    fn sync(&mut self, open: &OpenFile) -> io::Result<()> {
+        open.file.sync()?;
+        self.contents[open.number as usize].sync();
+        Ok(())
+    }
+
+    /// Runs a random operation of a log.
+    fn run_random_operation(&mut self, life: &mut Boot) -> io::Result<()> {
+        let name = self.random_name();
+        let disk = Arc::clone(&life.disks[&name.0]);
+        match self.random.below(24) {
+            0 | 1 if !self.names.contains_key(&name) => {
+                self.mark_name_changed(name);
+                let number = self.contents.len() as u64;
+                self.contents.push(Content::new());
+                let open = OpenFile { number, file: disk.create(name.1)? };
+                self.names.insert(name, number);
+                self.write(&open, 0..UNITS)?;
+                if !self.random.one_in(4) {
+                    self.sync(&open)?;
+                }
+                life.open.insert(name, open);
+            }
+            2 if self.names.contains_key(&name) => {
+                let to = (name.0, NAMES[self.random.below(4) as usize]);
+                if to != name {
+                    [name, to].into_iter().for_each(|name| self.mark_name_changed(name));
+                    disk.rename(name.1, to.1)?;
+                    let number = self.names.remove(&name).unwrap();
+                    self.names.insert(to, number);
+                    life.open.remove(&to);
+                    life.open.remove(&name).map(|open| life.open.insert(to, open));
+                }
+            }
+            3 if self.names.contains_key(&name) => {
+                self.mark_name_changed(name);
+                disk.remove(name.1)?;
+                self.names.remove(&name);
+                if self.random.one_in(2) {
+                    life.open.remove(&name);
+                }
+            }
+            4..8 => {
+                disk.sync_directory()?;
+                self.durable_names = self.names.clone();
+                self.touched.clear();
+            }
+            _ => {
+                let Some(open) = life.open.get(&name) else { return Ok(()) };
+                for _ in 0..=self.random.below(2) {
+                    let (start, end) = match self.random.below(8) {
+                        0 => (0, UNITS as u64),
+                        1 => (self.random.below(40), 41 + self.random.below(7)),
+                        // Write whole sectors, as logs do.
+                        _ => {
+                            let start = self.random.below(20);
+                            (2 * start, 2 * (start + 1 + self.random.below(4)))
+                        }
+                    };
+                    self.write(open, start as usize..end as usize)?;
+                }
+                if !self.random.one_in(3) {
+                    self.sync(open)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks all files after a life with this end.
+    fn check_files(&mut self, life: &Boot, end: BootEnd, context: &str) {
+        let (mut found, mut empty) = (BTreeMap::new(), Vec::new());
+        for (&group, disk) in &life.disks {
+            for name in disk.list().unwrap() {
+                let name = *NAMES.iter().find(|it| **it == name).expect("a name of this group");
+                match self.check_file(disk.as_ref(), name, end, context) {
+                    Some(number) => drop(found.insert((group, name), number)),
+                    None => empty.push((group, name)),
+                }
+            }
+        }
+        if end == BootEnd::InOrder {
+            assert_eq!(found, self.names, "{context}");
+            return;
+        }
+        for (name, number) in &self.durable_names {
+            let was_synced = self.contents[*number as usize].was_synced();
+            if was_synced && !self.touched.contains(name) && !self.doubtful.contains(name) {
+                assert_eq!(found.get(name), Some(number), "{context}: {name:?}");
+            }
+        }
+        self.names.clone_from(&found);
+        if end == BootEnd::PowerCut {
+            self.durable_names = found;
+            self.doubtful.clear();
+        } else {
+            self.doubtful.append(&mut self.touched);
+        }
+        self.touched.clear();
+        for name in empty {
+            self.mark_name_changed(name);
+            life.disks[&name.0].remove(name.1).unwrap();
+        }
+    }
+
+    /// Identifies the file by its content; `None` if it is empty and was never durable.
+    fn check_file(
+        &mut self,
+        disk: &dyn Disk,
+        name: &str,
+        end: BootEnd,
+        context: &str,
+    ) -> Option<u64> {
+        let file = disk.open(name).unwrap();
+        let mut bytes = vec![0; UNITS * UNIT_BYTES];
+        let length = file.read_at(&mut bytes, 0).unwrap();
+        let word = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().unwrap());
+        let units = || (0..UNITS).map(|unit| (unit, unit * UNIT_BYTES));
+        let number = units().map(|(_, at)| word(at)).find(|number| *number > 0)? - 1;
+        for (unit, at) in units() {
+            let version = word(at + 16);
+            let expected =
+                if version > 0 { versioned_block(number, unit, version) } else { [0; UNIT_BYTES] };
+            assert!(bytes[at..at + UNIT_BYTES] == expected, "{context}: unit {unit} of {name}");
+        }
+        let sectors = self.contents[number as usize].0.iter_mut().enumerate();
+        for (sector, states) in sectors {
+            let found = [0, 1].map(|half| word((2 * sector + half) * UNIT_BYTES + 16));
+            assert!(
+                states.contains(&found),
+                "{context}: {name}, file {number} of {length} bytes, has {found:?} in sector {sector}, not one \
+                 of {states:?}"
+            );
+            if end == BootEnd::PowerCut {
+                *states = vec![found];
+            }
+        }
+        Some(number)
+    }
+}
+
+fn open_shared_disk(disk: &SimDisk) -> Result<Boot, OpenError> {
+    let shared = SharedDisk::on(Arc::new(disk.for_this_life()), JOURNAL_HALF_BYTES_MIN)?;
+    let disks = GROUPS.map(|group| (group, shared.group(GroupId(group)).unwrap()));
+    Ok(Boot { disks: disks.into(), open: BTreeMap::new(), shared })
+}
+
+/// Lives end by a power cut, a failure or a normal stop, and starts are interrupted too.
+#[test]
+fn synced_file_data_survives_any_shutdown() {
+    let (mut syncs, mut file_syncs) = (0, 0);
+    for seed in 0..400 {
+        let disk = SimDisk::new(seed);
+        let mut model = Model::new(seed);
+        let (mut end, mut mends) = (BootEnd::InOrder, false);
+        let mut start_fault = Fault::PowerCut;
+        for number in 0..8 {
+            let context = format!("seed {seed}, life {number}");
+            let mut life = loop {
+                match open_shared_disk(&disk) {
+                    Ok(life) => break life,
+                    Err(error) => assert!(error.is_disk_failure(), "{context}: {error}"),
+                }
+                if start_fault == Fault::Error {
+                    disk.restart();
+                    end = if end == BootEnd::PowerCut { end } else { BootEnd::Failed };
+                } else {
+                    disk.crash();
+                    end = BootEnd::PowerCut;
+                }
+            };
+            disk.clear_faults();
+            model.check_files(&life, end, &context);
+            // The next life writes and syncs again, in the same files, what the last one could not
+            // sync.
+            mends = end == BootEnd::Failed || mends && end == BootEnd::InOrder;
+            let synced_before = disk.stats().syncs_after_failure;
+            let fault = if model.random.one_in(3) { Fault::Error } else { Fault::PowerCut };
+            disk.inject(fault, model.random.below(600));
+            let failed = (0..300).any(|_| model.run_random_operation(&mut life).is_err());
+            let stats = life.shared.stats();
+            (syncs, file_syncs) = (syncs + stats.syncs, file_syncs + stats.file_syncs);
+            let after_failure = disk.stats().syncs_after_failure - synced_before;
+            assert!(after_failure == 0 || mends, "{context}: {after_failure}");
+            if failed {
+                let outcome = life.disks[&0].sync_directory();
+                assert!(outcome.is_err(), "{context}: a failure is the end for all groups");
+            }
+            end = match failed {
+                _ if model.random.one_in(2) => BootEnd::PowerCut,
+                true => BootEnd::Failed,
+                false => BootEnd::InOrder,
+            };
+            if end == BootEnd::PowerCut {
+                disk.crash();
+            } else {
+                disk.restart();
+            }
+            start_fault = if model.random.one_in(2) { Fault::Error } else { Fault::PowerCut };
+            if model.random.one_in(2) {
+                disk.inject(start_fault, model.random.below(30));
+            }
+        }
+    }
+    assert!(syncs > 50_000 && file_syncs > 10_000, "{syncs} of the journal, {file_syncs} of files");
+}
+
+/// A journal with damage in its durable part is refused, not truncated.
+#[test]
+fn journal_damage_is_rejected_except_at_tail() {
+    let disk = SimDisk::new(1);
+    let shared = SharedDisk::on(Arc::new(disk.for_this_life()), JOURNAL_HALF_BYTES_MIN).unwrap();
+    let group = shared.group(GroupId(3)).unwrap();
+    let file = group.create("file").unwrap();
+    file.write_at(&[1; 4096], 0).unwrap();
+    file.sync().unwrap();
+    group.sync_directory().unwrap();
+    for turn in 0..4 {
+        file.write_at(&[turn; 1024], 1024).unwrap();
+        file.sync().unwrap();
+    }
+    assert_eq!((shared.stats().syncs, shared.stats().file_syncs), (4, 2));
+    let content = disk.read("JOURNAL").unwrap();
+    let begin = |(at, bytes): (usize, &[u8])| bytes.starts_with(b"JBAT").then_some(at * 512);
+    let batches: Vec<usize> = content.chunks(512).enumerate().filter_map(begin).collect();
+    assert_eq!(batches.len(), 4);
+    let open = |disk: &SimDisk| SharedDisk::on(Arc::new(disk.for_this_life()), 0).map(drop);
+    for (number, at) in batches.into_iter().enumerate() {
+        let damaged = disk.fork(1);
+        damaged.damage("JOURNAL", &Damage::FlipBit { at: at as u64 + 600, bit: 1 });
+        let is_last = number == 3;
+        match open(&damaged) {
+            Ok(()) => assert!(is_last, "batch {number}"),
+            Err(error) => assert!(!is_last && error.is_safety_refusal(), "{number}: {error}"),
+        }
+    }
+    // One intact copy of the header is enough.
+    let header = (JOURNAL_HALF_BYTES_MIN, JOURNAL_HALF_BYTES_MIN + 4096);
+    for (damages, is_sound) in [(vec![header.0], true), (vec![header.0, header.1], false)] {
+        let damaged = disk.fork(1);
+        for at in damages {
+            damaged.damage("JOURNAL", &Damage::FlipBit { at: at + 20, bit: 1 });
+        }
+        assert_eq!(open(&damaged).is_ok(), is_sound);
+    }
+    // A missing journal is not created again while there are files that may need it.
+    disk.rename("JOURNAL", "aside").unwrap();
+    let error = open(&disk).unwrap_err();
+    assert!(error.is_safety_refusal() && error.to_string().contains("is missing"), "{error}");
+}
+
+/// A shared disk with one file, whose name is durable, and whose data was synced in the journal.
+fn disk_with_journaled_file(disk: &SimDisk) -> (SharedDisk, Box<dyn DiskFile>) {
+    let shared = SharedDisk::on(Arc::new(disk.for_this_life()), JOURNAL_HALF_BYTES_MIN).unwrap();
+    let group = shared.group(GroupId(3)).unwrap();
+    let file = group.create("file").unwrap();
+    file.write_at(&[1; 4096], 0).unwrap();
+    file.sync().unwrap();
+    group.sync_directory().unwrap();
+    file.write_at(&[2; 1024], 1024).unwrap();
+    file.sync().unwrap();
+    (shared, file)
+}
+
+/// Otherwise the first half would count as the whole journal.
+#[test]
+fn corrupt_header_after_journal_rotation_is_rejected() {
+    let disk = SimDisk::new(1);
+    let (_shared, file) = disk_with_journaled_file(&disk);
+    // The second generation is in the first half.
+    while !disk.read("JOURNAL").unwrap().starts_with(b"RAFTJRNL") {
+        file.write_at(&[3; 1024], 1024).unwrap();
+        file.sync().unwrap();
+    }
+    disk.crash();
+    for (damages, is_sound) in [(vec![20], true), (vec![20, 4096 + 20], false)] {
+        let damaged = disk.fork(1);
+        for at in damages {
+            damaged.damage("JOURNAL", &Damage::FlipBit { at, bit: 1 });
+        }
+        match SharedDisk::on(Arc::new(damaged.for_this_life()), 0) {
+            Ok(_) => assert!(is_sound),
+            Err(error) => assert!(!is_sound && error.is_safety_refusal(), "{error}"),
+        }
+    }
+}
+
+#[test]
+fn missing_journaled_file_is_detected() {
+    let disk = SimDisk::new(1);
+    drop(disk_with_journaled_file(&disk));
+    disk.crash();
+    disk.remove("group-3.file").unwrap();
+    let error = SharedDisk::on(Arc::new(disk.for_this_life()), 0).map(drop).unwrap_err();
+    assert!(error.is_safety_refusal() && error.to_string().contains("group-3.file"), "{error}");
+}

@@ -1,0 +1,345 @@
+//! The logs of several groups on one disk. After power cuts and failures at every operation, each
+//! log has everything for which it gave receipts; and the logs share their syncs.
+
+use std::io;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, mpsc};
+use std::time::Duration;
+
+use raft_core::{GroupId, Write};
+use raft_wal::sim::{Fault, SimDisk};
+use raft_wal::{
+    Completion, Disk, JOURNAL_HALF_BYTES_MIN, Log, OpenError, Opened, SharedDisk, SpareJob, Wal,
+};
+use wal_tests::hooks::{DiskHooks, HookedDisk};
+use wal_tests::{LogModel, Random, command_entry, config, configure, model_from_restored};
+
+const GROUPS: [u64; 2] = [0, 5];
+
+/// The writes of one group, and how many were acknowledged.
+struct Run {
+    /// The log after each number of writes, from zero.
+    twins: Vec<LogModel>,
+    acknowledged: usize,
+}
+
+impl Run {
+    fn new() -> Self {
+        Self { twins: vec![LogModel::default()], acknowledged: 0 }
+    }
+
+    fn write(&mut self, log: &mut Log, random: &mut Random) -> Option<()> {
+        let writes: Vec<Write> = (0..1 + random.below(3))
+            .map(|_| {
+                let mut twin = self.twins.last().unwrap().clone();
+                let write = twin.random_write(random);
+                twin.apply(&write);
+                self.twins.push(twin);
+                write
+            })
+            .collect();
+        log.append(&writes).ok()?;
+        if random.one_in(3) {
+            match log.spare_wanted().map(SpareJob::run) {
+                Some(Ok(spare)) => log.offer_spare(spare),
+                Some(Err(_)) => log.spare_failed(),
+                None => {}
+            }
+        }
+        if !random.one_in(4) {
+            log.sync().ok()?;
+            self.acknowledged = self.twins.len() - 1;
+        }
+        Some(())
+    }
+
+    /// Checks that the recovered log is one that was submitted, with every acknowledged write. From
+    /// here on it counts as acknowledged itself.
+    fn check_recovered(&mut self, recovered: &LogModel, context: &str) {
+        let known = self.twins[self.acknowledged..].iter().position(|twin| twin == recovered);
+        let Some(beyond) = known else {
+            let (entries, of) = (recovered.entries.len(), self.twins.len() - 1);
+            panic!("{context}: {entries} entries; {} of {of} acknowledged", self.acknowledged);
+        };
+        self.acknowledged += beyond;
+        self.twins.truncate(self.acknowledged + 1);
+    }
+}
+
+/// Runs one life of all groups until it is done or something fails. Returns whether it succeeded.
+fn run_until_failure(
+    disk: &SimDisk,
+    runs: &mut [Run; 2],
+    random: &mut Random,
+    batches: usize,
+    context: &str,
+) -> bool {
+    let is_disk_failure = |error: OpenError| {
+        assert!(error.is_disk_failure(), "{context}: {error}");
+        false
+    };
+    let shared = match SharedDisk::on(Arc::new(disk.for_this_life()), JOURNAL_HALF_BYTES_MIN) {
+        Ok(shared) => shared,
+        Err(error) => return is_disk_failure(error),
+    };
+    let mut logs = Vec::new();
+    for (run, group) in runs.iter_mut().zip(GROUPS) {
+        match Log::open(shared.group(GroupId(group)).unwrap(), &config()) {
+            Ok(opened) => {
+                assert_eq!(opened.report.damage, None, "{context}");
+                run.check_recovered(
+                    &model_from_restored(&opened.restored),
+                    &format!("{context}, group {group}"),
+                );
+                logs.push(opened.log);
+            }
+            Err(error) => return is_disk_failure(error),
+        }
+    }
+    for _ in 0..batches {
+        let group = random.below(2) as usize;
+        if runs[group].write(&mut logs[group], random).is_none() {
+            return false;
+        }
+    }
+    logs.into_iter().all(|log| log.close().is_ok())
+}
+
+/// Tests `fault` at every operation of a script of two lives, and checks the lives after it each
+/// time.
+fn inject_at_every_operation(seed: u64, fault: Fault) -> u64 {
+    for place in 0.. {
+        let context = format!("seed {seed}, {fault:?} at operation {place}");
+        let disk = SimDisk::new(seed ^ place << 32);
+        let mut random = Random(seed);
+        let mut runs = [Run::new(), Run::new()];
+        disk.inject(fault, place);
+        let done = run_until_failure(&disk, &mut runs, &mut random, 16, &context) && {
+            disk.restart();
+            disk.inject(fault, place.saturating_sub(disk.stats().operations));
+            run_until_failure(&disk, &mut runs, &mut random, 8, &context)
+        };
+        if done && disk.stats().operations <= place {
+            return place;
+        }
+        assert_eq!(disk.stats().syncs_after_failure, 0, "{context}");
+        match fault {
+            Fault::PowerCut => disk.crash(),
+            // A later power cut loses data that only the system's memory has.
+            _ => disk.restart(),
+        }
+        disk.inject(Fault::PowerCut, random.below(60));
+        run_until_failure(&disk, &mut runs, &mut random, 4, &context);
+        disk.crash();
+        assert!(run_until_failure(&disk, &mut runs, &mut random, 4, &context), "{context}");
+        disk.crash();
+        assert!(run_until_failure(&disk, &mut runs, &mut random, 0, &context), "{context}");
+    }
+    unreachable!("a script ends")
+}
+
+#[test]
+fn power_cut_loses_no_acked_write_in_any_group() {
+    for seed in 0..12 {
+        let places = inject_at_every_operation(seed, Fault::PowerCut);
+        assert!(places > 100, "seed {seed}: {places}");
+    }
+}
+
+#[test]
+fn io_error_loses_no_acked_write_in_any_group() {
+    for seed in 100..108 {
+        inject_at_every_operation(seed, Fault::Error);
+    }
+}
+
+/// A disk with slow syncs, so that sharing them does not depend on the speed of the machine. It
+/// looks for space only during a sync, and finds none while it is full.
+#[derive(Default)]
+struct SlowSync {
+    is_full: AtomicBool,
+}
+
+impl DiskHooks for SlowSync {
+    fn sync(&self) -> io::Result<()> {
+        std::thread::sleep(Duration::from_millis(4));
+        if self.is_full.load(Ordering::SeqCst) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        Ok(())
+    }
+}
+
+/// Two logs that write all the time need hardly more syncs than one.
+#[test]
+fn concurrent_logs_share_syncs() {
+    const BATCHES: u64 = 50;
+    let disk = SimDisk::new(1);
+    let slow = HookedDisk::wrap(&disk, Arc::new(SlowSync::default()));
+    let shared = SharedDisk::on(slow, 1 << 20).unwrap();
+    let config = || configure(config(), |it| it.mark_after = Duration::from_secs(3600));
+    let before = shared.stats();
+    std::thread::scope(|scope| {
+        for group in GROUPS {
+            let (done, completions) = mpsc::channel();
+            let on_completion = move |completion| drop(done.send(completion));
+            let opened =
+                Wal::open_on(shared.group(GroupId(group)).unwrap(), config(), on_completion);
+            let Opened { wal, .. } = opened.unwrap();
+            scope.spawn(move || {
+                for index in 1..=BATCHES {
+                    wal.submit(Write::detached(None, None, vec![command_entry(index, 1, 20)]));
+                    assert!(matches!(completions.recv().unwrap(), Completion::Durable(_)));
+                }
+                assert_eq!(wal.stats().batches, BATCHES);
+                wal.close().unwrap();
+            });
+        }
+    });
+    let (syncs, requests) =
+        (shared.stats().syncs - before.syncs, shared.stats().requests - before.requests);
+    assert!(requests >= 2 * BATCHES - 10, "{requests}");
+    assert!(syncs < requests * 3 / 4, "{syncs} syncs for {requests} batches");
+}
+
+/// A disk that reports a failed directory sync only to the first caller, as Linux does, and as late
+/// as possible: when the others are done, or wait for it.
+struct ReportErrorOnce {
+    fails: AtomicBool,
+    asked: AtomicU64,
+    others_done: Mutex<mpsc::Receiver<()>>,
+}
+
+impl DiskHooks for ReportErrorOnce {
+    fn sync_directory(&self) -> Option<io::Result<()>> {
+        if !self.fails.load(Ordering::SeqCst) {
+            return None;
+        }
+        if self.asked.fetch_add(1, Ordering::SeqCst) > 0 {
+            return Some(Ok(())); // Reports success although nothing is durable.
+        }
+        let _ = self.others_done.lock().unwrap().recv_timeout(Duration::from_millis(300));
+        Some(Err(io::Error::other("lost")))
+    }
+}
+
+/// Otherwise a group would continue with a file whose name a power cut removes.
+#[test]
+fn directory_sync_failure_reaches_all_syncing_groups() {
+    let (done, others_done) = mpsc::channel();
+    let hooks = Arc::new(ReportErrorOnce {
+        fails: AtomicBool::new(false),
+        asked: AtomicU64::new(0),
+        others_done: Mutex::new(others_done),
+    });
+    let disk = HookedDisk::wrap(&SimDisk::new(1), Arc::clone(&hooks));
+    let shared = SharedDisk::on(disk, JOURNAL_HALF_BYTES_MIN).unwrap();
+    let [one, other] = [1, 2].map(|group| shared.group(GroupId(group)).unwrap());
+    hooks.fails.store(true, Ordering::SeqCst);
+    std::thread::scope(|scope| {
+        let first = scope.spawn(move || one.sync_directory());
+        while hooks.asked.load(Ordering::SeqCst) == 0 {
+            std::thread::yield_now();
+        }
+        let second = other.sync_directory();
+        let _ = done.send(()); // In the good case the first call no longer waits.
+        assert!(second.is_err() && first.join().unwrap().is_err(), "{second:?}");
+    });
+}
+
+/// Two logs in the same files would write over each other.
+#[test]
+fn group_cannot_be_opened_twice() {
+    let disk = SimDisk::new(1);
+    let shared = SharedDisk::on(Arc::new(disk.for_this_life()), JOURNAL_HALF_BYTES_MIN).unwrap();
+    let group = || shared.group(GroupId(5));
+    let is_in_use = || matches!(group(), Err(error @ OpenError::GroupInUse { group: GroupId(5) }) if error.is_safety_refusal());
+    let log = Log::open(group().unwrap(), &config()).unwrap().log;
+    assert!(is_in_use());
+    drop(shared.group(GroupId(6)).unwrap());
+    log.close().unwrap();
+    // An open file can still be written.
+    let file = group().unwrap().create("file").unwrap();
+    assert!(is_in_use());
+    drop(file);
+    assert!(group().is_ok());
+}
+
+/// An error with the names of one group is not a failure of the disk.
+#[test]
+fn failed_group_open_does_not_affect_others() {
+    let dir = tempfile::tempdir().unwrap();
+    let shared = SharedDisk::open(dir.path()).unwrap();
+    let mut log = Log::open(shared.group(GroupId(1)).unwrap(), &config()).unwrap().log;
+    // A directory of this name can be neither removed like a file nor replaced by one.
+    std::fs::create_dir(dir.path().join("group-7.spare-1.tmp")).unwrap();
+    let error = Log::open(shared.group(GroupId(7)).unwrap(), &config()).map(drop).unwrap_err();
+    assert!(error.is_disk_failure(), "{error}");
+    log.append(&[LogModel::default().random_write(&mut Random(1))]).unwrap();
+    log.sync().unwrap();
+}
+
+/// The log behaves as on its own disk: it abandons the file that it prepares, and continues.
+#[test]
+fn full_disk_during_preallocation_fails_no_group() {
+    let hooks = Arc::new(SlowSync::default());
+    let disk = HookedDisk::wrap(&SimDisk::new(1), Arc::clone(&hooks));
+    let shared = SharedDisk::on(disk, JOURNAL_HALF_BYTES_MIN).unwrap();
+    let mut log = Log::open(shared.group(GroupId(1)).unwrap(), &config()).unwrap().log;
+    let other = shared.group(GroupId(2)).unwrap();
+    let file = other.create("file").unwrap();
+    file.write_at(&[1; 512], 0).unwrap();
+    hooks.is_full.store(true, Ordering::SeqCst);
+    assert_eq!(file.sync().unwrap_err().kind(), io::ErrorKind::StorageFull);
+    hooks.is_full.store(false, Ordering::SeqCst);
+    log.append(&[LogModel::default().random_write(&mut Random(1))]).unwrap();
+    log.sync().unwrap();
+    other.remove("file").unwrap();
+}
+
+/// A single log becomes that of group 0, even if this is interrupted anywhere. From then on it
+/// needs the journal: a program that does not know the journal, or has lost it, is refused.
+#[test]
+fn migration_to_shared_disk_is_crash_safe() {
+    let on =
+        |disk: &SimDisk| SharedDisk::on(Arc::new(disk.for_this_life()), JOURNAL_HALF_BYTES_MIN);
+    for fault in [Fault::PowerCut, Fault::Error] {
+        for place in 0.. {
+            let context = format!("{fault:?} at operation {place}");
+            let disk = SimDisk::new(place);
+            let (mut random, mut run) = (Random(place), Run::new());
+            let mut log = Log::open(Arc::new(disk.for_this_life()), &config()).unwrap().log;
+            (0..5).for_each(|_| run.write(&mut log, &mut random).unwrap());
+            log.close().unwrap();
+            disk.restart();
+            disk.inject(fault, place);
+            let is_through = on(&disk).is_ok();
+            disk.clear_faults();
+            if fault == Fault::PowerCut {
+                disk.crash();
+            } else {
+                disk.restart();
+            }
+            for _ in 0..2 {
+                let shared = on(&disk).unwrap();
+                let opened = Log::open(shared.group(GroupId(0)).unwrap(), &config()).unwrap();
+                run.check_recovered(&model_from_restored(&opened.restored), &context);
+                let mut log = opened.log;
+                (0..5).for_each(|_| run.write(&mut log, &mut random).unwrap());
+                disk.crash();
+            }
+            if fault == Fault::PowerCut {
+                disk.rename("JOURNAL", "aside").unwrap();
+                let error = on(&disk).map(drop).unwrap_err();
+                assert!(error.is_safety_refusal(), "{context}: {error}");
+                let alone = Log::open(Arc::new(disk.for_this_life()), &config());
+                let error = alone.map(drop).unwrap_err();
+                assert!(error.is_safety_refusal(), "{context}: {error}");
+            }
+            if is_through {
+                assert!(place > 5, "{context}");
+                break;
+            }
+        }
+    }
+}

@@ -1,0 +1,26 @@
+//! The balancer in front of fake nodes that are dead, broken, slow or refusing, and with malicious
+//! clients. Only `lagging`, `boards`, `clusters`, `members` and `tokens` use real nodes.
+
+mod access;
+mod boards;
+mod budget;
+mod circuit_breaker;
+mod clusters;
+mod coalescing;
+mod failover;
+mod fake;
+mod forwarding;
+mod harness;
+mod lagging;
+mod launcher;
+mod limits;
+mod members;
+mod multiplexing;
+mod mux;
+mod raw;
+mod retries;
+mod sessions;
+mod status;
+mod streams;
+mod tls;
+mod tokens;

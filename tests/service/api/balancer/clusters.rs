@@ -1,0 +1,340 @@
+//! Real nodes of two clusters, with one name and one number, behind one balancer.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use leaderboard_app::balancer::{BalancerConfig, NodeAddress};
+use leaderboard_app::node::{Node, NodeSettings};
+use raft_grpc::{NodeConfig, NodeId};
+use serde_json::{Value, json};
+use service_tests::cluster::unique_loopback;
+use service_tests::polling::{wait_until, with_timeout};
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+
+use super::fake::{self, Action, ProbeReply, SeenRequest};
+use super::harness::{TestBalancer, test_config};
+
+/// A cluster of one node.
+struct SoloCluster {
+    node: Node,
+    _directory: tempfile::TempDir,
+}
+
+impl SoloCluster {
+    async fn start() -> Self {
+        let (id, local) = (NodeId::new(1).unwrap(), unique_loopback());
+        let directory = tempfile::tempdir().unwrap();
+        let peers = BTreeMap::from([(id, SocketAddr::new(local.ip(), 1).to_string())]);
+        let raft = NodeConfig::new("twin", id, directory.path(), local, peers);
+        let node = Node::start(NodeSettings::new(raft, local)).await.unwrap();
+        wait_until("a leader", || node.raft().leader().is_some()).await;
+        wait_until("an id", || node.raft().status().cluster_id.is_some()).await;
+        Self { node, _directory: directory }
+    }
+
+    fn applied_votes(&self) -> u64 {
+        self.node.raft().read_stale().boards().map(|board| board.all_time().changes()).sum()
+    }
+}
+
+/// An address that leads to a node, or to none. A change breaks its connections.
+struct TcpProxy(SocketAddr, watch::Sender<Option<SocketAddr>>);
+
+impl TcpProxy {
+    async fn start(cluster: &SoloCluster) -> Self {
+        Self::start_to(cluster.node.http_address()).await
+    }
+
+    async fn start_to(node: SocketAddr) -> Self {
+        let listener = TcpListener::bind(unique_loopback()).await.unwrap();
+        let (to, mut target) = watch::channel(Some(node));
+        let address = Self(listener.local_addr().unwrap(), to);
+        tokio::spawn(async move {
+            while let Ok((mut from, _)) = listener.accept().await {
+                let Some(node) = *target.borrow_and_update() else { continue };
+                let mut target = target.clone();
+                tokio::spawn(async move {
+                    let Ok(mut to) = TcpStream::connect(node).await else { return };
+                    tokio::select! {
+                        _ = copy_bidirectional(&mut from, &mut to) => {}
+                        _ = target.changed() => {}
+                    }
+                });
+            }
+        });
+        address
+    }
+
+    fn retarget(&self, cluster: Option<&SoloCluster>) {
+        self.1.send_replace(cluster.map(|cluster| cluster.node.http_address()));
+    }
+}
+
+/// A balancer without probes, so that only the check of each request protects it.
+async fn start_balancer(addresses: &[TcpProxy]) -> TestBalancer {
+    let mut config = test_config(&[]);
+    config.nodes = addresses.iter().map(|address| address.0.into()).collect();
+    TestBalancer::with_config(BalancerConfig { probe_interval: Duration::from_secs(600), ..config })
+        .await
+}
+
+async fn post_vote(front: &TestBalancer) -> u16 {
+    front.post("/add_vote?player=a", "").await.status.as_u16()
+}
+
+async fn foreign_status_per_node(front: &TestBalancer) -> Vec<bool> {
+    let status = front.get("/lb/status").await.json();
+    status["nodes"].as_array().unwrap().iter().map(|node| node["foreign"] == true).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wrong_cluster_node_is_flagged_and_gets_no_writes() {
+    let (own, other) = (SoloCluster::start().await, SoloCluster::start().await);
+    let addresses =
+        [TcpProxy::start(&other).await, TcpProxy::start(&own).await, TcpProxy::start(&own).await];
+    let front = start_balancer(&addresses).await;
+    for _ in 0..9 {
+        assert_eq!(post_vote(&front).await, 200);
+        assert_eq!(
+            front.get("/player_rankings?player=a").await.json()["score"],
+            own.applied_votes()
+        );
+    }
+    assert_eq!((own.applied_votes(), other.applied_votes()), (9, 0));
+    assert_eq!(foreign_status_per_node(&front).await, [true, false, false]);
+    let overview = front.get("/lb/cluster").await.json();
+    assert_eq!(overview["nodes"][0]["cluster"], Value::Null);
+    assert_eq!(overview["nodes"][1]["cluster"]["cluster_id"], overview["balancer"]["cluster_id"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn balancer_switches_cluster_only_if_most_nodes_did() {
+    let (own, other) = (SoloCluster::start().await, SoloCluster::start().await);
+    let addresses =
+        [TcpProxy::start(&own).await, TcpProxy::start(&own).await, TcpProxy::start(&own).await];
+    let front = start_balancer(&addresses).await;
+    assert_eq!(post_vote(&front).await, 200);
+
+    addresses[0].retarget(Some(&other));
+    addresses[1].retarget(None);
+    addresses[2].retarget(None);
+    let noticing = async {
+        while foreign_status_per_node(&front).await != [true, false, false] {
+            front.get("/top_n_scores").await;
+        }
+    };
+    with_timeout("the stranger to be noticed", noticing).await;
+    assert_eq!((post_vote(&front).await, other.applied_votes()), (503, 0));
+    assert_eq!(front.post("/v1/snapshots", "").await.status, 503);
+    assert_eq!(front.get("/v1/boards/default/stream").await.status, 503);
+
+    addresses[1].retarget(Some(&other));
+    front.wait_for_health(&[true, true, false]).await;
+    assert_eq!((post_vote(&front).await, other.applied_votes()), (200, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lone_wrong_cluster_node_gets_no_writes_at_startup() {
+    let (own, other) = (SoloCluster::start().await, SoloCluster::start().await);
+    let addresses =
+        [TcpProxy::start(&own).await, TcpProxy::start(&other).await, TcpProxy::start(&own).await];
+    [0, 2].into_iter().for_each(|at| addresses[at].retarget(None));
+    let front = start_balancer(&addresses).await;
+    let refused = front.post("/add_vote?player=a", "").await;
+    assert_eq!((refused.status.as_u16(), other.applied_votes()), (503, 0));
+    assert!(refused.text().contains("outdated addresses"), "{}", refused.text());
+    assert_eq!(front.get("/readyz").await.status, 503);
+    assert_eq!(front.get("/top_n_scores").await.status, 503);
+    let stale = front.get("/top_n_scores?consistency=stale").await;
+    assert_eq!((stale.status.as_u16(), stale.header("raft-cluster")), (200, Some("unconfirmed")));
+
+    [0, 2].into_iter().for_each(|at| addresses[at].retarget(Some(&own)));
+    let noticing = async { while foreign_status_per_node(&front).await != [false, true, false] {} };
+    with_timeout("the own cluster to be noticed", noticing).await;
+    assert_eq!((post_vote(&front).await, own.applied_votes(), other.applied_votes()), (200, 1, 0));
+}
+
+#[tokio::test]
+async fn writes_proceed_if_dead_nodes_are_listed_members() {
+    let silent = [fake::Node::dead().await.address, fake::Node::dead().await.address];
+    let members = silent.map(|it| json!({ "id": 2, "http": it.to_string() }));
+    let description = json!({ "members": members }).to_string();
+    let node = fake::Node::start(move |seen: &SeenRequest| match seen.header("raft-cluster") {
+        Some("one" | "one;unconfirmed") => Action::ok(&description).with_header("raft-node", "1"),
+        _ => Action::problem(421, "not_applied", "safe").with_header("raft-cluster", "one"),
+    })
+    .await;
+    node.set_probe_reply(ProbeReply::MemberOf("one"));
+    let mut config = test_config(&[&node]);
+    config.nodes.extend(silent.map(NodeAddress::from));
+    let front = TestBalancer::with_config(config).await;
+    with_timeout("a write to count", async { while post_vote(&front).await != 200 {} }).await;
+}
+
+/// The node has lost its disk, and is about to found a second cluster.
+#[tokio::test(flavor = "multi_thread")]
+async fn lone_wiped_node_gets_no_writes_at_startup() {
+    let (local, one) = (unique_loopback(), NodeId::new(1).unwrap());
+    let directory = tempfile::tempdir().unwrap();
+    let peers = [(one, format!("{}:1", local.ip()))].into();
+    let mut raft = NodeConfig::new("twin", one, directory.path(), local, peers);
+    raft.election_timeout = Duration::from_secs(1);
+    let empty = Node::start(NodeSettings::new(raft, local)).await.unwrap();
+    let silent = [fake::Node::dead().await, fake::Node::dead().await];
+    let mut config = test_config(&[&silent[0], &silent[1]]);
+    config.nodes.push(empty.http_address().into());
+    let front = TestBalancer::with_config(config).await;
+    assert_ne!(post_vote(&front).await, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_without_cluster_id_serves_only_status() {
+    let (own, local) = (SoloCluster::start().await, unique_loopback());
+    let [one, two] = [1, 2].map(|id| NodeId::new(id).unwrap());
+    let peers = [one, two].map(|id| (id, format!("{}:{}", local.ip(), id.get()))).into();
+    let directory = tempfile::tempdir().unwrap();
+    let raft = NodeConfig::new("twin", one, directory.path(), local, peers);
+    let waiting = Node::start(NodeSettings::new(raft, local)).await.unwrap();
+    let addresses = [TcpProxy::start(&own).await];
+    let front = start_balancer(&addresses).await;
+    assert_eq!(post_vote(&front).await, 200);
+
+    addresses[0].1.send_replace(Some(waiting.http_address()));
+    let describing = async {
+        while front.get("/v1/cluster").await.json().get("cluster_id") != Some(&Value::Null) {}
+    };
+    with_timeout("the node to describe itself", describing).await;
+    let soon = [("request-timeout", "2s")];
+    let read = front.request("GET", "/top_n_scores?consistency=stale", &soon, "").await;
+    assert_eq!(read.json()["code"], "no_leader");
+}
+
+#[tokio::test]
+async fn success_without_node_header_has_unknown_outcome() {
+    let node =
+        fake::Node::start(|_: &SeenRequest| Action::ok("counted").with_header("raft-node", "1"))
+            .await;
+    let front = TestBalancer::start(&[&node]).await;
+    assert_eq!(post_vote(&front).await, 200);
+    node.set_behaviour(|_: &SeenRequest| Action::ok("welcome to a web server"));
+    assert_eq!(front.post("/add_vote", "{}").await.json()["outcome"], "unknown");
+}
+
+#[tokio::test]
+async fn unknown_outcome_write_is_not_retried_across_clusters() {
+    let cluster = Arc::new(Mutex::new("first"));
+    let node = fake::Node::start(move |seen: &SeenRequest| {
+        let mut cluster = cluster.lock().unwrap();
+        if seen.header("raft-cluster") != Some(*cluster) {
+            return Action::problem(421, "not_applied", "safe")
+                .with_header("raft-cluster", *cluster);
+        }
+        match std::mem::replace(&mut *cluster, "second") {
+            "first" => Action::problem(503, "unknown", "same_key_only"),
+            _ => Action::ok("counted by the second"),
+        }
+    })
+    .await;
+    let front = TestBalancer::start(&[&node]).await;
+    assert_eq!(front.post("/add_vote", "{}").await.json()["outcome"], "unknown");
+    assert_eq!(front.post("/add_vote", "{}").await.text(), "counted by the second");
+}
+
+/// A shorter list would let a stranger be half of it.
+#[tokio::test]
+async fn member_lists_without_cluster_id_remove_no_backend() {
+    let description = json!({ "cluster_id": null, "members": [{ "id": 3 }] }).to_string();
+    let describe = move |_: &SeenRequest| Action::ok(&description);
+    let nodes = [fake::Node::start(describe.clone()).await, fake::Node::start(describe).await];
+    nodes[0].set_probe_reply(ProbeReply::IdAndLeader(1, 0));
+    nodes[1].set_probe_reply(ProbeReply::IdAndLeader(3, 0));
+    let mut config = test_config(&[&nodes[0], &nodes[1]]);
+    config.probe_interval = Duration::from_millis(20);
+    let front = TestBalancer::with_config(config).await;
+    wait_until("several rounds", || nodes[1].requests().len() >= 4).await;
+    assert_eq!(foreign_status_per_node(&front).await.len(), 2);
+}
+
+/// Strangers that have taken the places of members could be most of the list later.
+#[tokio::test]
+async fn node_without_cluster_id_does_not_evict_member() {
+    let description = json!({ "cluster_id": "own", "members": [{ "id": 1 }] }).to_string();
+    let stranger = fake::Node::start(|_: &SeenRequest| Action::ok(r#"{"cluster_id":null}"#)).await;
+    let member = fake::Node::start(move |_: &SeenRequest| Action::ok(&description)).await;
+    stranger.set_probe_reply(ProbeReply::IdAndLeader(1, 0));
+    member.set_probe_reply(ProbeReply::MemberOf("own"));
+    let mut config = test_config(&[&stranger, &member]);
+    config.probe_interval = Duration::from_millis(20);
+    let front = TestBalancer::with_config(config).await;
+    wait_until("several rounds", || stranger.requests().len() >= 4).await;
+    assert_eq!(foreign_status_per_node(&front).await.len(), 2);
+}
+
+/// Its name may lead back to the member, which an open connection would never notice.
+#[tokio::test(flavor = "multi_thread")]
+async fn wrong_cluster_node_is_probed_on_new_connections() {
+    let (own, other) = (SoloCluster::start().await, SoloCluster::start().await);
+    let addresses =
+        [TcpProxy::start(&other).await, TcpProxy::start(&own).await, TcpProxy::start(&own).await];
+    let nodes = addresses.iter().map(|address| address.0.into()).collect();
+    let probe_interval = Duration::from_millis(20);
+    let front =
+        TestBalancer::with_config(BalancerConfig { nodes, probe_interval, ..test_config(&[]) })
+            .await;
+    let noticing = async { while !foreign_status_per_node(&front).await[0] {} };
+    with_timeout("the stranger to be noticed", noticing).await;
+    addresses[0].1.send_if_modified(|target| {
+        *target = Some(own.node.http_address());
+        false // Open connections stay.
+    });
+    let noticing = async { while foreign_status_per_node(&front).await[0] {} };
+    with_timeout("the member to be found", noticing).await;
+}
+
+/// A replaced node that missed its removal is ready for stale reads, and has the cluster's id.
+#[tokio::test(flavor = "multi_thread")]
+async fn leaderless_node_is_left_when_its_name_moves() {
+    let replaced = fake::Node::start(|_: &SeenRequest| Action::ok("replaced")).await;
+    let member = fake::Node::start(|_: &SeenRequest| Action::ok("member")).await;
+    replaced.set_probe_reply(ProbeReply::IdAndLeader(3, 0));
+    member.set_probe_reply(ProbeReply::IdAndLeader(3, 1));
+    replaced.set_mux_support(true);
+    let name = TcpProxy::start_to(replaced.address).await;
+    let (nodes, probe_interval) = (vec![name.0.into()], Duration::from_millis(20));
+    let front =
+        TestBalancer::with_config(BalancerConfig { nodes, probe_interval, ..test_config(&[]) })
+            .await;
+    let has_trunk = || replaced.requests().iter().any(|it| it.trunk.is_some());
+    let connecting = async {
+        while !has_trunk() {
+            assert_eq!(front.get("/top_n_scores?n=1").await.text(), "replaced");
+        }
+    };
+    with_timeout("a multiplexed connection", connecting).await;
+    name.1.send_if_modified(|target| {
+        *target = Some(member.address);
+        false // Open connections stay.
+    });
+    let moving = async { while front.get("/top_n_scores?n=1").await.text() != "member" {} };
+    with_timeout("the member to be found", moving).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn balancer_of_other_cluster_applies_no_misrouted_write() {
+    let (own, other) = (SoloCluster::start().await, SoloCluster::start().await);
+    let addresses =
+        [TcpProxy::start(&own).await, TcpProxy::start(&own).await, TcpProxy::start(&own).await];
+    let others = [TcpProxy::start(&other).await];
+    let (front, stranger) = (start_balancer(&addresses).await, start_balancer(&others).await);
+    assert_eq!((post_vote(&front).await, post_vote(&stranger).await), (200, 200));
+
+    addresses[0].1.send_replace(Some(stranger.address));
+    for _ in 0..9 {
+        assert_eq!(post_vote(&front).await, 200);
+    }
+    assert_eq!((own.applied_votes(), other.applied_votes()), (10, 1));
+}

@@ -1,0 +1,114 @@
+//! Requests that wait at a node while the leader changes, or while that node stalls.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use service_tests::polling::wait_until;
+use tokio::sync::Notify;
+
+use super::fake::{Action, Node, ProbeReply};
+use super::harness::{TestBalancer, test_config};
+use super::mux::{Transport, both_ways};
+
+both_ways![simulate:
+    write_at_deposed_leader_moves_to_successor,
+    slow_write_without_election_is_sent_once,
+    poison_request_does_not_stall_all_nodes,
+];
+
+const NEVER: Duration = Duration::from_secs(3600);
+
+/// A balancer that sends writes to the first node, and whose timeouts end no try.
+async fn start_with_first_node_as_leader(
+    way: Transport,
+    nodes: &[Node; 3],
+    probe_timeout: Duration,
+) -> TestBalancer {
+    let mut config = test_config(&nodes.each_ref());
+    (config.try_timeout, config.request_timeout) = (NEVER, NEVER);
+    config.probe_timeout = probe_timeout;
+    for (id, node) in (1..).zip(nodes) {
+        node.set_probe_reply(ProbeReply::IdAndLeader(id, 1));
+        let id = id.to_string();
+        node.set_behaviour(move |_| {
+            Action::ok(&id).with_header("raft-node", &id).with_header("raft-leader", "1")
+        });
+    }
+    let front = way.start_with_config(config, &nodes.each_ref()).await;
+    while front.get("/").await.text() != "1" {}
+    front
+}
+
+async fn three_nodes() -> [Node; 3] {
+    [
+        Node::replying_with_name("").await,
+        Node::replying_with_name("").await,
+        Node::replying_with_name("").await,
+    ]
+}
+
+/// The idempotency keys of the writes that a node has got.
+fn received_keys(node: &Node) -> Vec<String> {
+    let writes = node.requests().into_iter().filter(|seen| seen.method == "POST");
+    writes.map(|seen| seen.idempotency_key().to_owned()).collect()
+}
+
+async fn write_at_deposed_leader_moves_to_successor(way: Transport) {
+    // It has vanished, is cut off and does not know yet, knows it, or has handed over and hangs.
+    for former in [
+        ProbeReply::Silent,
+        ProbeReply::IdAndLeader(1, 1),
+        ProbeReply::IdAndLeader(1, 0),
+        ProbeReply::IdAndLeader(1, 3),
+    ] {
+        let nodes = three_nodes().await;
+        let front = start_with_first_node_as_leader(way, &nodes, NEVER).await;
+        nodes[0].set_behaviour(|_| Action::Hang);
+        let election = async {
+            wait_until("the write to be at the leader", || !received_keys(&nodes[0]).is_empty())
+                .await;
+            nodes[0].set_probe_reply(former);
+            nodes[1].set_probe_reply(ProbeReply::IdAndLeader(2, 3));
+            nodes[2].set_probe_reply(ProbeReply::IdAndLeader(3, 3));
+        };
+        let (reply, ()) = tokio::join!(front.post("/add_vote", "{}"), election);
+        assert_eq!(reply.text(), "3");
+        assert_eq!(received_keys(&nodes[0])[0], received_keys(&nodes[2])[0]);
+        assert!(received_keys(&nodes[1]).is_empty());
+    }
+}
+
+async fn slow_write_without_election_is_sent_once(way: Transport) {
+    let nodes = three_nodes().await;
+    let front = start_with_first_node_as_leader(way, &nodes, NEVER).await;
+    nodes[0].set_behaviour(|_| Action::Hang);
+    let reply = front.request("POST", "/add_vote", &[("request-timeout", "500ms")], "{}").await;
+    reply.assert_problem(504, "deadline_passed", "unknown", "same_key_only");
+    assert!(received_keys(&nodes[1]).is_empty() && received_keys(&nodes[2]).is_empty());
+}
+
+async fn poison_request_does_not_stall_all_nodes(way: Transport) {
+    for (target, reached) in [("/v1/boards/b/import", 1), ("/add_vote", 2)] {
+        let nodes = three_nodes().await;
+        let front = start_with_first_node_as_leader(way, &nodes, Duration::from_millis(500)).await;
+        let go_on = Arc::new(Notify::new());
+        for node in &nodes {
+            let go_on = Arc::clone(&go_on);
+            node.set_behaviour(move |_| Action::Wait(Arc::clone(&go_on), "done"));
+        }
+        let have_it = || nodes.each_ref().map(|node| !received_keys(node).is_empty());
+        let count = || have_it().iter().filter(|has| **has).count();
+        let stalls = async {
+            for stalled in 1..=reached {
+                wait_until("the request to be at the next node", || count() >= stalled).await;
+                for (node, _) in nodes.iter().zip(have_it()).filter(|(_, has)| *has) {
+                    node.set_probe_reply(ProbeReply::Silent);
+                }
+            }
+            front.wait_for_health(&have_it().map(|has| !has)).await;
+            go_on.notify_waiters();
+        };
+        let (reply, ()) = tokio::join!(front.post(target, "{}"), stalls);
+        assert_eq!((reply.text(), count()), ("done", reached));
+    }
+}

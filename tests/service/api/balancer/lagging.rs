@@ -1,0 +1,163 @@
+//! A browser and a cluster of real nodes, of which one is cut off from the others.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use leaderboard_app::balancer::{BalancerConfig, NodeAddress};
+use leaderboard_app::node::{Node, NodeSettings};
+use leaderboard_app::protection::Access;
+use raft_grpc::{NodeConfig, NodeId, PeerSecurity};
+use raft_testkit::{Machine, World};
+use service_tests::polling::with_timeout;
+use service_tests::response::TestResponse;
+use service_tests::worlds::{run_in_simulation, seed};
+
+use super::harness::TestBalancer;
+
+/// Three real nodes on simulated machines.
+pub(crate) struct Cluster {
+    world: World,
+    machines: [Machine; 3],
+    pub(crate) nodes: Vec<NodeAddress>,
+    /// A node that is not the leader.
+    follower: usize,
+}
+
+impl Cluster {
+    /// Runs a test on a fourth machine, once the cluster has its leader and its id.
+    pub(crate) fn simulate(test: impl AsyncFnOnce(Self) + 'static) {
+        World::run(seed(), async |world| {
+            let machines = ["n1", "n2", "n3"].map(|name| world.machine(name));
+            let at = |port| machines.each_ref().map(|it| SocketAddr::new(it.ip(), port));
+            let ids = [1, 2, 3].map(|id| NodeId::new(id).unwrap());
+            let peers = BTreeMap::from_iter(ids.into_iter().zip(at(7000).map(|it| it.to_string())));
+            let mut started = Vec::new();
+            for (n, machine) in machines.iter().enumerate() {
+                let mut raft = NodeConfig::new("test", ids[n], "data", at(7000)[n], peers.clone());
+                (raft.security, raft.segment_bytes) = (PeerSecurity::Plaintext, 256 << 10);
+                let mut settings = NodeSettings::new(raft, at(80)[n]);
+                settings.protection.access = Access::Open;
+                started.push(machine.spawn(Node::start(settings)).await.unwrap().unwrap());
+            }
+            let leader = |node: &Node| node.raft().status().cluster_id.and(node.raft().leader());
+            world.until(|| started.iter().all(|node| leader(node).is_some())).await;
+            let follower = usize::from(leader(&started[0]) == Some(ids[0]));
+            let nodes = at(80).map(NodeAddress::from).into();
+            let cluster = Self { world: world.clone(), machines, nodes, follower };
+            run_in_simulation(&world, async { test(cluster).await }).await;
+        });
+    }
+
+    /// Cuts the follower off from the other nodes, but not from the balancer.
+    fn partition_follower(&self) {
+        let follower = &self.machines[self.follower];
+        self.machines.iter().for_each(|other| self.world.cut(follower, other));
+    }
+}
+
+/// Keeps cookies as a browser does.
+#[derive(Default)]
+struct Browser(BTreeMap<String, String>);
+
+impl Browser {
+    async fn request(&mut self, front: &TestBalancer, method: &str, target: &str) -> TestResponse {
+        let jar: Vec<_> = self.0.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        let jar = jar.join("; ");
+        let headers = [("sec-fetch-site", "same-origin"), ("cookie", jar.as_str())];
+        let reply = front.request(method, target, &headers, "").await;
+        for cookie in reply.headers.get_all("set-cookie") {
+            let pair = cookie.to_str().unwrap().split(';').next().unwrap();
+            let (name, value) = pair.split_once('=').unwrap();
+            self.0.insert(name.to_owned(), value.to_owned());
+        }
+        reply
+    }
+}
+
+const VOTE: &str = "/add_vote?player=a";
+
+/// The score in a reply, or 0 if the node does not know the player yet.
+fn score(reply: &TestResponse) -> i64 {
+    assert!(matches!(reply.status.as_u16(), 200 | 404), "{reply:?}");
+    reply.json()["score"].as_i64().unwrap_or(0)
+}
+
+/// The number of requests that the balancer has sent to a node.
+async fn attempt_count(front: &TestBalancer, node: usize) -> u64 {
+    front.get("/lb/status").await.json()["nodes"][node]["tries"].as_u64().unwrap()
+}
+
+/// Otherwise every third read would wait at that node for a leader that it cannot reach.
+#[test]
+fn leaderless_node_is_tried_last() {
+    Cluster::simulate(async |cluster| {
+        let nodes = cluster.nodes.clone();
+        let front = TestBalancer::with_config(BalancerConfig {
+            probe_interval: Duration::from_millis(50),
+            try_timeout: Duration::from_millis(400),
+            ..BalancerConfig::new("127.0.0.1:0".parse().unwrap(), nodes)
+        })
+        .await;
+        let lagging = cluster.follower;
+        let reads_reach_it = async |wanted: bool| {
+            loop {
+                let before = attempt_count(&front, lagging).await;
+                for _ in 0..6 {
+                    assert_eq!(front.get("/top_n_scores").await.status, 200);
+                    tokio::time::sleep(Duration::from_millis(20)).await;
+                }
+                if (attempt_count(&front, lagging).await > before) == wanted {
+                    return;
+                }
+            }
+        };
+        for is_open in [true, false, true] {
+            if is_open {
+                cluster.world.heal();
+            } else {
+                cluster.partition_follower();
+            }
+            with_timeout("the balancer to notice", reads_reach_it(is_open)).await;
+        }
+    });
+}
+
+#[test]
+fn browser_reads_stay_monotonic_while_node_lags() {
+    Cluster::simulate(async |cluster| {
+        let nodes = cluster.nodes.clone();
+        let front = TestBalancer::with_config(BalancerConfig {
+            // Without probes the balancer does not notice which node lags.
+            probe_interval: Duration::from_secs(3600),
+            try_timeout: Duration::from_millis(400),
+            ..BalancerConfig::new("127.0.0.1:0".parse().unwrap(), nodes)
+        })
+        .await;
+        let mut browser = Browser::default();
+        let mut voted = score(&browser.request(&front, "POST", VOTE).await);
+        cluster.partition_follower();
+
+        let (mut last, mut falls, mut last_without) = (0, 0, 0);
+        for round in 0..9 {
+            // The browser votes in every third round, another client in the others.
+            let reply = match round % 3 {
+                0 => browser.request(&front, "POST", VOTE).await,
+                _ => front.post(VOTE, "").await,
+            };
+            assert_eq!(score(&reply), voted + 1);
+            voted += 1;
+            last = if round % 3 == 0 { voted } else { last };
+            for level in ["stale", "session"] {
+                let target = format!("/player_rankings?player=a&consistency={level}");
+                let seen = score(&browser.request(&front, "GET", &target).await);
+                assert!(seen >= last, "round {round}: {seen} after {last}");
+                last = seen;
+                let without = score(&front.get(&target).await);
+                falls += usize::from(without < last_without);
+                last_without = without;
+            }
+        }
+        assert!(falls > 0, "no node lagged, so this has shown nothing");
+    });
+}

@@ -1,0 +1,10 @@
+//! The HTTP interfaces of nodes and balancers that run in this process.
+//! `cargo test --test api balancer::` runs one module.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
+
+mod balancer;
+mod connections;
+mod hostile;
+mod rest;
+mod server;
+mod tls_client;

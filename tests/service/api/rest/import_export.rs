@@ -1,0 +1,92 @@
+//! Import and export of boards over HTTP.
+
+use http::StatusCode;
+use serde_json::json;
+use service_tests::client::Endpoint;
+use service_tests::response::TestResponse;
+
+use crate::server::Server;
+
+const CSV: (&str, &str) = ("content-type", "text/csv");
+
+async fn import(client: Endpoint, target: &str, file: impl Into<bytes::Bytes>) -> TestResponse {
+    client.send("POST", target, &[CSV, ("idempotency-key", "k")], file).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn import_is_idempotent_and_lists_bad_rows() {
+    let server = Server::start().await;
+    let client = server.client;
+    let rows: String = (0..2500).map(|n| format!("p{n};{n}\r\n")).collect();
+    let file = format!("Name;Points\r\n{rows}bad;x\r\n");
+    for replayed in [None, Some("true")] {
+        let answer = import(client, "/v1/boards/default/import", file.clone()).await;
+        let bad = json!({
+            "line": 2502, "player": "bad", "score": "x", "reason": "the score is not a number",
+        });
+        let reading = r#"CSV with ';', player in column "Name", score in column "Points""#;
+        let expected = json!({ "counted": 2500, "refused": 1, "rows": [bad], "reading": reading });
+        assert_eq!(answer.json(), expected);
+        assert_eq!(answer.header("idempotency-replayed"), replayed);
+    }
+    let best = client.get("/v1/boards/default/top?n=1").await.json();
+    assert_eq!((&best["of"], &best["rows"][0]["score"]), (&json!(2500), &json!(2499)));
+
+    for (target, file, status, code) in [
+        ("/v1/boards/default/import", "player;score\na;1.234\n", 422, "unclear_file"),
+        ("/v1/boards/default/import", "player,score\na,x\n", 422, "unclear_file"),
+        ("/v1/boards/default/import?strict=true", "player,score\na,x\nb,1\n", 422, "unclear_file"),
+        ("/v1/boards/default/import?scale=3", "a,1\n", 400, "wrong_type"),
+        ("/v1/boards/default/import", "", 422, "unclear_file"),
+        ("/v1/boards/default/import?format=xml", "player,score\n", 400, "wrong_type"),
+        ("/v1/boards/none/import", "player,score\na,1\n", 404, "unknown_board"),
+    ] {
+        let answer = client.send("POST", target, &[CSV], file).await;
+        assert_eq!(
+            (answer.status.as_u16(), &answer.json()["code"]),
+            (status, &json!(code)),
+            "{file}"
+        );
+    }
+    let dry = "/v1/boards/default/import?dry_run=true&scale=100";
+    let said = client.send("POST", dry, &[CSV], "ada: 1.5\n").await.json();
+    assert_eq!(said["preview"], json!([["ada", 150]]));
+    assert_eq!(client.get("/v1/boards/default/top?n=1").await.json()["of"], 2500);
+    let asked = import(client, "/v1/boards/default/import", "player;score\na;1.234\n").await.json();
+    assert!(asked["detail"].as_str().unwrap().contains("decimal_mark="), "{asked}");
+    let target = "/v1/boards/default/import?decimal_mark=,";
+    let said = client.send("POST", target, &[CSV], "player;score\na;1.234\n").await.json();
+    assert_eq!(said["counted"], 1);
+    // A page of another site can send such a request without asking.
+    let plain =
+        client.send("POST", target, &[("content-type", "text/plain")], "player,score\na,1\n");
+    assert_eq!(plain.await.status, StatusCode::UNSUPPORTED_MEDIA_TYPE);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn export_works_for_open_and_ended_seasons() {
+    let server = Server::start().await;
+    let client = server.client;
+    let board = |season: &str| json!({ "season": season, "order": "desc" }).to_string();
+    let put = |body: String| async move {
+        client.send("PUT", "/v1/boards/b", &[("content-type", "application/json")], body).await
+    };
+    assert_eq!(put(board("spring")).await.status, StatusCode::CREATED);
+    import(client, "/v1/boards/b/import", "player,score\n@b,5\na,5\nc,9\n").await;
+    assert_eq!(put(board("summer")).await.status, StatusCode::OK);
+    let spring = client.get("/v1/boards/b/export?season=spring").await;
+    assert_eq!(spring.body, "player,score\nc,9\n'@b,5\na,5\n");
+    assert_eq!(spring.header("content-type"), Some("text/csv; charset=utf-8"));
+    assert_eq!(
+        spring.header("content-disposition"),
+        Some("attachment; filename=\"b-spring.csv\"; filename*=UTF-8''b%2Dspring%2Ecsv")
+    );
+    assert_eq!(spring.header("export-rows"), Some("3"));
+    assert_eq!(client.get("/v1/boards/b/export?season=summer").await.body, "player,score\n");
+    let rows = client.get("/v1/boards/b/export?format=json").await.json();
+    assert_eq!(rows[1], json!({ "player": "@b", "score": 5 }));
+    for (query, code) in [("season=autumn", "unknown_season"), ("format=redis", "wrong_type")] {
+        let answer = client.get(&format!("/v1/boards/b/export?{query}")).await;
+        assert_eq!(answer.json()["code"], code);
+    }
+}

@@ -1,0 +1,213 @@
+//! No minority decides for the cluster, by its version, its memory or its absence.
+
+use std::net::{SocketAddr, TcpListener};
+use std::time::{Duration, Instant};
+
+use http::StatusCode;
+use leaderboard_app::leaderboard::Leaderboard;
+use leaderboard_app::node::{Node, NodeError, NodeSettings};
+use raft_grpc::{NodeId, RaftHandle};
+use serde_json::{Value, json};
+use service_tests::client::Endpoint;
+use service_tests::polling::TEST_TIMEOUT;
+use service_tests::response::TestResponse;
+
+use crate::server::{Server, settings};
+
+const LARGE: u64 = 1 << 30;
+const SMALL: u64 = 2 << 20;
+
+/// The directories and addresses of four nodes, of which the first `voters` bootstrap a cluster.
+struct Plan {
+    voters: u64,
+    directory: tempfile::TempDir,
+    addresses: [SocketAddr; 4],
+}
+
+impl Plan {
+    fn new(voters: u64) -> Self {
+        let ports = [(); 4].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+        let addresses = ports.map(|port| port.local_addr().unwrap());
+        Self { voters, directory: tempfile::tempdir().unwrap(), addresses }
+    }
+
+    fn settings(&self, id: u64) -> NodeSettings {
+        let mut settings = settings(&self.directory.path().join(id.to_string()), 1);
+        let peer = |id| (NodeId::new(id).unwrap(), self.address(id).to_string());
+        (settings.raft.id, settings.raft.listen) = (peer(id).0, self.address(id));
+        settings.raft.peers = (1..=self.voters).map(peer).collect();
+        settings.raft.join = id > self.voters;
+        settings.raft.election_timeout = Duration::from_secs(1);
+        settings
+    }
+
+    fn address(&self, id: u64) -> SocketAddr {
+        self.addresses[id as usize - 1]
+    }
+
+    async fn start(&self, id: u64, memory_max: u64) -> Node {
+        let mut settings = self.settings(id);
+        settings.protection.memory_max = Some(memory_max);
+        Node::start(settings).await.unwrap()
+    }
+
+    /// A node that announces the version of the previous release. It should not lead.
+    async fn start_old(&self, id: u64) -> RaftHandle<Leaderboard> {
+        let mut config = self.settings(id).raft;
+        (config.note, config.election_timeout) = ("commands=5".into(), Duration::from_secs(60));
+        raft_grpc::start(config, Leaderboard::default()).await.unwrap().0
+    }
+
+    async fn add(&self, client: Endpoint, id: u64, learner: bool) -> TestResponse {
+        let member = json!({ "id": id, "raft": self.address(id).to_string(), "learner": learner });
+        client.post_json("/v1/cluster/members", &member.to_string()).await
+    }
+}
+
+async fn ready_client(node: &Node) -> Endpoint {
+    let client = Endpoint(node.http_address());
+    client.wait_until_ready().await;
+    client
+}
+
+/// Waits for a value in the node's view of the cluster.
+async fn wait_for(client: Endpoint, pointer: &str, value: Value) {
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    while client.get("/v1/cluster").await.json().pointer(pointer) != Some(&value) {
+        assert!(Instant::now() < deadline, "{pointer} is not {value}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// Adds 500 new players.
+async fn add_players(client: Endpoint, round: usize) -> TestResponse {
+    let score = |number| json!({ "player": format!("p{round}-{number}"), "score": 1 });
+    let body = json!({ "scores": (0..500).map(score).collect::<Vec<_>>() });
+    client.post_json("/v1/boards/default/scores", &body.to_string()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn silent_members_hold_back_no_version() {
+    let plan = Plan::new(1);
+    let first = plan.start(1, LARGE).await;
+    let client = ready_client(&first).await;
+    assert_eq!(plan.add(client, 2, true).await.status, StatusCode::OK);
+    first.stop().await.unwrap();
+    let first = plan.start(1, LARGE).await;
+    let client = ready_client(&first).await;
+    assert_eq!(client.get("/v1/cluster").await.json()["command_version"], 6);
+    assert_eq!(client.send("PUT", "/v1/bans/a", &[], "").await.status, StatusCode::OK);
+    first.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn version_rises_once_old_voter_is_upgraded() {
+    let plan = Plan::new(2);
+    let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2));
+    let client = ready_client(&first).await;
+    assert_eq!(plan.add(client, 3, true).await.status, StatusCode::OK);
+    assert_eq!(client.send("PUT", "/v1/bans/a", &[], "").await.status, StatusCode::OK);
+    let view = client.get("/v1/cluster").await.json();
+    assert_eq!((&view["command_version"], &view["outdated_members"]), (&json!(5), &json!([2])));
+    old.shutdown().await;
+    let again = json!({ "id": 2, "raft": plan.address(2).to_string(), "http": "127.0.0.1:1" });
+    let headers = [("content-type", "application/json"), ("request-timeout", "200ms")];
+    client.send("POST", "/v1/cluster/members", &headers, again.to_string()).await;
+    assert_eq!(client.get("/v1/cluster").await.json()["outdated_members"], json!([2]));
+    let second = plan.start(2, LARGE).await;
+    for client in [client, Endpoint(second.http_address())] {
+        wait_for(client, "/command_version", json!(6)).await;
+    }
+    first.stop().await.unwrap();
+    second.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_older_than_cluster_is_not_added() {
+    let plan = Plan::new(1);
+    let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2));
+    let client = ready_client(&first).await;
+    for learner in [false, true] {
+        let refused = plan.add(client, 2, learner).await.json();
+        assert_eq!(
+            json!([refused["code"], refused["outcome"]]),
+            json!(["nodes_differ", "not_applied"])
+        );
+        wait_for(client, "/outdated_members", json!([])).await;
+    }
+    old.shutdown().await;
+    let second = plan.start(2, LARGE).await;
+    assert_eq!(plan.add(client, 2, false).await.json()["kind"], "voter");
+    first.stop().await.unwrap();
+    second.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn smallest_voter_limits_writes_only_while_present() {
+    let plan = Plan::new(3);
+    let (first, second, small) =
+        tokio::join!(plan.start(1, LARGE), plan.start(2, LARGE), plan.start(3, SMALL));
+    let client = ready_client(&first).await;
+    wait_for(client, "/memory/limiting_node", json!(3)).await;
+    let mut round = 0;
+    let refused = loop {
+        let answer = add_players(client, round).await;
+        if answer.status != StatusCode::OK {
+            break answer.json();
+        }
+        round += 1;
+        assert!(round < 100, "the memory has no bound");
+    };
+    assert!(refused["detail"].as_str().unwrap().contains("2 MiB that node 3 may use"), "{refused}");
+    small.stop().await.unwrap();
+    wait_for(client, "/memory/max_bytes", json!(LARGE)).await;
+    client.wait_until_ready().await;
+    assert_eq!(add_players(client, round).await.status, StatusCode::OK);
+    first.stop().await.unwrap();
+    second.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn small_learner_stops_itself_and_no_write() {
+    let plan = Plan::new(1);
+    let (first, learner) = tokio::join!(plan.start(1, LARGE), plan.start(2, SMALL));
+    let client = ready_client(&first).await;
+    assert_eq!(plan.add(client, 2, true).await.status, StatusCode::OK);
+    for round in 0..40 {
+        assert_eq!(add_players(client, round).await.status, StatusCode::OK);
+    }
+    let ended = tokio::time::timeout(TEST_TIMEOUT, learner.run_until(std::future::pending())).await;
+    let error = ended.unwrap().unwrap_err();
+    assert!(error.to_string().contains("--memory-max"), "{error}");
+    first.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_too_small_for_state_is_not_promoted() {
+    let plan = Plan::new(1);
+    let (first, small) = tokio::join!(plan.start(1, LARGE), plan.start(2, SMALL));
+    let client = ready_client(&first).await;
+    for round in 0..40 {
+        add_players(client, round).await;
+    }
+    let refused = plan.add(client, 2, false).await.json();
+    assert_eq!(refused["code"], "memory_full", "{refused}");
+    wait_for(client, "/members/1/kind", json!("learner")).await;
+    first.stop().await.unwrap();
+    let _outgrown_or_not = small.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshot_beyond_memory_limit_prevents_start() {
+    let server = Server::start().await;
+    for round in 0..40 {
+        add_players(server.client, round).await;
+    }
+    assert_eq!(server.client.send("POST", "/v1/snapshots", &[], "").await.status, StatusCode::OK);
+    let directory = server.stop().await;
+    let mut small = settings(directory.path(), 1);
+    small.protection.memory_max = Some(SMALL / 2);
+    let Err(error @ NodeError::Start(_)) = Node::start(small).await else { panic!("it starts") };
+    assert!(error.to_string().contains("raise --memory-max"), "{error}");
+    Server::start_in(directory, |_| {}).await.stop().await;
+}

@@ -1,0 +1,165 @@
+//! Near its limit on memory, a cluster refuses what would make the state grow, and nothing else.
+
+use std::time::{Duration, Instant};
+
+use http::StatusCode;
+use leaderboard_app::node::NodeSettings;
+use serde_json::{Value, json};
+use service_tests::client::Endpoint;
+use service_tests::polling::TEST_TIMEOUT;
+use service_tests::response::TestResponse;
+
+use crate::server::Server;
+
+const LIMIT: u64 = 2 << 20;
+
+fn set_memory_limit(settings: &mut NodeSettings) {
+    settings.protection.memory_max = Some(LIMIT);
+}
+
+/// Sends a request such as `PUT /path {}`.
+async fn send(client: Endpoint, request: &str, key: Option<&str>) -> TestResponse {
+    let mut words = request.splitn(3, ' ');
+    let [method, target, body] = [(); 3].map(|()| words.next().unwrap_or_default());
+    let kind = if target.ends_with("import") { "text/csv" } else { "application/json" };
+    let mut headers = vec![("content-type", kind)];
+    headers.extend(key.map(|key| ("idempotency-key", key)));
+    client.send(method, target, &headers, body.to_owned()).await
+}
+
+async fn send_ok(client: Endpoint, request: &str, key: Option<&str>) -> TestResponse {
+    let answer = send(client, request, key).await;
+    assert!(answer.status.is_success(), "{request}: {answer:?}");
+    answer
+}
+
+/// Adds players to the new board `b` until they are refused.
+async fn fill_memory(client: Endpoint) {
+    send_ok(client, "PUT /v1/boards/b {}", None).await;
+    for round in 0..100 {
+        let score = |number| json!({ "player": format!("p{round}-{number}"), "score": 1 });
+        let body = json!({ "scores": (0..500).map(score).collect::<Vec<_>>() });
+        let answer = client.post_json("/v1/boards/b/scores", &body.to_string()).await;
+        if answer.status != StatusCode::OK {
+            return assert_eq!(answer.json()["code"], "memory_full");
+        }
+    }
+    panic!("the memory has no bound");
+}
+
+async fn wait_for_memory_field(client: Endpoint, field: &str, value: Value) {
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    while client.get("/v1/cluster").await.json()["memory"][field] != value {
+        assert!(Instant::now() < deadline, "{field} is not {value}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+const GROWING: [&str; 7] = [
+    r#"POST /add_vote {"player":"new"}"#,
+    r#"POST /add_vote {"player":"p0-0"}"#,
+    r#"POST /v1/boards/b/scores {"player":"new","score":1}"#,
+    r#"POST /v1/boards/b/scores {"scores":[{"player":"p0-0","score":7},{"player":"n","score":1}]}"#,
+    r#"PUT /v1/boards/b/players/new {"score":1}"#,
+    "POST /v1/boards/b/import player,score\nnew,1\n",
+    "PUT /v1/boards/new {}",
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn memory_limit_rejects_only_writes_that_grow_state() {
+    let server = Server::start_in(tempfile::tempdir().unwrap(), set_memory_limit).await;
+    send_ok(server.client, r#"PUT /v1/boards/top {"capacity":1}"#, None).await;
+    send_ok(server.client, r#"POST /v1/boards/top/scores {"player":"a","score":1}"#, None).await;
+    server.client.vote("voter", 1).await;
+    fill_memory(server.client).await;
+    let server = Server::start_in(server.stop().await, set_memory_limit).await;
+    let client = server.client;
+    wait_for_memory_field(client, "full", json!(true)).await;
+    for request in GROWING {
+        let answer = send(client, request, Some("k")).await;
+        assert_eq!(answer.status, StatusCode::INSUFFICIENT_STORAGE, "{request}: {answer:?}");
+        assert_eq!(answer.json()["outcome"], "not_applied");
+        assert_eq!(answer.header("idempotency-recorded"), None, "it speaks for this try only");
+    }
+    for request in [
+        r#"POST /add_vote {"player":"voter"}"#,
+        r#"POST /v1/boards/b/scores {"player":"p0-0","score":2,"metadata":"longer"}"#,
+        r#"POST /v1/boards/top/scores {"player":"successor","score":2}"#,
+        r#"PUT /v1/boards/b/players/p0-1 {"score":3}"#,
+        r#"PATCH /v1/players/p0-2 {"player":"renamed"}"#,
+        "PUT /v1/boards/b {}",
+        "GET /v1/boards/b/export",
+        "GET /v1/backup",
+        "DELETE /v1/players/p0-3",
+        "DELETE /v1/boards/b",
+    ] {
+        send_ok(client, request, None).await;
+    }
+    send_ok(client, GROWING[0], Some("k")).await;
+    wait_for_memory_field(client, "full", json!(false)).await;
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idempotent_retry_succeeds_at_memory_limit() {
+    let server = Server::start_in(tempfile::tempdir().unwrap(), set_memory_limit).await;
+    let client = server.client;
+    let several = r#"POST /v1/boards/default/scores {"scores":[{"player":"new","score":1},{"player":"n","score":1}]}"#;
+    let writes = [(GROWING[0], "vote"), (several, "several")];
+    for (request, key) in writes {
+        send_ok(client, request, Some(key)).await;
+    }
+    send_ok(client, "DELETE /v1/players/new", None).await;
+    fill_memory(client).await;
+    for (request, key) in writes {
+        let again = send_ok(client, request, Some(key)).await;
+        assert_eq!(again.header("idempotency-replayed"), Some("true"));
+    }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn full_idempotency_table_rejects_only_large_batches() {
+    let tiny = |settings: &mut NodeSettings| settings.protection.memory_max = Some(LIMIT / 2);
+    let server = Server::start_in(tempfile::tempdir().unwrap(), tiny).await;
+    let scores = vec![json!({ "player": "a", "score": 1 }); 1000];
+    let update = format!("POST /v1/boards/default/scores {}", json!({ "scores": scores }));
+    let mut key = 0;
+    while send(server.client, &update, Some(&format!("k{key}"))).await.status == StatusCode::OK {
+        key += 1;
+        assert!(key < 400, "the keys have no bound");
+    }
+    let refused = send(server.client, &update, Some("next")).await.json();
+    assert!(refused["detail"].as_str().unwrap().contains("idempotency keys"), "{refused}");
+    assert!(refused["detail"].as_str().unwrap().contains("at most 20 scores"), "{refused}");
+    let small = format!("POST /v1/boards/default/scores {}", json!({ "scores": scores[..20] }));
+    send_ok(server.client, &small, Some("small")).await;
+    send_ok(server.client, &update, Some("k0")).await;
+    send_ok(server.client, &update, None).await;
+    send_ok(server.client, "DELETE /v1/players/a", Some("last")).await;
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_of_deletions_are_bounded_and_stop_no_node() {
+    let tiny = |settings: &mut NodeSettings| settings.protection.memory_max = Some(LIMIT / 8);
+    let server = Server::start_in(tempfile::tempdir().unwrap(), tiny).await;
+    let delete =
+        async |key| send(server.client, "DELETE /v1/players/a", Some(&format!("{key:0128}"))).await;
+    let create = async |key| {
+        let json = ("content-type", "application/json");
+        let headers = [json, ("if-none-match", "*"), ("idempotency-key", key)];
+        server.client.send("PUT", "/v1/boards/default/players/b", &headers, r#"{"score":1}"#).await
+    };
+    assert_eq!(create("first").await.status, StatusCode::OK);
+    let mut key = 0;
+    while delete(key).await.status == StatusCode::NOT_FOUND {
+        key += 1;
+        assert!(key < 20_000, "the keys have no bound");
+    }
+    assert_eq!(delete(key).await.json()["code"], "memory_full");
+    assert_eq!(create("second").await.json()["code"], "memory_full");
+    assert_eq!(create("first").await.status, StatusCode::OK, "a retry needs no room");
+    send_ok(server.client, "PUT /v1/bans/a", None).await;
+    server.stop().await;
+}

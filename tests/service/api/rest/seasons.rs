@@ -1,0 +1,207 @@
+//! A weekly race with prizes: seasons that end, are sealed and reopened; ranks with ties; bans.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use service_tests::client::Endpoint;
+
+use crate::server::{Server, resolve_relative};
+
+const BOARD: &str = "/v1/boards/race";
+
+/// Sends a request below `/v1`, or without a slash below the board. Returns the body.
+async fn request_json(client: Endpoint, method: &str, path: &str, body: Value) -> Value {
+    let target = match path.strip_prefix('/') {
+        Some(path) => format!("/v1/{path}"),
+        None => format!("{BOARD}/{path}").trim_end_matches('/').to_owned(),
+    };
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    client.send(method, &target, &[("content-type", "application/json")], body).await.json()
+}
+
+async fn submit_lap_time(client: Endpoint, player: &str, ms: i64) -> Value {
+    request_json(client, "POST", "scores", json!({ "player": player, "score": ms })).await
+}
+
+/// The rows of all pages.
+async fn fetch_all_rows(client: Endpoint, query: &str) -> Vec<Value> {
+    let (mut target, mut rows) = (format!("{BOARD}/ranks?{query}"), Vec::new());
+    loop {
+        let page = client.get(&target).await.json();
+        rows.extend(page["rows"].as_array().unwrap().clone());
+        let Some(next) = page["next"].as_str() else { return rows };
+        target = resolve_relative(&target, next);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn paginated_rank_range_includes_all_tied_players() {
+    let server = Server::start().await;
+    let client = server.client;
+    for (ranking, fourth) in [("competition", ""), ("dense", "f")] {
+        request_json(client, "DELETE", "", Value::Null).await;
+        request_json(client, "PUT", "", json!({ "order": "asc", "ranking": ranking })).await;
+        for (player, ms) in [("a", 70), ("b", 71), ("c", 72), ("d", 72), ("e", 72), ("f", 73)] {
+            submit_lap_time(client, player, ms).await;
+        }
+        for (query, players) in [
+            ("from=1&to=3", "abcde"),
+            ("from=2&to=3&n=1", "bcde"),
+            ("from=4&to=4", fourth),
+            ("from=7&to=9007199254740991", ""),
+            ("from=3&to=4&by=position&n=1", "cd"),
+        ] {
+            let rows = fetch_all_rows(client, query).await;
+            let found: String = rows.iter().map(|row| row["player"].as_str().unwrap()).collect();
+            assert_eq!(found, players, "{ranking} {query}");
+        }
+    }
+    server.stop().await;
+}
+
+/// The recipe of `docs/seasons.md`. The payer crashes after `payments` of them.
+async fn pay_season_winners(
+    client: Endpoint,
+    paid: &mut BTreeMap<String, Value>,
+    mut payments: usize,
+) {
+    let seasons = request_json(client, "GET", "seasons", Value::Null).await;
+    for season in seasons["seasons"].as_array().unwrap().iter().filter(|it| it["seal"].is_object())
+    {
+        let name = season["season"].as_str().unwrap();
+        for (position, row) in fetch_all_rows(client, &format!("season={name}&from=1&to=3"))
+            .await
+            .into_iter()
+            .enumerate()
+        {
+            let key = format!("race/{name}/{}/{position}", season["from_ms"]);
+            if !row["player"].is_null() && !paid.contains_key(&key) {
+                let Some(left) = payments.checked_sub(1) else { return };
+                payments = left;
+                paid.insert(key, json!([row["rank"], row["player"]]));
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prize_payout_is_exactly_once_across_crashes() {
+    let server = Server::start().await;
+    let (client, mut paid) = (server.client, BTreeMap::new());
+    request_json(
+        client,
+        "PUT",
+        "",
+        json!({ "order": "asc", "ranking": "competition", "season": "w1" }),
+    )
+    .await;
+    for (player, ms) in [("gus", 70), ("hal", 71), ("ida", 72), ("jon", 72), ("kim", 73)] {
+        submit_lap_time(client, player, ms).await;
+    }
+    assert_eq!(
+        request_json(client, "POST", "seasons/w1:seal", Value::Null).await["code"],
+        "season_state"
+    );
+    request_json(client, "PATCH", "", json!({ "season": "w2" })).await;
+    pay_season_winners(client, &mut paid, 9).await;
+    assert!(paid.is_empty(), "nothing is sealed");
+    request_json(client, "POST", "seasons/w1:seal", Value::Null).await;
+    let seal =
+        request_json(client, "GET", "seasons", Value::Null).await["seasons"][1]["seal"].clone();
+    pay_season_winners(client, &mut paid, 2).await;
+
+    request_json(client, "DELETE", "/players/gus", Value::Null).await;
+    request_json(client, "PATCH", "/players/hal", json!({ "player": "hank" })).await;
+    request_json(client, "PUT", "/bans/ida", Value::Null).await;
+    for (method, body) in [("PUT", json!({ "score": 1 })), ("DELETE", Value::Null)] {
+        assert_eq!(
+            request_json(client, method, "players/kim?season=w1", body).await["code"],
+            "season_sealed"
+        );
+    }
+    request_json(client, "POST", "/snapshots", Value::Null).await;
+    let server = Server::start_in(server.stop().await, |_| {}).await;
+    let client = server.client;
+
+    for payments in [1, 9, 9] {
+        pay_season_winners(client, &mut paid, payments).await;
+    }
+    let paid = Value::from_iter(paid.into_values());
+    assert_eq!(paid, json!([[1, "gus"], [2, "hal"], [3, "ida"], [3, "jon"]]));
+    let first = &fetch_all_rows(client, "season=previous&to=1").await[0];
+    assert_eq!(first, &json!({ "rank": 1, "player": null, "score": 70 }));
+    assert_eq!(
+        request_json(client, "GET", "seasons", Value::Null).await["seasons"][1]["seal"],
+        seal
+    );
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn season_ended_by_board_put_is_reported_and_reopenable() {
+    let server = Server::start().await;
+    let client = server.client;
+    request_json(client, "PUT", "", json!({ "season": "w1" })).await;
+    for season in ["w2", "w3"] {
+        request_json(client, "PATCH", "", json!({ "season": season })).await;
+        submit_lap_time(client, "ann", 1).await;
+    }
+    assert_eq!(request_json(client, "GET", "top?season=w1", Value::Null).await["of"], 0);
+    assert_eq!(
+        request_json(client, "PATCH", "", json!({ "season": "w1" })).await["code"],
+        "season_over"
+    );
+    let again = request_json(client, "PUT", "", json!({ "seasons_kept": 2 })).await;
+    assert_eq!((&again["ended"], &again["discarded"]), (&json!(["w3"]), &json!(["w1"])));
+    request_json(client, "POST", "seasons/w3:reopen", Value::Null).await;
+    let late = json!({ "player": "bea", "score": 2, "season": "w3" });
+    assert_eq!(request_json(client, "POST", "scores", late).await["of"], 2);
+    assert_eq!(
+        request_json(client, "POST", "seasons/w3:end", Value::Null).await["ended"],
+        json!(["w3"])
+    );
+    assert_eq!(
+        request_json(client, "POST", "seasons/w3:stop", Value::Null).await["code"],
+        "unknown_path"
+    );
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn banned_player_is_rejected_by_score_endpoints() {
+    let server = Server::start().await;
+    let client = server.client;
+    request_json(client, "PUT", "", json!({})).await;
+    submit_lap_time(client, "zoë", 9).await;
+    assert_eq!(request_json(client, "PUT", "/bans/zoe%CC%88", Value::Null).await["boards"], 1);
+    assert_eq!(request_json(client, "GET", "/bans", Value::Null).await["players"], json!(["zoë"]));
+    assert_eq!(submit_lap_time(client, "zoe\u{308}", 9).await["code"], "player_banned");
+    client.post_json("/add_vote", r#"{"player":"zoë"}"#).await.assert_problem(
+        403,
+        "player_banned",
+        "not_applied",
+        "never",
+    );
+    let both =
+        json!({ "scores": [{ "player": "zoë", "score": 1 }, { "player": "ann", "score": 1 }] });
+    let results = &request_json(client, "POST", "scores", both).await["results"];
+    assert_eq!(
+        (&results[0]["error"]["code"], &results[1]["of"]),
+        (&json!("player_banned"), &json!(1))
+    );
+    request_json(client, "DELETE", "/bans/zoe%CC%88", Value::Null).await;
+    assert_eq!(submit_lap_time(client, "zoë", 9).await["rank"], 1);
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn create_only_correction_overwrites_no_score() {
+    let server = Server::start().await;
+    let headers = [("content-type", "application/json"), ("if-none-match", "*")];
+    for status in [200, 412] {
+        let put =
+            server.client.send("PUT", "/v1/boards/default/players/ann", &headers, r#"{"score":1}"#);
+        assert_eq!(put.await.status.as_u16(), status);
+    }
+    server.stop().await;
+}

@@ -1,0 +1,57 @@
+//! Request smuggling: neither a node nor a balancer in front of it takes an ambiguous request for
+//! two, and nothing changes.
+
+use std::net::SocketAddr;
+
+use leaderboard_app::balancer::{Balancer, BalancerConfig};
+use service_tests::client::Endpoint;
+use service_tests::polling::TEST_TIMEOUT;
+
+use crate::hostile::{ExpectedHandling, HIDDEN, SmugglingCase, smuggling_cases};
+use crate::server::Server;
+
+async fn assert_no_smuggling(asked: SocketAddr, server: &Server) {
+    let digest = server.client.digest().await;
+    for hostile in smuggling_cases() {
+        let expected = match hostile.fate {
+            ExpectedHandling::Refused(status) => vec![status],
+            // The body is not valid JSON.
+            ExpectedHandling::ReadAsBody => vec![400, 200],
+        };
+        assert_eq!(hostile.send(asked).await, expected, "{hostile:?}");
+        assert_eq!(server.client.digest().await, digest, "it changed something: {hostile:?}");
+    }
+    // The hidden request must work by itself, or the test would prove nothing.
+    let alone = SmugglingCase { bytes: HIDDEN.to_owned(), fate: ExpectedHandling::ReadAsBody };
+    assert_eq!(alone.send(asked).await, [200, 200]);
+    assert_ne!(server.client.digest().await, digest);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_executes_no_smuggled_request() {
+    let server = Server::start().await;
+    assert_no_smuggling(server.client.0, &server).await;
+    // A client behind another proxy gets no trunk either.
+    let upgrade =
+        [("connection", "upgrade"), ("upgrade", "leaderboard-trunk/1"), ("via", "1.1 proxy")];
+    assert_eq!(server.client.send("GET", "/v1/trunk", &upgrade, "").await.status, 404);
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn balancer_forwards_no_smuggled_request() {
+    let server = Server::start().await;
+    let mut config =
+        BalancerConfig::new("127.0.0.1:0".parse().unwrap(), vec![server.client.0.into()]);
+    // A slow probe on a busy machine must not mark the node as down.
+    config.probe_timeout = TEST_TIMEOUT;
+    let (address, serving) = Balancer::bind(config).await.unwrap().serve(std::future::pending());
+    let serving = tokio::spawn(serving);
+    assert_no_smuggling(address, &server).await;
+    // The balancer passes on no request for a trunk, which only it may open.
+    let upgrade = [("connection", "upgrade"), ("upgrade", "leaderboard-trunk/1")];
+    let answer = Endpoint(address).send("GET", "/v1/trunk", &upgrade, "").await;
+    assert_eq!(answer.status, 404);
+    serving.abort();
+    server.stop().await;
+}

@@ -1,0 +1,61 @@
+//! A single node in this process.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use leaderboard_app::node::{Node, NodeSettings};
+use raft_grpc::{NodeConfig, NodeId};
+use service_tests::client::Endpoint;
+
+/// A node that is its whole cluster, with a directory of its own.
+pub(crate) struct Server {
+    pub(crate) node: Node,
+    pub(crate) directory: tempfile::TempDir,
+    pub(crate) client: Endpoint,
+}
+
+impl Server {
+    pub(crate) async fn start() -> Self {
+        Self::start_in(tempfile::tempdir().unwrap(), |_| {}).await
+    }
+
+    /// Starts a node with changed settings, in a directory that may already hold a log.
+    pub(crate) async fn start_in(
+        directory: tempfile::TempDir,
+        change: impl FnOnce(&mut NodeSettings),
+    ) -> Self {
+        let mut settings = settings(directory.path(), 1);
+        change(&mut settings);
+        let node = Node::start(settings).await.unwrap();
+        let client = Endpoint(node.http_address());
+        let server = Self { node, directory, client };
+        server.client.wait_until_ready().await;
+        server
+    }
+
+    /// Stops the node, and returns its directory.
+    pub(crate) async fn stop(self) -> tempfile::TempDir {
+        self.node.stop().await.unwrap();
+        self.directory
+    }
+}
+
+/// The settings of node 1 in a cluster of `members` nodes, of which no other runs.
+pub(crate) fn settings(directory: &Path, members: u64) -> NodeSettings {
+    let id = |id| NodeId::new(id).unwrap();
+    // Port 0 asks the system for a free port. No program listens at port 1.
+    let local = SocketAddr::from(([127, 0, 0, 1], 0));
+    let peers: BTreeMap<_, _> = (1..=members).map(|n| (id(n), "127.0.0.1:1".to_owned())).collect();
+    let mut raft = NodeConfig::new("rest-test", id(1), directory, local, peers);
+    raft.election_timeout = Duration::from_millis(100);
+    raft.heartbeat_interval = Duration::from_millis(20);
+    NodeSettings::new(raft, local)
+}
+
+/// The target that an address means which the answer to `target` has named: a file beside it.
+pub(crate) fn resolve_relative(target: &str, named: &str) -> String {
+    let path = target.split('?').next().unwrap();
+    format!("{}/{named}", path.rsplit_once('/').unwrap().0)
+}

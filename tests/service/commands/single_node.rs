@@ -1,0 +1,54 @@
+//! `leaderboard node` without options is a cluster of one, and can grow.
+
+use service_tests::cluster::free_address_array;
+use service_tests::program::{ChildProcess, leaderboard_command, request, run, wait_until_ready};
+
+#[test]
+fn default_single_node_cluster_can_add_member() {
+    let home = tempfile::tempdir().unwrap();
+    let [http, second_http, raft, second_raft] = free_address_array().map(|free| free.to_string());
+    let start = |words: &[&str], http: &str, raft: &str| {
+        let mut command = leaderboard_command(words);
+        command.env("XDG_DATA_HOME", home.path());
+        // The usual ports may be in use.
+        command.env("LEADERBOARD_HTTP", http).env("LEADERBOARD_RAFT", raft);
+        ChildProcess::start(command)
+    };
+    let mut first = start(&["node"], &http, &raft);
+    let data = home.path().join("leaderboard/node-1");
+    first.wait_for_log(&format!("the data is in {}", data.display()));
+    first.http_address();
+    wait_until_ready(&http);
+    let answer = request(&http, "POST /add_vote?player=a").text().to_owned();
+    assert!(answer.contains(r#""score":1,"#), "{answer}");
+
+    let peers = format!("1={raft}");
+    let join = ["node", "--id", "2", "--join", "--peers", &peers];
+    let mut second = start(&join, &second_http, &second_raft);
+    second.http_address();
+    let (code, stderr) = run(leaderboard_command(&[
+        "members",
+        "add",
+        "2",
+        &second_raft,
+        &second_http,
+        "--endpoints",
+        &http,
+    ]));
+    assert_eq!(code, Some(0), "{stderr}");
+    let both = format!("{http},{second_http}");
+    let agree = || {
+        let (code, stderr) =
+            run(leaderboard_command(&["status", "--wait", "30s", "--endpoints", &both]));
+        assert_eq!(code, Some(0), "{stderr}");
+        let answer = request(&second_http, "GET /player_rankings?player=a").text().to_owned();
+        assert!(answer.contains(r#""player":"a","score":1,"#), "{answer}");
+    };
+    agree();
+
+    first.signal("TERM");
+    assert_eq!(first.exit_code(), Some(0));
+    first = start(&["node"], &http, &raft);
+    first.http_address();
+    agree();
+}

@@ -1,0 +1,89 @@
+//! TLS from end to end, as an operator sets it up: `leaderboard certs`, a node, a balancer, and
+//! commands to both.
+
+use std::path::Path;
+use std::process::Command;
+
+use service_tests::program::{ChildProcess, leaderboard_command, node_command, request, run};
+
+/// Runs a command that must succeed. Returns its output.
+fn run_cli_ok(words: &[&str], at: &str, ca: &Path) -> String {
+    let mut command = leaderboard_command(words);
+    command.args(["--endpoints", at, "--ca"]).arg(ca);
+    let output = command.output().unwrap();
+    let [stdout, stderr] = [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
+    assert_eq!(output.status.code(), Some(0), "{words:?}: {stdout}{stderr}");
+    stdout
+}
+
+/// Starts a balancer, and returns its address.
+fn start_balancer(balancer: Command) -> (ChildProcess, String) {
+    let mut balancer = ChildProcess::start(balancer);
+    let line = balancer.wait_for_log("balancer listens");
+    let port = line.split("127.0.0.1:").nth(1).unwrap();
+    let port: String = port.chars().take_while(char::is_ascii_digit).collect();
+    (balancer, format!("127.0.0.1:{port}"))
+}
+
+#[test]
+fn generated_certs_work_for_node_balancer_and_cli() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = |name: &str| directory.path().join(name);
+    let mut certs = leaderboard_command(&["certs", "--nodes", "1", "--http", "127.0.0.1", "--out"]);
+    certs.arg(directory.path());
+    assert_eq!(run(certs).0, Some(0));
+    let ca = file("ca.pem");
+
+    let with_tls = |mut command: Command| {
+        command.arg("--http-tls-cert").arg(file("http.pem"));
+        command.arg("--http-tls-key").arg(file("http.key"));
+        command
+    };
+    let mut node = ChildProcess::start(with_tls(node_command(&file("data"))));
+    let plain = node.http_address();
+    let at = format!("https://{plain}");
+    let balancer = || {
+        let mut balancer =
+            leaderboard_command(&["balancer", "--listen", "127.0.0.1:0", "--nodes", &at]);
+        balancer.arg("--nodes-ca").arg(&ca);
+        balancer
+    };
+    let (_balancer, front) = start_balancer(with_tls(balancer()));
+    let front = format!("https://{front}");
+
+    assert_eq!(
+        run_cli_ok(&["submit", "default", "alice", "10"], &front, &ca),
+        "alice has 10, rank 1 of 1\n"
+    );
+    for at in [&at, &front] {
+        assert!(run_cli_ok(&["top", "default"], at, &ca).contains("alice"));
+        assert!(run_cli_ok(&["status"], at, &ca).contains("leader"));
+        assert!(run_cli_ok(&["members", "list"], at, &ca).contains("voter"));
+    }
+    run_cli_ok(&["bench", "--seconds", "1", "--connections", "4"], &front, &ca);
+    let backup = file("backup");
+    run_cli_ok(&["backup", "save", backup.to_str().unwrap()], &front, &ca);
+
+    // Monitoring may read the metrics in plaintext, through a balancer without a certificate.
+    let (_balancer, plain_front) = start_balancer(balancer());
+    let metrics = request(&plain_front, "GET /metrics").text().to_owned();
+    assert!(metrics.contains("\nhttp_certificate_expires_timestamp_seconds "), "{metrics}");
+
+    // Each mistake has its own error message.
+    let no_ca = leaderboard_command(&["top", "default", "--endpoints", &at]);
+    let mut others = leaderboard_command(&["certs", "--http", "127.0.0.1", "--out"]);
+    others.arg(file("others"));
+    assert_eq!(run(others).0, Some(0));
+    let mut wrong_ca = leaderboard_command(&["top", "default", "--endpoints", &at, "--ca"]);
+    wrong_ca.arg(file("others").join("ca.pem"));
+    let plaintext = leaderboard_command(&["top", "default", "--endpoints", &plain]);
+    for (command, code, told) in [
+        (no_ca, 2, "needs --ca FILE"),
+        (wrong_ca, 1, "certificate"),
+        (plaintext, 1, "use https://"),
+    ] {
+        let (found, stderr) = run(command);
+        assert_eq!(found, Some(code), "{stderr}");
+        assert!(stderr.contains(told), "{stderr}");
+    }
+}

@@ -1,0 +1,214 @@
+//! Clients of the HTTP API, and the oracle that checks their history. They know only what the
+//! documents promise, and share no code with the service.
+//!
+//! `workload` chooses and retries operations, `api` translates them to HTTP, and `connection` sends
+//! them. `check` compares the history with `model`, by the linearizability checker of `raft-sim`.
+
+mod api;
+mod check;
+mod connection;
+mod inspect;
+mod model;
+#[cfg(test)]
+mod tests;
+mod workload;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::rc::Rc;
+
+use model::{Answer, Operation};
+pub use workload::run_client;
+
+/// Everything that the clients of one cluster saw. Clones share it.
+#[derive(Clone, Debug)]
+pub struct History {
+    prefix: Rc<str>,
+    /// The boards of the workload.
+    boards: &'static [BoardId],
+    shared: Rc<RefCell<HistoryState>>,
+}
+
+#[derive(Debug, Default)]
+struct HistoryState {
+    clock: u64,
+    cluster: Option<String>,
+    records: Vec<Record>,
+    /// The highest `Raft-Index` of all answers.
+    highest: u64,
+    has_probe_board: bool,
+    /// The first answer that is wrong in any order of the operations.
+    violation: Option<String>,
+    counts: BTreeMap<&'static str, u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum BoardId {
+    Default,
+    Own(u8),
+    Probe,
+}
+
+/// One operation, with all attempts that may have taken effect.
+#[derive(Clone, Debug)]
+struct Record {
+    board: BoardId,
+    operation: Operation,
+    call: u64,
+    /// The highest index that any client had seen before the call.
+    floor: u64,
+    /// False for a read at a weaker level.
+    is_linearizable: bool,
+    outcome: Outcome,
+}
+
+#[derive(Clone, Debug)]
+enum Outcome {
+    Unknown,
+    NotApplied,
+    Answered(u64, Observation),
+}
+
+/// An answer that depends on the replicated state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Observation {
+    answer: Answer,
+    /// `None` if the answer comes from a restored cluster, which has another log.
+    index: Option<u64>,
+    tag: Option<String>,
+}
+
+impl History {
+    /// An empty history. The names of its boards, players and keys begin with `prefix`, which must
+    /// need no escaping in a path.
+    #[must_use]
+    pub fn new(prefix: &str) -> Self {
+        let boards = &[BoardId::Default, BoardId::Own(0), BoardId::Own(1), BoardId::Own(2)];
+        Self { prefix: prefix.into(), boards, shared: Rc::default() }
+    }
+
+    /// Leaves the board `default` alone: in a restored cluster, it does not begin empty.
+    #[must_use]
+    pub fn without_default_board(self) -> Self {
+        Self {
+            boards: self.boards.strip_prefix(&[BoardId::Default]).unwrap_or(self.boards),
+            ..self
+        }
+    }
+
+    /// Sends this id as `Raft-Cluster` from now on, so that nodes of other clusters refuse.
+    pub fn expect_cluster(&self, id: &str) {
+        self.shared.borrow_mut().cluster = Some(id.to_owned());
+    }
+
+    /// Advances the logical clock that orders calls and answers.
+    pub fn tick(&self) -> u64 {
+        let mut shared = self.shared.borrow_mut();
+        shared.clock += 1;
+        shared.clock
+    }
+
+    /// Counts the operations by kind and by outcome. `undecided` counts the searches of the last
+    /// [`History::check`] that ran out of budget.
+    #[must_use]
+    pub fn stats(&self) -> BTreeMap<&'static str, u64> {
+        let shared = self.shared.borrow();
+        let mut counts = shared.counts.clone();
+        for Record { board, operation, is_linearizable, outcome, .. } in &shared.records {
+            let outcome = match outcome {
+                Outcome::Unknown if operation.is_read() => "unanswered_read",
+                Outcome::Unknown => "unknown",
+                Outcome::NotApplied => "not_applied",
+                Outcome::Answered(_, Observation { answer: Answer::Refused(code), .. }) => code,
+                Outcome::Answered(..) if !is_linearizable => "weak_read",
+                Outcome::Answered(..) if operation.is_read() => "linearizable_read",
+                Outcome::Answered(..) if operation.if_match.is_some() => "condition_held",
+                Outcome::Answered(..) => "acknowledged",
+            };
+            let names = match (board, outcome) {
+                (BoardId::Probe, "acknowledged") => ["probe", "probe_acknowledged"],
+                (BoardId::Probe, _) => ["probe", "probe_other"],
+                _ => [operation.action.kind(), outcome],
+            };
+            for name in names {
+                *counts.entry(name).or_default() += 1;
+            }
+        }
+        counts
+    }
+
+    fn board_name(&self, board: BoardId) -> String {
+        match board {
+            BoardId::Default => "default".to_owned(),
+            BoardId::Own(number) => format!("{}b{number}", self.prefix),
+            BoardId::Probe => format!("{}probe", self.prefix),
+        }
+    }
+
+    fn new_idempotency_key(&self) -> String {
+        format!("{}k{}", self.prefix, self.tick())
+    }
+
+    /// Records a call, and returns its number. The outcome is unknown until it is settled.
+    fn record_call(&self, board: BoardId, operation: &Operation, is_linearizable: bool) -> usize {
+        let (call, operation, outcome) = (self.tick(), operation.clone(), Outcome::Unknown);
+        let mut shared = self.shared.borrow_mut();
+        let (number, floor) = (shared.records.len(), shared.highest);
+        tracing::info!(target: "client", "#{number} {} {}", self.board_name(board), truncated_debug(&operation));
+        shared.records.push(Record { board, operation, call, floor, is_linearizable, outcome });
+        number
+    }
+
+    fn record_answer(&self, number: usize, seen: Observation) {
+        let now = self.tick();
+        let mut shared = self.shared.borrow_mut();
+        shared.highest = shared.highest.max(seen.index.unwrap_or(0));
+        shared.records[number].outcome = Outcome::Answered(now, seen);
+    }
+
+    fn record_not_applied(&self, number: usize) {
+        self.shared.borrow_mut().records[number].outcome = Outcome::NotApplied;
+    }
+
+    fn record_violation(&self, number: usize, why: &str) {
+        let mut shared = self.shared.borrow_mut();
+        let record = &shared.records[number];
+        let text = format!("board {}: {why}\n  #{number} {record}", self.board_name(record.board));
+        shared.violation.get_or_insert(text);
+    }
+
+    fn increment_stat(&self, name: &'static str) {
+        *self.shared.borrow_mut().counts.entry(name).or_default() += 1;
+    }
+}
+
+impl fmt::Display for Record {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (call, operation) = (self.call, truncated_debug(&self.operation));
+        let level = if self.is_linearizable { "" } else { " (weak)" };
+        match &self.outcome {
+            Outcome::Unknown => write!(f, "[{call}, …] {operation} -> unknown"),
+            Outcome::NotApplied => write!(f, "[{call}] {operation} -> not applied"),
+            Outcome::Answered(at, seen) => write!(f, "[{call}, {at}] {operation}{level} -> {seen}"),
+        }
+    }
+}
+
+impl fmt::Display for Observation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.index {
+            Some(index) => write!(f, "{} at index {index}", truncated_debug(&self.answer)),
+            None => write!(f, "{} from a backup", truncated_debug(&self.answer)),
+        }
+    }
+}
+
+/// Formats a value, and cuts off what a large batch would add to a line.
+fn truncated_debug(value: &impl fmt::Debug) -> String {
+    let mut text = format!("{value:?}");
+    if let Some((at, _)) = text.char_indices().nth(160) {
+        text.replace_range(at.., "…");
+    }
+    text
+}

@@ -1,0 +1,17 @@
+//! The whole service in a deterministic simulation: see README.md. [`run`] is one seed.
+
+pub mod campaign;
+pub mod clients;
+mod cluster;
+mod kinds;
+mod nemesis;
+mod operator;
+mod oracles;
+mod scenario;
+mod server;
+mod site;
+#[cfg(test)]
+mod tests;
+
+pub use kinds::Kind;
+pub use scenario::{Report, run};

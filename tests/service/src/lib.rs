@@ -1,0 +1,21 @@
+//! The harness of the service's tests and benchmarks.
+//!
+//! | a test | uses |
+//! |---|---|
+//! | waits for a timeout | [`worlds`]: a simulated machine, on virtual time |
+//! | needs a kernel: signals, files, real sockets | [`program`] for one process, [`cluster`] for several |
+//! | sends HTTP | [`client`], in both worlds; [`raw`] for bytes that no client would send |
+#![allow(missing_docs, reason = "only tests use it")]
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
+
+pub mod client;
+pub mod cluster;
+pub mod polling;
+pub mod program;
+pub mod raw;
+pub mod response;
+pub mod votes;
+pub mod worlds;
+
+/// A step that fails returns a message. Callers do not need the kind of the error.
+pub type Result<T, E = Box<dyn std::error::Error + Send + Sync>> = std::result::Result<T, E>;

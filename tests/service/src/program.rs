@@ -1,0 +1,174 @@
+//! The program `leaderboard` as a child process.
+
+use std::io::{self, BufRead as _, BufReader, Read};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Output, Stdio};
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
+
+use crate::client::Endpoint;
+use crate::polling::TEST_TIMEOUT;
+use crate::response::TestResponse;
+use crate::worlds;
+
+/// The program that cargo builds for the tests of this package, under its usual name.
+pub static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| {
+    let directory = std::env::current_exe().unwrap().with_file_name("../under-test");
+    let link = directory.join("leaderboard");
+    std::fs::create_dir_all(directory).unwrap();
+    match std::os::unix::fs::symlink("../leaderboard-under-test", &link) {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => panic!("{link:?}: {error}"),
+        _ => link,
+    }
+});
+
+/// The program behind a prefix, such as `strace` with its options.
+pub fn command_under(prefix: &[String]) -> Command {
+    let mut command = Command::new(prefix.first().map_or(&**PROGRAM, Path::new));
+    if let [_, options @ ..] = prefix {
+        command.args(options).arg(&*PROGRAM);
+    }
+    // The user's own configuration must not affect the tests.
+    for (name, _) in std::env::vars_os() {
+        if name.to_string_lossy().starts_with("LEADERBOARD_") {
+            command.env_remove(name);
+        }
+    }
+    command
+}
+
+/// The program with these arguments, whose output the test reads.
+pub fn leaderboard_command(words: &[&str]) -> Command {
+    let mut command = command_under(&[]);
+    command.args(words).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command.env("LEADERBOARD_THREADS", threads_of_this_test());
+    command
+}
+
+/// Four threads or one, by the name of the test, so that both schedulers are used on any machine.
+fn threads_of_this_test() -> &'static str {
+    let name =
+        std::thread::current().name().unwrap_or_default().bytes().map(usize::from).sum::<usize>();
+    ["4", "1"][name % 2]
+}
+
+/// A cluster of one node, with its data in `directory`.
+pub fn node_command(directory: &Path) -> Command {
+    let mut command = leaderboard_command(&["node", "--id", "1", "--http", "127.0.0.1:0"]);
+    command.args(["--raft", "127.0.0.1:0", "--peers", "1=127.0.0.1:1", "--data-dir"]);
+    command.arg(directory);
+    command
+}
+
+/// A child process that is killed if its test fails.
+pub struct ChildProcess {
+    pub child: Child,
+    stderr: BufReader<Box<dyn Read + Send>>,
+}
+
+impl ChildProcess {
+    pub fn start(mut command: Command) -> Self {
+        let mut child = command.spawn().unwrap();
+        let stderr = child.stderr.take().unwrap();
+        Self { child, stderr: BufReader::new(Box::new(stderr)) }
+    }
+
+    /// A child process whose log this does not read.
+    pub fn start_without_log(mut command: Command) -> Self {
+        let child = command.spawn().unwrap();
+        Self { child, stderr: BufReader::new(Box::new(io::empty())) }
+    }
+
+    /// Reads the log up to a line with this text, and returns that line. Fails if the child ends
+    /// first. If the child hangs, the test runner ends the test.
+    pub fn wait_for_log(&mut self, text: &str) -> String {
+        let mut seen = String::new();
+        loop {
+            let mut line = String::new();
+            assert_ne!(self.stderr.read_line(&mut line).unwrap(), 0, "no `{text}` in:\n{seen}");
+            if line.contains(text) {
+                return line;
+            }
+            seen.push_str(&line);
+        }
+    }
+
+    /// The unread log of a child that has ended.
+    pub fn rest_of_log(&mut self) -> String {
+        let mut rest = String::new();
+        self.stderr.read_to_string(&mut rest).unwrap();
+        rest
+    }
+
+    /// Reads the HTTP address of the node from its log.
+    pub fn http_address(&mut self) -> String {
+        let line = self.wait_for_log("the node answers HTTP");
+        let address = line.split("address").nth(1).unwrap();
+        let digits = |c: char| !(c.is_ascii_digit() || c == '.' || c == ':');
+        address.trim_matches(digits).trim_start_matches(['=', ':', '"']).to_owned()
+    }
+
+    pub fn signal(&self, name: &str) {
+        let pid = self.child.id().to_string();
+        assert!(Command::new("kill").args(["-s", name, &pid]).status().unwrap().success());
+    }
+
+    pub fn exit_code(&mut self) -> Option<i32> {
+        let deadline = Instant::now() + TEST_TIMEOUT;
+        loop {
+            if let Some(status) = self.child.try_wait().unwrap() {
+                return status.code();
+            }
+            assert!(Instant::now() < deadline, "it does not end");
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    }
+}
+
+impl Drop for ChildProcess {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// Sends one request, such as `GET /livez`, from a test without a runtime.
+pub fn request(address: &str, line: &str) -> TestResponse {
+    let (method, target) = line.split_once(' ').unwrap();
+    worlds::run(Endpoint(address.parse().unwrap()).send(method, target, &[], ""))
+}
+
+pub fn wait_until_ready(address: &str) {
+    worlds::run(Endpoint(address.parse().unwrap()).wait_until_ready());
+}
+
+/// Runs a command to its end. Returns its exit code and standard error.
+pub fn run(mut command: Command) -> (Option<i32>, String) {
+    let Output { status, stderr, .. } = command.output().unwrap();
+    (status.code(), String::from_utf8(stderr).unwrap())
+}
+
+/// Runs an operator's command. Returns its exit code, standard output and standard error.
+pub fn run_cli(words: &str, endpoints: &[String]) -> (Option<i32>, String, String) {
+    let words: Vec<&str> = words.split(' ').collect();
+    let mut command = leaderboard_command(&words);
+    command.args(["--endpoints", &endpoints.join(",")]);
+    let output = command.output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    (output.status.code(), text(output.stdout), text(output.stderr))
+}
+
+/// Runs a command that must succeed. Returns its output.
+pub fn run_cli_ok(words: &str, at: &str) -> String {
+    let (code, stdout, stderr) = run_cli(words, &[at.to_owned()]);
+    assert_eq!(code, Some(0), "{words}: {stdout}{stderr}");
+    stdout
+}
+
+/// A cluster of one node, and its HTTP address.
+pub fn start_single_node(directory: &Path) -> (ChildProcess, String) {
+    let mut running = ChildProcess::start(node_command(directory));
+    let address = running.http_address();
+    wait_until_ready(&address);
+    (running, address)
+}

@@ -1,0 +1,34 @@
+//! Where a test runs: on virtual time if it waits for timeouts, or else on the system's sockets.
+
+use std::time::Duration;
+
+use raft_testkit::World;
+
+/// Runs a test on the system.
+pub fn run<T>(test: impl Future<Output = T>) -> T {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(test)
+}
+
+/// Runs a test, with its nodes and balancers, on one simulated machine.
+pub fn simulate(test: impl Future<Output = ()> + 'static) {
+    World::run(seed(), async |world| run_in_simulation(&world, test).await);
+}
+
+/// `SEED=7` runs the tests in another world.
+pub fn seed() -> u64 {
+    std::env::var("SEED").map_or(1, |seed| seed.parse().unwrap())
+}
+
+/// Runs a test on a new machine of this world.
+pub async fn run_in_simulation(world: &World, test: impl Future<Output = ()> + 'static) {
+    let machine = world.machine("front");
+    let mut task = machine.spawn(test);
+    let end = loop {
+        match world.timeout(Duration::from_millis(1), &mut task).await {
+            Some(end) => break end,
+            // A packet on the loopback interface does not wake its machine, but a new task does.
+            None => drop(machine.spawn(async {})),
+        }
+    };
+    assert!(end.is_some(), "{}", world.take_panics().concat());
+}
