@@ -1,14 +1,14 @@
 //! The log lines and panics of all machines, as one text.
 
 use std::fmt::{self, Write as _};
-use std::sync::{Arc, Mutex, MutexGuard, Once};
+use std::sync::{Arc, Mutex, MutexGuard, Once, OnceLock};
 use std::time::Duration;
 
 use raft_env::sync::lock;
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
 use tracing::subscriber::Interest;
-use tracing::{Event, Level, Metadata, Subscriber, span};
+use tracing::{Dispatch, Event, Level, Metadata, Subscriber, span};
 
 /// The target with which the panic hook reports.
 const PANIC: &str = "panic";
@@ -30,7 +30,11 @@ pub(crate) struct Trace(Arc<Mutex<Lines>>);
 
 impl Trace {
     pub(crate) fn new() -> Self {
+        // While only one subscriber exists, `tracing` asks the current thread's about a new call
+        // site. A thread outside any world would so turn that site off for the worlds too.
+        static SPARE_SUBSCRIBER: OnceLock<Dispatch> = OnceLock::new();
         static HOOK: Once = Once::new();
+        SPARE_SUBSCRIBER.get_or_init(|| Dispatch::new(Self::default()));
         HOOK.call_once(|| {
             let previous = std::panic::take_hook();
             std::panic::set_hook(Box::new(move |panic| match raft_env::is_simulated() {

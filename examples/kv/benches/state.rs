@@ -4,10 +4,6 @@
 //! ten of them, and `-- 10 disk` only on disk. It prints the rate, the memory of the process, and how
 //! long the node takes to answer a linearizable read after a restart.
 
-#[path = "../src/store.rs"]
-#[expect(dead_code, reason = "the bench only writes")]
-mod store;
-
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::io::Read;

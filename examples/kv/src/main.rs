@@ -1,7 +1,5 @@
 //! A replicated key-value store: one node, with an HTTP interface.
 
-mod store;
-
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::io::IsTerminal as _;

@@ -34,18 +34,21 @@ const BATCH_BYTES: usize = 16 << 10;
 const RESERVE_BYTES: u64 = 16 << 20;
 
 /// The command that puts a value under a key.
-pub(crate) fn put(key: &str, value: &[u8]) -> Vec<u8> {
+#[must_use]
+pub fn put(key: &str, value: &[u8]) -> Vec<u8> {
     let length = u32::try_from(key.len()).expect("a request is far smaller").to_be_bytes();
     [b"P", &length[..], key.as_bytes(), value].concat()
 }
 
 /// The command that deletes a key.
-pub(crate) fn delete(key: &str) -> Vec<u8> {
+#[must_use]
+pub fn delete(key: &str) -> Vec<u8> {
     [b"D", key.as_bytes()].concat()
 }
 
 /// The key of a command, and the value if it puts one. `None` if this is no command.
-pub(crate) fn parse(command: &[u8]) -> Option<(&[u8], Option<&[u8]>)> {
+#[must_use]
+pub fn parse(command: &[u8]) -> Option<(&[u8], Option<&[u8]>)> {
     let (kind, rest) = command.split_first()?;
     match kind {
         b'P' => {
@@ -59,7 +62,8 @@ pub(crate) fn parse(command: &[u8]) -> Option<(&[u8], Option<&[u8]>)> {
 }
 
 /// The state machine.
-pub(crate) struct Store {
+#[derive(Debug)]
+pub struct Store {
     database: Arc<Database>,
     /// The file of the database, to ask for the room on its disk.
     file: Arc<File>,
@@ -70,7 +74,11 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    pub(crate) fn open(file: &Path) -> Result<Self, RestoreError> {
+    /// Opens the database, or creates it.
+    ///
+    /// # Errors
+    /// If the file cannot be written, or is no database.
+    pub fn open(file: &Path) -> Result<Self, RestoreError> {
         let database = Database::builder().set_cache_size(CACHE_BYTES).create(file)?;
         let begin = begin_durable_write(&database)?;
         drop((begin.open_table(VALUES)?, begin.open_table(SAVED)?, begin.open_table(CLUSTER)?));
@@ -99,7 +107,11 @@ impl Store {
         Ok(())
     }
 
-    pub(crate) fn get(&self, key: &str) -> Result<Option<Vec<u8>>, RestoreError> {
+    /// The value of a key.
+    ///
+    /// # Errors
+    /// If the database cannot be read.
+    pub fn get(&self, key: &str) -> Result<Option<Vec<u8>>, RestoreError> {
         let values = self.database.begin_read()?.open_table(VALUES)?;
         Ok(values.get(key.as_bytes())?.map(|value| value.value().to_vec()))
     }
@@ -245,7 +257,10 @@ impl StateMachine for Store {
 }
 
 /// A key or a value of a snapshot, or `None` at its end.
-pub(crate) fn read_snapshot_field(from: &mut dyn Read) -> io::Result<Option<Vec<u8>>> {
+///
+/// # Errors
+/// If the snapshot ends within the field.
+pub fn read_snapshot_field(from: &mut dyn Read) -> io::Result<Option<Vec<u8>>> {
     let mut length = [0; 4];
     if from.read(&mut length[..1])? == 0 {
         return Ok(None);

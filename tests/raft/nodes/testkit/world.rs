@@ -141,6 +141,18 @@ fn run_cluster(seed: u64) -> (String, u64) {
     })
 }
 
+/// `tracing` asks once per call site whether anybody listens.
+#[test]
+fn event_first_logged_outside_any_world_is_traced() {
+    let log = || tracing::info!("an event");
+    let trace = World::run(1, async |world| {
+        std::thread::spawn(log).join().expect("logging does not panic");
+        log();
+        world.trace()
+    });
+    assert_eq!(trace.matches("an event").count(), 1, "{trace}");
+}
+
 #[test]
 fn same_seed_reproduces_cluster_trace() {
     let first = run_cluster(7);

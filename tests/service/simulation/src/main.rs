@@ -34,9 +34,9 @@ struct Args {
     /// Go on after a seed has failed
     #[arg(long)]
     keep_going: bool,
-    /// Stop when every kind of fault has happened, and fail if one has not
-    #[arg(long)]
-    until_all_kinds: bool,
+    /// Run all seeds, and then fail if a kind of fault has never happened
+    #[arg(long, alias = "until-all-kinds")]
+    check_reach: bool,
     /// Print the whole trace of this seed
     #[arg(long, value_name = "SEED", conflicts_with_all = ["seeds", "from"])]
     replay: Option<u64>,
@@ -67,10 +67,7 @@ fn run_campaign(args: &Args) -> bool {
     let (threads, begin) = (threads.map_or(1, NonZeroUsize::get), Instant::now());
     let style = ProgressStyle::with_template("{bar:40} {pos}/{len} seeds, {eta} left");
     let bar = ProgressBar::new(args.seeds).with_style(style.expect("the template is valid"));
-    let is_over = |campaign: &Campaign| {
-        !args.keep_going && !campaign.failures.is_empty()
-            || args.until_all_kinds && campaign.uncovered_event_kinds().is_empty()
-    };
+    let is_over = |campaign: &Campaign| !args.keep_going && !campaign.failures.is_empty();
     let seeds = args.from..args.from + args.seeds;
     let campaign = Campaign::run(seeds, threads, is_over, |seed, report| {
         bar.inc(1);
@@ -96,7 +93,7 @@ fn run_campaign(args: &Args) -> bool {
         time.as_secs() / 60
     ));
     let missing = campaign.uncovered_event_kinds();
-    if args.until_all_kinds && !missing.is_empty() {
+    if args.check_reach && !missing.is_empty() {
         print_line(&format!("these have never happened: {missing:?}; run more seeds"));
         return false;
     }

@@ -16,5 +16,9 @@ fn same_seed_gives_same_trace_across_processes() {
     let report = run(3, false);
     let printed = String::from_utf8(other.wait_with_output().unwrap().stdout).unwrap();
     assert_eq!(report.violation, None, "{}", report.trace);
-    assert!(printed.contains(&report.trace) || !raft_testkit::World::IS_DETERMINISTIC);
+    let begin = report.trace.lines().next().and_then(|line| printed.find(line)).unwrap_or(0);
+    let mut others = printed[begin..].lines();
+    for line in report.trace.lines().filter(|_| raft_testkit::World::IS_DETERMINISTIC) {
+        assert_eq!(Some(line), others.next());
+    }
 }
