@@ -91,7 +91,7 @@ pub async fn send_slowly(address: SocketAddr, begin: &str) -> String {
 const HALF: &[u8] =
     b"POST /add_vote HTTP/1.1\r\nhost: a\r\nrequest-timeout: 60s\r\ncontent-length: 1\r\n\r\n";
 
-/// Opens connections and leaves them silent, half of them after [`HALF`] a request.
+/// Opens connections and leaves them silent, half of them in the middle of a request.
 pub async fn open_idle_connections(address: SocketAddr, count: usize) -> Vec<Stream> {
     let mut silent = Vec::new();
     for number in 0..count {
