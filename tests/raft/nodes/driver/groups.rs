@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use node_tests::simulated::{
-    Cluster, Counter, Node, RunningHost, block_on, id, number_command, simulate, wait_until,
+    Cluster, Counter, Node, RunningHost, advance_time, block_on, id, number_command, simulate,
+    wait_until,
 };
 use raft_grpc::{Consistency, NotApplied, StartError};
 
@@ -173,7 +174,12 @@ fn stuck_group_does_not_starve_forwarding_of_others() {
         let stuck: Vec<_> = cluster.running.values().map(|(host, _)| host.start_group(7)).collect();
         make_leader(&stuck[0], 2);
         let block_apply: Vec<_> = stuck.iter().map(Node::block_apply).collect();
-        let mut waiting: Vec<_> = (0..20_000).map(|_| stuck[0].submit(Bytes::new())).collect();
+        let mut waiting = Vec::new();
+        // In waves, or the queue before the stream would refuse most of them.
+        for _ in 0..20 {
+            waiting.extend((0..1000).map(|_| stuck[0].submit(Bytes::new())));
+            advance_time(Duration::from_millis(10));
+        }
         // Once a proposal is refused, the group has used its whole share.
         assert_eq!(waiting.pop().map(block_on), Some(Err(NotApplied::Busy.into())));
         for _ in 0..20 {
