@@ -133,7 +133,7 @@ impl<T: Send + Sync + 'static> Followed<T> {
             tokio::time::sleep(LOOK_INTERVAL).await;
             let this = Arc::clone(&self);
             // A blocking thread reads the files, because a file system may hang.
-            let looked = tokio::task::spawn_blocking(move || {
+            let looked = raft_env::task::spawn_blocking(move || {
                 let news = watch.reload_if_changed(&this);
                 (watch, news)
             });

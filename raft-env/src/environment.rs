@@ -1,10 +1,12 @@
 //! The interface that a simulator implements.
 
+use std::any::Any;
 use std::cell::RefCell;
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use crate::disk::Disk;
@@ -35,6 +37,11 @@ pub trait Environment {
         None
     }
 
+    /// The receiver of the calls to [`sim`](crate::sim); `None` ignores them.
+    fn hooks(&self) -> Option<&dyn Hooks> {
+        None
+    }
+
     /// Starts a thread.
     ///
     /// # Errors
@@ -46,12 +53,32 @@ pub trait Environment {
     fn block(&self, timeout: Option<Duration>, ready: &mut dyn FnMut() -> bool);
 }
 
+/// The simulator's side of [`sim`](crate::sim).
+pub trait Hooks {
+    /// See [`probe`](crate::sim::probe).
+    fn probe(&self, name: &'static str);
+
+    /// See [`buggify`](crate::sim::buggify).
+    fn buggify(&self, name: &'static str, one_in: u32) -> bool;
+
+    /// A value from `min` to `default`: see [`knob`](crate::sim::knob), and
+    /// [`cluster_knob`](crate::sim::cluster_knob) if it `is_shared`.
+    fn knob(&self, name: &'static str, default: u64, min: u64, is_shared: bool) -> u64;
+
+    /// See [`observe`](crate::sim::observe).
+    fn observe(&self, fact: &dyn Any);
+}
+
+/// Spares a program that never simulates the access to [`CURRENT`].
+static WAS_INSTALLED: AtomicBool = AtomicBool::new(false);
+
 thread_local! {
     static CURRENT: RefCell<Option<Rc<dyn Environment>>> = const { RefCell::new(None) };
 }
 
 /// Makes this the environment of the current thread, until the guard is dropped.
 pub fn install(environment: Rc<dyn Environment>) -> Installed {
+    WAS_INSTALLED.store(true, Ordering::Relaxed);
     Installed { previous: CURRENT.replace(Some(environment)) }
 }
 
@@ -67,7 +94,11 @@ impl Drop for Installed {
     }
 }
 
+#[inline]
 pub(crate) fn current() -> Option<Rc<dyn Environment>> {
+    if !WAS_INSTALLED.load(Ordering::Relaxed) {
+        return None;
+    }
     // The variable is gone while a thread ends.
     CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()
 }

@@ -13,6 +13,7 @@ pub mod net;
 mod network;
 #[cfg(feature = "tokio")]
 pub mod resolver;
+pub mod sim;
 pub mod sync;
 #[cfg(feature = "tokio")]
 pub mod task;
@@ -24,6 +25,7 @@ pub use environment::{Environment, Installed, install};
 
 /// Whether an [`Environment`] replaces the operating system on this thread. Only for what has no
 /// meaning in a simulation, such as the memory of the process.
+#[inline]
 #[must_use]
 pub fn is_simulated() -> bool {
     current().is_some()

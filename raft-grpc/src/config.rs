@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use raft_core::NodeId;
+use raft_env::sim;
 
 use crate::config::security::PeerSecurity;
 use crate::error::ConfigError;
@@ -247,6 +248,12 @@ impl NodeConfig {
         raft.snapshot_after_bytes_max = self.snapshot_after_bytes_max;
         raft.stagger_snapshots = true;
         raft.trailing_bytes_max = self.trailing_bytes_max;
+        let bytes = |name, default: u64, min| sim::knob(name, default as usize, min) as u64;
+        raft.append_bytes_max = bytes("bytes of an append", raft.append_bytes_max, 64);
+        raft.unapplied_bytes_max = bytes("unapplied bytes", raft.unapplied_bytes_max, 64);
+        raft.snapshot_chunk_bytes_max =
+            bytes("bytes of a snapshot's chunk", raft.snapshot_chunk_bytes_max, 2048);
+        raft.inflight_messages_max = sim::knob("appends in flight", raft.inflight_messages_max, 1);
         raft
     }
 }

@@ -7,6 +7,7 @@ use members::update_connections;
 use raft_core::{
     GroupId, Input, Instant as Moment, LogIndex, Node, Output, RoleKind, Snapshot, SnapshotId,
 };
+use raft_env::sim;
 use raft_wal::{Completion, Repair, Wal, WalError};
 
 use crate::driver::apply::ApplyQueue;
@@ -25,7 +26,7 @@ use crate::support::clock::Clock;
 use crate::support::closing::close_with_timeout;
 use crate::support::missing_log::MissingLog;
 use crate::support::saved_state;
-use crate::telemetry::trail;
+use crate::telemetry::{facts, trail};
 
 mod admin_requests;
 pub(crate) mod apply;
@@ -329,6 +330,7 @@ impl Driver {
 
     /// Carries out the node's output.
     fn dispatch_output(&mut self) {
+        facts::report(|| facts::polled(&self.node));
         let Output {
             write,
             messages,
@@ -344,6 +346,9 @@ impl Driver {
             events,
         } = &mut self.state.output;
         if let Some(write) = write.take() {
+            if write.truncate_from().is_some() {
+                sim::probe("a follower truncates its log");
+            }
             trail::log_writing(self.publisher.id(), &write);
             self.wal.submit(write);
         }
@@ -358,6 +363,7 @@ impl Driver {
             self.wal.rewrite((first.0..).map_while(entry).collect());
         }
         for envelope in messages.drain(..) {
+            facts::report(|| facts::sent(&self.node, &envelope));
             self.links.send(envelope);
         }
         for outcome in proposals.drain(..) {
@@ -369,6 +375,7 @@ impl Driver {
         self.snapshots.dispatch_chunk_jobs(chunks, incoming);
         self.apply.propagate_cluster_id(&self.node);
         if let Some(snapshot) = restore.take() {
+            sim::probe("a snapshot of the leader is installed");
             self.apply.restore(snapshot, self.wal.snapshots().clone());
         }
         if !committed.is_empty() {
@@ -376,6 +383,7 @@ impl Driver {
             trail::log_committed(self.publisher.id(), &entries);
             let waiters = self.state.proposals.take_committed(&entries);
             self.apply.push(entries, waiters);
+            self.state.snapshot_due |= sim::buggify("a snapshot is taken early", 20);
         }
         self.state.snapshot_due |= std::mem::take(snapshot_due);
         // After everything that was just pushed, so the snapshot reflects it.

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use raft_core::{Envelope, LogIndex, NodeId, Origin};
+use raft_env::sim;
 use raft_wal::{Completion, WalError};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, Sleep, sleep_until};
@@ -160,12 +161,14 @@ pub(crate) fn inbox(
     applied: watch::Receiver<LogIndex>,
     draining: CancellationToken,
 ) -> (Senders, Inbox) {
-    let (completions_in, completions) = mpsc::channel(COMPLETIONS_MAX);
-    let (frames_in, frames) = mpsc::channel(FRAMES_MAX);
+    let (completions_in, completions) =
+        mpsc::channel(sim::knob("queued completions", COMPLETIONS_MAX, 1));
+    let (frames_in, frames) = mpsc::channel(sim::knob("queued frames", FRAMES_MAX, 1));
     let (gone_in, gone) = mpsc::channel(GONE_MAX);
     let (peer_progress_in, peer_progress) = mpsc::channel(PEER_PROGRESS_MAX);
-    let (proposals_in, proposals) = queue(PROPOSALS_MAX, PROPOSALS_BYTES_MAX);
-    let (reads_in, reads) = mpsc::channel(READS_MAX);
+    let (proposals_in, proposals) =
+        queue(sim::knob("queued proposals", PROPOSALS_MAX, 1), PROPOSALS_BYTES_MAX);
+    let (reads_in, reads) = mpsc::channel(sim::knob("queued reads", READS_MAX, 2));
     let (results_in, results) = result_channel();
     let (orders_in, orders) = mpsc::channel(ORDERS_MAX);
     let inbox = Inbox {

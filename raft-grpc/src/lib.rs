@@ -109,6 +109,8 @@ pub use raft_wal::{OpenError, SharedDiskStats, Space, WalError, WalStats};
 pub use status::{Joining, LogStatus, NodeStatus, Stall};
 pub use support::missing_log::MissingLog;
 pub use telemetry::events::{Events, NodeEvent};
+#[doc(hidden)]
+pub use telemetry::facts::Fact;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_core::{Consistency, GroupId, LogIndex, NodeId};
+use raft_env::sim;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -20,6 +21,7 @@ use crate::status::Leadership;
 use crate::support::cluster_time::ClusterTime;
 use crate::support::missing_log::MissingLog;
 use crate::support::queue::{ByteSize as _, SendError, Sender};
+use crate::telemetry::facts::{self, Fact};
 use crate::telemetry::meters::RequestMeters;
 use crate::telemetry::trail;
 
@@ -123,8 +125,9 @@ impl Requests {
     ) -> Result<Applied, ProposeError> {
         let begin = Instant::now();
         let trail = trail::proposal_span(self.id, command.len());
+        facts::report(|| Fact::Proposed(command.clone()));
         let outcome =
-            self.propose_with_redirects(command, deadline).instrument(trail.clone()).await;
+            self.propose_with_redirects(&command, deadline).instrument(trail.clone()).await;
         let outcome = outcome.map_err(|error| match error {
             ProposeError::NotApplied(NotApplied::ShuttingDown)
                 if self.missing_log.get().is_some() =>
@@ -133,6 +136,9 @@ impl Requests {
             }
             error => error,
         });
+        if let Err(ProposeError::NotApplied(_)) = outcome {
+            facts::report(|| Fact::NotApplied(command));
+        }
         trail::log_answered(&trail, outcome.as_ref().map(|applied| applied.position));
         self.meters.record_proposal(begin.elapsed(), &outcome);
         outcome
@@ -140,10 +146,10 @@ impl Requests {
 
     async fn propose_with_redirects(
         &self,
-        command: Bytes,
+        command: &Bytes,
         deadline: Instant,
     ) -> Result<Applied, ProposeError> {
-        self.accepts.check(&command)?;
+        self.accepts.check(command)?;
         let _in_flight = self.begin_request()?;
         let mut pause = PAUSE_MIN;
         let mut redirected = None;
@@ -158,6 +164,7 @@ impl Requests {
                 // The command is in no log, so another node may be asked.
                 Err(Failure::NotLeader { hint }) => hint.filter(|&hint| hint != leader),
             };
+            sim::probe("a proposal meets a node that does not lead");
             // Follows one hint at once, but no second one: if two nodes name each other, both lag.
             redirected = hint.filter(|_| redirected.is_none());
             if redirected.is_none() {

@@ -1,5 +1,7 @@
-//! Telemetry of a node: metrics, events, and the log lines that trace a command.
+//! Telemetry of a node: metrics, events, the log lines that trace a command, and facts for
+//! simulations.
 
 pub(crate) mod events;
+pub(crate) mod facts;
 pub(crate) mod meters;
 pub(crate) mod trail;

@@ -3,6 +3,8 @@
 mod cluster;
 mod disk;
 mod fabric;
+mod hooks;
+mod invariants;
 mod machine;
 mod process;
 mod sockets;

@@ -16,6 +16,8 @@ use tokio::sync::oneshot;
 
 use crate::disk::{DiskControl, SYNC_TIME_MAX};
 use crate::fabric::Fabric;
+use crate::hooks::{ProcessHooks, WorldHooks};
+use crate::invariants::NodeDisk;
 use crate::process::{Hardware, Process};
 use crate::sockets::{Dns, NetworkRegistry, Sockets};
 use crate::trace::Trace;
@@ -27,6 +29,8 @@ pub(crate) struct Shared {
     pub(crate) fabric: RefCell<Fabric>,
     pub(crate) directory: Arc<Mutex<NetworkRegistry>>,
     pub(crate) trace: Trace,
+    pub(crate) hooks: Rc<WorldHooks>,
+    pub(crate) epoch: Rc<Cell<Duration>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +61,7 @@ impl Machine {
             control: Arc::default(),
             sockets: Sockets { ip, directory: Arc::clone(&shared.directory), dns: Arc::default() },
             clock_offset_ms: Rc::default(),
+            epoch: Rc::clone(&shared.epoch),
         };
         Self(Rc::new(State {
             shared: Rc::clone(shared),
@@ -104,7 +109,10 @@ impl Machine {
         let process = process.get_or_insert_with(|| {
             let (host, rng) =
                 (shared.fabric.borrow().host_id_of(self.ip()), shared.rng.borrow_mut().fork());
-            Process::start(hardware.borrow().clone(), host, rng, shared.now.get())
+            let (hardware, name) = (hardware.borrow().clone(), Arc::clone(&self.0.name));
+            let disk = NodeDisk::new(hardware.disk.clone(), Arc::clone(&hardware.control));
+            let hooks = ProcessHooks::new(Rc::clone(&shared.hooks), name, disk, !rng.get_seed());
+            Process::start(hardware, hooks, host, rng, shared.now.get())
         });
         let (done, result) = oneshot::channel();
         process.spawn(async move { drop(done.send(task.await)) });

@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use fastrand::Rng;
 use raft_env::net::Network;
+use raft_env::sim::Hooks;
 use raft_env::sync::lock;
 use raft_env::{Disk, Environment, Installed};
 use raft_wal::sim::SimDisk;
@@ -18,14 +19,12 @@ use tokio::time::Instant;
 use turmoil_net::HostId;
 
 use crate::disk::{DiskControl, Timed};
+use crate::hooks::ProcessHooks;
 use crate::sockets::Sockets;
 use crate::threads::Threads;
 
 /// The unit of time: that of tokio's timers.
 pub(crate) const TICK: Duration = Duration::from_millis(1);
-
-/// The wall clock at the beginning of every world: noon on 5 January 2026.
-const EPOCH: Duration = Duration::from_secs(1_767_614_400);
 
 /// The parts of its machine that a process uses.
 #[derive(Clone)]
@@ -34,11 +33,14 @@ pub(crate) struct Hardware {
     pub(crate) control: Arc<Mutex<DiskControl>>,
     pub(crate) sockets: Sockets,
     pub(crate) clock_offset_ms: Rc<Cell<i64>>,
+    /// The true wall clock at the beginning of the world.
+    pub(crate) epoch: Rc<Cell<Duration>>,
 }
 
 /// The operating system of one process.
 struct System {
     hardware: Hardware,
+    hooks: ProcessHooks,
     threads: Threads,
     rng: RefCell<Rng>,
     /// The start of the process, by its own clock and by that of the world.
@@ -78,7 +80,7 @@ impl Environment for System {
     }
 
     fn wall_clock(&self) -> SystemTime {
-        let millis = (EPOCH + self.world_time()).as_millis() as u64;
+        let millis = (self.hardware.epoch.get() + self.world_time()).as_millis() as u64;
         let offset = self.hardware.clock_offset_ms.get();
         UNIX_EPOCH + Duration::from_millis(millis.saturating_add_signed(offset))
     }
@@ -98,6 +100,10 @@ impl Environment for System {
 
     fn network(&self) -> Option<Arc<dyn Network>> {
         Some(Arc::new(self.hardware.sockets.clone()))
+    }
+
+    fn hooks(&self) -> Option<&dyn Hooks> {
+        Some(&self.hooks)
     }
 
     fn spawn(&self, name: String, work: Box<dyn FnOnce() + Send>) -> io::Result<()> {
@@ -124,13 +130,20 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    pub(crate) fn start(hardware: Hardware, host: HostId, mut rng: Rng, now: Duration) -> Self {
+    pub(crate) fn start(
+        hardware: Hardware,
+        hooks: ProcessHooks,
+        host: HostId,
+        mut rng: Rng,
+        now: Duration,
+    ) -> Self {
         let mut builder = Builder::new_current_thread();
         #[cfg(tokio_unstable)]
         builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&rng.u64(..).to_le_bytes()));
         let runtime = builder.enable_time().start_paused(true).build();
         let runtime = runtime.expect("a runtime without I/O needs nothing of the system");
         let system = System {
+            hooks,
             threads: Threads::new(rng.fork()),
             rng: RefCell::new(rng),
             started: (runtime.block_on(async { Instant::now() }), now),

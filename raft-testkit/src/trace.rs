@@ -38,11 +38,16 @@ impl Trace {
         HOOK.call_once(|| {
             let previous = std::panic::take_hook();
             std::panic::set_hook(Box::new(move |panic| match raft_env::is_simulated() {
-                true => tracing::error!(target: PANIC, "{panic}"),
+                true => Self::report_failure(panic),
                 false => previous(panic),
             }));
         });
         Self::default()
+    }
+
+    /// Logs this, and fails the test as a panic on a machine does.
+    pub(crate) fn report_failure(failure: &dyn fmt::Display) {
+        tracing::error!(target: PANIC, "{failure}");
     }
 
     pub(crate) fn lock_lines(&self) -> MutexGuard<'_, Lines> {

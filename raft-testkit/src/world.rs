@@ -1,6 +1,8 @@
 //! The scheduler: it runs the test, the machines and the network in one thread on virtual time.
 
+use std::any::Any;
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::hash::Hasher as _;
 use std::net::IpAddr;
@@ -16,12 +18,16 @@ use futures_util::future::{Either, select};
 use raft_env::sync::lock;
 
 use crate::fabric::{Fabric, Link};
+use crate::hooks::WorldHooks;
 use crate::machine::{Machine, Shared};
 use crate::process::TICK;
 use crate::trace::Trace;
 
 /// See [`World::set_idle_interval`].
 const IDLE_INTERVAL: Duration = Duration::from_millis(10);
+
+/// See [`World::set_epoch`].
+const EPOCH: Duration = Duration::from_secs(1_767_614_400);
 
 /// A test that takes longer waits for something that will not happen.
 const TIME_MAX: Duration = Duration::from_secs(3600);
@@ -66,6 +72,8 @@ impl World {
             fabric: RefCell::new(Fabric::new(rng.fork())),
             rng: RefCell::new(rng),
             directory: Arc::default(),
+            hooks: Rc::new(WorldHooks { seed, trace: trace.clone(), ..WorldHooks::default() }),
+            epoch: Rc::new(EPOCH.into()),
             trace,
         };
         let (machines, test_due) = Default::default();
@@ -146,6 +154,51 @@ impl World {
     /// clock of their process, but the packets that they cause leave up to this much later.
     pub fn set_idle_interval(&self, interval: Duration) {
         self.0.idle_interval.set(interval.max(TICK));
+    }
+
+    /// Sets the wall clock at the beginning of the world, as the time since 1970; noon on 5 January
+    /// 2026 unless set.
+    pub fn set_epoch(&self, since_1970: Duration) {
+        self.0.shared.epoch.set(since_1970);
+    }
+
+    /// Lowers a random part of the [knobs](raft_env::sim::knob), so that the run reaches their
+    /// limits. Call this before a process starts.
+    pub fn lower_knobs(&self) {
+        self.0.shared.hooks.lowers_knobs.set(true);
+    }
+
+    /// Sets whether processes [take rare branches on purpose](raft_env::sim::buggify); off unless set.
+    pub fn set_buggify(&self, is_on: bool) {
+        self.0.shared.hooks.buggifies.set(is_on);
+    }
+
+    /// How often each [probe](raft_env::sim::probe) was reached, and each buggified branch taken.
+    #[must_use]
+    pub fn probes(&self) -> BTreeMap<&'static str, u64> {
+        self.0.shared.hooks.probes.borrow().clone()
+    }
+
+    /// Checks from now on that the nodes keep their promises. A violation counts as a panic.
+    ///
+    /// - At each vote, acknowledgement and commit, the disk without its unsynced data has what was
+    ///   promised. A disk that the test has damaged or deleted is excused.
+    /// - A command is committed at most as often as it was proposed without the answer "not applied".
+    ///
+    /// Each node must run one group, and keep its log on the disk of its machine.
+    pub fn check_invariants(&self) {
+        self.0.shared.hooks.invariants.borrow_mut().is_enabled = true;
+    }
+
+    /// Calls `check` with the machine's name and the value whenever a process
+    /// [shows one](raft_env::sim::observe). An error counts as a panic.
+    pub fn observe(&self, check: impl FnMut(&str, &dyn Any) -> Result<(), String> + 'static) {
+        self.0.shared.hooks.observers.borrow_mut().push(Box::new(check));
+    }
+
+    /// The first broken invariant.
+    pub(crate) fn violation(&self) -> Option<String> {
+        self.0.shared.hooks.violation.borrow().clone()
     }
 
     /// The virtual time since the beginning.

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use leaderboard_app_state::encoding::digest::Digest;
 use leaderboard_app_state::leaderboard::Leaderboard;
+use raft_env::sim;
 use raft_grpc::{Consistency, LogIndex, NodeId, RaftHandle, ReadError, ReadGuard};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
@@ -354,6 +355,7 @@ impl Feed {
             is_same.then(|| scores.top_at(from, self.wanted.rows)).flatten()
         });
         let Some(before) = before else { return Some(step.resync_message(ResyncReason::TooOld)) };
+        sim::probe("a stream resumes from the recent changes");
         let before = before.into_iter().map(|(name, place)| (name, (place, None)));
         Some(messages::encode_delta(step.index, &delta::diff(before, &step.list.lines)?).into())
     }

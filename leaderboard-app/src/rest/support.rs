@@ -4,6 +4,7 @@ pub(crate) mod api;
 pub(crate) mod cluster_check;
 pub(crate) mod download;
 pub(crate) mod etag;
+pub(crate) mod facts;
 pub(crate) mod memory;
 pub(crate) mod memory_monitor;
 pub(crate) mod page;

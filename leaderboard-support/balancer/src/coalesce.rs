@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::Response;
+use raft_env::sim;
 use raft_env::sync::lock;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
@@ -73,7 +74,7 @@ impl Coalescer {
                 Some((_, ends)) if *ends > deadline + DEADLINE_SLACK => return Turn::Alone,
                 Some((answer, _)) => {
                     flights.joined += 1;
-                    if flights.joined == BATCH_TARGET {
+                    if flights.joined == sim::knob("reads in a batch", BATCH_TARGET, 1) {
                         flights.send_now.notify_one();
                     }
                     Ok(answer.clone())

@@ -45,6 +45,7 @@ use leaderboard_app_http::headers::{
     IDEMPOTENCY_KEY, IDEMPOTENCY_SINCE, RAFT_CLUSTER, REQUEST_TIMEOUT,
 };
 use leaderboard_app_http::mux::{MuxError, RequestHead};
+use raft_env::sim;
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
@@ -147,6 +148,7 @@ impl Forwarder {
         };
         let mut response = match turn {
             Turn::Shared(response) if is_as_good_as_own(&response, request) => {
+                sim::probe("a read shares the answer to another");
                 response.map(ReplyBody::from)
             }
             Turn::Send(flight) if flight.is_shared() => {
@@ -212,7 +214,8 @@ impl Forwarder {
             }
             let budget = self.budgets.for_request(request.is_write());
             if std::mem::take(&mut attempts.next_counts)
-                && !budget.try_acquire_retry(Instant::now())
+                && (!budget.try_acquire_retry(Instant::now())
+                    || sim::buggify("the budget for retries is spent", 3))
             {
                 attempts.budget_is_spent = true;
                 return attempts.final_error();
@@ -286,6 +289,7 @@ impl Forwarder {
             AttemptResult::Answered(mut answer)
                 if attempts.may_be_applied && is_expired(&answer) =>
             {
+                sim::probe("the key of a retry has expired");
                 answer.headers_mut().remove(IDEMPOTENCY_SINCE);
                 return Some(answer);
             }
@@ -293,6 +297,7 @@ impl Forwarder {
             AttemptResult::Answered(answer)
                 if attempts.may_be_applied && !is_final_for_all_attempts(&answer) =>
             {
+                sim::probe("a retry is refused, and that settles nothing");
                 let status = answer.status();
                 attempts.last_error =
                     Some(format!("one was refused with {status}, but an earlier one may count"));
@@ -314,6 +319,7 @@ impl Forwarder {
                 return Some(wrong_cluster(id).map(ReplyBody::from));
             }
             AttemptResult::Misdirected(_) => {
+                sim::probe("a request reaches another cluster");
                 let error = "the node does not belong to the cluster that most nodes name";
                 attempts.last_error.get_or_insert_with(|| error.to_owned());
                 &self.retries.refused
@@ -327,10 +333,12 @@ impl Forwarder {
                 &self.retries.broken
             }
             AttemptResult::Stalled => {
+                sim::probe("a request leaves a silent node");
                 attempts.record_no_response(request, SILENT.to_owned(), true);
                 &self.retries.broken
             }
             AttemptResult::LeaderChanged(successor) => {
+                sim::probe("a request follows a new leader");
                 attempts.record_no_response(
                     request,
                     "the leader changed".to_owned(),
@@ -478,6 +486,9 @@ impl Forwarder {
             // Boxed, so that the future of a multiplexed request stays small.
             Err(MuxError::UseSeparate) => Box::pin(self.send_pooled(node, request, limit)).await,
         };
+        if request.is_write() && sim::buggify("the answer to a write is lost", 8) {
+            return AttemptResult::Broken("the connection has closed".to_owned());
+        }
         let tried = tried.require_node_header(request.is_write() && node.id().is_some());
         if let AttemptResult::Unreachable(error) | AttemptResult::Broken(error) = &tried {
             debug!(target: LOG_TARGET, node = %node.address(), method = %request.method, error, "a try failed");
@@ -521,8 +532,9 @@ async fn send_multiplexed(
 ) -> Result<Response<Bytes>, MuxError> {
     // A request that cannot be repeated must not fail because of other requests.
     let alone = request.is_write() && !request.is_idempotent();
+    let bytes_max = sim::knob("bytes of a multiplexed body", SHARED_BODY_BYTES_MAX, 16);
     // A multiplexed connection carries only complete answers.
-    if alone || request.body.len() > SHARED_BODY_BYTES_MAX || request.wants_stream() {
+    if alone || request.body.len() > bytes_max || request.wants_stream() {
         return Err(MuxError::UseSeparate);
     }
     let mux = node.get_or_connect_mux(request.mux_key()).ok_or(MuxError::UseSeparate)?;

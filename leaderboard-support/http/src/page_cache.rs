@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
+use raft_env::sim;
 use raft_env::sync::lock;
 
 use crate::body::{Body, Response};
@@ -47,6 +48,10 @@ impl PageCache {
         if let Some(page) = cached {
             let mut response = Response::new(Body::Full(page.body.clone()));
             *response.headers_mut() = page.headers.clone();
+            if raft_env::is_simulated() {
+                sim::probe("a page comes from the cache");
+                assert!(render().is_ok_and(|it| page.equals(&it)), "{key} is outdated: {page:?}");
+            }
             return Ok(response);
         }
         let response = render()?;
@@ -61,11 +66,24 @@ impl PageCache {
     }
 }
 
+impl Page {
+    /// Compares all but the cursors, which have the index at which the page was rendered.
+    fn equals(&self, fresh: &Response) -> bool {
+        let Body::Full(body) = fresh.body() else { return false };
+        let without_cursors = |headers: &HeaderMap, body: &Bytes| -> String {
+            let text = format!("{headers:?} {body:?}");
+            let parts = text.split("cursor=");
+            parts.map(|part| part.trim_start_matches(|it: char| it.is_ascii_hexdigit())).collect()
+        };
+        without_cursors(&self.headers, &self.body) == without_cursors(fresh.headers(), body)
+    }
+}
+
 impl Pages {
     fn insert(&mut self, key: &str, page: Page) {
         self.bytes -= self.by_key.remove(key).map_or(0, |old| size_bytes(key, &old.body));
         let bytes = size_bytes(key, &page.body);
-        if self.bytes + bytes > BYTES_MAX {
+        if self.bytes + bytes > sim::knob("bytes of cached pages", BYTES_MAX, 8 << 10) {
             *self = Self::default();
         }
         self.bytes += bytes;

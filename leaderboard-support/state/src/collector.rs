@@ -5,6 +5,8 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
+use raft_env::sim;
+
 use crate::board::BoardState;
 use crate::ranking::history::RecentChanges;
 use crate::ranking::names::Names;
@@ -106,7 +108,7 @@ impl NameCollector {
 }
 
 fn gc_threshold(names: &Names) -> u64 {
-    TURNOVER_MIN.max(names.len() as u64 / 4)
+    sim::knob("turnover of names", TURNOVER_MIN as usize, 2).max(names.len() / 4) as u64
 }
 
 impl MarkCursor {

@@ -31,6 +31,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BufMut as _;
+use raft_env::sim;
 use raft_state_machine::{LogIndex, LogPosition, Timestamp};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
@@ -186,9 +187,9 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            kept_at_least: 1_000_000,
+            kept_at_least: sim::cluster_knob("keys kept at any age", 1_000_000, 2),
             kept_at_most: 2_000_000,
-            age: Duration::from_secs(600),
+            age: Duration::from_secs(sim::cluster_knob("seconds that a key is kept", 600, 2) as u64),
             dropped_at_once: 8,
         }
     }

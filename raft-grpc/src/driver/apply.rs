@@ -17,6 +17,7 @@ use metrics::Histogram;
 use raft_core::{
     DirectoryId, Entry, LogIndex, LogPosition, Node, NodeId, Payload, Snapshot, Timestamp,
 };
+use raft_env::sim;
 use raft_env::task::blocking_send;
 use raft_env::thread::{self, JoinHandle};
 use raft_state_machine::{AppliedEntry, RESPONSE_BYTES_MAX, StateMachine};
@@ -30,6 +31,7 @@ use crate::inbox::pending::{Answer, Applied, Waiter};
 use crate::inbox::worker_result::{ResultSender, WorkerResult};
 use crate::support::saved_state::{self, Captured};
 use crate::support::state_lock::{StateLock, StateWriteGuard};
+use crate::telemetry::facts::{self, Fact};
 
 mod restore;
 
@@ -168,7 +170,11 @@ impl ApplyQueue {
         let batch = Batch { entries, waiters };
         let is_idle = self.unfinished.load(Ordering::Acquire) == 0;
         let job = match self.applier.upgrade() {
-            Some(applier) if is_idle => applier.apply_quick(batch),
+            Some(applier)
+                if is_idle && !sim::buggify("a quick batch goes to the apply thread", 2) =>
+            {
+                applier.apply_quick(batch)
+            }
             _ => Some(Job::Apply(batch)),
         };
         if let Some(job) = job {
@@ -446,7 +452,8 @@ fn apply_batch<S: StateMachine>(
         check_state_matches_log(entry.position(), saved).map_err(Fatal::State)?;
         applied.send_replace(entry.index);
     }
-    let outcome = entries[done..].chunks(ENTRIES_PER_LOCK).try_for_each(|some| {
+    let per_lock = sim::knob("entries per lock of the state", ENTRIES_PER_LOCK, 1);
+    let outcome = entries[done..].chunks(per_lock).try_for_each(|some| {
         apply_locked(machine.blocking_write(), some, waiters, applied).map(|()| done += some.len())
     });
     entries.drain(..done);
@@ -513,12 +520,15 @@ fn check_state_matches_log(entry: LogPosition, saved: LogPosition) -> io::Result
 
 fn apply_entry<S: StateMachine>(state: &mut S, entry: &Entry) -> io::Result<Bytes> {
     let position = entry.position();
-    match &entry.payload {
+    let response = match &entry.payload {
         Payload::Command(command) => {
-            state.try_apply(&AppliedEntry::new(position, entry.timestamp, command.clone()))
+            state.try_apply(&AppliedEntry::new(position, entry.timestamp, command.clone()))?
         }
-        Payload::Noop | Payload::Membership(_) => Ok(Bytes::new()), // Not for the state machine.
-    }
+        Payload::Noop | Payload::Membership(_) => Bytes::new(), // Not for the state machine.
+    };
+    facts::report(|| Fact::Applied { entry: entry.clone(), response: response.clone() });
+    sim::observe(state);
+    Ok(response)
 }
 
 fn proposal_result(position: LogPosition, response: Bytes) -> Answer {

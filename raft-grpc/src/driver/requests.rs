@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use raft_core::{Consistency, Instant as Moment, ProposeRefusal, Proposed, RoleKind};
+use raft_env::sim;
 
 use super::Driver;
 use crate::error::NotApplied;
@@ -57,11 +58,15 @@ impl Driver {
     fn try_propose(&mut self, now: Moment, mut commands: Vec<Bytes>) -> Result<Proposed, Failure> {
         let leads = self.node.role().0 == RoleKind::Leader;
         if leads && !self.state.full_disk.try_reserve_commands(&commands) {
+            sim::probe("the leader's disk has no room for a proposal");
             return Err(match self.node.status().transferring_to {
                 Some(to) => Failure::NotLeader { hint: Some(to) },
                 None if self.state.full_disk.is_full() => NotApplied::DiskFull.into(),
                 None => NotApplied::Busy.into(),
             });
+        }
+        if leads && sim::buggify("the leader is busy", 10) {
+            return Err(NotApplied::Busy.into());
         }
         pack_small_commands(commands.iter_mut());
         let refused = match self.node.propose(now, self.links.time.now(), commands) {

@@ -10,6 +10,7 @@ use raft_core::{
     Entry, Fate, LogIndex, LogPosition, NodeId, ProposalOutcome, Proposed, ReadId, ReadOutcome,
     ReadRefused, Term,
 };
+use raft_env::sim;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
@@ -193,6 +194,7 @@ impl Ticket {
             }
             Ok(Err(_dropped)) => Err(NotApplied::ShuttingDown.into()),
             Err(_elapsed) if !self.claimed.swap(true, Ordering::AcqRel) => {
+                sim::probe("a proposal times out in a queue");
                 Err(NotApplied::Timeout.into())
             }
             Err(_elapsed) => {
@@ -235,7 +237,8 @@ impl PendingProposals {
 
     /// Whether the driver should take no more proposals.
     pub(crate) fn is_full(&self) -> bool {
-        self.waiting.len() >= PENDING_MAX || self.bytes >= PENDING_BYTES_MAX
+        self.waiting.len() >= sim::knob("pending proposals", PENDING_MAX, 8)
+            || self.bytes >= PENDING_BYTES_MAX
     }
 
     /// Registers the waiters of the entries from `proposed.first` on, each with the size of its
@@ -254,8 +257,14 @@ impl PendingProposals {
         let ProposalOutcome { first, last, fate } = outcome;
         let why: Failure = match fate {
             Fate::Committed => return, // Answered when the entries are applied.
-            Fate::Superseded => NotApplied::Superseded.into(),
-            Fate::Unknown => Unknown::LeadershipLost.into(),
+            Fate::Superseded => {
+                sim::probe("a proposal is superseded");
+                NotApplied::Superseded.into()
+            }
+            Fate::Unknown => {
+                sim::probe("the fate of a proposal stays unknown");
+                Unknown::LeadershipLost.into()
+            }
         };
         let range = (first.index, first.term)..=(last.index, last.term);
         let keys = self.waiting.range(range).map(|(&key, _)| key);
@@ -339,7 +348,7 @@ impl PendingReads {
 
     /// Whether `more` further reads fit.
     pub(crate) fn has_capacity(&self, more: usize) -> bool {
-        self.count + more <= READS_WAITING_MAX
+        self.count + more <= sim::knob("waiting reads", READS_WAITING_MAX, 4)
     }
 
     /// Registers reads that share one request to the leader.

@@ -15,6 +15,7 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use raft_core::{GroupId, NodeId};
+use raft_env::sim;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -126,7 +127,10 @@ impl Forwarders {
     fn queue_to(&self, peer: NodeId) -> Arc<Sender<Outgoing>> {
         let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
         let start = || {
-            let (sender, queue) = fair_queue(QUEUE_PROPOSALS_MAX, QUEUE_BYTES_MAX);
+            let (sender, queue) = fair_queue(
+                sim::knob("proposals to forward", QUEUE_PROPOSALS_MAX, 1),
+                QUEUE_BYTES_MAX,
+            );
             let identity = Arc::clone(&self.identity);
             let backoff = Backoff::new();
             let task = Forwarder { identity, peer, queue, last_id: 0, backoff };
@@ -188,9 +192,11 @@ impl Forwarder {
             // The link for Raft messages reports an unreachable peer to the operator.
             tracing::debug!(target: "raft_grpc::forward", %node, "cannot forward to {peer}: {why}");
             for (_, waiter) in under_way.waiters.into_values() {
+                sim::probe("a forwarded proposal loses its connection");
                 waiter.answer(Err(Unknown::ConnectionLost.into()));
             }
             if let Some(first) = first {
+                sim::probe("a proposal cannot be forwarded");
                 first.proposal.waiter.answer(not_sent_answer());
             }
             if !is_connected {

@@ -18,6 +18,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGua
 use std::time::Duration;
 
 use raft_core::{Envelope, GroupId, Membership, Message, NodeId};
+use raft_env::sim;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
@@ -203,9 +204,10 @@ impl Links {
             backoff: Backoff::new(),
             report: LinkLogger::new(self.identity.id, peer),
         };
-        let (urgent, queue) = fair_queue(QUEUE_MESSAGES_MAX, QUEUE_BYTES_MAX);
+        let messages_max = sim::knob("messages for a peer", QUEUE_MESSAGES_MAX, 4);
+        let (urgent, queue) = fair_queue(messages_max, QUEUE_BYTES_MAX);
         self.tasks.spawn(task(queue).run(stop.clone()));
-        let (entries, queue) = fair_queue(QUEUE_MESSAGES_MAX, QUEUE_BYTES_MAX);
+        let (entries, queue) = fair_queue(messages_max, QUEUE_BYTES_MAX);
         self.tasks.spawn(task(queue).run_entry_lane(stop.clone()));
         let (pieces, queue) = fair_queue(PIECES_MAX, PIECES_BYTES_MAX);
         self.tasks.spawn(task(queue).run_chunk_lane(stop.clone()));

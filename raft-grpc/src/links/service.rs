@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::{Envelope, GroupId, LogIndex, NodeId};
+use raft_env::sim;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -273,6 +274,9 @@ impl MessageStream {
             let envelopes = envelopes.map(|envelope| self.decode_and_check(envelope));
             let origin = |group| self.visit.peer.origin(group);
             self.groups.deliver(envelopes.collect::<Result<_, _>>()?, origin).await;
+            if sim::buggify("a stream of messages ends", 300) {
+                break;
+            }
         }
         Ok(())
     }
@@ -314,6 +318,9 @@ impl ProposalStream {
                     None => return Ok(()),
                 },
                 _ = answered.recv_many(&mut ready, UNDER_WAY_MAX) => {
+                    if sim::buggify("a stream of proposals ends before its answers", 6) {
+                        return Ok(());
+                    }
                     for reply in pack_answers(&mut ready) {
                         if self.replies.send(Ok(reply)).await.is_err() {
                             return Ok(()); // The caller is gone.

@@ -118,7 +118,7 @@ impl<S: StateMachine> SimCluster<S> {
     pub(super) fn assert_no_failure(&self) {
         let violation = self.journal.lock_records().violation.clone();
         let failure = || self.members().into_iter().find_map(|id| self.failure(id));
-        if let Some(failure) = violation.or_else(failure) {
+        if let Some(failure) = violation.or_else(|| self.world.violation()).or_else(failure) {
             panic!("{failure}");
         }
     }

@@ -15,6 +15,9 @@ use crate::Link;
 
 const CLIENTS: u64 = 4;
 
+/// How far a wall clock may be ahead or behind: an hour.
+const SKEW_MAX_MS: u64 = 3_600_000;
+
 /// Short, so that the clients do not all wait at the one node that has a fault.
 const CLIENT_TIMEOUT: Duration = Duration::from_millis(250);
 
@@ -73,7 +76,8 @@ impl<S: StateMachine> Client<'_, S> {
 impl<S: StateMachine> SimCluster<S> {
     /// Random fault injection: lets four clients run `session` again and again for this time, while
     /// nodes lose their power, are killed, paused and cut off, disks and state machines are slow,
-    /// and perhaps a member is replaced. Then [heals](Self::heal) the cluster and
+    /// disks are full, clocks are skewed, and perhaps a member is replaced. It turns on the
+    /// [invariants](crate::World::check_invariants). Then [heals](Self::heal) the cluster and
     /// [checks](Self::assert_agreement) it, also with the states that the nodes had between the
     /// faults.
     ///
@@ -89,6 +93,7 @@ impl<S: StateMachine> SimCluster<S> {
         view: fn(&S) -> T,
         session: impl AsyncFn(&Client<'_, S>),
     ) {
+        self.world.check_invariants();
         self.leader().await;
         let before = self.journal.lock_records().acknowledged;
         let client = async |id| loop {
@@ -130,7 +135,7 @@ impl<S: StateMachine> SimCluster<S> {
         let leader = self.find_leader().filter(|_| self.random_in(0..4) == 0);
         let id = leader.unwrap_or_else(|| self.random_member());
         let machine = self.machine(id);
-        match self.random_in(0..14) {
+        match self.random_in(0..16) {
             0 | 1 => self.crash(id),
             2..5 => {
                 // The log has just begun to rely on a capture or a sync.
@@ -160,11 +165,32 @@ impl<S: StateMachine> SimCluster<S> {
                 tracing::info!("the state machine of {id} hangs");
                 machine.stall_threads(Some("apply"));
             }
+            13 => {
+                let offset = self.random_in(0..2 * SKEW_MAX_MS) as i64 - SKEW_MAX_MS as i64;
+                tracing::info!("the clock of {id} is {offset} ms ahead");
+                machine.set_clock_offset_ms(offset);
+                self.sleep_ms(100..2000).await;
+                machine.set_clock_offset_ms(0);
+            }
+            // A start needs space, so the disk is full only while no other fault can cause one.
+            14 if self.status(id).is_some() && !self.has_files_of_state_machine() => {
+                tracing::info!("the disk of {id} is full");
+                let disk = machine.disk();
+                disk.set_capacity(Some(disk.used_bytes() + self.random_in(0..4096)));
+                self.sleep_ms(100..1000).await;
+                disk.set_capacity(None);
+            }
             _ => {
                 tracing::info!("the disk of {id} is slow");
                 machine.set_sync_time(Some(Duration::from_millis(200)));
             }
         }
+    }
+
+    /// Such a state machine need not survive a full disk.
+    fn has_files_of_state_machine(&self) -> bool {
+        let mut names = self.members().into_iter().flat_map(|id| self.machine(id).disk().names());
+        names.any(|name| name.starts_with("state"))
     }
 
     /// Replaces a random member, in half of all runs.

@@ -13,6 +13,7 @@ use leaderboard_app_http::routes;
 use leaderboard_app_score_files::{Format, Writer};
 use leaderboard_app_state::ranking::standings::Lines;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use raft_env::sim;
 use serde_json::json;
 
 use super::view::{RankingQuery, RankingView, with_season_param};
@@ -87,7 +88,7 @@ fn write_export(
     let mut writer = begin(format, has_metadata, &mut piece);
     for (player, score, metadata) in lines.iter() {
         writer.write_row(player, score, metadata, &mut piece);
-        if piece.len() >= PIECE_BYTES {
+        if piece.len() >= sim::knob("bytes in a piece of an export", PIECE_BYTES, 32) {
             to.write_all(&piece)?;
             piece.clear();
         }

@@ -15,6 +15,7 @@ use leaderboard_app_state::board::{Board, Submission};
 use leaderboard_app_state::log::change::SCORES_MAX;
 use leaderboard_app_state::model::Action;
 use leaderboard_app_state::types::{BoardId, Player};
+use raft_env::sim;
 use raft_env::task::spawn_blocking;
 use raft_grpc::Consistency;
 use schemars::JsonSchema;
@@ -136,7 +137,8 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     let mut refused = RefusedRows::default();
     let mut counted = 0;
     let mut last = None;
-    for (part, rows) in rows.chunks(SCORES_MAX).enumerate() {
+    let part_rows = sim::cluster_knob("rows in a part of an import", SCORES_MAX, 2);
+    for (part, rows) in rows.chunks(part_rows).enumerate() {
         let scores = rows.iter().map(|row| Submission {
             player: &row.player,
             score: row.score,
@@ -237,6 +239,7 @@ fn partial_import_problem(problem: Problem, counted: usize, has_key: bool) -> Pr
     if counted == 0 {
         return problem;
     }
+    sim::probe("an import stops halfway");
     let (code, detail) = problem.code_and_detail();
     // The sentences after the first are advice for a request that is not in parts.
     let why = detail.split(". ").next().unwrap_or_default().trim_end_matches('.');

@@ -13,6 +13,7 @@ use leaderboard_app_state::idempotency::{IdempotencyKey, SMALL_MAX};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::memory::{Footprint, Growth};
 use leaderboard_app_state::model::Action;
+use raft_env::sim;
 use raft_grpc::{Consistency, NodeConfig, NodeId, RaftHandle};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -285,6 +286,9 @@ impl MemoryBudget {
             Some(footprint) => (self.update_usage(raft, footprint), footprint),
             None => *self.lock_measurement(),
         };
+        if usage.full {
+            sim::probe("a write meets a full memory");
+        }
         let fits = usage.has_capacity_for(growth, self.pending.load(Relaxed));
         let (what, advice) = if !fits
             && (footprint.keys <= peak_bytes_for_state(footprint.boards)

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use bytes::BufMut;
+use raft_env::sim;
 use raft_state_machine::{LogIndex, LogPosition};
 
 use super::records::{put_outcome, read_outcome};
@@ -208,9 +209,10 @@ impl Batches {
     /// computes the hash of a key.
     pub(super) fn push(&mut self, batch: Batch, hash: impl Fn(&str) -> u64) {
         let (room, bytes) = (batch.room(), batch.memory_bytes());
-        while self.records.rooms[room].len > 0
-            && self.records.rooms[room].bytes + bytes > BYTES_MAX[room]
+        let bytes_max = sim::cluster_knob("room for keys of batches", BYTES_MAX[room], 1024);
+        while self.records.rooms[room].len > 0 && self.records.rooms[room].bytes + bytes > bytes_max
         {
+            sim::probe("the key of a batch is dropped");
             self.evict_oldest(room, &hash);
         }
         let RecordQueue { first, len, .. } = self.records.rooms[room];

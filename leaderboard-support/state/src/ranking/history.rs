@@ -7,6 +7,7 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use raft_env::sim;
 use raft_state_machine::LogIndex;
 
 use crate::ranking::place::Place;
@@ -52,7 +53,7 @@ impl RecentChanges {
 
     fn push(&self, ranking: u64, change: Change) {
         let mut changes = self.lock_changes();
-        if changes.kept.len() == CHANGES_KEPT
+        if changes.kept.len() >= sim::knob("changes kept for streams", CHANGES_KEPT, 2)
             && let Some((_, gone)) = changes.kept.pop_front()
         {
             // The entry may have made more changes, which are useless without this one.

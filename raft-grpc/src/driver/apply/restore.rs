@@ -9,6 +9,7 @@ use raft_wal::SnapshotStore;
 
 use crate::error::{Fatal, catch_panic, is_disk_full_error};
 use crate::support::saved_state;
+use crate::telemetry::facts::{self, Fact};
 
 /// Restores the state from a snapshot in the store. Fails if `stopping` is set meanwhile.
 pub(super) fn restore<S: StateMachine>(
@@ -32,6 +33,8 @@ pub(super) fn restore<S: StateMachine>(
         // The state machine has read only a part of the snapshot and takes it for the whole.
         return Err(refuse("a read failed, and the state machine took that for the end".into()));
     }
+    facts::report(|| Fact::Restored { position, timestamp: snapshot.base.timestamp });
+    raft_env::sim::observe(&restored);
     Ok(restored)
 }
 

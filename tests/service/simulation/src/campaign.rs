@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use raft_env::sync::lock;
 
+use crate::drills::usual_outage_max;
 use crate::kinds::Kind;
 use crate::scenario::{Report, run};
 
@@ -22,6 +23,10 @@ pub struct Campaign {
     pub kinds: BTreeMap<Kind, u64>,
     /// The operations of the clients, by kind and outcome.
     pub operations: BTreeMap<&'static str, u64>,
+    /// How often the product has reached each branch that it marks as rare.
+    pub probes: BTreeMap<&'static str, u64>,
+    /// For how long writes have waited in the drills of each kind.
+    outages: BTreeMap<Kind, Vec<Duration>>,
     /// The violation of each seed that has failed.
     pub failures: BTreeMap<u64, String>,
 }
@@ -59,7 +64,33 @@ impl Campaign {
         for (operation, count) in report.operations {
             *self.operations.entry(operation).or_default() += count;
         }
+        for (probe, count) in report.probes {
+            *self.probes.entry(probe).or_default() += count;
+        }
+        for (kind, outage) in report.outages {
+            self.outages.entry(kind).or_default().push(outage);
+        }
         self.failures.extend(report.violation.map(|violation| (seed, violation)));
+    }
+
+    /// The median time for which writes have waited in the drills of each kind.
+    #[must_use]
+    pub fn median_outages(&self) -> BTreeMap<Kind, Duration> {
+        let median = |mut times: Vec<Duration>| {
+            times.sort_unstable();
+            times[times.len() / 2]
+        };
+        self.outages.iter().map(|(&kind, times)| (kind, median(times.clone()))).collect()
+    }
+
+    /// The drills in which three of four outages are longer than the manual says. Elections vary too
+    /// much to ask for more of a few samples.
+    #[must_use]
+    pub fn slow_failovers(&self) -> Vec<Kind> {
+        let is_slow = |(kind, times): &(&Kind, &Vec<Duration>)| {
+            4 * times.iter().filter(|it| **it > usual_outage_max(**kind)).count() > 3 * times.len()
+        };
+        self.outages.iter().filter(is_slow).map(|(kind, _)| *kind).collect()
     }
 
     /// The kinds that have never happened.

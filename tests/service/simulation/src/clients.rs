@@ -3,12 +3,16 @@
 //!
 //! `workload` chooses and retries operations, `api` translates them to HTTP, and `connection` sends
 //! them. `check` compares the history with `model`, by the linearizability checker of `raft-sim`.
+//! `reads` and `stream` add reads to that history. `tally` has a board and an oracle of its own.
 
 mod api;
 mod check;
 mod connection;
 mod inspect;
 mod model;
+mod reads;
+mod stream;
+mod tally;
 #[cfg(test)]
 mod tests;
 mod workload;
@@ -18,8 +22,28 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
 
-use model::{Answer, Operation};
-pub use workload::run_client;
+use http::Request;
+use http::request::Builder;
+use model::{Action, Answer, Operation};
+pub(crate) use stream::run_follower;
+use tally::Tally;
+pub(crate) use tally::{MIDNIGHT, run_tally};
+pub(crate) use workload::run_client;
+
+/// The API keys of a protected cluster, and the secret that signs its tokens.
+pub(crate) const ADMIN_KEY: &str = "lbk_admin";
+pub(crate) const SUBMITTER_KEY: &str = "lbk_submitter";
+pub(crate) const READER_KEY: &str = "lbk_reader";
+pub(crate) const TOKEN_SECRET: &str = "only-for-the-simulation-0123456789abcdef";
+
+pub(crate) type AddressList = Rc<dyn Fn() -> Vec<String>>;
+
+/// Where a client can send its requests at the moment.
+pub(crate) struct Endpoints {
+    pub(crate) usual: AddressList,
+    /// All nodes and balancers.
+    pub(crate) all: AddressList,
+}
 
 /// Everything that the clients of one cluster saw. Clones share it.
 #[derive(Clone, Debug)]
@@ -33,7 +57,15 @@ pub struct History {
 #[derive(Debug, Default)]
 struct HistoryState {
     clock: u64,
-    cluster: Option<String>,
+    api_key: Option<&'static str>,
+    /// The clients should finish their operations.
+    is_stopped: bool,
+    acknowledged: u64,
+    /// For each idempotency key, how many attempts were not answered with `not_applied`.
+    open_attempts: BTreeMap<String, u32>,
+    /// The last answer to each read that has had an entity tag.
+    cache: BTreeMap<(BoardId, Action), (String, Answer)>,
+    tally: Tally,
     records: Vec<Record>,
     /// The highest `Raft-Index` of all answers.
     highest: u64,
@@ -97,9 +129,42 @@ impl History {
         }
     }
 
-    /// Sends this id as `Raft-Cluster` from now on, so that nodes of other clusters refuse.
-    pub fn expect_cluster(&self, id: &str) {
-        self.shared.borrow_mut().cluster = Some(id.to_owned());
+    pub(crate) fn prefix(&self) -> &str {
+        &self.prefix
+    }
+
+    /// Sends this key with all requests from now on.
+    pub(crate) fn use_api_key(&self, key: &'static str) {
+        self.shared.borrow_mut().api_key = Some(key);
+    }
+
+    /// Lets the clients end after their current operations.
+    pub(crate) fn stop(&self) {
+        self.shared.borrow_mut().is_stopped = true;
+    }
+
+    fn is_stopped(&self) -> bool {
+        self.shared.borrow().is_stopped
+    }
+
+    /// How many writes were answered so far.
+    pub(crate) fn acknowledged(&self) -> u64 {
+        self.shared.borrow().acknowledged
+    }
+
+    /// The idempotency keys of which each attempt was answered with `not_applied`.
+    pub(crate) fn keys_never_applied(&self) -> Vec<String> {
+        let attempts = &self.shared.borrow().open_attempts;
+        attempts.iter().filter(|(_, open)| **open == 0).map(|(key, _)| key.clone()).collect()
+    }
+
+    /// The beginning of a request, with the API key of this history unless `bearer` is given.
+    fn request(&self, method: &str, endpoint: &str, path: &str, bearer: Option<&str>) -> Builder {
+        let request = Request::builder().method(method).uri(path).header("host", endpoint);
+        match bearer.or(self.shared.borrow().api_key) {
+            None | Some("") => request,
+            Some(bearer) => request.header("authorization", format!("Bearer {bearer}")),
+        }
     }
 
     /// Advances the logical clock that orders calls and answers.
@@ -164,6 +229,7 @@ impl History {
         let now = self.tick();
         let mut shared = self.shared.borrow_mut();
         shared.highest = shared.highest.max(seen.index.unwrap_or(0));
+        shared.acknowledged += u64::from(!shared.records[number].operation.is_read());
         shared.records[number].outcome = Outcome::Answered(now, seen);
     }
 
@@ -176,6 +242,11 @@ impl History {
         let record = &shared.records[number];
         let text = format!("board {}: {why}\n  #{number} {record}", self.board_name(record.board));
         shared.violation.get_or_insert(text);
+    }
+
+    /// Records a wrong answer to a request that has no record.
+    fn fail(&self, why: String) {
+        self.shared.borrow_mut().violation.get_or_insert(why);
     }
 
     fn increment_stat(&self, name: &'static str) {

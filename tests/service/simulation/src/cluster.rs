@@ -1,25 +1,37 @@
 //! One cluster as its operator knows it: members, balancers, command lines and clients.
 
-use std::cell::{Cell, RefCell};
-use std::rc::Rc;
+use std::cell::RefCell;
+use std::rc::{Rc, Weak};
+use std::time::Duration;
 
 use raft_testkit::Task;
 
-use crate::clients::{History, run_client};
+use crate::clients::{
+    ADMIN_KEY, AddressList, Endpoints, History, READER_KEY, run_client, run_follower, run_tally,
+};
+use crate::credentials;
+use crate::kinds::Kind;
 use crate::server::{HTTP_PORT, RAFT_PORT, Server};
 use crate::site::RunContext;
 
 pub(crate) type Servers = Vec<Rc<Server>>;
 
 pub(crate) struct Cluster {
+    this: Weak<Self>,
     site: Rc<RunContext>,
     pub(crate) name: String,
     /// Whether the nodes know each other by names instead of addresses.
     pub(crate) uses_dns: bool,
+    /// Whether the names follow from the numbers, as in a `StatefulSet`.
+    pub(crate) has_ordinal_names: bool,
     /// Whether the nodes keep only a few idempotency keys.
     pub(crate) has_few_keys: bool,
+    pub(crate) has_little_memory: bool,
+    pub(crate) election_timeout: Duration,
     /// The options that all nodes have.
     options: String,
+    /// The options that most nodes have.
+    usual_options: String,
     /// The voters, as of the last change that is known to be committed.
     pub(crate) members: RefCell<Servers>,
     /// The voters after a change that is under way.
@@ -29,7 +41,6 @@ pub(crate) struct Cluster {
     listed: RefCell<Servers>,
     pub(crate) history: History,
     clients: RefCell<Vec<Task<()>>>,
-    clients_stop: Rc<Cell<bool>>,
 }
 
 impl Cluster {
@@ -40,25 +51,30 @@ impl Cluster {
         ids: &[u64],
         history: History,
     ) -> Rc<Self> {
-        let snapshots = site.pick(&["4KiB", "32KiB", "32MiB", "32MiB"]).unwrap_or_default();
-        let trailing = site.pick(&["1KiB", "16KiB", "16MiB"]).unwrap_or_default();
-        let scrubs = site.pick(&["5s", "1m"]).unwrap_or_default();
         // Heartbeats are most of the work, so the default of 300 ms is rare.
         let election =
             site.pick(&[300, 600, 1000, 1000, 1000, 1000, 1000, 1000]).unwrap_or_default();
         let heartbeat = if election == 300 { 50 } else { election / 4 };
         let keys = site.pick(&[" --keys-max 3", " --keys-max 30", "", ""]).unwrap_or_default();
+        // A backup may be too large for that.
+        let has_little_memory = site.one_in(5) && !site.has_happened(Kind::Restore);
+        let memory = if has_little_memory { " --memory-max 1MiB" } else { "" };
         let options = format!(
-            "--http 0.0.0.0:{HTTP_PORT} --raft 0.0.0.0:{RAFT_PORT} --data-dir /data --no-api-keys \
-             --insecure-peers --segment-bytes 64KiB --snapshot-after-bytes {snapshots} \
-             --snapshot-after-bytes-max {snapshots} \
-             --trailing-bytes-max {trailing} --scrub-interval {scrubs} \
-             --election-timeout {election}ms --heartbeat-interval {heartbeat}ms{keys}"
+            "--http 0.0.0.0:{HTTP_PORT} --raft 0.0.0.0:{RAFT_PORT} --data-dir /data {} \
+             --insecure-peers --election-timeout {election}ms --heartbeat-interval {heartbeat}ms\
+             {keys}{memory}",
+            access_options(site)
         );
-        let cluster = Rc::new(Self {
+        let uses_dns = site.one_in(2);
+        let cluster = Rc::new_cyclic(|this| Self {
+            this: Weak::clone(this),
             site: Rc::clone(site),
             name: name.to_owned(),
-            uses_dns: site.one_in(2),
+            uses_dns,
+            has_ordinal_names: uses_dns && site.one_in(2),
+            has_little_memory,
+            election_timeout: Duration::from_millis(election),
+            usual_options: random_options(site),
             has_few_keys: !keys.is_empty(),
             options,
             members: RefCell::default(),
@@ -67,8 +83,10 @@ impl Cluster {
             listed: RefCell::default(),
             history,
             clients: RefCell::default(),
-            clients_stop: Rc::default(),
         });
+        if site.has_api_keys {
+            cluster.history.use_api_key(ADMIN_KEY);
+        }
         let members: Servers = ids.iter().map(|&id| cluster.new_server(id)).collect();
         for member in &members {
             cluster.set_command_line(member, &members, false);
@@ -98,12 +116,22 @@ impl Cluster {
         let ip = old
             .filter(|_| !self.uses_dns)
             .map_or_else(|| self.site.allocate_address(), |it| it.home.get());
-        let own = if self.uses_dns { name.clone() } else { ip.to_string() };
-        let host = old.map_or(own, |old| old.host.clone());
+        let host = match old {
+            _ if self.has_ordinal_names && id != 0 => {
+                format!("{}-{}", self.history.prefix(), id - 1)
+            }
+            Some(old) => old.host.clone(),
+            None if self.uses_dns => name.clone(),
+            None => ip.to_string(),
+        };
         world.set_name(&host, ip);
         let has_it = |it: &&Rc<Server>| it.is_foreign.get() && it.machine.ip() == ip;
         servers.borrow().iter().filter(has_it).for_each(|it| it.retire());
-        let server = Server::new(world.machine_at(&name, ip), id, host);
+        let sync_time = Duration::from_millis(self.site.pick(&[2, 2, 2, 10, 40]).unwrap_or(2));
+        let server = Server::new(world.machine_at(&name, ip), id, host, sync_time);
+        if self.site.one_in(3) {
+            server.machine.disk().copy_on_write();
+        }
         servers.borrow_mut().push(Rc::clone(&server));
         server
     }
@@ -113,7 +141,7 @@ impl Cluster {
         let Self { name, options, .. } = self;
         let (id, raft, http) = (node.id, node.raft_address(), node.http_address());
         let mut line = format!("node --id {id} --cluster {name} --peers {}", peer_list(peers));
-        if joins || self.site.one_in(2) {
+        if joins || self.has_ordinal_names || self.site.one_in(2) {
             line += &format!(" --advertise {raft} --advertise-http {http}");
         } else {
             let peers: Vec<_> =
@@ -121,7 +149,12 @@ impl Cluster {
             line += &format!(" --http-peers {}", peers.join(","));
         }
         let join = if joins { " --join" } else { "" };
-        node.command_line.replace(format!("{line}{join} {options}"));
+        let mut own = self.usual_options.clone();
+        if self.site.one_in(6) {
+            self.site.count_event(Kind::OddOptions);
+            own = random_options(&self.site);
+        }
+        node.command_line.replace(format!("{line}{join} {options} {own}"));
     }
 
     pub(crate) fn add_balancer(&self) {
@@ -148,9 +181,16 @@ impl Cluster {
         let nodes = endpoints(&self.members.borrow());
         for balancer in self.balancers.borrow().iter() {
             let writes = self.site.pick(&["leader", "leader", "round-robin"]).unwrap_or_default();
-            balancer.command_line.replace(format!(
-                "balancer --listen 0.0.0.0:{HTTP_PORT} --no-api-keys --nodes {nodes} --writes {writes}"
-            ));
+            let try_timeout = self.site.pick(&["1s", "3s", "3s"]).unwrap_or_default();
+            let mut line = format!(
+                "balancer --listen 0.0.0.0:{HTTP_PORT} {} --nodes {nodes} --writes {writes} \
+                 --try-timeout {try_timeout}",
+                access_options(&self.site)
+            );
+            if self.site.has_api_keys {
+                line += &format!(" --nodes-key {READER_KEY}");
+            }
+            balancer.command_line.replace(line);
         }
     }
 
@@ -181,39 +221,94 @@ impl Cluster {
         self.members.borrow().iter().filter(is_trusted).cloned().collect()
     }
 
-    pub(crate) fn start_clients(self: &Rc<Self>) {
-        let site = &self.site;
+    pub(crate) fn start_clients(&self) {
+        let (site, mut clients) = (&self.site, self.clients.borrow_mut());
+        let (history, seed) = (|| self.history.clone(), || site.world.random());
         for _ in 0..site.random_in(2..=4) {
-            let (cluster, is_direct) = (Rc::downgrade(self), site.one_in(3));
-            let endpoints = Rc::new(move || {
-                let Some(cluster) = cluster.upgrade() else { return Vec::new() };
-                let servers = if is_direct {
-                    cluster.directly_queryable_members()
-                } else {
-                    cluster.balancers.borrow().clone()
-                };
-                // By address: a name may still be in a cache when it has passed to another.
-                servers.iter().map(|it| format!("{}:{HTTP_PORT}", it.home.get())).collect()
-            });
-            let (history, stop) = (self.history.clone(), Rc::clone(&self.clients_stop));
-            let client = run_client(
-                history,
-                site.world.random(),
-                endpoints,
-                site.random_duration(100..=1600),
-                stop,
-            );
-            self.clients.borrow_mut().push(site.office.spawn(client));
+            let pause = site.random_duration(100..=1600);
+            clients.push(site.office.spawn(run_client(history(), seed(), self.endpoints(), pause)));
         }
+        clients.push(site.office.spawn(run_tally(history(), seed(), self.endpoints())));
+        for _ in 0..site.random_in(0..=2) {
+            clients.push(site.office.spawn(run_follower(history(), seed(), self.endpoints())));
+        }
+    }
+
+    /// Sends overlapping reads to all members and balancers for a few seconds.
+    pub(crate) fn start_pollers(&self) {
+        let (history, endpoints) = (self.history.clone(), self.addresses(Self::queryable_servers));
+        let (seed, time) = (self.site.world.random(), 3 * self.election_timeout);
+        let pollers = async move { history.poll_everywhere(endpoints, time, seed).await };
+        self.clients.borrow_mut().push(self.site.office.spawn(pollers));
+    }
+
+    /// After this delay, sends up to so many large writes to the node, with much patience.
+    pub(crate) fn start_writer(&self, node: &Server, delay: Duration, writes: u32) {
+        let (history, endpoint) = (self.history.clone(), node.http_ip_address());
+        let members = self.addresses(Self::directly_queryable_members);
+        self.clients.borrow_mut().push(self.site.observer.spawn(async move {
+            tokio::time::sleep(delay).await;
+            for _ in 0..writes {
+                if !members().contains(&endpoint)
+                    || !history.probe_large_write(&endpoint, Duration::from_secs(15)).await
+                {
+                    break;
+                }
+            }
+        }));
+    }
+
+    /// The endpoints of a client that mostly asks either the nodes or the balancers.
+    fn endpoints(&self) -> Endpoints {
+        let usual = match self.site.one_in(3) {
+            true => self.addresses(Self::directly_queryable_members),
+            false => self.addresses(|it| it.balancers.borrow().clone()),
+        };
+        Endpoints { usual, all: self.addresses(Self::queryable_servers) }
+    }
+
+    /// The addresses that these servers have at the time of each call.
+    fn addresses(&self, servers: fn(&Self) -> Servers) -> AddressList {
+        let cluster = Weak::clone(&self.this);
+        Rc::new(move || {
+            let servers = cluster.upgrade().map(|it| servers(&it)).unwrap_or_default();
+            servers.iter().map(|it| it.http_ip_address()).collect()
+        })
+    }
+
+    /// The balancers, and the members that one may ask directly.
+    pub(crate) fn queryable_servers(&self) -> Servers {
+        [self.directly_queryable_members(), self.balancers.borrow().clone()].concat()
     }
 
     /// Waits until the clients have finished their operations.
     pub(crate) async fn stop_clients(&self) {
-        self.clients_stop.set(true);
+        self.history.stop();
         for client in self.clients.take() {
             client.await;
         }
     }
+}
+
+const fn access_options(site: &RunContext) -> &'static str {
+    if site.has_api_keys { credentials::OPTIONS } else { "--no-api-keys" }
+}
+
+/// Values for the options in which the nodes of a cluster may differ.
+fn random_options(site: &RunContext) -> String {
+    let pick = |values: &[&'static str]| site.pick(values).unwrap_or_default();
+    let snapshots = pick(&["4KiB", "32KiB", "32MiB", "32MiB"]);
+    format!(
+        "--segment-bytes {} --snapshot-after-bytes {snapshots} --snapshot-after-bytes-max {snapshots} \
+         --trailing-bytes-max {} --scrub-interval {} --request-timeout {} --idle-timeout {} \
+         --snapshot-bytes-per-second-max {}",
+        pick(&["64KiB", "64KiB", "128KiB"]),
+        pick(&["1KiB", "16KiB", "16MiB"]),
+        pick(&["5s", "1m"]),
+        pick(&["1s", "5s", "5s"]),
+        pick(&["2s", "30s", "30s"]),
+        pick(&["128KiB", "64MiB", "64MiB"]),
+    )
 }
 
 /// The value of `--peers`.

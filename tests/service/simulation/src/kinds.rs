@@ -29,6 +29,14 @@ kinds! {
         PowerCutInWrite,
         /// Several machines lose their power, and return one by one.
         Blackout,
+        /// All nodes lose their power in the millisecond in which a client gets an acknowledgement.
+        PowerCutAtAnswer,
+        /// The leader alone is cut off from its peers at such a moment, and all nodes get reads.
+        LeaderCutAtAnswer,
+        /// The leader stops hearing its peers, while a client waits there and the log moves on.
+        DeafLeader,
+        /// The leader dies, and a node loses its power right after its vote, and is back at once.
+        RestartInElection,
         /// A process is stopped, and its sockets go on receiving.
         Pause,
         /// A machine is suspended.
@@ -45,6 +53,8 @@ kinds! {
         ClockJump,
         /// The machines are split into two sides.
         Partition,
+        /// A node is cut off from the other nodes, but not from clients and balancers.
+        CutFromPeers,
         /// A machine can only send, or only receive.
         OneWayPartition,
         /// Some links are cut.
@@ -73,8 +83,8 @@ kinds! {
         Remove,
         /// A node is removed, and later added again with its disk.
         AddAgain,
-        /// A learner is added that never starts. It stays until the faults end.
-        AbsentLearner,
+        /// A learner is added, which may never start. It stays until the faults end.
+        ForgottenLearner,
         /// Nodes move to new machines, one by one: one is added, and another removed right after.
         Migrate,
         /// A machine dies, and keeps its disk.
@@ -96,7 +106,63 @@ kinds! {
         /// A backup is restored into a new cluster, which replaces the old one.
         Restore,
     }
+    OUTAGE_DRILLS: {
+        /// The leader's process ends.
+        LeaderKilled,
+        /// The leader's machine loses its power.
+        LeaderPoweredOff,
+        /// The leader is stopped.
+        LeaderPaused,
+        /// The leader is cut off from the other nodes.
+        LeaderCutOff,
+        /// The leader's disk hangs.
+        LeaderDiskHangs,
+        /// The leader's state machine hangs.
+        LeaderHangs,
+        /// The leader's large packets are lost.
+        LeaderLosesLargePackets,
+    }
+    CONDITION_DRILLS: {
+        /// Most nodes are down.
+        MajorityDown,
+        /// A balancer is down.
+        BalancerDown,
+        /// Two followers cannot reach each other.
+        LinkDown,
+        /// The disks of all followers hang.
+        FollowerDisksHang,
+        /// The disk of one follower hangs.
+        FollowerLags,
+        /// The leader's disk is full.
+        LeaderDiskFull,
+        /// A clock is wrong.
+        ClockApart,
+        /// A node has lost its volume.
+        NodeEmpty,
+        /// The directory of a running node is deleted.
+        LogMissing,
+        /// A voter has little memory, which fills. Then it dies.
+        SmallVoter,
+        /// A removed node keeps running, and has a stream.
+        RemovedNodeStreams,
+        /// An API key that has a stream is revoked.
+        KeyRevoked,
+    }
     OTHERS: {
+        /// The limits inside the product are lowered, and rare branches taken on purpose.
+        Buggify,
+        /// Requests need API keys or player tokens.
+        ApiKeys,
+        /// All nodes have little memory.
+        LittleMemory,
+        /// A node has other options than the rest.
+        OddOptions,
+        /// The operator interrupts a command.
+        Interrupted,
+        /// `members reconcile` changes the members.
+        Reconcile,
+        /// The scores of a day that has ended are checked.
+        MidnightCheck,
         /// A cluster of one node has grown.
         GrowFromOne,
         /// A second cluster has the same name.
@@ -119,7 +185,5 @@ kinds! {
         LivenessCheck,
         /// `status` must fail because a voter is gone.
         GoneVoterCheck,
-        /// `status` must fail because no write succeeds.
-        OutageCheck,
     }
 }

@@ -3,10 +3,14 @@
 pub mod campaign;
 pub mod clients;
 mod cluster;
+mod credentials;
+mod drills;
 mod kinds;
 mod nemesis;
 mod operator;
 mod oracles;
+pub mod reach;
+mod replicas;
 mod scenario;
 mod server;
 mod site;

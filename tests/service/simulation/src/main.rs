@@ -8,6 +8,7 @@ use std::time::Instant;
 use clap::{Parser, value_parser};
 use indicatif::{ProgressBar, ProgressStyle};
 use service_simulation::campaign::{Campaign, replay_command};
+use service_simulation::reach;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -34,7 +35,8 @@ struct Args {
     /// Go on after a seed has failed
     #[arg(long)]
     keep_going: bool,
-    /// Run all seeds, and then fail if a kind of fault has never happened
+    /// Also fail if a kind of fault or a rare branch of the product was never reached, or if most
+    /// failovers of a kind were slow
     #[arg(long, alias = "until-all-kinds")]
     check_reach: bool,
     /// Print the whole trace of this seed
@@ -81,10 +83,12 @@ fn run_campaign(args: &Args) -> bool {
         });
     });
     bar.finish_and_clear();
-    let (Campaign { seeds, time, kinds, operations, failures, .. }, took) =
+    let (Campaign { seeds, time, kinds, operations, probes, failures, .. }, took) =
         (&campaign, begin.elapsed());
     print_line(&format!(
-        "faults, procedures and checks: {kinds:?}\nrequests and answers: {operations:?}"
+        "faults, procedures and checks: {kinds:?}\nrequests and answers: {operations:?}\n\
+         rare branches: {probes:?}\nmedian outages: {:.2?}",
+        campaign.median_outages()
     ));
     let speed = time.as_secs_f64() / took.as_secs_f64() / threads as f64;
     print_line(&format!(
@@ -92,12 +96,30 @@ fn run_campaign(args: &Args) -> bool {
         failures.len(),
         time.as_secs() / 60
     ));
-    let missing = campaign.uncovered_event_kinds();
-    if args.check_reach && !missing.is_empty() {
-        print_line(&format!("these have never happened: {missing:?}; run more seeds"));
-        return false;
+    failures.is_empty() && (!args.check_reach || passes_as_a_whole(&campaign))
+}
+
+fn passes_as_a_whole(campaign: &Campaign) -> bool {
+    let mut branches = match reach::marked_branches() {
+        Ok(branches) => branches,
+        Err(error) => {
+            print_line(&format!("--check-reach needs the source of the product: {error}"));
+            return false;
+        }
+    };
+    branches.retain(|name| !campaign.probes.contains_key(name.as_str()));
+    let kinds = campaign.uncovered_event_kinds();
+    let has_all = kinds.is_empty() && branches.is_empty();
+    if !has_all {
+        print_line(&format!(
+            "never reached: {kinds:?} {branches:?}; run more seeds, or aim at them"
+        ));
     }
-    failures.is_empty()
+    let slow = campaign.slow_failovers();
+    if !slow.is_empty() {
+        print_line(&format!("failovers take longer than the manual says: {slow:?}"));
+    }
+    has_all && slow.is_empty()
 }
 
 fn print_line(text: &str) {

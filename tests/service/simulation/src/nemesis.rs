@@ -11,6 +11,9 @@ use crate::kinds::Kind;
 use crate::server::Server;
 use crate::site::RunContext;
 
+/// How long an aimed fault waits for its moment.
+const AIM_TIME: Duration = Duration::from_secs(1);
+
 /// A fault that has not ended.
 struct Fault {
     kind: Kind,
@@ -58,7 +61,7 @@ impl Nemesis {
             let now = site.world.now();
             self.heal_where(|fault| fault.until <= now);
             if now >= next {
-                self.inject_random_fault(cluster);
+                self.inject_random_fault(cluster).await;
                 next = now + site.random_duration(pauses.clone());
             }
             let wake = self.faults.iter().map(|it| it.until).fold(next.min(end), Duration::min);
@@ -147,18 +150,19 @@ impl Nemesis {
         }
     }
 
-    fn inject_random_fault(&mut self, cluster: &Cluster) {
+    async fn inject_random_fault(&mut self, cluster: &Cluster) {
         let site = Rc::clone(&self.site);
         let Some(kind) = site.pick(&self.kinds) else { return };
         let servers = if site.one_in(4) { cluster.servers() } else { cluster.nodes() };
         let servers: Servers = servers.into_iter().filter(|it| !it.is_retired.get()).collect();
-        let leader = last_leader(&site, &servers).filter(|_| site.one_in(2));
+        let leader = site.last_leader(&servers).filter(|_| site.one_in(2));
         let Some(victim) = leader.clone().or_else(|| site.pick(&servers)) else { return };
         let before = self.faults.len();
         self.inject_machine_fault(kind, &victim);
         self.inject_disk_fault(kind, &victim);
         self.inject_link_fault(kind, &victim, cluster);
         self.inject_dns_fault(kind, &victim, cluster);
+        self.inject_aimed_fault(kind, cluster).await;
         if kind == Kind::Blackout {
             site.retired_with_data()
                 .iter()
@@ -171,6 +175,65 @@ impl Nemesis {
             site.count_event(kind);
             leader.inspect(|_| site.count_event(Kind::LeaderHit));
         }
+    }
+
+    /// Waits a moment for a promise, and cuts the power in the same millisecond.
+    async fn inject_aimed_fault(&mut self, kind: Kind, cluster: &Cluster) {
+        let site = Rc::clone(&self.site);
+        let has_changed = async |count: &dyn Fn() -> u64| {
+            let before = count();
+            let change = async {
+                while count() == before {
+                    site.world.sleep(Duration::from_millis(1)).await;
+                }
+            };
+            site.world.timeout(AIM_TIME, change).await.is_some()
+        };
+        match kind {
+            Kind::PowerCutAtAnswer if has_changed(&|| cluster.history.acknowledged()).await => {
+                cluster.nodes().iter().for_each(|it| self.power_off(kind, it));
+                let latest = site.world.now() + Duration::from_secs(2);
+                let own = self.faults.iter_mut().filter(|it| it.kind == kind);
+                own.for_each(|it| it.until = it.until.min(latest));
+            }
+            Kind::LeaderCutAtAnswer if has_changed(&|| cluster.history.acknowledged()).await => {
+                let Some(leader) = site.last_leader(&cluster.nodes()) else { return };
+                self.inject_link_fault(Kind::CutFromPeers, &leader, cluster);
+                cluster.start_pollers();
+            }
+            Kind::Delay if site.one_in(2) => cluster.start_pollers(),
+            Kind::DeafLeader => self.deafen_leader(cluster),
+            Kind::RestartInElection => {
+                let Some(leader) = site.last_leader(&cluster.nodes()) else { return };
+                leader.machine.kill();
+                self.block_restart(kind, &leader);
+                if has_changed(&|| site.replicas.borrow().votes).await {
+                    let name = site.replicas.borrow().last_voter.clone();
+                    tracing::info!("fault: {name} loses its power after its vote");
+                    let voter = cluster.nodes().into_iter().find(|it| it.machine.name() == name);
+                    voter.inspect(|it| it.machine.power_off());
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Its last entries reach the others, who go on so far that it may need a snapshot to learn
+    /// their fate.
+    fn deafen_leader(&mut self, cluster: &Cluster) {
+        let mut others = cluster.directly_queryable_members();
+        let Some(leader) = self.site.last_leader(&others) else { return };
+        others.retain(|it| *it != leader);
+        let Some(other) = self.site.pick(&others) else { return };
+        self.begin_fault(Kind::DeafLeader, None, || ());
+        if let Some(fault) = self.faults.last_mut() {
+            fault.until = self.site.world.now() + 4 * cluster.election_timeout;
+            let cut = |from: &Rc<Server>| (from.machine.clone(), leader.machine.clone(), Link::CUT);
+            fault.links = others.iter().map(cut).collect();
+        }
+        self.apply_link_faults();
+        cluster.start_writer(&leader, Duration::ZERO, 1);
+        cluster.start_writer(&other, cluster.election_timeout.mul_f64(2.5), 12);
     }
 
     fn begin_fault(
@@ -275,7 +338,8 @@ impl Nemesis {
                     self.site.random_duration(20..=1500)
                 };
                 machine.set_sync_time(Some(max));
-                self.begin_fatal_fault(kind, victim, move || machine.set_sync_time(None));
+                let usual = Some(victim.sync_time);
+                self.begin_fatal_fault(kind, victim, move || machine.set_sync_time(usual));
             }
             Kind::DiskError => {
                 disk.inject(DiskFault::Error, self.site.random_in(0..=30));
@@ -289,9 +353,15 @@ impl Nemesis {
         let site = Rc::clone(&self.site);
         let mut machines: Vec<_> = cluster.servers().iter().map(|it| it.machine.clone()).collect();
         machines.push(site.office.clone());
+        if kind == Kind::CutFromPeers {
+            machines = cluster.nodes().iter().map(|it| it.machine.clone()).collect();
+        }
         let (own, sends) = (&victim.machine, !site.one_in(3));
         let link = match kind {
-            Kind::Partition | Kind::OneWayPartition | Kind::PartialPartition => Link::CUT,
+            Kind::Partition
+            | Kind::CutFromPeers
+            | Kind::OneWayPartition
+            | Kind::PartialPartition => Link::CUT,
             Kind::Delay => Link::delayed(site.random_duration(5..=2000)),
             Kind::LowBandwidth => Link::throttled(site.random_in(2_000..=100_000) as u32),
             Kind::LargePacketsLost => Link::with_mtu(site.random_in(1000..=1450) as u32),
@@ -304,7 +374,7 @@ impl Nemesis {
             for outside in machines.iter().filter(|it| !side.contains(it)) {
                 let (out, back) = ((inside, outside), (outside, inside));
                 match kind {
-                    Kind::Partition => pairs.extend([out, back]),
+                    Kind::Partition | Kind::CutFromPeers => pairs.extend([out, back]),
                     Kind::PartialPartition | Kind::Delay | Kind::LowBandwidth if site.one_in(2) => {
                         pairs.extend([out, back]);
                     }
@@ -377,13 +447,4 @@ impl Nemesis {
             _ => {}
         }
     }
-}
-
-/// The one of these servers that has last logged its election. Only to aim faults.
-fn last_leader(site: &RunContext, servers: &[Rc<Server>]) -> Option<Rc<Server>> {
-    let trace = site.world.trace();
-    trace.rmatch_indices(" leads term ").find_map(|(at, _)| {
-        let name = trace[..at].rsplit('\n').next()?.split_whitespace().nth(1)?;
-        servers.iter().find(|it| it.machine.name() == name).cloned()
-    })
 }

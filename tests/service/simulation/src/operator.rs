@@ -15,8 +15,8 @@ use crate::site::{RunContext, Violation};
 
 const VOTERS_MAX: usize = 5;
 
-/// The number of the learner that never starts. No other node gets it.
-const ABSENT_LEARNER: u64 = 7;
+/// The number of the learner that is never promoted. No other node gets it.
+const FORGOTTEN_LEARNER: u64 = 7;
 
 /// `TimeoutStopSec` of the systemd units.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -28,14 +28,14 @@ pub(crate) struct Operator {
     pub(crate) is_frozen: Cell<bool>,
     /// The number of a removed node that is going to return.
     reserved_id: Cell<Option<u64>>,
-    absent_learner: RefCell<Option<Rc<Server>>>,
+    forgotten_learner: RefCell<Option<Rc<Server>>>,
 }
 
 impl Operator {
     pub(crate) fn new(site: &Rc<RunContext>) -> Self {
         let kinds = site.random_event_mix(Kind::PROCEDURES);
-        let (is_frozen, reserved_id, absent_learner) = Default::default();
-        Self { site: Rc::clone(site), kinds, is_frozen, reserved_id, absent_learner }
+        let (is_frozen, reserved_id, forgotten_learner) = Default::default();
+        Self { site: Rc::clone(site), kinds, is_frozen, reserved_id, forgotten_learner }
     }
 
     /// Whether this run restores a backup.
@@ -59,7 +59,7 @@ impl Operator {
         loop {
             self.pause(200..=8000).await;
             if site.world.now() >= until {
-                self.remove_absent_learner(cluster).await;
+                self.remove_forgotten_learner(cluster).await;
                 return Ok(());
             }
             let members = cluster.members.borrow().clone();
@@ -101,11 +101,13 @@ impl Operator {
                 }
             }
             // In a restored cluster, the manual asks for an empty directory.
-            Kind::AddAgain if may_change && members.len() >= 3 && !self.has_restored() => {
+            Kind::AddAgain
+                if may_change && members.len() >= 3 && !site.has_happened(Kind::Restore) =>
+            {
                 self.remove_and_add_again(cluster, node).await;
             }
-            Kind::AbsentLearner if may_change && self.absent_learner.borrow().is_none() => {
-                return Ok(self.add_absent_learner(cluster).await);
+            Kind::ForgottenLearner if may_change && self.forgotten_learner.borrow().is_none() => {
+                return Ok(self.add_forgotten_learner(cluster).await);
             }
             Kind::LoseMachine | Kind::Wipe | Kind::DeleteDirectory | Kind::DamageDisk
                 if may_change && members.len() >= 3 =>
@@ -137,7 +139,7 @@ impl Operator {
         Ok(true)
     }
 
-    fn inject_data_loss(&self, kind: Kind, node: &Server) {
+    pub(crate) fn inject_data_loss(&self, kind: Kind, node: &Server) {
         tracing::info!("loss: {kind:?} {node}");
         node.is_sound.set(false);
         node.is_lost.set(kind != Kind::DamageDisk);
@@ -165,6 +167,18 @@ impl Operator {
 
     /// "Replace a node" of the manual.
     pub(crate) async fn replace_node(&self, cluster: &Cluster, old: &Rc<Server>) {
+        let members = cluster.members.borrow().clone();
+        // It waits to be added, at the address of the member that it has been.
+        let is_waiting = old.is_empty.get()
+            && old.is_enabled.get()
+            && !(old.is_deleted.get() || old.is_foreign.get())
+            && old.command_line.borrow().contains(',');
+        if let Some(line) = self.reconcile_line(cluster, &members).filter(|_| is_waiting) {
+            let rest = members.iter().filter(|it| *it != old).cloned().collect();
+            self.repeat_change(cluster, rest, &line).await;
+            cluster.next_members.take();
+            return old.mark_sound();
+        }
         self.remove_member(cluster, old).await;
         if !old.is_empty.get() || self.site.one_in(2) {
             self.decommission(old);
@@ -181,17 +195,9 @@ impl Operator {
             old.machine.wipe();
             cluster.set_command_line(old, &all, true);
         }
-        old.is_sound.set(true);
-        old.is_lost.set(false);
-        old.is_empty.set(false);
-        old.is_foreign.set(false);
-        old.is_deleted.set(false);
+        old.mark_sound();
         self.site.count_event(Kind::ReplaceSameNumber);
         self.add_member(cluster, old, all).await;
-    }
-
-    fn has_restored(&self) -> bool {
-        self.site.counts.borrow().contains_key(&Kind::Restore)
     }
 
     /// Shrinks the cluster, replaces some or all of the other disks, and grows it with the kept one.
@@ -232,18 +238,23 @@ impl Operator {
     }
 
     /// Returns whether the command has succeeded. It may have had its effect even if not.
-    async fn add_absent_learner(&self, cluster: &Cluster) -> bool {
-        let node = cluster.new_server(ABSENT_LEARNER);
-        node.is_empty.set(true);
+    async fn add_forgotten_learner(&self, cluster: &Cluster) -> bool {
+        let node = cluster.new_server(FORGOTTEN_LEARNER);
+        if self.site.one_in(2) {
+            node.is_empty.set(true);
+        } else {
+            cluster.set_command_line(&node, &cluster.members.borrow(), true);
+            node.is_enabled.set(true);
+        }
         let (raft, http) = (node.raft_address(), node.http_address());
-        self.absent_learner.replace(Some(node));
-        let line = format!("members add {ABSENT_LEARNER} {raft} {http} --learner");
+        self.forgotten_learner.replace(Some(node));
+        let line = format!("members add {FORGOTTEN_LEARNER} {raft} {http} --learner");
         self.try_command(cluster, &line).await
     }
 
-    /// `status` fails while that learner is a member.
-    async fn remove_absent_learner(&self, cluster: &Cluster) {
-        if let Some(node) = self.absent_learner.take() {
+    /// `status` fails while that learner is a member and does not run.
+    async fn remove_forgotten_learner(&self, cluster: &Cluster) {
+        if let Some(node) = self.forgotten_learner.take() {
             self.remove_member(cluster, &node).await;
             node.retire();
         }
@@ -264,7 +275,7 @@ impl Operator {
         }
     }
 
-    async fn remove_member(&self, cluster: &Cluster, node: &Rc<Server>) {
+    pub(crate) async fn remove_member(&self, cluster: &Cluster, node: &Rc<Server>) {
         let rest = cluster.members.borrow().iter().filter(|it| *it != node).cloned().collect();
         self.change_voters(cluster, rest, &format!("members remove {}", node.id)).await;
     }
@@ -278,13 +289,17 @@ impl Operator {
         node.is_retired.set(true);
     }
 
-    async fn provision_and_add_node(&self, cluster: &Cluster, old: Option<&Rc<Server>>) {
+    pub(crate) async fn provision_and_add_node(&self, cluster: &Cluster, old: Option<&Rc<Server>>) {
         let (site, members) = (&self.site, cluster.members.borrow().clone());
         let is_free =
             |id| members.iter().all(|it| it.id != id) && self.reserved_id.get() != Some(id);
-        let unused: Vec<u64> = (1..ABSENT_LEARNER).filter(|&id| is_free(id)).collect();
+        let unused: Vec<u64> = (1..FORGOTTEN_LEARNER).filter(|&id| is_free(id)).collect();
         let same = old.map(|old| old.id).filter(|_| !site.one_in(4));
-        let id = same.or_else(|| site.pick(&unused)).expect("there are more numbers than voters");
+        let next = unused.first().copied().filter(|_| cluster.has_ordinal_names);
+        let id = same
+            .or(next)
+            .or_else(|| site.pick(&unused))
+            .expect("there are more numbers than voters");
         same.inspect(|_| site.count_event(Kind::ReplaceSameNumber));
         let node = match old.filter(|old| old.impostors.get() == 0 && site.one_in(2)) {
             Some(old) => cluster.replacement_for(id, old),
@@ -312,19 +327,38 @@ impl Operator {
         doubles.iter().for_each(|it| it.holds.update(|holds| holds - 1));
     }
 
-    /// Repeats a command that changes the voters until it succeeds.
+    /// Changes the voters with this command, or with `members reconcile`.
     async fn change_voters(&self, cluster: &Cluster, next: Servers, line: &str) {
+        let reconcile =
+            self.reconcile_line(cluster, &next).filter(|_| next.iter().all(|it| it.is_sound.get()));
+        self.repeat_change(cluster, next, reconcile.as_deref().unwrap_or(line)).await;
+        cluster.members.replace(cluster.next_members.take().unwrap_or_default());
+        cluster.update_balancers();
+    }
+
+    /// The command that makes these nodes the voters, if they are the first pods of a `StatefulSet`.
+    fn reconcile_line(&self, cluster: &Cluster, voters: &[Rc<Server>]) -> Option<String> {
+        let count = voters.len() as u64;
+        let fits =
+            cluster.has_ordinal_names && count >= 3 && voters.iter().all(|it| it.id <= count);
+        (fits && !self.site.one_in(4)).then(|| format!("members reconcile {count} --wait 10s"))
+    }
+
+    /// Repeats a command until it succeeds. Meanwhile the voters may be the `next` ones.
+    async fn repeat_change(&self, cluster: &Cluster, next: Servers, line: &str) {
         let sound: Servers = next.iter().filter(|it| it.is_sound.get()).cloned().collect();
         assert!(is_majority(&sound, &next), "the operator never gives up the majority");
         cluster.next_members.replace(Some(next));
         while !self.try_command(cluster, line).await {
             self.site.sleep_random(100..=2000).await;
         }
-        cluster.members.replace(cluster.next_members.take().unwrap_or_default());
-        cluster.update_balancers();
+        if line.contains("reconcile") {
+            self.site.count_event(Kind::Reconcile);
+        }
     }
 
-    /// Runs a command against a balancer or the nodes. Returns whether it has succeeded.
+    /// Runs a command against a balancer or the nodes, perhaps only halfway. Returns whether it has
+    /// succeeded.
     async fn try_command(&self, cluster: &Cluster, line: &str) -> bool {
         let site = &self.site;
         let servers = if site.one_in(2) {
@@ -333,7 +367,12 @@ impl Operator {
             cluster.directly_queryable_members()
         };
         let line = format!("{line} --endpoints {}", endpoints(&site.shuffled(servers)));
-        site.run_command(&site.office, &line).await.exit_code == 0
+        let time = if site.one_in(6) { site.random_duration(1..=500) } else { Duration::MAX };
+        let ended = site.run_command_for(&site.office, &line, time).await;
+        if ended.is_none() {
+            site.count_event(Kind::Interrupted);
+        }
+        ended.is_some_and(|it| it.exit_code == 0)
     }
 
     /// Stops a process as systemd does. The supervisor starts the next one.

@@ -10,7 +10,7 @@ use crate::clients::History;
 use crate::cluster::{Cluster, Servers, endpoints, is_majority};
 use crate::kinds::Kind;
 use crate::nemesis::Nemesis;
-use crate::server::{HTTP_PORT, Server};
+use crate::server::Server;
 use crate::site::{RunContext, Violation};
 
 /// How soon a write must succeed once a majority is healthy, whatever is wrong with the others. It
@@ -36,7 +36,7 @@ pub(crate) async fn can_write_within(
     time: Duration,
 ) -> bool {
     let write_at = |server: &Rc<Server>| {
-        let (server, endpoint) = (Rc::clone(server), http_ip_address(server));
+        let (server, endpoint) = (Rc::clone(server), server.http_ip_address());
         Box::pin(async move {
             for timeout in PROBE_TIMEOUTS.into_iter().cycle() {
                 if server.is_retired.get() {
@@ -54,10 +54,6 @@ pub(crate) async fn can_write_within(
     };
     let any = select_all(at.iter().map(write_at));
     site.world.timeout(time, any).await.is_some()
-}
-
-fn http_ip_address(server: &Server) -> String {
-    format!("{}:{HTTP_PORT}", server.home.get())
 }
 
 /// Heals a random majority, and a balancer with its links, and no more. Writes must then succeed at
@@ -113,10 +109,8 @@ pub(crate) async fn check_status_shows_faults(
     cluster: &Cluster,
     nemesis: &Nemesis,
 ) -> Result<(), Violation> {
-    let servers =
-        [cluster.directly_queryable_members(), cluster.balancers.borrow().clone()].concat();
-    let Some(asked) = site.pick(&servers) else { return Ok(()) };
-    let status = format!("status --endpoints {}", http_ip_address(&asked));
+    let Some(asked) = site.pick(&cluster.queryable_servers()) else { return Ok(()) };
+    let status = format!("status --endpoints {}", asked.http_ip_address());
     let is_gone = |node: &Rc<Server>| {
         cluster.voter_sets().iter().all(|voters| voters.contains(node))
             && (node.is_empty.get()
@@ -133,7 +127,6 @@ pub(crate) async fn check_status_shows_faults(
     } else if cluster.directly_queryable_members().len() < cluster.nodes().len() {
         // The leader may be among those that cannot be asked.
     } else if is_outage(site, cluster).await {
-        site.count_event(Kind::OutageCheck);
         let is_well = site.run_command(&site.observer, &status).await.exit_code == 0;
         if is_well
             && !can_write_within(site, cluster, &cluster.directly_queryable_members(), OUTAGE).await
@@ -167,7 +160,27 @@ pub(crate) async fn check_final_state(
     check_status(site, &members).await?;
     check_replicas(site, &cluster.history, &members, None).await?;
     check_convergence(site, &cluster.history, &members).await?;
+    site.replicas.borrow().check_never_applied(&cluster.history.keys_never_applied())?;
+    check_tally(site, cluster).await?;
     check_history(&cluster.history)
+}
+
+/// Each score of the tally must count once, and in the day on which it was sent.
+async fn check_tally(site: &RunContext, cluster: &Cluster) -> Result<(), Violation> {
+    let Some(node) = site.pick(&cluster.members.borrow()) else { return Ok(()) };
+    let are_clocks_right = !site.had_wrong_clock();
+    let (history, endpoint) = (cluster.history.clone(), node.http_ip_address());
+    let check = async move { history.check_tally(&endpoint, are_clocks_right).await };
+    if site
+        .observer
+        .spawn(check)
+        .await
+        .unwrap_or(Ok(false))
+        .map_err(|why| format!("tally: {why}"))?
+    {
+        site.count_event(Kind::MidnightCheck);
+    }
+    Ok(())
 }
 
 /// Without faults, `status` must succeed.
@@ -185,10 +198,7 @@ pub(crate) async fn check_status(
         site.world.sleep(DETECTION_TIME).await;
         ended = run("status --wait 1m").await;
     }
-    if ended.exit_code != 0
-        && ended.output.contains("clock")
-        && site.counts.borrow().contains_key(&Kind::ClockJump)
-    {
+    if ended.exit_code != 0 && ended.output.contains("clock") && site.had_wrong_clock() {
         // Its advice, which works once the nodes have seen the clocks corrected.
         site.world.sleep(Duration::from_secs(5)).await;
         run("boards reset-time").await;
@@ -216,7 +226,7 @@ async fn check_convergence(
     for _ in 0..5 {
         states.clear();
         for node in nodes {
-            let (history, endpoint) = (history.clone(), http_ip_address(node));
+            let (history, endpoint) = (history.clone(), node.http_ip_address());
             states.push(
                 site.observer.spawn(async move { history.dump_node_state(&endpoint).await }).await,
             );
@@ -237,7 +247,7 @@ pub(crate) async fn check_replicas(
     during: Option<(u64, u64)>,
 ) -> Result<(), Violation> {
     for node in nodes {
-        let (history, endpoint) = (history.clone(), http_ip_address(node));
+        let (history, endpoint) = (history.clone(), node.http_ip_address());
         let read = site.observer.spawn(async move { history.read_all(&endpoint, during).await });
         read.await.unwrap_or(Ok(())).map_err(|why| format!("the last reads at {node}: {why}"))?;
     }

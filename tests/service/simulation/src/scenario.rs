@@ -7,8 +7,9 @@ use std::time::Duration;
 use futures_util::future::{Either, select, try_join};
 use raft_testkit::World;
 
-use crate::clients::History;
+use crate::clients::{History, MIDNIGHT};
 use crate::cluster::{Cluster, endpoints, peer_list};
+use crate::drills::run_drills;
 use crate::kinds::Kind;
 use crate::nemesis::Nemesis;
 use crate::operator::Operator;
@@ -38,6 +39,10 @@ pub struct Report {
     pub kinds: BTreeMap<Kind, u64>,
     /// The operations of the clients, by kind and outcome.
     pub operations: BTreeMap<&'static str, u64>,
+    /// How often the product has reached each branch that it marks as rare.
+    pub probes: BTreeMap<&'static str, u64>,
+    /// For how long writes have waited in each drill, scaled to the default election timeout.
+    pub outages: Vec<(Kind, Duration)>,
 }
 
 /// Runs the service in the world of this seed. A verbose trace has the debug messages too.
@@ -49,6 +54,7 @@ pub fn run(seed: u64, is_verbose: bool) -> Report {
         }
         let (site, history) = (Rc::new(RunContext::new(world.clone())), History::new("a"));
         world.set_idle_interval(Duration::from_millis(if site.one_in(8) { 10 } else { 50 }));
+        world.set_epoch(MIDNIGHT.saturating_sub(Duration::from_secs(site.random_in(10..=80))));
         let outcome =
             match select(Box::pin(run_scenario(&site, &history)), Box::pin(supervise(&site))).await
             {
@@ -58,8 +64,10 @@ pub fn run(seed: u64, is_verbose: bool) -> Report {
         let panic = world.take_panics().into_iter().next();
         tracing::info!("traffic: {:016x}", world.traffic_digest());
         Report {
-            violation: panic.or(outcome),
-            trace: world.trace(),
+            violation: panic.or(outcome).map(|violation| explain(&site, violation)),
+            trace: site.without_paths(&world.trace()),
+            probes: world.probes(),
+            outages: site.outages.take(),
             time: world.now(),
             kinds: site.counts.take(),
             operations: history.stats(),
@@ -67,12 +75,20 @@ pub fn run(seed: u64, is_verbose: bool) -> Report {
     })
 }
 
+/// Adds each node's view to a failure that is about the cluster as a whole.
+fn explain(site: &RunContext, violation: Violation) -> Violation {
+    let needs_views =
+        ["liveness", "recovery", "honesty"].iter().any(|it| violation.starts_with(it));
+    if needs_views { violation + &site.describe_nodes() } else { violation }
+}
+
 /// Starts and restarts the processes, until one ends without a reason.
 async fn supervise(site: &RunContext) -> Violation {
     loop {
         let servers = site.servers.borrow().clone();
-        if let Err(violation) =
-            servers.iter().try_for_each(|it| it.supervise(&site.world, &servers))
+        if let Err(violation) = servers
+            .iter()
+            .try_for_each(|it| it.supervise(&site.world, &servers, |line| site.arguments(line)))
         {
             return violation;
         }
@@ -85,6 +101,10 @@ async fn supervise(site: &RunContext) -> Violation {
 }
 
 async fn run_scenario(site: &Rc<RunContext>, history: &History) -> Result<(), Violation> {
+    if !site.one_in(4) {
+        site.count_event(Kind::Buggify);
+        site.world.lower_knobs();
+    }
     let size = site.pick(&[1, 3, 3, 3, 4, 5]).unwrap_or_default();
     let cluster = Cluster::new(site, "game", &Vec::from_iter(1..=size), history.clone());
     let mut strangers = Vec::new();
@@ -99,6 +119,7 @@ async fn run_scenario(site: &Rc<RunContext>, history: &History) -> Result<(), Vi
     }
     let (mut nemesis, operator) = (Nemesis::new(site, strangers), Operator::new(site));
     launch(site, &cluster).await?;
+    run_drills(site, &cluster, &operator).await?;
     if !operator.will_restore() {
         return run_faults_and_check(site, &cluster, &mut nemesis, &operator, FAULTY_TIME).await;
     }
@@ -114,10 +135,20 @@ async fn launch(site: &RunContext, cluster: &Rc<Cluster>) -> Result<(), Violatio
         site.sleep_random(1..=500).await;
     }
     (0..site.random_in(1..=2)).for_each(|_| cluster.add_balancer());
-    if cluster.has_few_keys {
-        site.count_event(Kind::FewKeys);
+    let traits = [
+        (cluster.has_few_keys, Kind::FewKeys),
+        (cluster.has_little_memory, Kind::LittleMemory),
+        (site.has_api_keys, Kind::ApiKeys),
+    ];
+    traits.iter().filter(|(has, _)| *has).for_each(|(_, kind)| site.count_event(*kind));
+    if cluster.has_few_keys || site.has_happened(Kind::Buggify) {
         // Until the first leader has raised the version of commands, a key may go too early.
         site.world.sleep(Duration::from_secs(8)).await;
+    }
+    if cluster.has_little_memory {
+        // A probe needs no more memory once its board and its player exist.
+        can_write_within(site, cluster, &cluster.directly_queryable_members(), LIVENESS_BOUND)
+            .await;
     }
     cluster.start_clients();
     if cluster.directly_queryable_members().len() == cluster.nodes().len() {
@@ -148,6 +179,7 @@ async fn run_faults(
 ) -> Result<(), Violation> {
     let until = site.world.now() + time;
     let faults = async {
+        site.world.set_buggify(site.has_happened(Kind::Buggify));
         while site.world.now() < until {
             nemesis.inject_faults_for(cluster, site.random_duration(1000..=16_000)).await;
             operator.is_frozen.set(true);
@@ -162,6 +194,7 @@ async fn run_faults(
             operator.is_frozen.set(false);
         }
         nemesis.heal_all();
+        site.world.set_buggify(false);
         Ok::<_, Violation>(())
     };
     let both = try_join(faults, operator.run_procedures(cluster, until));
@@ -175,7 +208,7 @@ async fn save_backup(
     cluster: &Cluster,
     name: &str,
 ) -> Result<(u64, u64), Violation> {
-    let line = format!("backup save $BACKUPS/{name} --endpoints {}", endpoints(&cluster.servers()));
+    let line = format!("backup save $FILES/{name} --endpoints {}", endpoints(&cluster.servers()));
     let deadline = site.world.now() + LIVENESS_BOUND;
     while site.world.now() < deadline {
         let begin = cluster.history.tick();
@@ -222,7 +255,7 @@ async fn restore_backup(
         }
         let (file, id, peers) = (if is_odd { wrong } else { right }, node.id, peer_list(&nodes));
         let line = format!(
-            "backup restore $BACKUPS/{file} --cluster {name} --id {id} --data-dir /data --peers {peers}"
+            "backup restore $FILES/{file} --cluster {name} --id {id} --data-dir /data --peers {peers}"
         );
         node.claim_address(&site.servers.borrow());
         let ended = site.run_command(&node.machine, &line).await;
@@ -234,6 +267,12 @@ async fn restore_backup(
     nemesis.heal_all();
     site.world.sleep(Duration::from_secs(5)).await;
     check_replicas(site, &old.history, &new.directly_queryable_members(), Some(taken)).await?;
+    for node in new.directly_queryable_members().iter().take(1) {
+        let (history, endpoint) = (old.history.clone(), node.http_ip_address());
+        let check =
+            site.observer.spawn(async move { history.check_points(&endpoint, taken.0).await });
+        check.await.transpose().map_err(|why| format!("tally: after the restore, {why}"))?;
+    }
     // It should answer nothing.
     let _ = check_replicas(site, &old.history, odd.as_slice(), Some(taken)).await;
     check_history(&old.history).map_err(|why| format!("after the restore: {why}"))?;

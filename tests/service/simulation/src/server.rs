@@ -52,6 +52,10 @@ pub(crate) struct Server {
     pub(crate) is_empty: Cell<bool>,
     /// A process may still run on a directory that was deleted.
     pub(crate) is_deleted: Cell<bool>,
+    /// The state may outgrow its memory.
+    pub(crate) is_small: Cell<bool>,
+    /// The longest sync of its disk without a fault.
+    pub(crate) sync_time: Duration,
     /// How many faults its disk has.
     pub(crate) disk_faults: Cell<u32>,
     /// Its disk has had one since the process started.
@@ -63,7 +67,8 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    pub(crate) fn new(machine: Machine, id: u64, host: String) -> Rc<Self> {
+    pub(crate) fn new(machine: Machine, id: u64, host: String, sync_time: Duration) -> Rc<Self> {
+        machine.set_sync_time(Some(sync_time));
         Rc::new(Self {
             home: Cell::new(machine.ip()),
             machine,
@@ -78,6 +83,8 @@ impl Server {
             is_foreign: Cell::new(false),
             is_empty: Cell::new(false),
             is_deleted: Cell::new(false),
+            is_small: Cell::new(false),
+            sync_time,
             disk_faults: Cell::new(0),
             has_disk_trouble: Cell::new(false),
             impostors: Cell::new(0),
@@ -90,6 +97,11 @@ impl Server {
         format!("{}:{HTTP_PORT}", self.host)
     }
 
+    /// By address: a name may still be in a cache when it has passed to another.
+    pub(crate) fn http_ip_address(&self) -> String {
+        format!("{}:{HTTP_PORT}", self.home.get())
+    }
+
     pub(crate) fn raft_address(&self) -> String {
         format!("{}:{RAFT_PORT}", self.host)
     }
@@ -100,6 +112,14 @@ impl Server {
 
     pub(crate) fn is_terminating(&self) -> bool {
         self.process.borrow().as_ref().is_some_and(|it| it.terminate.is_none())
+    }
+
+    /// Notes that its present directory is that of a member, or is going to be.
+    pub(crate) fn mark_sound(&self) {
+        self.is_sound.set(true);
+        for flag in [&self.is_lost, &self.is_empty, &self.is_foreign, &self.is_deleted] {
+            flag.set(false);
+        }
     }
 
     /// Sends `SIGTERM`.
@@ -115,15 +135,21 @@ impl Server {
         self.machine.power_off();
     }
 
-    /// Notes the end of the process, and starts one if that is due. `others` may have its address.
+    /// Notes the end of the process, and starts one if that is due. `others` may have its address,
+    /// and `split` makes the arguments of a command line.
     ///
     /// # Errors
     /// If the process has ended without a reason.
-    pub(crate) fn supervise(&self, world: &World, others: &[Rc<Self>]) -> Result<(), String> {
+    pub(crate) fn supervise(
+        &self,
+        world: &World,
+        others: &[Rc<Self>],
+        split: impl FnOnce(&str) -> Vec<String>,
+    ) -> Result<(), String> {
         self.reap(world)?;
         let is_due = self.holds.get() == 0 && world.now() >= self.not_before.get();
         if self.is_enabled.get() && is_due && !self.has_process() && self.claim_address(others) {
-            self.start();
+            self.start(split(&self.command_line.borrow()));
         }
         Ok(())
     }
@@ -158,6 +184,7 @@ impl Server {
         let is_excused = match code {
             0 => was_terminated,
             DISK_FAILURE if self.has_disk_trouble.get() => true,
+            REFUSED_FOR_SAFETY if self.is_small.get() && output.contains("--memory-max") => true,
             REFUSED_FOR_SAFETY | DISK_FAILURE => !self.is_sound.get() || self.is_retired.get(),
             _ => false,
         };
@@ -186,12 +213,11 @@ impl Server {
         }
     }
 
-    fn start(&self) {
+    fn start(&self, args: Vec<String>) {
         let line = self.command_line.borrow();
         tracing::info!("{self} starts at {}: {line}", self.machine.ip());
         self.has_disk_trouble.set(self.disk_faults.get() > 0);
         let (terminate, terminated) = oneshot::channel();
-        let args = line.split(' ').map(Into::into).collect();
         let ended = self.machine.spawn(run_embedded(args, terminated.map(drop)));
         self.process.replace(Some(Process { ended, terminate: Some(terminate) }));
     }

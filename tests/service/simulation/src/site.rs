@@ -12,7 +12,10 @@ use leaderboard_app::cli::{Embedded, run_embedded};
 use raft_testkit::{Machine, World};
 use tempfile::TempDir;
 
+use crate::clients::ADMIN_KEY;
+use crate::credentials;
 use crate::kinds::Kind;
+use crate::replicas::Replicas;
 use crate::server::Server;
 
 /// How many of the world's addresses are for servers.
@@ -32,13 +35,28 @@ pub(crate) struct RunContext {
     pub(crate) servers: RefCell<Vec<Rc<Server>>>,
     addresses_used: Cell<usize>,
     pub(crate) counts: RefCell<BTreeMap<Kind, u64>>,
-    /// The only real files: the operator's backups.
-    backups: TempDir,
+    pub(crate) replicas: Rc<RefCell<Replicas>>,
+    /// For how long writes have waited in each drill, scaled to the default election timeout.
+    pub(crate) outages: RefCell<Vec<(Kind, Duration)>>,
+    /// Whether all servers require API keys.
+    pub(crate) has_api_keys: bool,
+    /// The only real files: the operator's backups, and the credentials.
+    pub(crate) files: TempDir,
 }
 
 impl RunContext {
     pub(crate) fn new(world: World) -> Self {
+        let replicas = Rc::<RefCell<Replicas>>::default();
+        let observer = Rc::clone(&replicas);
+        world.observe(move |machine, fact| observer.borrow_mut().observe(machine, fact));
+        world.check_invariants();
+        let files = TempDir::new().expect("the directory for temporary files takes a new one");
+        credentials::write_files(files.path(), &[credentials::VISITOR_KEY]);
         Self {
+            replicas,
+            outages: RefCell::default(),
+            has_api_keys: world.random().is_multiple_of(3),
+            files,
             rng: RefCell::new(Rng::with_seed(world.random())),
             office: world.machine("office"),
             observer: world.machine("observer"),
@@ -46,12 +64,19 @@ impl RunContext {
             servers: RefCell::default(),
             addresses_used: Cell::new(0),
             counts: RefCell::default(),
-            backups: TempDir::new().expect("the directory for temporary files takes a new one"),
         }
     }
 
     pub(crate) fn count_event(&self, kind: Kind) {
         *self.counts.borrow_mut().entry(kind).or_default() += 1;
+    }
+
+    pub(crate) fn has_happened(&self, kind: Kind) -> bool {
+        self.counts.borrow().contains_key(&kind)
+    }
+
+    pub(crate) fn had_wrong_clock(&self) -> bool {
+        self.has_happened(Kind::ClockJump) || self.has_happened(Kind::ClockApart)
     }
 
     pub(crate) fn one_in(&self, times: u32) -> bool {
@@ -120,15 +145,66 @@ impl RunContext {
         self.addresses_used.get() < ADDRESSES_MAX
     }
 
-    /// Runs a command of the program on this machine. `$BACKUPS` is a directory.
+    /// The one of these servers that has led in the latest term.
+    pub(crate) fn last_leader(&self, servers: &[Rc<Server>]) -> Option<Rc<Server>> {
+        let term = |server: &Server| self.replicas.borrow().term_led_by(server.machine.name());
+        let leaders = servers.iter().filter_map(|server| Some((term(server)?, server)));
+        leaders.max_by_key(|(term, _)| *term).map(|(_, server)| Rc::clone(server))
+    }
+
+    /// A line for each node in use: whether it runs, and what it last knew.
+    pub(crate) fn describe_nodes(&self) -> String {
+        let servers = self.servers.borrow();
+        let nodes = servers.iter().filter(|it| it.id != 0 && !it.is_retired.get());
+        let lines = nodes.map(|node| {
+            let view = self.replicas.borrow().describe(node.machine.name());
+            let runs = if node.machine.is_running() { "runs" } else { "does not run" };
+            format!(
+                "
+  {node} {runs}: {}",
+                view.as_deref().unwrap_or("it has never started")
+            )
+        });
+        lines.collect()
+    }
+
+    /// The arguments of a command line, in which `$FILES` is a directory.
+    pub(crate) fn arguments(&self, line: &str) -> Vec<String> {
+        let files = self.files.path().to_string_lossy();
+        line.split(' ').map(|word| word.replace("$FILES", &files)).collect()
+    }
+
+    /// Runs a client command of the program on this machine.
     pub(crate) async fn run_command(&self, machine: &Machine, line: &str) -> Embedded {
-        let backups = self.backups.path().to_string_lossy().into_owned();
-        let args = line.split(' ').map(|word| word.replace("$BACKUPS", &backups)).collect();
+        let ended = self.run_command_for(machine, line, Duration::MAX).await;
+        ended.expect("nothing takes that long")
+    }
+
+    /// The same, but interrupts the command after this time.
+    pub(crate) async fn run_command_for(
+        &self,
+        machine: &Machine,
+        line: &str,
+        time: Duration,
+    ) -> Option<Embedded> {
+        let mut args = self.arguments(line);
+        if self.has_api_keys && line.contains("--endpoints") {
+            args.extend(["--api-key", ADMIN_KEY].map(str::to_owned));
+        }
         tracing::info!("{machine:?} runs: {line}");
-        let ended = machine.spawn(run_embedded(args, std::future::pending())).await;
-        let mut ended = ended.unwrap_or_else(|| panic!("`{line}` has panicked"));
-        ended.output = ended.output.trim_end().replace(&backups, "$BACKUPS");
+        let command = run_embedded(args, std::future::pending());
+        let ended = machine.spawn(async move { tokio::time::timeout(time, command).await }).await;
+        let Ok(mut ended) = ended.unwrap_or_else(|| panic!("`{line}` has panicked")) else {
+            tracing::info!("`{line}` is interrupted");
+            return None;
+        };
+        ended.output = self.without_paths(ended.output.trim_end());
         tracing::info!("`{line}` ends with {}: {}", ended.exit_code, ended.output);
-        ended
+        Some(ended)
+    }
+
+    /// The text without the name of the real directory, which differs between runs.
+    pub(crate) fn without_paths(&self, text: &str) -> String {
+        text.replace(&*self.files.path().to_string_lossy(), "$FILES")
     }
 }

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Request, Response};
+use http::{Request, Response, StatusCode};
 use http_body_util::Full;
 use serde_json::{Value, json};
 
 use super::connection::{Connection, Failure};
-use super::model::{Action, Answer, BOUND, ERASED, OPERATORS, Operation, Rules, Season};
+use super::model::{
+    Action, Answer, BOUND, ERASED, OPERATORS, Operation, Player, Rules, Season, View,
+};
 use super::{BoardId, History, Observation};
 
 /// The codes of refusals that depend on the replicated state.
@@ -38,34 +40,34 @@ pub(super) struct Call {
     /// The bytes of metadata with each score, which make the log entry large.
     pub(super) padding: usize,
     pub(super) headers: Vec<(&'static str, String)>,
+    /// The tag for `If-None-Match`, and the answer that came with it.
+    pub(super) cached: Option<(String, Answer)>,
 }
 
 /// The result of one attempt.
 pub(super) enum Attempt {
     /// `is_final`: the answer holds for every request with the same key.
-    Answered {
-        seen: Observation,
-        is_final: bool,
-    },
-    NotApplied {
-        may_retry: bool,
-    },
+    Answered { seen: Observation, is_final: bool },
     /// `key`: the one that a balancer has added.
-    Unknown {
-        key: Option<String>,
-    },
+    NotApplied { may_retry: bool, key: Option<String> },
+    /// The same `key`.
+    Unknown { key: Option<String> },
     /// The key may have been dropped. `renewal`: the index for another attempt, if this is the only one.
-    Expired {
-        renewal: Option<u64>,
-    },
+    Expired { renewal: Option<u64> },
 }
 
 impl History {
     pub(super) fn new_call(&self, board: BoardId, operation: Operation) -> Call {
-        let cluster = self.shared.borrow().cluster.clone();
-        let headers = cluster.map(|id| ("raft-cluster", id)).into_iter().collect();
         let key = (!operation.is_read()).then(|| self.new_idempotency_key());
-        Call { board, operation, key, since: self.shared.borrow().highest, padding: 0, headers }
+        Call {
+            board,
+            operation,
+            key,
+            since: self.shared.borrow().highest,
+            padding: 0,
+            headers: Vec::new(),
+            cached: None,
+        }
     }
 
     /// Sends the call of the record `number` once. `timeout` is the `Request-Timeout`, and
@@ -77,8 +79,32 @@ impl History {
         timeout: Option<Duration>,
         patience: Duration,
     ) -> Attempt {
-        let request =
-            build_request(call, &self.board_name(call.board), &self.prefix, connection, timeout);
+        let open_attempts = |key: &str, change| {
+            let mut shared = self.shared.borrow_mut();
+            let open = shared.open_attempts.entry(key.to_owned()).or_default();
+            *open = open.saturating_add_signed(change);
+        };
+        call.key.iter().for_each(|key| open_attempts(key, 1));
+        let attempt = self.exchange(connection, (number, call), timeout, patience).await;
+        match (&attempt, &call.key) {
+            (Attempt::NotApplied { .. } | Attempt::Expired { renewal: Some(_) }, Some(key)) => {
+                open_attempts(key, -1);
+            }
+            (Attempt::NotApplied { key: Some(given), .. }, None) => open_attempts(given, 0),
+            (Attempt::Unknown { key: Some(given) }, None) => open_attempts(given, 1),
+            _ => {}
+        }
+        attempt
+    }
+
+    async fn exchange(
+        &self,
+        connection: &mut Connection,
+        (number, call): (usize, &Call),
+        timeout: Option<Duration>,
+        patience: Duration,
+    ) -> Attempt {
+        let request = self.build_request(call, &connection.endpoint, timeout);
         let result = connection.send(request, patience).await;
         let log = |text: &dyn std::fmt::Display| {
             tracing::info!(target: "client", "#{number} {}: {text}", connection.endpoint);
@@ -87,7 +113,7 @@ impl History {
             Ok(response) => response,
             Err(Failure::NotSent) => {
                 log(&"no connection");
-                return Attempt::NotApplied { may_retry: true };
+                return Attempt::NotApplied { may_retry: true, key: None };
             }
             Err(Failure::NoAnswer) => {
                 log(&"no answer");
@@ -101,54 +127,58 @@ impl History {
             && response.headers().get("raft-cluster").is_some_and(|it| it == "unconfirmed")
         {
             log(&"perhaps from another cluster");
-            return Attempt::NotApplied { may_retry: true };
+            return Attempt::NotApplied { may_retry: true, key: None };
         }
         let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
-        let attempt =
-            classify_response(&call.operation.action, &response, &body).unwrap_or_else(|| {
-                self.record_violation(
-                    number,
-                    &format!("unexpected answer {} {body}", response.status()),
-                );
-                Attempt::Unknown { key: None }
-            });
+        let attempt = classify_response(call, &response, &body).unwrap_or_else(|| {
+            self.record_violation(
+                number,
+                &format!("unexpected answer {} {body}", response.status()),
+            );
+            Attempt::Unknown { key: None }
+        });
         match &attempt {
             Attempt::Answered { seen, .. } => log(seen),
             _ => log(&format_args!("{} {}", body["code"], body["outcome"])),
         }
         attempt
     }
+
+    fn build_request(
+        &self,
+        call: &Call,
+        endpoint: &str,
+        timeout: Option<Duration>,
+    ) -> Request<Full<Bytes>> {
+        let (method, path, body) =
+            method_path_and_body(call, &self.board_name(call.board), &self.prefix);
+        let Operation { action, if_match } = &call.operation;
+        let optional = [
+            ("idempotency-key", call.key.clone()),
+            ("if-match", if_match.as_ref().map(|(tag, _)| tag.clone())),
+            ("if-none-match", matches!(action, Action::Create(_)).then(|| "*".to_owned())),
+            ("if-none-match", call.cached.as_ref().map(|(tag, _)| tag.clone())),
+            ("request-timeout", timeout.map(|it| format!("{}ms", it.as_millis().clamp(1, 60_000)))),
+            ("content-type", (!body.is_null()).then(|| "application/json".to_owned())),
+        ];
+        let optional = optional.into_iter().filter_map(|(name, value)| Some((name, value?)));
+        let mut request = self.request(method, endpoint, &path, None);
+        if call.key.is_some() {
+            request = request.header("idempotency-since", call.since);
+        }
+        for (name, value) in optional.chain(call.headers.iter().cloned()) {
+            request = request.header(name, value);
+        }
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        request.body(body.into()).expect("names need no escaping")
+    }
 }
 
-fn build_request(
+pub(super) fn method_path_and_body(
     call: &Call,
-    board: &str,
+    name: &str,
     prefix: &str,
-    connection: &Connection,
-    timeout: Option<Duration>,
-) -> Request<Full<Bytes>> {
-    let (method, path, body) = method_path_and_body(call, board, prefix);
-    let Operation { action, if_match } = &call.operation;
-    let optional = [
-        ("idempotency-key", call.key.clone()),
-        ("if-match", if_match.as_ref().map(|(tag, _)| tag.clone())),
-        ("if-none-match", matches!(action, Action::Create(_)).then(|| "*".to_owned())),
-        ("request-timeout", timeout.map(|it| format!("{}ms", it.as_millis().clamp(1, 60_000)))),
-        ("content-type", (!body.is_null()).then(|| "application/json".to_owned())),
-    ];
-    let optional = optional.into_iter().filter_map(|(name, value)| Some((name, value?)));
-    let mut request = Request::builder().method(method).uri(path);
-    if call.key.is_some() {
-        request = request.header("idempotency-since", call.since);
-    }
-    for (name, value) in optional.chain(call.headers.iter().cloned()) {
-        request = request.header(name, value);
-    }
-    let body = if body.is_null() { String::new() } else { body.to_string() };
-    request.header("host", &connection.endpoint).body(body.into()).expect("names need no escaping")
-}
-
-fn method_path_and_body(call: &Call, name: &str, prefix: &str) -> (&'static str, String, Value) {
+) -> (&'static str, String, Value) {
     let is_legacy = call.board == BoardId::Default;
     let board = format!("/v1/boards/{name}");
     let player = |number| format!("{}{name}-{number}", if is_legacy { prefix } else { "" });
@@ -176,19 +206,7 @@ fn method_path_and_body(call: &Call, name: &str, prefix: &str) -> (&'static str,
             let rows: Vec<_> = rows.iter().map(|&(number, value)| score(number, value)).collect();
             ("POST", scores, json!({ "scores": rows }))
         }
-        Action::Create(rules) | Action::Put(rules) => {
-            let mut body = json!({
-                "operator": rules.operator,
-                "order": if rules.ascending { "asc" } else { "desc" },
-                "bounds": rules.bounded.then(|| json!({ "min": -BOUND, "max": BOUND })),
-                "metadata_bytes_max": 4096,
-            });
-            if call.board != BoardId::Probe {
-                // Needs version 5. With an older one, the board would forget its empty seasons.
-                body["decimals"] = 0.into();
-            }
-            ("PUT", board, body)
-        }
+        Action::Create(rules) | Action::Put(rules) => ("PUT", board, rules_body(rules, call.board)),
         Action::Delete => ("DELETE", board, none),
         Action::StartSeason(it) => ("PATCH", board, json!({ "season": season(it) })),
         Action::End(it) => ("POST", format!("{board}/seasons/s-{it}:end"), none),
@@ -208,16 +226,56 @@ fn method_path_and_body(call: &Call, name: &str, prefix: &str) -> (&'static str,
             ("GET", format!("/player_rankings?player={}", player(number)), none)
         }
         Action::ReadPlayer(it, number) => ("GET", row(it, number), none),
+        Action::ReadView(_, View::First(n)) if is_legacy => {
+            ("GET", format!("/top_n_scores?n={n}"), none)
+        }
+        Action::ReadView(it, view) => {
+            let season = query(it).replace('?', "&");
+            ("GET", format!("{board}/{}{season}", view_path(view, player)), none)
+        }
         Action::ReadRules => ("GET", board, none),
         Action::ReadSeasons => ("GET", format!("{board}/seasons"), none),
     }
 }
 
+fn rules_body(rules: Rules, board: BoardId) -> Value {
+    let mut body = json!({
+        "operator": rules.operator,
+        "order": if rules.ascending { "asc" } else { "desc" },
+        "bounds": rules.bounded.then(|| json!({ "min": -BOUND, "max": BOUND })),
+        "metadata_bytes_max": 4096,
+    });
+    if board != BoardId::Probe {
+        // Needs version 5. With an older one, the board would forget its empty seasons.
+        body["decimals"] = 0.into();
+    }
+    body
+}
+
+fn view_path(view: View, player: impl Fn(Player) -> String) -> String {
+    match view {
+        View::First(n) => format!("top?n={n}"),
+        View::Stream(n) => format!("stream?n={n}"),
+        View::Ranks(from, to) => format!("ranks?from={from}&to={to}"),
+        View::Around(number, above, below) => {
+            format!("players/-/around?player={}&above={above}&below={below}", player(number))
+        }
+        View::Export => "export?format=jsonl".to_owned(),
+    }
+}
+
 /// `None` for a response that a correct request must never get.
-fn classify_response(action: &Action, response: &Response<Bytes>, body: &Value) -> Option<Attempt> {
+fn classify_response(call: &Call, response: &Response<Bytes>, body: &Value) -> Option<Attempt> {
     let header = |name| Some(response.headers().get(name)?.to_str().ok()?.to_owned());
     let (status, may_retry) = (response.status(), body["retry"] != "never");
-    let (answer, is_final) = if status.is_success() {
+    let action = &call.operation.action;
+    let (answer, is_final) = if status == StatusCode::NOT_MODIFIED {
+        (call.cached.clone()?.1, true)
+    } else if status.is_success() && matches!(action, Action::ReadView(_, View::Export)) {
+        let rows = parse_export(response)?;
+        let rows = rows.iter().map(parse_row).collect::<Option<_>>()?;
+        (Answer::rows(1, rows), true)
+    } else if status.is_success() {
         (parse_answer(action, body)?, true)
     } else if body["code"] == "idempotency_key_expired" {
         let renewal = header("idempotency-since").and_then(|it| it.parse().ok());
@@ -231,10 +289,31 @@ fn classify_response(action: &Action, response: &Response<Bytes>, body: &Value) 
     } else {
         let is_expected =
             body["outcome"] == "not_applied" && (may_retry || status.is_server_error());
-        return is_expected.then_some(Attempt::NotApplied { may_retry });
+        return is_expected
+            .then_some(Attempt::NotApplied { may_retry, key: header("idempotency-key") });
     };
     let index = Some(header("raft-index")?.parse().ok()?);
     Some(Attempt::Answered { seen: Observation { answer, index, tag: header("etag") }, is_final })
+}
+
+/// The number of a player or a season.
+fn parse_number(name: &Value) -> Option<u8> {
+    name.as_str()?.rsplit_once('-')?.1.parse().ok()
+}
+
+pub(super) fn parse_player(name: &Value) -> Option<Player> {
+    if name.is_null() { Some(ERASED) } else { parse_number(name) }
+}
+
+pub(super) fn parse_row(row: &Value) -> Option<(Player, i64)> {
+    Some((parse_player(&row["player"])?, row["score"].as_i64()?))
+}
+
+/// The rows of an export in JSON Lines; `None` unless they are as many as it has announced.
+pub(super) fn parse_export(response: &Response<Bytes>) -> Option<Vec<Value>> {
+    let lines = str::from_utf8(response.body()).ok()?.lines();
+    let rows: Vec<_> = lines.map(|line| serde_json::from_str(line).ok()).collect::<Option<_>>()?;
+    (*response.headers().get("export-rows")? == rows.len().to_string()).then_some(rows)
 }
 
 fn parse_refusal(problem: &Value) -> Option<Answer> {
@@ -243,7 +322,6 @@ fn parse_refusal(problem: &Value) -> Option<Answer> {
 
 fn parse_answer(action: &Action, body: &Value) -> Option<Answer> {
     let size = |value: &Value| usize::try_from(value.as_u64()?).ok();
-    let number = |name: &Value| name.as_str()?.rsplit_once('-')?.1.parse::<u8>().ok();
     let place = |row: &Value| {
         let (previous, score) = (row["previous"].as_i64(), row["score"].as_i64()?);
         Some(Answer::Place { previous, score, rank: size(&row["rank"])?, of: size(&row["of"])? })
@@ -259,24 +337,32 @@ fn parse_answer(action: &Action, body: &Value) -> Option<Answer> {
             Answer::Each(rows.collect::<Option<_>>()?)
         }
         Action::Create(_) | Action::Put(_) if body["created"] == true => Answer::Created,
-        Action::ReadTop(_) => {
-            let rows = body.get("rows").unwrap_or(body).as_array()?.iter().zip(1..);
-            let rows = rows.map(|(row, rank)| {
-                let player = if row["player"].is_null() { ERASED } else { number(&row["player"])? };
-                (row["rank"] == rank).then_some((player, row["score"].as_i64()?))
-            });
-            Answer::Top(rows.collect::<Option<_>>()?)
+        Action::ReadTop(_) | Action::ReadView(..) => {
+            let rows = body.get("rows").unwrap_or(body).as_array()?;
+            let first = rows.first().map_or(Some(1), |row| size(&row["rank"]))?;
+            let rows = rows
+                .iter()
+                .zip(first..)
+                .map(|(row, rank)| parse_row(row).filter(|_| row["rank"] == rank));
+            let rows = rows.collect::<Option<_>>()?;
+            match action {
+                Action::ReadTop(_) => (first == 1).then_some(Answer::Top(rows))?,
+                _ => Answer::rows(first, rows),
+            }
         }
         Action::ReadRules => {
             let operator = OPERATORS.into_iter().find(|it| body["operator"] == *it)?;
             let (ascending, bounded) = (body["order"] == "asc", body["bounds"]["max"] == BOUND);
             let rules = Rules { operator, ascending, bounded };
-            Answer::Rules(rules, number(&body["season"]), size(&body["players"])?)
+            Answer::Rules(rules, parse_number(&body["season"]), size(&body["players"])?)
         }
         Action::ReadSeasons => {
             let seasons = body["seasons"].as_array()?.iter();
             let seasons = seasons.map(|it| {
-                Some((number(&it["season"])?, (size(&it["players"])?, it["seal"].is_object())))
+                Some((
+                    parse_number(&it["season"])?,
+                    (size(&it["players"])?, it["seal"].is_object()),
+                ))
             });
             Answer::Seasons(seasons.collect::<Option<_>>()?)
         }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full};
+use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use raft_env::net::{self, Stream};
@@ -26,7 +27,8 @@ pub(super) struct Connection {
     open: Option<OpenConnection>,
 }
 
-struct OpenConnection {
+/// Dropping it closes the connection.
+pub(super) struct OpenConnection {
     sender: SendRequest<Full<Bytes>>,
     task: AbortHandle,
 }
@@ -48,6 +50,22 @@ impl Connection {
         request: Request<Full<Bytes>>,
         patience: Duration,
     ) -> Result<Response<Bytes>, Failure> {
+        let deadline = Instant::now() + patience;
+        let (response, open) = self.send_head(request, patience).await?;
+        let (head, body) = response.into_parts();
+        let Ok(Ok(body)) = timeout_at(deadline, body.collect()).await else {
+            return Err(Failure::NoAnswer);
+        };
+        self.open = Some(open);
+        Ok(Response::from_parts(head, body.to_bytes()))
+    }
+
+    /// The same, but returns before the body, with the connection on which that arrives.
+    pub(super) async fn send_head(
+        &mut self,
+        request: Request<Full<Bytes>>,
+        patience: Duration,
+    ) -> Result<(Response<Incoming>, OpenConnection), Failure> {
         let (now, kept) = (Instant::now(), self.open.take());
         let ready = async {
             if let Some(mut open) = kept
@@ -59,14 +77,9 @@ impl Connection {
         };
         let ready = timeout_at(now + patience.min(CONNECT_TIMEOUT), ready).await;
         let Ok(Ok(mut open)) = ready else { return Err(Failure::NotSent) };
-        let exchange = async {
-            let (head, body) = open.sender.send_request(request).await?.into_parts();
-            hyper::Result::Ok(Response::from_parts(head, body.collect().await?.to_bytes()))
-        };
-        let answer = timeout_at(now + patience, exchange).await;
+        let answer = timeout_at(now + patience, open.sender.send_request(request)).await;
         let Ok(Ok(response)) = answer else { return Err(Failure::NoAnswer) };
-        self.open = Some(open);
-        Ok(response)
+        Ok((response, open))
     }
 }
 

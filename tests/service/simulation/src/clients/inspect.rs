@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use http::Request;
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -33,9 +32,7 @@ impl History {
         }
         let mut connection = Connection::for_endpoint(endpoint);
         for (board, action) in reads {
-            let mut call = self.new_call(board, action.into());
-            // The restored cluster has another id.
-            call.headers.retain(|_| during.is_none());
+            let call = self.new_call(board, action.into());
             let number = self.record_call(board, &call.operation, true);
             let attempt =
                 self.send_attempt(&mut connection, (number, &call), None, READ_TIMEOUT).await;
@@ -61,8 +58,7 @@ impl History {
     pub async fn dump_node_state(&self, endpoint: &str) -> Result<String, String> {
         let (mut connection, mut lines) = (Connection::for_endpoint(endpoint), Vec::new());
         let mut get = async |path: &str, list: &str| {
-            let request =
-                Request::get(path).header("host", endpoint).header("consistency", "stale");
+            let request = self.request("GET", endpoint, path, None).header("consistency", "stale");
             let request = request.body("".into()).map_err(|error| error.to_string())?;
             let response = connection.send(request, READ_TIMEOUT).await;
             let response = response.map_err(|_| format!("{endpoint}{path}: no answer"))?;

@@ -67,8 +67,37 @@ pub(super) enum Action {
     Rename(Player, Player),
     ReadTop(Option<Season>),
     ReadPlayer(Option<Season>, Player),
+    ReadView(Option<Season>, View),
     ReadRules,
     ReadSeasons,
+}
+
+/// A part of a ranking.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum View {
+    First(usize),
+    /// The same rows, as a client has put them together from events.
+    Stream(usize),
+    /// From one rank to another.
+    Ranks(usize, usize),
+    /// A player, and so many above and below.
+    Around(Player, usize, usize),
+    Export,
+}
+
+impl View {
+    fn select(self, ranking: &Ranking) -> Result<Answer, &'static str> {
+        let (from, to) = match self {
+            Self::First(count) | Self::Stream(count) => (1, count),
+            Self::Ranks(from, to) => (from, to),
+            Self::Around(player, above, below) => {
+                let at = player_position(ranking, player).ok_or("unknown_player")?;
+                (at.saturating_sub(above) + 1, at + below + 1)
+            }
+            Self::Export => (1, ranking.len()),
+        };
+        Ok(Answer::rows(from, ranking.iter().take(to).skip(from - 1).copied().collect()))
+    }
 }
 
 impl Action {
@@ -87,6 +116,9 @@ impl Action {
             Self::Rename(..) => "rename",
             Self::ReadTop(_) => "read_top",
             Self::ReadPlayer(..) => "read_player",
+            Self::ReadView(_, View::Stream(_)) => "stream_event",
+            Self::ReadView(_, View::Export) => "export",
+            Self::ReadView(..) => "read_rows",
             Self::ReadRules | Self::ReadSeasons => "read_board",
         }
     }
@@ -101,8 +133,8 @@ pub(super) struct Operation {
 
 impl Operation {
     pub(super) const fn is_read(&self) -> bool {
-        use Action::{ReadPlayer, ReadRules, ReadSeasons, ReadTop};
-        matches!(self.action, ReadTop(_) | ReadPlayer(..) | ReadRules | ReadSeasons)
+        use Action::{ReadPlayer, ReadRules, ReadSeasons, ReadTop, ReadView};
+        matches!(self.action, ReadTop(_) | ReadPlayer(..) | ReadView(..) | ReadRules | ReadSeasons)
     }
 }
 
@@ -138,9 +170,17 @@ pub(super) enum Answer {
     },
     Each(Vec<Answer>),
     Top(Ranking),
+    /// The rank of the first row, and the rows.
+    Rows(usize, Ranking),
     Rules(Rules, Option<Season>, usize),
     /// The number of players in each season, and whether it is sealed.
     Seasons(BTreeMap<Season, (usize, bool)>),
+}
+
+impl Answer {
+    pub(super) fn rows(first_rank: usize, rows: Ranking) -> Self {
+        Self::Rows(if rows.is_empty() { 1 } else { first_rank }, rows)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -295,6 +335,7 @@ impl Board {
                 let (score, of) = (ranking[at].1, ranking.len());
                 Answer::Place { previous: None, score, rank: at + 1, of }
             }
+            Action::ReadView(season, view) => view.select(self.ranking(season)?)?,
             Action::ReadRules => Answer::Rules(self.rules, self.open, self.rankings[&None].len()),
             Action::ReadSeasons => {
                 let sizes = self.rankings.iter().filter_map(|(&it, rows)| {

@@ -1,22 +1,22 @@
 //! A sequential client: its choice of operations, endpoints and timeouts, and its retries.
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
 use fastrand::Rng;
-use futures_util::future::{join, join_all};
+use futures_util::future::join;
 use tokio::time::sleep;
 
 use super::api::{Attempt, Call};
 use super::connection::Connection;
 use super::model::{Action, Answer, OPERATORS, Operation, Ranking, Rules, SEASONS};
-use super::{BoardId, History, Observation, Outcome, Record};
+use super::reads::random_view;
+use super::{BoardId, Endpoints, History, Observation, Outcome, Record};
 
 const PLAYERS: u8 = 5;
 /// The highest weight of each arm of [`random_actions`].
-const WEIGHTS: [usize; 18] = [12, 12, 5, 2, 1, 1, 2, 1, 3, 3, 2, 1, 3, 3, 2, 12, 5, 3];
+const WEIGHTS: [usize; 19] = [12, 12, 5, 2, 1, 1, 2, 1, 3, 3, 2, 1, 3, 3, 2, 8, 5, 8, 3];
 /// A board with this many writes of unknown outcome gets none without a key: each slows the search.
 const UNKNOWN_MAX: usize = 3;
 /// A write is abandoned after this many attempts that a retry is unlikely to improve on.
@@ -24,16 +24,10 @@ const FUTILE_ATTEMPTS_MAX: u32 = 4;
 /// The number of answered writes that a client keeps to send them again.
 const REPLAYS_MAX: usize = 16;
 
-/// Runs one client until `stop` is set. It sends each attempt to one of the `endpoints`, and waits
-/// for `pause` on average between operations. If the future is dropped, or a few more attempts after
-/// `stop` fail, the outcome of the last operation stays unknown.
-pub async fn run_client(
-    history: History,
-    seed: u64,
-    endpoints: Rc<dyn Fn() -> Vec<String>>,
-    pause: Duration,
-    stop: Rc<Cell<bool>>,
-) {
+/// Runs one client until the history is stopped. It waits for `pause` on average between operations.
+/// If the future is dropped, or a few more attempts after the stop fail, the outcome of the last
+/// operation stays unknown.
+pub(crate) async fn run_client(history: History, seed: u64, endpoints: Endpoints, pause: Duration) {
     let mut rng = Rng::with_seed(seed);
     // Swarm testing: each client leaves out some kinds of operations, but never votes and scores.
     let mut kinds = vec![0, 1];
@@ -42,8 +36,8 @@ pub async fn run_client(
         kinds.extend(std::iter::repeat_n(kind, weight));
     }
     let (connection, tags, replays) = (Connection::for_endpoint(""), BTreeMap::new(), Vec::new());
-    let mut client = Client { history, rng, endpoints, stop, connection, index: 0, tags, replays };
-    while !client.stop.get() {
+    let mut client = Client { history, rng, endpoints, connection, index: 0, tags, replays };
+    while !client.history.is_stopped() {
         let kind = kinds[client.rng.usize(..kinds.len())];
         client.run_random_actions(kind).await;
         sleep(pause.mul_f64(2.0 * client.rng.f64())).await;
@@ -82,6 +76,7 @@ pub(super) fn random_actions(rng: &mut Rng, kind: usize, is_legacy: bool) -> Vec
         14 => Action::Unban(player),
         15 => Action::ReadTop(season),
         16 => Action::ReadPlayer(season, player),
+        17 => Action::ReadView(season, random_view(rng, player)),
         _ if rng.bool() => Action::ReadRules,
         _ => Action::ReadSeasons,
     }]
@@ -90,8 +85,7 @@ pub(super) fn random_actions(rng: &mut Rng, kind: usize, is_legacy: bool) -> Vec
 struct Client {
     history: History,
     rng: Rng,
-    endpoints: Rc<dyn Fn() -> Vec<String>>,
-    stop: Rc<Cell<bool>>,
+    endpoints: Endpoints,
     connection: Connection,
     /// The highest index that this client has seen.
     index: u64,
@@ -105,11 +99,8 @@ impl Client {
             return self.resend_answered_write().await;
         }
         let board = self.history.boards[self.rng.usize(..self.history.boards.len())];
-        if self.rng.u8(..16) == 0 {
-            return self.write_before_spectators(board).await;
-        }
         for action in random_actions(&mut self.rng, kind, board == BoardId::Default) {
-            if self.stop.get() {
+            if self.history.is_stopped() {
                 return;
             }
             let mut operation = Operation::from(action);
@@ -128,67 +119,56 @@ impl Client {
                 }
                 operation.if_match = self.tags.get(&board).cloned();
             }
-            if self.write(board, operation).await == Some(Answer::Refused("unknown_board")) {
+            let answer = match self.rng.u8(..10) {
+                0 => self.write_before_spectators(board, operation).await,
+                _ => self.write(board, operation).await,
+            };
+            if answer == Some(Answer::Refused("unknown_board")) {
                 let create = random_actions(&mut self.rng, 7, false).remove(0);
                 self.write(board, create.into()).await;
             }
         }
     }
 
-    /// Submits a score while others ask one endpoint for the same list, before and after it counts.
-    async fn write_before_spectators(&mut self, board: BoardId) {
-        let Some(endpoint) = self.rng.choice((self.endpoints)()) else { return };
-        let history = self.history.clone();
-        let watch = async |delay_ms| {
-            sleep(Duration::from_millis(delay_ms)).await;
-            let call = history.new_call(board, Action::ReadTop(None).into());
-            let number = history.record_call(board, &call.operation, true);
-            let mut connection = Connection::for_endpoint(&endpoint);
-            let (timeout, patience) = (Duration::from_secs(1), Duration::from_secs(2));
-            let sent =
-                history.send_attempt(&mut connection, (number, &call), Some(timeout), patience);
-            if let Attempt::Answered { seen, .. } = sent.await {
-                history.record_answer(number, seen);
-            }
-        };
-        let delays = [(); 3].map(|()| self.rng.u64(..4));
-        let score = random_actions(&mut self.rng, 0, board == BoardId::Default).remove(0);
+    /// Writes while others ask for the same thing: at one endpoint before, and at all right after.
+    async fn write_before_spectators(
+        &mut self,
+        board: BoardId,
+        operation: Operation,
+    ) -> Option<Answer> {
+        let kind = self.rng.usize(15..WEIGHTS.len());
+        let mut read = random_actions(&mut self.rng, kind, false).remove(0);
+        if board == BoardId::Default || self.rng.bool() {
+            read = Action::ReadTop(None);
+        }
+        let (history, all) = (self.history.clone(), Rc::clone(&self.endpoints.all));
+        let favourite = self.rng.choice([all(), (self.endpoints.usual)()].concat())?;
+        let crowd = |endpoints, seed| history.read_in_crowd(board, &read, endpoints, seed);
+        let before = crowd(vec![favourite.clone(); 5], self.rng.u64(..));
         let writer = async {
-            sleep(Duration::from_millis(5)).await;
-            self.write(board, score.into()).await;
-            watch(0).await;
+            sleep(Duration::from_millis(self.rng.u64(..8))).await;
+            let answer = self.write(board, operation).await;
+            let mut endpoints = all();
+            if endpoints.contains(&favourite) {
+                endpoints.extend([favourite.clone(), favourite]);
+            }
+            crowd(endpoints, self.rng.u64(..)).await;
+            answer
         };
-        join(writer, join_all(delays.map(&watch))).await;
+        join(writer, before).await.0
     }
 
     async fn read(&mut self, board: BoardId, operation: Operation) {
-        let levels = ["linearizable", "linearizable", "leader", "session", "stale"];
-        let level = levels[self.rng.usize(..levels.len())];
-        let mut call = self.history.new_call(board, operation);
-        call.headers.push(("consistency", level.to_owned()));
-        let mut least = 0;
-        if level == "session" || self.rng.u8(..4) == 0 {
-            least = if self.rng.bool() { self.index } else { self.history.shared.borrow().highest };
-            let suffix = if self.rng.u8(..4) == 0 { ";seen" } else { "" };
-            call.headers.push(("raft-min-index", format!("{least}{suffix}")));
-        }
-        let number = self.history.record_call(board, &call.operation, level == "linearizable");
-        let Attempt::Answered { seen, .. } = self.attempt(number, &call).await else {
+        let read = self.history.begin_read(board, operation, self.index, &mut self.rng);
+        let Attempt::Answered { seen, .. } = self.attempt(read.number, &read.call).await else {
             return self.back_off().await;
         };
         if let (Action::ReadTop(None), Answer::Top(ranking), Some(tag)) =
-            (&call.operation.action, &seen.answer, &seen.tag)
+            (&read.call.operation.action, &seen.answer, &seen.tag)
         {
             self.tags.insert(board, (tag.clone(), ranking.clone()));
         }
-        let is_too_old = seen.index < Some(least);
-        self.history.record_answer(number, seen);
-        if is_too_old {
-            self.history.record_violation(
-                number,
-                &format!("a {level} read ignored Raft-Min-Index {least}"),
-            );
-        }
+        self.history.finish_read(&read, seen);
     }
 
     /// Sends a write until its outcome is certain. After an attempt with an unknown outcome, only a
@@ -217,11 +197,11 @@ impl Client {
                     }
                     return Some(seen.answer);
                 }
-                Attempt::NotApplied { may_retry } if !is_in_doubt => {
+                Attempt::NotApplied { may_retry, .. } if !is_in_doubt => {
                     self.history.record_not_applied(number);
                     self.back_off().await;
                     // Only a write that is not sent again shows whether `not_applied` is final.
-                    if !may_retry || self.stop.get() || self.rng.bool() {
+                    if !may_retry || self.history.is_stopped() || self.rng.bool() {
                         return None;
                     }
                     number = self.history.record_call(board, &call.operation, true);
@@ -239,12 +219,12 @@ impl Client {
                     is_in_doubt = true;
                     call.key = call.key.or(key);
                 }
-                Attempt::NotApplied { may_retry: true } => {}
+                Attempt::NotApplied { may_retry: true, .. } => {}
                 Attempt::NotApplied { .. } | Attempt::Answered { .. } => futile += 1,
             }
             self.back_off().await;
             call.key.as_ref()?;
-            futile += u32::from(self.stop.get());
+            futile += u32::from(self.history.is_stopped());
             self.history.increment_stat("retry_in_doubt");
         }
         None
@@ -279,10 +259,10 @@ impl Client {
     }
 
     async fn attempt(&mut self, number: usize, call: &Call) -> Attempt {
-        let endpoints = (self.endpoints)();
+        let endpoints = (self.endpoints.usual)();
         if !endpoints.contains(&self.connection.endpoint) || self.rng.u8(..16) == 0 {
             let Some(endpoint) = self.rng.choice(&endpoints) else {
-                return Attempt::NotApplied { may_retry: true };
+                return Attempt::NotApplied { may_retry: true, key: None };
             };
             self.connection = Connection::for_endpoint(endpoint);
         }

@@ -1,0 +1,110 @@
+//! A world's side of [`raft_env::sim`]: probes, buggify, knobs, and the checks of facts.
+
+use std::any::Any;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use fastrand::Rng;
+use raft_env::sim::Hooks;
+use raft_grpc::Fact;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::invariants::{Invariants, NodeDisk};
+use crate::trace::Trace;
+
+/// Swarm testing: a run uses one in so many of the knobs, and of the places to buggify.
+const ACTIVE_ONE_IN: u8 = 3;
+
+/// A lowered knob is at most this many doublings above its minimum.
+const DOUBLINGS_MAX: u32 = 4;
+
+pub(crate) type Observer = Box<dyn FnMut(&str, &dyn Any) -> Result<(), String>>;
+
+/// The part that all processes share.
+#[derive(Default)]
+pub(crate) struct WorldHooks {
+    pub(crate) seed: u64,
+    pub(crate) trace: Trace,
+    pub(crate) lowers_knobs: Cell<bool>,
+    pub(crate) buggifies: Cell<bool>,
+    pub(crate) probes: RefCell<BTreeMap<&'static str, u64>>,
+    pub(crate) invariants: RefCell<Invariants>,
+    pub(crate) observers: RefCell<Vec<Observer>>,
+    /// The first broken invariant.
+    pub(crate) violation: RefCell<Option<String>>,
+}
+
+/// The hooks of one process.
+pub(crate) struct ProcessHooks {
+    world: Rc<WorldHooks>,
+    machine: Arc<str>,
+    disk: RefCell<NodeDisk>,
+    seed: u64,
+    rng: RefCell<Rng>,
+}
+
+impl ProcessHooks {
+    pub(crate) fn new(world: Rc<WorldHooks>, machine: Arc<str>, disk: NodeDisk, seed: u64) -> Self {
+        Self { world, machine, disk: disk.into(), seed, rng: Rng::with_seed(seed).into() }
+    }
+
+    /// Whether the process is being killed, and only runs its destructors.
+    fn is_dead(&self) -> bool {
+        self.world.trace.lock_lines().is_muted
+    }
+
+    fn check(&self, fact: &dyn Any) -> Result<(), String> {
+        if let Some(fact) = fact.downcast_ref::<Fact>() {
+            self.world.invariants.borrow_mut().check(fact, &mut self.disk.borrow_mut())?;
+        }
+        self.world.observers.borrow_mut().iter_mut().try_for_each(|it| it(&self.machine, fact))
+    }
+}
+
+/// The same numbers for the same name and seed.
+fn rng_for(name: &str, seed: u64) -> Rng {
+    Rng::with_seed(xxh3_64_with_seed(name.as_bytes(), seed))
+}
+
+impl Hooks for ProcessHooks {
+    fn probe(&self, name: &'static str) {
+        if !self.is_dead() {
+            *self.world.probes.borrow_mut().entry(name).or_default() += 1;
+        }
+    }
+
+    fn buggify(&self, name: &'static str, one_in: u32) -> bool {
+        let is_taken = self.world.buggifies.get()
+            && rng_for(name, self.world.seed).u8(..ACTIVE_ONE_IN) == 0
+            && self.rng.borrow_mut().u32(..one_in.max(1)) == 0;
+        if is_taken {
+            tracing::info!("buggify: {name}");
+            self.probe(name);
+        }
+        is_taken
+    }
+
+    fn knob(&self, name: &'static str, default: u64, min: u64, is_shared: bool) -> u64 {
+        let mut rng = rng_for(name, self.world.seed);
+        if !self.world.lowers_knobs.get() || rng.u8(..ACTIVE_ONE_IN) > 0 {
+            return default;
+        }
+        if !is_shared {
+            rng = rng_for(name, self.seed);
+        }
+        let least = min.saturating_mul(1 << rng.u32(..DOUBLINGS_MAX));
+        rng.u64(least..=least.saturating_mul(2)).min(default)
+    }
+
+    fn observe(&self, fact: &dyn Any) {
+        if self.is_dead() || self.world.violation.borrow().is_some() {
+            return;
+        }
+        if let Err(violation) = self.check(fact) {
+            Trace::report_failure(&violation);
+            self.world.violation.replace(Some(violation));
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! Invariants that need no luck: each holds at a step of a node, whether or not a fault follows.
+//!
+//! | step | what must hold |
+//! |---|---|
+//! | a message leaves | after a power cut, the disk has its term, its vote, and the entries that it acknowledges |
+//! | a leader commits | a majority has acknowledged the entry; the leader counts only if its disk has it |
+//! | a node commits | no node of its cluster has committed another entry at that index |
+//! | an entry is applied, or a proposal is not | a command is in the log at most as often as it was proposed without the answer "not applied" |
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+
+use raft_core::{Entry, HardState, Payload};
+use raft_env::sync::lock;
+use raft_grpc::{
+    DirectoryId, Fact, Inspector, LogIndex, LogPosition, Membership, NodeId, RoleKind, Status,
+    Term, Timestamp,
+};
+use raft_wal::sim::SimDisk;
+use xxhash_rust::xxh3::xxh3_128;
+
+use crate::disk::DiskControl;
+
+/// The record of all nodes of a world. It is kept from the beginning, so that checks can begin later.
+#[derive(Default)]
+pub(crate) struct Invariants {
+    pub(crate) is_enabled: bool,
+    /// The highest acknowledgement by a follower to a leader in a term, and the follower's cluster.
+    acknowledged: BTreeMap<(NodeId, NodeId, Term), BTreeMap<Option<DirectoryId>, LogIndex>>,
+    committed: BTreeMap<(DirectoryId, LogIndex), Term>,
+    /// The timestamp tells the entries of two clusters apart.
+    applied: BTreeSet<(LogPosition, Timestamp)>,
+    /// By the hash of a command, how many more entries may have it.
+    copies: BTreeMap<u128, i64>,
+}
+
+impl Invariants {
+    pub(crate) fn check(&mut self, fact: &Fact, disk: &mut NodeDisk) -> Result<(), String> {
+        let checked = match fact {
+            &Fact::Sent { from, to, term, vote, acknowledges } => {
+                if let Some((index, _)) = acknowledges {
+                    let highest = self
+                        .acknowledged
+                        .entry((from, to, term))
+                        .or_default()
+                        .entry(disk.cluster)
+                        .or_default();
+                    *highest = index.max(*highest);
+                }
+                let promise = Promise { term, vote, entry: acknowledges };
+                let kept = if self.is_enabled { disk.keeps(promise) } else { Ok(()) };
+                kept.map_err(|why| format!("durability: {from} sends {to} {promise:?}, but {why}"))
+            }
+            Fact::Polled { status, commit_term, cluster } => {
+                self.check_commit(status, *commit_term, *cluster, disk)
+            }
+            Fact::Proposed(command) => {
+                *self.copies.entry(xxh3_128(command)).or_default() += 1;
+                Ok(())
+            }
+            Fact::NotApplied(command) => self.use_up_copy(command),
+            Fact::Applied {
+                entry: entry @ Entry { payload: Payload::Command(it), .. }, ..
+            } if self.applied.insert((entry.position(), entry.timestamp)) => {
+                self.use_up_copy(it).map_err(|why| format!("{why}, last at {}", entry.position()))
+            }
+            _ => Ok(()),
+        };
+        checked.or_else(|why| if self.is_enabled { Err(why) } else { Ok(()) })
+    }
+
+    fn use_up_copy(&mut self, command: &[u8]) -> Result<(), String> {
+        let Some(copies) = self.copies.get_mut(&xxh3_128(command)) else { return Ok(()) };
+        *copies -= 1;
+        if *copies >= 0 {
+            return Ok(());
+        }
+        let begin = command[..command.len().min(80)].escape_ascii();
+        Err(format!(
+            "outcome: the log has `{begin}` more often than it was proposed without \"not applied\""
+        ))
+    }
+
+    fn check_commit(
+        &mut self,
+        status: &Status,
+        commit_term: Option<Term>,
+        cluster: Option<DirectoryId>,
+        disk: &mut NodeDisk,
+    ) -> Result<(), String> {
+        let &Status { id, role, commit, .. } = status;
+        disk.cluster = cluster;
+        let before = disk.last_turn.replace((commit, status.membership.clone()));
+        let (Some((earlier, members)), Some(term)) = (before, commit_term) else { return Ok(()) };
+        if commit <= earlier {
+            return Ok(());
+        }
+        let position = LogPosition::new(term, commit);
+        let first = cluster.map(|it| *self.committed.entry((it, commit)).or_insert(term));
+        if let Some(other) = first.filter(|it| *it != term) {
+            let other = LogPosition::new(other, commit);
+            return Err(format!("agreement: {id} commits {position}, another node {other}"));
+        }
+        if !self.is_enabled || role != RoleKind::Leader || term != status.term {
+            return Ok(());
+        }
+        let has_acknowledged = |peer| {
+            let mut clusters = self.acknowledged.get(&(peer, id, term)).into_iter().flatten();
+            // A node learns the id of its cluster only after its first entries.
+            clusters
+                .any(|(of, index)| *index >= commit && of.zip(cluster).is_none_or(|(a, b)| a == b))
+        };
+        // The members may have changed in the same turn, before or after the commit.
+        let is_quorum = |with_own: bool| {
+            let has = |peer| if peer == id { with_own } else { has_acknowledged(peer) };
+            members.is_quorum(has) || status.membership.is_quorum(has)
+        };
+        if is_quorum(false) {
+            return Ok(());
+        }
+        if !is_quorum(true) {
+            return Err(format!(
+                "durability: {id} commits {position} without a majority of {members}"
+            ));
+        }
+        let promise = Promise { term, vote: None, entry: Some((commit, Some(term))) };
+        disk.keeps(promise).map_err(|why| {
+            format!("durability: {id} counts itself to commit {position}, but {why}")
+        })
+    }
+}
+
+/// What a node must still know after a power cut.
+#[derive(Clone, Copy, Debug)]
+struct Promise {
+    term: Term,
+    vote: Option<NodeId>,
+    entry: Option<(LogIndex, Option<Term>)>,
+}
+
+/// A log as a start would find it.
+#[derive(Debug, Default)]
+struct Durable {
+    state: HardState,
+    base: LogIndex,
+    /// Of the entries after the base.
+    terms: Vec<Term>,
+}
+
+impl Durable {
+    fn keeps(&self, Promise { term, vote, entry }: Promise) -> bool {
+        let has = |(index, term): (LogIndex, Option<Term>)| {
+            let Some(offset) = index.0.checked_sub(self.base.0 + 1) else { return true };
+            self.terms.get(offset as usize).is_some_and(|it| term.is_none_or(|term| term == *it))
+        };
+        // A later term releases the node: its leader may have replaced the entries.
+        self.state.term > term
+            || self.state.term == term
+                && (vote.is_none() || vote == self.state.voted_for)
+                && entry.is_none_or(has)
+    }
+}
+
+/// The disk of one process, and what the checks know of that process.
+pub(crate) struct NodeDisk {
+    disk: SimDisk,
+    control: Arc<Mutex<DiskControl>>,
+    /// The last reading, which is renewed only for a promise that goes beyond it.
+    durable: Durable,
+    /// The commit index and the members.
+    last_turn: Option<(LogIndex, Membership)>,
+    cluster: Option<DirectoryId>,
+}
+
+impl NodeDisk {
+    pub(crate) fn new(disk: SimDisk, control: Arc<Mutex<DiskControl>>) -> Self {
+        Self { disk, control, durable: Durable::default(), last_turn: None, cluster: None }
+    }
+
+    fn keeps(&mut self, promise: Promise) -> Result<(), String> {
+        if self.durable.keeps(promise) || self.is_tampered_with() {
+            return Ok(());
+        }
+        let synced = Arc::new(self.disk.after_power_cut(0, |_| false));
+        let recovered = Inspector::on(synced, "data").recover();
+        let recovered = recovered.map_err(|why| format!("after a power cut it fails: {why}"))?;
+        let log = recovered.ok_or("after a power cut it has no log")?.restored;
+        let terms = log.entries.iter().map(|entry| entry.term).collect();
+        self.durable = Durable { state: log.hard_state, base: log.base.position.index, terms };
+        if self.durable.keeps(promise) {
+            return Ok(());
+        }
+        let last = log.entries.last().map_or(log.base.position, Entry::position);
+        Err(format!("after a power cut it has {:?} and the entries up to {last}", log.hard_state))
+    }
+
+    /// Whether the test has destroyed synced data.
+    fn is_tampered_with(&self) -> bool {
+        let stats = self.disk.stats();
+        stats.damages + stats.lost_writes + stats.misplaced_writes > 0
+            || lock(&self.control).is_deleted
+    }
+}

@@ -1,0 +1,130 @@
+//! Reads with random parameters and headers, alone and in crowds.
+
+use std::time::Duration;
+
+use fastrand::Rng;
+use futures_util::future::join_all;
+use tokio::time::sleep;
+
+use super::api::{Attempt, Call, method_path_and_body};
+use super::connection::Connection;
+use super::model::{Action, Operation, Player, View};
+use super::{AddressList, BoardId, History, Observation};
+
+const LEVELS: [&str; 6] =
+    ["linearizable", "linearizable", "linearizable", "leader", "session", "stale"];
+
+/// A read that is recorded, and not answered yet.
+pub(super) struct Read {
+    pub(super) number: usize,
+    pub(super) call: Call,
+    /// Its `Raft-Min-Index`.
+    least: u64,
+}
+
+pub(super) fn random_view(rng: &mut Rng, player: Player) -> View {
+    let from = rng.usize(1..=4);
+    match rng.u8(..4) {
+        0 => View::First(from),
+        1 => View::Ranks(from, from + rng.usize(..3)),
+        2 => View::Around(player, rng.usize(..3), rng.usize(..3)),
+        _ => View::Export,
+    }
+}
+
+impl History {
+    /// Draws the headers of a read by a client that has seen `own_index`.
+    pub(super) fn begin_read(
+        &self,
+        board: BoardId,
+        operation: Operation,
+        own_index: u64,
+        rng: &mut Rng,
+    ) -> Read {
+        let (level, mut least) = (LEVELS[rng.usize(..LEVELS.len())], 0);
+        let mut call = self.new_call(board, operation);
+        if level != "linearizable" || rng.bool() {
+            call.headers.push(("consistency", level.to_owned()));
+        }
+        if level == "session" || rng.u8(..4) == 0 {
+            least = if rng.bool() { own_index } else { self.shared.borrow().highest };
+            let suffix = if rng.u8(..4) == 0 { ";seen" } else { "" };
+            call.headers.push(("raft-min-index", format!("{least}{suffix}")));
+        }
+        if rng.u8(..3) == 0 {
+            call.cached =
+                self.shared.borrow().cache.get(&(board, call.operation.action.clone())).cloned();
+        }
+        let number = self.record_call(board, &call.operation, level == "linearizable");
+        Read { number, call, least }
+    }
+
+    pub(super) fn finish_read(&self, Read { number, call, least }: &Read, seen: Observation) {
+        if let Some(tag) = seen.tag.clone() {
+            let read = (call.board, call.operation.action.clone());
+            self.shared.borrow_mut().cache.insert(read, (tag, seen.answer.clone()));
+        }
+        let is_too_old = seen.index < Some(*least);
+        self.record_answer(*number, seen);
+        if is_too_old {
+            self.record_violation(*number, &format!("the read ignored Raft-Min-Index {least}"));
+        }
+    }
+
+    /// Sends a dozen linearizable reads to each endpoint within this time, and lets them wait. Any
+    /// board will do: the index of an answer shows whether it is stale.
+    pub(crate) async fn poll_everywhere(&self, all: AddressList, time: Duration, seed: u64) {
+        let mut rng = Rng::with_seed(seed);
+        let read = async |endpoint: &String, delay| {
+            sleep(delay).await;
+            if !all().contains(endpoint) {
+                return; // Another cluster may have the address by now.
+            }
+            let call = self.new_call(self.boards[0], Action::ReadTop(None).into());
+            let number = self.record_call(call.board, &call.operation, true);
+            let (mut connection, patience) = (Connection::for_endpoint(endpoint), 2 * time);
+            let sent =
+                self.send_attempt(&mut connection, (number, &call), Some(patience), patience);
+            if let Attempt::Answered { seen, .. } = sent.await {
+                self.record_answer(number, seen);
+            }
+        };
+        let endpoints = all();
+        let reads = endpoints.iter().flat_map(|endpoint| [endpoint; 12]);
+        // Most come early, so that they overlap even if answers take only a moment.
+        join_all(reads.map(|endpoint| read(endpoint, time.mul_f64(rng.f64().powi(2))))).await;
+    }
+
+    /// Sends the same read to each of these endpoints within a few milliseconds. Where requests
+    /// need a key, some come without one.
+    pub(super) async fn read_in_crowd(
+        &self,
+        board: BoardId,
+        action: &Action,
+        endpoints: Vec<String>,
+        seed: u64,
+    ) {
+        let (mut rng, patience) = (Rng::with_seed(seed), Duration::from_secs(2));
+        // A balancer lets only reads with equal headers share an answer.
+        let header_seeds = [rng.u64(..), rng.u64(..)];
+        let read = async |endpoint: String, mut rng: Rng| {
+            sleep(Duration::from_millis(rng.u64(..3))).await;
+            let mut connection = Connection::for_endpoint(&endpoint);
+            if self.shared.borrow().api_key.is_some() && rng.u8(..8) == 0 {
+                let call = self.new_call(board, action.clone().into());
+                let path = method_path_and_body(&call, &self.board_name(board), &self.prefix).1;
+                let request = self.request("GET", &endpoint, &path, Some(""));
+                return self.expect_denial(&mut connection, request, String::new()).await;
+            }
+            let mut headers = Rng::with_seed(header_seeds[usize::from(rng.u8(..3) == 0)]);
+            let read = self.begin_read(board, action.clone().into(), 0, &mut headers);
+            let timeout = Some(Duration::from_secs(1));
+            let sent =
+                self.send_attempt(&mut connection, (read.number, &read.call), timeout, patience);
+            if let Attempt::Answered { seen, .. } = sent.await {
+                self.finish_read(&read, seen);
+            }
+        };
+        join_all(endpoints.into_iter().map(|endpoint| read(endpoint, rng.fork()))).await;
+    }
+}

@@ -1,0 +1,174 @@
+//! A client that follows rankings as docs/stream.md says, and resumes at any endpoint. The list
+//! after each event enters the history as a weak read at the event's index.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use fastrand::Rng;
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+use serde_json::Value;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::api::{method_path_and_body, parse_player, parse_row};
+use super::connection::{Connection, OpenConnection};
+use super::model::{Action, Answer, Ranking, SEASONS, View};
+use super::{BoardId, Endpoints, History, Observation};
+
+/// An idle stream has a bookmark at least every five seconds.
+const SILENCE_MAX: Duration = Duration::from_secs(6);
+
+/// Follows one list after the other, until the history is stopped.
+pub(crate) async fn run_follower(history: History, seed: u64, endpoints: Endpoints) {
+    let mut rng = Rng::with_seed(seed);
+    while !history.is_stopped() {
+        let board = history.boards[rng.usize(..history.boards.len())];
+        let season = (board != BoardId::Default && rng.u8(..4) == 0).then(|| rng.u8(..SEASONS));
+        let action = Action::ReadView(season, View::Stream(rng.usize(1..=6)));
+        let mut follower = Follower { history: &history, board, action, list: None };
+        for _ in 0..rng.u8(1..8) {
+            if let Some(endpoint) = rng.choice((endpoints.all)()).filter(|_| !history.is_stopped())
+            {
+                follower.follow(&endpoint, Duration::from_millis(rng.u64(100..8000))).await;
+                sleep(Duration::from_millis(rng.u64(50..3000))).await;
+            }
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+struct Follower<'a> {
+    history: &'a History,
+    board: BoardId,
+    action: Action,
+    /// The index of the last event, and the list after it.
+    list: Option<(u64, Ranking)>,
+}
+
+impl Follower<'_> {
+    async fn follow(&mut self, endpoint: &str, time: Duration) {
+        let Self { history, board, .. } = *self;
+        let call = history.new_call(board, self.action.clone().into());
+        let path = method_path_and_body(&call, &history.board_name(board), &history.prefix).1;
+        let resume = self.list.as_ref().map(|(index, _)| *index);
+        let Some(mut events) = history.open_stream(endpoint, &path, None, resume).await else {
+            return;
+        };
+        history.increment_stat(if resume.is_some() { "stream_resumed" } else { "stream_opened" });
+        let end = Instant::now() + time;
+        while Instant::now() < end
+            && !history.is_stopped()
+            && let Some((name, data)) = events.next().await
+        {
+            tracing::info!(target: "client", "{endpoint}{path}: {name} {data}");
+            if self.apply(&name, &data).is_none() {
+                let list = self.list.take();
+                return history.fail(format!("{path}: {name} {data} does not follow {list:?}"));
+            }
+        }
+    }
+
+    /// `None` if the event cannot follow the list.
+    fn apply(&mut self, name: &str, data: &Value) -> Option<()> {
+        if name == "resync" {
+            self.list = None;
+            return Some(());
+        }
+        let index = data["index"].as_u64()?;
+        if self.list.as_ref().is_some_and(|(before, _)| index < *before) {
+            return None;
+        }
+        let list = match name {
+            "snapshot" => data["rows"].as_array()?.iter().map(parse_row).collect::<Option<_>>()?,
+            "delta" => apply_delta(self.list.as_ref()?.1.clone(), data)?,
+            "bookmark" => self.list.as_ref()?.1.clone(),
+            _ => return None,
+        };
+        let number = self.history.record_call(self.board, &self.action.clone().into(), false);
+        let answer = Answer::rows(1, list.clone());
+        self.history.record_answer(number, Observation { answer, index: Some(index), tag: None });
+        self.list = Some((index, list));
+        Some(())
+    }
+}
+
+fn apply_delta(mut list: Ranking, delta: &Value) -> Option<Ranking> {
+    let rows = delta["rows"].as_array()?;
+    for name in delta["gone"].as_array()?.iter().chain(rows.iter().map(|row| &row["player"])) {
+        let player = parse_player(name)?;
+        list.retain(|row| row.0 != player);
+    }
+    for row in rows {
+        let at = usize::try_from(row["at"].as_u64()?).ok().filter(|at| *at <= list.len())?;
+        list.insert(at, parse_row(row)?);
+    }
+    Some(list)
+}
+
+/// Server-sent events.
+struct Events {
+    body: Incoming,
+    unread: Vec<u8>,
+    _connection: OpenConnection,
+}
+
+impl Events {
+    /// The name and the data of the next event; `None` if the stream ends, or falls silent.
+    async fn next(&mut self) -> Option<(String, Value)> {
+        loop {
+            let Some(end) = self.unread.windows(2).position(|it| it == b"\n\n") else {
+                let frame = timeout(SILENCE_MAX, self.body.frame()).await.ok()??.ok()?;
+                self.unread.extend(frame.into_data().unwrap_or_default());
+                continue;
+            };
+            let block: Vec<u8> = self.unread.drain(..end + 2).collect();
+            let block = String::from_utf8_lossy(&block);
+            let field = |name| block.lines().find_map(|line| line.strip_prefix(name));
+            if let (Some(name), Some(data)) = (field("event: "), field("data: ")) {
+                return Some((name.to_owned(), serde_json::from_str(data).unwrap_or_default()));
+            }
+        }
+    }
+}
+
+impl History {
+    async fn open_stream(
+        &self,
+        endpoint: &str,
+        path: &str,
+        api_key: Option<&str>,
+        resume: Option<u64>,
+    ) -> Option<Events> {
+        let mut request = self.request("GET", endpoint, path, api_key);
+        if let Some(index) = resume {
+            request = request.header("last-event-id", index);
+        }
+        let request = request.header("accept", "text/event-stream").body("".into()).ok()?;
+        let mut connection = Connection::for_endpoint(endpoint);
+        let (response, open) = connection.send_head(request, SILENCE_MAX).await.ok()?;
+        let is_foreign =
+            response.headers().get("raft-cluster").is_some_and(|it| it == "unconfirmed");
+        (response.status().is_success() && !is_foreign).then(|| Events {
+            body: response.into_body(),
+            unread: Vec::new(),
+            _connection: open,
+        })
+    }
+
+    /// Returns when a stream is refused, ends, or says that its node has no leader. Sets `is_open`
+    /// at its first event.
+    pub(crate) async fn follow_while_live(
+        &self,
+        endpoint: &str,
+        api_key: Option<&str>,
+        is_open: &Cell<bool>,
+    ) {
+        let stream = self.open_stream(endpoint, "/v1/boards/default/stream", api_key, None).await;
+        let Some(mut events) = stream else { return };
+        while let Some((name, data)) = events.next().await
+            && !(name == "bookmark" && data["leader"].is_null())
+        {
+            is_open.set(true);
+        }
+    }
+}

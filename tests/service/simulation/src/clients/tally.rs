@@ -1,0 +1,458 @@
+//! The tally: a board with calendar seasons on which each player gets one point, once. So its oracle
+//! needs no search, and can judge what is not atomic: imports in parts, and the turn of a day.
+//! Its client also uses the weaker credentials, and tries what they must not allow.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, UNIX_EPOCH};
+
+use bytes::Bytes;
+use fastrand::Rng;
+use http::Response;
+use http::request::Builder;
+use jsonwebtoken::{EncodingKey, Header};
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use super::api::parse_export;
+use super::connection::{Connection, Failure};
+use super::{Endpoints, History, READER_KEY, SUBMITTER_KEY, TOKEN_SECRET};
+
+/// The midnight that falls into a run, since 1970: a day, a week and a month end.
+pub(crate) const MIDNIGHT: Duration = Duration::from_secs(1_780_272_000);
+
+/// The seasons of each window before and after it.
+const SEASONS: [[&str; 2]; 3] =
+    [["2026-05-31", "2026-06-01"], ["2026-W22", "2026-W23"], ["2026-05", "2026-06"]];
+
+/// How far the cluster's time may be from the true one, although all clocks are right.
+const CLOCK_SLACK: Duration = Duration::from_secs(3);
+
+const SEAL_AFTER_SECONDS_MAX: u64 = 40;
+const YEAR_SECONDS: u64 = 365 * 86_400;
+const ATTEMPTS_MAX: u32 = 8;
+const PATIENCE: Duration = Duration::from_secs(6);
+
+#[derive(Debug, Default)]
+pub(super) struct Tally {
+    has_board: bool,
+    players: BTreeMap<String, Point>,
+    /// All that each season has been seen as since it was sealed.
+    seals: BTreeMap<String, BTreeSet<String>>,
+}
+
+/// The request for a player's point.
+#[derive(Clone, Copy, Debug)]
+struct Point {
+    sent: Duration,
+    fate: Fate,
+    /// The tick of the history at which the fate was known.
+    settled: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Fate {
+    Unknown,
+    NotApplied,
+    Acknowledged(Duration),
+}
+
+/// Adds points until the history is stopped.
+pub(crate) async fn run_tally(history: History, seed: u64, endpoints: Endpoints) {
+    let mut rng = Rng::with_seed(seed);
+    let seal_after = rng.u64(1..=SEAL_AFTER_SECONDS_MAX);
+    let mut client = Client { history: &history, rng, endpoints, seal_after, answered: Vec::new() };
+    while !history.is_stopped() {
+        match client.rng.u8(..10) {
+            _ if !history.shared.borrow().tally.has_board => client.create_board().await,
+            0..3 => client.submit().await,
+            3..6 => client.import().await,
+            6 => client.trespass().await,
+            7..9 => client.send_late_copy().await,
+            _ => client.read_seals().await,
+        }
+        sleep(Duration::from_millis(client.rng.u64(..2000))).await;
+    }
+}
+
+fn now() -> Duration {
+    raft_env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+fn sign_token(player: &str, board: &str, expires: u64, secret: &str) -> String {
+    let claims = json!({ "sub": player, "boards": [board], "exp": expires });
+    let key = EncodingKey::from_secret(secret.as_bytes());
+    jsonwebtoken::encode(&Header::default(), &claims, &key).expect("the claims are JSON")
+}
+
+struct Client<'a> {
+    history: &'a History,
+    rng: Rng,
+    endpoints: Endpoints,
+    seal_after: u64,
+    /// The writes that it may send again, as late copies.
+    answered: Vec<Write>,
+}
+
+/// A write with all that stays the same when it is sent again.
+#[derive(Clone)]
+struct Write {
+    method: &'static str,
+    path: String,
+    bearer: Option<String>,
+    key: String,
+    since: u64,
+    body: String,
+}
+
+impl Client<'_> {
+    fn is_protected(&self) -> bool {
+        self.history.shared.borrow().api_key.is_some()
+    }
+
+    fn connect(&mut self) -> Connection {
+        Connection::for_endpoint(&self.rng.choice((self.endpoints.usual)()).unwrap_or_default())
+    }
+
+    fn new_players(&self, count: usize, fate: Fate) -> Vec<String> {
+        let players = &mut self.history.shared.borrow_mut().tally.players;
+        let names: Vec<_> = (players.len()..).take(count).map(|it| format!("t{it}")).collect();
+        players.extend(
+            names.iter().map(|name| (name.clone(), Point { sent: now(), fate, settled: 0 })),
+        );
+        names
+    }
+
+    async fn create_board(&mut self) {
+        let rules = json!({
+            "operator": "sum", "windows": ["day", "week", "month"], "seal_after_seconds": self.seal_after,
+        });
+        let fate = self.write("PUT", "", None, rules.to_string()).await;
+        self.history.shared.borrow_mut().tally.has_board = matches!(fate, Fate::Acknowledged(_));
+    }
+
+    async fn submit(&mut self) {
+        let players = self.new_players(1, Fate::Unknown);
+        let expires = MIDNIGHT.as_secs() + YEAR_SECONDS;
+        let token = sign_token(&players[0], &self.history.tally_board(), expires, TOKEN_SECRET);
+        let bearer = Some(if self.rng.bool() { &token } else { SUBMITTER_KEY });
+        let body = json!({ "player": players[0], "score": 1 }).to_string();
+        let fate =
+            self.write("POST", "/scores", bearer.filter(|_| self.is_protected()), body).await;
+        self.settle(&players, fate, "tally_score");
+    }
+
+    async fn import(&mut self) {
+        let count = self.rng.usize(2..30);
+        let players = self.new_players(count, Fate::Unknown);
+        let file = format!("player,score\n{},1\n", players.join(",1\n"));
+        let fate = self.write("POST", "/import", None, file).await;
+        self.settle(&players, fate, "import");
+    }
+
+    fn settle(&self, players: &[String], fate: Fate, stat: &'static str) {
+        self.history.increment_stat(stat);
+        let settled = self.history.tick();
+        let points = &mut self.history.shared.borrow_mut().tally.players;
+        for player in players {
+            points
+                .entry(player.clone())
+                .and_modify(|point| *point = Point { fate, settled, ..*point });
+        }
+    }
+
+    async fn send_late_copy(&mut self) {
+        if let Some(write) = self.rng.choice(&self.answered).cloned() {
+            let _ = self.attempt(&write).await;
+        }
+    }
+
+    async fn attempt(&mut self, write: &Write) -> Result<Response<Bytes>, Failure> {
+        let Write { method, path, bearer, key, since, body } = write;
+        let media = if path.ends_with("/import") { "text/csv" } else { "application/json" };
+        let mut connection = self.connect();
+        let request = (self.history.request(method, &connection.endpoint, path, bearer.as_deref()))
+            .header("content-type", media)
+            .header("idempotency-key", key)
+            .header("idempotency-since", *since)
+            .header("request-timeout", ["10ms", "50ms", "1s", "5s"][self.rng.usize(..4)]);
+        let response = send(&mut connection, request, body.clone()).await?;
+        let (status, code) = (response.status(), &parse_json(&response)["code"]);
+        tracing::info!(target: "client", "{key} {}{path}: {status} {code}", connection.endpoint);
+        Ok(response)
+    }
+
+    /// Sends a write under one key until its fate is certain, or it gives up.
+    async fn write(
+        &mut self,
+        method: &'static str,
+        path: &str,
+        bearer: Option<&str>,
+        body: String,
+    ) -> Fate {
+        let history = self.history;
+        let path = format!("/v1/boards/{}{path}", history.tally_board());
+        // As long as docs/import.md asks.
+        let key = format!("{:_<17}", history.new_idempotency_key());
+        let since = history.shared.borrow().highest;
+        let mut write = Write { method, path, bearer: bearer.map(str::to_owned), key, since, body };
+        let mut fate = Fate::NotApplied;
+        for _ in 0..self.rng.u32(1..=ATTEMPTS_MAX) {
+            let response = match self.attempt(&write).await {
+                Ok(response) => response,
+                Err(Failure::NotSent) => continue,
+                Err(Failure::NoAnswer) => {
+                    fate = Fate::Unknown;
+                    continue;
+                }
+            };
+            let (status, answer) = (response.status(), parse_json(&response));
+            let renewal = response.headers().get("idempotency-since");
+            match renewal.and_then(|it| it.to_str().ok()?.parse().ok()) {
+                _ if status.is_success() => {
+                    self.answered.push(write);
+                    return Fate::Acknowledged(now());
+                }
+                Some(index) if fate == Fate::NotApplied => write.since = index,
+                _ if answer["outcome"] != "not_applied" => fate = Fate::Unknown,
+                _ if answer["retry"] == "never" && status.is_client_error() => {
+                    history.fail(format!("tally: {} gets {answer}", write.path));
+                }
+                _ => {}
+            }
+            sleep(Duration::from_millis(self.rng.u64(..300))).await;
+        }
+        fate
+    }
+
+    /// Submits a score with credentials that do not allow it.
+    async fn trespass(&mut self) {
+        if !self.is_protected() {
+            return;
+        }
+        let (player, board) =
+            (&self.new_players(1, Fate::NotApplied)[0], &self.history.tally_board());
+        let (later, earlier) =
+            (MIDNIGHT.as_secs() + YEAR_SECONDS, MIDNIGHT.as_secs() - YEAR_SECONDS);
+        let bearer = match self.rng.u8(..7) {
+            0 => String::new(),
+            1 => "lbk_unknown".to_owned(),
+            2 => READER_KEY.to_owned(),
+            3 => sign_token("another", board, later, TOKEN_SECRET),
+            4 => sign_token(player, "another", later, TOKEN_SECRET),
+            5 => sign_token(player, board, earlier, TOKEN_SECRET),
+            _ => sign_token(player, board, later, "another secret"),
+        };
+        let (mut connection, path) = (self.connect(), format!("/v1/boards/{board}/scores"));
+        let request = self.history.request("POST", &connection.endpoint, &path, Some(&bearer));
+        let request = request.header("content-type", "application/json");
+        let body = json!({ "player": player, "score": 1 }).to_string();
+        self.history.expect_denial(&mut connection, request, body).await;
+    }
+
+    async fn read_seals(&mut self) {
+        let mut connection = self.connect();
+        if let Ok(response) = self.history.get_tally(&mut connection, "seasons").await {
+            self.history.record_seals(&parse_json(&response));
+        }
+    }
+}
+
+async fn send(
+    connection: &mut Connection,
+    request: Builder,
+    body: String,
+) -> Result<Response<Bytes>, Failure> {
+    connection.send(request.body(body.into()).map_err(|_| Failure::NotSent)?, PATIENCE).await
+}
+
+fn parse_json(response: &Response<Bytes>) -> Value {
+    serde_json::from_slice(response.body()).unwrap_or_default()
+}
+
+impl History {
+    fn tally_board(&self) -> String {
+        format!("{}tally", self.prefix)
+    }
+
+    /// The request may fail in any way, but must not succeed.
+    pub(super) async fn expect_denial(
+        &self,
+        connection: &mut Connection,
+        request: Builder,
+        body: String,
+    ) {
+        let what = format!("{:?} with {:?}", request.uri_ref(), request.headers_ref());
+        match send(connection, request, body).await.map(|response| response.status().as_u16()) {
+            Ok(200..=399) => self.fail(format!("access: {what} is allowed")),
+            Ok(401 | 403) => self.increment_stat("denied"),
+            _ => {}
+        }
+    }
+
+    async fn get_tally(
+        &self,
+        connection: &mut Connection,
+        path: &str,
+    ) -> Result<Response<Bytes>, String> {
+        let path = format!("/v1/boards/{}/{path}", self.tally_board());
+        let request = self.request("GET", &connection.endpoint, &path, None);
+        let response = send(connection, request, String::new()).await;
+        let response = response.map_err(|_| format!("{path} gets no answer"))?;
+        match response.status().is_success() {
+            true => Ok(response),
+            false => Err(format!("{path} gets {}", parse_json(&response))),
+        }
+    }
+
+    /// Returns the sealed seasons of this list.
+    fn record_seals(&self, answer: &Value) -> BTreeSet<String> {
+        let (seasons, mut sealed) = (answer["seasons"].as_array(), BTreeSet::new());
+        for season in seasons.into_iter().flatten().filter(|it| it["seal"].is_object()) {
+            let name = season["season"].as_str().unwrap_or_default().to_owned();
+            let seals = &mut self.shared.borrow_mut().tally.seals;
+            seals.entry(name.clone()).or_default().insert(season.to_string());
+            sealed.insert(name);
+        }
+        sealed
+    }
+
+    /// Checks the points whose fate was known before this tick, and that no ranking has a player
+    /// whom that of all time lacks. Returns the players of all time.
+    ///
+    /// # Errors
+    /// The first player who is missing or should be.
+    pub(crate) async fn check_points(
+        &self,
+        endpoint: &str,
+        before: u64,
+    ) -> Result<BTreeSet<String>, String> {
+        let mut points = self.shared.borrow().tally.players.clone();
+        let has_players = points
+            .values()
+            .any(|it| matches!(it.fate, Fate::Acknowledged(_)) && it.settled < before);
+        if !has_players && before != u64::MAX {
+            return Ok(BTreeSet::new()); // The board may be missing.
+        }
+        let mut connection = Connection::for_endpoint(endpoint);
+        let seasons = parse_json(&self.get_tally(&mut connection, "seasons").await?);
+        let mut in_seasons = BTreeSet::new();
+        let seasons = seasons["seasons"].as_array().into_iter().flatten();
+        for name in seasons.filter_map(|it| it["season"].as_str()) {
+            in_seasons.extend(self.export_players(&mut connection, name).await?);
+        }
+        let all = self.export_players(&mut connection, "all").await?;
+        if let Some(player) = in_seasons
+            .difference(&all)
+            .chain(all.iter().filter(|it| !points.contains_key(*it)))
+            .next()
+        {
+            return Err(format!("{player} is only in a season, or was never sent"));
+        }
+        points.retain(|_, point| point.fate != Fate::Unknown && point.settled < before);
+        let is_wrong = |(player, point): &(&String, &Point)| {
+            all.contains(*player) == (point.fate == Fate::NotApplied)
+        };
+        match points.iter().find(is_wrong) {
+            Some((player, point)) => Err(format!("the board disagrees with {point:?} of {player}")),
+            None => Ok(all),
+        }
+    }
+
+    /// Checks the points, and if all clocks were right also their seasons. Returns whether it has
+    /// checked a day that is over.
+    ///
+    /// # Errors
+    /// The first player with a wrong score, or in a wrong season.
+    pub(crate) async fn check_tally(
+        &self,
+        endpoint: &str,
+        are_clocks_right: bool,
+    ) -> Result<bool, String> {
+        if !self.shared.borrow().tally.has_board {
+            return Ok(false);
+        }
+        let (mut connection, begin) = (Connection::for_endpoint(endpoint), now());
+        let seasons = parse_json(&self.get_tally(&mut connection, "seasons").await?);
+        let sealed = self.record_seals(&seasons);
+        let all = self.check_points(endpoint, u64::MAX).await?;
+        let points = self.shared.borrow().tally.players.clone();
+        if !are_clocks_right {
+            return Ok(false);
+        }
+        for (name, seals) in &self.shared.borrow().tally.seals {
+            if seals.len() > 1 || !sealed.contains(name) {
+                return Err(format!("the sealed season {name} has changed: {seals:?}"));
+            }
+        }
+        let exists = |name| {
+            seasons["seasons"].as_array().into_iter().flatten().any(|it| it["season"] == name)
+        };
+        for names @ [old, new] in SEASONS {
+            let mut days = [BTreeSet::new(), BTreeSet::new()];
+            for (name, players) in
+                names.into_iter().zip(&mut days).filter(|(name, _)| exists(*name))
+            {
+                *players = self.export_players(&mut connection, name).await?;
+            }
+            for player in &all {
+                let point @ Point { sent, fate, .. } =
+                    *points.get(player).ok_or("a player is invented")?;
+                let is_early =
+                    matches!(fate, Fate::Acknowledged(at) if at + CLOCK_SLACK < MIDNIGHT);
+                let is_right = match days.each_ref().map(|day| day.contains(player)) {
+                    [true, false] => sent < MIDNIGHT + CLOCK_SLACK,
+                    [false, true] => !is_early,
+                    _ => false,
+                };
+                if !is_right {
+                    return Err(format!(
+                        "{player} is not in the right one of {names:?}: {point:?}"
+                    ));
+                }
+            }
+            let is_due = begin > MIDNIGHT + Duration::from_secs(SEAL_AFTER_SECONDS_MAX + 10);
+            if sealed.contains(new) || is_due && !days[0].is_empty() && !sealed.contains(old) {
+                return Err(format!("only {old} should be sealed: {seasons}"));
+            }
+        }
+        Ok(!sealed.is_empty())
+    }
+
+    /// The players of a season, of whom each must have one point.
+    async fn export_players(
+        &self,
+        connection: &mut Connection,
+        season: &str,
+    ) -> Result<BTreeSet<String>, String> {
+        let export =
+            self.get_tally(connection, &format!("export?format=jsonl&season={season}")).await?;
+        let rows = parse_export(&export).ok_or("the export is cut off")?;
+        let player = |row: &Value| match row["score"] == 1 {
+            true => Ok(row["player"].as_str().unwrap_or_default().to_owned()),
+            false => Err(format!("the season {season} has {row}, but each player got one point")),
+        };
+        rows.iter().map(player).collect()
+    }
+
+    /// Adds so many large players to a board of their own, or deletes that board for 0. Returns
+    /// whether all have found room.
+    pub(crate) async fn add_ballast(&self, endpoint: &str, count: u32) -> bool {
+        let (mut connection, board) = (Connection::for_endpoint(endpoint), "/v1/boards/ballast");
+        let mut succeeds = async |method, path: &str, body: Value| {
+            let request = self
+                .request(method, endpoint, path, None)
+                .header("content-type", "application/json");
+            let body = if body.is_null() { String::new() } else { body.to_string() };
+            send(&mut connection, request, body).await.is_ok_and(|it| it.status().is_success())
+        };
+        if count == 0 {
+            return succeeds("DELETE", board, Value::Null).await;
+        }
+        let mut has_room = succeeds("PUT", board, json!({ "metadata_bytes_max": 4096 })).await;
+        for _ in 0..count {
+            let score = json!({ "player": format!("p{}", self.tick()), "score": 1, "metadata": "x".repeat(4000) });
+            has_room = has_room && succeeds("POST", &format!("{board}/scores"), score).await;
+        }
+        has_room
+    }
+}

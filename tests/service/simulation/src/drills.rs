@@ -1,0 +1,343 @@
+//! Drills: quiet phases in which a healthy cluster has exactly one fault. It is held until writes
+//! succeed within the time that docs/guarantees.md promises, and until `status` prints what
+//! docs/trouble.md says.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use raft_testkit::{Link, Task};
+
+use crate::cluster::{Cluster, Servers, endpoints};
+use crate::credentials::{self, VISITOR_KEY};
+use crate::kinds::Kind;
+use crate::operator::Operator;
+use crate::oracles::{LIVENESS_BOUND, check_status};
+use crate::server::Server;
+use crate::site::{RunContext, Violation};
+
+/// The election timeout for which the manual gives its times.
+const DEFAULT_ELECTION_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// The longest that writes may wait for a new leader, with that timeout.
+const OUTAGE_MAX: Duration = Duration::from_secs(5);
+
+/// How soon `status` must name a condition. A stall takes up to twelve election timeouts to show.
+const DIAGNOSIS_TIME: Duration = Duration::from_secs(25);
+
+/// How soon a stream must end, or say that it has no leader.
+const STREAM_TIME: Duration = Duration::from_secs(12);
+
+/// Nodes measure their memory, and tell each other their clocks, once a second.
+const SETTLING_TIME: Duration = Duration::from_secs(3);
+
+const FOR_EVER: Duration = Duration::from_secs(1 << 20);
+
+pub(crate) struct Drill<'a> {
+    site: &'a RunContext,
+    cluster: &'a Cluster,
+    operator: &'a Operator,
+    leader: Rc<Server>,
+    followers: Servers,
+    balancer: Rc<Server>,
+}
+
+/// The longest that writes may wait in most drills of this kind: about the manual's figure.
+pub(crate) const fn usual_outage_max(kind: Kind) -> Duration {
+    match kind {
+        Kind::LeaderKilled => Duration::from_millis(300),
+        Kind::LeaderPoweredOff | Kind::LeaderPaused | Kind::LeaderCutOff => {
+            Duration::from_millis(750)
+        }
+        _ => OUTAGE_MAX,
+    }
+}
+
+/// Runs one drill of each group, if the cluster can lose a node.
+pub(crate) async fn run_drills(
+    site: &RunContext,
+    cluster: &Cluster,
+    operator: &Operator,
+) -> Result<(), Violation> {
+    for kinds in [Kind::OUTAGE_DRILLS, Kind::CONDITION_DRILLS] {
+        let suits = |kind: &Kind| match kind {
+            Kind::SmallVoter => !cluster.has_little_memory,
+            Kind::KeyRevoked => site.has_api_keys,
+            _ => true,
+        };
+        // Few clusters have API keys, so those that do prefer the drill that needs them.
+        let is_preferred = site.has_api_keys && kinds.contains(&Kind::KeyRevoked) && site.one_in(5);
+        let kinds: Vec<_> = kinds.iter().copied().filter(suits).collect();
+        let preferred = is_preferred.then_some(Kind::KeyRevoked);
+        let Some(kind) = preferred.or_else(|| site.pick(&kinds)) else { continue };
+        let Some(drill) = Drill::new(site, cluster, operator) else { break };
+        tracing::info!("drill: {kind:?}");
+        let ended = site.world.timeout(3 * LIVENESS_BOUND, drill.run(kind)).await;
+        let ended = ended.unwrap_or_else(|| Err("liveness: the repair does not end".to_owned()));
+        ended.map_err(|why| format!("{why}, in the drill {kind:?}"))?;
+        site.count_event(kind);
+        drill.heal();
+        site.world.sleep(SETTLING_TIME).await;
+        check_status(site, &cluster.nodes()).await?;
+    }
+    Ok(())
+}
+
+impl<'a> Drill<'a> {
+    fn new(site: &'a RunContext, cluster: &'a Cluster, operator: &'a Operator) -> Option<Self> {
+        let mut followers = site.shuffled(cluster.nodes());
+        let leader = site.last_leader(&followers).filter(|_| followers.len() >= 3)?;
+        followers.retain(|it| *it != leader);
+        let balancer = site.pick(&cluster.balancers.borrow())?;
+        Some(Self { site, cluster, operator, leader, followers, balancer })
+    }
+
+    async fn run(&self, kind: Kind) -> Result<(), Violation> {
+        self.expect_write(LIVENESS_BOUND).await?;
+        match Kind::OUTAGE_DRILLS.contains(&kind) {
+            true => self.fail_leader(kind).await,
+            false => self.hold_condition(kind).await,
+        }
+    }
+
+    async fn fail_leader(&self, kind: Kind) -> Result<(), Violation> {
+        let Self { site, leader, followers, .. } = self;
+        let (world, old) = (&site.world, leader.id);
+        let mut stream = None;
+        let symptom = match kind {
+            Kind::LeaderKilled | Kind::LeaderPoweredOff | Kind::LeaderPaused => {
+                match kind {
+                    Kind::LeaderKilled => leader.machine.kill(),
+                    Kind::LeaderPoweredOff => leader.machine.power_off(),
+                    _ => leader.machine.pause(),
+                }
+                leader.is_enabled.set(false);
+                format!("node {old} is down or cut off")
+            }
+            Kind::LeaderCutOff => {
+                stream = Some(self.open_stream(leader, None).await);
+                followers.iter().for_each(|it| world.cut(&leader.machine, &it.machine));
+                "the network fails".to_owned()
+            }
+            Kind::LeaderDiskHangs => {
+                leader.machine.set_sync_time(Some(FOR_EVER));
+                format!("node {old} does not answer its leader|node {old} does not catch up")
+            }
+            Kind::LeaderHangs => {
+                leader.machine.stall_threads(Some("apply"));
+                format!("the state machine of node {old} hangs")
+            }
+            Kind::LeaderLosesLargePackets => {
+                for follower in followers {
+                    world.set_link(&leader.machine, &follower.machine, Link::with_mtu(1200));
+                    world.set_link(&follower.machine, &leader.machine, Link::with_mtu(1200));
+                }
+                "the network loses large packets".to_owned()
+            }
+            _ => unreachable!("{kind:?} is no outage"),
+        };
+        self.measure_outage(kind).await?;
+        if let Some(stream) = stream {
+            self.expect_stream_to_give_up(stream).await?;
+        }
+        self.expect_status(&[Rc::clone(&followers[1])], &symptom).await
+    }
+
+    async fn hold_condition(&self, kind: Kind) -> Result<(), Violation> {
+        let Self { site, cluster, operator, leader, followers, .. } = self;
+        let (world, follower) = (&site.world, &followers[0]);
+        let (old, other) = (leader.id, follower.id);
+        let symptom = match kind {
+            Kind::MajorityDown => {
+                followers.iter().for_each(|it| stop(it));
+                "there is no leader".to_owned()
+            }
+            Kind::BalancerDown => {
+                stop(&self.balancer);
+                return self
+                    .expect_status(&[Rc::clone(&self.balancer)], "1 of 1 do not answer")
+                    .await;
+            }
+            Kind::LinkDown => {
+                world.cut(&follower.machine, &followers[1].machine);
+                format!("cannot reach node {other}")
+            }
+            Kind::FollowerDisksHang => {
+                followers.iter().for_each(|it| it.machine.set_sync_time(Some(FOR_EVER)));
+                "the commit index stands still".to_owned()
+            }
+            Kind::FollowerLags => {
+                follower.machine.set_sync_time(Some(FOR_EVER));
+                format!("node {other} does not answer its leader|node {other} does not catch up")
+            }
+            Kind::LeaderDiskFull => {
+                leader.machine.disk().set_capacity(Some(0));
+                self.fill(70).await;
+                format!("the disk of node {old} is full")
+            }
+            Kind::ClockApart => {
+                follower.machine.set_clock_offset_ms(if site.one_in(2) { 5000 } else { -5000 });
+                format!("the clock of node {other} is")
+            }
+            Kind::NodeEmpty | Kind::LogMissing => {
+                let (loss, symptom) = match kind {
+                    Kind::NodeEmpty => (Kind::Wipe, format!("node {other} is empty")),
+                    _ => (Kind::DeleteDirectory, format!("the log of node {other} is missing")),
+                };
+                operator.inject_data_loss(loss, follower);
+                self.expect_status(&[Rc::clone(leader)], &symptom).await?;
+                operator.replace_node(cluster, follower).await;
+                return Ok(());
+            }
+            Kind::SmallVoter => return self.lose_small_voter().await,
+            Kind::RemovedNodeStreams => {
+                let stream = self.open_stream(follower, None).await;
+                operator.remove_member(cluster, follower).await;
+                self.expect_stream_to_give_up(stream).await?;
+                follower.retire();
+                operator.provision_and_add_node(cluster, None).await;
+                return Ok(());
+            }
+            Kind::KeyRevoked => return self.revoke_key().await,
+            _ => unreachable!("{kind:?} is no condition"),
+        };
+        let asked = if kind == Kind::MajorityDown { leader } else { &followers[1] };
+        self.expect_status(&[Rc::clone(asked)], &symptom).await
+    }
+
+    fn heal(&self) {
+        self.site.world.heal();
+        for server in self.cluster.servers() {
+            let machine = &server.machine;
+            machine.resume();
+            machine.stall_threads(None);
+            machine.set_sync_time(Some(server.sync_time));
+            machine.set_clock_offset_ms(0);
+            machine.disk().set_capacity(None);
+            server.is_enabled.set(true);
+        }
+    }
+
+    async fn measure_outage(&self, kind: Kind) -> Result<(), Violation> {
+        if self.balancer.command_line.borrow().contains("round-robin") {
+            // The manual's times are for the default. This balancer may try each follower first.
+            return self.expect_write(LIVENESS_BOUND).await.map(drop);
+        }
+        let scale = self.cluster.election_timeout.div_duration_f64(DEFAULT_ELECTION_TIMEOUT);
+        let waited = self.expect_write(OUTAGE_MAX.mul_f64(scale)).await?;
+        self.site.outages.borrow_mut().push((kind, waited.div_f64(scale)));
+        Ok(())
+    }
+
+    /// Returns how long a large write through the balancer has taken, with its retries.
+    async fn expect_write(&self, within: Duration) -> Result<Duration, Violation> {
+        let (world, begin) = (&self.site.world, self.site.world.now());
+        let writes = async {
+            while !self.write(within).await {
+                world.sleep(Duration::from_millis(20)).await;
+            }
+        };
+        let written = world.timeout(within, writes).await;
+        written.ok_or_else(|| format!("liveness: no write succeeds within {within:?}"))?;
+        Ok(world.now().saturating_sub(begin))
+    }
+
+    async fn write(&self, timeout: Duration) -> bool {
+        let (history, endpoint) = (self.cluster.history.clone(), self.balancer.http_ip_address());
+        let probe = async move { history.probe_large_write(&endpoint, timeout).await };
+        self.site.observer.spawn(probe).await == Some(true)
+    }
+
+    /// Lets the log grow by about so many large writes.
+    async fn fill(&self, writes: u32) {
+        for _ in 0..writes {
+            self.write(Duration::from_secs(1)).await;
+        }
+    }
+
+    /// `status` must fail and print this, while clients write. `|` separates alternatives.
+    async fn expect_status(&self, at: &[Rc<Server>], symptom: &str) -> Result<(), Violation> {
+        let (site, line) = (self.site, format!("status --endpoints {}", endpoints(at)));
+        let deadline = site.world.now() + DIAGNOSIS_TIME;
+        loop {
+            self.write(Duration::from_millis(500)).await;
+            let ended = site.run_command(&site.observer, &line).await;
+            if ended.exit_code != 0 && symptom.split('|').any(|it| ended.output.contains(it)) {
+                return Ok(());
+            }
+            if site.world.now() > deadline {
+                return Err(format!(
+                    "honesty: `status` does not say `{symptom}`:\n{}",
+                    ended.output
+                ));
+            }
+            site.world.sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    /// Opens a stream. The task ends when that no longer looks live.
+    async fn open_stream(&self, at: &Server, api_key: Option<&'static str>) -> Task<()> {
+        let is_open = Rc::new(Cell::new(false));
+        loop {
+            let (history, endpoint) = (self.cluster.history.clone(), at.http_ip_address());
+            let flag = Rc::clone(&is_open);
+            let stream = async move { history.follow_while_live(&endpoint, api_key, &flag).await };
+            let stream = self.site.observer.spawn(stream);
+            self.site.world.sleep(Duration::from_millis(500)).await;
+            if is_open.get() {
+                return stream;
+            }
+        }
+    }
+
+    async fn expect_stream_to_give_up(&self, stream: Task<()>) -> Result<(), Violation> {
+        let ended = self.site.world.timeout(STREAM_TIME, stream).await;
+        ended.map(drop).ok_or_else(|| "honesty: the stream still looks live".to_owned())
+    }
+
+    async fn revoke_key(&self) -> Result<(), Violation> {
+        let Self { site, cluster, .. } = self;
+        let server = site.pick(&cluster.servers()).expect("there are nodes");
+        let stream = self.open_stream(&server, Some(VISITOR_KEY)).await;
+        // A rotation, as the manual describes it.
+        credentials::write_files(site.files.path(), &[VISITOR_KEY, "lbk_successor"]);
+        site.world.sleep(SETTLING_TIME).await;
+        credentials::write_files(site.files.path(), &["lbk_successor"]);
+        self.expect_stream_to_give_up(stream).await
+    }
+
+    /// The smallest voter limits the cluster, but only while it runs.
+    async fn lose_small_voter(&self) -> Result<(), Violation> {
+        let Self { site, cluster, leader, followers, .. } = self;
+        let small = &followers[0];
+        let usual = small.command_line.replace_with(|line| format!("{line} --memory-max 1MiB"));
+        small.is_small.set(true);
+        small.machine.kill();
+        site.world.sleep(SETTLING_TIME).await;
+        check_status(site, &cluster.nodes()).await?;
+        let add_players = async |count| {
+            let (history, endpoint) = (cluster.history.clone(), leader.http_ip_address());
+            let add = async move { history.add_ballast(&endpoint, count).await };
+            site.observer.spawn(add).await == Some(true)
+        };
+        if add_players(100).await {
+            return Err(format!("memory: the cluster ignores the limit of {small}"));
+        }
+        let symptom = format!("the memory of node {} is full", small.id);
+        self.expect_status(&[Rc::clone(leader)], &symptom).await?;
+        stop(small);
+        site.world.sleep(SETTLING_TIME).await;
+        if !add_players(10).await {
+            return Err(format!("liveness: {small} is down, and still limits the cluster"));
+        }
+        add_players(0).await;
+        small.command_line.replace(usual);
+        small.is_small.set(false);
+        Ok(())
+    }
+}
+
+fn stop(server: &Server) {
+    server.is_enabled.set(false);
+    server.machine.kill();
+}

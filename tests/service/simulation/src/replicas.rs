@@ -1,0 +1,181 @@
+//! Checks inside the nodes, at each entry that one applies: all have the same state, a key counts
+//! once, and no `not_applied` of a node is in the log.
+
+use std::any::Any;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+
+use bytes::Bytes;
+use leaderboard_app::WriteFact;
+use leaderboard_app::digest::Digest;
+use leaderboard_app::leaderboard::Leaderboard;
+use leaderboard_app::types::BoardId;
+use leaderboard_app_state::model::{Logged, Response};
+use raft_core::{Entry, LogPosition, Payload, RoleKind, Status, Term, Timestamp};
+use raft_grpc::Fact;
+
+/// An entry in any cluster of the run: the timestamp tells their logs apart.
+type EntryId = (LogPosition, Timestamp);
+
+/// What the nodes have shown of themselves.
+#[derive(Default)]
+pub(crate) struct Replicas {
+    /// The last status of each machine.
+    views: BTreeMap<String, Status>,
+    /// The entry to which the next observed state belongs.
+    current: Option<EntryId>,
+    /// The first machine that has got to an entry, and its state there.
+    states: BTreeMap<EntryId, (String, Digests)>,
+    responses: BTreeMap<EntryId, (String, Bytes)>,
+    /// How many more entries may have a key: the copies at the nodes, less those that were refused.
+    copies: BTreeMap<String, i64>,
+    /// The entry at which the request with a key has had an effect.
+    effects: BTreeMap<String, LogPosition>,
+    /// How many votes nodes have given to others.
+    pub(crate) votes: u64,
+    /// The machine of the last one.
+    pub(crate) last_voter: String,
+}
+
+#[derive(PartialEq, Eq)]
+struct Digests {
+    all: Digest,
+    boards: BTreeMap<BoardId, Digest>,
+}
+
+impl Digests {
+    fn of(state: &Leaderboard) -> Self {
+        let boards = state.boards().map(|board| (board.id().clone(), board.digest()));
+        Self { all: state.digest(), boards: boards.collect() }
+    }
+
+    fn difference(&self, other: &Self) -> String {
+        let mut boards: BTreeSet<_> = self.boards.keys().chain(other.boards.keys()).collect();
+        boards.retain(|id| self.boards.get(*id) != other.boards.get(*id));
+        match boards.is_empty() {
+            true => "the idempotency keys, the bans or the time".to_owned(),
+            false => {
+                boards.iter().map(|id| format!("the board {id}")).collect::<Vec<_>>().join(", ")
+            }
+        }
+    }
+}
+
+impl Replicas {
+    pub(crate) fn observe(&mut self, machine: &str, fact: &dyn Any) -> Result<(), String> {
+        if let Some(state) = fact.downcast_ref() {
+            return self.compare_state(machine, state);
+        }
+        match fact.downcast_ref() {
+            Some(WriteFact::Received(key)) => {
+                *self.copies.entry(key.to_str().unwrap_or_default().to_owned()).or_default() += 1;
+            }
+            Some(WriteFact::NotApplied(key)) => {
+                self.use_up_copy(key.to_str().unwrap_or_default())?;
+            }
+            _ => {}
+        }
+        match fact.downcast_ref() {
+            Some(Fact::Polled { status, .. }) => match self.views.get_mut(machine) {
+                Some(view) => view.clone_from(status),
+                None => drop(self.views.insert(machine.to_owned(), status.clone())),
+            },
+            Some(Fact::Sent { from, vote: Some(vote), .. }) if vote != from => {
+                self.votes += 1;
+                machine.clone_into(&mut self.last_voter);
+            }
+            Some(&Fact::Restored { position, timestamp }) => {
+                self.current = Some((position, timestamp));
+            }
+            Some(Fact::Applied { entry, response }) => {
+                self.current = Some((entry.position(), entry.timestamp));
+                self.check_entry(machine, entry, response)?;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn compare_state(&mut self, machine: &str, state: &Leaderboard) -> Result<(), String> {
+        let Some(entry @ (position, _)) = self.current.take() else { return Ok(()) };
+        let first = || (machine.to_owned(), Digests::of(state));
+        let (other, digests) = self.states.entry(entry).or_insert_with(first);
+        if digests.all == state.digest() {
+            return Ok(());
+        }
+        let what = digests.difference(&Digests::of(state));
+        Err(format!("agreement: {machine} and {other} first differ at {position}, in {what}"))
+    }
+
+    fn check_entry(&mut self, machine: &str, entry: &Entry, bytes: &Bytes) -> Result<(), String> {
+        let (position, Payload::Command(command)) = (entry.position(), &entry.payload) else {
+            return Ok(());
+        };
+        let unreadable = |why| format!("agreement: the entry {position} is unreadable: {why}");
+        let logged = Logged::decode(command).map_err(unreadable)?.command;
+        let decode = |bytes| Response::decode(bytes, command, &logged.action).map_err(unreadable);
+        let response = decode(bytes)?;
+        if let Some((other, first)) = self.responses.get(&(position, entry.timestamp)) {
+            let first = decode(first)?;
+            // A restored node no longer knows the effects of a change that is replayed.
+            if (first.position, &first.outcomes) == (response.position, &response.outcomes) {
+                return Ok(());
+            }
+            return Err(format!(
+                "agreement: at {position}, {machine} answers {response:?}, and {other} {first:?}"
+            ));
+        }
+        self.responses.insert((position, entry.timestamp), (machine.to_owned(), bytes.clone()));
+        let Some(key) = logged.key else { return Ok(()) };
+        self.use_up_copy(key)?;
+        if !response.replayed
+            && response.outcomes.as_slice().iter().any(Result::is_ok)
+            && let Some(first) = self.effects.insert(key.to_owned(), position)
+        {
+            return Err(format!(
+                "outcome: the key {key} counts at {first}, and again at {position}"
+            ));
+        }
+        Ok(())
+    }
+
+    fn use_up_copy(&mut self, key: &str) -> Result<(), String> {
+        // The log has other keys for the parts of imports, and for players with tokens.
+        let Some(copies) = self.copies.get_mut(key) else { return Ok(()) };
+        *copies -= 1;
+        let why =
+            || format!("outcome: a node has answered not_applied to {key}, and it is in the log");
+        (*copies >= 0).then_some(()).ok_or_else(why)
+    }
+
+    /// Checks the keys of which a client has only heard `not_applied`.
+    pub(crate) fn check_never_applied(&self, keys: &[String]) -> Result<(), String> {
+        let applied = keys.iter().find_map(|key| Some((key, self.effects.get(key)?)));
+        applied.map_or(Ok(()), |(key, position)| {
+            Err(format!(
+                "outcome: a client has got not_applied for {key}, which counts at {position}"
+            ))
+        })
+    }
+
+    /// The term in which the machine led when it was last seen.
+    pub(crate) fn term_led_by(&self, machine: &str) -> Option<Term> {
+        self.views.get(machine).filter(|view| view.role == RoleKind::Leader).map(|view| view.term)
+    }
+
+    /// The last status of a machine, in one line.
+    pub(crate) fn describe(&self, machine: &str) -> Option<String> {
+        let Status {
+            role, term, leader, last, durable, commit, applied, membership, peers, ..
+        } = self.views.get(machine)?;
+        let leader = leader.map_or_else(|| "none".to_owned(), |id| id.to_string());
+        let mut line = format!(
+            "{role} in term {term}, leader {leader}, last {last}, durable {durable}, \
+             commit {commit}, applied {applied}, members {membership}"
+        );
+        for peer in peers {
+            let _ = write!(line, ", {} has {}", peer.id, peer.match_index);
+        }
+        Some(line)
+    }
+}
