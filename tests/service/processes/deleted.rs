@@ -31,7 +31,11 @@ pub(crate) async fn backup_after_deleting_all_directories_is_complete(
             }
         }
         for &id in ids {
-            fs::remove_dir_all(cluster.directory_of(id))?;
+            // The node may create a file meanwhile.
+            let polling = Polling::start();
+            while let Err(error) = fs::remove_dir_all(cluster.directory_of(id)) {
+                polling.sleep_or_fail(&format!("the directory stays: {error}")).await?;
+            }
         }
         for &id in ids {
             let (polling, address) = (Polling::start(), cluster.address_of(id));

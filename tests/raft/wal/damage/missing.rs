@@ -9,7 +9,7 @@ use raft_core::{
 };
 use raft_wal::{Completion, SharedDisk, Wal, WalError};
 use tempfile::TempDir;
-use wal_tests::{TIMEOUT, config, configure, members};
+use wal_tests::{TIMEOUT, config, configure, members, wait_until};
 
 /// A log with several segments and a snapshot.
 struct RunningWal {
@@ -75,6 +75,11 @@ fn files_with_prefix(dir: &Path, prefix: &str) -> Vec<PathBuf> {
     paths
 }
 
+/// The log may create its spare segment meanwhile, which makes one attempt fail.
+fn delete_directory(dir: &Path) {
+    wait_until("the directory is deleted", || fs::remove_dir_all(dir).is_ok());
+}
+
 fn move_directory_away(dir: &Path) {
     fs::rename(dir, dir.with_extension("old")).unwrap();
 }
@@ -95,7 +100,7 @@ type FileFault = (&'static str, fn(&Path));
 
 /// Whatever takes the current segment away.
 const OF_CURRENT_SEGMENT: [FileFault; 5] = [
-    ("deleted", |dir| fs::remove_dir_all(dir).unwrap()),
+    ("deleted", delete_directory),
     ("moved", move_directory_away),
     ("replaced by an empty one", replace_with_empty_directory),
     ("replaced by a copy", replace_with_directory_copy),
@@ -143,7 +148,7 @@ fn idle_log_fails_on_missing_file() {
 #[test]
 fn snapshot_in_deleted_directory_reports_missing_file() {
     let running = RunningWal::start(false);
-    fs::remove_dir_all(&running.dir).unwrap();
+    delete_directory(&running.dir);
     let created = running.wal.snapshots().create(LogBase::initial(members(&[1])));
     assert!(matches!(created, Err(WalError::Missing { .. })));
 }
