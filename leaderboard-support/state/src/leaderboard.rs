@@ -45,6 +45,8 @@ pub struct Leaderboard {
     bans: Bans,
     /// The version of commands that the cluster writes. It only rises.
     version: Version,
+    /// The entry that raised it to 6; 0 if the state was still the initial one.
+    raised_at: LogIndex,
     agreement: Agreement,
     /// The latest changes, for clients that follow a board and reconnect.
     recent: Arc<RecentChanges>,
@@ -77,7 +79,7 @@ impl Leaderboard {
             keys,
             BoardTime::default(),
             Bans::default(),
-            Version::BASE,
+            (Version::BASE, LogIndex(0)),
         )
     }
 
@@ -88,7 +90,7 @@ impl Leaderboard {
         keys: IdempotencyTable,
         time: BoardTime,
         bans: Bans,
-        version: Version,
+        (version, raised_at): (Version, LogIndex),
     ) -> Self {
         let (agreement, latest) = (Agreement::default(), Timestamp::default());
         let (recent, collector) = (Arc::default(), NameCollector::new(&names));
@@ -101,6 +103,7 @@ impl Leaderboard {
             time,
             bans,
             version,
+            raised_at,
             agreement,
             recent,
             latest,
@@ -122,6 +125,17 @@ impl Leaderboard {
     #[must_use]
     pub const fn command_version(&self) -> Version {
         self.version
+    }
+
+    /// Whether the cluster had reached version 6 of commands at this entry, which must be applied.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn was_raised_before(&self, index: LogIndex) -> bool {
+        self.version > Version::BASE && self.raised_at < index
+    }
+
+    pub(crate) const fn raised_at(&self) -> LogIndex {
+        self.raised_at
     }
 
     /// The names of players, and the state of each board, in the order of their names.
@@ -161,6 +175,7 @@ impl Leaderboard {
         let mut rest = self.keys.digest().and(self.time.digest()).and(self.bans.digest());
         if self.version.has_watermarks() {
             let mut bytes = vec![b'v', self.version.get()];
+            bytes.extend(self.raised_at.0.to_le_bytes());
             bytes.extend(self.keys.watermarks().iter().flat_map(|it| it.dropped.0.to_le_bytes()));
             rest.add(&bytes);
         }

@@ -64,7 +64,7 @@
 //!
 //! | bytes | version 6 |
 //! |---|---|
-//! | 1 | the version of commands |
+//! | 1, 8 | the version of commands, and the entry that raised it to 6 |
 //! | 8, 1 | three *watermarks*, for single keys, small batches and large ones: the last entry whose key may have been dropped, and how many pairs follow |
 //! | 8, 8 | *watermark*, ascending: an entry that decided a key, and the last one that found it again |
 //! | 8 | how many points of the timeline follow, ascending |
@@ -81,7 +81,7 @@
 use std::io;
 
 use bytes::{BufMut as _, Bytes};
-use raft_state_machine::{RestoreError, Timestamp};
+use raft_state_machine::{LogIndex, RestoreError, Timestamp};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::bans::Bans;
@@ -133,6 +133,7 @@ pub struct Captured {
     batches: BatchRecords,
     bans: Bans,
     commands: Version,
+    raised_at: LogIndex,
     watermarks: [Watermark; 3],
     timeline: Timeline,
     digest: Digest,
@@ -153,6 +154,7 @@ impl Leaderboard {
             batches: self.keys().batches().clone(),
             bans: self.bans().clone(),
             commands: self.command_version(),
+            raised_at: self.raised_at(),
             watermarks: self.keys().watermarks().map(Watermark::clone),
             timeline: self.keys().timeline().clone(),
             digest: self.digest(),
@@ -227,6 +229,7 @@ impl Captured {
         if version >= VERSION_6 {
             let tail = out.buffer()?;
             tail.put_u8(self.commands.get());
+            tail.put_u64_le(self.raised_at.0);
             self.watermarks.iter().for_each(|watermark| watermark.encode_into(tail));
             self.timeline.encode_into(tail);
         }

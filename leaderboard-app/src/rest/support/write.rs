@@ -15,7 +15,7 @@ use leaderboard_app_state::model::{
     self, Action, Applied, Command, Outcome, Outcomes, Refusal, Since,
 };
 use leaderboard_app_state::types::{self, BoardId};
-use raft_grpc::{Consistency, LogPosition, ReadGuard};
+use raft_grpc::{Consistency, LogIndex, LogPosition, ReadGuard};
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
@@ -96,18 +96,29 @@ impl WriteOptions {
         Self { since: self.since.map(|since| Since::new(since.index, scores)), ..self }
     }
 
-    /// The options for a later one of several changes that a request makes, each with a key of its
-    /// own. The condition is for the first only, because that changes the board.
-    pub(crate) fn for_sub_request(&self, number: usize, previous: &WriteResult) -> Self {
-        let mut since = self.since;
+    /// Proposes a later one of several changes that a request makes, each with a key of its own. The
+    /// condition is for the first only, because that changes the board.
+    pub(crate) async fn propose_later_part(
+        &self,
+        api: &Api,
+        action: Action<'_>,
+        number: usize,
+        previous: LogIndex,
+    ) -> Result<WriteResult, Problem> {
+        let mut later = Self { condition: Condition::Always, ..self.clone() };
         // No copy proposes this part before the previous one is decided. So the keys that the earlier
         // parts have pushed out do not expire it.
-        since.iter_mut().for_each(|it| it.index = it.index.max(previous.position().index));
-        let key = self.key.as_ref().map(|key| {
-            let hash = xxh3_128_with_seed(key.as_str().as_bytes(), number as u64);
-            IdempotencyKey::new(&format!("import-{hash:032x}")).expect("letters and digits")
-        });
-        Self { key, since, condition: Condition::Always, ..self.clone() }
+        later.since.iter_mut().for_each(|it| it.index = it.index.max(previous));
+        if let Some(key) = &mut later.key {
+            // All copies of the request must derive the same key, also across an upgrade. They all
+            // know where the previous part was decided, so the version at that entry chooses.
+            let (level, within) = (Consistency::AtLeast(previous), self.deadline.remaining());
+            let state = api.raft.read_within(level, within).await;
+            let is_padded =
+                state.map_err(Problem::from_read_before_write)?.was_raised_before(previous);
+            *key = derive_part_key(key, number, is_padded);
+        }
+        later.propose(api, action).await
     }
 
     /// This node's state, however old, for a check before the change is proposed.
@@ -176,6 +187,16 @@ impl WriteOptions {
         let response = response.map_err(|error| Problem::unreadable_reply(error, has_key))?;
         Ok(WriteResult { response, has_key })
     }
+}
+
+/// The key of a later part of a request.
+///
+/// XXH3 folds its seed into an input of up to 16 bytes, so different keys and numbers give the same
+/// hash unless the key is padded. Before version 6 of commands, other nodes may not pad.
+fn derive_part_key(key: &IdempotencyKey, number: usize, is_padded: bool) -> IdempotencyKey {
+    let width = if is_padded { 17 } else { 0 };
+    let hash = xxh3_128_with_seed(format!("{:\0<width$}", key.as_str()).as_bytes(), number as u64);
+    IdempotencyKey::new(&format!("import-{hash:032x}")).expect("letters and digits")
 }
 
 /// A refusal by this node, for a reason that the state machine does not check and that may pass.

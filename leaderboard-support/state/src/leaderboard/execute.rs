@@ -295,7 +295,8 @@ impl Leaderboard {
         if !self.version.has_watermarks() {
             // A new cluster has dropped no key, and its first requests may be under way.
             let is_new = self.digest() == Self::default().digest();
-            self.keys.derive_history(if is_new { LogIndex(0) } else { by.index });
+            self.raised_at = if is_new { LogIndex(0) } else { by.index };
+            self.keys.derive_history(self.raised_at);
         }
         self.version = self.version.max(version);
         Ok(Applied::Done)

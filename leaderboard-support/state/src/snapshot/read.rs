@@ -182,17 +182,21 @@ impl<'a> Decoder<'a> {
         Ok(keys)
     }
 
-    /// Reads the part of version 6, and returns the version of commands.
-    fn decode_key_history(&mut self, keys: &mut IdempotencyTable) -> Result<Version, DecodeError> {
+    /// Reads the part of version 6, and returns the version of commands and the entry that raised it.
+    fn decode_key_history(
+        &mut self,
+        keys: &mut IdempotencyTable,
+    ) -> Result<(Version, LogIndex), DecodeError> {
         if self.version < VERSION_6 {
             keys.derive_history(LogIndex(0)); // For the timeline; the watermarks do not count yet.
-            return Ok(Version::BASE);
+            return Ok((Version::BASE, LogIndex(0)));
         }
         self.source.read_record(|reader| {
             let commands = Version::new(reader.u8()?);
             if commands <= Version::BASE || commands > Version::NEWEST {
                 return Err(DecodeError::UnknownVersion(commands.get()));
             }
+            let raised_at = LogIndex(reader.u64()?);
             let watermarks =
                 [Watermark::read(reader)?, Watermark::read(reader)?, Watermark::read(reader)?];
             const INVALID: DecodeError = DecodeError::Damaged("the timeline is not valid");
@@ -202,7 +206,7 @@ impl<'a> Decoder<'a> {
                 (0..count).map(|_| Ok((Timestamp(reader.u64()?), LogIndex(reader.u64()?))));
             let timeline = Timeline::from_points(points.collect::<Result<_, DecodeError>>()?);
             keys.restore_history(watermarks, timeline.ok_or(INVALID)?);
-            Ok(commands)
+            Ok((commands, raised_at))
         })
     }
 

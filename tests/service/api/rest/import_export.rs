@@ -90,3 +90,18 @@ async fn export_works_for_open_and_ended_seasons() {
         assert_eq!(answer.json()["code"], code);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn imports_with_similar_short_keys_both_count() {
+    let server = Server::start().await;
+    let file = format!("player,score\n{}", "a,1\n".repeat(3000));
+    // Unpadded, the third part of the one has the key of the second part of the other.
+    for key in ["ak656", "bk655"] {
+        let headers = [CSV, ("idempotency-key", key)];
+        let answer =
+            server.client.send("POST", "/v1/boards/default/import", &headers, file.clone());
+        assert_eq!(answer.await.json()["counted"], 3000);
+    }
+    assert_eq!(server.client.get("/v1/boards/default/players/a").await.json()["score"], 6000);
+    server.stop().await;
+}

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use service_tests::client::Endpoint;
 use service_tests::polling::TEST_TIMEOUT;
 use service_tests::response::TestResponse;
+use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use crate::server::{Server, settings};
 
@@ -118,6 +119,28 @@ async fn version_rises_once_old_voter_is_upgraded() {
     for client in [client, Endpoint(second.http_address())] {
         wait_for(client, "/command_version", json!(6)).await;
     }
+    first.stop().await.unwrap();
+    second.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn import_repeated_after_upgrade_counts_once() {
+    let plan = Plan::new(2);
+    let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2));
+    let client = ready_client(&first).await;
+    let import = async |key: &str, rows| {
+        let headers = [("content-type", "text/csv"), ("idempotency-key", key)];
+        let file = format!("player,score\n{}", "a,1\n".repeat(rows));
+        client.send("POST", "/v1/boards/default/import", &headers, file).await.json()
+    };
+    assert_eq!(import("k", 3000).await["counted"], 3000);
+    let released_key = format!("import-{:032x}", xxh3_128_with_seed(b"k", 2));
+    assert_eq!(import(&released_key, 1).await["code"], "idempotency_key_reused");
+    old.shutdown().await;
+    let second = plan.start(2, LARGE).await;
+    wait_for(client, "/command_version", json!(6)).await;
+    assert_eq!(import("k", 3000).await["counted"], 3000);
+    assert_eq!(client.get("/v1/boards/default/players/a").await.json()["score"], 3000);
     first.stop().await.unwrap();
     second.stop().await.unwrap();
 }

@@ -191,8 +191,7 @@ impl Client<'_> {
     ) -> Fate {
         let history = self.history;
         let path = format!("/v1/boards/{}{path}", history.tally_board());
-        // As long as docs/import.md asks.
-        let key = format!("{:_<17}", history.new_idempotency_key());
+        let key = history.new_idempotency_key();
         let since = history.shared.borrow().highest;
         let mut write = Write { method, path, bearer: bearer.map(str::to_owned), key, since, body };
         let mut fate = Fate::NotApplied;
