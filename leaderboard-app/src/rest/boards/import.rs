@@ -32,7 +32,7 @@ use crate::rest::support::problem::{Code, Problem};
 use crate::rest::support::refusal::refusal_to_problem;
 use crate::rest::support::request::Deadline;
 use crate::rest::support::response::json as json_response;
-use crate::rest::support::write::{WriteOptions, WriteResult, mark_idempotency_unrecorded};
+use crate::rest::support::write::{WriteOptions, mark_idempotency_unrecorded};
 use crate::rest::support::{path, request};
 
 /// The media types of files. A page of another site cannot send any of them unasked.
@@ -136,9 +136,9 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     let has_key = request::idempotency_key(&head.headers)?.is_some();
     let mut refused = RefusedRows::default();
     let mut counted = 0;
-    let mut last: Option<WriteResult> = None;
+    let (mut last, mut indexes) = (None, Vec::new());
     let part_rows = sim::cluster_knob("rows in a part of an import", SCORES_MAX, 2);
-    for (part, rows) in rows.chunks(part_rows).enumerate() {
+    for rows in rows.chunks(part_rows) {
         let scores = rows.iter().map(|row| Submission {
             player: &row.player,
             score: row.score,
@@ -146,10 +146,7 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
         });
         let (name, season) = (board.as_str(), season.as_deref());
         let action = Action::Submit { board: name, season, scores: scores.collect() };
-        let decided = match last.as_ref().map(|previous| previous.position().index) {
-            None => writing.propose(&api, action).await,
-            Some(previous) => writing.propose_later_part(&api, action, part, previous).await,
-        };
+        let decided = writing.propose_part(&api, action, &indexes).await;
         let decided =
             decided.map_err(|problem| partial_import_problem(problem, counted, has_key))?;
         // The same request would be refused again, or count twice.
@@ -165,6 +162,7 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
                 }
             }
         }
+        indexes.push(decided.position().index);
         last = Some(decided);
     }
     let refused = bad.merge(refused);

@@ -27,6 +27,9 @@ use super::request::{Deadline, MediaType};
 use super::response::{json, mark_replayed, set_position_headers};
 use super::{etag, request};
 
+/// XXH3 folds its seed into a shorter input, so that other inputs give the same hash with other seeds.
+const SEEDED_BYTES_MIN: usize = 17;
+
 /// The options that all changes have in common.
 #[derive(Clone)]
 pub(crate) struct WriteOptions {
@@ -96,29 +99,37 @@ impl WriteOptions {
         Self { since: self.since.map(|since| Since::new(since.index, scores)), ..self }
     }
 
-    /// Proposes a later one of several changes that a request makes, each with a key of its own. The
-    /// condition is for the first only, because that changes the board.
-    pub(crate) async fn propose_later_part(
+    /// Proposes one of several changes that a request makes, after those at the `earlier` indexes.
+    /// Each has a key of its own. The condition is for the first only, because that changes the board.
+    pub(crate) async fn propose_part(
         &self,
         api: &Api,
         action: Action<'_>,
-        number: usize,
-        previous: LogIndex,
+        earlier: &[LogIndex],
     ) -> Result<WriteResult, Problem> {
+        let (Some(&first), Some(&previous)) = (earlier.first(), earlier.last()) else {
+            return self.propose(api, action).await;
+        };
         let mut later = Self { condition: Condition::Always, ..self.clone() };
         // No copy proposes this part before the previous one is decided. So the keys that the earlier
         // parts have pushed out do not expire it.
         later.since.iter_mut().for_each(|it| it.index = it.index.max(previous));
         if let Some(key) = &mut later.key {
-            // All copies of the request must derive the same key, also across an upgrade. They all
-            // know where the previous part was decided, so the version at that entry chooses.
-            let (level, within) = (Consistency::AtLeast(previous), self.deadline.remaining());
-            let state = api.raft.read_within(level, within).await;
-            let is_padded =
-                state.map_err(Problem::from_read_before_write)?.was_raised_before(previous);
-            *key = derive_part_key(key, number, is_padded);
+            let mut text = key.as_str().to_owned();
+            if text.len() < SEEDED_BYTES_MIN && self.pads_key(api, first).await? {
+                text = format!("{text:\0<SEEDED_BYTES_MIN$}");
+            }
+            let hash = xxh3_128_with_seed(text.as_bytes(), earlier.len() as u64);
+            *key = IdempotencyKey::new(&format!("import-{hash:032x}")).expect("letters and digits");
         }
         later.propose(api, action).await
+    }
+
+    /// Releases before version 6 of commands do not pad. All copies of a request must derive the same
+    /// keys, also across the upgrade, so the version at the entry of its `first` part decides.
+    async fn pads_key(&self, api: &Api, first: LogIndex) -> Result<bool, Problem> {
+        let state = api.raft.read_within(Consistency::AtLeast(first), self.deadline.remaining());
+        Ok(state.await.map_err(Problem::from_read_before_write)?.was_raised_before(first))
     }
 
     /// This node's state, however old, for a check before the change is proposed.
@@ -187,16 +198,6 @@ impl WriteOptions {
         let response = response.map_err(|error| Problem::unreadable_reply(error, has_key))?;
         Ok(WriteResult { response, has_key })
     }
-}
-
-/// The key of a later part of a request.
-///
-/// XXH3 folds its seed into an input of up to 16 bytes, so different keys and numbers give the same
-/// hash unless the key is padded. Before version 6 of commands, other nodes may not pad.
-fn derive_part_key(key: &IdempotencyKey, number: usize, is_padded: bool) -> IdempotencyKey {
-    let width = if is_padded { 17 } else { 0 };
-    let hash = xxh3_128_with_seed(format!("{:\0<width$}", key.as_str()).as_bytes(), number as u64);
-    IdempotencyKey::new(&format!("import-{hash:032x}")).expect("letters and digits")
 }
 
 /// A refusal by this node, for a reason that the state machine does not check and that may pass.

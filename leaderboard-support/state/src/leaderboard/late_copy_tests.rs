@@ -173,3 +173,14 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn entry_of_raise_survives_a_snapshot() {
+    let mut cluster = Cluster::new(Limits::default());
+    cluster.send("a", 2, 0);
+    assert!(!cluster.state.was_raised_before(LogIndex(1)));
+    cluster.run(Action::RaiseVersion);
+    cluster.run(Action::RaiseVersion);
+    let restored = Leaderboard::from_snapshot(&cluster.state.to_snapshot()).unwrap();
+    assert_eq!([1, 2, 3].map(|it| restored.was_raised_before(LogIndex(it))), [false, false, true]);
+}

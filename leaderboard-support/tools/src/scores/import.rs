@@ -7,7 +7,7 @@
 use std::fs::{self, File};
 use std::io::{self, Read, Seek};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
@@ -16,8 +16,10 @@ use indicatif::ProgressBar;
 use leaderboard_app_score_files::{Format, Hints, Reader, Row, RowError, Writer, is_failure};
 use leaderboard_app_state::log::change::SCORES_MAX;
 use leaderboard_app_state::rules::SeasonName;
+use raft_env::sim;
 use serde::Deserialize;
 use serde_json::json;
+use tokio::time::Instant;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::input::parse_name;
@@ -268,7 +270,8 @@ impl Batch {
     }
 
     fn is_full(&self) -> bool {
-        self.rows.len() >= SCORES_MAX || self.json.len() >= BATCH_BYTES_MAX
+        self.rows.len() >= sim::cluster_knob("rows in a batch of an import", SCORES_MAX, 2)
+            || self.json.len() >= BATCH_BYTES_MAX
     }
 
     /// The rows, and the request with them.

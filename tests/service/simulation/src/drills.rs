@@ -7,7 +7,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use raft_testkit::{Link, Task};
+use raft_wal::sim::Damage;
 
+use crate::clients::History;
 use crate::cluster::{Cluster, Servers, endpoints};
 use crate::credentials::{self, VISITOR_KEY};
 use crate::kinds::Kind;
@@ -34,7 +36,7 @@ const SETTLING_TIME: Duration = Duration::from_secs(3);
 const FOR_EVER: Duration = Duration::from_secs(1 << 20);
 
 pub(crate) struct Drill<'a> {
-    site: &'a RunContext,
+    site: &'a Rc<RunContext>,
     cluster: &'a Cluster,
     operator: &'a Operator,
     leader: Rc<Server>,
@@ -55,7 +57,7 @@ pub(crate) const fn usual_outage_max(kind: Kind) -> Duration {
 
 /// Runs one drill of each group, if the cluster can lose a node.
 pub(crate) async fn run_drills(
-    site: &RunContext,
+    site: &Rc<RunContext>,
     cluster: &Cluster,
     operator: &Operator,
 ) -> Result<(), Violation> {
@@ -63,6 +65,8 @@ pub(crate) async fn run_drills(
         let suits = |kind: &Kind| match kind {
             Kind::SmallVoter => !cluster.has_little_memory,
             Kind::KeyRevoked => site.has_api_keys,
+            // Otherwise the next snapshot may replace the damaged one before a scrub.
+            Kind::SnapshotDamaged => !site.has_happened(Kind::Buggify),
             _ => true,
         };
         // Few clusters have API keys, so those that do prefer the drill that needs them.
@@ -84,7 +88,7 @@ pub(crate) async fn run_drills(
 }
 
 impl<'a> Drill<'a> {
-    fn new(site: &'a RunContext, cluster: &'a Cluster, operator: &'a Operator) -> Option<Self> {
+    fn new(site: &'a Rc<RunContext>, cluster: &'a Cluster, operator: &'a Operator) -> Option<Self> {
         let mut followers = site.shuffled(cluster.nodes());
         let leader = site.last_leader(&followers).filter(|_| followers.len() >= 3)?;
         followers.retain(|it| *it != leader);
@@ -194,10 +198,17 @@ impl<'a> Drill<'a> {
                 let stream = self.open_stream(follower, None).await;
                 operator.remove_member(cluster, follower).await;
                 self.expect_stream_to_give_up(stream).await?;
+                follower.machine.set_clock_offset_ms(60_000);
+                self.expect_commands_to_succeed().await?;
                 follower.retire();
                 operator.provision_and_add_node(cluster, None).await;
                 return Ok(());
             }
+            Kind::SnapshotDamaged => {
+                self.damage_snapshot(follower).await;
+                format!("note: node {other} has found damage on its disk")
+            }
+            Kind::StrangerAnswers => return self.meet_stranger(follower).await,
             Kind::KeyRevoked => return self.revoke_key().await,
             _ => unreachable!("{kind:?} is no condition"),
         };
@@ -255,14 +266,15 @@ impl<'a> Drill<'a> {
         }
     }
 
-    /// `status` must fail and print this, while clients write. `|` separates alternatives.
+    /// `status` must print this, and fail unless it is a note, while clients write. `|` separates alternatives.
     async fn expect_status(&self, at: &[Rc<Server>], symptom: &str) -> Result<(), Violation> {
         let (site, line) = (self.site, format!("status --endpoints {}", endpoints(at)));
         let deadline = site.world.now() + DIAGNOSIS_TIME;
         loop {
             self.write(Duration::from_millis(500)).await;
             let ended = site.run_command(&site.observer, &line).await;
-            if ended.exit_code != 0 && symptom.split('|').any(|it| ended.output.contains(it)) {
+            let has_right_code = ended.exit_code != 0 || symptom.starts_with("note:");
+            if has_right_code && symptom.split('|').any(|it| ended.output.contains(it)) {
                 return Ok(());
             }
             if site.world.now() > deadline {
@@ -273,6 +285,55 @@ impl<'a> Drill<'a> {
             }
             site.world.sleep(Duration::from_secs(1)).await;
         }
+    }
+
+    /// The members are well, so whatever is no member must not disturb the operator.
+    async fn expect_commands_to_succeed(&self) -> Result<(), Violation> {
+        let (site, nodes) = (self.site, self.cluster.nodes());
+        site.world.sleep(SETTLING_TIME).await;
+        check_status(site, &nodes).await?;
+        for command in ["boards reset-time", "snapshot", "members list", "boards list"] {
+            let line = format!("{command} --endpoints {}", endpoints(&nodes));
+            let ended = site.run_command(&site.observer, &line).await;
+            if ended.exit_code != 0 {
+                return Err(format!("liveness: `{line}` fails: {}", ended.output));
+            }
+        }
+        Ok(())
+    }
+
+    async fn damage_snapshot(&self, node: &Rc<Server>) {
+        let Self { site, cluster, .. } = self;
+        node.command_line
+            .replace_with(|it| it.replace("--scrub-interval 1m", "--scrub-interval 5s"));
+        node.machine.kill();
+        site.world.sleep(SETTLING_TIME).await;
+        let line = format!("snapshot --endpoints {}", endpoints(&cluster.nodes()));
+        site.run_command(&site.observer, &line).await;
+        let disk = node.machine.disk();
+        for name in disk.names().iter().filter(|it| it.starts_with("snapshot-")) {
+            let bytes = disk.read(name).map_or(1, |it| it.len() as u64);
+            disk.damage(name, &Damage::FlipBit { at: site.random_in(0..=bytes - 1), bit: 0 });
+        }
+    }
+
+    async fn meet_stranger(&self, member: &Rc<Server>) -> Result<(), Violation> {
+        let Self { site, cluster, leader, .. } = self;
+        let stranger = Cluster::new(site, &cluster.name, &[6], History::new("y")).nodes().remove(0);
+        stranger.is_enabled.set(true);
+        let both = [Rc::clone(leader), Rc::clone(&stranger)];
+        self.expect_status(&both, "these are two clusters").await?;
+        member.impostors.set(1);
+        member.is_enabled.set(false);
+        member.machine.power_off();
+        stranger.machine.move_to(member.home.get());
+        self.expect_status(&[Rc::clone(leader)], "(refused: ").await?;
+        stranger.machine.move_to(stranger.home.get());
+        stranger.is_foreign.set(true);
+        stranger.is_empty.set(true); // So it never boots again.
+        stranger.retire();
+        member.impostors.set(0);
+        Ok(())
     }
 
     /// Opens a stream. The task ends when that no longer looks live.

@@ -35,6 +35,8 @@ kinds! {
         LeaderCutAtAnswer,
         /// The leader stops hearing its peers, while a client waits there and the log moves on.
         DeafLeader,
+        /// All that the nodes send to the balancers and to one follower is late, and all get reads.
+        SlowReceivers,
         /// The leader dies, and a node loses its power right after its vote, and is back at once.
         RestartInElection,
         /// A process is stopped, and its sockets go on receiving.
@@ -103,6 +105,8 @@ kinds! {
         Transfer,
         /// A snapshot is requested.
         Snapshot,
+        /// `leaderboard import` is run until it succeeds.
+        Import,
         /// A backup is restored into a new cluster, which replaces the old one.
         Restore,
     }
@@ -145,6 +149,10 @@ kinds! {
         SmallVoter,
         /// A removed node keeps running, and has a stream.
         RemovedNodeStreams,
+        /// A node finds a damaged snapshot.
+        SnapshotDamaged,
+        /// A node of another cluster runs, and then gets the address of a member.
+        StrangerAnswers,
         /// An API key that has a stream is revoked.
         KeyRevoked,
     }
@@ -165,6 +173,12 @@ kinds! {
         MidnightCheck,
         /// A cluster of one node has grown.
         GrowFromOne,
+        /// The node that began alone loses its disk.
+        FounderWiped,
+        /// After a change of the members, a bare majority runs, with a member that has missed it.
+        MajorityAfterChange,
+        /// After a change of the members, only a minority and the retired machines run.
+        MinorityAfterChange,
         /// A second cluster has the same name.
         SecondCluster,
         /// The cluster keeps so few idempotency keys that copies of requests outlive them.

@@ -94,9 +94,9 @@ impl Nemesis {
         servers.iter().for_each(|it| self.power_off(Kind::PowerCut, it));
     }
 
-    /// Leaves only a minority running, restarted and with all retired machines for company. It
-    /// has the faulty nodes, so whatever it decides by mistake undoes acknowledged writes.
-    pub(crate) fn run_minority_only(&mut self, cluster: &Cluster) {
+    /// Leaves only a minority running, restarted and with all retired machines for company, and
+    /// returns it. It has the faulty nodes, so whatever it decides by mistake undoes acknowledged writes.
+    pub(crate) fn run_minority_only(&mut self, cluster: &Cluster) -> Servers {
         let mut nodes = self.site.shuffled(cluster.nodes());
         nodes.sort_by_key(|it| !self.has_fault_on(it));
         let minority = &nodes[..(nodes.len() - 1) / 2];
@@ -105,6 +105,7 @@ impl Nemesis {
         self.heal_servers(minority);
         self.site.retired_with_data().iter().for_each(|it| it.is_enabled.set(true));
         self.site.count_event(Kind::MinorityAlone);
+        minority.to_vec()
     }
 
     pub(crate) fn heal_all(&mut self) {
@@ -202,6 +203,7 @@ impl Nemesis {
                 cluster.start_pollers();
             }
             Kind::Delay if site.one_in(2) => cluster.start_pollers(),
+            Kind::SlowReceivers => self.delay_receivers(cluster),
             Kind::DeafLeader => self.deafen_leader(cluster),
             Kind::RestartInElection => {
                 let Some(leader) = site.last_leader(&cluster.nodes()) else { return };
@@ -234,6 +236,27 @@ impl Nemesis {
         self.apply_link_faults();
         cluster.start_writer(&leader, Duration::ZERO, 1);
         cluster.start_writer(&other, cluster.election_timeout.mul_f64(2.5), 12);
+    }
+
+    /// An answer is old when it arrives, so no read that has begun meanwhile may use it.
+    fn delay_receivers(&mut self, cluster: &Cluster) {
+        let (site, nodes) = (Rc::clone(&self.site), cluster.nodes());
+        let leader = site.last_leader(&nodes);
+        let mut receivers = cluster.balancers.borrow().clone();
+        receivers.extend(site.pick(&nodes).filter(|it| Some(it) != leader.as_ref()));
+        let link = Link::delayed(cluster.election_timeout * site.random_in(3..=8) as u32 / 10);
+        self.begin_fault(Kind::SlowReceivers, None, || ());
+        if let Some(fault) = self.faults.last_mut() {
+            fault.until = site.world.now() + 4 * cluster.election_timeout;
+            for to in &receivers {
+                let senders = nodes.iter().filter(|it| *it != to);
+                fault
+                    .links
+                    .extend(senders.map(|it| (it.machine.clone(), to.machine.clone(), link)));
+            }
+        }
+        self.apply_link_faults();
+        cluster.start_pollers();
     }
 
     fn begin_fault(

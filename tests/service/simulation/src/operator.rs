@@ -3,6 +3,7 @@
 //! Those losses are here and not among the other faults, because they must leave a majority.
 
 use std::cell::{Cell, RefCell};
+use std::fs;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -50,11 +51,16 @@ impl Operator {
         until: Duration,
     ) -> Result<(), Violation> {
         let site = &self.site;
-        if cluster.members.borrow().len() == 1 {
+        let members = cluster.members.borrow().clone();
+        if let [founder] = &members[..] {
             self.pause(100..=3000).await;
             self.provision_and_add_node(cluster, None).await;
             self.provision_and_add_node(cluster, None).await;
             site.count_event(Kind::GrowFromOne);
+            self.pause(200..=8000).await;
+            if !site.one_in(3) && self.try_procedure(Kind::Wipe, cluster, founder).await? {
+                site.count_event(Kind::FounderWiped);
+            }
         }
         loop {
             self.pause(200..=8000).await;
@@ -73,7 +79,7 @@ impl Operator {
     }
 
     /// Returns whether the procedure was done.
-    async fn try_procedure(
+    pub(crate) async fn try_procedure(
         &self,
         kind: Kind,
         cluster: &Cluster,
@@ -134,9 +140,31 @@ impl Operator {
                 return Ok(self.try_command(cluster, &format!("transfer {}", node.id)).await);
             }
             Kind::Snapshot => return Ok(self.try_command(cluster, "snapshot").await),
+            Kind::Import => return Ok(self.import(cluster).await),
             _ => return Ok(false),
         }
         Ok(true)
+    }
+
+    /// Imports a file, and repeats the command a few times if it fails.
+    async fn import(&self, cluster: &Cluster) -> bool {
+        let (site, name) = (&self.site, format!("scores-{}.csv", cluster.history.tick()));
+        let import = async |board: &str, content| {
+            fs::write(site.files.path().join(&name), content).expect("the directory exists");
+            for _ in 0..4 {
+                if self.try_command(cluster, &format!("import {board} $FILES/{name}")).await {
+                    return true;
+                }
+                // Without its checkpoint, only the key keeps the first batch from counting twice.
+                let has_checkpoint = site.files.path().join(format!("{name}.import")).exists();
+                if !has_checkpoint && (cluster.has_few_keys || site.has_happened(Kind::Buggify)) {
+                    break;
+                }
+                site.sleep_random(100..=2000).await;
+            }
+            false
+        };
+        cluster.history.import_with(site.random_in(1..=40) as usize, import).await
     }
 
     pub(crate) fn inject_data_loss(&self, kind: Kind, node: &Server) {
@@ -329,8 +357,9 @@ impl Operator {
 
     /// Changes the voters with this command, or with `members reconcile`.
     async fn change_voters(&self, cluster: &Cluster, next: Servers, line: &str) {
-        let reconcile =
-            self.reconcile_line(cluster, &next).filter(|_| next.iter().all(|it| it.is_sound.get()));
+        // That command waits for all of them.
+        let are_there = next.iter().all(|it| it.is_sound.get() && it.holds.get() == 0);
+        let reconcile = self.reconcile_line(cluster, &next).filter(|_| are_there);
         self.repeat_change(cluster, next, reconcile.as_deref().unwrap_or(line)).await;
         cluster.members.replace(cluster.next_members.take().unwrap_or_default());
         cluster.update_balancers();

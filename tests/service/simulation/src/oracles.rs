@@ -58,16 +58,18 @@ pub(crate) async fn can_write_within(
 
 /// Heals a random majority, and a balancer with its links, and no more. Writes must then succeed at
 /// some node, and at that balancer.
+///
+/// Either the faulty nodes stay so, or it `swaps`: others take their place, and the majority has to
+/// do with nodes that have missed much.
 pub(crate) async fn check_liveness(
     site: &RunContext,
     cluster: &Cluster,
     nemesis: &mut Nemesis,
+    swaps: bool,
 ) -> Result<(), Violation> {
     let configurations = cluster.voter_sets();
     let mut core: Servers = cluster.nodes().into_iter().filter(|it| it.is_sound.get()).collect();
-    // Either the faulty nodes stay so, or others take their place and the majority has to do with
-    // nodes that have missed much.
-    let (mut order, swaps) = (site.shuffled(core.clone()), site.one_in(2));
+    let mut order = site.shuffled(core.clone());
     order.sort_by_key(|it| nemesis.has_fault_on(it) == swaps);
     for node in order {
         let without: Servers = core.iter().filter(|it| **it != node).cloned().collect();
@@ -99,6 +101,23 @@ pub(crate) async fn check_liveness(
         return Err(format!(
             "liveness: {core:?} are healthy, but no write succeeds at {balancers:?}"
         ));
+    }
+    Ok(())
+}
+
+/// Leaves only a minority and the retired machines running. No write may succeed then.
+pub(crate) async fn check_minority(
+    site: &RunContext,
+    cluster: &Cluster,
+    nemesis: &mut Nemesis,
+) -> Result<(), Violation> {
+    let (mut minority, time) =
+        (nemesis.run_minority_only(cluster), site.random_duration(3000..=8000));
+    minority.retain(|it| cluster.directly_queryable_members().contains(it));
+    if minority.is_empty() {
+        site.world.sleep(time).await;
+    } else if can_write_within(site, cluster, &minority, time).await {
+        return Err(format!("quorum: of the members only {minority:?} run, but a write succeeds"));
     }
     Ok(())
 }

@@ -15,7 +15,7 @@ use crate::nemesis::Nemesis;
 use crate::operator::Operator;
 use crate::oracles::{
     LIVENESS_BOUND, can_write_within, check_final_state, check_history, check_liveness,
-    check_replicas, check_status, check_status_shows_faults,
+    check_minority, check_replicas, check_status, check_status_shows_faults,
 };
 use crate::site::{RunContext, Violation};
 
@@ -120,12 +120,47 @@ async fn run_scenario(site: &Rc<RunContext>, history: &History) -> Result<(), Vi
     let (mut nemesis, operator) = (Nemesis::new(site, strangers), Operator::new(site));
     launch(site, &cluster).await?;
     run_drills(site, &cluster, &operator).await?;
-    if !operator.will_restore() {
-        return run_faults_and_check(site, &cluster, &mut nemesis, &operator, FAULTY_TIME).await;
+    let mut time = FAULTY_TIME;
+    if size >= 3 && site.one_in(2) {
+        let probed = probe_quorums(site, &cluster, &mut nemesis, &operator);
+        let ended = site.world.timeout(6 * LIVENESS_BOUND, probed).await;
+        ended.ok_or("liveness: with a majority, a change of the members does not end")??;
+        time /= 2;
     }
-    run_faults(site, &cluster, &mut nemesis, &operator, FAULTY_TIME / 2).await?;
+    if !operator.will_restore() {
+        return run_faults_and_check(site, &cluster, &mut nemesis, &operator, time).await;
+    }
+    run_faults(site, &cluster, &mut nemesis, &operator, time / 2).await?;
     let restored = restore_backup(site, &cluster, &mut nemesis, &operator).await?;
-    run_faults_and_check(site, &restored, &mut nemesis, &operator, FAULTY_TIME / 2).await
+    run_faults_and_check(site, &restored, &mut nemesis, &operator, time / 2).await
+}
+
+/// Changes the members, and then runs the set of nodes that is least likely to know its size.
+async fn probe_quorums(
+    site: &RunContext,
+    cluster: &Cluster,
+    nemesis: &mut Nemesis,
+    operator: &Operator,
+) -> Result<(), Violation> {
+    let (nodes, is_one_away) = (site.shuffled(cluster.nodes()), site.one_in(2));
+    let changes: &[Kind] = if is_one_away {
+        nemesis.power_off_all(&nodes[1..2]);
+        &[Kind::Migrate, Kind::Migrate, Kind::Add]
+    } else {
+        &[Kind::LoseMachine, Kind::LoseMachine, Kind::Migrate, Kind::Remove]
+    };
+    let change = site.pick(changes).expect("there are some");
+    if operator.try_procedure(change, cluster, &nodes[0]).await? {
+        if is_one_away {
+            site.count_event(Kind::MajorityAfterChange);
+        } else {
+            site.count_event(Kind::MinorityAfterChange);
+            check_minority(site, cluster, nemesis).await?;
+        }
+    }
+    check_liveness(site, cluster, nemesis, true).await?;
+    nemesis.heal_all();
+    Ok(())
 }
 
 /// Starts nodes, balancers and clients.
@@ -184,13 +219,12 @@ async fn run_faults(
             nemesis.inject_faults_for(cluster, site.random_duration(1000..=16_000)).await;
             operator.is_frozen.set(true);
             if site.one_in(5) {
-                nemesis.run_minority_only(cluster);
-                site.sleep_random(2000..=8000).await;
+                check_minority(site, cluster, nemesis).await?;
             }
             if site.one_in(3) {
                 check_status_shows_faults(site, cluster, nemesis).await?;
             }
-            check_liveness(site, cluster, nemesis).await?;
+            check_liveness(site, cluster, nemesis, site.one_in(2)).await?;
             operator.is_frozen.set(false);
         }
         nemesis.heal_all();
@@ -263,7 +297,7 @@ async fn restore_backup(
         node.machine.kill();
     }
     launch(site, &new).await?;
-    check_liveness(site, &new, nemesis).await?;
+    check_liveness(site, &new, nemesis, site.one_in(2)).await?;
     nemesis.heal_all();
     site.world.sleep(Duration::from_secs(5)).await;
     check_replicas(site, &old.history, &new.directly_queryable_members(), Some(taken)).await?;

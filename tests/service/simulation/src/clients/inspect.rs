@@ -95,7 +95,12 @@ impl History {
         self.probe_padded_write(endpoint, timeout, LARGE_PROBE_BYTES).await
     }
 
-    async fn probe_padded_write(&self, endpoint: &str, timeout: Duration, padding: usize) -> bool {
+    pub(super) async fn probe_padded_write(
+        &self,
+        endpoint: &str,
+        timeout: Duration,
+        padding: usize,
+    ) -> bool {
         let (mut connection, start) = (Connection::for_endpoint(endpoint), Instant::now());
         let mut write = async |action: Action| {
             let mut call = Call { padding, ..self.new_call(BoardId::Probe, action.into()) };

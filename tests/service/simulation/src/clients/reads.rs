@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fastrand::Rng;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use tokio::time::sleep;
 
 use super::api::{Attempt, Call, method_path_and_body};
@@ -71,8 +71,8 @@ impl History {
         }
     }
 
-    /// Sends a dozen linearizable reads to each endpoint within this time, and lets them wait. Any
-    /// board will do: the index of an answer shows whether it is stale.
+    /// Sends a dozen linearizable reads to each endpoint within this time, and lets them wait, with
+    /// writes between them. Any board will do: the index of an answer shows whether it is stale.
     pub(crate) async fn poll_everywhere(&self, all: AddressList, time: Duration, seed: u64) {
         let mut rng = Rng::with_seed(seed);
         let read = async |endpoint: &String, delay| {
@@ -92,7 +92,14 @@ impl History {
         let endpoints = all();
         let reads = endpoints.iter().flat_map(|endpoint| [endpoint; 12]);
         // Most come early, so that they overlap even if answers take only a moment.
-        join_all(reads.map(|endpoint| read(endpoint, time.mul_f64(rng.f64().powi(2))))).await;
+        let mut delay = || time.mul_f64(rng.f64().powi(2));
+        let reads = join_all(reads.map(|endpoint| read(endpoint, delay())));
+        let write = async |endpoint: &String, delay| {
+            sleep(delay).await;
+            all().contains(endpoint) && self.probe_padded_write(endpoint, time, 0).await
+        };
+        let writes = endpoints.iter().flat_map(|endpoint| [endpoint; 3]);
+        join(reads, join_all(writes.map(|endpoint| write(endpoint, delay())))).await;
     }
 
     /// Sends the same read to each of these endpoints within a few milliseconds. Where requests

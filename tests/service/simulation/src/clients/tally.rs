@@ -78,6 +78,10 @@ fn now() -> Duration {
     raft_env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
+fn score_file(players: &[String]) -> String {
+    format!("player,score\n{},1\n", players.join(",1\n"))
+}
+
 fn sign_token(player: &str, board: &str, expires: u64, secret: &str) -> String {
     let claims = json!({ "sub": player, "boards": [board], "exp": expires });
     let key = EncodingKey::from_secret(secret.as_bytes());
@@ -113,15 +117,6 @@ impl Client<'_> {
         Connection::for_endpoint(&self.rng.choice((self.endpoints.usual)()).unwrap_or_default())
     }
 
-    fn new_players(&self, count: usize, fate: Fate) -> Vec<String> {
-        let players = &mut self.history.shared.borrow_mut().tally.players;
-        let names: Vec<_> = (players.len()..).take(count).map(|it| format!("t{it}")).collect();
-        players.extend(
-            names.iter().map(|name| (name.clone(), Point { sent: now(), fate, settled: 0 })),
-        );
-        names
-    }
-
     async fn create_board(&mut self) {
         let rules = json!({
             "operator": "sum", "windows": ["day", "week", "month"], "seal_after_seconds": self.seal_after,
@@ -131,33 +126,21 @@ impl Client<'_> {
     }
 
     async fn submit(&mut self) {
-        let players = self.new_players(1, Fate::Unknown);
+        let players = self.history.new_players(1, Fate::Unknown);
         let expires = MIDNIGHT.as_secs() + YEAR_SECONDS;
         let token = sign_token(&players[0], &self.history.tally_board(), expires, TOKEN_SECRET);
         let bearer = Some(if self.rng.bool() { &token } else { SUBMITTER_KEY });
         let body = json!({ "player": players[0], "score": 1 }).to_string();
         let fate =
             self.write("POST", "/scores", bearer.filter(|_| self.is_protected()), body).await;
-        self.settle(&players, fate, "tally_score");
+        self.history.settle(&players, fate, "tally_score");
     }
 
     async fn import(&mut self) {
         let count = self.rng.usize(2..30);
-        let players = self.new_players(count, Fate::Unknown);
-        let file = format!("player,score\n{},1\n", players.join(",1\n"));
-        let fate = self.write("POST", "/import", None, file).await;
-        self.settle(&players, fate, "import");
-    }
-
-    fn settle(&self, players: &[String], fate: Fate, stat: &'static str) {
-        self.history.increment_stat(stat);
-        let settled = self.history.tick();
-        let points = &mut self.history.shared.borrow_mut().tally.players;
-        for player in players {
-            points
-                .entry(player.clone())
-                .and_modify(|point| *point = Point { fate, settled, ..*point });
-        }
+        let players = self.history.new_players(count, Fate::Unknown);
+        let fate = self.write("POST", "/import", None, score_file(&players)).await;
+        self.history.settle(&players, fate, "import");
     }
 
     async fn send_late_copy(&mut self) {
@@ -229,7 +212,7 @@ impl Client<'_> {
             return;
         }
         let (player, board) =
-            (&self.new_players(1, Fate::NotApplied)[0], &self.history.tally_board());
+            (&self.history.new_players(1, Fate::NotApplied)[0], &self.history.tally_board());
         let (later, earlier) =
             (MIDNIGHT.as_secs() + YEAR_SECONDS, MIDNIGHT.as_secs() - YEAR_SECONDS);
         let bearer = match self.rng.u8(..7) {
@@ -271,6 +254,43 @@ fn parse_json(response: &Response<Bytes>) -> Value {
 impl History {
     fn tally_board(&self) -> String {
         format!("{}tally", self.prefix)
+    }
+
+    fn new_players(&self, count: usize, fate: Fate) -> Vec<String> {
+        let players = &mut self.shared.borrow_mut().tally.players;
+        let names: Vec<_> = (players.len()..).take(count).map(|it| format!("t{it}")).collect();
+        players.extend(
+            names.iter().map(|name| (name.clone(), Point { sent: now(), fate, settled: 0 })),
+        );
+        names
+    }
+
+    fn settle(&self, players: &[String], fate: Fate, stat: &'static str) {
+        self.increment_stat(stat);
+        let settled = self.tick();
+        let points = &mut self.shared.borrow_mut().tally.players;
+        for player in players {
+            points
+                .entry(player.clone())
+                .and_modify(|point| *point = Point { fate, settled, ..*point });
+        }
+    }
+
+    /// Lets `import` bring a file of so many new players to a board. It returns whether it has
+    /// succeeded, and so does this.
+    pub(crate) async fn import_with(
+        &self,
+        count: usize,
+        import: impl AsyncFnOnce(&str, String) -> bool,
+    ) -> bool {
+        if !self.shared.borrow().tally.has_board {
+            return false;
+        }
+        let players = self.new_players(count, Fate::Unknown);
+        let has_counted = import(&self.tally_board(), score_file(&players)).await;
+        let fate = if has_counted { Fate::Acknowledged(now()) } else { Fate::Unknown };
+        self.settle(&players, fate, "import_command");
+        has_counted
     }
 
     /// The request may fail in any way, but must not succeed.
