@@ -367,6 +367,9 @@ impl Driver {
             self.links.send(envelope);
         }
         for outcome in proposals.drain(..) {
+            if outcome.fate == raft_core::Fate::Superseded {
+                facts::report(|| facts::Fact::Superseded(outcome.first));
+            }
             self.state.proposals.on_outcome(outcome);
         }
         for outcome in changes.drain(..) {

@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use fastrand::Rng;
@@ -22,6 +22,9 @@ const DOUBLINGS_MAX: u32 = 4;
 
 pub(crate) type Observer = Box<dyn FnMut(&str, &dyn Any) -> Result<(), String>>;
 
+/// Returns whether the fact is the one for which the test waits.
+pub(crate) type Watcher = RefCell<dyn FnMut(&str, &dyn Any) -> bool>;
+
 /// The part that all processes share.
 #[derive(Default)]
 pub(crate) struct WorldHooks {
@@ -32,6 +35,9 @@ pub(crate) struct WorldHooks {
     pub(crate) probes: RefCell<BTreeMap<&'static str, u64>>,
     pub(crate) invariants: RefCell<Invariants>,
     pub(crate) observers: RefCell<Vec<Observer>>,
+    pub(crate) watchers: RefCell<Vec<Weak<Watcher>>>,
+    /// A watcher has seen its fact, so the test must run before the next tick.
+    pub(crate) is_test_due: Cell<bool>,
     /// The first broken invariant.
     pub(crate) violation: RefCell<Option<String>>,
 }
@@ -55,6 +61,15 @@ impl ProcessHooks {
         self.world.trace.lock_lines().is_muted
     }
 
+    fn show_watchers(&self, fact: &dyn Any) {
+        self.world.watchers.borrow_mut().retain(|watcher| {
+            let Some(watcher) = watcher.upgrade() else { return false };
+            let is_found = watcher.borrow_mut()(&self.machine, fact);
+            self.world.is_test_due.update(|is_due| is_due || is_found);
+            !is_found
+        });
+    }
+
     fn check(&self, fact: &dyn Any) -> Result<(), String> {
         if let Some(fact) = fact.downcast_ref::<Fact>() {
             self.world.invariants.borrow_mut().check(fact, &mut self.disk.borrow_mut())?;
@@ -72,6 +87,7 @@ impl Hooks for ProcessHooks {
     fn probe(&self, name: &'static str) {
         if !self.is_dead() {
             *self.world.probes.borrow_mut().entry(name).or_default() += 1;
+            self.show_watchers(&name);
         }
     }
 
@@ -102,6 +118,7 @@ impl Hooks for ProcessHooks {
         if self.is_dead() || self.world.violation.borrow().is_some() {
             return;
         }
+        self.show_watchers(fact);
         if let Err(violation) = self.check(fact) {
             Trace::report_failure(&violation);
             self.world.violation.replace(Some(violation));

@@ -2,15 +2,17 @@
 //!
 //! | step | what must hold |
 //! |---|---|
+//! | a node starts | after a power cut, it still knows which entries damage may have taken |
 //! | a message leaves | after a power cut, the disk has its term, its vote, and the entries that it acknowledges |
 //! | a leader commits | a majority has acknowledged the entry; the leader counts only if its disk has it |
 //! | a node commits | no node of its cluster has committed another entry at that index |
+//! | a proposal is superseded | the node has committed its index, or an entry of a later term |
 //! | an entry is applied, or a proposal is not | a command is in the log at most as often as it was proposed without the answer "not applied" |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use raft_core::{Entry, HardState, Payload};
+use raft_core::{Entry, HardState, Payload, Restored};
 use raft_env::sync::lock;
 use raft_grpc::{
     DirectoryId, Fact, Inspector, LogIndex, LogPosition, Membership, NodeId, RoleKind, Status,
@@ -54,6 +56,13 @@ impl Invariants {
             Fact::Polled { status, commit_term, cluster } => {
                 self.check_commit(status, *commit_term, *cluster, disk)
             }
+            &Fact::Started { lost } if self.is_enabled => disk.remembers_loss(lost),
+            &Fact::Superseded(proposal) => match disk.commit {
+                Some(commit) if commit.index < proposal.index && commit.term <= proposal.term => {
+                    Err(format!("outcome: {proposal} is given up, but only {commit} is committed"))
+                }
+                _ => Ok(()),
+            },
             Fact::Proposed(command) => {
                 *self.copies.entry(xxh3_128(command)).or_default() += 1;
                 Ok(())
@@ -90,6 +99,7 @@ impl Invariants {
     ) -> Result<(), String> {
         let &Status { id, role, commit, .. } = status;
         disk.cluster = cluster;
+        disk.commit = commit_term.map(|term| LogPosition::new(term, commit));
         let before = disk.last_turn.replace((commit, status.membership.clone()));
         let (Some((earlier, members)), Some(term)) = (before, commit_term) else { return Ok(()) };
         if commit <= earlier {
@@ -169,22 +179,27 @@ pub(crate) struct NodeDisk {
     durable: Durable,
     /// The commit index and the members.
     last_turn: Option<(LogIndex, Membership)>,
+    commit: Option<LogPosition>,
     cluster: Option<DirectoryId>,
 }
 
 impl NodeDisk {
     pub(crate) fn new(disk: SimDisk, control: Arc<Mutex<DiskControl>>) -> Self {
-        Self { disk, control, durable: Durable::default(), last_turn: None, cluster: None }
+        Self {
+            disk,
+            control,
+            durable: Durable::default(),
+            last_turn: None,
+            commit: None,
+            cluster: None,
+        }
     }
 
     fn keeps(&mut self, promise: Promise) -> Result<(), String> {
         if self.durable.keeps(promise) || self.is_tampered_with() {
             return Ok(());
         }
-        let synced = Arc::new(self.disk.after_power_cut(0, |_| false));
-        let recovered = Inspector::on(synced, "data").recover();
-        let recovered = recovered.map_err(|why| format!("after a power cut it fails: {why}"))?;
-        let log = recovered.ok_or("after a power cut it has no log")?.restored;
+        let log = self.recover_after_power_cut()?;
         let terms = log.entries.iter().map(|entry| entry.term).collect();
         self.durable = Durable { state: log.hard_state, base: log.base.position.index, terms };
         if self.durable.keeps(promise) {
@@ -192,6 +207,25 @@ impl NodeDisk {
         }
         let last = log.entries.last().map_or(log.base.position, Entry::position);
         Err(format!("after a power cut it has {:?} and the entries up to {last}", log.hard_state))
+    }
+
+    fn remembers_loss(&self, lost: LogPosition) -> Result<(), String> {
+        // If the test has damaged the disk again, it may no longer open.
+        let log = (lost > LogPosition::ZERO).then(|| self.recover_after_power_cut().ok());
+        let Some(log) = log.flatten() else { return Ok(()) };
+        let last = log.entries.last().map_or(log.base.position, Entry::position);
+        (log.lost.max(last) >= lost).then_some(()).ok_or_else(|| {
+            format!(
+                "durability: the entries up to {lost} are lost, but the next start forgets that"
+            )
+        })
+    }
+
+    fn recover_after_power_cut(&self) -> Result<Restored, String> {
+        let synced = Arc::new(self.disk.after_power_cut(0, |_| false));
+        let recovered = Inspector::on(synced, "data").recover();
+        let recovered = recovered.map_err(|why| format!("after a power cut it fails: {why}"))?;
+        Ok(recovered.ok_or("after a power cut it has no log")?.restored)
     }
 
     /// Whether the test has destroyed synced data.

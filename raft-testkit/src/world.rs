@@ -18,7 +18,7 @@ use futures_util::future::{Either, select};
 use raft_env::sync::lock;
 
 use crate::fabric::{Fabric, Link};
-use crate::hooks::WorldHooks;
+use crate::hooks::{Watcher, WorldHooks};
 use crate::machine::{Machine, Shared};
 use crate::process::TICK;
 use crate::trace::Trace;
@@ -122,7 +122,7 @@ impl World {
 
     /// Runs the tick that begins now, and goes on to the next one in which something happens.
     fn step(&self) {
-        let Shared { now, fabric, trace, .. } = &*self.0.shared;
+        let Shared { now, fabric, trace, hooks, .. } = &*self.0.shared;
         let machines = self.0.machines.borrow();
         let arrived = || fabric.borrow_mut().pop_arrived(now.get());
         while let Some(packet) = arrived() {
@@ -133,6 +133,9 @@ impl World {
         let is_due = |machine: &&Machine| machine.next_due().is_some_and(|due| due <= now.get());
         machines.iter().filter(is_due).for_each(|machine| machine.step(idle_until));
         let end = now.get() + TICK;
+        if hooks.is_test_due.take() {
+            self.0.test_due.set(end);
+        }
         let mut fabric = fabric.borrow_mut();
         fabric.collect_outgoing(end);
         let next = machines.iter().filter_map(Machine::next_due).chain(fabric.next_arrival());
@@ -194,6 +197,26 @@ impl World {
     /// [shows one](raft_env::sim::observe). An error counts as a panic.
     pub fn observe(&self, check: impl FnMut(&str, &dyn Any) -> Result<(), String> + 'static) {
         self.0.shared.hooks.observers.borrow_mut().push(Box::new(check));
+    }
+
+    /// Waits until `find` returns something for a value that a process shows, as in
+    /// [`observe`](Self::observe), or for the `&'static str` that names a probe. No packet of that
+    /// tick has arrived by then, so the test can aim a fault at this very step.
+    pub async fn next_fact<T: 'static>(
+        &self,
+        mut find: impl FnMut(&str, &dyn Any) -> Option<T> + 'static,
+    ) -> T {
+        let found = Rc::new(Cell::new(None));
+        let slot = Rc::clone(&found);
+        let watcher: Rc<Watcher> = Rc::new(RefCell::new(move |machine: &str, fact: &dyn Any| {
+            find(machine, fact).map(|value| slot.set(Some(value))).is_some()
+        }));
+        self.0.shared.hooks.watchers.borrow_mut().push(Rc::downgrade(&watcher));
+        poll_fn(|cx| {
+            cx.waker().wake_by_ref(); // As in `sleep`.
+            found.take().map_or(Poll::Pending, Poll::Ready)
+        })
+        .await
     }
 
     /// The first broken invariant.

@@ -3,6 +3,7 @@
 
 use super::Node;
 use super::role::{Follower, Role};
+use crate::entry::Payload;
 
 impl Node {
     /// Panics if an invariant of the node is broken. Costs time in proportion to what is in flight.
@@ -14,6 +15,11 @@ impl Node {
         assert!(self.handed_out <= self.commit_index, "handed out before it was committed");
         assert!(self.applied <= self.handed_out, "applied before it was handed out");
         assert!(self.configurations.current_index() <= last.index, "configuration beyond the log");
+        if let Some(entry) = self.entry(self.configurations.current_index()) {
+            let is_own =
+                matches!(&entry.payload, Payload::Membership(it) if it == self.membership());
+            assert!(is_own, "the configuration is not that of the entry {}", entry.position());
+        }
         match &self.role {
             Role::Leader(leader) => {
                 assert_eq!(self.hard_state.voted_for, Some(self.config.id), "leads without a vote");

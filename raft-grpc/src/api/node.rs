@@ -38,6 +38,7 @@ use crate::status::{Publisher, StatusReceivers};
 use crate::support::clock::{Clock, wall_clock};
 use crate::support::saved_state::SavedState;
 use crate::support::state_lock::StateLock;
+use crate::telemetry::facts::{self, Fact};
 use crate::telemetry::meters::{RequestMeters, apply_time_histogram};
 
 /// Log filters depend on this name.
@@ -178,6 +179,7 @@ impl RecoveredGroup {
         log_member_mismatch(config, latest_membership(&configurations));
         let is_empty = restored.is_new();
         let (lost, snapshot) = (restored.lost, restored.snapshot.clone());
+        facts::report(|| Fact::Started { lost });
         let mut settings = config.core_config(random());
         settings.group = group;
         (settings.directory, settings.joined) =

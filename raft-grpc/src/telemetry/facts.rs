@@ -12,6 +12,8 @@ use raft_env::sim::observe;
 #[non_exhaustive]
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum Fact {
+    /// The node starts. It must remember that its disk may have `lost` the entries up to here.
+    Started { lost: LogPosition },
     /// A message leaves. Its `term` must be durable, and so must the `vote` that it casts, and the
     /// entries up to the one that it `acknowledges`, whose term is given unless it is compacted.
     Sent {
@@ -23,6 +25,8 @@ pub enum Fact {
     },
     /// A turn of the driver ends. `commit_term` is that of the entry at the commit index.
     Polled { status: Status, commit_term: Option<Term>, cluster: Option<DirectoryId> },
+    /// The node gives up its own proposals from this one on, because of what the last turn has committed.
+    Superseded(LogPosition),
     /// A caller proposes this command.
     Proposed(Bytes),
     /// A caller learns that its proposal of this command is never applied.
@@ -62,7 +66,9 @@ pub(crate) fn sent(node: &Node, envelope: &Envelope) -> Fact {
 }
 
 pub(crate) fn polled(node: &Node) -> Fact {
+    node.check_invariants();
     let status = node.status();
-    let commit_term = node.entry(status.commit).map(|entry| entry.term);
+    let at_base = (status.commit == status.base.index).then_some(status.base.term);
+    let commit_term = node.entry(status.commit).map(|entry| entry.term).or(at_base);
     Fact::Polled { status, commit_term, cluster: node.cluster_id() }
 }

@@ -41,6 +41,8 @@ pub(crate) type AddressList = Rc<dyn Fn() -> Vec<String>>;
 /// Where a client can send its requests at the moment.
 pub(crate) struct Endpoints {
     pub(crate) usual: AddressList,
+    /// Whether the usual ones are the balancers.
+    pub(crate) are_balancers: bool,
     /// All nodes and balancers.
     pub(crate) all: AddressList,
 }

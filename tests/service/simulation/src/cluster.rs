@@ -36,6 +36,8 @@ pub(crate) struct Cluster {
     pub(crate) members: RefCell<Servers>,
     /// The voters after a change that is under way.
     pub(crate) next_members: RefCell<Option<Servers>>,
+    /// The learners that run, and are known to be members.
+    pub(crate) learners: RefCell<Servers>,
     pub(crate) balancers: RefCell<Servers>,
     /// The oldest `--nodes` with which a balancer may run.
     listed: RefCell<Servers>,
@@ -79,6 +81,7 @@ impl Cluster {
             options,
             members: RefCell::default(),
             next_members: RefCell::default(),
+            learners: RefCell::default(),
             balancers: RefCell::default(),
             listed: RefCell::default(),
             history,
@@ -260,11 +263,12 @@ impl Cluster {
 
     /// The endpoints of a client that mostly asks either the nodes or the balancers.
     fn endpoints(&self) -> Endpoints {
-        let usual = match self.site.one_in(3) {
-            true => self.addresses(Self::directly_queryable_members),
-            false => self.addresses(|it| it.balancers.borrow().clone()),
+        let are_balancers = !self.site.one_in(3);
+        let usual = match are_balancers {
+            true => self.addresses(|it| it.balancers.borrow().clone()),
+            false => self.addresses(Self::directly_queryable_members),
         };
-        Endpoints { usual, all: self.addresses(Self::queryable_servers) }
+        Endpoints { usual, are_balancers, all: self.addresses(Self::queryable_servers) }
     }
 
     /// The addresses that these servers have at the time of each call.
@@ -276,9 +280,10 @@ impl Cluster {
         })
     }
 
-    /// The balancers, and the members that one may ask directly.
+    /// The balancers, and the voters and learners that one may ask directly.
     pub(crate) fn queryable_servers(&self) -> Servers {
-        [self.directly_queryable_members(), self.balancers.borrow().clone()].concat()
+        let (learners, balancers) = (self.learners.borrow(), self.balancers.borrow());
+        [&self.directly_queryable_members()[..], &learners, &balancers].concat()
     }
 
     /// Waits until the clients have finished their operations.

@@ -14,7 +14,7 @@ use crate::cluster::{Cluster, Servers, endpoints};
 use crate::credentials::{self, VISITOR_KEY};
 use crate::kinds::Kind;
 use crate::operator::Operator;
-use crate::oracles::{LIVENESS_BOUND, check_status};
+use crate::oracles::{LIVENESS_BOUND, can_write_within, check_status};
 use crate::server::Server;
 use crate::site::{RunContext, Violation};
 
@@ -118,6 +118,7 @@ impl<'a> Drill<'a> {
                 leader.is_enabled.set(false);
                 format!("node {old} is down or cut off")
             }
+            Kind::LeaderSuspended => return self.wake_deposed_leader().await,
             Kind::LeaderCutOff => {
                 stream = Some(self.open_stream(leader, None).await);
                 followers.iter().for_each(|it| world.cut(&leader.machine, &it.machine));
@@ -150,7 +151,7 @@ impl<'a> Drill<'a> {
     async fn hold_condition(&self, kind: Kind) -> Result<(), Violation> {
         let Self { site, cluster, operator, leader, followers, .. } = self;
         let (world, follower) = (&site.world, &followers[0]);
-        let (old, other) = (leader.id, follower.id);
+        let other = follower.id;
         let symptom = match kind {
             Kind::MajorityDown => {
                 followers.iter().for_each(|it| stop(it));
@@ -174,10 +175,11 @@ impl<'a> Drill<'a> {
                 follower.machine.set_sync_time(Some(FOR_EVER));
                 format!("node {other} does not answer its leader|node {other} does not catch up")
             }
-            Kind::LeaderDiskFull => {
-                leader.machine.disk().set_capacity(Some(0));
+            Kind::LeaderDiskFull | Kind::FollowerDiskFull => {
+                let full = if kind == Kind::LeaderDiskFull { leader } else { follower };
+                full.machine.disk().set_capacity(Some(0));
                 self.fill(70).await;
-                format!("the disk of node {old} is full")
+                format!("the disk of node {} is full", full.id)
             }
             Kind::ClockApart => {
                 follower.machine.set_clock_offset_ms(if site.one_in(2) { 5000 } else { -5000 });
@@ -206,6 +208,10 @@ impl<'a> Drill<'a> {
             }
             Kind::SnapshotDamaged => {
                 self.damage_snapshot(follower).await;
+                format!("note: node {other} has found damage on its disk")
+            }
+            Kind::LogDamaged => {
+                self.damage_log(follower).await;
                 format!("note: node {other} has found damage on its disk")
             }
             Kind::StrangerAnswers => return self.meet_stranger(follower).await,
@@ -315,6 +321,41 @@ impl<'a> Drill<'a> {
             let bytes = disk.read(name).map_or(1, |it| it.len() as u64);
             disk.damage(name, &Damage::FlipBit { at: site.random_in(0..=bytes - 1), bit: 0 });
         }
+    }
+
+    /// Damages the newest segment of a stopped node, before its last entries.
+    async fn damage_log(&self, node: &Server) {
+        self.fill(2).await;
+        node.machine.kill();
+        let disk = node.machine.disk();
+        let newest = disk.names().into_iter().filter(|it| it.starts_with("segment-")).max();
+        let name = newest.expect("a member has a log");
+        let end = disk.read(&name).and_then(|it| it.iter().rposition(|byte| *byte != 0));
+        let at = self.site.random_in(0..=end.unwrap_or(0) as u64);
+        tracing::info!("loss: {name} of {node} is damaged at {at} of {end:?}");
+        disk.damage(&name, &Damage::FlipBit { at, bit: 0 });
+    }
+
+    /// Its clock has stood still, so the old leader believes that it leads, and so does its company.
+    async fn wake_deposed_leader(&self) -> Result<(), Violation> {
+        let Self { site, cluster, operator, leader, followers, .. } = self;
+        operator.add_learner(cluster, true).await;
+        site.world.sleep(SETTLING_TIME).await;
+        let (minority, majority) = followers.split_at((followers.len() - 2) / 2);
+        let company = [&[Rc::clone(leader)], minority, &cluster.learners.borrow()].concat();
+        for inside in &company {
+            majority.iter().for_each(|it| site.world.cut(&inside.machine, &it.machine));
+            inside.machine.suspend();
+        }
+        if !can_write_within(site, cluster, majority, LIVENESS_BOUND).await {
+            return Err(format!("liveness: no write succeeds at {majority:?}"));
+        }
+        company.iter().for_each(|it| it.machine.resume());
+        cluster.start_pollers();
+        site.world.sleep(3 * cluster.election_timeout).await;
+        site.world.heal();
+        operator.remove_learner(cluster).await;
+        Ok(())
     }
 
     async fn meet_stranger(&self, member: &Rc<Server>) -> Result<(), Violation> {

@@ -39,6 +39,12 @@ kinds! {
         SlowReceivers,
         /// The leader dies, and a node loses its power right after its vote, and is back at once.
         RestartInElection,
+        /// A fault strikes when the leader appends or commits an entry.
+        StrikeInWrite,
+        /// A fault strikes at a start, an election, a change of the members, or a rare branch.
+        Ambush,
+        /// One new leader after the other is cut off before it commits.
+        ElectionStorm,
         /// A process is stopped, and its sockets go on receiving.
         Pause,
         /// A machine is suspended.
@@ -117,6 +123,8 @@ kinds! {
         LeaderPoweredOff,
         /// The leader is stopped.
         LeaderPaused,
+        /// The leader's machine is suspended. It wakes among a minority and a learner, and all get reads.
+        LeaderSuspended,
         /// The leader is cut off from the other nodes.
         LeaderCutOff,
         /// The leader's disk hangs.
@@ -139,6 +147,8 @@ kinds! {
         FollowerLags,
         /// The leader's disk is full.
         LeaderDiskFull,
+        /// A follower's disk is full.
+        FollowerDiskFull,
         /// A clock is wrong.
         ClockApart,
         /// A node has lost its volume.
@@ -151,6 +161,8 @@ kinds! {
         RemovedNodeStreams,
         /// A node finds a damaged snapshot.
         SnapshotDamaged,
+        /// A node starts with damage in its log.
+        LogDamaged,
         /// A node of another cluster runs, and then gets the address of a member.
         StrangerAnswers,
         /// An API key that has a stream is revoked.
@@ -179,6 +191,10 @@ kinds! {
         MajorityAfterChange,
         /// After a change of the members, only a minority and the retired machines run.
         MinorityAfterChange,
+        /// A fault strikes a change of the members that needs every running voter.
+        ChangeInterrupted,
+        /// The leader is lost at a commit, and the others lose their directories before the backup.
+        BackupFromMemory,
         /// A second cluster has the same name.
         SecondCluster,
         /// The cluster keeps so few idempotency keys that copies of requests outlive them.

@@ -1,5 +1,7 @@
 //! Faults of machines and of the network. Each ends after a while, and loses no synced data.
 
+mod aimed;
+
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -10,9 +12,6 @@ use crate::cluster::{Cluster, Servers};
 use crate::kinds::Kind;
 use crate::server::Server;
 use crate::site::RunContext;
-
-/// How long an aimed fault waits for its moment.
-const AIM_TIME: Duration = Duration::from_secs(1);
 
 /// A fault that has not ended.
 struct Fault {
@@ -34,6 +33,8 @@ pub(crate) struct Nemesis {
     is_lasting: bool,
     /// Until then, a balancer may still take the last address that has passed for a stranger's.
     passes_from: Duration,
+    /// Until then, no fault waits for a rare moment.
+    ambush_from: Duration,
 }
 
 impl Nemesis {
@@ -46,6 +47,7 @@ impl Nemesis {
             faults: vec![],
             is_lasting,
             passes_from: Duration::ZERO,
+            ambush_from: Duration::ZERO,
         }
     }
 
@@ -65,7 +67,7 @@ impl Nemesis {
                 next = now + site.random_duration(pauses.clone());
             }
             let wake = self.faults.iter().map(|it| it.until).fold(next.min(end), Duration::min);
-            site.world.sleep(wake.saturating_sub(now)).await;
+            self.lie_in_wait(cluster, wake.saturating_sub(site.world.now())).await;
         }
     }
 
@@ -176,87 +178,6 @@ impl Nemesis {
             site.count_event(kind);
             leader.inspect(|_| site.count_event(Kind::LeaderHit));
         }
-    }
-
-    /// Waits a moment for a promise, and cuts the power in the same millisecond.
-    async fn inject_aimed_fault(&mut self, kind: Kind, cluster: &Cluster) {
-        let site = Rc::clone(&self.site);
-        let has_changed = async |count: &dyn Fn() -> u64| {
-            let before = count();
-            let change = async {
-                while count() == before {
-                    site.world.sleep(Duration::from_millis(1)).await;
-                }
-            };
-            site.world.timeout(AIM_TIME, change).await.is_some()
-        };
-        match kind {
-            Kind::PowerCutAtAnswer if has_changed(&|| cluster.history.acknowledged()).await => {
-                cluster.nodes().iter().for_each(|it| self.power_off(kind, it));
-                let latest = site.world.now() + Duration::from_secs(2);
-                let own = self.faults.iter_mut().filter(|it| it.kind == kind);
-                own.for_each(|it| it.until = it.until.min(latest));
-            }
-            Kind::LeaderCutAtAnswer if has_changed(&|| cluster.history.acknowledged()).await => {
-                let Some(leader) = site.last_leader(&cluster.nodes()) else { return };
-                self.inject_link_fault(Kind::CutFromPeers, &leader, cluster);
-                cluster.start_pollers();
-            }
-            Kind::Delay if site.one_in(2) => cluster.start_pollers(),
-            Kind::SlowReceivers => self.delay_receivers(cluster),
-            Kind::DeafLeader => self.deafen_leader(cluster),
-            Kind::RestartInElection => {
-                let Some(leader) = site.last_leader(&cluster.nodes()) else { return };
-                leader.machine.kill();
-                self.block_restart(kind, &leader);
-                if has_changed(&|| site.replicas.borrow().votes).await {
-                    let name = site.replicas.borrow().last_voter.clone();
-                    tracing::info!("fault: {name} loses its power after its vote");
-                    let voter = cluster.nodes().into_iter().find(|it| it.machine.name() == name);
-                    voter.inspect(|it| it.machine.power_off());
-                }
-            }
-            _ => {}
-        }
-    }
-
-    /// Its last entries reach the others, who go on so far that it may need a snapshot to learn
-    /// their fate.
-    fn deafen_leader(&mut self, cluster: &Cluster) {
-        let mut others = cluster.directly_queryable_members();
-        let Some(leader) = self.site.last_leader(&others) else { return };
-        others.retain(|it| *it != leader);
-        let Some(other) = self.site.pick(&others) else { return };
-        self.begin_fault(Kind::DeafLeader, None, || ());
-        if let Some(fault) = self.faults.last_mut() {
-            fault.until = self.site.world.now() + 4 * cluster.election_timeout;
-            let cut = |from: &Rc<Server>| (from.machine.clone(), leader.machine.clone(), Link::CUT);
-            fault.links = others.iter().map(cut).collect();
-        }
-        self.apply_link_faults();
-        cluster.start_writer(&leader, Duration::ZERO, 1);
-        cluster.start_writer(&other, cluster.election_timeout.mul_f64(2.5), 12);
-    }
-
-    /// An answer is old when it arrives, so no read that has begun meanwhile may use it.
-    fn delay_receivers(&mut self, cluster: &Cluster) {
-        let (site, nodes) = (Rc::clone(&self.site), cluster.nodes());
-        let leader = site.last_leader(&nodes);
-        let mut receivers = cluster.balancers.borrow().clone();
-        receivers.extend(site.pick(&nodes).filter(|it| Some(it) != leader.as_ref()));
-        let link = Link::delayed(cluster.election_timeout * site.random_in(3..=8) as u32 / 10);
-        self.begin_fault(Kind::SlowReceivers, None, || ());
-        if let Some(fault) = self.faults.last_mut() {
-            fault.until = site.world.now() + 4 * cluster.election_timeout;
-            for to in &receivers {
-                let senders = nodes.iter().filter(|it| *it != to);
-                fault
-                    .links
-                    .extend(senders.map(|it| (it.machine.clone(), to.machine.clone(), link)));
-            }
-        }
-        self.apply_link_faults();
-        cluster.start_pollers();
     }
 
     fn begin_fault(

@@ -65,7 +65,7 @@ impl Operator {
         loop {
             self.pause(200..=8000).await;
             if site.world.now() >= until {
-                self.remove_forgotten_learner(cluster).await;
+                self.remove_learner(cluster).await;
                 return Ok(());
             }
             let members = cluster.members.borrow().clone();
@@ -113,7 +113,7 @@ impl Operator {
                 self.remove_and_add_again(cluster, node).await;
             }
             Kind::ForgottenLearner if may_change && self.forgotten_learner.borrow().is_none() => {
-                return Ok(self.add_forgotten_learner(cluster).await);
+                return Ok(self.add_learner(cluster, site.one_in(2)).await);
             }
             Kind::LoseMachine | Kind::Wipe | Kind::DeleteDirectory | Kind::DamageDisk
                 if may_change && members.len() >= 3 =>
@@ -266,22 +266,25 @@ impl Operator {
     }
 
     /// Returns whether the command has succeeded. It may have had its effect even if not.
-    async fn add_forgotten_learner(&self, cluster: &Cluster) -> bool {
+    pub(crate) async fn add_learner(&self, cluster: &Cluster, starts: bool) -> bool {
         let node = cluster.new_server(FORGOTTEN_LEARNER);
-        if self.site.one_in(2) {
-            node.is_empty.set(true);
-        } else {
+        if starts {
             cluster.set_command_line(&node, &cluster.members.borrow(), true);
             node.is_enabled.set(true);
+        } else {
+            node.is_empty.set(true);
         }
         let (raft, http) = (node.raft_address(), node.http_address());
-        self.forgotten_learner.replace(Some(node));
+        self.forgotten_learner.replace(Some(Rc::clone(&node)));
         let line = format!("members add {FORGOTTEN_LEARNER} {raft} {http} --learner");
-        self.try_command(cluster, &line).await
+        let is_added = self.try_command(cluster, &line).await;
+        cluster.learners.replace(Vec::from_iter((is_added && starts).then_some(node)));
+        is_added
     }
 
     /// `status` fails while that learner is a member and does not run.
-    async fn remove_forgotten_learner(&self, cluster: &Cluster) {
+    pub(crate) async fn remove_learner(&self, cluster: &Cluster) {
+        cluster.learners.take();
         if let Some(node) = self.forgotten_learner.take() {
             self.remove_member(cluster, &node).await;
             node.retire();

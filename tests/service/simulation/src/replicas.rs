@@ -31,10 +31,22 @@ pub(crate) struct Replicas {
     copies: BTreeMap<String, i64>,
     /// The entry at which the request with a key has had an effect.
     effects: BTreeMap<String, LogPosition>,
-    /// How many votes nodes have given to others.
-    pub(crate) votes: u64,
-    /// The machine of the last one.
-    pub(crate) last_voter: String,
+}
+
+/// A step of a node at which a fault is most likely to do harm.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Moment {
+    Voted,
+    Elected,
+    /// The leader has new entries, which no other node has yet.
+    Appended,
+    /// The same, and one of them changes the members.
+    ChangedMembers,
+    /// The leader has committed entries, and no other node knows that yet.
+    Committed,
+    Started,
+    /// A branch that the product marks as rare.
+    Probe(&'static str),
 }
 
 #[derive(PartialEq, Eq)]
@@ -80,10 +92,6 @@ impl Replicas {
                 Some(view) => view.clone_from(status),
                 None => drop(self.views.insert(machine.to_owned(), status.clone())),
             },
-            Some(Fact::Sent { from, vote: Some(vote), .. }) if vote != from => {
-                self.votes += 1;
-                machine.clone_into(&mut self.last_voter);
-            }
             Some(&Fact::Restored { position, timestamp }) => {
                 self.current = Some((position, timestamp));
             }
@@ -94,6 +102,28 @@ impl Replicas {
             _ => {}
         }
         Ok(())
+    }
+
+    /// The moment that a fact shows, before it is [observed](Self::observe).
+    pub(crate) fn moment_of(&self, machine: &str, fact: &dyn Any) -> Option<Moment> {
+        if let Some(&name) = fact.downcast_ref() {
+            return Some(Moment::Probe(name));
+        }
+        match fact.downcast_ref()? {
+            Fact::Started { .. } => Some(Moment::Started),
+            Fact::Sent { from, vote: Some(vote), .. } if vote != from => Some(Moment::Voted),
+            Fact::Polled { status, .. } if status.role == RoleKind::Leader => {
+                let before = self.views.get(machine)?;
+                let moments = [
+                    (self.term_led_by(machine) != Some(status.term), Moment::Elected),
+                    (status.membership_index > before.membership_index, Moment::ChangedMembers),
+                    (status.commit > before.commit, Moment::Committed),
+                    (status.last > before.last, Moment::Appended),
+                ];
+                moments.into_iter().find_map(|(is_it, moment)| is_it.then_some(moment))
+            }
+            _ => None,
+        }
     }
 
     fn compare_state(&mut self, machine: &str, state: &Leaderboard) -> Result<(), String> {

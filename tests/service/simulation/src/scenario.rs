@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use futures_util::future::{Either, select, try_join};
+use futures_util::future::{Either, join, select, try_join};
 use raft_testkit::World;
 
 use crate::clients::{History, MIDNIGHT};
@@ -17,6 +17,7 @@ use crate::oracles::{
     LIVENESS_BOUND, can_write_within, check_final_state, check_history, check_liveness,
     check_minority, check_replicas, check_status, check_status_shows_faults,
 };
+use crate::replicas::Moment;
 use crate::site::{RunContext, Violation};
 
 /// For how long faults and procedures begin.
@@ -121,9 +122,14 @@ async fn run_scenario(site: &Rc<RunContext>, history: &History) -> Result<(), Vi
     launch(site, &cluster).await?;
     run_drills(site, &cluster, &operator).await?;
     let mut time = FAULTY_TIME;
-    if size >= 3 && site.one_in(2) {
-        let probed = probe_quorums(site, &cluster, &mut nemesis, &operator);
-        let ended = site.world.timeout(6 * LIVENESS_BOUND, probed).await;
+    if size >= 3 && !site.one_in(4) {
+        let change = async {
+            match site.one_in(3) {
+                true => interrupt_removal(site, &cluster, &mut nemesis, &operator).await,
+                false => probe_quorums(site, &cluster, &mut nemesis, &operator).await,
+            }
+        };
+        let ended = site.world.timeout(6 * LIVENESS_BOUND, change).await;
         ended.ok_or("liveness: with a majority, a change of the members does not end")??;
         time /= 2;
     }
@@ -161,6 +167,34 @@ async fn probe_quorums(
     check_liveness(site, cluster, nemesis, true).await?;
     nemesis.heal_all();
     Ok(())
+}
+
+/// Removes a voter, mostly the leader, from a cluster that has no node to spare.
+async fn interrupt_removal(
+    site: &RunContext,
+    cluster: &Cluster,
+    nemesis: &mut Nemesis,
+    operator: &Operator,
+) -> Result<(), Violation> {
+    let mut nodes = site.shuffled(cluster.nodes());
+    let leader = site.last_leader(&nodes);
+    nodes.sort_by_key(|it| Some(it) != leader.as_ref());
+    if nodes.len() % 2 == 1 && !site.one_in(3) {
+        let last = nodes.pop().expect("there are some");
+        operator.remove_member(cluster, &last).await;
+        last.retire();
+    }
+    if nodes.len() == 4 && site.one_in(2) {
+        nemesis.power_off_all(&nodes[3..]);
+    }
+    let removed = &nodes[usize::from(site.one_in(3))];
+    join(nemesis.interrupt_change(cluster), operator.remove_member(cluster, removed)).await;
+    removed.retire();
+    nemesis.heal_all();
+    while cluster.nodes().len() < 3 {
+        operator.provision_and_add_node(cluster, None).await;
+    }
+    check_status(site, &cluster.nodes()).await
 }
 
 /// Starts nodes, balancers and clients.
@@ -254,6 +288,29 @@ async fn save_backup(
     Err(format!("liveness: without faults, `{line}` fails"))
 }
 
+/// Leaves an acknowledged write only in the memory of nodes that do not know that it is committed.
+async fn lose_all_logs(site: &RunContext, cluster: &Cluster) -> bool {
+    let (nodes, time) = (cluster.nodes(), Duration::from_secs(5));
+    let commit = site.next_moment(nodes.clone(), |it| it == Moment::Committed);
+    let cut = async {
+        let (leader, _) = site.world.timeout(time, commit).await?;
+        for node in nodes.iter().filter(|it| **it != leader) {
+            site.world.cut(&leader.machine, &node.machine);
+            node.is_sound.set(false);
+            node.machine.delete_directory();
+        }
+        Some(leader)
+    };
+    let leader = Vec::from_iter(site.last_leader(&nodes).or_else(|| site.pick(&nodes)));
+    let (Some(leader), _) = join(cut, can_write_within(site, cluster, &leader, time)).await else {
+        return false;
+    };
+    leader.retire();
+    site.world.sleep(time).await;
+    site.world.heal();
+    true
+}
+
 /// "Restore" of the manual. The new cluster must have the state as of the backup.
 async fn restore_backup(
     site: &Rc<RunContext>,
@@ -265,9 +322,13 @@ async fn restore_backup(
     can_write_within(site, old, &old.directly_queryable_members(), LIVENESS_BOUND).await;
     site.sleep_random(100..=2000).await;
     let second = ("second", save_backup(site, old, "second").await?);
-    let ((right, taken), (wrong, _)) =
+    let ((mut right, mut taken), (wrong, _)) =
         if site.one_in(2) { (first, second) } else { (second, first) };
     check_final_state(site, old).await?;
+    if old.nodes().len() >= 3 && site.one_in(2) && lose_all_logs(site, old).await {
+        (right, taken) = ("rescued", save_backup(site, old, "rescued").await?);
+        site.count_event(Kind::BackupFromMemory);
+    }
     old.servers().iter().for_each(|it| it.retire());
     site.retired_servers().iter().for_each(|it| it.is_foreign.set(true));
     site.count_event(Kind::Restore);

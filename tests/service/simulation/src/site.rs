@@ -1,5 +1,6 @@
 //! The shared state of a run: the world, the random choices, and the machines.
 
+use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -15,7 +16,7 @@ use tempfile::TempDir;
 use crate::clients::ADMIN_KEY;
 use crate::credentials;
 use crate::kinds::Kind;
-use crate::replicas::Replicas;
+use crate::replicas::{Moment, Replicas};
 use crate::server::Server;
 
 /// How many of the world's addresses are for servers.
@@ -150,6 +151,22 @@ impl RunContext {
         let term = |server: &Server| self.replicas.borrow().term_led_by(server.machine.name());
         let leaders = servers.iter().filter_map(|server| Some((term(server)?, server)));
         leaders.max_by_key(|(term, _)| *term).map(|(_, server)| Rc::clone(server))
+    }
+
+    /// Waits until one of these servers is at a moment that is `wanted`. Nothing that it has sent in
+    /// that step has arrived yet.
+    pub(crate) async fn next_moment(
+        &self,
+        servers: Vec<Rc<Server>>,
+        mut wanted: impl FnMut(Moment) -> bool + 'static,
+    ) -> (Rc<Server>, Moment) {
+        let replicas = Rc::clone(&self.replicas);
+        let find = move |machine: &str, fact: &dyn Any| {
+            let moment = replicas.borrow().moment_of(machine, fact)?;
+            let server = servers.iter().find(|it| it.machine.name() == machine)?;
+            wanted(moment).then(|| (Rc::clone(server), moment))
+        };
+        self.world.next_fact(find).await
     }
 
     /// A line for each node in use: whether it runs, and what it last knew.

@@ -36,7 +36,7 @@ pub(super) struct Call {
     pub(super) operation: Operation,
     pub(super) key: Option<String>,
     /// The `Idempotency-Since` that goes with the key.
-    pub(super) since: u64,
+    pub(super) since: Option<u64>,
     /// The bytes of metadata with each score, which make the log entry large.
     pub(super) padding: usize,
     pub(super) headers: Vec<(&'static str, String)>,
@@ -63,7 +63,7 @@ impl History {
             board,
             operation,
             key,
-            since: self.shared.borrow().highest,
+            since: Some(self.shared.borrow().highest),
             padding: 0,
             headers: Vec::new(),
             cached: None,
@@ -155,6 +155,7 @@ impl History {
         let Operation { action, if_match } = &call.operation;
         let optional = [
             ("idempotency-key", call.key.clone()),
+            ("idempotency-since", call.key.as_ref().and(call.since).map(|it| it.to_string())),
             ("if-match", if_match.as_ref().map(|(tag, _)| tag.clone())),
             ("if-none-match", matches!(action, Action::Create(_)).then(|| "*".to_owned())),
             ("if-none-match", call.cached.as_ref().map(|(tag, _)| tag.clone())),
@@ -163,9 +164,6 @@ impl History {
         ];
         let optional = optional.into_iter().filter_map(|(name, value)| Some((name, value?)));
         let mut request = self.request(method, endpoint, &path, None);
-        if call.key.is_some() {
-            request = request.header("idempotency-since", call.since);
-        }
         for (name, value) in optional.chain(call.headers.iter().cloned()) {
             request = request.header(name, value);
         }

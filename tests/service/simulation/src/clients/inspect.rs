@@ -117,7 +117,7 @@ impl History {
                     // that a client has seen.
                     Attempt::Expired { renewal: Some(index) } => {
                         self.record_not_applied(number);
-                        call.since = index;
+                        call.since = Some(index);
                         continue;
                     }
                     Attempt::NotApplied { .. } => self.record_not_applied(number),

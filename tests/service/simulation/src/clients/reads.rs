@@ -71,22 +71,30 @@ impl History {
         }
     }
 
-    /// Sends a dozen linearizable reads to each endpoint within this time, and lets them wait, with
-    /// writes between them. Any board will do: the index of an answer shows whether it is stale.
+    /// Sends a dozen reads to each endpoint within this time, and lets them wait, with writes between
+    /// them. Any board will do: the index of an answer shows whether it is stale.
     pub(crate) async fn poll_everywhere(&self, all: AddressList, time: Duration, seed: u64) {
         let mut rng = Rng::with_seed(seed);
-        let read = async |endpoint: &String, delay| {
+        let is_session = rng.u8(..3) == 0;
+        let read = async |endpoint: &String, delay: Duration| {
             sleep(delay).await;
             if !all().contains(endpoint) {
                 return; // Another cluster may have the address by now.
             }
-            let call = self.new_call(self.boards[0], Action::ReadTop(None).into());
-            let number = self.record_call(call.board, &call.operation, true);
+            let (mut call, mut least) =
+                (self.new_call(self.boards[0], Action::ReadTop(None).into()), 0);
+            if is_session {
+                // Some wait for a write that is still under way, as if every node lagged.
+                least = self.shared.borrow().highest + u64::from(delay.subsec_micros() % 3);
+                call.headers.push(("consistency", "session".to_owned()));
+                call.headers.push(("raft-min-index", least.to_string()));
+            }
+            let number = self.record_call(call.board, &call.operation, !is_session);
             let (mut connection, patience) = (Connection::for_endpoint(endpoint), 2 * time);
             let sent =
                 self.send_attempt(&mut connection, (number, &call), Some(patience), patience);
             if let Attempt::Answered { seen, .. } = sent.await {
-                self.record_answer(number, seen);
+                self.finish_read(&Read { number, call, least }, seen);
             }
         };
         let endpoints = all();

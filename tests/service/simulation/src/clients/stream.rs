@@ -5,6 +5,7 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use fastrand::Rng;
+use futures_util::future::{join, join_all};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use serde_json::Value;
@@ -29,7 +30,16 @@ pub(crate) async fn run_follower(history: History, seed: u64, endpoints: Endpoin
         for _ in 0..rng.u8(1..8) {
             if let Some(endpoint) = rng.choice((endpoints.all)()).filter(|_| !history.is_stopped())
             {
-                follower.follow(&endpoint, Duration::from_millis(rng.u64(100..8000))).await;
+                let (twin, twins) = (follower.clone(), rng.u32(..4));
+                let time = Duration::from_millis(rng.u64(100..8000));
+                // Others resume from the same event, later.
+                let late = (1..=twins).map(async |turn| {
+                    sleep(time * turn / 4).await;
+                    if (endpoints.all)().contains(&endpoint) {
+                        twin.clone().follow(&endpoint, Duration::from_millis(1)).await;
+                    }
+                });
+                join(follower.follow(&endpoint, time), join_all(late)).await;
                 sleep(Duration::from_millis(rng.u64(50..3000))).await;
             }
         }
@@ -37,6 +47,7 @@ pub(crate) async fn run_follower(history: History, seed: u64, endpoints: Endpoin
     }
 }
 
+#[derive(Clone)]
 struct Follower<'a> {
     history: &'a History,
     board: BoardId,

@@ -39,7 +39,10 @@ pub(crate) async fn run_client(history: History, seed: u64, endpoints: Endpoints
     let mut client = Client { history, rng, endpoints, connection, index: 0, tags, replays };
     while !client.history.is_stopped() {
         let kind = kinds[client.rng.usize(..kinds.len())];
-        client.run_random_actions(kind).await;
+        match client.rng.u8(..40) {
+            0 => client.tell_story().await,
+            _ => client.run_random_actions(kind).await,
+        }
         sleep(pause.mul_f64(2.0 * client.rng.f64())).await;
     }
 }
@@ -130,6 +133,43 @@ impl Client {
         }
     }
 
+    /// Takes one player through the life of one season, with random changes of that player on the
+    /// way, and a look at the season after each. Independent draws seldom meet like that.
+    async fn tell_story(&mut self) {
+        let boards = self.history.boards.iter().filter(|it| **it != BoardId::Default);
+        let Some(&board) = self.rng.choice(Vec::from_iter(boards)) else { return };
+        let (player, other, it) =
+            (self.rng.u8(..PLAYERS), self.rng.u8(..PLAYERS), self.rng.u8(..SEASONS));
+        let start = [Action::Unban(player), Action::StartSeason(Some(it))];
+        let mut actions = [random_actions(&mut self.rng, 4, false), start.into()].concat();
+        actions.push(Action::Submit(None, player, 1));
+        let last = if self.rng.u8(..3) == 0 { Action::Seal(it) } else { Action::Reopen(it) };
+        for step in [Action::End(it), last] {
+            let changes = [
+                Action::Ban(player),
+                Action::Ban(player),
+                Action::Unban(player),
+                Action::Rename(player, other),
+                Action::Rename(other, player),
+                Action::RemoveEverywhere(player),
+                Action::Remove(Some(it), player),
+                Action::Correct(Some(it), player, 7),
+                Action::Submit(None, player, 2),
+            ];
+            actions.extend([step, Action::ReadTop(Some(it))]);
+            actions.extend(self.rng.choice(changes));
+        }
+        actions.extend([Action::ReadTop(Some(it)), Action::Unban(player)]);
+        self.history.increment_stat("story");
+        for operation in actions.into_iter().map(Operation::from) {
+            match operation.is_read() {
+                _ if self.history.is_stopped() => return,
+                true => self.read(board, operation).await,
+                false => drop(self.write(board, operation).await),
+            }
+        }
+    }
+
     /// Writes while others ask for the same thing: at one endpoint before, and at all right after.
     async fn write_before_spectators(
         &mut self,
@@ -180,11 +220,17 @@ impl Client {
             self.history.increment_stat("large_batch");
         }
         if self.rng.u8(..8) == 0 {
-            call.since = self.rng.u64(..=call.since); // As after an idle time.
+            call.since = call.since.map(|it| self.rng.u64(..=it)); // As after an idle time.
         }
-        if self.rng.u8(..8) == 0 && self.count_unresolved_writes(board) < UNKNOWN_MAX {
-            call.key = None;
-            self.history.increment_stat("without_key");
+        if self.rng.u8(..4) == 0 && self.count_unresolved_writes(board) < UNKNOWN_MAX {
+            if self.endpoints.are_balancers && self.rng.bool() {
+                // Only the balancer's own copies are safe then, so there is one attempt.
+                call.since = None;
+                self.history.increment_stat("without_since");
+            } else {
+                call.key = None;
+                self.history.increment_stat("without_key");
+            }
         }
         let mut number = self.history.record_call(board, &call.operation, true);
         let (mut is_in_doubt, mut futile) = (false, 0);
@@ -192,7 +238,7 @@ impl Client {
             match self.attempt(number, &call).await {
                 Attempt::Answered { seen, is_final } if is_final || !is_in_doubt => {
                     self.history.record_answer(number, seen.clone());
-                    if is_final && call.key.is_some() {
+                    if is_final && call.key.is_some() && call.since.is_some() {
                         self.keep_for_replay(number, call, seen.clone());
                     }
                     return Some(seen.answer);
@@ -211,7 +257,7 @@ impl Client {
                     self.history.increment_stat("renewed");
                     self.history.record_not_applied(number);
                     number = self.history.record_call(board, &call.operation, true);
-                    call.since = index;
+                    call.since = Some(index);
                     continue;
                 }
                 Attempt::Expired { .. } => return None,
@@ -223,7 +269,7 @@ impl Client {
                 Attempt::NotApplied { .. } | Attempt::Answered { .. } => futile += 1,
             }
             self.back_off().await;
-            call.key.as_ref()?;
+            call.key.as_ref().and(call.since)?;
             futile += u32::from(self.history.is_stopped());
             self.history.increment_stat("retry_in_doubt");
         }
