@@ -88,6 +88,6 @@ impl ClientCommand {
     /// Whether the command can share a process with others: it starts no threads of its own.
     #[must_use]
     pub const fn can_be_embedded(&self) -> bool {
-        !matches!(self, Self::Import(_) | Self::Bench(_))
+        !matches!(self, Self::Bench(_))
     }
 }

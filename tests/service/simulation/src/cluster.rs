@@ -59,7 +59,9 @@ impl Cluster {
         let heartbeat = if election == 300 { 50 } else { election / 4 };
         let keys = site.pick(&[" --keys-max 3", " --keys-max 30", "", ""]).unwrap_or_default();
         // A backup may be too large for that.
-        let has_little_memory = site.one_in(5) && !site.has_happened(Kind::Restore);
+        let has_little_memory = site.one_in(5)
+            && !site.has_happened(Kind::Restore)
+            && !site.drills.contains(&Kind::SmallVoter);
         let memory = if has_little_memory { " --memory-max 1MiB" } else { "" };
         let options = format!(
             "--http 0.0.0.0:{HTTP_PORT} --raft 0.0.0.0:{RAFT_PORT} --data-dir /data {} \
@@ -245,15 +247,15 @@ impl Cluster {
         self.clients.borrow_mut().push(self.site.office.spawn(pollers));
     }
 
-    /// After this delay, sends up to so many large writes to the node, with much patience.
-    pub(crate) fn start_writer(&self, node: &Server, delay: Duration, writes: u32) {
-        let (history, endpoint) = (self.history.clone(), node.http_ip_address());
-        let members = self.addresses(Self::directly_queryable_members);
+    /// After this delay, sends up to so many large writes to the server, with much patience.
+    pub(crate) fn start_writer(&self, server: &Server, delay: Duration, writes: u32) {
+        let (history, endpoint) = (self.history.clone(), server.http_ip_address());
+        let (servers, is_balancer) = (self.addresses(Self::queryable_servers), server.id == 0);
         self.clients.borrow_mut().push(self.site.observer.spawn(async move {
             tokio::time::sleep(delay).await;
             for _ in 0..writes {
-                if !members().contains(&endpoint)
-                    || !history.probe_large_write(&endpoint, Duration::from_secs(15)).await
+                if !servers().contains(&endpoint)
+                    || !history.probe_patiently(&endpoint, is_balancer).await
                 {
                     break;
                 }

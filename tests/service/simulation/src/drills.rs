@@ -6,6 +6,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures_util::future::join;
 use raft_testkit::{Link, Task};
 use raft_wal::sim::Damage;
 
@@ -14,7 +15,8 @@ use crate::cluster::{Cluster, Servers, endpoints};
 use crate::credentials::{self, VISITOR_KEY};
 use crate::kinds::Kind;
 use crate::operator::Operator;
-use crate::oracles::{LIVENESS_BOUND, can_write_within, check_status};
+use crate::oracles::{LIVENESS_BOUND, can_write_within, check_commands, check_status};
+use crate::replicas::Moment;
 use crate::server::Server;
 use crate::site::{RunContext, Violation};
 
@@ -55,25 +57,13 @@ pub(crate) const fn usual_outage_max(kind: Kind) -> Duration {
     }
 }
 
-/// Runs one drill of each group, if the cluster can lose a node.
+/// Runs the drills of this run, if the cluster can lose a node.
 pub(crate) async fn run_drills(
     site: &Rc<RunContext>,
     cluster: &Cluster,
     operator: &Operator,
 ) -> Result<(), Violation> {
-    for kinds in [Kind::OUTAGE_DRILLS, Kind::CONDITION_DRILLS] {
-        let suits = |kind: &Kind| match kind {
-            Kind::SmallVoter => !cluster.has_little_memory,
-            Kind::KeyRevoked => site.has_api_keys,
-            // Otherwise the next snapshot may replace the damaged one before a scrub.
-            Kind::SnapshotDamaged => !site.has_happened(Kind::Buggify),
-            _ => true,
-        };
-        // Few clusters have API keys, so those that do prefer the drill that needs them.
-        let is_preferred = site.has_api_keys && kinds.contains(&Kind::KeyRevoked) && site.one_in(5);
-        let kinds: Vec<_> = kinds.iter().copied().filter(suits).collect();
-        let preferred = is_preferred.then_some(Kind::KeyRevoked);
-        let Some(kind) = preferred.or_else(|| site.pick(&kinds)) else { continue };
+    for kind in site.drills {
         let Some(drill) = Drill::new(site, cluster, operator) else { break };
         tracing::info!("drill: {kind:?}");
         let ended = site.world.timeout(3 * LIVENESS_BOUND, drill.run(kind)).await;
@@ -118,7 +108,7 @@ impl<'a> Drill<'a> {
                 leader.is_enabled.set(false);
                 format!("node {old} is down or cut off")
             }
-            Kind::LeaderSuspended => return self.wake_deposed_leader().await,
+            Kind::LeaderDeposed => return self.depose_leader().await,
             Kind::LeaderCutOff => {
                 stream = Some(self.open_stream(leader, None).await);
                 followers.iter().for_each(|it| world.cut(&leader.machine, &it.machine));
@@ -198,10 +188,14 @@ impl<'a> Drill<'a> {
             Kind::SmallVoter => return self.lose_small_voter().await,
             Kind::RemovedNodeStreams => {
                 let stream = self.open_stream(follower, None).await;
+                if site.one_in(2) {
+                    cluster.nodes().iter().for_each(|it| world.cut(&it.machine, &follower.machine));
+                }
                 operator.remove_member(cluster, follower).await;
+                world.heal();
                 self.expect_stream_to_give_up(stream).await?;
-                follower.machine.set_clock_offset_ms(60_000);
-                self.expect_commands_to_succeed().await?;
+                follower.is_retired.set(true);
+                check_commands(site, &cluster.nodes()).await?;
                 follower.retire();
                 operator.provision_and_add_node(cluster, None).await;
                 return Ok(());
@@ -293,25 +287,12 @@ impl<'a> Drill<'a> {
         }
     }
 
-    /// The members are well, so whatever is no member must not disturb the operator.
-    async fn expect_commands_to_succeed(&self) -> Result<(), Violation> {
-        let (site, nodes) = (self.site, self.cluster.nodes());
-        site.world.sleep(SETTLING_TIME).await;
-        check_status(site, &nodes).await?;
-        for command in ["boards reset-time", "snapshot", "members list", "boards list"] {
-            let line = format!("{command} --endpoints {}", endpoints(&nodes));
-            let ended = site.run_command(&site.observer, &line).await;
-            if ended.exit_code != 0 {
-                return Err(format!("liveness: `{line}` fails: {}", ended.output));
-            }
-        }
-        Ok(())
-    }
-
     async fn damage_snapshot(&self, node: &Rc<Server>) {
         let Self { site, cluster, .. } = self;
-        node.command_line
-            .replace_with(|it| it.replace("--scrub-interval 1m", "--scrub-interval 5s"));
+        // The scrub must come before the next snapshot.
+        node.set_option("--scrub-interval", "5s");
+        node.set_option("--snapshot-after-bytes", "32MiB");
+        node.set_option("--snapshot-after-bytes-max", "32MiB");
         node.machine.kill();
         site.world.sleep(SETTLING_TIME).await;
         let line = format!("snapshot --endpoints {}", endpoints(&cluster.nodes()));
@@ -336,23 +317,27 @@ impl<'a> Drill<'a> {
         disk.damage(&name, &Damage::FlipBit { at, bit: 0 });
     }
 
-    /// Its clock has stood still, so the old leader believes that it leads, and so does its company.
-    async fn wake_deposed_leader(&self) -> Result<(), Violation> {
+    /// A transfer needs no timeout, so the old leader goes on leading its company for a while.
+    async fn depose_leader(&self) -> Result<(), Violation> {
         let Self { site, cluster, operator, leader, followers, .. } = self;
         operator.add_learner(cluster, true).await;
         site.world.sleep(SETTLING_TIME).await;
         let (minority, majority) = followers.split_at((followers.len() - 2) / 2);
         let company = [&[Rc::clone(leader)], minority, &cluster.learners.borrow()].concat();
-        for inside in &company {
-            majority.iter().for_each(|it| site.world.cut(&inside.machine, &it.machine));
-            inside.machine.suspend();
-        }
-        if !can_write_within(site, cluster, majority, LIVENESS_BOUND).await {
+        let line = format!("transfer {} --endpoints {}", majority[0].id, leader.http_address());
+        let cut = async {
+            let campaign = site.next_moment(majority.to_vec(), |it| it == Moment::Campaigned);
+            site.world.timeout(SETTLING_TIME, campaign).await;
+            for inside in &company {
+                majority.iter().for_each(|it| site.world.cut(&inside.machine, &it.machine));
+            }
+            cluster.start_pollers();
+            can_write_within(site, cluster, majority, LIVENESS_BOUND).await
+        };
+        let transfer = site.run_command_for(&site.observer, &line, SETTLING_TIME);
+        if !join(cut, transfer).await.0 {
             return Err(format!("liveness: no write succeeds at {majority:?}"));
         }
-        company.iter().for_each(|it| it.machine.resume());
-        cluster.start_pollers();
-        site.world.sleep(3 * cluster.election_timeout).await;
         site.world.heal();
         operator.remove_learner(cluster).await;
         Ok(())

@@ -45,6 +45,8 @@ kinds! {
         Ambush,
         /// One new leader after the other is cut off before it commits.
         ElectionStorm,
+        /// Writes hang between a balancer and the leader, until their keys may have been dropped.
+        LateCopies,
         /// A process is stopped, and its sockets go on receiving.
         Pause,
         /// A machine is suspended.
@@ -107,14 +109,16 @@ kinds! {
         Move,
         /// The nodes are restarted in turn.
         RollingRestart,
+        /// A backup is restored into a new cluster, which replaces the old one.
+        Restore,
+    }
+    ERRANDS: {
         /// Leadership is transferred.
         Transfer,
         /// A snapshot is requested.
         Snapshot,
         /// `leaderboard import` is run until it succeeds.
         Import,
-        /// A backup is restored into a new cluster, which replaces the old one.
-        Restore,
     }
     OUTAGE_DRILLS: {
         /// The leader's process ends.
@@ -123,8 +127,8 @@ kinds! {
         LeaderPoweredOff,
         /// The leader is stopped.
         LeaderPaused,
-        /// The leader's machine is suspended. It wakes among a minority and a learner, and all get reads.
-        LeaderSuspended,
+        /// The leader, a minority and a learner miss the election of its successor, and all get reads.
+        LeaderDeposed,
         /// The leader is cut off from the other nodes.
         LeaderCutOff,
         /// The leader's disk hangs.

@@ -78,6 +78,27 @@ impl Operator {
         }
     }
 
+    /// Runs commands that need not wait for a procedure to end, as a second operator would.
+    pub(crate) async fn run_errands(&self, cluster: &Cluster, until: Duration) {
+        let site = &self.site;
+        let kinds = site.random_event_mix(Kind::ERRANDS);
+        while let Some(kind) = site.pick(&kinds) {
+            let left = until.saturating_sub(site.world.now());
+            if site.world.timeout(left, self.pause(4000..=32_000)).await.is_none() {
+                return;
+            }
+            let id = site.pick(&cluster.nodes()).map_or(0, |it| it.id);
+            let is_done = match kind {
+                Kind::Transfer => self.try_command(cluster, &format!("transfer {id}")).await,
+                Kind::Snapshot => self.try_command(cluster, "snapshot").await,
+                _ => self.import(cluster).await,
+            };
+            if is_done {
+                site.count_event(kind);
+            }
+        }
+    }
+
     /// Returns whether the procedure was done.
     pub(crate) async fn try_procedure(
         &self,
@@ -136,11 +157,6 @@ impl Operator {
                     self.pause(10..=500).await;
                 }
             }
-            Kind::Transfer => {
-                return Ok(self.try_command(cluster, &format!("transfer {}", node.id)).await);
-            }
-            Kind::Snapshot => return Ok(self.try_command(cluster, "snapshot").await),
-            Kind::Import => return Ok(self.import(cluster).await),
             _ => return Ok(false),
         }
         Ok(true)
@@ -164,7 +180,7 @@ impl Operator {
             }
             false
         };
-        cluster.history.import_with(site.random_in(1..=40) as usize, import).await
+        cluster.history.import_with(&site.observer, site.random_in(1..=40) as usize, import).await
     }
 
     pub(crate) fn inject_data_loss(&self, kind: Kind, node: &Server) {
@@ -298,7 +314,7 @@ impl Operator {
         is_whole && self.site.has_free_addresses()
     }
 
-    async fn migrate_node(&self, cluster: &Cluster, old: &Rc<Server>) {
+    pub(crate) async fn migrate_node(&self, cluster: &Cluster, old: &Rc<Server>) {
         if self.may_continue(cluster).await {
             self.provision_and_add_node(cluster, None).await;
             self.remove_member(cluster, old).await;

@@ -228,6 +228,24 @@ pub(crate) async fn check_status(
         .ok_or(format!("recovery: without faults, `status` fails: {}", ended.output))
 }
 
+/// The members are well, so retired machines must not disturb the operator, whatever their clocks say.
+pub(crate) async fn check_commands(
+    site: &RunContext,
+    members: &[Rc<Server>],
+) -> Result<(), Violation> {
+    site.retired_servers().iter().for_each(|it| it.machine.set_clock_offset_ms(60_000));
+    site.world.sleep(Duration::from_secs(3)).await;
+    check_status(site, members).await?;
+    for command in ["boards reset-time", "snapshot", "members list", "boards list"] {
+        let line = format!("{command} --endpoints {}", endpoints(members));
+        let ended = site.run_command(&site.observer, &line).await;
+        if ended.exit_code != 0 {
+            return Err(format!("liveness: `{line}` fails: {}", ended.output));
+        }
+    }
+    Ok(())
+}
+
 /// Judges a history. One that the checker cannot decide does not pass.
 pub(crate) fn check_history(history: &History) -> Result<(), Violation> {
     history.check()?;

@@ -36,6 +36,8 @@ pub(crate) struct Replicas {
 /// A step of a node at which a fault is most likely to do harm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Moment {
+    /// The node asks for votes, and no other node knows its new term yet.
+    Campaigned,
     Voted,
     Elected,
     /// The leader has new entries, which no other node has yet.
@@ -111,7 +113,8 @@ impl Replicas {
         }
         match fact.downcast_ref()? {
             Fact::Started { .. } => Some(Moment::Started),
-            Fact::Sent { from, vote: Some(vote), .. } if vote != from => Some(Moment::Voted),
+            Fact::Sent { from, vote: Some(vote), .. } if vote == from => Some(Moment::Campaigned),
+            Fact::Sent { vote: Some(_), .. } => Some(Moment::Voted),
             Fact::Polled { status, .. } if status.role == RoleKind::Leader => {
                 let before = self.views.get(machine)?;
                 let moments = [

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use futures_util::future::{Either, join, select, try_join};
+use futures_util::FutureExt as _;
+use futures_util::future::{Either, join, select, try_join3};
 use raft_testkit::World;
 
 use crate::clients::{History, MIDNIGHT};
@@ -14,8 +15,8 @@ use crate::kinds::Kind;
 use crate::nemesis::Nemesis;
 use crate::operator::Operator;
 use crate::oracles::{
-    LIVENESS_BOUND, can_write_within, check_final_state, check_history, check_liveness,
-    check_minority, check_replicas, check_status, check_status_shows_faults,
+    LIVENESS_BOUND, can_write_within, check_commands, check_final_state, check_history,
+    check_liveness, check_minority, check_replicas, check_status, check_status_shows_faults,
 };
 use crate::replicas::Moment;
 use crate::site::{RunContext, Violation};
@@ -53,7 +54,7 @@ pub fn run(seed: u64, is_verbose: bool) -> Report {
         if is_verbose {
             world.trace_verbosely();
         }
-        let (site, history) = (Rc::new(RunContext::new(world.clone())), History::new("a"));
+        let (site, history) = (Rc::new(RunContext::new(world.clone(), seed)), History::new("a"));
         world.set_idle_interval(Duration::from_millis(if site.one_in(8) { 10 } else { 50 }));
         world.set_epoch(MIDNIGHT.saturating_sub(Duration::from_secs(site.random_in(10..=80))));
         let outcome =
@@ -102,7 +103,8 @@ async fn supervise(site: &RunContext) -> Violation {
 }
 
 async fn run_scenario(site: &Rc<RunContext>, history: &History) -> Result<(), Violation> {
-    if !site.one_in(4) {
+    // An early snapshot would replace the damaged one before a scrub.
+    if !site.one_in(5) && !site.drills.contains(&Kind::SnapshotDamaged) {
         site.count_event(Kind::Buggify);
         site.world.lower_knobs();
     }
@@ -148,18 +150,25 @@ async fn probe_quorums(
     nemesis: &mut Nemesis,
     operator: &Operator,
 ) -> Result<(), Violation> {
-    let (nodes, is_one_away) = (site.shuffled(cluster.nodes()), site.one_in(2));
-    let changes: &[Kind] = if is_one_away {
-        nemesis.power_off_all(&nodes[1..2]);
-        &[Kind::Migrate, Kind::Migrate, Kind::Add]
+    let nodes = site.shuffled(cluster.nodes());
+    if nodes.len() < 5 && site.one_in(2) {
+        nemesis.power_off_all(&nodes[..1]);
+        match site.random_in(0..=nodes.len() as u64) as usize {
+            0 => operator.provision_and_add_node(cluster, None).await,
+            count => {
+                for node in nodes.iter().skip(1).take(count) {
+                    operator.migrate_node(cluster, node).await;
+                }
+            }
+        }
+        if !site.one_in(4) {
+            cluster.nodes().iter().for_each(|it| it.machine.kill());
+        }
+        site.count_event(Kind::MajorityAfterChange);
     } else {
-        &[Kind::LoseMachine, Kind::LoseMachine, Kind::Migrate, Kind::Remove]
-    };
-    let change = site.pick(changes).expect("there are some");
-    if operator.try_procedure(change, cluster, &nodes[0]).await? {
-        if is_one_away {
-            site.count_event(Kind::MajorityAfterChange);
-        } else {
+        let changes = [Kind::LoseMachine, Kind::LoseMachine, Kind::Migrate, Kind::Remove];
+        let change = site.pick(&changes).expect("there are some");
+        if operator.try_procedure(change, cluster, &nodes[0]).await? {
             site.count_event(Kind::MinorityAfterChange);
             check_minority(site, cluster, nemesis).await?;
         }
@@ -176,6 +185,7 @@ async fn interrupt_removal(
     nemesis: &mut Nemesis,
     operator: &Operator,
 ) -> Result<(), Violation> {
+    tracing::info!("drill: ChangeInterrupted");
     let mut nodes = site.shuffled(cluster.nodes());
     let leader = site.last_leader(&nodes);
     nodes.sort_by_key(|it| Some(it) != leader.as_ref());
@@ -235,7 +245,11 @@ async fn run_faults_and_check(
     time: Duration,
 ) -> Result<(), Violation> {
     run_faults(site, cluster, nemesis, operator, time).await?;
-    check_final_state(site, cluster).await
+    check_final_state(site, cluster).await?;
+    match site.retired_servers().iter().any(|it| it.is_enabled.get()) {
+        true => check_commands(site, &cluster.nodes()).await,
+        false => Ok(()),
+    }
 }
 
 /// Faults and procedures at the same time, with checks between. At the end all faults have ended.
@@ -265,8 +279,9 @@ async fn run_faults(
         site.world.set_buggify(false);
         Ok::<_, Violation>(())
     };
-    let both = try_join(faults, operator.run_procedures(cluster, until));
-    let ended = site.world.timeout(time + 6 * LIVENESS_BOUND, both).await;
+    let errands = operator.run_errands(cluster, until).map(Ok);
+    let all = try_join3(faults, operator.run_procedures(cluster, until), errands);
+    let ended = site.world.timeout(time + 6 * LIVENESS_BOUND, all).await;
     ended.ok_or("liveness: without faults, a procedure of the manual does not end")?.map(drop)
 }
 

@@ -106,6 +106,16 @@ impl Server {
         format!("{}:{RAFT_PORT}", self.host)
     }
 
+    /// Changes the value of an option that the command line has.
+    pub(crate) fn set_option(&self, name: &str, value: &str) {
+        self.command_line.replace_with(|line| {
+            let mut words: Vec<_> = line.split(' ').collect();
+            let at = words.iter().position(|it| *it == name).expect("the option is there");
+            words[at + 1] = value;
+            words.join(" ")
+        });
+    }
+
     pub(crate) fn has_process(&self) -> bool {
         self.process.borrow().is_some()
     }

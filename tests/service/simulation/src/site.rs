@@ -39,6 +39,8 @@ pub(crate) struct RunContext {
     pub(crate) replicas: Rc<RefCell<Replicas>>,
     /// For how long writes have waited in each drill, scaled to the default election timeout.
     pub(crate) outages: RefCell<Vec<(Kind, Duration)>>,
+    /// Consecutive seeds take them in turn, so that a short campaign has them all.
+    pub(crate) drills: [Kind; 2],
     /// Whether all servers require API keys.
     pub(crate) has_api_keys: bool,
     /// The only real files: the operator's backups, and the credentials.
@@ -46,17 +48,20 @@ pub(crate) struct RunContext {
 }
 
 impl RunContext {
-    pub(crate) fn new(world: World) -> Self {
+    pub(crate) fn new(world: World, seed: u64) -> Self {
         let replicas = Rc::<RefCell<Replicas>>::default();
         let observer = Rc::clone(&replicas);
         world.observe(move |machine, fact| observer.borrow_mut().observe(machine, fact));
         world.check_invariants();
         let files = TempDir::new().expect("the directory for temporary files takes a new one");
         credentials::write_files(files.path(), &[credentials::VISITOR_KEY]);
+        let drills = [Kind::OUTAGE_DRILLS, Kind::CONDITION_DRILLS]
+            .map(|kinds| kinds[(seed % kinds.len() as u64) as usize]);
         Self {
+            drills,
             replicas,
             outages: RefCell::default(),
-            has_api_keys: world.random().is_multiple_of(3),
+            has_api_keys: world.random().is_multiple_of(3) || drills.contains(&Kind::KeyRevoked),
             files,
             rng: RefCell::new(Rng::with_seed(world.random())),
             office: world.machine("office"),

@@ -300,7 +300,8 @@ fn parse_number(name: &Value) -> Option<u8> {
 }
 
 pub(super) fn parse_player(name: &Value) -> Option<Player> {
-    if name.is_null() { Some(ERASED) } else { parse_number(name) }
+    // An export has an empty name.
+    if name.is_null() || name == "" { Some(ERASED) } else { parse_number(name) }
 }
 
 pub(super) fn parse_row(row: &Value) -> Option<(Player, i64)> {

@@ -87,23 +87,31 @@ impl History {
     /// Whether a write is acknowledged in time, without a retry. The first probes also create their
     /// board.
     pub async fn probe_write(&self, endpoint: &str, timeout: Duration) -> bool {
-        self.probe_padded_write(endpoint, timeout, 0).await
+        self.probe_padded_write(endpoint, timeout, 0, true).await
     }
 
     /// The same with a log entry that does not fit into one packet.
     pub async fn probe_large_write(&self, endpoint: &str, timeout: Duration) -> bool {
-        self.probe_padded_write(endpoint, timeout, LARGE_PROBE_BYTES).await
+        self.probe_padded_write(endpoint, timeout, LARGE_PROBE_BYTES, true).await
     }
 
-    pub(super) async fn probe_padded_write(
+    /// A large write that outlasts elections. A balancer has to add `Idempotency-Since` itself.
+    pub(crate) async fn probe_patiently(&self, endpoint: &str, is_balancer: bool) -> bool {
+        self.probe_padded_write(endpoint, Duration::from_secs(15), LARGE_PROBE_BYTES, !is_balancer)
+            .await
+    }
+
+    async fn probe_padded_write(
         &self,
         endpoint: &str,
         timeout: Duration,
         padding: usize,
+        has_since: bool,
     ) -> bool {
         let (mut connection, start) = (Connection::for_endpoint(endpoint), Instant::now());
         let mut write = async |action: Action| {
             let mut call = Call { padding, ..self.new_call(BoardId::Probe, action.into()) };
+            call.since = call.since.filter(|_| has_since);
             loop {
                 let number = self.record_call(call.board, &call.operation, true);
                 let left = timeout.saturating_sub(start.elapsed());

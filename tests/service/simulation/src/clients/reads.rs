@@ -104,7 +104,7 @@ impl History {
         let reads = join_all(reads.map(|endpoint| read(endpoint, delay())));
         let write = async |endpoint: &String, delay| {
             sleep(delay).await;
-            all().contains(endpoint) && self.probe_padded_write(endpoint, time, 0).await
+            all().contains(endpoint) && self.probe_write(endpoint, time).await
         };
         let writes = endpoints.iter().flat_map(|endpoint| [endpoint; 3]);
         join(reads, join_all(writes.map(|endpoint| write(endpoint, delay())))).await;

@@ -10,6 +10,7 @@ use fastrand::Rng;
 use http::Response;
 use http::request::Builder;
 use jsonwebtoken::{EncodingKey, Header};
+use raft_testkit::Machine;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -280,15 +281,20 @@ impl History {
     /// succeeded, and so does this.
     pub(crate) async fn import_with(
         &self,
+        machine: &Machine,
         count: usize,
         import: impl AsyncFnOnce(&str, String) -> bool,
     ) -> bool {
         if !self.shared.borrow().tally.has_board {
             return false;
         }
-        let players = self.new_players(count, Fate::Unknown);
+        // Only a machine has a clock.
+        let history = self.clone();
+        let players = machine.spawn(async move { history.new_players(count, Fate::Unknown) }).await;
+        let players = players.unwrap_or_default();
         let has_counted = import(&self.tally_board(), score_file(&players)).await;
-        let fate = if has_counted { Fate::Acknowledged(now()) } else { Fate::Unknown };
+        let end = machine.spawn(async { now() }).await.filter(|_| has_counted);
+        let fate = end.map_or(Fate::Unknown, Fate::Acknowledged);
         self.settle(&players, fate, "import_command");
         has_counted
     }

@@ -62,6 +62,7 @@ impl Nemesis {
             }
             Kind::Delay if site.one_in(2) => cluster.start_pollers(),
             Kind::SlowReceivers => self.delay_receivers(cluster),
+            Kind::LateCopies => self.hold_copies(cluster),
             Kind::DeafLeader => self.deafen_leader(cluster),
             Kind::ElectionStorm if cluster.nodes().len() >= 3 => self.chase_leaders(cluster).await,
             Kind::RestartInElection => {
@@ -100,15 +101,10 @@ impl Nemesis {
         }
     }
 
-    /// Strikes the leader at one of the entries of the next change of the members, for a short time.
+    /// Strikes the leader at the next change of the members, for a short time.
     pub(crate) async fn interrupt_change(&mut self, cluster: &Cluster) {
         let (site, first) = (Rc::clone(&self.site), self.faults.len());
-        let mut skipped = site.random_in(0..=1);
-        let is_wanted = move |moment| {
-            let is_change = moment == Moment::ChangedMembers;
-            is_change && skipped.checked_sub(1).inspect(|left| skipped = *left).is_none()
-        };
-        let next = site.next_moment(cluster.nodes(), is_wanted);
+        let next = site.next_moment(cluster.nodes(), |it| it == Moment::ChangedMembers);
         let Some((leader, moment)) = site.world.timeout(5 * AIM_TIME, next).await else { return };
         self.strike(cluster, &leader, moment).await;
         site.world.sleep(cluster.election_timeout * site.random_in(1..=4) as u32).await;
@@ -186,6 +182,23 @@ impl Nemesis {
         self.apply_link_faults();
         cluster.start_writer(&leader, Duration::ZERO, 1);
         cluster.start_writer(&other, cluster.election_timeout.mul_f64(2.5), 12);
+    }
+
+    /// The balancer repeats these writes elsewhere, and the first copies arrive much later.
+    fn hold_copies(&mut self, cluster: &Cluster) {
+        let (site, first) = (Rc::clone(&self.site), self.faults.len());
+        let leader = site.last_leader(&cluster.nodes());
+        let Some((leader, balancer)) = leader.zip(site.pick(&cluster.balancers.borrow())) else {
+            return;
+        };
+        self.begin_fault(Kind::LateCopies, None, || ());
+        if let Some(fault) = self.faults.last_mut() {
+            fault.links = vec![(balancer.machine.clone(), leader.machine.clone(), Link::CUT)];
+        }
+        self.apply_link_faults();
+        self.faults[first].until = site.world.now() + Duration::from_secs(6);
+        (0..3).for_each(|_| cluster.start_writer(&balancer, Duration::ZERO, 1));
+        cluster.start_writer(&leader, Duration::from_secs(4), 8);
     }
 
     /// An answer is old when it arrives, so no read that has begun meanwhile may use it.
