@@ -5,6 +5,7 @@
 //! | a node starts | after a power cut, it still knows which entries damage may have taken |
 //! | a message leaves | after a power cut, the disk has its term, its vote, and the entries that it acknowledges |
 //! | a leader commits | a majority has acknowledged the entry; the leader counts only if its disk has it |
+//! | a node leads | its log has all that the leaders of earlier terms have committed |
 //! | a node commits | no node of its cluster has committed another entry at that index |
 //! | a proposal is superseded | the node has committed its index, or an entry of a later term |
 //! | an entry is applied, or a proposal is not | a command is in the log at most as often as it was proposed without the answer "not applied" |
@@ -30,6 +31,8 @@ pub(crate) struct Invariants {
     /// The highest acknowledgement by a follower to a leader in a term, and the follower's cluster.
     acknowledged: BTreeMap<(NodeId, NodeId, Term), BTreeMap<Option<DirectoryId>, LogIndex>>,
     committed: BTreeMap<(DirectoryId, LogIndex), Term>,
+    /// The last commit by the leader of each term.
+    committed_in: BTreeMap<(DirectoryId, Term), LogIndex>,
     /// The timestamp tells the entries of two clusters apart.
     applied: BTreeSet<(LogPosition, Timestamp)>,
     /// By the hash of a command, how many more entries may have it.
@@ -54,7 +57,8 @@ impl Invariants {
                 kept.map_err(|why| format!("durability: {from} sends {to} {promise:?}, but {why}"))
             }
             Fact::Polled { status, commit_term, cluster } => {
-                self.check_commit(status, *commit_term, *cluster, disk)
+                let leadership = self.check_leader(status, *commit_term, *cluster);
+                self.check_commit(status, *commit_term, *cluster, disk).and(leadership)
             }
             &Fact::Started { lost } if self.is_enabled => disk.remembers_loss(lost),
             &Fact::Superseded(proposal) => match disk.commit {
@@ -88,6 +92,27 @@ impl Invariants {
         Err(format!(
             "outcome: the log has `{begin}` more often than it was proposed without \"not applied\""
         ))
+    }
+
+    /// Leader completeness, by the length of the log: its first entry follows those of earlier terms.
+    fn check_leader(
+        &mut self,
+        status: &Status,
+        commit_term: Option<Term>,
+        cluster: Option<DirectoryId>,
+    ) -> Result<(), String> {
+        let &Status { id, role, term, last, commit, .. } = status;
+        let (Some(cluster), RoleKind::Leader) = (cluster, role) else { return Ok(()) };
+        if commit_term == Some(term) {
+            self.committed_in.insert((cluster, term), commit);
+        }
+        match self.committed_in.range((cluster, Term(0))..(cluster, term)).next_back() {
+            Some((&(_, earlier), &index)) if last.index <= index => {
+                let missing = LogPosition::new(earlier, index);
+                Err(format!("agreement: {id} leads with {last}, but {missing} is committed"))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn check_commit(

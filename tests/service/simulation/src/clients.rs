@@ -3,9 +3,10 @@
 //!
 //! `workload` chooses and retries operations, `api` translates them to HTTP, and `connection` sends
 //! them. `check` compares the history with `model`, by the linearizability checker of `raft-sim`.
-//! `reads` and `stream` add reads to that history. `tally` has a board and an oracle of its own.
+//! `reads` and `stream` add reads to that history. `tally` and `browse` have oracles of their own.
 
 mod api;
+mod browse;
 mod check;
 mod connection;
 mod inspect;
@@ -22,6 +23,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
 
+pub(crate) use browse::run_browser;
 use http::Request;
 use http::request::Builder;
 use model::{Action, Answer, Operation};

@@ -4,10 +4,12 @@ use std::cell::RefCell;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use raft_testkit::Task;
 
 use crate::clients::{
-    ADMIN_KEY, AddressList, Endpoints, History, READER_KEY, run_client, run_follower, run_tally,
+    ADMIN_KEY, AddressList, Endpoints, History, READER_KEY, run_browser, run_client, run_follower,
+    run_tally,
 };
 use crate::credentials;
 use crate::kinds::Kind;
@@ -234,6 +236,7 @@ impl Cluster {
             clients.push(site.office.spawn(run_client(history(), seed(), self.endpoints(), pause)));
         }
         clients.push(site.office.spawn(run_tally(history(), seed(), self.endpoints())));
+        clients.push(site.office.spawn(run_browser(history(), seed(), self.endpoints())));
         for _ in 0..site.random_in(0..=2) {
             clients.push(site.office.spawn(run_follower(history(), seed(), self.endpoints())));
         }
@@ -245,6 +248,16 @@ impl Cluster {
         let (seed, time) = (self.site.world.random(), 3 * self.election_timeout);
         let pollers = async move { history.poll_everywhere(endpoints, time, seed).await };
         self.clients.borrow_mut().push(self.site.office.spawn(pollers));
+    }
+
+    /// Checks that these nodes, which are cut off from a majority, answer no linearizable read.
+    pub(crate) async fn check_isolated(&self, nodes: &[Rc<Server>]) {
+        let checks = nodes.iter().map(|node| {
+            let (history, endpoint) = (self.history.clone(), node.http_ip_address());
+            let seed = self.site.world.random();
+            self.site.observer.spawn(async move { history.check_isolated(&endpoint, seed).await })
+        });
+        join_all(checks).await;
     }
 
     /// After this delay, sends up to so many large writes to the server, with much patience.

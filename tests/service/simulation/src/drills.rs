@@ -109,6 +109,7 @@ impl<'a> Drill<'a> {
                 format!("node {old} is down or cut off")
             }
             Kind::LeaderDeposed => return self.depose_leader().await,
+            Kind::SuccessorLost => return self.lose_successor().await,
             Kind::LeaderCutOff => {
                 stream = Some(self.open_stream(leader, None).await);
                 followers.iter().for_each(|it| world.cut(&leader.machine, &it.machine));
@@ -131,7 +132,8 @@ impl<'a> Drill<'a> {
             }
             _ => unreachable!("{kind:?} is no outage"),
         };
-        self.measure_outage(kind).await?;
+        let isolated = Vec::from_iter((kind == Kind::LeaderCutOff).then(|| Rc::clone(leader)));
+        join(self.measure_outage(kind), self.cluster.check_isolated(&isolated)).await.0?;
         if let Some(stream) = stream {
             self.expect_stream_to_give_up(stream).await?;
         }
@@ -145,6 +147,7 @@ impl<'a> Drill<'a> {
         let symptom = match kind {
             Kind::MajorityDown => {
                 followers.iter().for_each(|it| stop(it));
+                cluster.check_isolated(&[Rc::clone(leader)]).await;
                 "there is no leader".to_owned()
             }
             Kind::BalancerDown => {
@@ -317,6 +320,27 @@ impl<'a> Drill<'a> {
         disk.damage(&name, &Damage::FlipBit { at, bit: 0 });
     }
 
+    async fn lose_successor(&self) -> Result<(), Violation> {
+        let Self { site, cluster, leader, followers, .. } = self;
+        let successor = &followers[0];
+        let moment = if site.one_in(2) { Moment::Transferring } else { Moment::Campaigned };
+        let cut = async {
+            let next = site.next_moment(cluster.nodes(), move |it| it == moment);
+            site.world.timeout(SETTLING_TIME, next).await;
+            if moment == Moment::Transferring && !site.one_in(3) {
+                // The order to campaign waits in its socket.
+                return successor.machine.pause();
+            }
+            cluster.nodes().iter().for_each(|it| site.world.cut(&it.machine, &successor.machine));
+        };
+        let line = format!("transfer {} --endpoints {}", successor.id, leader.http_address());
+        let transfer = site.run_command_for(&site.observer, &line, Duration::from_millis(100));
+        join(cut, transfer).await;
+        self.measure_outage(Kind::SuccessorLost).await?;
+        self.fill(2).await;
+        Ok(())
+    }
+
     /// A transfer needs no timeout, so the old leader goes on leading its company for a while.
     async fn depose_leader(&self) -> Result<(), Violation> {
         let Self { site, cluster, operator, leader, followers, .. } = self;
@@ -331,8 +355,8 @@ impl<'a> Drill<'a> {
             for inside in &company {
                 majority.iter().for_each(|it| site.world.cut(&inside.machine, &it.machine));
             }
-            cluster.start_pollers();
-            can_write_within(site, cluster, majority, LIVENESS_BOUND).await
+            let write = can_write_within(site, cluster, majority, LIVENESS_BOUND);
+            join(write, cluster.check_isolated(&company)).await.0
         };
         let transfer = site.run_command_for(&site.observer, &line, SETTLING_TIME);
         if !join(cut, transfer).await.0 {

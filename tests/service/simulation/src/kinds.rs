@@ -129,6 +129,8 @@ kinds! {
         LeaderPaused,
         /// The leader, a minority and a learner miss the election of its successor, and all get reads.
         LeaderDeposed,
+        /// The target of a transfer of leadership is lost before it has won, and returns later.
+        SuccessorLost,
         /// The leader is cut off from the other nodes.
         LeaderCutOff,
         /// The leader's disk hangs.

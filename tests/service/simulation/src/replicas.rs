@@ -46,6 +46,8 @@ pub(crate) enum Moment {
     ChangedMembers,
     /// The leader has committed entries, and no other node knows that yet.
     Committed,
+    /// The leader begins to hand over.
+    Transferring,
     Started,
     /// A branch that the product marks as rare.
     Probe(&'static str),
@@ -119,6 +121,7 @@ impl Replicas {
                 let before = self.views.get(machine)?;
                 let moments = [
                     (self.term_led_by(machine) != Some(status.term), Moment::Elected),
+                    (status.transferring_to > before.transferring_to, Moment::Transferring),
                     (status.membership_index > before.membership_index, Moment::ChangedMembers),
                     (status.commit > before.commit, Moment::Committed),
                     (status.last > before.last, Moment::Appended),

@@ -3,6 +3,7 @@
 //! Its client also uses the weaker credentials, and tries what they must not allow.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -36,6 +37,8 @@ const PATIENCE: Duration = Duration::from_secs(6);
 #[derive(Debug, Default)]
 pub(super) struct Tally {
     has_board: bool,
+    /// A wrong clock excuses that.
+    has_accepted_expired_token: bool,
     players: BTreeMap<String, Point>,
     /// All that each season has been seen as since it was sealed.
     seals: BTreeMap<String, BTreeSet<String>>,
@@ -63,12 +66,13 @@ pub(crate) async fn run_tally(history: History, seed: u64, endpoints: Endpoints)
     let seal_after = rng.u64(1..=SEAL_AFTER_SECONDS_MAX);
     let mut client = Client { history: &history, rng, endpoints, seal_after, answered: Vec::new() };
     while !history.is_stopped() {
-        match client.rng.u8(..10) {
+        match client.rng.u8(..11) {
             _ if !history.shared.borrow().tally.has_board => client.create_board().await,
             0..3 => client.submit().await,
             3..6 => client.import().await,
             6 => client.trespass().await,
             7..9 => client.send_late_copy().await,
+            9 => client.use_new_board().await,
             _ => client.read_seals().await,
         }
         sleep(Duration::from_millis(client.rng.u64(..2000))).await;
@@ -122,7 +126,7 @@ impl Client<'_> {
         let rules = json!({
             "operator": "sum", "windows": ["day", "week", "month"], "seal_after_seconds": self.seal_after,
         });
-        let fate = self.write("PUT", "", None, rules.to_string()).await;
+        let fate = self.write("PUT", &self.history.tally_board(), None, rules.to_string()).await;
         self.history.shared.borrow_mut().tally.has_board = matches!(fate, Fate::Acknowledged(_));
     }
 
@@ -132,16 +136,37 @@ impl Client<'_> {
         let token = sign_token(&players[0], &self.history.tally_board(), expires, TOKEN_SECRET);
         let bearer = Some(if self.rng.bool() { &token } else { SUBMITTER_KEY });
         let body = json!({ "player": players[0], "score": 1 }).to_string();
-        let fate =
-            self.write("POST", "/scores", bearer.filter(|_| self.is_protected()), body).await;
+        let path = format!("{}/scores", self.history.tally_board());
+        let fate = self.write("POST", &path, bearer.filter(|_| self.is_protected()), body).await;
         self.history.settle(&players, fate, "tally_score");
     }
 
     async fn import(&mut self) {
         let count = self.rng.usize(2..30);
         let players = self.history.new_players(count, Fate::Unknown);
-        let fate = self.write("POST", "/import", None, score_file(&players)).await;
+        let path = format!("{}/import", self.history.tally_board());
+        let fate = self.write("POST", &path, None, score_file(&players)).await;
         self.history.settle(&players, fate, "import");
+    }
+
+    /// Imports a file that only the rules of a new board make valid, at whichever node lags.
+    async fn use_new_board(&mut self) {
+        let board = format!("{}new{}", self.history.prefix, self.history.tick());
+        let (answered, usual) = (self.answered.len(), Rc::clone(&self.endpoints.usual));
+        if let Fate::Acknowledged(_) =
+            self.write("PUT", &board, None, json!({ "decimals": 2 }).to_string()).await
+        {
+            self.endpoints.usual = Rc::clone(&self.endpoints.all);
+            let (path, file) = (format!("{board}/import"), "player,score\np,1.25\n".to_owned());
+            let fate = self.write("POST", &path, None, file).await;
+            self.endpoints.usual = usual;
+            self.history.increment_stat("new_board");
+            // A late copy of the import would meet no board.
+            if fate != Fate::Unknown {
+                self.write("DELETE", &board, None, String::new()).await;
+            }
+        }
+        self.answered.truncate(answered);
     }
 
     async fn send_late_copy(&mut self) {
@@ -165,7 +190,7 @@ impl Client<'_> {
         Ok(response)
     }
 
-    /// Sends a write under one key until its fate is certain, or it gives up.
+    /// Sends a write to a path below `/v1/boards` under one key, until its fate is certain, or it gives up.
     async fn write(
         &mut self,
         method: &'static str,
@@ -174,7 +199,7 @@ impl Client<'_> {
         body: String,
     ) -> Fate {
         let history = self.history;
-        let path = format!("/v1/boards/{}{path}", history.tally_board());
+        let path = format!("/v1/boards/{path}");
         let key = history.new_idempotency_key();
         let since = history.shared.borrow().highest;
         let mut write = Write { method, path, bearer: bearer.map(str::to_owned), key, since, body };
@@ -212,6 +237,9 @@ impl Client<'_> {
         if !self.is_protected() {
             return;
         }
+        if self.rng.u8(..3) == 0 {
+            return self.read_with_expired_token().await;
+        }
         let (player, board) =
             (&self.history.new_players(1, Fate::NotApplied)[0], &self.history.tally_board());
         let (later, earlier) =
@@ -230,6 +258,18 @@ impl Client<'_> {
         let request = request.header("content-type", "application/json");
         let body = json!({ "player": player, "score": 1 }).to_string();
         self.history.expect_denial(&mut connection, request, body).await;
+    }
+
+    async fn read_with_expired_token(&mut self) {
+        let (board, mut connection) = (self.history.tally_board(), self.connect());
+        let expired = now().as_secs() - self.rng.u64(2..10);
+        let token = sign_token("late", &board, expired, TOKEN_SECRET);
+        let path = format!("/v1/boards/{board}/top");
+        let request = self.history.request("GET", &connection.endpoint, &path, Some(&token));
+        let response = send(&mut connection, request, String::new()).await;
+        if response.is_ok_and(|it| it.status().is_success()) {
+            self.history.shared.borrow_mut().tally.has_accepted_expired_token = true;
+        }
     }
 
     async fn read_seals(&mut self) {
@@ -253,7 +293,7 @@ fn parse_json(response: &Response<Bytes>) -> Value {
 }
 
 impl History {
-    fn tally_board(&self) -> String {
+    pub(super) fn tally_board(&self) -> String {
         format!("{}tally", self.prefix)
     }
 
@@ -403,6 +443,9 @@ impl History {
         let points = self.shared.borrow().tally.players.clone();
         if !are_clocks_right {
             return Ok(false);
+        }
+        if self.shared.borrow().tally.has_accepted_expired_token {
+            return Err("a token is accepted seconds after it has expired".to_owned());
         }
         for (name, seals) in &self.shared.borrow().tally.seals {
             if seals.len() > 1 || !sealed.contains(name) {

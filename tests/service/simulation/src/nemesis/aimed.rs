@@ -86,8 +86,8 @@ impl Nemesis {
         }
         let (counts, context) = (site.world.probes(), Rc::clone(&site));
         let is_wanted = move |moment| match moment {
-            Moment::ChangedMembers => context.one_in(3),
-            Moment::Elected | Moment::Started => context.one_in(6),
+            Moment::ChangedMembers | Moment::Transferring => context.one_in(3),
+            Moment::Campaigned | Moment::Elected | Moment::Started => context.one_in(8),
             Moment::Probe(name) => {
                 counts.get(name).is_none_or(|it| *it < RARE_COUNT_MAX) && context.one_in(3)
             }

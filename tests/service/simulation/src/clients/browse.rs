@@ -1,0 +1,158 @@
+//! A client that reads every route, also those that the model lacks. Its oracles need no model: an
+//! answer is as fresh as its level promises, and one index or entity tag has one body at all nodes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use fastrand::Rng;
+use futures_util::future::join_all;
+use http::{Response, StatusCode};
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use super::connection::Connection;
+use super::{BoardId, Endpoints, History};
+
+const PATIENCE: Duration = Duration::from_secs(2);
+const PAGES_MAX: usize = 4;
+
+/// Reads until the history is stopped.
+pub(crate) async fn run_browser(history: History, seed: u64, endpoints: Endpoints) {
+    let (mut rng, mut bodies) = (Rng::with_seed(seed), BTreeMap::new());
+    while !history.is_stopped() {
+        let paths = history.read_paths(&mut rng);
+        let mut path = rng.choice(paths).expect("there are routes");
+        let level = if rng.bool() { "linearizable" } else { "stale" };
+        let mut before = None;
+        for _ in 0..PAGES_MAX {
+            let least = if level == "linearizable" { history.shared.borrow().highest } else { 0 };
+            let asked = rng.choose_multiple((endpoints.all)(), 3);
+            let answers = join_all(asked.iter().map(|it| history.browse(it, &path, level))).await;
+            let mut next = None;
+            for (endpoint, response) in asked.iter().zip(answers) {
+                let Some(response) = response else { continue };
+                match check_answer(&path, &response, (least, before.as_ref()), &mut bodies) {
+                    Ok(it) => next = next.max(next_page(&path, &response).map(|path| (it, path))),
+                    Err(why) => history.fail(format!("browse: {endpoint}{path} at {level} {why}")),
+                }
+                history.increment_stat("browsed");
+            }
+            let Some((version, link)) = next else { break };
+            // Only the pages of a ranking promise an order.
+            (before, path) = (Some(version).filter(|_| !link.starts_with("/v1/boards?")), link);
+            history.increment_stat("next_page");
+        }
+        sleep(Duration::from_millis(rng.u64(..3000))).await;
+    }
+}
+
+/// The index and the entity tag of an answer.
+type Version = (u64, Option<String>);
+
+/// `least` is the index that the level asks for, and `before` the version of the previous page.
+/// `bodies` has the earlier answers, by path and by index or tag.
+fn check_answer(
+    path: &str,
+    response: &Response<Bytes>,
+    (least, before): (u64, Option<&Version>),
+    bodies: &mut BTreeMap<(String, String), String>,
+) -> Result<Version, String> {
+    let (status, body) = (response.status(), String::from_utf8_lossy(response.body()));
+    let header = |name| response.headers().get(name)?.to_str().ok().map(str::to_owned);
+    let (index, tag) = (header("raft-index").and_then(|it| it.parse().ok()), header("etag"));
+    let index: Option<u64> =
+        index.filter(|_| status.is_success() || status == StatusCode::NOT_FOUND);
+    let index = index.ok_or_else(|| format!("gets {status} {body}"))?;
+    if index < least || before.is_some_and(|it| index < it.0 && tag != it.1) {
+        return Err(format!("has the index {index}, after {least} and the page of {before:?}"));
+    }
+    // A backup has the time, and a cursor the index at which its page was cached.
+    if status.is_success() && path != "/v1/backup" {
+        let body = body.split("cursor=").next().unwrap_or_default();
+        for version in [Some(index.to_string()), tag.clone()].into_iter().flatten() {
+            let first = bodies.entry((path.to_owned(), version.clone())).or_insert(body.to_owned());
+            if first != body {
+                return Err(format!("is {body} as of {version}, and was {first}"));
+            }
+        }
+    }
+    Ok((index, tag))
+}
+
+fn next_page(path: &str, response: &Response<Bytes>) -> Option<String> {
+    let link =
+        response.headers().get("link").and_then(|it| it.to_str().ok()?.split(['<', '>']).nth(1));
+    let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
+    let (_, query) = link.or(body["next"].as_str())?.split_once('?')?;
+    Some(format!("{}?{query}", path.split('?').next()?))
+}
+
+impl History {
+    /// A path for each route that reads the state, with random parameters.
+    fn read_paths(&self, rng: &mut Rng) -> Vec<String> {
+        let (name, player, seasons) = match rng.bool() {
+            true => (self.tally_board(), "t1".to_owned(), ["all", "day", "week", "month"]),
+            false => {
+                let name = self.board_name(BoardId::Own(rng.u8(..3)));
+                (name.clone(), format!("{name}-1"), ["all", "all", "previous", "s-1"])
+            }
+        };
+        let (board, season, n) =
+            (format!("/v1/boards/{name}"), seasons[rng.usize(..4)], rng.u8(1..4));
+        let rankings = [
+            format!("top?n={n}"),
+            format!("top?n={n}"),
+            format!("ranks?from={n}&to=9&n=2"),
+            format!("distribution?buckets={n}"),
+            format!("export?format={}", ["csv", "json"][rng.usize(..2)]),
+            format!("players/-?player={player}"),
+            format!("players/{player}/around?above={n}"),
+        ];
+        let mut paths = Vec::from(rankings.map(|it| format!("{board}/{it}&season={season}")));
+        paths.extend([
+            format!("{board}/players:batchGet"),
+            format!("{board}/seasons"),
+            board,
+            format!("/v1/boards?n={n}"),
+            format!("/top_n_scores?n={n}"),
+            format!("/player_rankings?limit={n}"),
+            "/v1/bans".to_owned(),
+            "/v1/backup".to_owned(),
+        ]);
+        paths
+    }
+
+    /// `None` if the server gives no answer from the state of this cluster.
+    async fn browse(&self, endpoint: &str, path: &str, level: &str) -> Option<Response<Bytes>> {
+        let (method, body) = match path.ends_with(":batchGet") {
+            true => ("POST", json!({ "players": ["t1", "t2", "nobody"] }).to_string()),
+            false => ("GET", String::new()),
+        };
+        let request = (self.request(method, endpoint, path, None))
+            .header("consistency", level)
+            .header("content-type", "application/json")
+            .header("request-timeout", "1s");
+        let request = request.body(body.into()).expect("names need no escaping");
+        let response = Connection::for_endpoint(endpoint).send(request, PATIENCE).await.ok()?;
+        let is_foreign =
+            response.headers().get("raft-cluster").is_some_and(|it| it == "unconfirmed");
+        let is_unavailable = matches!(response.status().as_u16(), 429 | 502..=504);
+        (!is_foreign && !is_unavailable).then_some(response)
+    }
+
+    /// Reads all routes at once at a node that no majority hears. It must answer none of them,
+    /// whether or not its state is out of date yet.
+    pub(crate) async fn check_isolated(&self, endpoint: &str, seed: u64) {
+        let paths = self.read_paths(&mut Rng::with_seed(seed));
+        let answers = join_all(paths.iter().map(|it| self.browse(endpoint, it, "linearizable")));
+        if let Some((path, answer)) =
+            paths.iter().zip(answers.await).find_map(|(path, it)| Some((path, it?)))
+        {
+            self.fail(format!(
+                "quorum: {endpoint} is cut off, but {path} gets {}",
+                answer.status()
+            ));
+        }
+    }
+}
