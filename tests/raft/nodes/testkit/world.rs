@@ -7,7 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_env::net::{Listener, Stream};
 use raft_grpc::{
-    AppliedEntry, Capture, NodeConfig, NodeId, PeerSecurity, RestoreError, StateMachine,
+    AppliedEntry, Capture, Fact, LogIndex, LogPosition, NodeConfig, NodeId, PeerSecurity,
+    RestoreError, StateMachine, Term,
 };
 use raft_testkit::{Link, Machine, World};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -139,6 +140,68 @@ fn run_cluster(seed: u64) -> (String, u64) {
         }
         (world.trace(), world.traffic_digest())
     })
+}
+
+/// Starts a cluster of one node on this machine, and commits the command `+`.
+async fn commit_one_command(machine: &Machine) {
+    let commit = async {
+        let (id, listen) = (NodeId::new(1).unwrap(), ([0, 0, 0, 0], 7000).into());
+        let mut config =
+            NodeConfig::new("test", id, "data", listen, [(id, "a:7000".into())].into());
+        (config.security, config.segment_bytes) = (PeerSecurity::Plaintext, 64 << 10);
+        let (node, task) = raft_grpc::start(config, Count(0)).await.expect("it starts");
+        node.propose(Bytes::from_static(b"+")).await.expect("it leads");
+        tokio::spawn(async move {
+            let _running = (node, task);
+            std::future::pending::<()>().await;
+        });
+    };
+    machine.spawn(commit).await.expect("it runs");
+}
+
+#[test]
+fn invariants_report_each_false_promise() {
+    let (own, peer) = (NodeId::new(1).unwrap(), NodeId::new(2).unwrap());
+    let future = LogPosition::new(Term(1), LogIndex(99));
+    let sent =
+        |term, vote, acknowledges| Fact::Sent { from: own, to: peer, term, vote, acknowledges };
+    for (fact, expected) in [
+        (sent(Term(1), Some(own), Some((LogIndex(2), Some(Term(1))))), None),
+        (sent(Term(2), None, None), Some("after a power cut")),
+        (sent(Term(1), Some(peer), None), Some("after a power cut")),
+        (sent(Term(1), None, Some((future.index, None))), Some("after a power cut")),
+        (Fact::Started { lost: future }, Some("the next start forgets")),
+        (Fact::Superseded(future), Some("is given up")),
+        (Fact::NotApplied(Bytes::from_static(b"+")), Some("more often than it was proposed")),
+    ] {
+        World::run(1, async |world| {
+            world.check_invariants();
+            let (machine, name) = (world.machine("a"), format!("{fact:?}"));
+            commit_one_command(&machine).await;
+            machine.spawn(async move { raft_env::sim::observe(&fact) }).await;
+            let found = world.take_panics().concat();
+            assert!(expected.map_or(found.is_empty(), |it| found.contains(it)), "{name}: {found}");
+        });
+    }
+}
+
+#[test]
+fn next_fact_returns_before_packets_of_that_tick_arrive() {
+    World::run(1, async |world| {
+        let (server, client) = (world.machine("server"), world.machine("client"));
+        let address = spawn_echo_server(&server);
+        let echo = client.spawn(async move {
+            let network = raft_env::net::network().expect("it is simulated");
+            let mut stream: Stream = network.connect(address).await?;
+            stream.write_all(b"x").await?;
+            raft_env::sim::probe("sent");
+            stream.read_u8().await
+        });
+        let probe = world.next_fact(|_, fact| fact.downcast_ref::<&str>().copied()).await;
+        assert_eq!(probe, "sent");
+        world.set_link(&client, &server, Link::CUT);
+        assert!(world.timeout(10 * SECOND, echo).await.is_none());
+    });
 }
 
 /// `tracing` asks once per call site whether anybody listens.

@@ -1,0 +1,126 @@
+//! Drills in which the leader fails, or is replaced.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::future::join;
+use raft_testkit::Link;
+
+use super::{Drill, FOR_EVER, OUTAGE_MAX, SETTLING_TIME};
+use crate::kinds::Kind;
+use crate::oracles::{LIVENESS_BOUND, can_write_within};
+use crate::replicas::Moment;
+use crate::site::Violation;
+
+/// The election timeout for which the manual gives its times.
+const DEFAULT_ELECTION_TIMEOUT: Duration = Duration::from_millis(300);
+
+impl Drill<'_> {
+    pub(super) async fn fail_leader(&self, kind: Kind) -> Result<(), Violation> {
+        let Self { site, leader, followers, .. } = self;
+        let (world, old) = (&site.world, leader.id);
+        let mut stream = None;
+        let symptom = match kind {
+            Kind::LeaderKilled | Kind::LeaderPoweredOff | Kind::LeaderPaused => {
+                match kind {
+                    Kind::LeaderKilled => leader.machine.kill(),
+                    Kind::LeaderPoweredOff => leader.machine.power_off(),
+                    _ => leader.machine.pause(),
+                }
+                leader.is_enabled.set(false);
+                format!("node {old} is down or cut off")
+            }
+            Kind::LeaderDeposed => return self.depose_leader().await,
+            Kind::SuccessorLost => return self.lose_successor().await,
+            Kind::LeaderCutOff => {
+                stream = Some(self.open_stream(leader, None).await);
+                followers.iter().for_each(|it| world.cut(&leader.machine, &it.machine));
+                "the network fails".to_owned()
+            }
+            Kind::LeaderDiskHangs => {
+                leader.machine.set_sync_time(Some(FOR_EVER));
+                format!("node {old} does not answer its leader|node {old} does not catch up")
+            }
+            Kind::LeaderHangs => {
+                leader.machine.stall_threads(Some("apply"));
+                format!("the state machine of node {old} hangs")
+            }
+            Kind::LeaderLosesLargePackets => {
+                for follower in followers {
+                    world.set_link(&leader.machine, &follower.machine, Link::with_mtu(1200));
+                    world.set_link(&follower.machine, &leader.machine, Link::with_mtu(1200));
+                }
+                "the network loses large packets".to_owned()
+            }
+            _ => unreachable!("{kind:?} is no outage"),
+        };
+        let isolated = Vec::from_iter((kind == Kind::LeaderCutOff).then(|| Rc::clone(leader)));
+        join(self.measure_outage(kind), self.cluster.check_isolated(&isolated)).await.0?;
+        if let Some(stream) = stream {
+            self.expect_stream_to_give_up(stream).await?;
+        }
+        self.expect_status(&[Rc::clone(&followers[1])], &symptom).await
+    }
+
+    async fn measure_outage(&self, kind: Kind) -> Result<(), Violation> {
+        if self.balancer.command_line.borrow().contains("round-robin") {
+            // The manual's times are for the default. This balancer may try each follower first.
+            return self.expect_write(LIVENESS_BOUND).await.map(drop);
+        }
+        let scale = self.cluster.election_timeout.div_duration_f64(DEFAULT_ELECTION_TIMEOUT);
+        let waited = self.expect_write(OUTAGE_MAX.mul_f64(scale)).await?;
+        self.site.outages.borrow_mut().push((kind, waited.div_f64(scale)));
+        Ok(())
+    }
+
+    async fn lose_successor(&self) -> Result<(), Violation> {
+        let Self { site, cluster, leader, followers, .. } = self;
+        let successor = &followers[0];
+        let moment = if site.one_in(2) { Moment::Transferring } else { Moment::Campaigned };
+        let cut = async {
+            let next = site.next_moment(cluster.nodes(), move |it| it == moment);
+            site.world.timeout(SETTLING_TIME, next).await;
+            if moment == Moment::Transferring && !site.one_in(3) {
+                // The order to campaign waits in its socket.
+                return successor.machine.pause();
+            }
+            cluster.nodes().iter().for_each(|it| site.world.cut(&it.machine, &successor.machine));
+        };
+        let line = format!("transfer {} --endpoints {}", successor.id, leader.http_address());
+        let transfer = site.run_command_for(&site.observer, &line, Duration::from_millis(100));
+        join(cut, transfer).await;
+        self.measure_outage(Kind::SuccessorLost).await?;
+        self.fill(2).await;
+        if moment == Moment::Campaigned {
+            // Its requests are gone for good, so only its term tells of the election.
+            successor.machine.power_off();
+        }
+        Ok(())
+    }
+
+    /// A transfer needs no timeout, so the old leader goes on leading its company for a while.
+    async fn depose_leader(&self) -> Result<(), Violation> {
+        let Self { site, cluster, operator, leader, followers, .. } = self;
+        operator.add_learner(cluster, true).await;
+        site.world.sleep(SETTLING_TIME).await;
+        let (minority, majority) = followers.split_at((followers.len() - 2) / 2);
+        let company = [&[Rc::clone(leader)], minority, &cluster.learners.borrow()].concat();
+        let line = format!("transfer {} --endpoints {}", majority[0].id, leader.http_address());
+        let cut = async {
+            let campaign = site.next_moment(majority.to_vec(), |it| it == Moment::Campaigned);
+            site.world.timeout(SETTLING_TIME, campaign).await;
+            for inside in &company {
+                majority.iter().for_each(|it| site.world.cut(&inside.machine, &it.machine));
+            }
+            let write = can_write_within(site, cluster, majority, LIVENESS_BOUND);
+            join(write, cluster.check_isolated(&company)).await.0
+        };
+        let transfer = site.run_command_for(&site.observer, &line, SETTLING_TIME);
+        if !join(cut, transfer).await.0 {
+            return Err(format!("liveness: no write succeeds at {majority:?}"));
+        }
+        site.world.heal();
+        operator.remove_learner(cluster).await;
+        Ok(())
+    }
+}
