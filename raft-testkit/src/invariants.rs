@@ -72,14 +72,34 @@ impl Invariants {
                 Ok(())
             }
             Fact::NotApplied(command) => self.use_up_copy(command),
-            Fact::Applied {
-                entry: entry @ Entry { payload: Payload::Command(it), .. }, ..
-            } if self.applied.insert((entry.position(), entry.timestamp)) => {
-                self.use_up_copy(it).map_err(|why| format!("{why}, last at {}", entry.position()))
-            }
+            Fact::Applied { entry, .. } => self.check_applied(entry, disk.cluster),
             _ => Ok(()),
         };
         checked.or_else(|why| if self.is_enabled { Err(why) } else { Ok(()) })
+    }
+
+    fn check_applied(&mut self, entry: &Entry, cluster: Option<DirectoryId>) -> Result<(), String> {
+        let position = entry.position();
+        self.check_agreement(position, cluster)?;
+        match &entry.payload {
+            Payload::Command(command) if self.applied.insert((position, entry.timestamp)) => {
+                self.use_up_copy(command).map_err(|why| format!("{why}, last at {position}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn check_agreement(
+        &mut self,
+        position: LogPosition,
+        cluster: Option<DirectoryId>,
+    ) -> Result<(), String> {
+        let LogPosition { term, index } = position;
+        let first = cluster.map(|it| *self.committed.entry((it, index)).or_insert(term));
+        first.filter(|it| *it != term).map_or(Ok(()), |other| {
+            let other = LogPosition::new(other, index);
+            Err(format!("agreement: this node commits {position}, another node {other}"))
+        })
     }
 
     fn use_up_copy(&mut self, command: &[u8]) -> Result<(), String> {
@@ -131,11 +151,7 @@ impl Invariants {
             return Ok(());
         }
         let position = LogPosition::new(term, commit);
-        let first = cluster.map(|it| *self.committed.entry((it, commit)).or_insert(term));
-        if let Some(other) = first.filter(|it| *it != term) {
-            let other = LogPosition::new(other, commit);
-            return Err(format!("agreement: {id} commits {position}, another node {other}"));
-        }
+        self.check_agreement(position, cluster)?;
         if !self.is_enabled || role != RoleKind::Leader || term != status.term {
             return Ok(());
         }
@@ -200,6 +216,8 @@ impl Durable {
 pub(crate) struct NodeDisk {
     disk: SimDisk,
     control: Arc<Mutex<DiskControl>>,
+    /// How often the test had destroyed synced data when the process started.
+    tamperings: u64,
     /// The last reading, which is renewed only for a promise that goes beyond it.
     durable: Durable,
     /// The commit index and the members.
@@ -211,6 +229,7 @@ pub(crate) struct NodeDisk {
 impl NodeDisk {
     pub(crate) fn new(disk: SimDisk, control: Arc<Mutex<DiskControl>>) -> Self {
         Self {
+            tamperings: count_tamperings(&disk),
             disk,
             control,
             durable: Durable::default(),
@@ -253,10 +272,13 @@ impl NodeDisk {
         Ok(recovered.ok_or("after a power cut it has no log")?.restored)
     }
 
-    /// Whether the test has destroyed synced data.
+    /// Whether the test has destroyed synced data, and no start has had the chance to repair that.
     fn is_tampered_with(&self) -> bool {
-        let stats = self.disk.stats();
-        stats.damages + stats.lost_writes + stats.misplaced_writes > 0
-            || lock(&self.control).is_deleted
+        count_tamperings(&self.disk) > self.tamperings || lock(&self.control).is_deleted
     }
+}
+
+fn count_tamperings(disk: &SimDisk) -> u64 {
+    let stats = disk.stats();
+    stats.damages + stats.lost_writes + stats.misplaced_writes
 }

@@ -185,7 +185,7 @@ impl World {
     /// Checks from now on that the nodes keep their promises. A violation counts as a panic.
     ///
     /// - At each vote, acknowledgement and commit, the disk without its unsynced data has what was
-    ///   promised. A disk that the test has damaged or deleted is excused.
+    ///   promised. A process whose disk the test damages or deletes is excused.
     /// - A command is committed at most as often as it was proposed without the answer "not applied".
     ///
     /// Each node must run one group, and keep its log on the disk of its machine.

@@ -157,6 +157,8 @@ kinds! {
         FollowerDiskFull,
         /// A clock is wrong.
         ClockApart,
+        /// All clocks are days ahead for a while, and the operator sets the boards' time back.
+        ClocksAhead,
         /// A node has lost its volume.
         NodeEmpty,
         /// The directory of a running node is deleted.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::{fs, io};
 
-/// The folders with marks, from the root of the repository.
+/// The folders that may have marks, from the root of the repository.
 const SOURCES: [&str; 4] =
     ["raft-wal/src", "raft-grpc/src", "leaderboard-app/src", "leaderboard-support"];
 

@@ -82,7 +82,9 @@ impl RunContext {
     }
 
     pub(crate) fn had_wrong_clock(&self) -> bool {
-        self.has_happened(Kind::ClockJump) || self.has_happened(Kind::ClockApart)
+        [Kind::ClockJump, Kind::ClockApart, Kind::ClocksAhead]
+            .into_iter()
+            .any(|it| self.has_happened(it))
     }
 
     pub(crate) fn one_in(&self, times: u32) -> bool {

@@ -1,5 +1,6 @@
 //! A client that reads every route, also those that the model lacks. Its oracles need no model: an
 //! answer is as fresh as its level promises, and one index or entity tag has one body at all nodes.
+//! It also writes to a board with the rules that the model lacks, which only such oracles judge.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,23 +18,60 @@ use super::{BoardId, Endpoints, History};
 const PATIENCE: Duration = Duration::from_secs(2);
 const PAGES_MAX: usize = 4;
 
+/// A web browser, to which the balancers never show an older state than it has seen.
+#[derive(Default)]
+struct Session {
+    seen: u64,
+    /// `name=value`, by name.
+    cookies: BTreeMap<String, String>,
+}
+
+impl Session {
+    fn cookies(&self) -> String {
+        Vec::from_iter(self.cookies.values().cloned()).join("; ")
+    }
+
+    fn remember(&mut self, index: u64, response: &Response<Bytes>) {
+        self.seen = self.seen.max(index);
+        let cookies = response.headers().get_all("set-cookie").iter();
+        for cookie in cookies.filter_map(|it| it.to_str().ok()?.split(';').next()) {
+            let name = cookie.split('=').next().unwrap_or_default();
+            self.cookies.insert(name.to_owned(), cookie.to_owned());
+        }
+    }
+}
+
 /// Reads until the history is stopped.
 pub(crate) async fn run_browser(history: History, seed: u64, endpoints: Endpoints) {
     let (mut rng, mut bodies) = (Rng::with_seed(seed), BTreeMap::new());
+    let mut session = (endpoints.are_balancers && rng.bool()).then(Session::default);
     while !history.is_stopped() {
+        if let Some(endpoint) = rng.choice((endpoints.usual)()) {
+            history.write_odd_board(&endpoint, &mut rng).await;
+        }
         let paths = history.read_paths(&mut rng);
         let mut path = rng.choice(paths).expect("there are routes");
         let level = if rng.bool() { "linearizable" } else { "stale" };
         let mut before = None;
         for _ in 0..PAGES_MAX {
-            let least = if level == "linearizable" { history.shared.borrow().highest } else { 0 };
-            let asked = rng.choose_multiple((endpoints.all)(), 3);
-            let answers = join_all(asked.iter().map(|it| history.browse(it, &path, level))).await;
+            let (asked, seen, cookies) = match &session {
+                Some(it) => {
+                    (rng.choose_multiple((endpoints.usual)(), 1), it.seen, Some(it.cookies()))
+                }
+                None => (rng.choose_multiple((endpoints.all)(), 3), 0, None),
+            };
+            let least =
+                if level == "linearizable" { history.shared.borrow().highest } else { seen };
+            let ask = |endpoint| history.browse(endpoint, &path, level, cookies.as_deref());
+            let answers = join_all(asked.iter().map(String::as_str).map(ask)).await;
             let mut next = None;
             for (endpoint, response) in asked.iter().zip(answers) {
                 let Some(response) = response else { continue };
                 match check_answer(&path, &response, (least, before.as_ref()), &mut bodies) {
-                    Ok(it) => next = next.max(next_page(&path, &response).map(|path| (it, path))),
+                    Ok(version) => {
+                        session.iter_mut().for_each(|it| it.remember(version.0, &response));
+                        next = next.max(next_page(&path, &response).map(|path| (version, path)));
+                    }
                     Err(why) => history.fail(format!("browse: {endpoint}{path} at {level} {why}")),
                 }
                 history.increment_stat("browsed");
@@ -89,11 +127,49 @@ fn next_page(path: &str, response: &Response<Bytes>) -> Option<String> {
 }
 
 impl History {
+    fn odd_board(&self) -> String {
+        format!("{}odd", self.prefix)
+    }
+
+    /// Any answer will do, since nothing knows what this board should have.
+    async fn write_odd_board(&self, endpoint: &str, rng: &mut Rng) {
+        let (board, player) =
+            (format!("/v1/boards/{}", self.odd_board()), format!("o{}", rng.u8(..20)));
+        let (method, path, body) = match rng.u8(..8) {
+            0 | 1 => {
+                let ranking = rng.choice(["ordinal", "competition", "dense"]);
+                let capacity = rng.choice([None, Some(3), Some(40), Some(200)]).flatten();
+                let rules = json!({ "ranking": ranking, "capacity": capacity, "windows": ["day"] });
+                ("PUT", board, rules.to_string())
+            }
+            2 => ("DELETE", format!("{board}/players/{player}"), String::new()),
+            3 => {
+                let name = json!({ "player": format!("o{}", rng.u8(..)) });
+                ("PATCH", format!("/v1/players/{player}"), name.to_string())
+            }
+            _ => {
+                let count = 1 << rng.u8(..8);
+                let row =
+                    |_| json!({ "player": format!("o{}", rng.u8(..)), "score": rng.u8(..30) });
+                let scores = json!({ "scores": Vec::from_iter((0..count).map(row)) });
+                ("POST", format!("{board}/scores"), scores.to_string())
+            }
+        };
+        let request =
+            self.request(method, endpoint, &path, None).header("content-type", "application/json");
+        let request = request.body(body.into()).expect("names need no escaping");
+        let answer = Connection::for_endpoint(endpoint).send(request, PATIENCE).await;
+        if answer.is_ok_and(|it| it.status().is_success()) {
+            self.increment_stat("odd_board");
+        }
+    }
+
     /// A path for each route that reads the state, with random parameters.
     fn read_paths(&self, rng: &mut Rng) -> Vec<String> {
-        let (name, player, seasons) = match rng.bool() {
-            true => (self.tally_board(), "t1".to_owned(), ["all", "day", "week", "month"]),
-            false => {
+        let (name, player, seasons) = match rng.u8(..3) {
+            0 => (self.tally_board(), "t1".to_owned(), ["all", "day", "week", "month"]),
+            1 => (self.odd_board(), "o1".to_owned(), ["all", "all", "day", "previous-day"]),
+            _ => {
                 let name = self.board_name(BoardId::Own(rng.u8(..3)));
                 (name.clone(), format!("{name}-1"), ["all", "all", "previous", "s-1"])
             }
@@ -124,15 +200,25 @@ impl History {
     }
 
     /// `None` if the server gives no answer from the state of this cluster.
-    async fn browse(&self, endpoint: &str, path: &str, level: &str) -> Option<Response<Bytes>> {
+    async fn browse(
+        &self,
+        endpoint: &str,
+        path: &str,
+        level: &str,
+        cookies: Option<&str>,
+    ) -> Option<Response<Bytes>> {
         let (method, body) = match path.ends_with(":batchGet") {
             true => ("POST", json!({ "players": ["t1", "t2", "nobody"] }).to_string()),
             false => ("GET", String::new()),
         };
-        let request = (self.request(method, endpoint, path, None))
+        let mut request = (self.request(method, endpoint, path, None))
             .header("consistency", level)
             .header("content-type", "application/json")
             .header("request-timeout", "1s");
+        if let Some(cookies) = cookies {
+            request = request.header("user-agent", "Mozilla/5.0").header("cookie", cookies);
+            self.increment_stat("with_cookies");
+        }
         let request = request.body(body.into()).expect("names need no escaping");
         let response = Connection::for_endpoint(endpoint).send(request, PATIENCE).await.ok()?;
         let is_foreign =
@@ -145,7 +231,8 @@ impl History {
     /// whether or not its state is out of date yet.
     pub(crate) async fn check_isolated(&self, endpoint: &str, seed: u64) {
         let paths = self.read_paths(&mut Rng::with_seed(seed));
-        let answers = join_all(paths.iter().map(|it| self.browse(endpoint, it, "linearizable")));
+        let answers =
+            join_all(paths.iter().map(|it| self.browse(endpoint, it, "linearizable", None)));
         if let Some((path, answer)) =
             paths.iter().zip(answers.await).find_map(|(path, it)| Some((path, it?)))
         {

@@ -52,6 +52,7 @@ impl Drill<'_> {
                 follower.machine.set_clock_offset_ms(if site.one_in(2) { 5000 } else { -5000 });
                 format!("the clock of node {other} is")
             }
+            Kind::ClocksAhead => return self.reset_time().await,
             Kind::NodeEmpty | Kind::LogMissing => {
                 let (loss, symptom) = match kind {
                     Kind::NodeEmpty => (Kind::Wipe, format!("node {other} is empty")),
@@ -95,6 +96,22 @@ impl Drill<'_> {
         node.retire();
         operator.provision_and_add_node(cluster, None).await;
         Ok(())
+    }
+
+    /// "Days stand still" of the manual. The tally checks later that no score has got lost.
+    async fn reset_time(&self) -> Result<(), Violation> {
+        let Self { site, cluster, .. } = self;
+        site.count_event(Kind::ClocksAhead); // From now on, the seasons may be wrong.
+        for days in [site.random_in(1..=40) as i64, 0] {
+            cluster.nodes().iter().for_each(|it| it.machine.set_clock_offset_ms(days * 86_400_000));
+            site.world.sleep(2 * SETTLING_TIME).await;
+            self.fill(1).await;
+        }
+        let line = format!("boards reset-time --endpoints {}", endpoints(&cluster.nodes()));
+        let ended = site.run_command(&site.observer, &line).await;
+        (ended.exit_code == 0)
+            .then_some(())
+            .ok_or(format!("recovery: `{line}` fails: {}", ended.output))
     }
 
     async fn damage_snapshot(&self, node: &Rc<Server>) {
