@@ -116,8 +116,8 @@ impl Drill<'_> {
 
     async fn damage_snapshot(&self, node: &Rc<Server>) {
         let Self { site, cluster, .. } = self;
-        // The scrub must come before the next snapshot.
-        node.set_option("--scrub-interval", "5s");
+        // The scrub checks one file at a time, and must get there before the next snapshot.
+        node.set_option("--scrub-interval", "1s");
         node.set_option("--snapshot-after-bytes", "32MiB");
         node.set_option("--snapshot-after-bytes-max", "32MiB");
         node.machine.kill();
