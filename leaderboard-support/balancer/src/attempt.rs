@@ -57,6 +57,11 @@ struct RetryAdvice {
 }
 
 impl AttemptResult {
+    /// Whether the request leaves a node that gives no sign of life.
+    pub(crate) fn leaves_stalled(&self) -> bool {
+        matches!(self, Self::Stalled | Self::LeaderChanged(Successor { leaves_stalled: true, .. }))
+    }
+
     /// Takes no success from a server that has got the address of a node: every node names itself.
     pub(crate) fn require_node_header(self, must_be_named: bool) -> Self {
         match &self {

@@ -229,9 +229,7 @@ impl Forwarder {
                 request.pin_to_cluster(choice);
             }
             attempts.stays = request.is_upload()
-                || attempts.stalled > 0
-                    && attempts.stalled >= self.nodes.tolerated_failures()
-                    && !node.is_down();
+                || !attempts.may_leave_if_stalled(&node, self.nodes.tolerated_failures());
             // A request that is not sent again gets all the remaining time.
             let has_all = no_key_helps || attempts.stays;
             let limit = if has_all { left } else { left.min(self.try_timeout) };
@@ -240,6 +238,9 @@ impl Forwarder {
             {
                 // This node could answer in time, so the late ones have a problem.
                 attempts.late.drain(..).for_each(|late| late.count_as_node_error(&node));
+            }
+            if tried.leaves_stalled() {
+                attempts.record_stall(&node);
             }
             // Once for each leader, or the rounds would never end.
             if let AttemptResult::LeaderChanged(successor) = &tried
@@ -329,21 +330,17 @@ impl Forwarder {
                 &self.retries.unreachable
             }
             AttemptResult::Broken(error) => {
-                attempts.record_no_response(request, error, false);
+                attempts.record_no_response(request, error);
                 &self.retries.broken
             }
             AttemptResult::Stalled => {
                 sim::probe("a request leaves a silent node");
-                attempts.record_no_response(request, SILENT.to_owned(), true);
+                attempts.record_no_response(request, SILENT.to_owned());
                 &self.retries.broken
             }
-            AttemptResult::LeaderChanged(successor) => {
+            AttemptResult::LeaderChanged(_) => {
                 sim::probe("a request follows a new leader");
-                attempts.record_no_response(
-                    request,
-                    "the leader changed".to_owned(),
-                    successor.leaves_stalled,
-                );
+                attempts.record_no_response(request, "the leader changed".to_owned());
                 &self.retries.broken
             }
         };

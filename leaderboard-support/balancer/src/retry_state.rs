@@ -1,11 +1,12 @@
 //! The attempts of one request: when another round may help, and the answer if none does.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::Response;
 
 use super::cluster::UNCONFIRMED;
-use super::node::TimedOutAttempt;
+use super::node::{Node, TimedOutAttempt};
 use super::problem::{Code, Outcome, Problem};
 use super::reply::ReplyBody;
 use super::request::ClientRequest;
@@ -33,8 +34,8 @@ pub(crate) struct RetryState {
     pub(crate) may_be_applied: bool,
     /// How often the write was sent again because its `Idempotency-Since` was too old.
     pub(crate) renewals: u32,
-    /// How many nodes have stalled while they had this request.
-    pub(crate) stalled: usize,
+    /// The nodes that have stalled while they had this request.
+    pub(crate) stalled: Vec<Arc<Node>>,
     /// The request stays with its node even if that stalls.
     pub(crate) stays: bool,
     pub(crate) deadline_passed: bool,
@@ -51,15 +52,26 @@ pub(crate) struct RetryState {
 
 impl RetryState {
     /// Records an attempt that was sent and got no answer.
-    pub(crate) fn record_no_response(
-        &mut self,
-        request: &ClientRequest,
-        error: String,
-        has_stalled: bool,
-    ) {
+    pub(crate) fn record_no_response(&mut self, request: &ClientRequest, error: String) {
         self.may_be_applied |= request.is_write();
-        self.stalled += usize::from(has_stalled);
         self.last_error = Some(error);
+    }
+
+    pub(crate) fn record_stall(&mut self, node: &Arc<Node>) {
+        if !self.has_stalled(node) {
+            self.stalled.push(Arc::clone(node));
+        }
+    }
+
+    /// Whether the request may move on if this node stalls, in a cluster in which `tolerated` nodes
+    /// may fail. A node that has failed before is no further loss.
+    pub(crate) fn may_leave_if_stalled(&self, node: &Arc<Node>, tolerated: usize) -> bool {
+        let count = self.stalled.len();
+        count == 0 || count < tolerated || node.is_down() || self.has_stalled(node)
+    }
+
+    fn has_stalled(&self, node: &Arc<Node>) -> bool {
+        self.stalled.iter().any(|it| Arc::ptr_eq(it, node))
     }
 
     /// Ends a round.

@@ -14,6 +14,7 @@ both_ways![simulate:
     write_at_deposed_leader_moves_to_successor,
     slow_write_without_election_is_sent_once,
     poison_request_does_not_stall_all_nodes,
+    write_back_at_stalled_leader_leaves_it_again,
 ];
 
 const NEVER: Duration = Duration::from_secs(3600);
@@ -111,4 +112,24 @@ async fn poison_request_does_not_stall_all_nodes(way: Transport) {
         let (reply, ()) = tokio::join!(front.post(target, "{}"), stalls);
         assert_eq!((reply.text(), count()), ("done", reached));
     }
+}
+
+async fn write_back_at_stalled_leader_leaves_it_again(way: Transport) {
+    let nodes = three_nodes().await;
+    let front = start_with_first_node_as_leader(way, &nodes, Duration::from_secs(2)).await;
+    nodes[0].set_behaviour(|_| Action::Hang);
+    for node in &nodes[1..] {
+        node.set_behaviour(|_| Action::problem(503, "not_applied", "safe"));
+    }
+    let election = async {
+        wait_until("the write to be at the leader", || !received_keys(&nodes[0]).is_empty()).await;
+        nodes[0].set_probe_reply(ProbeReply::Silent);
+        nodes[1].set_probe_reply(ProbeReply::IdAndLeader(2, 3));
+        nodes[2].set_probe_reply(ProbeReply::IdAndLeader(3, 3));
+        wait_until("the write to be back", || received_keys(&nodes[0]).len() > 1).await;
+        nodes[2].set_behaviour(|_| Action::ok("3").with_header("raft-node", "3"));
+    };
+    let write = front.request("POST", "/add_vote", &[("request-timeout", "10s")], "{}");
+    let (reply, ()) = tokio::join!(write, election);
+    assert_eq!(reply.text(), "3");
 }
