@@ -61,10 +61,10 @@ pub(crate) async fn run_drills(
     for kind in site.drills {
         let Some(drill) = Drill::new(site, cluster, operator) else { break };
         tracing::info!("drill: {kind:?}");
+        site.count_event(kind);
         let ended = site.world.timeout(3 * LIVENESS_BOUND, drill.run(kind)).await;
         let ended = ended.unwrap_or_else(|| Err("liveness: the repair does not end".to_owned()));
         ended.map_err(|why| format!("{why}, in the drill {kind:?}"))?;
-        site.count_event(kind);
         drill.heal();
         site.world.sleep(SETTLING_TIME).await;
         check_status(site, &cluster.nodes()).await?;

@@ -17,6 +17,7 @@ use super::{BoardId, Endpoints, History};
 
 const PATIENCE: Duration = Duration::from_secs(2);
 const PAGES_MAX: usize = 4;
+const BACKUP: &str = "/v1/backup";
 
 /// A web browser, to which the balancers never show an older state than it has seen.
 #[derive(Default)]
@@ -66,10 +67,17 @@ pub(crate) async fn run_browser(history: History, seed: u64, endpoints: Endpoint
             let answers = join_all(asked.iter().map(String::as_str).map(ask)).await;
             let mut next = None;
             for (endpoint, response) in asked.iter().zip(answers) {
-                let Some(response) = response else { continue };
+                // While the connection waited, a stranger may have got the address.
+                let is_own = (endpoints.all)().contains(endpoint);
+                let Some(response) = response.filter(|it| is_own && is_from_state(it)) else {
+                    continue;
+                };
                 match check_answer(&path, &response, (least, before.as_ref()), &mut bodies) {
                     Ok(version) => {
-                        session.iter_mut().for_each(|it| it.remember(version.0, &response));
+                        // A backup may include entries that are not committed.
+                        if let Some(session) = session.as_mut().filter(|_| path != BACKUP) {
+                            session.remember(version.0, &response);
+                        }
                         next = next.max(next_page(&path, &response).map(|path| (version, path)));
                     }
                     Err(why) => history.fail(format!("browse: {endpoint}{path} at {level} {why}")),
@@ -102,12 +110,16 @@ fn check_answer(
     let index: Option<u64> =
         index.filter(|_| status.is_success() || status == StatusCode::NOT_FOUND);
     let index = index.ok_or_else(|| format!("gets {status} {body}"))?;
-    if index < least || before.is_some_and(|it| index < it.0 && tag != it.1) {
+    let is_older = |(other, other_tag): &Version| {
+        index < *other && tag.as_deref().map(digest_of) != other_tag.as_deref().map(digest_of)
+    };
+    if index < least || before.is_some_and(is_older) {
         return Err(format!("has the index {index}, after {least} and the page of {before:?}"));
     }
     // A backup has the time, and a cursor the index at which its page was cached.
-    if status.is_success() && path != "/v1/backup" {
-        let body = body.split("cursor=").next().unwrap_or_default();
+    if path != BACKUP {
+        let body = body.split("cursor=").next().filter(|_| status.is_success());
+        let body = body.unwrap_or("not found");
         for version in [Some(index.to_string()), tag.clone()].into_iter().flatten() {
             let first = bodies.entry((path.to_owned(), version.clone())).or_insert(body.to_owned());
             if first != body {
@@ -116,6 +128,17 @@ fn check_answer(
         }
     }
     Ok((index, tag))
+}
+
+/// An entity tag without the part that says what the alias of a season means.
+fn digest_of(tag: &str) -> &str {
+    tag.trim_matches('"').split('-').nth(1).unwrap_or(tag)
+}
+
+/// Whether the server has answered from the state of this cluster.
+fn is_from_state(response: &Response<Bytes>) -> bool {
+    let is_foreign = response.headers().get("raft-cluster").is_some_and(|it| it == "unconfirmed");
+    !is_foreign && !matches!(response.status().as_u16(), 429 | 502..=504)
 }
 
 fn next_page(path: &str, response: &Response<Bytes>) -> Option<String> {
@@ -194,12 +217,11 @@ impl History {
             format!("/top_n_scores?n={n}"),
             format!("/player_rankings?limit={n}"),
             "/v1/bans".to_owned(),
-            "/v1/backup".to_owned(),
+            BACKUP.to_owned(),
         ]);
         paths
     }
 
-    /// `None` if the server gives no answer from the state of this cluster.
     async fn browse(
         &self,
         endpoint: &str,
@@ -208,7 +230,10 @@ impl History {
         cookies: Option<&str>,
     ) -> Option<Response<Bytes>> {
         let (method, body) = match path.ends_with(":batchGet") {
-            true => ("POST", json!({ "players": ["t1", "t2", "nobody"] }).to_string()),
+            true => {
+                let own = format!("{}-1", path.split('/').nth(3).unwrap_or_default());
+                ("POST", json!({ "players": ["t1", "t2", "o1", own, "nobody"] }).to_string())
+            }
             false => ("GET", String::new()),
         };
         let mut request = (self.request(method, endpoint, path, None))
@@ -220,11 +245,7 @@ impl History {
             self.increment_stat("with_cookies");
         }
         let request = request.body(body.into()).expect("names need no escaping");
-        let response = Connection::for_endpoint(endpoint).send(request, PATIENCE).await.ok()?;
-        let is_foreign =
-            response.headers().get("raft-cluster").is_some_and(|it| it == "unconfirmed");
-        let is_unavailable = matches!(response.status().as_u16(), 429 | 502..=504);
-        (!is_foreign && !is_unavailable).then_some(response)
+        Connection::for_endpoint(endpoint).send(request, PATIENCE).await.ok()
     }
 
     /// Reads all routes at once at a node that no majority hears. It must answer none of them,
@@ -233,13 +254,13 @@ impl History {
         let paths = self.read_paths(&mut Rng::with_seed(seed));
         let answers =
             join_all(paths.iter().map(|it| self.browse(endpoint, it, "linearizable", None)));
-        if let Some((path, answer)) =
-            paths.iter().zip(answers.await).find_map(|(path, it)| Some((path, it?)))
-        {
-            self.fail(format!(
-                "quorum: {endpoint} is cut off, but {path} gets {}",
-                answer.status()
-            ));
+        for (path, answer) in paths.iter().zip(answers.await) {
+            let Some(answer) = answer else { continue };
+            if is_from_state(&answer) {
+                let status = answer.status();
+                self.fail(format!("quorum: {endpoint} is cut off, but {path} gets {status}"));
+            }
+            self.increment_stat("refused_when_cut_off");
         }
     }
 }

@@ -101,7 +101,6 @@ impl Drill<'_> {
     /// "Days stand still" of the manual. The tally checks later that no score has got lost.
     async fn reset_time(&self) -> Result<(), Violation> {
         let Self { site, cluster, .. } = self;
-        site.count_event(Kind::ClocksAhead); // From now on, the seasons may be wrong.
         for days in [site.random_in(1..=40) as i64, 0] {
             cluster.nodes().iter().for_each(|it| it.machine.set_clock_offset_ms(days * 86_400_000));
             site.world.sleep(2 * SETTLING_TIME).await;
