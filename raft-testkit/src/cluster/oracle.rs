@@ -102,7 +102,9 @@ impl<S: StateMachine> SimCluster<S> {
             assert!(
                 seen == expected,
                 "{id} had the state {seen:?} as of {applied}, at {time:?}; \
-                 the reference has {expected:?}"
+                 the reference has {expected:?}\n{}\n\
+                 `apply` is not deterministic, or a snapshot or a restart has changed the state",
+                first_difference(&seen, &expected)
             );
         }
     }
@@ -128,4 +130,12 @@ impl<S: StateMachine> SimCluster<S> {
         self.assert_no_failure();
         panic!("{symptom}")
     }
+}
+
+/// The first line in which the two views differ, when each item has a line.
+fn first_difference<T: Debug>(seen: &T, expected: &T) -> String {
+    let [seen, expected] = [seen, expected].map(|view| format!("{view:#?}"));
+    let lines = seen.lines().zip(expected.lines()).find(|(seen, expected)| seen != expected);
+    let (seen, expected) = lines.unwrap_or_default();
+    format!("the first difference: `{}` in place of `{}`", seen.trim(), expected.trim())
 }

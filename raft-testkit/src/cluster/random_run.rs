@@ -167,7 +167,7 @@ impl<S: StateMachine> SimCluster<S> {
             }
             13 => {
                 let offset = self.random_in(0..2 * SKEW_MAX_MS) as i64 - SKEW_MAX_MS as i64;
-                tracing::info!("the clock of {id} is {offset} ms ahead");
+                tracing::info!("the clock of {id} is off by {offset:+} ms");
                 machine.set_clock_offset_ms(offset);
                 self.sleep_ms(100..2000).await;
                 machine.set_clock_offset_ms(0);

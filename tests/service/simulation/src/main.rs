@@ -1,6 +1,6 @@
 //! Runs seeds of the simulation of the whole service.
 
-use std::io::Write as _;
+use std::io::{ErrorKind, Write as _};
 use std::num::NonZeroUsize;
 use std::process::ExitCode;
 use std::time::Instant;
@@ -19,6 +19,8 @@ const LINES_SHOWN: usize = 60;
 /// The first seed and the number of seeds add up without overflow.
 const SEED_MAX: u64 = u64::MAX / 2;
 
+const CAMPAIGN_OPTIONS: [&str; 5] = ["seeds", "from", "threads", "keep_going", "check_reach"];
+
 /// Runs the whole service in a simulation, under random faults, and checks its promises
 #[derive(Parser)]
 #[command(name = "simulate-service")]
@@ -36,14 +38,14 @@ struct Args {
     #[arg(long)]
     keep_going: bool,
     /// Also fail if a kind of fault or a rare branch of the product was never reached, or if most
-    /// failovers of a kind were slow
+    /// failovers of a kind were slow. Needs about 100 seeds
     #[arg(long, alias = "until-all-kinds")]
     check_reach: bool,
     /// Print the whole trace of this seed
-    #[arg(long, value_name = "SEED", conflicts_with_all = ["seeds", "from"])]
+    #[arg(long, value_name = "SEED", conflicts_with_all = CAMPAIGN_OPTIONS)]
     replay: Option<u64>,
     /// Add the debug messages to the trace
-    #[arg(long, requires = "replay", conflicts_with_all = ["seeds", "from"])]
+    #[arg(long, requires = "replay", conflicts_with_all = CAMPAIGN_OPTIONS)]
     verbose: bool,
 }
 
@@ -67,6 +69,7 @@ fn replay(seed: u64, is_verbose: bool) -> bool {
 fn run_campaign(args: &Args) -> bool {
     let threads = args.threads.or_else(|| std::thread::available_parallelism().ok());
     let (threads, begin) = (threads.map_or(1, NonZeroUsize::get), Instant::now());
+    let threads = usize::try_from(args.seeds).map_or(threads, |seeds| threads.min(seeds));
     let style = ProgressStyle::with_template("{bar:40} {pos}/{len} seeds, {eta} left");
     let bar = ProgressBar::new(args.seeds).with_style(style.expect("the template is valid"));
     let is_over = |campaign: &Campaign| !args.keep_going && !campaign.failures.is_empty();
@@ -124,5 +127,10 @@ fn passes_as_a_whole(campaign: &Campaign) -> bool {
 
 fn print_line(text: &str) {
     // If the reader has closed the pipe, it has read enough.
-    let _ = writeln!(std::io::stdout(), "{text}");
+    if let Err(error) = writeln!(std::io::stdout(), "{text}")
+        && error.kind() != ErrorKind::BrokenPipe
+    {
+        eprintln!("cannot write the output: {error}");
+        std::process::exit(1);
+    }
 }

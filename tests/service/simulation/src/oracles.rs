@@ -1,5 +1,6 @@
 //! Liveness, honesty and agreement, judged by answers to requests and by exit codes.
 
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -273,7 +274,25 @@ async fn check_convergence(
         }
         site.world.sleep(Duration::from_secs(1)).await;
     }
-    Err(format!("agreement: {nodes:?} have these states: {states:#?}"))
+    let text = |state: Option<Result<String, String>>| {
+        state.map_or_else(|| "no answer".to_owned(), |it| it.unwrap_or_else(|why| why))
+    };
+    let states = Vec::from_iter(states.into_iter().map(text));
+    Err(format!("agreement: {}", first_difference(nodes, &states)))
+}
+
+/// The first line in which these dumps differ, with the nodes that have each version of it.
+fn first_difference(nodes: &[Rc<Server>], states: &[String]) -> String {
+    let dumps = Vec::from_iter(states.iter().map(|it| Vec::from_iter(it.lines())));
+    let differs = |at: &usize| dumps.iter().any(|it| it.get(*at) != dumps[0].get(*at));
+    let at = (0..=dumps[0].len()).find(differs).unwrap_or_default();
+    let mut versions = BTreeMap::<_, Vec<_>>::new();
+    for (node, dump) in nodes.iter().zip(&dumps) {
+        versions.entry(dump.get(at).unwrap_or(&"nothing")).or_default().push(node);
+    }
+    let route = dumps[0].iter().take(at + 1).rfind(|line| !line.starts_with(' ')).unwrap_or(&"");
+    let lines = versions.iter().map(|(line, nodes)| format!("\n  {nodes:?}: {}", line.trim()));
+    format!("the nodes first differ in {route}{}", String::from_iter(lines))
 }
 
 /// Reads everything at each node into the history, as of the ticks `during` if given.
