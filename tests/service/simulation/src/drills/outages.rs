@@ -46,6 +46,9 @@ impl Drill<'_> {
                 format!("the state machine of node {old} hangs")
             }
             Kind::LeaderLosesLargePackets => {
+                // The outage begins when a large write reaches the leader. A balancer that has not
+                // heard of the election yet would lose it at a follower first.
+                world.sleep(SETTLING_TIME).await;
                 for follower in followers {
                     world.set_link(&leader.machine, &follower.machine, Link::with_mtu(1200));
                     world.set_link(&follower.machine, &leader.machine, Link::with_mtu(1200));
