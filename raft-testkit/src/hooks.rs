@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
@@ -49,11 +49,14 @@ pub(crate) struct ProcessHooks {
     disk: RefCell<NodeDisk>,
     seed: u64,
     rng: RefCell<Rng>,
+    /// The lowered knobs that the trace has named.
+    traced_knobs: RefCell<BTreeSet<&'static str>>,
 }
 
 impl ProcessHooks {
     pub(crate) fn new(world: Rc<WorldHooks>, machine: Arc<str>, disk: NodeDisk, seed: u64) -> Self {
-        Self { world, machine, disk: disk.into(), seed, rng: Rng::with_seed(seed).into() }
+        let rng = Rng::with_seed(seed).into();
+        Self { world, machine, disk: disk.into(), seed, rng, traced_knobs: RefCell::default() }
     }
 
     /// Whether the process is being killed, and only runs its destructors.
@@ -111,7 +114,11 @@ impl Hooks for ProcessHooks {
             rng = rng_for(name, self.seed);
         }
         let least = min.saturating_mul(1 << rng.u32(..DOUBLINGS_MAX));
-        rng.u64(least..=least.saturating_mul(2)).min(default)
+        let value = rng.u64(least..=least.saturating_mul(2)).min(default);
+        if self.traced_knobs.borrow_mut().insert(name) {
+            tracing::info!("knob: {name} is {value} instead of {default}");
+        }
+        value
     }
 
     fn observe(&self, fact: &dyn Any) {

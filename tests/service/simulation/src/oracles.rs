@@ -29,6 +29,9 @@ const DETECTION_TIME: Duration = Duration::from_secs(5);
 const PROBE_TIMEOUTS: [Duration; 3] =
     [Duration::from_secs(2), Duration::from_secs(4), Duration::from_secs(16)];
 
+/// A leader that commits within this time has no reason to shed the writes of a balancer.
+const QUICK_WRITE: Duration = Duration::from_secs(1);
+
 /// Tries large writes at all these servers, again and again. Returns whether one succeeds in time.
 pub(crate) async fn can_write_within(
     site: &RunContext,
@@ -36,10 +39,20 @@ pub(crate) async fn can_write_within(
     at: &[Rc<Server>],
     time: Duration,
 ) -> bool {
+    can_write_with_timeouts(site, cluster, at, time, &PROBE_TIMEOUTS).await
+}
+
+async fn can_write_with_timeouts(
+    site: &RunContext,
+    cluster: &Cluster,
+    at: &[Rc<Server>],
+    time: Duration,
+    timeouts: &[Duration],
+) -> bool {
     let write_at = |server: &Rc<Server>| {
         let (server, endpoint) = (Rc::clone(server), server.http_ip_address());
         Box::pin(async move {
-            for timeout in PROBE_TIMEOUTS.into_iter().cycle() {
+            for &timeout in timeouts.iter().cycle() {
                 if server.is_retired.get() {
                     // Its address is free for a machine of another cluster.
                     return std::future::pending().await;
@@ -98,7 +111,11 @@ pub(crate) async fn check_liveness(
     }
     // A leader that its followers hear may still be out of reach under its name.
     let is_reachable = cluster.nodes().iter().all(|it| it.impostors.get() == 0);
-    if is_reachable && !can_write_within(site, cluster, &balancers, LIVENESS_BOUND).await {
+    if is_reachable
+        && !can_write_within(site, cluster, &balancers, LIVENESS_BOUND).await
+        // A slow leader sheds writes that have only the balancer's `--try-timeout`.
+        && can_write_with_timeouts(site, cluster, &nodes, OUTAGE, &[QUICK_WRITE]).await
+    {
         return Err(format!(
             "liveness: {core:?} are healthy, but no write succeeds at {balancers:?}"
         ));

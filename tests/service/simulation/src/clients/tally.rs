@@ -507,11 +507,19 @@ impl History {
     pub(crate) async fn add_ballast(&self, endpoint: &str, count: u32) -> bool {
         let (mut connection, board) = (Connection::for_endpoint(endpoint), "/v1/boards/ballast");
         let mut succeeds = async |method, path: &str, body: Value| {
-            let request = self
-                .request(method, endpoint, path, None)
-                .header("content-type", "application/json");
             let body = if body.is_null() { String::new() } else { body.to_string() };
-            send(&mut connection, request, body).await.is_ok_and(|it| it.status().is_success())
+            // A lowered queue can be full at any time, which says nothing about memory.
+            for _ in 0..20 {
+                let request = self
+                    .request(method, endpoint, path, None)
+                    .header("content-type", "application/json");
+                let Ok(answer) = send(&mut connection, request, body.clone()).await else { break };
+                if !String::from_utf8_lossy(answer.body()).contains("\"overloaded\"") {
+                    return answer.status().is_success();
+                }
+                sleep(Duration::from_millis(100)).await;
+            }
+            false
         };
         if count == 0 {
             return succeeds("DELETE", board, Value::Null).await;
