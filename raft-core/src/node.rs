@@ -13,6 +13,7 @@ mod invariants;
 mod outbox;
 mod pending_reads;
 mod precheck;
+mod quiescence;
 mod read;
 mod replication;
 mod role;
@@ -28,6 +29,7 @@ use change::PendingChange;
 use identity::PeerDisk;
 use outbox::{Outbox, Sender};
 use pending_reads::MinIndexRead;
+use quiescence::Timeouts;
 use role::Role;
 use snapshot::Snapshots;
 
@@ -62,7 +64,9 @@ use crate::write::HardState;
 /// peer, a client or a clock makes it fail or panic.
 #[derive(Clone, Debug)]
 pub struct Node {
+    /// Its timeouts are [stretched](Self::stretch_timeouts).
     config: Config,
+    configured: Timeouts,
     random: Random,
     now: Instant,
 
@@ -133,6 +137,7 @@ impl Node {
         let election_deadline = now.after(random.jittered_timeout(config.election_timeout));
         let mut node = Self {
             outbox: Outbox::new(config.seed, hard_state),
+            configured: Timeouts::from_config(&config),
             config,
             random,
             now,
@@ -363,6 +368,12 @@ impl Node {
         (self.role.kind(), self.hard_state.term)
     }
 
+    /// The members, as of the last entry.
+    #[must_use]
+    pub fn membership(&self) -> &Membership {
+        self.configurations.current()
+    }
+
     /// The entry at `index`, if it is in this node's log.
     #[must_use]
     pub fn entry(&self, index: LogIndex) -> Option<&Entry> {
@@ -409,10 +420,6 @@ impl Node {
     /// Treats a clock that goes back as standing still.
     fn advance_clock(&mut self, now: Instant) {
         self.now = self.now.max(now);
-    }
-
-    fn membership(&self) -> &Membership {
-        self.configurations.current()
     }
 
     fn next_request_id(&mut self) -> QuestionId {

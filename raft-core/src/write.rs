@@ -96,6 +96,11 @@ impl Write {
         write
     }
 
+    /// Moves a [detached](Write::detached) write from group 0 to this one.
+    pub fn for_group(self, group: GroupId) -> Self {
+        Self { group, ..self }
+    }
+
     /// The Raft group whose log this write changes.
     #[must_use]
     pub fn group(&self) -> GroupId {

@@ -11,6 +11,7 @@ mod environment;
 pub mod net;
 #[cfg(feature = "tokio")]
 mod network;
+pub mod pool;
 #[cfg(feature = "tokio")]
 pub mod resolver;
 pub mod sim;

@@ -2,6 +2,7 @@
 //! its data. This layer wires the others together, and none of them uses it.
 
 pub(crate) mod backup;
+pub(crate) mod group;
 pub(crate) mod handle;
 pub(crate) mod host;
 pub(crate) mod io;

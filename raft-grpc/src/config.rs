@@ -34,7 +34,8 @@ pub struct NodeConfig {
     pub listen: SocketAddr,
     /// The initial members of the cluster, each with its address as `host:port`; this node is among
     /// them unless it [joins](Self::join). Later the log determines the members, and the nodes send
-    /// each other their addresses; then this list only helps to find the first of them.
+    /// each other their addresses; then this list only helps to find the first of them. On a
+    /// [`Host`](crate::Host), each group can have [its own members](crate::GroupConfig).
     #[doc(alias("initial_members", "initial_cluster"))]
     pub peers: BTreeMap<NodeId, String>,
     /// Forbids this node to bootstrap a cluster: it is not an initial member, and waits until it is
@@ -117,6 +118,11 @@ pub struct NodeConfig {
     /// damage, and quarantines the damaged files. If the state machine has
     /// [saved](crate::StateMachine::saved) a later state, the log begins again there.
     pub accept_data_loss: bool,
+    /// Cardinality limit of metrics: how many groups of a [`Host`](crate::Host) get their number as
+    /// the label `group`, in the order of their starts; 100 unless set. The others have no gauges,
+    /// and share the label `other`.
+    #[doc(alias = "cardinality")]
+    pub labelled_groups_max: usize,
 }
 
 impl NodeConfig {
@@ -153,6 +159,7 @@ impl NodeConfig {
             snapshot_bytes_per_second_max: 64 << 20,
             scrub_interval: Duration::from_secs(60),
             accept_data_loss: false,
+            labelled_groups_max: 100,
         }
     }
 

@@ -17,7 +17,7 @@ use crate::error::{Fatal, Unknown};
 use crate::inbox::admin::{Answer, PendingChanges, PendingTransfer};
 use crate::inbox::pending::{PendingProposals, PendingReads};
 use crate::inbox::worker_result::{WorkerResult, first_failure};
-use crate::inbox::{Frame, Inbox, InputBatch, InputGate, QueueDepths};
+use crate::inbox::{Frame, Inbox, InputBatch, InputGate, Notice, QueueDepths};
 use crate::links::handshake::Identity;
 use crate::links::peer::Links;
 use crate::requests::Requests;
@@ -26,20 +26,25 @@ use crate::support::clock::Clock;
 use crate::support::closing::close_with_timeout;
 use crate::support::missing_log::MissingLog;
 use crate::support::saved_state;
+use crate::support::workers::Workers;
 use crate::telemetry::{facts, trail};
 
 mod admin_requests;
 pub(crate) mod apply;
 mod bootstrap;
 mod event_log;
+mod founding;
 pub(crate) mod full_disk;
 mod members;
+mod quiescence;
 mod requests;
 pub(crate) mod snapshots;
 mod watchdog;
 
 pub(crate) use bootstrap::Bootstrap;
 pub(crate) use event_log::EventLogger;
+pub(crate) use founding::Founder;
+pub(crate) use quiescence::{BusyGroups, Quiescence};
 pub(crate) use watchdog::Watchdog;
 
 /// While the log's write backlog has this many bytes, the driver takes no proposals.
@@ -72,7 +77,11 @@ pub(crate) struct Driver {
     pub(crate) shutdown_grace: Duration,
     pub(crate) event_logger: EventLogger,
     pub(crate) bootstrap: Bootstrap,
+    /// Only the groups of a host have these two.
+    pub(crate) founder: Option<Founder>,
+    pub(crate) quiescence: Option<Quiescence>,
     pub(crate) watchdog: Watchdog,
+    pub(crate) workers: Workers,
     pub(crate) state: DriverState,
 }
 
@@ -105,9 +114,8 @@ pub(crate) struct DriverState {
 
 impl DriverState {
     /// Creates the state of a node whose state machine reflects the log up to `applied`.
-    pub(crate) fn starting_at(applied: LogIndex, segment_bytes: u64) -> Self {
-        let default = Self::default();
-        Self { applied, full_disk: DiskSpace::new(segment_bytes), ..default }
+    pub(crate) fn starting_at(applied: LogIndex) -> Self {
+        Self { applied, ..Self::default() }
     }
 }
 
@@ -115,8 +123,9 @@ impl Driver {
     /// Runs the node until it stops.
     pub(crate) async fn run(mut self) -> Result<(), Fatal> {
         let mut turn = InputBatch::default();
+        let mut due = self.clock.now();
         let end = loop {
-            let deadline = self.clock.wake_instant(self.next_deadline());
+            let deadline = self.clock.wake_instant(due);
             if let Err(fatal) =
                 self.inbox.next_batch(deadline, self.backpressure(), &mut turn).await
             {
@@ -127,13 +136,14 @@ impl Driver {
                 break Err(fatal);
             }
             self.node.poll(&mut self.state.output);
-            self.dispatch_output();
+            self.dispatch_output(now);
             let queues = self.queue_depths();
             let disk = (&self.wal, self.apply.is_disk_full());
             self.publisher.publish(now, &self.node, &self.links, disk, queues);
             if self.is_drained(now) {
                 break Ok(());
             }
+            due = self.next_deadline(now);
         };
         self.shut_down(end).await
     }
@@ -146,10 +156,15 @@ impl Driver {
         }
     }
 
-    fn next_deadline(&self) -> Moment {
+    fn next_deadline(&mut self, now: Moment) -> Moment {
         let give_up_at = self.state.give_up_at.unwrap_or(Moment::FAR_FUTURE);
-        let publish_due = self.publisher.next_due();
-        self.node.deadline().min(publish_due).min(give_up_at).min(self.bootstrap.due)
+        let begin_due = self.founder.as_ref().map_or(self.bootstrap.due, |it| it.next_due(now));
+        let due = match self.node_deadline(now) {
+            None if self.publisher.is_current() => Moment::FAR_FUTURE,
+            None => self.publisher.next_due(),
+            Some(due) => due.min(self.publisher.next_due()),
+        };
+        due.min(give_up_at).min(begin_due)
     }
 
     /// Backpressure: delays bulk input while the disk or the state machine lags.
@@ -172,7 +187,9 @@ impl Driver {
 
     /// Does all that comes before the poll of a turn.
     fn step_node(&mut self, now: Moment, turn: &mut InputBatch) -> Result<(), Fatal> {
-        // These two decide which input the node may take.
+        self.resume_if_idle(now);
+        // These three decide which input the node may take.
+        self.poll_founding(now)?;
         self.mark_joined_if_added()?;
         self.state.full_disk.refresh(&self.wal, self.apply.is_disk_full());
         self.step_inputs(now, turn)?;
@@ -189,7 +206,7 @@ impl Driver {
             completions,
             applied,
             frames,
-            gone,
+            notices,
             peer_progress,
             proposals,
             reads,
@@ -217,7 +234,7 @@ impl Driver {
         for result in results.drain(..) {
             self.on_worker_result(now, result)?;
         }
-        self.advance_snapshots(now)?;
+        self.advance_snapshots(now);
 
         for (peer, progress) in peer_progress.drain(..) {
             self.node.note_applied(peer, progress.applied);
@@ -225,9 +242,7 @@ impl Driver {
             self.state.full_disk.set_peer_full(peer, progress.is_full);
         }
         frames.drain(..).for_each(|frame| self.receive_frame(now, frame));
-        for peer in gone.drain(..) {
-            self.node.step(now, Input::PeerGone(peer));
-        }
+        notices.drain(..).for_each(|notice| self.on_notice(now, notice));
 
         self.propose_queued(now, proposals);
         self.start_reads(now, reads);
@@ -259,17 +274,32 @@ impl Driver {
         }
         self.state.sweep_due = now.after(SWEEP_INTERVAL);
         self.state.proposals.remove_abandoned();
-        self.links.set_members(self.group, &self.node.status().membership);
+        self.links.set_members(self.group, self.node.membership());
         self.state.reads.remove_abandoned();
     }
 
     fn receive_frame(&mut self, now: Moment, Frame { origin, envelopes }: Frame) {
         for envelope in envelopes {
             if self.bootstrap.admits_message(&envelope)
+                && self.founding_admits(origin, &envelope)
                 && self.state.full_disk.try_admit_message(&envelope)
             {
+                self.quiescence.iter_mut().for_each(|it| it.on_message(now, &envelope));
                 self.node.receive(now, origin, envelope);
             }
+        }
+    }
+
+    fn on_notice(&mut self, now: Moment, notice: Notice) {
+        if let Some(quiescence) = &mut self.quiescence {
+            quiescence.on_notice(
+                now,
+                notice,
+                self.node.leader().map(|id| (id, self.node.role().1)),
+            );
+        }
+        if let Notice::PeerGone(peer) = notice {
+            self.node.step(now, Input::PeerGone(peer));
         }
     }
 
@@ -302,13 +332,12 @@ impl Driver {
     }
 
     /// Continues the snapshots that waited for a capture, for the applied index or for the disk.
-    fn advance_snapshots(&mut self, now: Moment) -> Result<(), Fatal> {
-        if !self.snapshots.start_writing(&self.node)? {
+    fn advance_snapshots(&mut self, now: Moment) {
+        if !self.snapshots.start_writing(&self.node) {
             let newest = self.node.status().snapshot;
             self.complete_snapshot_requests(newest, "there is nothing to keep yet");
         }
         self.serve_state_copy_requests(now);
-        Ok(())
     }
 
     /// Has the state copied for peers that have requested a snapshot without content.
@@ -329,7 +358,7 @@ impl Driver {
     }
 
     /// Carries out the node's output.
-    fn dispatch_output(&mut self) {
+    fn dispatch_output(&mut self, now: Moment) {
         facts::report(|| facts::polled(&self.node));
         let Output {
             write,
@@ -376,7 +405,10 @@ impl Driver {
             self.state.changes.on_outcome(outcome);
         }
         self.snapshots.dispatch_chunk_jobs(chunks, incoming);
-        self.apply.propagate_cluster_id(&self.node);
+        // A single founder has an id before it knows whether it may found the group.
+        if self.founder.is_none() || restore.is_some() || !committed.is_empty() {
+            self.apply.propagate_cluster_id(&self.node);
+        }
         if let Some(snapshot) = restore.take() {
             sim::probe("a snapshot of the leader is installed");
             self.apply.restore(snapshot, self.wal.snapshots().clone());
@@ -401,6 +433,11 @@ impl Driver {
             update_connections(self.group, &event, &self.node, &self.identity, &self.links);
             // In this order, so that the caller of a transfer finds the new leader published.
             self.publisher.on_event(&event);
+            if let Some(quiescence) = &mut self.quiescence
+                && let Some(led) = quiescence.on_event(now, &event, self.node.membership())
+            {
+                self.links.resign(self.group, led);
+            }
             self.state.transfer.on_event(self.publisher.id(), &event);
             self.event_logger.log_event(self.publisher.id(), &event, || self.links.any_refusal());
         }
@@ -427,7 +464,7 @@ impl Driver {
                 return true; // No other node can take over, or this one is not the leader.
             }
             self.node.poll(&mut self.state.output);
-            self.dispatch_output();
+            self.dispatch_output(now);
         }
         let status = self.node.status();
         let failed = leads(&self.node) && status.transferring_to.is_none();
@@ -436,6 +473,10 @@ impl Driver {
 
     /// Answers all pending requests and closes the log.
     async fn shut_down(self, end: Result<(), Fatal>) -> Result<(), Fatal> {
+        if self.quiescence.is_some() {
+            self.links.resign(self.group, self.node.role().1);
+        }
+        drop((self.founder, self.quiescence));
         let Self { inbox, wal, apply, snapshots, state, mut publisher, node, requests, .. } = self;
         if let Err(fatal @ Fatal::Disk(WalError::Missing { file })) = &end {
             tracing::error!(node = %publisher.id(), "the node acknowledges nothing more: {fatal}. \
@@ -452,7 +493,7 @@ impl Driver {
         let DriverState { mut proposals, mut reads, .. } = state;
         proposals.fail_all(&Unknown::ShuttingDown);
         reads.fail_all();
-        let closed = close_with_timeout(move || {
+        let closed = close_with_timeout(&self.workers, move || {
             apply.close();
             drop(snapshots);
             wal.close()

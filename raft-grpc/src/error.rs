@@ -214,6 +214,19 @@ pub enum StartError {
     #[doc(alias = "AlreadyRunning")]
     #[error("the group {} runs here already", .0.0)]
     GroupRuns(GroupId),
+    /// The group was [deleted](crate::Host::delete_group) on this host.
+    #[error(
+        "the group {} was deleted here, and cannot be founded or restored again; join it if it \
+         exists elsewhere, or choose another number", .0.0
+    )]
+    GroupDeleted(GroupId),
+    /// The log of the group was damaged when it was [deleted](crate::Host::delete_group), so this
+    /// host does not know what it has promised in that group.
+    #[error("this host has lost its votes in the group {}; move the group to another host", .0.0)]
+    GroupVotesLost(GroupId),
+    /// The [`Host`](crate::Host) was shut down.
+    #[error("the host was shut down")]
+    HostClosed,
     /// The system cannot start a thread.
     #[error("cannot start a thread: {0}")]
     Thread(#[source] std::io::Error),
@@ -248,13 +261,17 @@ impl StartError {
     pub fn is_safety_refusal(&self) -> bool {
         match self {
             Self::Log(error) => error.is_safety_refusal(),
-            Self::Restored(_) | Self::State(_) => true,
+            Self::Restored(_)
+            | Self::State(_)
+            | Self::GroupDeleted(_)
+            | Self::GroupVotesLost(_) => true,
             Self::Snapshot(why) => matches!(why, Fatal::Restore { .. }),
             Self::Config(_)
             | Self::Tls(_)
             | Self::Listen { .. }
             | Self::Backup(_)
             | Self::GroupRuns(_)
+            | Self::HostClosed
             | Self::Panicked(_)
             | Self::Thread(_) => false,
         }
@@ -271,9 +288,12 @@ impl StartError {
             | Self::Tls(_)
             | Self::Restored(_)
             | Self::State(_)
+            | Self::GroupDeleted(_)
+            | Self::GroupVotesLost(_)
             | Self::Listen { .. }
             | Self::Backup(_)
             | Self::GroupRuns(_)
+            | Self::HostClosed
             | Self::Panicked(_)
             | Self::Thread(_) => false,
         }
@@ -335,6 +355,11 @@ pub enum Fatal {
         /// The reason that it gives.
         why: String,
     },
+    /// A host was to [found](crate::GroupConfig::found) a group alone, which exists already. Its
+    /// empty log has the id of a new group, so it cannot wait to be added, as one of several
+    /// founders would.
+    #[error("the group exists already on other hosts; start it here with `GroupConfig::join`")]
+    GroupExists,
     /// The log has a command that the state machine of this program does not
     /// [know](crate::StateMachine::knows): another node runs a newer version. This node has applied
     /// all entries before it, and a newer version of the program continues there.

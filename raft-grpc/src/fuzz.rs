@@ -318,6 +318,7 @@ mod tests {
                 protocol_version: version,
                 groups: vec![wire::GroupMembers { group, membership: theirs, ..told }],
                 life: entry,
+                keepalive_ms: entry,
             };
             super::fuzz_welcome(&welcome.encode_to_vec());
             let hello = wire::Hello {

@@ -4,7 +4,7 @@
 use std::pin::Pin;
 use std::time::Duration;
 
-use raft_core::{Envelope, LogIndex, NodeId, Origin};
+use raft_core::{Envelope, LogIndex, NodeId, Origin, Term};
 use raft_env::sim;
 use raft_wal::{Completion, WalError};
 use tokio::sync::{mpsc, watch};
@@ -32,8 +32,8 @@ const COMPLETIONS_MAX: usize = 1024;
 /// stay below the limit of one write (`raft_wal::WalConfig::write_bytes_max`).
 const FRAMES_MAX: usize = 8;
 
-/// Peers whose processes have ended. Excess notices are dropped: they are only hints.
-const GONE_MAX: usize = 16;
+/// Excess notices are dropped: they are only hints.
+const NOTICES_MAX: usize = 16;
 
 /// Applied indexes of peers, one for each frame. Excess ones are dropped: the next frame repeats
 /// the index.
@@ -77,12 +77,25 @@ pub(crate) struct Frame {
     pub(crate) envelopes: Vec<Envelope>,
 }
 
+/// A hint for the driver.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Notice {
+    /// The process of a peer has ended.
+    PeerGone(NodeId),
+    /// A peer has stopped the group, or its leadership: it does not lead up to this term.
+    Resigned(NodeId, Term),
+    /// A request has not reached the leader.
+    LeaderSuspected,
+    /// Something has changed that the driver looks at in each turn.
+    Wake,
+}
+
 /// The senders of all queues.
 #[derive(Clone, Debug)]
 pub(crate) struct Senders {
     pub(crate) completions: mpsc::Sender<Completion>,
     pub(crate) frames: mpsc::Sender<Frame>,
-    pub(crate) gone: mpsc::Sender<NodeId>,
+    pub(crate) notices: mpsc::Sender<Notice>,
     pub(crate) peer_progress: mpsc::Sender<(NodeId, Progress)>,
     pub(crate) proposals: Sender<Proposal>,
     pub(crate) reads: mpsc::Sender<Read>,
@@ -95,7 +108,7 @@ pub(crate) struct Inbox {
     completions: mpsc::Receiver<Completion>,
     applied: watch::Receiver<LogIndex>,
     frames: mpsc::Receiver<Frame>,
-    gone: mpsc::Receiver<NodeId>,
+    notices: mpsc::Receiver<Notice>,
     peer_progress: mpsc::Receiver<(NodeId, Progress)>,
     proposals: Receiver<Proposal>,
     reads: mpsc::Receiver<Read>,
@@ -106,7 +119,7 @@ pub(crate) struct Inbox {
     takes_requests: bool,
     timer: Pin<Box<Sleep>>,
     /// Keeps every channel open, even if no other sender exists at the moment.
-    _peers: (mpsc::Sender<Frame>, mpsc::Sender<NodeId>),
+    _peers: (mpsc::Sender<Frame>, mpsc::Sender<Notice>),
     _requests: (Sender<Proposal>, mpsc::Sender<Read>, mpsc::Sender<AdminRequest>),
     _results: ResultSender,
 }
@@ -148,7 +161,7 @@ pub(crate) struct InputBatch {
     pub(crate) completions: Vec<Completion>,
     pub(crate) applied: Option<LogIndex>,
     pub(crate) frames: Vec<Frame>,
-    pub(crate) gone: Vec<NodeId>,
+    pub(crate) notices: Vec<Notice>,
     pub(crate) peer_progress: Vec<(NodeId, Progress)>,
     pub(crate) proposals: Vec<Proposal>,
     pub(crate) reads: Vec<Read>,
@@ -164,7 +177,7 @@ pub(crate) fn inbox(
     let (completions_in, completions) =
         mpsc::channel(sim::knob("queued completions", COMPLETIONS_MAX, 1));
     let (frames_in, frames) = mpsc::channel(sim::knob("queued frames", FRAMES_MAX, 1));
-    let (gone_in, gone) = mpsc::channel(GONE_MAX);
+    let (notices_in, notices) = mpsc::channel(NOTICES_MAX);
     let (peer_progress_in, peer_progress) = mpsc::channel(PEER_PROGRESS_MAX);
     let (proposals_in, proposals) =
         queue(sim::knob("queued proposals", PROPOSALS_MAX, 1), PROPOSALS_BYTES_MAX);
@@ -175,7 +188,7 @@ pub(crate) fn inbox(
         completions,
         applied,
         frames,
-        gone,
+        notices,
         peer_progress,
         proposals,
         reads,
@@ -184,14 +197,14 @@ pub(crate) fn inbox(
         draining,
         takes_requests: true,
         timer: Box::pin(sleep_until(Instant::now())),
-        _peers: (frames_in.clone(), gone_in.clone()),
+        _peers: (frames_in.clone(), notices_in.clone()),
         _requests: (proposals_in.clone(), reads_in.clone(), orders_in.clone()),
         _results: results_in.clone(),
     };
     let senders = Senders {
         completions: completions_in,
         frames: frames_in,
-        gone: gone_in,
+        notices: notices_in,
         peer_progress: peer_progress_in,
         proposals: proposals_in,
         reads: reads_in,
@@ -251,7 +264,7 @@ impl Inbox {
                 turn.applied = Some(*self.applied.borrow_and_update());
             }
             frame = self.frames.recv(), if gate.frames => turn.frames.extend(frame),
-            peer = self.gone.recv() => turn.gone.extend(peer),
+            notice = self.notices.recv() => turn.notices.extend(notice),
             proposal = self.proposals.recv(), if is_open && gate.proposals => {
                 turn.proposals.extend(proposal);
                 yield_to_batch().await;
@@ -281,7 +294,7 @@ impl Inbox {
         if gate.frames {
             fill_up_to(&mut turn.frames, FRAMES_MAX, || self.frames.try_recv().ok());
         }
-        fill_up_to(&mut turn.gone, GONE_MAX, || self.gone.try_recv().ok());
+        fill_up_to(&mut turn.notices, NOTICES_MAX, || self.notices.try_recv().ok());
         if !self.takes_requests {
             return;
         }

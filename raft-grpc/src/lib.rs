@@ -79,11 +79,12 @@ mod support;
 mod telemetry;
 
 pub use api::backup::restore_backup;
+pub use api::group::NodeTask;
 pub use api::handle::{Consistency, RaftHandle, ReadGuard};
-pub use api::host::Host;
+pub use api::host::{GroupConfig, Host};
 pub use api::io::NodeIo;
 pub use api::local::LocalCluster;
-pub use api::node::{NodeTask, start, start_on, start_with};
+pub use api::node::{start, start_on, start_with};
 pub use api::rescue::{Backup, RescueError, rescue_backup};
 pub use config::NodeConfig;
 pub use config::security::{PeerSecurity, TlsFiles};
@@ -93,6 +94,7 @@ pub use error::{
 pub use inbox::QueueDepths;
 pub use inbox::admin::{Lag, OrderError};
 pub use inbox::pending::Applied;
+pub use links::mount::{PeerCertificate, RaftService};
 pub use links::peer::PeerLink;
 pub use raft_core::{
     ChangeRefusal, DirectoryId, Event, GroupId, Ignored, Incarnation, LogIndex, LogPosition,
@@ -106,7 +108,7 @@ pub use raft_state_machine::{
 };
 pub use raft_wal::inspect::Inspector;
 pub use raft_wal::{OpenError, SharedDiskStats, Space, WalError, WalStats};
-pub use status::{Joining, LogStatus, NodeStatus, Stall};
+pub use status::{FoundingWait, Joining, LogStatus, NodeStatus, Stall};
 pub use support::missing_log::MissingLog;
 pub use telemetry::events::{Events, NodeEvent};
 #[doc(hidden)]

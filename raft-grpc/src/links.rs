@@ -3,10 +3,13 @@
 pub(crate) mod address_book;
 pub(crate) mod connect;
 pub(crate) mod convert;
+pub(crate) mod failure_detector;
 pub(crate) mod forward;
 pub(crate) mod groups;
 pub(crate) mod handshake;
+pub(crate) mod inquiry;
 pub(crate) mod listener;
+pub(crate) mod mount;
 pub(crate) mod network;
 pub(crate) mod peer;
 pub(crate) mod port;

@@ -13,9 +13,9 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
-use crate::error::{NotApplied, ProposeError, ReadError};
-use crate::inbox::Read;
+use crate::error::{NotApplied, ProposeError, ReadError, Unknown};
 use crate::inbox::pending::{Answer, Applied, CommandLimits, Failure, Proposal, ReadFailure};
+use crate::inbox::{Notice, Read};
 use crate::links::forward::Forwarders;
 use crate::status::Leadership;
 use crate::support::cluster_time::ClusterTime;
@@ -42,6 +42,8 @@ pub(crate) struct Requests {
     pub(crate) group: GroupId,
     pub(crate) proposals: Sender<Proposal>,
     pub(crate) reads: mpsc::Sender<Read>,
+    /// For a group that may quiesce.
+    pub(crate) notices: Option<mpsc::Sender<Notice>>,
     pub(crate) forwarders: Arc<Forwarders>,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) time: Arc<ClusterTime>,
@@ -187,7 +189,18 @@ impl Requests {
         }
         let answer = ticket.wait_until(deadline).await;
         permit.finish(&answer);
+        if matches!(answer, Err(Failure::Final(ProposeError::Unknown(Unknown::Timeout)))) {
+            self.suspect_leader();
+        }
         answer
+    }
+
+    /// Starts the election timer of an idle follower: the leader's host may be up while the leader
+    /// is not.
+    fn suspect_leader(&self) {
+        if let Some(notices) = &self.notices {
+            let _ = notices.try_send(Notice::LeaderSuspected); // The next failure repeats it.
+        }
     }
 
     /// Waits until a linearizable read of this node's state machine is allowed. `consistency`
@@ -288,6 +301,7 @@ impl Requests {
         pause: &mut Duration,
         deadline: Instant,
     ) -> Result<(), LeaderUnavailable> {
+        self.suspect_leader();
         let mut leadership = self.leadership.clone();
         leadership.mark_unchanged();
         let until = (Instant::now() + *pause).min(deadline);

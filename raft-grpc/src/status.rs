@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use raft_core::{
-    DirectoryId, Event, GroupId, Instant as Moment, LogIndex, LogPosition, Node, NodeId, RoleKind,
-    Status,
+    DirectoryId, Event, Instant as Moment, LogIndex, LogPosition, Node, NodeId, RoleKind, Status,
 };
 use raft_wal::{Space, Wal, WalStats};
 use tokio::sync::watch;
@@ -14,7 +13,9 @@ use crate::links::handshake::Identity;
 use crate::links::peer::Links;
 use crate::links::peer::PeerLink;
 use crate::telemetry::events::{EventBuffer, EventReader, event_buffer};
-use crate::telemetry::meters::{StatusGauges, missing_logs_counter, peer_data_loss_counter};
+use crate::telemetry::meters::{
+    GroupLabel, StatusGauges, missing_logs_counter, peer_data_loss_counter,
+};
 
 /// The last published status of a node and its links. It is published at once when the role, the
 /// term or the leader changes, and otherwise at most ten milliseconds late.
@@ -35,6 +36,9 @@ pub struct NodeStatus {
     pub awaits_upgrade: Option<NodeId>,
     /// Set while this node has an empty log and waits to be [added](crate::RaftHandle::add_member).
     pub joining: Option<Joining>,
+    /// Set while a group of a [`Host`](crate::Host) waits for its [founding](crate::GroupConfig::found).
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
+    pub founding: Option<FoundingWait>,
     /// Set while this node makes no progress.
     pub stall: Option<Stall>,
     /// This node's outgoing links to the other members, in order of their ids.
@@ -59,6 +63,44 @@ pub enum Joining {
     NewMember,
     /// The member with its number has another data directory, and must be removed first.
     Replacement,
+}
+
+/// Why a founder takes no part in the first election of its group yet. Each reason names a host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize), serde(rename_all = "snake_case"))]
+#[non_exhaustive]
+pub enum FoundingWait {
+    /// The first inquiry at this host has not ended.
+    Unanswered(NodeId),
+    /// This founder has not started the group, or cannot be reached.
+    MissingFounder(NodeId),
+    /// This host founds the group with other members.
+    OtherFounders(NodeId),
+    /// The group is founded already, and runs on this host. Its leader will send the log.
+    Exists(NodeId),
+    /// This host has a log of the group, which does not run.
+    Stopped(NodeId),
+    /// This host has deleted the group.
+    Deleted(NodeId),
+    /// This host runs a release that cannot tell whether it has the group.
+    Outdated(NodeId),
+}
+
+impl std::fmt::Display for FoundingWait {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (id, text) = match self {
+            Self::Unanswered(id) => (id, "has not answered yet whether it has the group"),
+            Self::MissingFounder(id) => (id, "is a founder too; start the group there"),
+            Self::OtherFounders(id) => {
+                (id, "founds it with other members; stop it, and start it with the same on all")
+            }
+            Self::Exists(id) => (id, "runs the group already; its leader will send the log"),
+            Self::Stopped(id) => (id, "has a log of the group; start the group there"),
+            Self::Deleted(id) => (id, "has deleted the group; join it, or choose another number"),
+            Self::Outdated(id) => (id, "runs an older release; upgrade it first"),
+        };
+        write!(f, "{id} {text}")
+    }
 }
 
 /// The cause of a stall: a node makes no progress. A stall is reported after two seconds, or four
@@ -172,14 +214,14 @@ pub(crate) struct Publisher {
 }
 
 impl Publisher {
-    /// Publishes the first status. With a `label`, the metrics have the group as a label.
+    /// Publishes the first status.
     pub(crate) fn new(
         identity: &Identity,
         node: &Node,
         links: &Links,
         wal: &Wal,
         lost: LogPosition,
-        label: Option<GroupId>,
+        label: GroupLabel,
     ) -> (Self, StatusReceivers) {
         let raft = node.status();
         let log = LogStatus::from_wal(wal, lost, &raft);
@@ -189,6 +231,7 @@ impl Publisher {
             cluster_id: node.cluster_id(),
             awaits_upgrade: None,
             joining: None,
+            founding: None,
             stall: None,
             peers: Vec::new(),
             incarnation: identity.incarnation,
@@ -224,6 +267,19 @@ impl Publisher {
     /// When [`publish`](Self::publish) must be called again at the latest.
     pub(crate) fn next_due(&self) -> Moment {
         self.due
+    }
+
+    /// Whether the published status is that of the last turn.
+    pub(crate) fn is_current(&self) -> bool {
+        self.due > self.last.after(PUBLISH_INTERVAL)
+    }
+
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.status.borrow().stall.is_some()
+    }
+
+    pub(crate) fn set_founding(&self, wait: Option<FoundingWait>) {
+        self.status.send_if_modified(|it| std::mem::replace(&mut it.founding, wait) != wait);
     }
 
     /// Publishes whether this node waits to be added, and returns whether that has changed.

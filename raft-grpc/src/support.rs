@@ -7,3 +7,4 @@ pub(crate) mod missing_log;
 pub(crate) mod queue;
 pub(crate) mod saved_state;
 pub(crate) mod state_lock;
+pub(crate) mod workers;

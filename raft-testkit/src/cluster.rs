@@ -1,7 +1,6 @@
 //! A user's state machine under the real driver, on the machines of a [`World`].
 
 mod node;
-mod observed;
 mod oracle;
 mod random_run;
 
@@ -17,11 +16,10 @@ use raft_grpc::{
     ProposeError, RaftHandle, ReadError, RoleKind, StateMachine, Unknown,
 };
 
+use crate::observed::{Journal, Observed};
+use crate::reference::Boot;
 use crate::{Machine, World};
-pub use node::Boot;
 use node::{Factory, Node};
-use observed::Journal;
-pub use observed::Observed;
 pub use random_run::Client;
 
 /// How long a test waits for what a healthy cluster does within seconds.

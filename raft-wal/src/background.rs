@@ -1,18 +1,59 @@
-//! The background threads of the writer: one preallocates segments, the other scrubs old data. They
-//! pass their results to the writer.
+//! The threads of logs, and the background work of a writer: preallocating segments, and scrubbing
+//! old data.
 
 use std::io;
+use std::ops::ControlFlow;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TryRecvError, sync_channel};
 use std::time::Duration;
 
-use raft_env::sync::{iter, recv_timeout};
-use raft_env::thread::{self, JoinHandle};
+use raft_core::NodeId;
+use raft_env::pool::{JobQueue, Pool};
+use raft_env::sync::recv_timeout;
 
 use crate::error::WalError;
 use crate::scrub::{ScrubJob, Scrubbed};
 use crate::spare::{Spare, SpareJob};
 
-/// A result of a background thread, for the writer.
+/// A writer waits for its sync on a thread, so this many logs can share one sync.
+const SHARED_WRITERS: usize = 12;
+const SHARED_PREALLOCATORS: usize = 2;
+
+/// Thread pools for many logs: see [`Wal::open_in`](crate::Wal::open_in).
+#[derive(Clone, Debug)]
+pub struct WalThreads {
+    pub(crate) writers: Pool,
+    spares: Pool,
+    /// One thread, so that the rate of scrubbing is that of the whole disk.
+    scrubs: Pool,
+    pub(crate) are_shared: bool,
+}
+
+impl WalThreads {
+    /// Starts three threads. Under load there are up to 16, and one more for each log that waits
+    /// for a full or hung disk.
+    ///
+    /// # Errors
+    /// If the system starts no thread.
+    pub fn start() -> io::Result<Self> {
+        Ok(Self {
+            writers: Pool::elastic("wal-write", SHARED_WRITERS)?,
+            spares: Pool::fixed("wal-spare", SHARED_PREALLOCATORS)?,
+            scrubs: Pool::fixed("wal-scrub", 1)?,
+            are_shared: true,
+        })
+    }
+
+    pub(crate) fn for_one_log(node: NodeId) -> io::Result<Self> {
+        Ok(Self {
+            writers: Pool::fixed(format!("wal-{node}"), 1)?,
+            spares: Pool::fixed("wal-spare", 1)?,
+            scrubs: Pool::fixed("wal-scrub", 1)?,
+            are_shared: false,
+        })
+    }
+}
+
+/// A result of background work, for the writer.
 pub(crate) enum BackgroundResult {
     /// The preallocated segment, or the reason why there is none.
     Spare(Result<Spare, WalError>),
@@ -20,66 +61,50 @@ pub(crate) enum BackgroundResult {
     Scrubbed(Scrubbed),
 }
 
-/// The two threads. Each has at most one job at a time.
-pub(crate) struct BackgroundThreads {
-    spares: Option<SyncSender<SpareJob>>,
-    scrubs: Option<SyncSender<ScrubJob>>,
+/// The background work of one log. It has at most one job of each kind at a time.
+pub(crate) struct Background {
+    spares: JobQueue<SpareJob>,
+    scrubs: JobQueue<ScrubJob>,
     /// Dropping them hurries a running preallocation, and stops a running scrub.
     stop: Option<[SyncSender<()>; 2]>,
-    threads: Vec<JoinHandle<()>>,
 }
 
-impl BackgroundThreads {
-    /// Starts the threads, which call `found` with each result.
-    pub(crate) fn start(
+impl Background {
+    /// `found` gets each result.
+    pub(crate) fn new(
+        threads: &WalThreads,
         found: impl Fn(BackgroundResult) + Clone + Send + 'static,
-    ) -> io::Result<Self> {
-        let (spares, orders) = sync_channel::<SpareJob>(1);
+    ) -> Self {
         let found_spare = found.clone();
         let (hurry, hurried) = sync_channel::<()>(0);
-        let prepare = move || {
+        let spares = threads.spares.queue(move |job: SpareJob| {
             let is_awaited = || hurried.try_recv() == Err(TryRecvError::Disconnected);
-            for job in iter(&orders) {
-                found_spare(BackgroundResult::Spare(job.run_in_steps(is_awaited)));
-            }
-        };
-        let (scrubs, orders) = sync_channel::<ScrubJob>(1);
+            found_spare(BackgroundResult::Spare(job.run_in_steps(is_awaited)));
+            ControlFlow::Continue(())
+        });
         let (stop, stopped) = sync_channel::<()>(0);
-        let scrub = move || {
-            for job in iter(&orders) {
-                let pace = |bytes| throttle_scrub(&stopped, bytes);
-                if let Some(scrubbed) = job.run(pace) {
-                    found(BackgroundResult::Scrubbed(scrubbed));
-                }
+        let scrubs = threads.scrubs.queue(move |job: ScrubJob| {
+            if let Some(scrubbed) = job.run(|bytes| throttle_scrub(&stopped, bytes)) {
+                found(BackgroundResult::Scrubbed(scrubbed));
             }
-        };
-        let threads =
-            vec![thread::spawn("wal-spare", prepare)?, thread::spawn("wal-scrub", scrub)?];
-        Ok(Self { spares: Some(spares), scrubs: Some(scrubs), stop: Some([hurry, stop]), threads })
+            ControlFlow::Continue(())
+        });
+        Self { spares, scrubs, stop: Some([hurry, stop]) }
     }
 
-    /// Starts to preallocate a segment.
     pub(crate) fn start_preallocation(&self, job: SpareJob) {
-        if let Some(spares) = &self.spares {
-            // The log has only one such job at a time, so the channel has room.
-            drop(spares.try_send(job));
-        }
+        self.spares.push(job);
     }
 
-    /// Starts to scrub a file; false if the previous scrub is still running.
-    pub(crate) fn start_scrub(&self, job: ScrubJob) -> bool {
-        self.scrubs.as_ref().is_some_and(|scrubs| scrubs.try_send(job).is_ok())
+    pub(crate) fn start_scrub(&self, job: ScrubJob) {
+        self.scrubs.push(job);
     }
 
+    /// Blocks until no job runs.
     pub(crate) fn stop(&mut self) {
-        self.spares = None;
-        self.scrubs = None;
         self.stop = None;
-        for thread in self.threads.drain(..) {
-            // The thread panics only because of a bug, and its message is already printed. The log
-            // does not depend on it.
-            drop(thread.join());
-        }
+        self.spares.cancel();
+        self.scrubs.cancel();
     }
 }
 

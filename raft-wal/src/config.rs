@@ -41,6 +41,12 @@ pub struct WalConfig {
     /// segment. The value may change between starts. The directory holds one segment more than the
     /// log needs.
     pub segment_bytes: u64,
+    /// For many logs that are mostly small: the length of the segment after a start, by the same
+    /// rules. Each further one is four times as long, up to `segment_bytes`. None by default: all
+    /// have `segment_bytes`.
+    pub first_segment_bytes: Option<u64>,
+    /// The value of the label `group` in the metrics of this log; none by default.
+    pub metrics_label: Option<String>,
     /// Group commit limit in bytes: the most that shares one sync, except for a single larger
     /// write; 1 MiB by default. It limits how long the first write waits for the others.
     #[doc(alias = "group commit")]
@@ -86,6 +92,8 @@ impl WalConfig {
             group: GroupId::default(),
             membership,
             segment_bytes: 16 << 20,
+            first_segment_bytes: None,
+            metrics_label: None,
             batch_bytes: 1 << 20,
             batch_records: 4096,
             write_bytes_max: 256 << 20,
@@ -105,12 +113,14 @@ impl WalConfig {
             ));
         }
         let range = SEGMENT_BYTES_MIN..=SEGMENT_BYTES_MAX;
-        let segment_bytes = self.segment_bytes;
-        if !range.contains(&segment_bytes) || !segment_bytes.is_multiple_of(BLOCK_BYTES as u64) {
-            return bad(format!(
-                "segment_bytes is {segment_bytes}, it must be a multiple of {BLOCK_BYTES} from \
-                 {SEGMENT_BYTES_MIN} to {SEGMENT_BYTES_MAX}"
-            ));
+        let first = self.first_segment_bytes.map(|bytes| ("first_segment_bytes", bytes));
+        for (field, bytes) in [("segment_bytes", self.segment_bytes)].into_iter().chain(first) {
+            if !range.contains(&bytes) || !bytes.is_multiple_of(BLOCK_BYTES as u64) {
+                return bad(format!(
+                    "{field} is {bytes}, it must be a multiple of {BLOCK_BYTES} from \
+                     {SEGMENT_BYTES_MIN} to {SEGMENT_BYTES_MAX}"
+                ));
+            }
         }
         if self.batch_bytes == 0 || self.batch_records == 0 {
             return bad("batch_bytes and batch_records must be at least 1".to_owned());
@@ -146,6 +156,7 @@ mod tests {
             changed(|c| c.segment_bytes = SEGMENT_BYTES_MIN - 4096),
             changed(|c| c.segment_bytes += 1),
             changed(|c| c.segment_bytes = SEGMENT_BYTES_MAX + 4096),
+            changed(|c| c.first_segment_bytes = Some(1)),
             changed(|c| c.batch_bytes = 0),
             changed(|c| c.batch_records = 0),
             changed(|c| c.write_bytes_max = 1),

@@ -152,6 +152,13 @@ pub(crate) fn try_flock(
     }
 }
 
+/// How many files a directory may keep open: half of what the process may, and at most 2,048.
+pub(crate) fn descriptors_max() -> usize {
+    const MAX: usize = 2048;
+    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+    limit.and_then(|it| usize::try_from(it / 2).ok()).map_or(MAX, |it| it.min(MAX))
+}
+
 /// Opens a regular file for reading, and refuses others: opening a pipe would wait for a writer.
 pub(crate) fn open_regular(path: &Path) -> io::Result<File> {
     open_regular_with(OpenOptions::new().read(true), path)

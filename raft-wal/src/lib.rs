@@ -41,7 +41,7 @@
 //! | `recovery.rs`, `recovery/plan.rs`, `scan.rs` | crash recovery: corruption, quarantine |
 //! | `snapshots.rs` | [`SnapshotStore`]: snapshots taken here, and those received in pieces |
 //! | `scrub.rs` | scrubbing: checking old data for corruption |
-//! | `wal.rs`, `background.rs` | [`Wal`]: writer thread, group commit, background threads |
+//! | `wal.rs`, `background.rs` | [`Wal`]: the writer, group commit, thread pools |
 //! | [`inspect`] | examining a directory without changing it |
 //! | `shared_disk.rs`, `shared_disk/` | [`SharedDisk`]: one disk, and one sync, for several logs |
 //! | `file_disk.rs`, [`sim`] | the real disk, and a simulated one with fault injection |
@@ -112,6 +112,7 @@ mod spare;
 mod state;
 mod wal;
 
+pub use background::WalThreads;
 pub use config::{CLUSTER_BYTES_MAX, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN, WalConfig};
 pub use disk::{Disk, DiskFile, with_sticky_errors};
 pub use error::{OpenError, OpenErrorKind, WalError};
@@ -121,7 +122,10 @@ pub use identity::Identity;
 pub use log::{Log, Repair};
 pub use recovery::{Damage, OpenedLog, RecoveryReport};
 pub use scrub::{ScrubJob, Scrubbed};
-pub use shared_disk::{JOURNAL_HALF_BYTES, JOURNAL_HALF_BYTES_MIN, SharedDisk, SharedDiskStats};
+pub use shared_disk::tombstone::Tombstone;
+pub use shared_disk::{
+    GroupFiles, JOURNAL_HALF_BYTES, JOURNAL_HALF_BYTES_MIN, SharedDisk, SharedDiskStats,
+};
 pub use snapshots::{SnapshotReader, SnapshotStore, SnapshotWriter, snapshot_digest};
 pub use spare::{Spare, SpareJob};
 pub use wal::{Completion, Opened, Space, Wal, WalStats};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use raft_core::{Entry, GroupId, HardState, LogIndex, Payload, Write};
 
 use crate::config::WalConfig;
-use crate::disk::{Disk, check_file_present, random_u64, sync_directory};
+use crate::disk::{Disk, check_file_present, random_u64, remove_best_effort, sync_directory};
 use crate::error::{DiskError, WalError, ignore_no_space};
 use crate::format::SMALL_BATCH_BYTES;
 use crate::format::batch::{Encoder, batch_encoded_len};
@@ -37,7 +37,7 @@ use segment::{Segment, activate_segment, rewrite_tail, segment_file_bytes, vote_
 #[doc(alias = "write-ahead log")]
 pub struct Log {
     disk: Arc<dyn Disk>,
-    segment_bytes: u64,
+    segment_bytes_max: u64,
     write_bytes_max: u64,
     batch_bytes: u64,
     state: LogState,
@@ -81,10 +81,11 @@ impl Log {
     ) -> Result<Self, DiskError> {
         let RecoveredLog { state, tail, tail_is_beginning, sealed } = log;
         let mut buffer = Vec::new();
-        let (segment, header) = rewrite_tail(&disk, config.segment_bytes, tail, 0, &mut buffer)?;
+        let bytes = config.first_segment_bytes.unwrap_or(u64::MAX).min(config.segment_bytes);
+        let (segment, header) = rewrite_tail(&disk, bytes, tail, 0, &mut buffer)?;
         Ok(Self {
             disk,
-            segment_bytes: config.segment_bytes,
+            segment_bytes_max: config.segment_bytes,
             write_bytes_max: config.write_bytes_max,
             batch_bytes: config.batch_bytes,
             state,
@@ -191,14 +192,28 @@ impl Log {
     /// no jobs, the log preallocates segments itself, and each roll takes longer.
     #[doc(alias = "preallocate")]
     pub fn spare_wanted(&mut self) -> Option<SpareJob> {
+        let bytes = self.next_segment_bytes();
+        // A large write has made the segments grow since this one was ordered.
+        if let Some(outgrown) = self.spare.take_if(|spare| spare.bytes < bytes) {
+            remove_best_effort(self.disk.as_ref(), &outgrown.file.name);
+        }
         let wanted = self.spare.is_none()
             && !self.spare_ordered
             && !self.poisoned
             && (self.spare_missed || self.segment.end >= self.segment.bytes / 2);
         wanted.then(|| {
             self.spare_ordered = true;
-            self.preallocation_job(self.segment_bytes)
+            self.preallocation_job(bytes)
         })
+    }
+
+    /// The length of the current segment, unless a single write has made it longer than any other.
+    pub(crate) fn current_segment_bytes(&self) -> u64 {
+        self.segment.bytes.min(self.segment_bytes_max)
+    }
+
+    fn next_segment_bytes(&self) -> u64 {
+        (self.segment.bytes * SEGMENT_GROWTH).min(self.segment_bytes_max)
     }
 
     /// Preallocation succeeded: takes the segment for the next roll.
@@ -276,12 +291,13 @@ impl Log {
     /// The number of bytes of batches that certainly find room, even if the disk is full by now: in
     /// the current segment, or all the remaining ones in the spare.
     pub(crate) fn writable_bytes_on_full_disk(&self) -> u64 {
-        let kept = vote_reserve_bytes(self.segment_bytes) + SMALL_BATCH_BYTES;
+        let kept = |segment_bytes| vote_reserve_bytes(segment_bytes) + SMALL_BATCH_BYTES;
         // The log may write a mark first.
         let mark = if self.segment.marked { 0 } else { SMALL_BATCH_BYTES };
-        let here = self.segment.bytes.saturating_sub(self.segment.end + kept + mark);
-        let header = self.header.encoded_len();
-        let next = self.spare.as_ref().map_or(0, |it| it.bytes.saturating_sub(header + kept));
+        let used = self.segment.end + kept(self.current_segment_bytes()) + mark;
+        let here = self.segment.bytes.saturating_sub(used);
+        let used = self.header.encoded_len() + kept(self.next_segment_bytes());
+        let next = self.spare.as_ref().map_or(0, |it| it.bytes.saturating_sub(used));
         here.max(next)
     }
 
@@ -398,7 +414,7 @@ impl Log {
     /// leave a reserve for votes, which must find room even when the disk is full.
     fn has_space(&self, bytes: u64, urgency: ReserveUse) -> bool {
         let reserve = match urgency {
-            ReserveUse::Bulk => vote_reserve_bytes(self.segment_bytes),
+            ReserveUse::Bulk => vote_reserve_bytes(self.current_segment_bytes()),
             ReserveUse::Urgent => 0,
         };
         self.segment.end + bytes + reserve + SMALL_BATCH_BYTES <= self.segment.bytes
@@ -422,8 +438,9 @@ impl Log {
             base: self.state.next_segment_base(),
             ..self.header.clone()
         };
-        let needed = header.encoded_len() + bytes + vote_reserve_bytes(self.segment_bytes);
-        let spare = self.take_preallocated_segment(segment_file_bytes(self.segment_bytes, needed));
+        let usual = self.next_segment_bytes();
+        let needed = header.encoded_len() + bytes + vote_reserve_bytes(usual);
+        let spare = self.take_preallocated_segment(segment_file_bytes(usual, needed));
         let spare = spare.map_err(WalError::from_allocation_error)?;
         header.file_bytes = spare.bytes;
         let next = activate_segment(self.disk.as_ref(), spare, &header)?;
@@ -469,6 +486,9 @@ enum ReserveUse {
     /// sector.
     Urgent,
 }
+
+/// The factor by which segments grow from [`WalConfig::first_segment_bytes`].
+const SEGMENT_GROWTH: u64 = 4;
 
 /// How much of the batch buffer stays allocated between batches.
 const BUFFER_BYTES_KEPT: usize = 4 << 20;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use metrics::{Counter, Gauge, Histogram};
+use metrics::{Counter, Gauge, Histogram, Label};
 
 /// The metrics of one log.
 pub(crate) struct Meters {
@@ -17,15 +17,16 @@ pub(crate) struct Meters {
 impl Meters {
     /// Registers the metrics with the recorder that is installed now, and counts the `damages` that
     /// recovery has repaired.
-    pub(crate) fn new(damages: u64) -> Self {
+    pub(crate) fn new(group: Option<&str>, damages: u64) -> Self {
         describe_metrics();
+        let labels = || Vec::from_iter(group.map(|it| Label::new("group", it.to_owned())));
         let meters = Self {
-            sync_seconds: metrics::histogram!("wal_sync_seconds"),
-            batch_entries: metrics::histogram!("wal_batch_entries"),
-            space_low: metrics::gauge!("wal_space_low"),
-            scrubbed_bytes: metrics::counter!("wal_scrubbed_bytes_total"),
-            damages: metrics::counter!("wal_damages_total"),
-            repairs: metrics::counter!("wal_repairs_total"),
+            sync_seconds: metrics::histogram!("wal_sync_seconds", labels()),
+            batch_entries: metrics::histogram!("wal_batch_entries", labels()),
+            space_low: metrics::gauge!("wal_space_low", labels()),
+            scrubbed_bytes: metrics::counter!("wal_scrubbed_bytes_total", labels()),
+            damages: metrics::counter!("wal_damages_total", labels()),
+            repairs: metrics::counter!("wal_repairs_total", labels()),
         };
         // Report all metrics from the start.
         meters.set_space_low(false);

@@ -24,7 +24,7 @@
 //! synced, and a record in the journal cancels the earlier ones about it. This is rare, because
 //! logs preallocate their files and write to them for a long time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -35,22 +35,28 @@ use raft_env::sync::lock;
 use raft_env::thread::{self, JoinHandle};
 use rustix::io::Errno;
 
-use crate::disk::{Disk, DiskFile};
+use crate::disk::Disk;
+#[cfg(doc)]
+use crate::disk::DiskFile;
 use crate::error::{DiskError, OpenError, is_disk_full};
 use crate::file_disk::open_directory;
 use crate::format::{BLOCK_BYTES, round_up};
-use crate::identity::TEMPORARY_JOURNAL_FILE;
+use crate::identity::{IDENTITY_FILE, StoredIdentity, TEMPORARY_JOURNAL_FILE};
 
 mod commit;
+mod descriptor;
 mod file;
 mod group;
 mod journal;
 pub(crate) mod replay;
+pub(crate) mod tombstone;
+pub(crate) mod view;
 
 use commit::{GroupCommit, SyncRequest};
-use file::CurrentName;
-use group::GroupDisk;
+use descriptor::{Descriptor, OpenDescriptors};
+use group::{GroupDisk, GroupNames};
 use journal::Journal;
+use tombstone::Tombstone;
 
 /// The name of the journal file.
 pub(crate) const JOURNAL_FILE: &str = "JOURNAL";
@@ -90,6 +96,18 @@ pub struct SharedDiskStats {
     pub file_syncs: u64,
 }
 
+/// What a [`SharedDisk`] has of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum GroupFiles {
+    /// Nothing: the group never had a log here.
+    Never,
+    /// A log, open or not.
+    Log,
+    /// Only a [`Tombstone`].
+    Deleted,
+}
+
 /// The claim on the files of a group. Every disk and file that can write to them holds it.
 struct GroupClaim;
 
@@ -99,6 +117,7 @@ pub(crate) struct Shared {
     journal: Mutex<Journal>,
     commit: GroupCommit,
     files: Mutex<Files>,
+    descriptors: OpenDescriptors,
     /// Held while checkpointing the older half of the journal: one thread at a time.
     settling: Mutex<()>,
     /// Held while syncing the directory, one thread at a time: the system reports a failure to only
@@ -112,8 +131,10 @@ pub(crate) struct Shared {
 /// The files that are open or in the journal.
 #[derive(Default)]
 struct Files {
+    /// All names in the directory, so that a group finds its own without listing those of all.
+    names: BTreeSet<String>,
     /// Files open for writing, by their current names.
-    open: BTreeMap<String, Arc<CurrentName>>,
+    open: BTreeMap<String, Arc<Descriptor>>,
     /// Files that a replay of the journal would write to.
     mentioned: BTreeMap<String, JournaledFile>,
     /// The number of the newest half of the journal.
@@ -131,11 +152,8 @@ struct JournaledFile {
     unsettled_since: Option<u64>,
     /// Keeps the file open after its log closed it: if the system fails to write it later, it
     /// reports that only to open handles.
-    file: Arc<SyncHandle>,
+    file: Arc<Descriptor>,
 }
-
-/// A second handle of a file, so that any thread can sync it while its log continues to write.
-type SyncHandle = Mutex<Box<dyn DiskFile>>;
 
 impl SharedDisk {
     /// Opens and locks the directory, and copies the journal into its files. If there is no
@@ -143,10 +161,21 @@ impl SharedDisk {
     /// [`Wal::open`](crate::Wal::open) alone can no longer open the directory.
     ///
     /// # Errors
-    /// The same as for [`FileDisk::open`](crate::FileDisk::open), and [`OpenError::Corrupt`] if the durable part of the
-    /// journal is damaged.
+    /// The same as for [`FileDisk::open`](crate::FileDisk::open), and [`OpenError::Corrupt`] if the
+    /// journal is so damaged that a log might not notice what it has lost.
     pub fn open(dir: &Path) -> Result<Self, OpenError> {
-        let mut disk = Self::on(open_directory(dir)?, JOURNAL_HALF_BYTES)?;
+        Self::open_disk(open_directory(dir)?)
+    }
+
+    /// Like [`open`](Self::open), on another disk.
+    ///
+    /// # Errors
+    /// The same as for [`open`](Self::open), except for the lock.
+    pub fn open_disk(disk: Arc<dyn Disk>) -> Result<Self, OpenError> {
+        let half_bytes = JOURNAL_HALF_BYTES as usize;
+        // A simulation spends most of a start on the zeros of a large journal.
+        let half_bytes = if raft_env::is_simulated() { half_bytes / 64 } else { half_bytes };
+        let mut disk = Self::on(disk, half_bytes as u64)?;
         let (wake, woken) = sync_channel(1);
         let shared: Weak<Shared> = Arc::downgrade(&disk.shared);
         let settle = move || {
@@ -174,12 +203,16 @@ impl SharedDisk {
     pub fn on(disk: Arc<dyn Disk>, half_bytes: u64) -> Result<Self, OpenError> {
         let half_bytes = round_up(half_bytes.max(JOURNAL_HALF_BYTES_MIN), BLOCK_BYTES);
         let journal = replay::replay_and_open_journal(disk.as_ref(), half_bytes)?;
-        let files = Files { generation: journal.generation(), ..Files::default() };
+        tombstone::finish_deletions(disk.as_ref())?;
+        let names = disk.list().map_err(DiskError::context("list", "the directory"))?;
+        let (names, generation) = (names.into_iter().collect(), journal.generation());
+        let files = Files { names, generation, ..Files::default() };
         let shared = Shared {
             disk,
             commit: GroupCommit::new(journal.batch_bytes_max()),
             journal: Mutex::new(journal),
             files: Mutex::new(files),
+            descriptors: OpenDescriptors::new(),
             settling: Mutex::default(),
             syncing_directory: Mutex::default(),
             wake_settler: Mutex::default(),
@@ -202,6 +235,79 @@ impl SharedDisk {
         let claim = Arc::new(GroupClaim);
         in_use.insert(group, Arc::downgrade(&claim));
         Ok(Arc::new(GroupDisk::new(&self.shared, group, claim)))
+    }
+
+    /// The groups that have a log here, in order.
+    #[must_use]
+    pub fn groups(&self) -> Vec<GroupId> {
+        group::groups_with_logs(&self.shared.lock_files().names)
+    }
+
+    /// What this disk has of a group. Does not wait for the disk.
+    #[must_use]
+    pub fn files_of(&self, group: GroupId) -> GroupFiles {
+        let names = &self.shared.lock_files().names;
+        let has_identity = names.contains(&GroupNames::of(group).physical(IDENTITY_FILE));
+        if has_identity && !tombstone::is_deleting(names, group) {
+            GroupFiles::Log
+        } else if tombstone::exists(names, group) {
+            GroupFiles::Deleted
+        } else {
+            GroupFiles::Never
+        }
+    }
+
+    /// The tombstone of a group's last deletion. It stays if the group gets a log again.
+    ///
+    /// # Errors
+    /// If it cannot be read, or [`OpenError::GroupInUse`] while a deletion is unfinished.
+    pub fn tombstone(&self, group: GroupId) -> Result<Option<Tombstone>, OpenError> {
+        let files = self.shared.lock_files();
+        if tombstone::is_deleting(&files.names, group) {
+            return Err(OpenError::GroupInUse { group });
+        }
+        let exists = tombstone::exists(&files.names, group);
+        drop(files);
+        exists.then(|| tombstone::read(self.shared.disk.as_ref(), group)).transpose()
+    }
+
+    /// Whether any log here has [joined](crate::RecoveryReport::joined) its group, or may have: it
+    /// is deleted or damaged. Reads a file of each log.
+    #[must_use]
+    pub fn has_joined(&self) -> bool {
+        let is_founder = |group| {
+            StoredIdentity::load(self.group_view(group).as_ref()).is_ok_and(|(it, _)| !it.joined)
+        };
+        let has_deleted = tombstone::any_exists(&self.shared.lock_files().names);
+        has_deleted || !self.groups().into_iter().all(is_founder)
+    }
+
+    /// Deletes the files of a group, and leaves a [`Tombstone`], also if there were none. If the
+    /// power fails, the next start has either the whole log or the tombstone.
+    ///
+    /// # Errors
+    /// [`OpenError::GroupInUse`] as for [`group`](Self::group), or if the disk fails.
+    pub fn delete_group(&self, group: GroupId) -> Result<(), OpenError> {
+        let _claim = self.group(group)?;
+        tombstone::delete(&GroupDisk::whole_directory(&self.shared), group, self.group_view(group))
+    }
+
+    /// Another view of the files of a group. Only the holder of its claim may change them.
+    fn group_view(&self, group: GroupId) -> Arc<dyn Disk> {
+        Arc::new(GroupDisk::new(&self.shared, group, Arc::new(GroupClaim)))
+    }
+
+    /// Syncs all files, and empties the journal. After that, damage to the journal's records loses
+    /// nothing, and the directory needs no replay.
+    ///
+    /// # Errors
+    /// If the disk fails, or failed earlier.
+    pub fn checkpoint(&self) -> Result<(), OpenError> {
+        let mut journal = lock(&self.shared.journal);
+        let mut rotate = || self.shared.with_poison_guard(|| self.shared.rotate(&mut journal));
+        // A replay reads two generations.
+        let rotated = rotate().and_then(|()| rotate());
+        Ok(rotated.map_err(DiskError::context("checkpoint", JOURNAL_FILE))?)
     }
 
     /// Directory id: a random number. A different one means a different directory, which has none
@@ -253,27 +359,34 @@ impl Shared {
     fn write_journal(&self, records: &[SyncRequest]) -> io::Result<()> {
         let mut journal = lock(&self.journal);
         if !journal.has_space(records) {
-            // The half that is overwritten must no longer be needed.
-            self.checkpoint_inactive_journal_half()?;
-            journal.rotate_generation()?;
-            let mut files = self.lock_files();
-            files.generation = journal.generation();
-            let read = files.generation - 1;
-            files.mentioned.retain(|_, mentioned| mentioned.last >= read);
-            drop(files);
-            if let Some(wake) = lock(&self.wake_settler).as_ref() {
-                let _ = wake.try_send(()); // If this fails, the thread is already about to look.
-            }
+            self.rotate(&mut journal)?;
         }
         self.lock_files().track_dirty_files(records);
         journal.append(records)
     }
 
+    /// Begins the next generation in the other half of the journal.
+    fn rotate(&self, journal: &mut Journal) -> io::Result<()> {
+        // The half that is overwritten must no longer be needed.
+        self.checkpoint_inactive_journal_half()?;
+        journal.rotate_generation()?;
+        let mut files = self.lock_files();
+        files.generation = journal.generation();
+        let read = files.generation - 1;
+        files.mentioned.retain(|_, mentioned| mentioned.last >= read);
+        drop(files);
+        if let Some(wake) = lock(&self.wake_settler).as_ref() {
+            let _ = wake.try_send(()); // If this fails, the thread is already about to look.
+        }
+        Ok(())
+    }
+
     /// Checkpoints the older half of the journal: syncs the files that have data only there.
     fn checkpoint_inactive_journal_half(&self) -> io::Result<()> {
         let _one_at_a_time = lock(&self.settling);
-        while let Some(file) = self.lock_files().take_next_file_to_checkpoint() {
-            self.sync_file(|| lock(&file).sync())?;
+        let files = self.lock_files().take_files_to_checkpoint();
+        for file in files {
+            self.sync_file(|| file.sync())?;
         }
         self.commit.check_not_failed()
     }
@@ -285,7 +398,7 @@ impl Shared {
         let file =
             self.lock_files().mentioned.get(name).map(|mentioned| Arc::clone(&mentioned.file));
         let Some(file) = file else { return self.commit.check_not_failed() };
-        self.sync_file(|| lock(&file).sync())?;
+        self.sync_file(|| file.sync())?;
         self.commit_to_journal(SyncRequest::Settled { file: name.to_owned() })
     }
 
@@ -331,14 +444,15 @@ impl Files {
         }
     }
 
-    /// Returns a file that has data only in the older half, and marks it as clean: the caller is
-    /// about to sync it. Later records make it dirty again.
-    fn take_next_file_to_checkpoint(&mut self) -> Option<Arc<SyncHandle>> {
+    /// Returns the files that have data only in the older half, and marks them as clean: the caller
+    /// is about to sync them. Later records make them dirty again.
+    fn take_files_to_checkpoint(&mut self) -> Vec<Arc<Descriptor>> {
         let newest = self.generation;
-        let is_older = |it: &&mut JournaledFile| it.unsettled_since.is_some_and(|it| it < newest);
-        let mentioned = self.mentioned.values_mut().find(is_older)?;
-        mentioned.unsettled_since = None;
-        Some(Arc::clone(&mentioned.file))
+        let take = |mentioned: &mut JournaledFile| {
+            mentioned.unsettled_since.take_if(|since| *since < newest)?;
+            Some(Arc::clone(&mentioned.file))
+        };
+        self.mentioned.values_mut().filter_map(take).collect()
     }
 }
 

@@ -2,16 +2,15 @@
 //! waiting, receipts come back in order.
 
 use std::collections::VecDeque;
-use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use raft_core::{Entry, LogBase, Receipt, Restored, Write};
+use raft_env::pool::{Waker, Worker};
 use raft_env::sync::{lock, wait_while};
-use raft_env::thread::{self, JoinHandle};
 
-use crate::background::{BackgroundResult, BackgroundThreads};
+use crate::background::{Background, BackgroundResult, WalThreads};
 use crate::config::WalConfig;
 use crate::disk::Disk;
 use crate::error::{DiskError, OpenError, WalError};
@@ -109,18 +108,23 @@ pub struct WalStats {
 pub struct Wal {
     shared: Arc<Shared>,
     snapshots: SnapshotStore,
-    writer: Option<JoinHandle<Result<(), WalError>>>,
+    writer: Option<Worker>,
 }
 
 /// State shared by the [`Wal`] and its threads. It is consistent after every statement, so a
 /// poisoned lock does no harm.
 struct Shared {
     queue: Mutex<Queue>,
+    waker: OnceLock<Waker>,
+    /// Wakes a writer that waits for free space, within its step.
     wake: Condvar,
+    /// How the writer has ended, unless it has panicked.
+    outcome: Mutex<Option<Result<(), WalError>>>,
     /// Upper bound on the size of unsynced writes.
     backlog: AtomicU64,
     /// The bytes that fit even if the disk is full by now, the backlog included.
     room: AtomicU64,
+    segment_bytes: AtomicU64,
     space_low: AtomicBool,
     stats: Mutex<WalStats>,
 }
@@ -131,7 +135,7 @@ struct Queue {
     jobs: VecDeque<Job>,
     /// Results of the background threads, at most one of each.
     findings: VecDeque<BackgroundResult>,
-    /// The writer sleeps and must be woken, which takes a system call.
+    /// The writer waits on the condition variable. Waking it takes a system call.
     asleep: bool,
     /// No more jobs will come.
     closed: bool,
@@ -198,35 +202,55 @@ impl Wal {
         config: WalConfig,
         on_completion: impl FnMut(Completion) + Send + 'static,
     ) -> Result<Opened, OpenError> {
-        let OpenedLog { log, restored, identity, report } = Log::open(disk, &config)?;
-        let timers = Timers::new(&config, raft_env::now());
-        let wal = Self::start(log, timers, &config, report.damage_count(), Box::new(on_completion));
-        let wal = wal.map_err(DiskError::context("start", "the threads of the log"))?;
+        let threads = WalThreads::for_one_log(config.node);
+        let threads = threads.map_err(DiskError::context("start", "the threads of the log"))?;
+        Self::open_in(&threads, disk, &config, on_completion)
+    }
+
+    /// Like [`Wal::open_on`], on threads that many logs share. While such a log is idle, it looks
+    /// for missing files only twice a minute.
+    ///
+    /// # Errors
+    /// The same as for [`Wal::open`].
+    pub fn open_in(
+        threads: &WalThreads,
+        disk: Arc<dyn Disk>,
+        config: &WalConfig,
+        on_completion: impl FnMut(Completion) + Send + 'static,
+    ) -> Result<Opened, OpenError> {
+        let OpenedLog { log, restored, identity, report } = Log::open(disk, config)?;
+        let timers = Timers::new(config, threads.are_shared, raft_env::now());
+        let on_completion = Box::new(on_completion);
+        let wal = Self::start(threads, log, timers, config, report.damage_count(), on_completion);
         Ok(Opened { wal, restored, identity, report })
     }
 
     fn start(
+        threads: &WalThreads,
         log: Log,
         timers: Timers,
         config: &WalConfig,
         damages: u64,
         on_completion: OnCompletion,
-    ) -> io::Result<Self> {
+    ) -> Self {
         let shared = Arc::new(Shared {
             queue: Mutex::default(),
+            waker: OnceLock::new(),
             wake: Condvar::new(),
+            outcome: Mutex::default(),
             backlog: AtomicU64::new(0),
             room: AtomicU64::new(log.writable_bytes_on_full_disk()),
+            segment_bytes: AtomicU64::new(log.current_segment_bytes()),
             space_low: AtomicBool::new(false),
             stats: Mutex::new(WalStats { damages, repairs: damages, ..WalStats::default() }),
         });
         let snapshots = log.snapshots().clone();
         let to = Arc::clone(&shared);
-        let helpers = BackgroundThreads::start(move |finding| to.push_background_result(finding))?;
+        let helpers = Background::new(threads, move |finding| to.push_background_result(finding));
         let writer = Writer::new(&shared, log, helpers, timers, config, on_completion);
-        let name = format!("wal-{}", config.node);
-        let thread = thread::spawn(name, move || writer.run_thread())?;
-        Ok(Self { shared, snapshots, writer: Some(thread) })
+        let writer = writer.spawn(&threads.writers);
+        shared.waker.get_or_init(|| writer.waker().clone()).wake();
+        Self { shared, snapshots, writer: Some(writer) }
     }
 
     /// Queues a write without waiting. Writes keep the order of the calls. After a failure, which
@@ -322,6 +346,13 @@ impl Wal {
         self.shared.room.load(Ordering::Acquire).saturating_sub(backlog)
     }
 
+    /// The size that segments have reached, from [`WalConfig::first_segment_bytes`] up to
+    /// [`WalConfig::segment_bytes`].
+    #[must_use]
+    pub fn segment_bytes(&self) -> u64 {
+        self.shared.segment_bytes.load(Ordering::Acquire)
+    }
+
     /// Upper bound on the encoded size of one write of these entries, with a vote and a truncation.
     /// A write larger than a segment, [`WalConfig::segment_bytes`], never fits into
     /// [`Wal::room_bytes`].
@@ -353,7 +384,8 @@ impl Wal {
         let mut queue = self.shared.lock_queue();
         queue.closed = true;
         self.shared.wake_writer(queue);
-        writer.join().unwrap_or(Err(WalError::WriterPanicked))
+        writer.join();
+        lock(&self.shared.outcome).take().unwrap_or(Err(WalError::WriterPanicked))
     }
 }
 
@@ -383,20 +415,22 @@ impl Shared {
         drop(queue);
         if asleep {
             self.wake.notify_one();
+        } else if let Some(waker) = self.waker.get() {
+            waker.wake();
         }
     }
 
-    /// Waits until `ready`, but at most for `timeout` if there is one. Only the writer calls this.
+    /// Waits until `ready`, but at most for `timeout`. Only the writer calls this.
     fn wait_for_queue(
         &self,
-        timeout: Option<Duration>,
+        timeout: Duration,
         ready: impl Fn(&Queue) -> bool,
     ) -> MutexGuard<'_, Queue> {
         let sleeps = |queue: &mut Queue| {
             queue.asleep = !ready(queue);
             queue.asleep
         };
-        let mut queue = wait_while(&self.wake, &self.queue, timeout, sleeps);
+        let mut queue = wait_while(&self.wake, &self.queue, Some(timeout), sleeps);
         queue.asleep = false;
         queue
     }

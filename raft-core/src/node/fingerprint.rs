@@ -14,6 +14,7 @@ impl Node {
         // Without `..`, so that a new field cannot be forgotten.
         let Self {
             config,
+            configured,
             random,
             now,
             hard_state,
@@ -44,7 +45,7 @@ impl Node {
             change_outcomes,
             events,
         } = self;
-        (config, random, now, hard_state, configurations, role).hash(hasher);
+        (config, configured, random, now, hard_state, configurations, role).hash(hasher);
         log.fingerprint(hasher);
         (commit_index, handed_out, applied).hash(hasher);
         (election_deadline, campaigns_from, gave_way, sticky_until).hash(hasher);

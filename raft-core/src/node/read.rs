@@ -58,7 +58,7 @@ impl Node {
     fn lease_holds(&self) -> bool {
         match &self.role {
             Role::Leader(leader) => {
-                leader.lease.is_valid(self.now, self.config.lease_duration())
+                leader.lease.is_valid(self.now, self.configured.lease)
                     && leader.transfer.is_none()
                     && self.commit_index >= leader.opening
             }

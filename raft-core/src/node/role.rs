@@ -108,7 +108,8 @@ impl Leader {
 
 impl Node {
     /// The leader of the current term, if known.
-    pub(super) fn leader(&self) -> Option<NodeId> {
+    #[must_use]
+    pub fn leader(&self) -> Option<NodeId> {
         match &self.role {
             Role::Leader(_) => Some(self.config.id),
             Role::Follower(follower) => follower.leader.as_ref().map(|leader| leader.id),

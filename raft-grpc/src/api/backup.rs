@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 
 use raft_core::{
-    DirectoryId, HardState, Incarnation, LogBase, LogIndex, LogPosition, Timestamp, Write,
+    DirectoryId, GroupId, HardState, LogBase, LogIndex, LogPosition, Membership, Timestamp, Write,
 };
-use raft_wal::{Completion, Wal, WalConfig};
+use raft_wal::{Completion, OpenError, Opened, Wal, WalConfig, WalError};
 
-use crate::api::node::configured_members;
+use crate::api::group::OnCompletion;
+use crate::api::node::{configured_members, wal_config};
 use crate::config::NodeConfig;
 use crate::error::StartError;
-use crate::support::clock::wall_clock;
 
 /// The extension of a data directory that is not complete yet.
 const INCOMPLETE: &str = "incomplete";
@@ -28,7 +28,8 @@ const LEFT_OUT: u64 = 1 << 32;
 /// Bootstraps from a backup: creates the data directory of a node whose cluster begins with a
 /// [snapshot](crate::StateMachine::snapshot) instead of an empty log. `position` is the last entry
 /// that the snapshot contains (dissertation §5.1: the state, and the last included index and term).
-/// Then start the node.
+/// Then start the node. A [`Host`](crate::Host) takes this as its group 0, and restores any group
+/// with [`restore_group`](crate::Host::restore_group).
 ///
 /// Do this for **every** initial member, each with the same snapshot, position and time, and the
 /// same `cluster` and `peers`. The id of the new cluster is derived from these, so a node with
@@ -50,20 +51,14 @@ pub fn restore_backup(
     snapshot: &mut dyn io::Read,
 ) -> Result<(), StartError> {
     config.validate()?;
-    if !(1..INDEX_MAX).contains(&position.index.0) {
-        let why = "the backup is as of an index that no log can have";
-        return Err(StartError::Backup(io::Error::new(ErrorKind::InvalidInput, why)));
-    }
     let dir = &config.data_dir;
-    let membership = configured_members(config)?;
-    let mut wal = WalConfig::new(dir, &config.cluster, config.id, membership.clone());
-    wal.segment_bytes = config.segment_bytes;
-    wal.first_incarnation = Incarnation(wall_clock().0 / 1000);
-    let index = LogIndex(position.index.0 + LEFT_OUT);
-    let (position, membership_index) = (LogPosition::new(position.term, index), index);
-    let base = LogBase { position, timestamp, membership, membership_index };
+    let base = restored_base(position, timestamp, configured_members(config)?)?;
+    let mut wal = wal_config(config, GroupId(0), base.membership.clone());
+    let write = |wal: WalConfig, snapshot| {
+        write_initial_log(|done| Wal::open(wal, done), GroupId(0), base, snapshot)
+    };
     if raft_env::is_simulated() {
-        return write_initial_log(wal, base, snapshot); // A simulated disk is one directory, without a name.
+        return write(wal, snapshot); // A simulated disk is one directory, without a name.
     }
     check_dir_unused(dir).map_err(StartError::Backup)?;
     let incomplete = staging_dir(dir);
@@ -74,8 +69,23 @@ pub fn restore_backup(
         _ => {}
     }
     wal.dir.clone_from(&incomplete);
-    write_initial_log(wal, base, snapshot)?;
+    write(wal, snapshot)?;
     fs::rename(&incomplete, dir).and_then(|()| sync_parent(dir)).map_err(StartError::Backup)
+}
+
+/// The base of a log that begins with a backup.
+pub(crate) fn restored_base(
+    position: LogPosition,
+    timestamp: Timestamp,
+    membership: Membership,
+) -> Result<LogBase, StartError> {
+    if !(1..INDEX_MAX).contains(&position.index.0) {
+        let why = "the backup is as of an index that no log can have";
+        return Err(StartError::Backup(io::Error::new(ErrorKind::InvalidInput, why)));
+    }
+    let index = LogIndex(position.index.0 + LEFT_OUT);
+    let (position, membership_index) = (LogPosition::new(position.term, index), index);
+    Ok(LogBase { position, timestamp, membership, membership_index })
 }
 
 fn check_dir_unused(dir: &Path) -> io::Result<()> {
@@ -117,27 +127,32 @@ fn staging_dir(dir: &Path) -> PathBuf {
     dir.with_file_name(name)
 }
 
-/// Writes a log that begins with this snapshot.
-fn write_initial_log(
-    config: WalConfig,
+/// Lets the empty log that `open` opens begin with this snapshot.
+pub(crate) fn write_initial_log(
+    open: impl FnOnce(OnCompletion) -> Result<Opened, OpenError>,
+    group: GroupId,
     base: LogBase,
     snapshot: &mut dyn io::Read,
 ) -> Result<(), StartError> {
-    let failed = |error| StartError::Backup(io::Error::other(error));
-    let (term, name) = (base.position.term, config.cluster.clone());
+    let failed = |error: WalError| StartError::Backup(io::Error::other(error));
     let (done, completions) = mpsc::channel();
-    let opened = Wal::open(config, move |completion| drop(done.send(completion)))?;
-    let mut writer = opened.wal.snapshots().create(base).map_err(failed)?;
+    let Opened { wal, restored, identity, .. } = open(Box::new(move |it| drop(done.send(it))))?;
+    if !restored.is_new() || restored.hard_state != HardState::default() {
+        let why = format!("the group {} has a log here: delete it first", group.0);
+        return Err(StartError::Backup(io::Error::new(ErrorKind::AlreadyExists, why)));
+    }
+    // The new cluster has no votes yet; its terms continue after those of the old one.
+    let state = HardState { term: base.position.term, voted_for: None };
+    let mut writer = wal.snapshots().create(base).map_err(failed)?;
     io::copy(snapshot, &mut writer).map_err(StartError::Backup)?;
     writer.update_base(|base, digest| {
-        base.membership = base.membership.named(Some(derive_cluster_id(&name, base, digest)), []);
+        let id = derive_cluster_id(&identity.cluster, group, base, digest);
+        base.membership = base.membership.named(Some(id), []);
     });
     let snapshot = writer.finish().map_err(failed)?;
-    // The new cluster has no votes yet; its terms continue after those of the old one.
-    let state = HardState { term, voted_for: None };
-    opened.wal.submit(Write::detached_snapshot(Some(state), snapshot, Vec::new()));
+    wal.submit(Write::detached_snapshot(Some(state), snapshot, Vec::new()).for_group(group));
     match raft_env::sync::recv(&completions) {
-        Some(Completion::Durable(_)) => opened.wal.close().map_err(failed),
+        Some(Completion::Durable(_)) => wal.close().map_err(failed),
         Some(Completion::Failed(error)) => Err(failed(error)),
         ended => Err(StartError::Backup(io::Error::other(format!("the log ended: {ended:?}")))),
     }
@@ -145,11 +160,14 @@ fn write_initial_log(
 
 /// The id of a restored cluster. Nodes that are restored alike agree on it, also if different
 /// releases restore them: never change this.
-fn derive_cluster_id(name: &str, base: &LogBase, digest: u128) -> DirectoryId {
+fn derive_cluster_id(name: &str, group: GroupId, base: &LogBase, digest: u128) -> DirectoryId {
     let numbers = [name.len() as u64, base.position.term.0, base.position.index.0];
     let numbers = numbers.into_iter().chain(base.membership.nodes().map(raft_core::NodeId::get));
     let mut bytes: Vec<u8> = numbers.flat_map(u64::to_le_bytes).collect();
     bytes.extend(digest.to_le_bytes().iter().chain(name.as_bytes()));
+    if group.0 != 0 {
+        bytes.extend(group.0.to_le_bytes());
+    }
     DirectoryId::of_restored_cluster(raft_wal::snapshot_digest(&bytes))
 }
 

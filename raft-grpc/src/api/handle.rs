@@ -125,6 +125,10 @@ impl<S: StateMachine> RaftHandle<S> {
         Self { shared }
     }
 
+    pub(crate) fn requests(&self) -> Arc<Requests> {
+        Arc::clone(&self.shared.requests)
+    }
+
     /// Replicates a command and returns when it is committed and applied. Works on any node: a
     /// follower forwards the command to the leader. Takes at most [`NodeConfig::request_timeout`].
     ///
@@ -418,6 +422,25 @@ impl<S: StateMachine> RaftHandle<S> {
     #[doc(alias("change_membership", "joint consensus"))]
     pub async fn set_voters(&self, voters: &[NodeId], timeout: Duration) -> Result<(), OrderError> {
         self.change_members(MembershipEdit::SetVoters(voters.to_vec()), timeout).await
+    }
+
+    /// Moves the group to these hosts: adds those that are no members yet, and makes them
+    /// [the voters](Self::set_voters) when they have caught up. The new hosts must run the group,
+    /// as [joining](crate::GroupConfig::join) members; afterwards the old ones may
+    /// [delete](crate::Host::delete_group) it. Safe to repeat, as [`add_member`](Self::add_member) is.
+    ///
+    /// # Errors
+    /// See [`OrderError`]; [`NotAMember`](OrderError::NotAMember) if this node does not know the
+    /// [address](crate::Host::add_peer) of a new host. Hosts that were added stay as learners.
+    #[doc(alias("relocate", "rebalance"))]
+    pub async fn move_to(&self, voters: &[NodeId], timeout: Duration) -> Result<(), OrderError> {
+        let (deadline, members) = (deadline_in(timeout), self.status().raft.membership);
+        let left = || deadline.saturating_duration_since(Instant::now());
+        for &id in voters.iter().filter(|&&id| !members.contains(id)) {
+            let known = self.shared.identity.book.get(id).ok_or(OrderError::NotAMember(id))?;
+            self.add_member(id, &known.address, left()).await?;
+        }
+        self.set_voters(voters, left()).await
     }
 
     /// Transfers leadership to the voter `to`, or without `to` to the voter that has most of the

@@ -1,26 +1,38 @@
 //! Multi-Raft: several Raft groups on one node, multiplexed over its port, its connections and its
 //! disk.
 
-use std::collections::BTreeMap;
+mod group_config;
+mod logs;
+mod registry;
+
+use std::io;
 use std::net::{SocketAddr, TcpListener};
-use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use raft_core::GroupId;
+use raft_core::{Consistency, GroupId, LogPosition, Membership, NodeId, Timestamp};
 use raft_state_machine::StateMachine;
-use raft_wal::{Disk, OpenError, SharedDisk, SharedDiskStats};
+use raft_wal::{GroupFiles, OpenError, SharedDisk, SharedDiskStats};
+use tokio::sync::OnceCell;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::api::backup::restored_base;
+use crate::api::group::{GroupStart, NodeTask, OnHost, OpenLog};
 use crate::api::handle::RaftHandle;
 use crate::api::io::NodeIo;
-use crate::api::node::{NodeTask, RecoveredGroup, StopTokens, build_identity, check_config};
-use crate::config::NodeConfig;
-use crate::error::StartError;
+use crate::api::node::{build_identity, check_config, wal_config};
+use crate::config::{NodeConfig, is_valid_contact};
+use crate::driver::BusyGroups;
+use crate::error::{ConfigError, StartError};
+use crate::links::failure_detector::KEEPALIVES_PER_TIMEOUT;
 use crate::links::network::Network;
 use crate::support::closing::close_with_timeout;
-use crate::support::saved_state::SavedState;
+use crate::support::workers::Workers;
+pub use group_config::GroupConfig;
+use group_config::founding_members;
+use logs::GroupLog;
+use registry::{Registry, Running};
 
 /// Log filters depend on this name.
 const LOG_TARGET: &str = "raft_grpc::host";
@@ -30,9 +42,10 @@ const LAST_LIFE_MAX: Duration = Duration::from_secs(5);
 
 /// A multi-Raft node: it runs many Raft groups, each with its own state machine, log and leader.
 ///
-/// All groups share one port, one set of connections to the other nodes, and one disk: concurrent
-/// writes of several groups need only one sync. So a cluster can spread its load over many leaders
-/// at little extra cost. Every node of the cluster starts a `Host`, and on it the same groups.
+/// All groups share one port, one set of connections to the other hosts, a few pools of threads,
+/// and one disk, on which concurrent writes need only one sync. An idle group sends no messages,
+/// so a host can have ten thousand. Each group has its own members among the hosts: see
+/// [the guide](crate::guide#many-groups).
 ///
 /// ```no_run
 /// # use bytes::Bytes;
@@ -54,41 +67,41 @@ const LAST_LIFE_MAX: Duration = Duration::from_secs(5);
 /// # }
 /// # async fn run(config: NodeConfig) -> Result<(), Box<dyn std::error::Error>> {
 /// let host = Host::start(config).await?;
-/// let (players, _task) = host.start_group(GroupId(1), Register::default()).await?;
-/// let (scores, _task) = host.start_group(GroupId(2), Register::default()).await?;
+/// let founders = GroupConfig::found([1, 2, 3].into_iter().filter_map(NodeId::new));
+/// let (players, _task) = host.start_group_with(GroupId(1), founders, Register::default()).await?;
 /// players.propose("alice".into()).await?;
-/// scores.propose("10".into()).await?;
 /// host.shutdown().await;
 /// # Ok(())
 /// # }
 /// ```
 ///
-/// Groups can be started and stopped while others run: [`start_group`](Host::start_group),
-/// [`stop_group`](Host::stop_group). Dropping the host stops nothing: each group runs until it is
-/// [shut down](RaftHandle::shutdown), and the connections stay open until the runtime ends.
-#[doc(alias("MultiRaft", "multiplex"))]
+/// Dropping the host stops nothing: each group runs until it is [shut down](RaftHandle::shutdown),
+/// and the connections and the directory stay open until the runtime ends.
+#[doc(alias("MultiRaft", "multiplex", "NodeHost"))]
 pub struct Host {
     config: NodeConfig,
     network: Arc<Network>,
-    disk: SharedDisk,
-    groups: Mutex<BTreeMap<GroupId, StopTokens>>,
+    workers: Workers,
+    registry: Registry,
+    busy_groups: BusyGroups,
     /// Asks the whole node to stop.
     draining: CancellationToken,
+    closed: OnceCell<()>,
 }
 
 impl Host {
-    /// Opens the data directory and binds the port. No node is admitted before a group runs.
-    /// Must be called inside a tokio runtime with time and I/O enabled.
+    /// Opens the data directory and binds the port. It starts no group, and admits no node before a
+    /// group runs. Must be called inside a tokio runtime with time and I/O enabled.
     ///
-    /// The settings in `config` for logs and elections apply to each group, and the initial members
-    /// of each group are [`NodeConfig::peers`]. If [`start`](crate::start) has kept a log in the
-    /// directory, that log becomes the log of group 0; this cannot be undone.
+    /// The settings in `config` are the [defaults](GroupConfig::settings) of each group. If
+    /// [`start`](crate::start) has kept a log in the directory, that log becomes the log of group 0;
+    /// this cannot be undone.
     ///
     /// # Errors
     /// If the configuration is invalid, the directory cannot be opened or the port is taken.
     /// Nothing runs then.
     pub async fn start(config: NodeConfig) -> Result<Self, StartError> {
-        Self::launch(config, NodeIo::default(), SharedDisk::open).await
+        Self::start_with(NodeIo::default(), config).await
     }
 
     /// [`start`](Self::start) on a port that is bound already, instead of on
@@ -97,112 +110,249 @@ impl Host {
     /// # Errors
     /// The same as for [`start`](Self::start).
     pub async fn start_on(listener: TcpListener, config: NodeConfig) -> Result<Self, StartError> {
-        Self::launch(config, NodeIo::from_tcp_listener(listener), SharedDisk::open).await
+        Self::start_with(NodeIo::from_tcp_listener(listener), config).await
     }
 
-    async fn launch(
-        mut config: NodeConfig,
-        mut io: NodeIo,
-        open: impl FnOnce(&Path) -> Result<SharedDisk, OpenError> + Send + 'static,
-    ) -> Result<Self, StartError> {
-        let security = check_config(&mut config, &mut io)?;
-        let dir = config.data_dir.clone();
-        let disk = raft_env::task::spawn_blocking(move || open(&dir)).await;
-        let disk = disk.map_err(|error| StartError::Thread(std::io::Error::other(error)))??;
-        let listener = io.listen(config.listen)?;
-        let identity = build_identity(&config, io, security, disk.directory());
-        let network = Network::new(&identity, listener.local_addr());
-        let draining = CancellationToken::new();
-        network.serve(listener, draining.clone());
-        Ok(Self { config, network, disk, groups: Mutex::default(), draining })
-    }
-
-    /// Starts a group, or continues it from its log. Start it on the other nodes too: a node drops
-    /// the messages of a group that does not run there.
-    ///
-    /// A disk failure stops all groups.
+    /// [`start`](Self::start) on a server, a network, a listener or a disk of your own.
     ///
     /// # Errors
-    /// [`StartError::GroupRuns`], or if the log of the group cannot be opened. The other groups
-    /// continue.
+    /// The same as for [`start`](Self::start).
+    pub async fn start_with(mut io: NodeIo, mut config: NodeConfig) -> Result<Self, StartError> {
+        let security = check_config(&mut config, &mut io)?;
+        let (dir, disk) = (config.data_dir.clone(), io.disk.clone());
+        let open = move || {
+            let disk = disk.map_or_else(|| SharedDisk::open(&dir), SharedDisk::open_disk)?;
+            Ok((disk.has_joined(), disk))
+        };
+        let workers = Workers::for_many_groups(config.id)?;
+        let (has_joined, disk) = workers.run(open).await?;
+        let ingress = io.listen(config.listen)?;
+        let keepalive = Some(config.election_timeout / KEEPALIVES_PER_TIMEOUT);
+        let identity = build_identity(&config, io, security, disk.directory(), keepalive);
+        let network = Network::new(&identity, ingress.local_addr(), Some((disk, has_joined)));
+        let (registry, busy_groups, draining, closed) = Default::default();
+        network.serve(ingress, CancellationToken::clone(&draining));
+        Ok(Self { config, network, workers, registry, busy_groups, draining, closed })
+    }
+
+    /// [`start_group_with`](Self::start_group_with) for a group on all hosts. Its founders are the
+    /// voters of group 0 if this host is a member of that, and otherwise [`NodeConfig::peers`]. A
+    /// host that is not among them joins.
+    ///
+    /// # Errors
+    /// The same as for [`start_group_with`](Self::start_group_with).
     pub async fn start_group<S: StateMachine>(
         &self,
         group: GroupId,
         machine: S,
     ) -> Result<(RaftHandle<S>, NodeTask), StartError> {
-        let stop_tokens = self.register_group(group)?;
-        // If the start fails, the group may be started again.
-        let unless_started = stop_tokens.stopped.clone().drop_guard();
-        let started = self.boot_group(group, stop_tokens, machine).await?;
-        unless_started.disarm();
-        Ok(started)
+        let founders = self.default_founders(group).await;
+        let is_founder = founders.contains(&self.config.id);
+        let config = if is_founder { GroupConfig::found(founders) } else { GroupConfig::join() };
+        self.start_group_with(group, config, machine).await
     }
 
-    async fn boot_group<S: StateMachine>(
+    async fn default_founders(&self, group: GroupId) -> Vec<NodeId> {
+        let first = self.registry.get(GroupId(0));
+        if let Some(Running { requests, .. }) = first.as_ref().and_then(|it| it.running.get())
+            && requests.leadership.borrow().leader.is_some()
+            && self.disk().is_ok_and(|disk| disk.files_of(group) == GroupFiles::Never)
+        {
+            // Only then do all hosts see the same voters. Founders that differ would wait.
+            let deadline = Instant::now() + self.config.election_timeout;
+            let _ = requests.read_linearizable(Consistency::Linearizable, deadline).await;
+        }
+        let admission = self.network.identity.lock_admission();
+        let members =
+            admission.membership(GroupId(0)).filter(|_| admission.has_history(GroupId(0)));
+        match members.filter(|members| members.contains(self.config.id)) {
+            Some(members) => members.voters().to_vec(),
+            None => self.config.initial_members().collect(),
+        }
+    }
+
+    /// Founds a group, joins it, or continues it from its log. Returns when it runs on this host,
+    /// which is before it has a leader. A disk failure stops all groups.
+    ///
+    /// # Errors
+    /// [`StartError::GroupRuns`], [`StartError::GroupDeleted`], if the configuration is invalid, or
+    /// if the log of the group cannot be opened. The other groups continue.
+    pub async fn start_group_with<S: StateMachine>(
         &self,
         group: GroupId,
-        stop_tokens: StopTokens,
+        config: GroupConfig,
         machine: S,
     ) -> Result<(RaftHandle<S>, NodeTask), StartError> {
-        let disk = self.open_group_disk(group).await?;
-        let (machine, saved) = SavedState::read(machine, self.config.accept_data_loss).await?;
-        let host = self.network.identity.directory_id();
-        let recovered =
-            RecoveredGroup::open(&self.config, group, stop_tokens, Some(disk), saved, host).await;
-        let recovered = recovered.inspect_err(|error| {
-            tracing::error!(target: LOG_TARGET, node = %self.config.id, group = group.0, "cannot start a group: {error}");
+        let (config, founders) = (&config.apply_to(&self.config)?, config.founders);
+        let founders = founders.map(|it| self.founding_members(group, &it)).transpose()?;
+        let registration = self.registry.register(group)?;
+        let slot = Arc::clone(&registration.slot);
+        let log = self.claim_log(group).await?;
+        if founders.is_some() && log.files() == GroupFiles::Deleted {
+            return Err(StartError::GroupDeleted(group));
+        }
+        let label = self.registry.label(group, config.labelled_groups_max);
+        let mut wal = wal_config(config, group, self.members_until_added());
+        wal.metrics_label = label.value();
+        let open: OpenLog = Box::new(move |on_completion| {
+            let tombstone = log.tombstone()?;
+            if let Some(founders) = founders.as_ref().filter(|_| tombstone.is_none()) {
+                wal.membership = founders.clone();
+            }
+            Ok(log.open(&wal, tombstone, on_completion)?)
+        });
+        let host = Some(OnHost {
+            directory: self.network.identity.directory_id(),
+            busy_groups: self.busy_groups.clone(),
+            registration: Box::new(registration),
+        });
+        let (workers, stop_tokens) = (&self.workers, slot.stop_tokens.clone());
+        let start = GroupStart { config, group, workers, stop_tokens, label, host };
+        let (recovered, machine) = start.recover(machine, open).await.inspect_err(|error| {
+            tracing::error!(target: LOG_TARGET, node = %config.id, group = group.0, "cannot start a group: {error}");
         })?;
-        let stages = recovered.start_apply_and_snapshots(&self.config, machine).await?;
-        Ok(recovered.run(&self.config, stages, &self.network, false))
+        let (recovered, stages) = recovered.restore(machine).await?;
+        let (handle, task) = recovered.run(stages, &self.network);
+        slot.running.get_or_init(|| Running {
+            requests: handle.requests(),
+            handle: Box::new(handle.clone()),
+        });
+        Ok((handle, task))
     }
 
-    /// The disk of a group that does not run. A thread of its last run may still write a snapshot;
-    /// this waits until that thread has ended.
-    async fn open_group_disk(&self, group: GroupId) -> Result<Arc<dyn Disk>, OpenError> {
-        let deadline = Instant::now() + LAST_LIFE_MAX;
+    fn founding_members(
+        &self,
+        group: GroupId,
+        founders: &[NodeId],
+    ) -> Result<Membership, ConfigError> {
+        let identity = &self.network.identity;
+        let members = founding_members(founders, identity.id, &identity.book.ids())?;
+        // A single voter never adds an id to its log, and would go by that of the host.
+        let needs_id = members.voters() == [identity.id] && group.0 != 0;
+        Ok(members.named(identity.new_cluster_id(group).filter(|_| needs_id), []))
+    }
+
+    /// The members in a log that joins. They only must not include this host.
+    fn members_until_added(&self) -> Membership {
+        let others = self.config.peers.keys().copied().filter(|&id| id != self.config.id);
+        let any_other = NodeId::new(self.config.id.get() % u64::MAX + 1);
+        let members = Membership::new(others).or_else(|_| Membership::new(any_other));
+        members.expect("the other id is not zero")
+    }
+
+    /// Claims the files of a group that does not run. A thread of its last run may still write a
+    /// snapshot; this waits until that thread has ended.
+    async fn claim_log(&self, group: GroupId) -> Result<GroupLog, StartError> {
+        let (shared, deadline) = (self.disk()?, Instant::now() + LAST_LIFE_MAX);
+        let threads = self.workers.wal.clone().expect("the logs of a host share their threads");
         loop {
-            match self.disk.group(group) {
+            match shared.group(group) {
                 Err(OpenError::GroupInUse { .. }) if Instant::now() < deadline => {
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
-                outcome => return outcome,
+                disk => return Ok(GroupLog { disk: disk?, shared, threads, group }),
             }
         }
     }
 
-    /// Ensures that a group runs only once at a time.
-    fn register_group(&self, group: GroupId) -> Result<StopTokens, StartError> {
-        let mut groups = self.lock_groups();
-        if groups.get(&group).is_some_and(|stop_tokens| !stop_tokens.stopped.is_cancelled()) {
-            return Err(StartError::GroupRuns(group));
-        }
-        let stop_tokens = StopTokens::default();
-        groups.insert(group, stop_tokens.clone());
-        Ok(stop_tokens)
+    fn disk(&self) -> Result<Arc<SharedDisk>, StartError> {
+        self.network.inquiries.disk().ok_or(StartError::HostClosed)
     }
 
-    /// Stops a group on this node, as [`RaftHandle::shutdown`] does; the other groups continue.
+    /// The groups that run on this host, in order.
+    #[must_use]
+    pub fn groups(&self) -> Vec<GroupId> {
+        self.registry.running()
+    }
+
+    /// The groups that have a log on this host, running or not, in order.
+    #[must_use]
+    pub fn stored_groups(&self) -> Vec<GroupId> {
+        self.disk().map(|disk| disk.groups()).unwrap_or_default()
+    }
+
+    /// The handle of a group. `None` unless it runs on this host with a state machine of this type.
+    #[must_use]
+    pub fn group<S: StateMachine>(&self, group: GroupId) -> Option<RaftHandle<S>> {
+        self.registry.get(group)?.running.get()?.handle.downcast_ref().cloned()
+    }
+
+    /// Adds a host to the address book, as `host:port`, so that groups can be founded with it or
+    /// moved to it. The hosts share their address books and keep them on disk.
+    ///
+    /// # Errors
+    /// If the address has another form.
+    pub fn add_peer(&self, id: NodeId, address: &str) -> Result<(), ConfigError> {
+        if !is_valid_contact(address, "") {
+            let value = format!("{id}={address:.100?}");
+            return Err(ConfigError { field: "peers", value, rule: "must be host:port" });
+        }
+        self.network.identity.book.set_address(id, address, "");
+        Ok(())
+    }
+
+    /// Stops a group on this host, as [`RaftHandle::shutdown`] does; the other groups continue.
     /// Returns when it has stopped, or at once if it does not run.
     ///
-    /// The node stays a member of the group, so the group lacks its vote while it is stopped. To
-    /// stop it for good, [remove](RaftHandle::remove_member) it from the group first. The log stays
-    /// in the directory, and the group continues from it when it is started again.
+    /// The host stays a member of the group, so the group lacks its vote while it is stopped. The
+    /// log stays in the directory, and the group continues from it when it is started again.
     pub async fn stop_group(&self, group: GroupId) {
-        let stop_tokens = self.lock_groups().get(&group).cloned();
-        if let Some(stop_tokens) = stop_tokens {
+        if let Some(stop_tokens) = self.registry.get(group).map(|it| it.stop_tokens.clone()) {
             stop_tokens.draining.cancel();
             stop_tokens.stopped.cancelled().await;
         }
     }
 
-    fn lock_groups(&self) -> MutexGuard<'_, BTreeMap<GroupId, StopTokens>> {
-        self.groups.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Stops a group on this host, and deletes its log and snapshots. Do this after the group has
+    /// [moved](RaftHandle::move_to) away, or on all its hosts to end it. Safe to repeat.
+    ///
+    /// A tombstone of 1 KiB stays, also if the group never ran here: it is never founded again while
+    /// this host can be reached. The host can still [join](GroupConfig::join) it, or
+    /// [restore](Self::restore_group) it.
+    ///
+    /// # Errors
+    /// If the disk fails, or the group is started meanwhile.
+    #[doc(alias("remove_group", "destroy"))]
+    pub async fn delete_group(&self, group: GroupId) -> Result<(), StartError> {
+        self.stop_group(group).await;
+        let _registration = self.registry.register(group)?;
+        let log = self.claim_log(group).await?;
+        self.workers.run(|| log.delete()).await
+    }
+
+    /// Creates the log of a group from a [backup](RaftHandle::backup), with these voters. Do this
+    /// on each of them, with the same arguments, and then start the group. See
+    /// [`restore_backup`](crate::restore_backup) for the arguments.
+    ///
+    /// The result is a new group with another id. It may have the number of the old one, once that
+    /// is [deleted](Self::delete_group) here. After an error or a crash, repeat the call before you
+    /// start the group.
+    ///
+    /// # Errors
+    /// If the group has a log here, if `snapshot` or the disk fails, or
+    /// [`StartError::GroupDeleted`] if this host has run it from this or a later backup before.
+    pub async fn restore_group(
+        &self,
+        group: GroupId,
+        voters: impl IntoIterator<Item = NodeId>,
+        position: LogPosition,
+        timestamp: Timestamp,
+        mut snapshot: impl io::Read + Send + 'static,
+    ) -> Result<(), StartError> {
+        let (voters, known): (Vec<_>, _) =
+            (voters.into_iter().collect(), self.network.identity.book.ids());
+        let base =
+            restored_base(position, timestamp, founding_members(&voters, self.config.id, &known)?)?;
+        let wal = wal_config(&self.config, group, base.membership.clone());
+        let _registration = self.registry.register(group)?;
+        let log = self.claim_log(group).await?;
+        self.workers.run(move || log.restore(&wal, base, &mut snapshot)).await
     }
 
     /// The number of syncs that all groups together have needed, and what they wrote.
     #[must_use]
     pub fn disk_stats(&self) -> SharedDiskStats {
-        self.disk.stats()
+        self.disk().map(|disk| disk.stats()).unwrap_or_default()
     }
 
     /// The address on which the node listens for the other nodes.
@@ -214,22 +364,39 @@ impl Host {
     /// Stops all groups, as [`RaftHandle::shutdown`] does, then closes the connections, and
     /// releases the port and the data directory.
     pub async fn shutdown(self) {
+        self.close().await;
+    }
+
+    /// [`shutdown`](Self::shutdown) for a host that is shared, as in an [`Arc`]. No group starts
+    /// afterwards. Calling it again is harmless.
+    pub async fn close(&self) {
+        self.closed.get_or_init(|| self.stop_all()).await;
+    }
+
+    async fn stop_all(&self) {
         self.draining.cancel();
-        let lives: Vec<StopTokens> = self.lock_groups().values().cloned().collect();
-        lives.iter().for_each(|stop_tokens| stop_tokens.draining.cancel());
-        for stop_tokens in lives {
+        let groups = self.registry.close();
+        groups.iter().for_each(|stop_tokens| stop_tokens.draining.cancel());
+        for stop_tokens in groups {
             stop_tokens.stopped.cancelled().await;
         }
         self.network.shutdown().await;
-        if close_with_timeout(move || drop(self.disk)).await.is_err() {
-            tracing::error!(target: LOG_TARGET, node = %self.config.id, "the disk does not answer: it is left as it is");
+        let (node, disk) = (self.config.id, self.network.inquiries.take_disk());
+        match close_with_timeout(&self.workers, move || disk.map(|disk| disk.checkpoint())).await {
+            Ok(Some(Err(error))) => {
+                tracing::warn!(target: LOG_TARGET, %node, "the next start replays the journal: {error}");
+            }
+            Ok(_) => {}
+            Err(_) => {
+                tracing::error!(target: LOG_TARGET, %node, "the disk does not answer: it is left as it is")
+            }
         }
     }
 }
 
 impl std::fmt::Debug for Host {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let groups: Vec<u64> = self.lock_groups().keys().map(|group| group.0).collect();
+        let groups: Vec<u64> = self.groups().iter().map(|group| group.0).collect();
         f.debug_struct("Host").field("id", &self.config.id).field("groups", &groups).finish()
     }
 }

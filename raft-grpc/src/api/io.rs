@@ -9,8 +9,11 @@ use raft_env::net::{Listener, Network};
 
 use crate::config::NodeConfig;
 use crate::error::StartError;
+use crate::links::mount::RaftService;
+use crate::links::network::Ingress;
 
-/// The network and the disk for [`start_with`](crate::start_with). By default, those of the system.
+/// The network and the disk for [`start_with`](crate::start_with) and
+/// [`Host::start_with`](crate::Host::start_with). By default, those of the system.
 ///
 /// ```
 /// # use std::sync::Arc;
@@ -24,6 +27,7 @@ pub struct NodeIo {
     listener: Option<Listener>,
     /// Becomes `listener` inside the runtime.
     bound: Option<TcpListener>,
+    mounted: Option<RaftService>,
 }
 
 impl NodeIo {
@@ -37,6 +41,13 @@ impl NodeIo {
     #[must_use]
     pub fn listener(self, listener: Listener) -> Self {
         Self { listener: Some(listener), ..self }
+    }
+
+    /// Binds no port: the other nodes reach this one through `service`, on a server of your own.
+    /// Set [`NodeConfig::listen`] to the address of that server. One node may use it at a time.
+    #[must_use]
+    pub fn mounted(self, service: &RaftService) -> Self {
+        Self { mounted: Some(service.clone()), ..self }
     }
 
     /// Keeps the log, the snapshots and the addresses on this disk, instead of in
@@ -61,7 +72,10 @@ impl NodeIo {
     }
 
     /// Binds the port, or takes the bound one.
-    pub(crate) fn listen(&mut self, address: SocketAddr) -> Result<Listener, StartError> {
+    pub(crate) fn listen(&mut self, address: SocketAddr) -> Result<Ingress, StartError> {
+        if let Some(service) = self.mounted.take() {
+            return Ok(Ingress::Mounted(service, address));
+        }
         let register = |bound: TcpListener| {
             bound.set_nonblocking(true)?;
             tokio::net::TcpListener::from_std(bound)?.try_into()
@@ -72,7 +86,7 @@ impl NodeIo {
             (None, None, Some(network)) => network.listen(address),
             (None, None, None) => TcpListener::bind(address).and_then(register),
         };
-        listener.map_err(|source| StartError::Listen { address, source })
+        listener.map(Ingress::Port).map_err(|source| StartError::Listen { address, source })
     }
 }
 

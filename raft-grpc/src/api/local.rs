@@ -10,8 +10,9 @@ use std::time::Duration;
 use raft_core::{NodeId, RoleKind};
 use raft_state_machine::StateMachine;
 
+use crate::api::group::NodeTask;
 use crate::api::handle::RaftHandle;
-use crate::api::node::{NodeTask, start};
+use crate::api::node::start;
 use crate::config::NodeConfig;
 use crate::error::{Fatal, StartError};
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use raft_core::{LogPosition, Restored, Timestamp};
+use raft_core::{GroupId, LogPosition, Restored, Timestamp};
 use raft_state_machine::{Capture, StateMachine};
 use raft_wal::OpenError;
 use raft_wal::inspect::{Inspector, Recovered};
@@ -41,7 +41,7 @@ pub enum RescueError {
     /// The log cannot be read, or a start would be refused.
     #[error(transparent)]
     Log(#[from] OpenError),
-    /// The directory has no log.
+    /// The directory has no log, or none of this group.
     #[error("there is no log in it")]
     NoLog,
     /// The state machine cannot follow the log, for a reason that would stop a node.
@@ -53,7 +53,8 @@ pub enum RescueError {
 /// its snapshot and its whole log, committed or not, because without a majority no node can tell.
 /// Blocks the thread.
 ///
-/// `directory` is [`Inspector::open`] of the node's data directory, which stays unchanged.
+/// `directory` is [`Inspector::open`] of the node's data directory, which stays unchanged. For a
+/// [`Host`](crate::Host) that means group 0; choose another with [`Inspector::group`].
 /// `machine` is the state machine as [`start`](crate::start) would get it. **If it keeps its state
 /// on disk, give it a copy of its files**, or never start the node again: it applies entries that
 /// may never have been committed.
@@ -68,6 +69,8 @@ pub fn rescue_backup<S: StateMachine>(
     directory: Inspector,
     machine: S,
 ) -> Result<Backup, RescueError> {
+    let is_host = !directory.groups()?.is_empty();
+    let directory = if is_host { directory.group(GroupId(0))? } else { directory };
     let Recovered { identity, restored, snapshots, .. } =
         directory.recover()?.ok_or(RescueError::NoLog)?;
     if let Some(own) = restored.configurations().pop().and_then(|(_, members)| members.cluster()) {

@@ -55,13 +55,13 @@ impl Driver {
                 self.state.wants_snapshot.retain(|waiting| !waiting.is_closed());
                 self.state.wants_snapshot.push(answer);
             }
-            AdminRequest::PurgeLog(answer) => self.purge_log(answer),
+            AdminRequest::PurgeLog(answer) => self.purge_log(now, answer),
         }
     }
 
     /// Purges the log: rewrites it from the older snapshot on, so that the files with earlier
     /// entries are deleted. Then answers whether it was possible.
-    fn purge_log(&mut self, answer: Answer<bool>) {
+    fn purge_log(&mut self, now: Moment, answer: Answer<bool>) {
         let held = self.wal.snapshots().held();
         let [.., older, _] = &held[..] else {
             let why = OrderError::NoSnapshot("there is only one");
@@ -72,7 +72,7 @@ impl Driver {
         self.wal.compact(older.base.clone());
         // The log must have all entries of the node, and begin after its base.
         self.node.poll(&mut self.state.output);
-        self.dispatch_output();
+        self.dispatch_output(now);
         let first = older.index().max(self.node.status().base.index).next();
         let entry = |index| self.node.entry(LogIndex(index)).cloned();
         let entries = (first.0..).map_while(entry).collect();

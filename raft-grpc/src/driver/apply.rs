@@ -1,11 +1,13 @@
 //! The apply thread: it applies committed entries and answers their proposers. Because it is a
-//! separate thread, it can wait for readers without delaying anything else.
+//! separate thread, it can wait for readers without delaying anything else. A group has it from a
+//! pool, for one job at a time.
 //!
 //! While the thread is idle and nobody reads, the driver applies [quick](StateMachine::is_quick)
 //! commands inline, which saves two context switches for each batch.
 
 use std::collections::VecDeque;
 use std::io;
+use std::ops::ControlFlow;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::RecvTimeoutError::Disconnected;
@@ -17,9 +19,9 @@ use metrics::Histogram;
 use raft_core::{
     DirectoryId, Entry, LogIndex, LogPosition, Node, NodeId, Payload, Snapshot, Timestamp,
 };
-use raft_env::sim;
+use raft_env::pool::{JobQueue, Pool};
 use raft_env::task::blocking_send;
-use raft_env::thread::{self, JoinHandle};
+use raft_env::{sim, thread};
 use raft_state_machine::{AppliedEntry, RESPONSE_BYTES_MAX, StateMachine};
 use raft_wal::SnapshotStore;
 use restore::restore;
@@ -127,24 +129,39 @@ trait InlineApply: Send + Sync {
 }
 
 /// The job queue of the apply thread.
-#[derive(Debug)]
 pub(crate) struct ApplyQueue {
     /// Unbounded, because raft-core hands out at most `Config::unapplied_bytes_max` of entries that
     /// are not yet reported as applied.
-    jobs: mpsc::Sender<Job>,
-    thread: JoinHandle<()>,
-    /// Cancels what the next start does anyway.
-    stopping: Arc<AtomicBool>,
+    jobs: JobQueue<Job>,
+    backlog: Arc<Backlog>,
     /// Dropping it ends a wait for room.
     awake: mpsc::Sender<()>,
-    /// How many queued batches have somebody who waits for them.
-    awaited: Arc<AtomicUsize>,
-    /// The number of jobs that the state does not reflect yet: queued, running, skipped or failed.
-    unfinished: Arc<AtomicUsize>,
     lacks_room: Arc<AtomicBool>,
     /// Weak, so that the applier's channels close when the thread ends.
     applier: Weak<dyn InlineApply>,
     cluster: ClusterIdState,
+}
+
+/// What the driver and the apply thread share about the queue.
+#[derive(Default)]
+struct Backlog {
+    /// Cancels what the next start does anyway.
+    stopping: AtomicBool,
+    /// How many queued batches have somebody who waits for them.
+    awaited: AtomicUsize,
+    /// The number of jobs that the state does not reflect yet: queued, running, skipped or failed.
+    unfinished: AtomicUsize,
+}
+
+/// What the apply thread remembers between jobs.
+#[derive(Default)]
+struct Progress {
+    /// A restore or some entries were skipped, so the later ones cannot be applied before the next
+    /// restore.
+    is_behind: bool,
+    /// The jobs that it has taken, and that still count as unfinished.
+    taken: usize,
+    cluster: Option<DirectoryId>,
 }
 
 impl ApplyQueue {
@@ -168,7 +185,7 @@ impl ApplyQueue {
 
     pub(crate) fn push(&self, entries: Vec<Entry>, waiters: VecDeque<(LogIndex, Waiter)>) {
         let batch = Batch { entries, waiters };
-        let is_idle = self.unfinished.load(Ordering::Acquire) == 0;
+        let is_idle = self.backlog.unfinished.load(Ordering::Acquire) == 0;
         let job = match self.applier.upgrade() {
             Some(applier)
                 if is_idle && !sim::buggify("a quick batch goes to the apply thread", 2) =>
@@ -200,22 +217,24 @@ impl ApplyQueue {
 
     fn send(&self, job: Job) {
         if let Job::Apply(batch) = &job {
-            self.awaited.fetch_add(usize::from(!batch.waiters.is_empty()), Ordering::Relaxed);
+            self.backlog
+                .awaited
+                .fetch_add(usize::from(!batch.waiters.is_empty()), Ordering::Relaxed);
         }
-        self.unfinished.fetch_add(1, Ordering::Relaxed);
+        self.backlog.unfinished.fetch_add(1, Ordering::Relaxed);
         // If the thread has panicked, the driver notices that `applied` is closed, and dropping the
         // job here tells its waiters.
-        let _ = self.jobs.send(job);
+        self.jobs.push(job);
     }
 
     /// Applies the queued entries up to the last one that somebody waits for, and ends the thread.
     /// Skips what may take long and the next start does anyway: later entries, and the restore of a
     /// snapshot. Blocks.
     pub(crate) fn close(self) {
-        let Self { jobs, thread, stopping, awake, .. } = self;
-        stopping.store(true, Ordering::Release); // Shows all of `awaited`.
-        drop((jobs, awake));
-        let _ = thread.join(); // `applied` has already reported a panic.
+        let Self { jobs, backlog, awake, .. } = self;
+        backlog.stopping.store(true, Ordering::Release); // Shows all of `awaited`.
+        drop(awake);
+        jobs.finish(); // `applied` has already reported a panic.
     }
 }
 
@@ -254,86 +273,66 @@ impl<S: StateMachine> InlineApply for Applier<S> {
 }
 
 impl<S: StateMachine> Applier<S> {
-    /// Starts the thread.
-    pub(crate) fn spawn(self) -> std::io::Result<ApplyQueue> {
-        let (jobs, queue) = mpsc::channel();
+    /// Starts to take jobs, until the queue is closed or one fails.
+    pub(crate) fn spawn(self, pool: &Pool) -> ApplyQueue {
         let (awake, woken) = mpsc::channel();
-        let [stopping, lacks_room] = <[Arc<AtomicBool>; 2]>::default();
-        let [awaited, unfinished] = <[Arc<AtomicUsize>; 2]>::default();
-        let shared = (Arc::clone(&stopping), Arc::clone(&awaited), Arc::clone(&unfinished));
+        let (backlog, lacks_room) = <(Arc<Backlog>, Arc<AtomicBool>)>::default();
         let room = DiskFullRetry { id: self.id, is_lacking: Arc::clone(&lacks_room), woken };
-        let this = Arc::new(self);
+        let (this, shared, mut progress) =
+            (Arc::new(self), Arc::clone(&backlog), Progress::default());
         let applier = Arc::downgrade(&this);
-        let thread = thread::spawn(format!("apply-{}", this.id), move || {
-            let (stopping, awaited, unfinished) = shared;
-            if let Err(fatal) = this.run(&queue, &room, &stopping, &awaited, &unfinished) {
-                let _ = blocking_send(&this.results, WorkerResult::Failed(fatal)); // The driver may have ended.
-            }
-        })?;
-        Ok(ApplyQueue {
-            jobs,
-            thread,
-            stopping,
-            awake,
-            awaited,
-            unfinished,
-            lacks_room,
-            applier,
-            cluster: ClusterIdState::Unknown,
-        })
+        let jobs = pool.queue(move |job| {
+            let Err(fatal) = this.run(job, &room, &shared, &mut progress) else {
+                return ControlFlow::Continue(());
+            };
+            let _ = blocking_send(&this.results, WorkerResult::Failed(fatal)); // The driver may have ended.
+            ControlFlow::Break(())
+        });
+        ApplyQueue { jobs, backlog, awake, lacks_room, applier, cluster: ClusterIdState::Unknown }
     }
 
-    /// Does all jobs, until the queue is closed or one fails.
     fn run(
         &self,
-        queue: &mpsc::Receiver<Job>,
+        job: Job,
         room: &DiskFullRetry,
-        stopping: &AtomicBool,
-        awaited: &AtomicUsize,
-        unfinished: &AtomicUsize,
+        Backlog { stopping, awaited, unfinished }: &Backlog,
+        Progress { is_behind, taken, cluster }: &mut Progress,
     ) -> Result<(), Fatal> {
-        // A restore or some entries were skipped, so the later ones cannot be applied before the
-        // next restore.
-        let mut is_behind = false;
-        let mut taken = 0;
-        let mut cluster = None;
-        for job in raft_env::sync::iter(queue) {
-            taken += 1;
-            match job {
-                Job::Apply(mut batch) => {
-                    awaited.fetch_sub(usize::from(!batch.waiters.is_empty()), Ordering::Relaxed);
-                    // If nobody waits for them or for later ones, the next start applies them.
-                    is_behind |= batch.waiters.is_empty()
-                        && stopping.load(Ordering::Acquire)
-                        && awaited.load(Ordering::Relaxed) == 0;
-                    if is_behind {
-                        batch.fail_waiters();
-                    } else {
-                        let begin = Instant::now();
-                        let apply = || apply_batch(&self.machine, &mut batch, &self.applied);
-                        is_behind = room.retry(apply)?.is_none();
-                        self.seconds.record(begin.elapsed());
-                    }
+        *taken += 1;
+        match job {
+            Job::Apply(mut batch) => {
+                awaited.fetch_sub(usize::from(!batch.waiters.is_empty()), Ordering::Relaxed);
+                // If nobody waits for them or for later ones, the next start applies them.
+                *is_behind |= batch.waiters.is_empty()
+                    && stopping.load(Ordering::Acquire)
+                    && awaited.load(Ordering::Relaxed) == 0;
+                if *is_behind {
+                    batch.fail_waiters();
+                } else {
+                    let begin = Instant::now();
+                    let apply = || apply_batch(&self.machine, &mut batch, &self.applied);
+                    *is_behind = room.retry(apply)?.is_none();
+                    self.seconds.record(begin.elapsed());
                 }
-                Job::Capture => self.capture_state()?,
-                Job::Restore(snapshot, store) => {
-                    let restore = || self.restore(&snapshot, &store, stopping);
-                    is_behind = room.retry(restore)? != Some(true);
-                    room.retry(|| cluster.map_or(Ok(()), |own| self.save_cluster_id(own)))?;
-                }
-                Job::CheckCluster(own) => {
-                    saved_state::check_cluster_id(self.saved_cluster_id()?, Some(own))
-                        .map_err(Fatal::State)?;
-                }
-                Job::SaveCluster(own) => {
-                    cluster = Some(own);
-                    room.retry(|| self.save_cluster_id(own))?;
-                }
-                Job::Fail(fatal) => return Err(fatal),
             }
-            if !is_behind {
-                unfinished.fetch_sub(std::mem::take(&mut taken), Ordering::Release);
+            Job::Capture => self.capture_state()?,
+            Job::Restore(snapshot, store) => {
+                let restore = || self.restore(&snapshot, &store, stopping);
+                *is_behind = room.retry(restore)? != Some(true);
+                room.retry(|| cluster.map_or(Ok(()), |own| self.save_cluster_id(own)))?;
             }
+            Job::CheckCluster(own) => {
+                saved_state::check_cluster_id(self.saved_cluster_id()?, Some(own))
+                    .map_err(Fatal::State)?;
+            }
+            Job::SaveCluster(own) => {
+                *cluster = Some(own);
+                room.retry(|| self.save_cluster_id(own))?;
+            }
+            Job::Fail(fatal) => return Err(fatal),
+        }
+        if !*is_behind {
+            unfinished.fetch_sub(std::mem::take(taken), Ordering::Release);
         }
         Ok(())
     }

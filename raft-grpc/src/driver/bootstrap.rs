@@ -1,11 +1,12 @@
 //! Bootstrapping: a node with an empty log asks its peers first. It bootstraps a cluster only with
-//! other empty nodes; if a peer has a cluster, it waits to be added.
+//! other empty nodes; if a peer has a cluster, it waits to be added. The answers are those of the
+//! handshake. The groups of a host are younger than its connections: see `founding`.
 
 use std::time::Duration;
 
 use raft_core::{
-    Admission, Envelope, Founding, Instant as Moment, LogPosition, Membership, Message, NodeId,
-    NotAdmitted,
+    Admission, Envelope, Founding, GroupId, Instant as Moment, LogPosition, Membership, Message,
+    NodeId, NotAdmitted,
 };
 
 use super::Driver;
@@ -31,7 +32,7 @@ pub(crate) struct Bootstrap {
     /// Whether the log was empty at the start.
     began_empty: bool,
     /// Whether the log is marked as one that joins a cluster.
-    joined: bool,
+    pub(super) joined: bool,
     /// Whether the node must neither campaign nor vote for an empty log.
     abstains: bool,
     pub(super) due: Moment,
@@ -49,6 +50,13 @@ impl Bootstrap {
             abstains: is_empty,
             due: now,
         }
+    }
+
+    /// For a group of a host. Only group 0 can belong to a cluster that `start` has bootstrapped
+    /// or `restore_backup` restored, and stops beside another one.
+    pub(crate) fn on_host(group: GroupId, now: Moment, joined: bool) -> Self {
+        let due = if group.0 == 0 { now } else { Moment::FAR_FUTURE };
+        Self { due, ..Self::new(Duration::ZERO, now, false, joined) }
     }
 
     /// Whether the node may receive this message.
@@ -80,7 +88,7 @@ impl Driver {
 
     /// Decides by the answers of the peers whether this node may campaign, or has to stop.
     pub(super) fn poll_bootstrap(&mut self, now: Moment) -> Result<(), Fatal> {
-        if now < self.bootstrap.due {
+        if now < self.bootstrap.due || self.founder.is_some() {
             return Ok(());
         }
         let status = self.node.status();

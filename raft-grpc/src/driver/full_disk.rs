@@ -35,7 +35,7 @@ pub(crate) struct DiskSpace {
     is_full: Arc<AtomicBool>,
     /// How many bytes the log can still take in this turn.
     room: u64,
-    /// The size of a segment.
+    /// The size of the current segment.
     segment_bytes: u64,
     /// The peers whose disks are full. Passing leadership round among them would use up the space
     /// that is reserved for votes.
@@ -45,14 +45,10 @@ pub(crate) struct DiskSpace {
 }
 
 impl DiskSpace {
-    /// Creates the state for a log with segments of this size.
-    pub(crate) fn new(segment_bytes: u64) -> Self {
-        Self { segment_bytes, ..Self::default() }
-    }
-
     /// Reads the log's free space at the beginning of a turn. A state machine without room counts
     /// as a full log: entries that it cannot apply would pile up in memory.
     pub(crate) fn refresh(&mut self, wal: &Wal, state_lacks_room: bool) {
+        self.segment_bytes = wal.segment_bytes();
         self.set_free_space(
             if state_lacks_room { Space::Low } else { wal.space() },
             wal.room_bytes(),
@@ -189,7 +185,7 @@ mod tests {
 
     #[test]
     fn full_disk_rejects_commands_but_admits_heartbeats() {
-        let mut disk = DiskSpace::new(64 << 10);
+        let mut disk = DiskSpace { segment_bytes: 64 << 10, ..DiskSpace::default() };
         let command = [Bytes::from_static(b"x")];
         disk.set_free_space(Space::Ample, 32 << 10);
         assert!(disk.try_admit_message(&append_entries(1)) && disk.try_reserve_commands(&command));
@@ -213,7 +209,7 @@ mod tests {
             config.segment_bytes = segment_bytes;
             let disk = Arc::new(SimDisk::new(1).for_this_life());
             let wal = Wal::open_on(disk, config, |_| {}).unwrap().wal;
-            let mut full_disk = DiskSpace::new(segment_bytes);
+            let mut full_disk = DiskSpace::default();
             for bytes in (0..segment_bytes as usize).step_by(100) {
                 full_disk.refresh(&wal, false);
                 let command = [Bytes::from(vec![0; bytes])];
@@ -224,7 +220,7 @@ mod tests {
 
     #[test]
     fn input_batch_is_limited_by_free_disk_space() {
-        let mut disk = DiskSpace::new(64 << 10);
+        let mut disk = DiskSpace { segment_bytes: 64 << 10, ..DiskSpace::default() };
         disk.set_free_space(Space::Ample, 10 << 10);
         assert!(disk.is_low_on_space());
         let taken = (0..).take_while(|_| disk.try_admit_message(&append_entries(10))).count();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_core::{Event, GroupId, Instant as Moment, Membership, Node, RoleKind};
+use raft_core::{Event, GroupId, Instant as Moment, Membership, Node, NodeId, RoleKind};
 
 use super::Driver;
 use crate::links::handshake::Identity;
@@ -20,18 +20,29 @@ impl Driver {
             return;
         }
         self.state.naming_due = now.after(NAMING_INTERVAL);
+        if !self.has_unnamed_member(|_| true) {
+            return;
+        }
         let status = self.node.status();
         let named = self.with_directory_ids(&status.membership);
-        if named != status.membership && named.nodes().nth(1).is_some() {
+        if named != status.membership {
             let expected = Some(status.membership_index);
             // If the change is refused now, the next check is soon.
             let _ = self.node.change_membership(now, self.links.time.now(), &named, expected);
         }
     }
 
+    /// Whether the log lacks the id of the cluster, or the directory of one of these members.
+    pub(super) fn has_unnamed_member(&self, counts: impl Fn(NodeId) -> bool) -> bool {
+        let members = self.node.membership();
+        let is_unnamed = |id| members.directory(id).is_none() && counts(id);
+        members.nodes().nth(1).is_some()
+            && (members.cluster().is_none() || members.nodes().any(is_unnamed))
+    }
+
     /// These members, with the cluster id and the directory ids that can be recorded now.
     pub(super) fn with_directory_ids(&self, members: &Membership) -> Membership {
-        self.identity.add_directory_ids(members, self.node.cluster_id())
+        self.identity.add_directory_ids(self.group, members, self.node.cluster_id())
     }
 }
 

@@ -3,12 +3,15 @@
 //! results.
 
 use std::io::{self, BufWriter, Write as _};
+use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, mpsc as std_mpsc};
 use std::time::Duration;
 
+use metrics::Histogram;
 use raft_core::{ChunkOrder, Incoming, Input, LogBase, LogIndex, Node, NodeId, Snapshot};
-use raft_env::thread::{self, JoinHandle};
+use raft_env::pool::{JobQueue, Pool, Worker};
+use raft_env::thread;
 use raft_wal::{SnapshotStore, SnapshotWriter, WalError};
 use tokio::time::Instant;
 
@@ -16,7 +19,6 @@ use crate::driver::apply::ApplyQueue;
 use crate::error::{Fatal, catch_panic};
 use crate::inbox::worker_result::{ResultSender, WorkerResult};
 use crate::support::saved_state::{Captured, MARKER, is_placeholder_snapshot};
-use crate::telemetry::meters::snapshot_time_histogram;
 
 /// The size of the buffer before the snapshot file.
 const BUFFER_BYTES: usize = 256 << 10;
@@ -37,8 +39,11 @@ pub(crate) struct Snapshots {
     copies: StateCopies,
     /// Tells the threads to stop.
     cancelled: Arc<AtomicBool>,
-    /// `Some` until this is dropped.
-    workers: Option<(Worker<ChunkOrder>, Worker<Incoming>)>,
+    pool: Pool,
+    /// The protocol bounds the lengths of these queues.
+    reading: JobQueue<ChunkOrder>,
+    storing: JobQueue<Incoming>,
+    seconds: Histogram,
 }
 
 /// The copies of the state for peers, if other snapshots have no content.
@@ -78,57 +83,34 @@ enum SnapshotProgress {
     /// entry on its disk.
     Captured(LogIndex, Captured),
     /// A thread writes the snapshot.
-    Writing(JoinHandle<()>),
-}
-
-/// A thread with a job queue. The protocol bounds the length of the queue.
-struct Worker<T> {
-    queue: std_mpsc::Sender<T>,
-    thread: JoinHandle<()>,
-}
-
-impl<T: Send + 'static> Worker<T> {
-    fn start(name: String, work: impl FnMut(T) + Send + 'static) -> io::Result<Self> {
-        let (queue, jobs) = std_mpsc::channel();
-        let thread = thread::spawn(name, move || raft_env::sync::iter(&jobs).for_each(work))?;
-        Ok(Self { queue, thread })
-    }
-
-    fn push(&self, job: T) {
-        // Fails only if the thread has ended. It has reported the reason, unless the driver ended
-        // first.
-        let _ = self.queue.send(job);
-    }
-
-    fn close(self) {
-        let Self { queue, thread } = self;
-        drop(queue);
-        let _ = thread.join();
-    }
+    Writing(Worker),
 }
 
 impl Snapshots {
-    /// Starts the threads. Chunks for peers are read at this rate at most.
+    /// Starts to take jobs. Chunks for peers are read at this rate at most.
     pub(crate) fn start(
         id: NodeId,
         store: SnapshotStore,
         results: ResultSender,
         bytes_per_second_max: u64,
-    ) -> io::Result<Self> {
+        pool: &Pool,
+        seconds: Histogram,
+    ) -> Self {
         let cancelled = Arc::new(AtomicBool::new(false));
         let mut pace = RateLimit::new(bytes_per_second_max, Arc::clone(&cancelled));
         let (store_to_read, read_results) = (store.clone(), results.clone());
-        let reading = Worker::start(format!("snapshots-out-{id}"), move |order| {
+        let reading = pool.queue(move |order| {
             let read = store_to_read.read_chunk(&order);
             if let Ok(Some(bytes)) = &read {
                 pace.throttle(bytes.len() as u64);
             }
             let read = read.map(|bytes| WorkerResult::ChunkRead(order, bytes));
             send_result(&read_results, read.map_err(Fatal::Disk));
-        })?;
+            ControlFlow::Continue(())
+        });
         let (store_to_write, write_results) = (store.clone(), results.clone());
         let stopping = Arc::clone(&cancelled);
-        let storing = Worker::start(format!("snapshots-in-{id}"), move |incoming| {
+        let storing = pool.queue(move |incoming| {
             let snapshot = match &incoming {
                 Incoming::Begin(snapshot) => snapshot.id(),
                 Incoming::Chunk { snapshot, .. } | Incoming::Abandon(snapshot) => *snapshot,
@@ -146,16 +128,20 @@ impl Snapshots {
                 }
                 Err(error) => send_result(&write_results, Err(Fatal::Disk(error))),
             }
-        })?;
-        Ok(Self {
+            ControlFlow::Continue(())
+        });
+        Self {
             id,
             store,
             results,
             cutting: SnapshotProgress::Idle,
             copies: StateCopies::default(),
             cancelled,
-            workers: Some((reading, storing)),
-        })
+            pool: pool.clone(),
+            reading,
+            storing,
+            seconds,
+        }
     }
 
     /// Sends the node's requests to the threads.
@@ -166,10 +152,8 @@ impl Snapshots {
     ) {
         let without_content = |order: &mut ChunkOrder| is_placeholder_snapshot(order.snapshot);
         self.copies.awaiting.extend(chunks.extract_if(.., without_content));
-        if let Some((reading, storing)) = &self.workers {
-            chunks.drain(..).for_each(|order| reading.push(order));
-            incoming.drain(..).for_each(|arriving| storing.push(arriving));
-        }
+        chunks.drain(..).for_each(|order| self.reading.push(order));
+        incoming.drain(..).for_each(|arriving| self.storing.push(arriving));
     }
 
     /// Starts a snapshot. Returns false if one is in progress already.
@@ -211,29 +195,29 @@ impl Snapshots {
     /// Starts to write the captured state as soon as the node has the log metadata for it. Call
     /// this after the node was told the applied index. Returns false if the captured state is
     /// discarded.
-    pub(crate) fn start_writing(&mut self, node: &Node) -> Result<bool, Fatal> {
+    pub(crate) fn start_writing(&mut self, node: &Node) -> bool {
         if !matches!(self.cutting, SnapshotProgress::Captured(..)) {
-            return Ok(true);
+            return true;
         }
         let SnapshotProgress::Captured(index, capture) =
             std::mem::replace(&mut self.cutting, SnapshotProgress::Idle)
         else {
-            return Ok(true);
+            return true;
         };
         let status = node.status();
         if index == LogIndex(0) || index < status.base.index {
             self.copies.back_off();
-            return Ok(false); // Another snapshot has replaced that part of the log.
+            return false; // Another snapshot has replaced that part of the log.
         }
         let Some(base) = node.snapshot_base(index) else {
             self.cutting = SnapshotProgress::Captured(index, capture); // The disk lacks the entry yet.
-            return Ok(true);
+            return true;
         };
         if !base.membership.contains(self.id) {
             // A joining node knows only its configured members for any index before the entry that
             // adds it.
             self.copies.back_off();
-            return Ok(false);
+            return false;
         }
         // A marker must not replace a copy of the same state, which a peer may be fetching.
         let same = status.snapshot.filter(|held| held.position.index == index);
@@ -247,14 +231,14 @@ impl Snapshots {
             capture,
             wants_copy,
             cancelled: Arc::clone(&self.cancelled),
+            seconds: self.seconds.clone(),
         };
         let results = self.results.clone();
-        let thread = thread::spawn(format!("snapshot-{}", self.id), move || {
+        self.cutting = SnapshotProgress::Writing(self.pool.spawn(move || {
             let cut = catch_panic("its capture", || job.run()).and_then(|cut| cut);
             send_result(&results, cut.map(WorkerResult::SnapshotTaken));
-        });
-        self.cutting = SnapshotProgress::Writing(thread.map_err(Fatal::Thread)?);
-        Ok(true)
+        }));
+        true
     }
 
     /// Ends the snapshot, and returns the input for the node.
@@ -278,14 +262,10 @@ impl Snapshots {
 impl Drop for Snapshots {
     fn drop(&mut self) {
         self.cancelled.store(true, Ordering::Relaxed);
-        if let Some((reading, storing)) = self.workers.take() {
-            reading.close();
-            storing.close();
-        }
-        if let SnapshotProgress::Writing(thread) =
-            std::mem::replace(&mut self.cutting, SnapshotProgress::Idle)
-        {
-            let _ = thread.join();
+        self.reading.cancel();
+        self.storing.cancel();
+        if let SnapshotProgress::Writing(worker) = &self.cutting {
+            worker.cancel();
         }
     }
 }
@@ -304,11 +284,12 @@ struct SnapshotJob {
     capture: Captured,
     wants_copy: bool,
     cancelled: Arc<AtomicBool>,
+    seconds: Histogram,
 }
 
 impl SnapshotJob {
     fn run(self) -> Result<Option<Snapshot>, Fatal> {
-        let Self { id, store, base, capture, wants_copy, cancelled } = self;
+        let Self { id, store, base, capture, wants_copy, cancelled, seconds } = self;
         let (started, position) = (Instant::now(), base.position);
         let (capture, has_state) = match capture.sync_or_copy(position.index, wants_copy) {
             Err(error) if error.is_disk_full() => {
@@ -345,7 +326,7 @@ impl SnapshotJob {
         match written {
             Ok(Some(snapshot)) => {
                 let (length, took) = (snapshot.length, started.elapsed());
-                snapshot_time_histogram().record(took);
+                seconds.record(took);
                 tracing::info!(target: "raft_grpc::snapshots", node = %id, "took a snapshot as \
                     of {position}: {length} bytes in {took:.1?}");
                 Ok(Some(snapshot))

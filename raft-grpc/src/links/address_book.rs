@@ -58,6 +58,16 @@ impl AddressBook {
         self.lock_contacts().all().get(&id).cloned()
     }
 
+    /// The data directory that a node had when it was last accepted.
+    pub(crate) fn directory(&self, id: NodeId) -> Option<DirectoryId> {
+        self.lock_contacts().all().get(&id)?.directory
+    }
+
+    /// The ids of all known nodes.
+    pub(crate) fn ids(&self) -> Vec<NodeId> {
+        self.lock_contacts().all().keys().copied().collect()
+    }
+
     /// The address to try next, after so many failures in a row.
     pub(crate) fn address_to_dial(&self, id: NodeId, failures: usize) -> Option<String> {
         self.lock_contacts().address(id, failures).map(Into::into)
@@ -82,6 +92,11 @@ impl AddressBook {
     /// Sets the address and the note that an operator gave for a node.
     pub(crate) fn set_operator_address(&self, id: NodeId, address: &str, note: &str) {
         lock(&self.given).insert(id, address.to_owned());
+        self.set_address(id, address, note);
+    }
+
+    /// Sets the address of a node until it sends its own. An empty note keeps the known one.
+    pub(crate) fn set_address(&self, id: NodeId, address: &str, note: &str) {
         self.update(|contacts| contacts.set(id, address, note));
     }
 

@@ -30,7 +30,7 @@ use crate::links::connect::{
 };
 use crate::links::convert::answer_from_wire;
 use crate::links::groups::fair_queue::{HasGroup, Receiver, Sender, fair_queue};
-use crate::links::handshake::{Identity, Peer, Refusal};
+use crate::links::handshake::{Identity, Peer, Refusal, SentUpdates};
 use crate::links::wire;
 use crate::links::wire::forward_reply::Content as Reply;
 use crate::links::wire::forward_request::Content as Request;
@@ -237,6 +237,7 @@ impl Forwarder {
         let identity = Arc::clone(&self.identity);
         let mut refused = std::pin::pin!(identity.wait_for_revocation(peer));
         self.backoff.reset();
+        let mut updates = SentUpdates::default();
         tracing::debug!(target: "raft_grpc::forward", node = %self.identity.id, "forwarding to {}", self.peer);
         loop {
             // Answers are always received, because otherwise both nodes could wait for each other.
@@ -259,7 +260,8 @@ impl Forwarder {
                     let (room, next) = next?;
                     let proposals = self.fill_frame(next, under_way);
                     if !proposals.is_empty() {
-                        room.send(wrap_forward_request(Request::Proposals(wire::Proposals { proposals })));
+                        let groups = updates.next(&identity, proposals.iter().map(|it| it.group));
+                        room.send(wrap_forward_request(Request::Proposals(wire::Proposals { proposals, groups })));
                     }
                 }
             }

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use raft_core::{
     Admission, DirectoryId, Greeting, GroupId, GroupMembers, Membership, NodeId, NotAdmitted,
-    Origin,
 };
 use raft_env::net::Network;
 use raft_env::random;
@@ -24,9 +23,11 @@ use crate::links::wire;
 mod members;
 mod refusal;
 mod sessions;
+mod updates;
 
 pub(crate) use refusal::{Reason, Refusal};
 pub(crate) use sessions::{Process, Session, Sessions};
+pub(crate) use updates::{ReceivedUpdates, SentUpdates};
 
 /// The version of `proto/raft.proto`. A later one must support this too, for rolling upgrades.
 const PROTOCOL_VERSION: u32 = 1;
@@ -38,6 +39,9 @@ const GOAWAY: Duration = Duration::from_secs(1);
 /// How long an attempt to connect waits for the first address of a name. A later attempt gets the
 /// answer of a slower look-up.
 const LOOKUP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
+
+/// The most groups in a handshake. The peer learns of the others with their first messages.
+const GREETED_GROUPS_MAX: usize = 4096;
 
 /// The identity of this node, and what it knows about the other nodes.
 #[derive(Debug)]
@@ -53,6 +57,8 @@ pub(crate) struct Identity {
     pub(crate) network: Option<Arc<dyn Network>>,
     /// How this node and the others authenticate each other.
     pub(crate) security: Security,
+    /// If this node is a host of many groups: how often it tells other hosts that it is alive.
+    pub(crate) keepalive: Option<Duration>,
     /// The processes that are connected.
     sessions: Sessions,
     /// The members in the logs of this node, which decide who is accepted.
@@ -69,17 +75,17 @@ pub(crate) struct Identity {
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
     pub(crate) process: Process,
-    pub(crate) greeting: Greeting,
+    pub(crate) greeting: Arc<Greeting>,
+    /// From its `Welcome`, if it is a host that sends keepalives.
+    pub(crate) keepalive: Option<Duration>,
     changes: watch::Receiver<()>,
 }
 
-impl Peer {
-    /// The origin of its messages to this group.
-    pub(crate) fn origin(&self, group: GroupId) -> Origin {
-        let groups = &self.greeting.groups;
-        let told = groups.binary_search_by_key(&group, |it| it.group).ok();
-        Origin::new(self.process.directory, told.and_then(|at| groups[at].cluster))
-    }
+/// Who has opened a stream: the peer, or this node, which has then found the peer at its address.
+#[derive(Clone, Copy)]
+enum Direction {
+    Inbound,
+    Outbound,
 }
 
 impl Identity {
@@ -88,6 +94,15 @@ impl Identity {
         let Some(dns) = network.clone() else { return self };
         let resolver = Resolver::with_lookup(LOOKUP_TIMEOUT, move |host| dns.lookup(host));
         Self { resolver, network, ..self }
+    }
+
+    /// Makes this the identity of a host of many groups, if it has a keepalive interval.
+    pub(crate) fn with_keepalive(self, keepalive: Option<Duration>) -> Self {
+        Self { keepalive, ..self }
+    }
+
+    pub(crate) const fn is_host(&self) -> bool {
+        self.keepalive.is_some()
     }
 
     /// Creates the identity of a node on which no group runs yet.
@@ -107,6 +122,7 @@ impl Identity {
             resolver: Resolver::new(LOOKUP_TIMEOUT),
             network: None,
             security,
+            keepalive: None,
             sessions: Sessions::default(),
             admission: Mutex::new(Admission::with_directory(id, DirectoryId::new(incarnation))),
             changes: watch::Sender::new(()),
@@ -122,7 +138,15 @@ impl Identity {
 
     /// The first request on a stream to `to`.
     pub(crate) fn hello_message(&self, to: NodeId) -> wire::Hello {
-        let mut groups = self.groups_to_wire();
+        self.hello_with(to, self.groups_to_wire(to))
+    }
+
+    /// The handshake of a single request to one group.
+    pub(crate) fn hello_for_group(&self, to: NodeId, group: GroupId) -> wire::Hello {
+        self.hello_with(to, self.group_to_wire(group))
+    }
+
+    fn hello_with(&self, to: NodeId, mut groups: Vec<wire::GroupMembers>) -> wire::Hello {
         // The members of group 0 have their own fields, as before there were several groups.
         let first = groups.extract_if(.., |members| members.group == 0).next().unwrap_or_default();
         wire::Hello {
@@ -141,25 +165,37 @@ impl Identity {
         }
     }
 
-    /// The first reply on a stream.
-    pub(crate) fn welcome_message(&self) -> wire::Welcome {
+    /// The first reply on a stream from `to`.
+    pub(crate) fn welcome_message(&self, to: NodeId) -> wire::Welcome {
+        self.welcome_with(self.groups_to_wire(to))
+    }
+
+    /// The reply to [`hello_for_group`](Self::hello_for_group).
+    pub(crate) fn welcome_for_group(&self, group: GroupId) -> wire::Welcome {
+        self.welcome_with(self.group_to_wire(group))
+    }
+
+    fn welcome_with(&self, groups: Vec<wire::GroupMembers>) -> wire::Welcome {
         wire::Welcome {
             node: self.id.get(),
             incarnation: directory_id_to_wire(self.incarnation),
             members: self.book.to_wire(),
             protocol_version: PROTOCOL_VERSION,
-            groups: self.groups_to_wire(),
+            groups,
             life: self.life,
+            keepalive_ms: self.keepalive.map_or(0, |it| it.as_millis().max(1) as u64),
         }
     }
 
-    fn groups_to_wire(&self) -> Vec<wire::GroupMembers> {
-        self.lock_admission()
-            .greeting(self.directory_id())
-            .groups
-            .into_iter()
-            .map(Into::into)
-            .collect()
+    fn groups_to_wire(&self, to: NodeId) -> Vec<wire::GroupMembers> {
+        let mut groups = self.lock_admission().greeting(self.directory_id()).groups;
+        // A learner's log may not have this node yet, so it admits this node only by the greeting.
+        groups.sort_by_key(|it| (!it.membership.contains(to), it.membership.is_voter(to)));
+        groups.into_iter().take(GREETED_GROUPS_MAX).map(Into::into).collect()
+    }
+
+    fn group_to_wire(&self, group: GroupId) -> Vec<wire::GroupMembers> {
+        self.lock_admission().group_members(group).into_iter().map(Into::into).collect()
     }
 
     /// Checks that the caller's certificate has the name of the node that it claims to be. `names`
@@ -167,11 +203,11 @@ impl Identity {
     /// passes.
     pub(crate) fn check_certificate(
         &self,
-        hello: &wire::Hello,
+        from: u64,
         names: Option<&CertificateNames>,
     ) -> Result<(), Refusal> {
         let Security::Tls(rotation) = &self.security else { return Ok(()) };
-        let needed = rotation.dns_name(decode_node_id(hello.from, "Hello.from")?);
+        let needed = rotation.dns_name(decode_node_id(from, "Hello.from")?);
         let names = names.cloned().unwrap_or_default();
         let text = || format!("its certificate names {names}, not {needed}, which it claims to be");
         if names.contains(&needed) { Ok(()) } else { Err(Reason::Certificate.with(text())) }
@@ -181,14 +217,7 @@ impl Identity {
     /// checks that the caller is the node that it claims to be.
     pub(crate) fn check_hello(&self, hello: &wire::Hello) -> Result<Session, Refusal> {
         check_versions(hello.oldest_protocol_version, hello.protocol_version)?;
-        if hello.cluster != self.cluster {
-            // A hostile name is shortened and escaped, so that it stays on one log line.
-            let theirs: String = hello.cluster.chars().take(64).collect();
-            let text =
-                format!("it belongs to the cluster {theirs:?}, this node to {:?}", self.cluster);
-            return Err(Reason::ClusterName.with(text));
-        }
-        check_target(decode_node_id(hello.to, "Hello.to")?, self.id)?;
+        self.check_callee(&hello.cluster, hello.to)?;
         let id = decode_node_id(hello.from, "Hello.from")?;
         let first = wire::GroupMembers {
             group: 0,
@@ -201,7 +230,7 @@ impl Identity {
         if (id, hello.life) == (self.id, self.life) {
             return Err(Reason::Itself.with("it has called itself"));
         }
-        self.check_admission(&peer, Admission::admit).inspect_err(|why| {
+        self.check_admission(&peer, Direction::Inbound).inspect_err(|why| {
             if why.reason == Reason::Displaced {
                 let _ = self.displaced_by.set(id); // The first one stays.
             }
@@ -213,6 +242,18 @@ impl Identity {
             self.changes.send_replace(());
         }
         Ok(session)
+    }
+
+    /// Checks that a caller means this node of this cluster.
+    pub(crate) fn check_callee(&self, cluster: &str, to: u64) -> Result<(), Refusal> {
+        if cluster != self.cluster {
+            // A hostile name is shortened and escaped, so that it stays on one log line.
+            let theirs: String = cluster.chars().take(64).collect();
+            let text =
+                format!("it belongs to the cluster {theirs:?}, this node to {:?}", self.cluster);
+            return Err(Reason::ClusterName.with(text));
+        }
+        check_target(decode_node_id(to, "Hello.to")?, self.id)
     }
 
     /// Converts what the other node said about itself.
@@ -230,22 +271,32 @@ impl Identity {
         let named = groups.iter().filter(|it| it.membership.directory(id) == directory);
         let member_since = named.map(|it| it.index).max().unwrap_or_default();
         let process = Process { id, directory, life, member_since };
-        let greeting = Greeting { from: id, directory, groups };
-        Ok(Peer { process, greeting, changes: self.changes.subscribe() })
+        let greeting = Arc::new(Greeting { from: id, directory, groups });
+        Ok(Peer { process, greeting, keepalive: None, changes: self.changes.subscribe() })
     }
 
-    /// Checks a peer against the logs by this rule, and against the connected processes.
+    /// Checks a peer against the logs, and against the connected processes.
     fn check_admission(
         &self,
         Peer { process, greeting, .. }: &Peer,
-        rule: fn(&Admission, &Greeting, Option<DirectoryId>) -> Result<(), NotAdmitted>,
+        direction: Direction,
     ) -> Result<(), Refusal> {
         let admission = self.lock_admission();
         if admission.groups().next().is_none() {
             return Err(Reason::NotReady.with("no group runs on this node yet"));
         }
         let id = process.id;
-        rule(&admission, greeting, self.last_directory_id(id)).map_err(|why| {
+        let met = self.book.directory(id);
+        let verdict = match (self.is_host(), direction) {
+            (false, Direction::Inbound) => admission.admit(greeting, met),
+            (false, Direction::Outbound) => admission.admit_called(greeting, met),
+            (true, Direction::Inbound) => admission.admit_to_any_group(greeting, met),
+            (true, Direction::Outbound) => match admission.admit_to_any_group(greeting, met) {
+                Err(NotAdmitted::NeverMet | NotAdmitted::Stranger) => Ok(()),
+                verdict => verdict,
+            },
+        };
+        verdict.map_err(|why| {
             let mut refusal = Refusal::not_admitted(&why, id, process.member_since.0 > 0);
             // This stops a node that has bootstrapped a cluster in place of a member.
             if refusal.reason == Reason::OtherCluster && !admission.may_be(id, process.directory) {
@@ -267,26 +318,22 @@ impl Identity {
     pub(crate) async fn wait_for_revocation(&self, mut peer: Peer) -> Refusal {
         loop {
             let _ = peer.changes.changed().await; // The sender is in `self`.
-            let verdict = self.check_admission(&peer, Admission::admit);
+            let verdict = self.check_admission(&peer, Direction::Inbound);
             if verdict.is_err_and(|why| why.reason == Reason::NonMember) {
                 let _ = tokio::time::timeout(GOAWAY, peer.changes.changed()).await;
             }
-            if let Err(why) = self.check_admission(&peer, Admission::admit) {
+            if let Err(why) = self.check_admission(&peer, Direction::Inbound) {
                 return why;
             }
             // Only a handshake records the directory of a node that has become a member since.
             let id = peer.process.id;
             let lacks = |it: &Membership| it.contains(id) && it.directory(id).is_none();
-            let is_unnamed = self.lock_admission().groups().any(|(_, members)| lacks(members));
-            if is_unnamed && self.book.get(id).is_some_and(|it| it.directory.is_none()) {
+            if self.book.get(id).is_some_and(|it| it.directory.is_none())
+                && self.lock_admission().groups().any(|(_, members)| lacks(members))
+            {
                 return Refusal::not_admitted(&NotAdmitted::NeverMet, id, false);
             }
         }
-    }
-
-    /// The data directory that a node had when it was last accepted.
-    fn last_directory_id(&self, id: NodeId) -> Option<DirectoryId> {
-        self.book.get(id).and_then(|contact| contact.directory)
     }
 
     /// Records the addresses and the directory id of an accepted node. If it has this node as a
@@ -296,6 +343,9 @@ impl Identity {
         let mut admission = self.lock_admission();
         if admission.is_member(greeting.from) {
             self.book.record_directory(greeting.from, greeting.directory);
+        }
+        if self.is_host() {
+            return; // Its groups find that out by inquiries.
         }
         let adds = |it: &&GroupMembers| {
             it.membership.contains(self.id) && !it.membership.is_voter(self.id)
@@ -324,9 +374,11 @@ impl Identity {
         check_target(meant, this)?;
         let peer =
             self.decode_peer(this, &welcome.incarnation, welcome.life, welcome.groups.into_iter())?;
-        self.check_admission(&peer, Admission::admit_called)?;
+        self.check_admission(&peer, Direction::Outbound)?;
         self.record_peer(&peer, welcome.members);
-        Ok(peer)
+        let keepalive =
+            Some(Duration::from_millis(welcome.keepalive_ms)).filter(|it| !it.is_zero());
+        Ok(Peer { keepalive, ..peer })
     }
 }
 

@@ -148,7 +148,7 @@ impl Connection {
         let remote = Remote {
             address: arrival.address,
             names: names.map(Arc::new),
-            has_read: Arc::default(),
+            has_read: Some(Arc::default()),
         };
         let timeout = Box::pin(sleep(PREFACE_TIMEOUT));
         let preface = Some(Preface { seen: 0, timeout, arrival });
@@ -201,7 +201,7 @@ impl AsyncRead for Connection {
             return Poll::Ready(Err(this.refuse("it says nothing", io::ErrorKind::TimedOut)));
         }
         ready!(read)?;
-        this.remote.has_read.store(true, Ordering::Relaxed);
+        this.remote.has_read.iter().for_each(|it| it.store(true, Ordering::Relaxed));
         Poll::Ready(this.check_preface(&buffer.filled()[before..]))
     }
 }

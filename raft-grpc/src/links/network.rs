@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use raft_core::GroupId;
 use raft_env::net::Listener;
+use raft_wal::SharedDisk;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -19,7 +20,9 @@ use crate::links::connect::{
 use crate::links::forward::Forwarders;
 use crate::links::groups::dispatch::Groups;
 use crate::links::handshake::Identity;
+use crate::links::inquiry::Inquiries;
 use crate::links::listener::{self, ACCEPTED_MAX};
+use crate::links::mount::RaftService;
 use crate::links::peer::Links;
 use crate::links::port::port_services;
 use crate::links::service::Service;
@@ -31,26 +34,49 @@ const STREAMS_GRACE: Duration = Duration::from_secs(1);
 /// The maximum number of streams on one connection. A peer uses one.
 const STREAMS_PER_CONNECTION_MAX: u32 = 16;
 
+/// Where the other nodes reach this one.
+pub(crate) enum Ingress {
+    Port(Listener),
+    /// On a server of the program, at this address.
+    Mounted(RaftService, SocketAddr),
+}
+
+impl Ingress {
+    pub(crate) fn local_addr(&self) -> SocketAddr {
+        match self {
+            Self::Port(listener) => listener.local_addr(),
+            Self::Mounted(_, address) => *address,
+        }
+    }
+}
+
 /// The network resources that all groups of a node share.
 pub(crate) struct Network {
     pub(crate) identity: Arc<Identity>,
     pub(crate) links: Arc<Links>,
     pub(crate) forwarders: Arc<Forwarders>,
     pub(crate) groups: Arc<Groups>,
+    pub(crate) inquiries: Arc<Inquiries>,
     pub(crate) local_addr: SocketAddr,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
 
 impl Network {
-    /// Creates the network of a node on which no group runs yet.
-    pub(crate) fn new(identity: &Arc<Identity>, local_addr: SocketAddr) -> Arc<Self> {
+    /// Creates the network of a node on which no group runs yet. A host gives its disk, and
+    /// whether [any log on it has joined](SharedDisk::has_joined).
+    pub(crate) fn new(
+        identity: &Arc<Identity>,
+        local_addr: SocketAddr,
+        disk: Option<(SharedDisk, bool)>,
+    ) -> Arc<Self> {
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
         let groups = Arc::default();
         Arc::new(Self {
             identity: Arc::clone(identity),
             links: Links::start(identity, &groups, &tasks, &stop),
             forwarders: Arc::new(Forwarders::new(identity, &tasks, &stop)),
+            inquiries: Inquiries::new(identity, &groups, disk, &tasks, &stop),
             groups,
             local_addr,
             tasks,
@@ -60,23 +86,39 @@ impl Network {
 
     /// Starts the tasks that accept connections and serve them. The health service reports
     /// `SERVING` until `draining`.
-    pub(crate) fn serve(&self, listener: Listener, draining: CancellationToken) {
+    pub(crate) fn serve(&self, ingress: Ingress, draining: CancellationToken) {
         let Self { identity, tasks, stop, .. } = self;
         tracing::info!(target: "raft_grpc::network", node = %identity.id, cluster = identity.cluster, "listening on {}", self.local_addr);
         let service = Service {
             identity: Arc::clone(identity),
             links: Arc::clone(&self.links),
             groups: Arc::clone(&self.groups),
+            inquiries: Arc::clone(&self.inquiries),
             tasks: tasks.clone(),
             stop: stop.clone(),
             throttle: Arc::new(Throttle::new(Duration::from_secs(1))),
             refusals: LogDeduplicator::default(),
         };
-        let (accepted, connections) = mpsc::channel(ACCEPTED_MAX);
-        let (node, security) = (identity.id, identity.security.clone());
-        if let Security::Tls(rotation) = &security {
+        if let Security::Tls(rotation) = &identity.security {
             tasks.spawn(Arc::clone(rotation).watch_files(stop.clone()));
         }
+        match ingress {
+            Ingress::Port(listener) => self.serve_port(listener, service, draining),
+            Ingress::Mounted(mounted, _) => {
+                mounted.attach(service);
+                let stopped = stop.clone().cancelled_owned();
+                tasks.spawn(async move {
+                    stopped.await;
+                    mounted.detach();
+                });
+            }
+        }
+    }
+
+    fn serve_port(&self, listener: Listener, service: Service, draining: CancellationToken) {
+        let Self { identity, tasks, stop, .. } = self;
+        let (accepted, connections) = mpsc::channel(ACCEPTED_MAX);
+        let (node, security) = (identity.id, identity.security.clone());
         tasks.spawn(listener::accept(node, listener, security, accepted, stop.clone()));
         let server = Server::builder()
             .initial_stream_window_size(STREAM_WINDOW_BYTES)

@@ -10,6 +10,7 @@ mod answer;
 mod bulk;
 mod lane;
 mod linger;
+mod members;
 mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,20 +18,23 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
-use raft_core::{Envelope, GroupId, Membership, Message, NodeId};
+use raft_core::{Envelope, GroupId, Membership, Message, NodeId, Term};
 use raft_env::sim;
+use raft_env::sync::lock;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 use tonic::Streaming;
 
+use crate::inbox::Notice;
 use crate::links::connect::{
     Backoff, FRAME_BYTES_TARGET, KEEPALIVE_TIMEOUT, LinkError, LinkLogger, PeerExitDetector,
     PeerStream, open_peer_stream,
 };
+use crate::links::failure_detector::FailureDetector;
 use crate::links::groups::dispatch::Groups;
 use crate::links::groups::fair_queue::{HasGroup, Receiver, Sender, fair_queue};
-use crate::links::handshake::{Identity, Peer, Reason, Refusal};
+use crate::links::handshake::{Identity, Peer, Reason, Refusal, SentUpdates};
 use crate::links::receipts::ReceiptTimer;
 use crate::links::wire;
 use crate::links::wire::peer_request::Content as Request;
@@ -39,6 +43,7 @@ use crate::support::cluster_time::ClusterTime;
 use crate::support::queue::ByteSize;
 pub(crate) use answer::HandshakeResult;
 use lane::{Lane, LaneSelector};
+use members::SharedMembers;
 use state::LinkState;
 
 /// The limits of one group's queue for one peer: twice raft-core's pipelining window, the bytes
@@ -50,6 +55,9 @@ const QUEUE_BYTES_MAX: u64 = 16 << 20;
 /// a time; if it sends another request, it has given up the last one.
 const PIECES_MAX: usize = 4;
 const PIECES_BYTES_MAX: u64 = 8 << 20;
+
+/// The most messages in a frame: each may bring the members of its group with it.
+const FRAME_MESSAGES_MAX: usize = 1024;
 
 /// The assumed size of a message without its entries or its snapshot chunk.
 const MESSAGE_OVERHEAD_BYTES: u64 = 64;
@@ -93,13 +101,15 @@ pub struct PeerLink {
 pub(crate) struct Links {
     /// The cluster time, from the clocks of the peers.
     pub(crate) time: Arc<ClusterTime>,
+    /// Only a host has one.
+    pub(crate) detector: Option<Arc<FailureDetector>>,
     identity: Arc<Identity>,
     groups: Arc<Groups>,
     tasks: TaskTracker,
     stop: CancellationToken,
     links: RwLock<BTreeMap<NodeId, Link>>,
     /// The members of each group that runs here: all groups share the links.
-    members: Mutex<BTreeMap<GroupId, Membership>>,
+    members: Mutex<SharedMembers>,
 }
 
 #[derive(Debug)]
@@ -129,15 +139,39 @@ impl Links {
             let (time, node, stop) = comparing;
             stop.run_until_cancelled(time.monitor_skew(node)).await;
         });
-        Arc::new(Self {
+        let links = Arc::new(Self {
             time,
+            detector: identity.keepalive.map(|interval| FailureDetector::new(interval, groups)),
             identity: Arc::clone(identity),
             groups: Arc::clone(groups),
             tasks: tasks.clone(),
             stop: stop.clone(),
             links: RwLock::default(),
             members: Mutex::default(),
-        })
+        });
+        if let Some(interval) = identity.keepalive {
+            let keepalives = Arc::clone(&links).send_keepalives(interval);
+            tasks.spawn(stop.clone().run_until_cancelled_owned(keepalives));
+        }
+        links
+    }
+
+    /// Does for a host what its groups do not while they are idle.
+    async fn send_keepalives(self: Arc<Self>, interval: Duration) {
+        while let Some(detector) = &self.detector {
+            tokio::time::sleep(interval).await;
+            detector.tick();
+            self.expire_former_links(&lock(&self.members));
+            self.read_links().values().for_each(|link| link.state.keepalive.notify_one());
+        }
+    }
+
+    /// Tells the other hosts of a group that this one does not lead it up to this term.
+    pub(crate) fn resign(&self, group: GroupId, term: Term) {
+        for link in self.read_links().values().filter(|link| link.state.is_connected()) {
+            lock(&link.state.resignations).insert(group, term);
+            link.state.keepalive.notify_one();
+        }
     }
 
     fn read_links(&self) -> RwLockReadGuard<'_, BTreeMap<NodeId, Link>> {
@@ -153,26 +187,27 @@ impl Links {
     /// delay, to no other nodes. A node that is not a member itself connects only to nodes that
     /// have connected to it.
     pub(crate) fn set_members(&self, group: GroupId, membership: &Membership) {
-        let own = self.identity.id;
-        let mut groups = self.members.lock().unwrap_or_else(PoisonError::into_inner);
-        if groups.get(&group) != Some(membership) {
-            groups.insert(group, membership.clone());
+        let mut members = lock(&self.members);
+        if members.set(self.identity.id, group, Some(membership)) {
             // Nodes refuse a new member until they know it. Its links must not stay in their
             // backoff after that: an election would lose its messages.
             for link in self.read_links().values().filter(|link| !link.state.is_connected()) {
                 link.state.wake.notify_one();
             }
         }
-        let is_peer = |id| share_any_group(&groups, own, id);
-        let mut links = self.write_links();
-        for id in membership.nodes().filter(|&id| is_peer(id)) {
-            links.entry(id).or_insert_with(|| self.spawn_link(id));
+        for id in membership.nodes().filter(|&id| members.is_peer(id)) {
+            self.write_links().entry(id).or_insert_with(|| self.spawn_link(id));
         }
+        self.expire_former_links(&members);
+    }
+
+    fn expire_former_links(&self, members: &SharedMembers) {
+        let mut links = self.write_links();
         let now = Instant::now();
         for (&id, link) in links.iter_mut() {
             let speaks = link.state.heard.swap(false, Ordering::Relaxed);
             let since = link.former_since.filter(|_| !speaks).unwrap_or(now);
-            link.former_since = (!is_peer(id)).then_some(since);
+            link.former_since = (!members.is_peer(id)).then_some(since);
         }
         links.retain(|_, link| {
             link.former_since.is_none_or(|since| now < since + FORMER_MEMBER_KEPT)
@@ -181,15 +216,12 @@ impl Links {
 
     /// Removes a group that does not run here, and the links that only it needed.
     pub(crate) fn leave_group(&self, group: GroupId) {
-        let own = self.identity.id;
-        let mut groups = self.members.lock().unwrap_or_else(PoisonError::into_inner);
-        groups.remove(&group);
-        // Without any group nothing calls `set_members`, so links to former members would stay for
-        // ever.
-        let is_needed = |id: NodeId, link: &Link| {
-            share_any_group(&groups, own, id) || link.former_since.is_some() && !groups.is_empty()
-        };
-        self.write_links().retain(|&id, link| is_needed(id, link));
+        let mut members = lock(&self.members);
+        members.set(self.identity.id, group, None);
+        self.write_links().retain(|&id, link| {
+            link.heartbeats.leave_group(group);
+            members.is_peer(id) || link.former_since.is_some() && !members.is_empty()
+        });
     }
 
     fn spawn_link(&self, peer: NodeId) -> Link {
@@ -198,6 +230,7 @@ impl Links {
         let task = |queue| LinkTask {
             identity: Arc::clone(&self.identity),
             groups: Arc::clone(&self.groups),
+            detector: self.detector.clone(),
             peer,
             queue,
             state: Arc::clone(&state),
@@ -304,11 +337,6 @@ impl Links {
     }
 }
 
-/// Whether both nodes are members of the same group.
-fn share_any_group(groups: &BTreeMap<GroupId, Membership>, own: NodeId, id: NodeId) -> bool {
-    id != own && groups.values().any(|members| members.contains(own) && members.contains(id))
-}
-
 impl ByteSize for Envelope {
     fn size_bytes(&self) -> u64 {
         let bulk = match &self.message {
@@ -328,10 +356,17 @@ impl HasGroup for Envelope {
     }
 }
 
+/// What the stream of urgent messages sends next.
+enum Due {
+    Frame(Option<Envelope>),
+    Addresses,
+}
+
 /// The task of one connection.
 struct LinkTask {
     identity: Arc<Identity>,
     groups: Arc<Groups>,
+    detector: Option<Arc<FailureDetector>>,
     peer: NodeId,
     queue: Receiver<Envelope>,
     state: Arc<LinkState>,
@@ -347,7 +382,7 @@ impl LinkTask {
                 let Err(why) = self.connect_and_send().await;
                 let was_connected = self.state.connected.send_replace(false);
                 if exit.should_report(was_connected, &why) {
-                    self.groups.notify_peer_gone(self.peer);
+                    self.groups.notify_all(Notice::PeerGone(self.peer));
                 }
                 self.discard_queue();
                 *self.state.lock_refusal() = why.refusal();
@@ -373,32 +408,39 @@ impl LinkTask {
         let ((requests, mut replies), peer) =
             self.connect(KEEPALIVE_TIMEOUT, &state.urgent).await?;
         *self.state.lock_handshake_result() = HandshakeResult::Welcome(peer.greeting.clone());
-        let identity = Arc::clone(&self.identity);
+        let (identity, keepalive) = (Arc::clone(&self.identity), peer.keepalive);
         let mut refused = std::pin::pin!(identity.wait_for_revocation(peer));
         self.backoff.reset();
         self.report.log_connected();
         *self.state.lock_refusal() = None;
         *self.state.lock_error() = None;
         self.state.connected.send_replace(true);
+        let monitored = self.detector.as_ref().map(|it| it.on_connected(self.peer, keepalive));
+        let sends_keepalives = monitored.is_some() && keepalive.is_some();
+        state.keepalive.notify_one(); // The first frame begins a new epoch at the peer.
+        let mut updates = SentUpdates::default();
         loop {
             // A message leaves the queue only when the stream has space for it.
             let next = async {
                 let room = requests.reserve().await.map_err(|_| LinkError::Closed)?;
                 let first = tokio::select! {
-                    first = self.queue.recv() => Some(first.ok_or(LinkError::Closed)?),
-                    _ = addresses.changed() => None,
+                    first = self.queue.recv() => Due::Frame(Some(first.ok_or(LinkError::Closed)?)),
+                    () = state.keepalive.notified(), if sends_keepalives => Due::Frame(None),
+                    _ = addresses.changed() => Due::Addresses,
                     why = &mut refused => return Err(LinkError::Refused(why)),
                 };
                 Ok::<_, LinkError>((room, first))
             };
             let (room, first) = race_with_stream_end(&mut replies, &state.urgent, next).await??;
             let content = match first {
-                Some(first) => {
-                    let envelopes = self.fill_frame([first]);
-                    let applied = self.progress_to_wire(&envelopes);
-                    Request::Frame(wire::Frame { envelopes, clock_ms: wall_clock().0, applied })
+                Due::Frame(first) => {
+                    let frame = self.fill_frame(first, &mut updates);
+                    let applied = self.progress_to_wire(&frame.envelopes);
+                    let resignations = self.take_resignations();
+                    let clock_ms = wall_clock().0;
+                    Request::Frame(wire::Frame { clock_ms, applied, resignations, ..frame })
                 }
-                None => {
+                Due::Addresses => {
                     let members = self.identity.book.to_wire();
                     Request::Addresses(wire::Addresses { members })
                 }
@@ -433,16 +475,33 @@ impl LinkTask {
         groups.into_iter().filter_map(applied).collect()
     }
 
+    fn take_resignations(&self) -> Vec<wire::frame::Resignation> {
+        let resignations = std::mem::take(&mut *lock(&self.state.resignations)).into_iter();
+        resignations
+            .map(|(group, term)| wire::frame::Resignation { group: group.0, term: term.0 })
+            .collect()
+    }
+
     /// These messages and all that wait, up to the limit of a frame.
-    fn fill_frame(&mut self, taken: impl IntoIterator<Item = Envelope>) -> Vec<wire::Envelope> {
+    fn fill_frame(
+        &mut self,
+        taken: impl IntoIterator<Item = Envelope>,
+        updates: &mut SentUpdates,
+    ) -> wire::Frame {
         let (mut taken, mut envelopes, mut bytes) = (taken.into_iter(), Vec::new(), 0);
-        while let Some(envelope) =
-            taken.next().or_else(|| (bytes < FRAME_BYTES_TARGET).then(|| self.queue.try_recv())?)
-        {
+        while let Some(envelope) = taken.next().or_else(|| {
+            let has_room = bytes < FRAME_BYTES_TARGET && envelopes.len() < FRAME_MESSAGES_MAX;
+            has_room.then(|| self.queue.try_recv())?
+        }) {
             bytes += envelope.size_bytes();
             envelopes.push(envelope.into());
         }
-        envelopes
+        self.frame_of(envelopes, updates)
+    }
+
+    fn frame_of(&self, envelopes: Vec<wire::Envelope>, updates: &mut SentUpdates) -> wire::Frame {
+        let groups = updates.next(&self.identity, envelopes.iter().map(|it| it.group));
+        wire::Frame { envelopes, groups, ..wire::Frame::default() }
     }
 
     /// Drops messages that waited for a lost connection: they are outdated.

@@ -37,8 +37,7 @@ async fn probe_member(
         LeaderRequest::Change(MembershipEdit::Promote(id)) => (*id, None),
         _ => return Ok(()),
     };
-    let members =
-        identity.lock_admission().groups().find(|it| it.0 == group).map(|it| it.1.clone());
+    let members = identity.lock_admission().membership(group).cloned();
     let recorded = members.as_ref().and_then(|members| members.directory(id));
     // Any node may become a learner whose directory is not recorded yet.
     let is_taken = recorded.is_some() || members.is_some_and(|members| members.is_voter(id));

@@ -21,14 +21,14 @@ const INTERVAL: Duration = Duration::from_millis(200);
 /// stalled. An idle one has keepalive pings.
 const STALLED_AFTER: Duration = Duration::from_millis(2500);
 
-/// Sends a receipt for each interval in which `has_read` was set.
+/// Sends a receipt for each interval in which `has_read` was set, or for all if nobody sets it.
 pub(crate) async fn send_receipts(
-    has_read: &AtomicBool,
+    has_read: Option<&AtomicBool>,
     replies: &mpsc::Sender<Result<wire::PeerReply, Status>>,
 ) -> std::convert::Infallible {
     loop {
         sleep(INTERVAL).await;
-        if has_read.swap(false, Ordering::Relaxed) {
+        if has_read.is_none_or(|it| it.swap(false, Ordering::Relaxed)) {
             let content = Some(Content::Receipt(wire::Receipt {}));
             let _ = replies.try_send(Ok(wire::PeerReply { content })); // A queued one says the same.
         }

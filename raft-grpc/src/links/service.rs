@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_core::{Envelope, GroupId, LogIndex, NodeId};
+use raft_core::{Envelope, GroupId, LogIndex, NodeId, Term};
 use raft_env::sim;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -14,16 +14,17 @@ use tokio_util::task::TaskTracker;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::error::NotApplied;
-use crate::inbox::Progress;
 use crate::inbox::admin::OrderError;
-use crate::inbox::pending::{Answer, Forwarded, Proposal, Waiter};
+use crate::inbox::pending::{Answer, Failure, Forwarded, Proposal, Waiter};
+use crate::inbox::{Notice, Progress};
 use crate::links::connect::{FRAME_BYTES_TARGET, GREETING_TIMEOUT};
 use crate::links::convert::{admin_outcome_to_wire, admin_request_from_wire, answer_to_wire};
 use crate::links::forward::{FRAME_PROPOSALS_MAX, UNDER_WAY_MAX};
 use crate::links::groups::dispatch::Groups;
 use crate::links::handshake::{
-    Identity, Peer, Reason, Refusal, Session, check_release, check_versions,
+    Identity, Peer, Reason, ReceivedUpdates, Refusal, Session, check_release, check_versions,
 };
+use crate::links::inquiry::Inquiries;
 use crate::links::peer::Links;
 use crate::links::probe::probe_then_execute;
 use crate::links::receipts::{RECEIPTS, send_receipts};
@@ -46,6 +47,7 @@ pub(crate) struct Service {
     pub(crate) identity: Arc<Identity>,
     pub(crate) links: Arc<Links>,
     pub(crate) groups: Arc<Groups>,
+    pub(crate) inquiries: Arc<Inquiries>,
     pub(crate) tasks: TaskTracker,
     pub(crate) stop: CancellationToken,
     pub(crate) throttle: Arc<Throttle>,
@@ -62,7 +64,7 @@ impl Raft for Service {
     ) -> Result<Response<Self::PeerStream>, Status> {
         use wire::peer_request::Content;
         let remote = Remote::from_request(&request);
-        let has_read = remote.as_ref().map(|it| Arc::clone(&it.has_read)).unwrap_or_default();
+        let has_read = remote.as_ref().and_then(|it| it.has_read.clone());
         let (metadata, _, mut requests) = request.into_parts();
         let first = with_hello_timeout(requests.message()).await?;
         check_release(&metadata).map_err(|why| self.refuse(remote.as_ref(), &why))?;
@@ -73,8 +75,8 @@ impl Raft for Service {
         let visit = self.admit(remote.as_ref(), hello)?;
         self.links.time.forget_peer_clock(visit.peer.process.id);
         let (replies, stream) = mpsc::channel(REPLIES_MAX);
-        let welcome = wire::peer_reply::Content::Welcome(self.identity.welcome_message());
-        let content = Some(welcome);
+        let welcome = self.identity.welcome_message(visit.peer.process.id);
+        let content = Some(wire::peer_reply::Content::Welcome(welcome));
         let _ = replies.send(Ok(wire::PeerReply { content })).await; // The queue has room.
         let (identity, peer) = (Arc::clone(&self.identity), visit.peer.clone());
         let messages = MessageStream {
@@ -92,7 +94,7 @@ impl Raft for Service {
                 tokio::select! {
                     biased;
                     end = messages.receive_all() => end,
-                    never = send_receipts(&has_read, &replies) => match never {},
+                    never = send_receipts(has_read.as_deref(), &replies) => match never {},
                 }
             };
             let ended =
@@ -121,14 +123,17 @@ impl Raft for Service {
         };
         let visit = self.admit(remote.as_ref(), hello)?;
         let (replies, stream) = mpsc::channel(REPLIES_MAX);
-        let welcome = wire::forward_reply::Content::Welcome(self.identity.welcome_message());
+        let welcome = self.identity.welcome_message(visit.peer.process.id);
+        let welcome = wire::forward_reply::Content::Welcome(welcome);
         let _ = replies.send(Ok(wrap_forward_reply(welcome))).await; // The queue has room.
         let (identity, peer) = (Arc::clone(&self.identity), visit.peer.clone());
         let forwarding = ProposalStream {
             requests,
             replies: replies.clone(),
             groups: Arc::clone(&self.groups),
-            _visit: visit,
+            identity: Arc::clone(&self.identity),
+            visit,
+            updates: ReceivedUpdates::default(),
         };
         let (stop, throttle) = (self.stop.clone(), Arc::clone(&self.throttle));
         self.tasks.spawn(async move {
@@ -157,7 +162,8 @@ impl Raft for Service {
             operation: {wanted}", visit.peer.process.id);
         let timeout = Duration::from_millis(timeout_ms).min(ORDER_TIMEOUT_MAX);
         // Ends when the driver ends, at the latest.
-        let end = match self.groups.endpoint(GroupId(group)) {
+        let origin = ReceivedUpdates::default().admit(&self.identity, &visit.peer, GroupId(group));
+        let end = match origin.and(self.groups.endpoint(GroupId(group))) {
             Some(endpoint) => {
                 probe_then_execute(
                     &self.identity,
@@ -170,8 +176,20 @@ impl Raft for Service {
             }
             None => Err(OrderError::NotLeader { leader: None }),
         };
-        let (welcome, outcome) = (self.identity.welcome_message(), admin_outcome_to_wire(end));
-        Ok(Response::new(wire::OrderReply { welcome: Some(welcome), outcome: Some(outcome) }))
+        let welcome = Some(self.identity.welcome_for_group(GroupId(group)));
+        Ok(Response::new(wire::OrderReply { welcome, outcome: Some(admin_outcome_to_wire(end)) }))
+    }
+
+    async fn inquire(
+        &self,
+        request: Request<wire::InquiryRequest>,
+    ) -> Result<Response<wire::InquiryReply>, Status> {
+        let (remote, request) = (Remote::from_request(&request), request.into_inner());
+        let names = remote.as_ref().and_then(|remote| remote.names.as_deref());
+        (self.identity.check_certificate(request.from, names))
+            .and_then(|()| self.identity.check_callee(&request.cluster, request.to))
+            .map_err(|why| self.refuse(remote.as_ref(), &why))?;
+        self.inquiries.answer(&request).map(Response::new)
     }
 }
 
@@ -185,7 +203,7 @@ impl Service {
         let hello = hello.ok_or_else(|| self.refuse(remote, &Refusal::no_greeting()))?;
         let names = remote.and_then(|remote| remote.names.as_deref());
         let admitted = check_versions(hello.oldest_protocol_version, hello.protocol_version)
-            .and_then(|()| self.identity.check_certificate(&hello, names))
+            .and_then(|()| self.identity.check_certificate(hello.from, names))
             .and_then(|()| self.identity.check_hello(&hello));
         // A peer that this node has never met may be reachable by now, too.
         let is_alive = admitted.as_ref().err().is_none_or(|why| why.reason == Reason::NeverMet);
@@ -254,6 +272,8 @@ impl MessageStream {
     /// Receives messages until the stream ends. [`Groups`] describes what happens when an inbox is
     /// full.
     async fn receive_all(mut self) -> Result<(), Status> {
+        let peer = self.visit.peer.process.id;
+        let (mut updates, mut is_first) = (ReceivedUpdates::default(), true);
         while let Some(request) = self.requests.message().await? {
             let frame = match request.content {
                 Some(wire::peer_request::Content::Frame(frame)) => frame,
@@ -265,15 +285,23 @@ impl MessageStream {
                     return Err(Status::invalid_argument("expected a frame of messages"));
                 }
             };
-            self.links.on_frame(self.visit.peer.process.id, frame.clock_ms);
+            self.links.on_frame(peer, frame.clock_ms);
+            // Only the stream of urgent messages has clocks.
+            if let Some(detector) = self.links.detector.as_ref().filter(|_| frame.clock_ms > 0) {
+                detector.on_frame(peer, std::mem::take(&mut is_first));
+            }
+            updates.record(frame.groups)?;
             for wire::frame::Applied { group, index, is_full } in frame.applied {
                 let progress = Progress { applied: LogIndex(index), is_full };
-                self.groups.report_progress(GroupId(group), self.visit.peer.process.id, progress);
+                self.groups.report_progress(GroupId(group), peer, progress);
             }
             let envelopes = frame.envelopes.into_iter();
             let envelopes = envelopes.map(|envelope| self.decode_and_check(envelope));
-            let origin = |group| self.visit.peer.origin(group);
+            let origin = |group| updates.admit(&self.identity, &self.visit.peer, group);
             self.groups.deliver(envelopes.collect::<Result<_, _>>()?, origin).await;
+            for wire::frame::Resignation { group, term } in frame.resignations {
+                self.groups.notify(GroupId(group), Notice::Resigned(peer, Term(term)));
+            }
             if sim::buggify("a stream of messages ends", 300) {
                 break;
             }
@@ -301,7 +329,9 @@ struct ProposalStream {
     requests: Streaming<wire::ForwardRequest>,
     replies: mpsc::Sender<Result<wire::ForwardReply, Status>>,
     groups: Arc<Groups>,
-    _visit: Session,
+    identity: Arc<Identity>,
+    visit: Session,
+    updates: ReceivedUpdates,
 }
 
 impl ProposalStream {
@@ -332,18 +362,20 @@ impl ProposalStream {
     }
 
     fn handle_request(
-        &self,
+        &mut self,
         request: wire::ForwardRequest,
         answers: &mpsc::Sender<(u64, Answer)>,
     ) -> Result<(), Status> {
         use wire::forward_request::Content;
-        let Some(Content::Proposals(wire::Proposals { proposals })) = request.content else {
+        let Some(Content::Proposals(wire::Proposals { proposals, groups })) = request.content
+        else {
             return Err(Status::invalid_argument("expected a frame of proposals"));
         };
         if proposals.len() > FRAME_PROPOSALS_MAX {
             let why = format!("at most {FRAME_PROPOSALS_MAX} proposals fit into a frame");
             return Err(Status::invalid_argument(why));
         }
+        self.updates.record(groups)?;
         for wire::Proposal { id, command, group } in proposals {
             // There is space: it was checked before the frame was received, and nothing else sends
             // to this queue.
@@ -361,6 +393,9 @@ impl ProposalStream {
         let Some(endpoint) = self.groups.endpoint(group) else {
             return waiter.reject_for_shutdown();
         };
+        if self.updates.admit(&self.identity, &self.visit.peer, group).is_none() {
+            return waiter.answer(Err(Failure::NotLeader { hint: None }));
+        }
         if let Err(why) = endpoint.accepts.check(&command) {
             return waiter.answer(Err(why.into()));
         }

@@ -43,8 +43,9 @@ pub(crate) struct Remote {
     pub(crate) address: SocketAddr,
     /// The names in the caller's certificate; `None` on a plaintext connection.
     pub(crate) names: Option<Arc<CertificateNames>>,
-    /// Set whenever bytes arrive, for [receipts](crate::links::receipts).
-    pub(crate) has_read: Arc<AtomicBool>,
+    /// Set whenever bytes arrive, for [receipts](crate::links::receipts). `None` on a server of
+    /// the program.
+    pub(crate) has_read: Option<Arc<AtomicBool>>,
 }
 
 impl Remote {

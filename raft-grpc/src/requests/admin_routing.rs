@@ -132,7 +132,7 @@ async fn forward_once(
     let left = deadline.saturating_duration_since(Instant::now());
     let left = left.saturating_sub(MARGIN_MAX.min(left / 10));
     let request = wire::OrderRequest {
-        hello: Some(identity.hello_message(leader)),
+        hello: Some(identity.hello_for_group(leader, group)),
         timeout_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX),
         order: Some(admin_request_to_wire(wanted)),
         as_of: wanted.expected_membership_index().map(|index| index.0),

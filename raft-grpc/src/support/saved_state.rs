@@ -81,20 +81,13 @@ pub(crate) struct SavedState {
 }
 
 impl SavedState {
-    /// Asks the state machine on a blocking thread, and gives it back.
-    pub(crate) async fn read<S: StateMachine>(
-        state: S,
-        accept_data_loss: bool,
-    ) -> Result<(S, Self), StartError> {
-        let read = raft_env::task::spawn_blocking(move || {
-            let position = catch_panic("saved", || state.try_saved())?.map_err(Fatal::State)?;
-            let cluster = saved_cluster_id(&state)?;
-            let may_replace = accept_data_loss && position != LogPosition::ZERO;
-            let replacement = may_replace.then(|| Captured::from_state(&state)).transpose()?;
-            Ok((state, Self { position, cluster, replacement }))
-        });
-        let read = read.await.map_err(|error| StartError::Thread(io::Error::other(error)))?;
-        read.map_err(StartError::from_state_machine)
+    /// Asks the state machine. Blocks.
+    pub(crate) fn read<S: StateMachine>(state: &S, accept_data_loss: bool) -> Result<Self, Fatal> {
+        let position = catch_panic("saved", || state.try_saved())?.map_err(Fatal::State)?;
+        let cluster = saved_cluster_id(state)?;
+        let may_replace = accept_data_loss && position != LogPosition::ZERO;
+        let replacement = may_replace.then(|| Captured::from_state(state)).transpose()?;
+        Ok(Self { position, cluster, replacement })
     }
 
     /// Opens the log of `node`, so that it can continue this state. `host` is the id of its

@@ -1,10 +1,11 @@
 //! The events of a node: a stream of new events, and the last ones at any time.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
 use raft_core::Event;
+use raft_env::sync::lock;
 use tokio::sync::broadcast;
 
 /// How many events are kept, and how far a subscriber may lag.
@@ -47,30 +48,35 @@ impl Events {
 /// The driver's side of the events.
 #[derive(Debug)]
 pub(crate) struct EventBuffer {
-    sender: broadcast::Sender<NodeEvent>,
-    last: Arc<Mutex<VecDeque<NodeEvent>>>,
+    shared: Arc<Mutex<Shared>>,
     count: u64,
 }
 
 /// The side of the subscribers.
 #[derive(Debug)]
 pub(crate) struct EventReader {
-    /// Does not keep the channel open, so that listeners see the end of the node.
-    sender: broadcast::WeakSender<NodeEvent>,
-    last: Arc<Mutex<VecDeque<NodeEvent>>>,
+    shared: Arc<Mutex<Shared>>,
+}
+
+#[derive(Debug, Default)]
+struct Shared {
+    last: VecDeque<NodeEvent>,
+    /// Made for the first subscriber, because it allocates all its slots at once.
+    sender: Option<broadcast::Sender<NodeEvent>>,
+    has_ended: bool,
 }
 
 /// Creates an empty event log.
 pub(crate) fn event_buffer() -> (EventBuffer, EventReader) {
-    let (sender, _) = broadcast::channel(EVENTS_KEPT);
-    let last = Arc::new(Mutex::new(VecDeque::with_capacity(EVENTS_KEPT)));
-    let readers = EventReader { sender: sender.downgrade(), last: Arc::clone(&last) };
-    (EventBuffer { sender, last, count: 0 }, readers)
+    let shared = Arc::default();
+    (EventBuffer { shared: Arc::clone(&shared), count: 0 }, EventReader { shared })
 }
 
-fn lock(last: &Mutex<VecDeque<NodeEvent>>) -> MutexGuard<'_, VecDeque<NodeEvent>> {
-    // Each statement leaves the events consistent, so a poisoned lock is harmless.
-    last.lock().unwrap_or_else(PoisonError::into_inner)
+impl Drop for EventBuffer {
+    fn drop(&mut self) {
+        let mut shared = lock(&self.shared);
+        (shared.sender, shared.has_ended) = (None, true);
+    }
 }
 
 impl EventBuffer {
@@ -82,31 +88,31 @@ impl EventBuffer {
         self.count += 1;
         let event =
             NodeEvent { number: self.count, at: raft_env::wall_clock(), event: event.clone() };
-        let mut last = lock(&self.last);
+        let Shared { last, sender, .. } = &mut *lock(&self.shared);
         if last.len() == EVENTS_KEPT {
             last.pop_front();
         }
-        last.push_back(event.clone());
-        drop(last);
-        // Fails if there are no subscribers.
-        let _ = self.sender.send(event);
+        if let Some(sender) = sender {
+            let _ = sender.send(event.clone()); // Fails if there are no subscribers.
+        }
+        last.push_back(event);
     }
 }
 
 impl EventReader {
     /// Subscribes to the events from now on.
     pub(crate) fn subscribe(&self) -> Events {
-        let receiver = match self.sender.upgrade() {
-            Some(sender) => sender.subscribe(),
-            // The node has ended, so the subscriber gets a closed channel.
-            None => broadcast::channel(1).1,
-        };
-        Events { receiver }
+        let mut shared = lock(&self.shared);
+        if shared.has_ended {
+            return Events { receiver: broadcast::channel(1).1 }; // A closed channel.
+        }
+        let sender = shared.sender.get_or_insert_with(|| broadcast::Sender::new(EVENTS_KEPT));
+        Events { receiver: sender.subscribe() }
     }
 
     /// The last events, the newest last.
     pub(crate) fn recent(&self) -> Vec<NodeEvent> {
-        lock(&self.last).iter().cloned().collect()
+        lock(&self.shared).last.iter().cloned().collect()
     }
 }
 

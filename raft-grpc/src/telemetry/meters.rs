@@ -12,10 +12,41 @@ use crate::error::ProposeError;
 /// The causes of a stall. A leader steps down for the first two.
 const STALL_CAUSES: [&str; 3] = ["apply", "replication", "commit"];
 
+/// The label `group` in the metrics of a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum GroupLabel {
+    /// The only group of its node.
+    None,
+    Own(GroupId),
+    /// The groups beyond the limit share their counters and histograms, and have no gauges.
+    Other,
+}
+
+impl GroupLabel {
+    pub(crate) fn value(self) -> Option<String> {
+        match self {
+            Self::None => None,
+            Self::Own(group) => Some(group.0.to_string()),
+            Self::Other => Some("other".to_owned()),
+        }
+    }
+
+    fn labels(self) -> Vec<Label> {
+        self.value().map(|value| Label::new("group", value)).into_iter().collect()
+    }
+
+    fn labels_with(self, key: &'static str, value: impl std::fmt::Display) -> Vec<Label> {
+        self.labels().into_iter().chain([Label::new(key, value.to_string())]).collect()
+    }
+
+    fn gauge(self, register: impl FnOnce() -> Gauge) -> Gauge {
+        if self == Self::Other { Gauge::noop() } else { register() }
+    }
+}
+
 /// The metrics of a node's role and log.
 pub(crate) struct StatusGauges {
-    /// The group, if the node runs several.
-    labels: Vec<Label>,
+    group: GroupLabel,
     term: Gauge,
     is_leader: Gauge,
     leader_changes: Counter,
@@ -34,24 +65,22 @@ impl std::fmt::Debug for StatusGauges {
 }
 
 impl StatusGauges {
-    pub(crate) fn new(group: Option<GroupId>) -> Self {
+    pub(crate) fn new(group: GroupLabel) -> Self {
         describe_metrics();
-        let label = |group: GroupId| Label::new("group", group.0.to_string());
-        let labels: Vec<Label> = group.into_iter().map(label).collect();
-        let leader_changes = metrics::counter!("raft_leader_changes_total", labels.clone());
+        let leader_changes = metrics::counter!("raft_leader_changes_total", group.labels());
         // Creates the metrics before the first event.
         leader_changes.increment(0);
         missing_logs_counter().increment(0);
-        drop(snapshot_time_histogram());
+        drop(snapshot_time_histogram(group));
         let gauges = Self {
-            term: metrics::gauge!("raft_term", labels.clone()),
-            is_leader: metrics::gauge!("raft_is_leader", labels.clone()),
+            term: group.gauge(|| metrics::gauge!("raft_term", group.labels())),
+            is_leader: group.gauge(|| metrics::gauge!("raft_is_leader", group.labels())),
             leader_changes,
-            commit_index: metrics::gauge!("raft_commit_index", labels.clone()),
-            applied_index: metrics::gauge!("raft_applied_index", labels.clone()),
+            commit_index: group.gauge(|| metrics::gauge!("raft_commit_index", group.labels())),
+            applied_index: group.gauge(|| metrics::gauge!("raft_applied_index", group.labels())),
             leader: None,
             lagging: Vec::new(),
-            labels,
+            group,
         };
         gauges.set_stall(None);
         for cause in STALL_CAUSES {
@@ -62,8 +91,8 @@ impl StatusGauges {
 
     pub(crate) fn set_stall(&self, now: Option<&str>) {
         for cause in STALL_CAUSES {
-            let gauge = metrics::gauge!("raft_stalled", self.labels_with("cause", cause));
-            gauge.set(u8::from(now == Some(cause)));
+            let gauge = || metrics::gauge!("raft_stalled", self.group.labels_with("cause", cause));
+            self.group.gauge(gauge).set(u8::from(now == Some(cause)));
         }
     }
 
@@ -72,17 +101,13 @@ impl StatusGauges {
     }
 
     fn step_down_counter(&self, cause: &str) -> Counter {
-        metrics::counter!("raft_stall_step_downs_total", self.labels_with("cause", cause))
+        metrics::counter!("raft_stall_step_downs_total", self.group.labels_with("cause", cause))
     }
 
     /// Sets whether the link to a peer works; `None` if there is none any more.
     pub(crate) fn set_link_up(&self, peer: NodeId, is_up: Option<bool>) {
-        let gauge = metrics::gauge!("raft_peer_up", self.labels_with("peer", peer.get()));
-        gauge.set(is_up.map_or(f64::NAN, f64::from));
-    }
-
-    fn labels_with(&self, key: &'static str, value: impl std::fmt::Display) -> Vec<Label> {
-        self.labels.iter().cloned().chain([Label::new(key, value.to_string())]).collect()
+        let gauge = || metrics::gauge!("raft_peer_up", self.group.labels_with("peer", peer.get()));
+        self.group.gauge(gauge).set(is_up.map_or(f64::NAN, f64::from));
     }
 
     /// Counts a change of the leader.
@@ -111,7 +136,8 @@ impl StatusGauges {
     }
 
     fn lag_gauge(&self, peer: NodeId) -> Gauge {
-        metrics::gauge!("raft_follower_lag_entries", self.labels_with("peer", peer.get()))
+        let labels = || self.group.labels_with("peer", peer.get());
+        self.group.gauge(|| metrics::gauge!("raft_follower_lag_entries", labels()))
     }
 }
 
@@ -139,16 +165,17 @@ impl std::fmt::Debug for RequestMeters {
 }
 
 impl RequestMeters {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(group: GroupLabel) -> Self {
         describe_metrics();
         let failed = |outcome: &'static str| {
-            let counter = metrics::counter!("raft_proposals_failed_total", "outcome" => outcome);
+            let labels = group.labels_with("outcome", outcome);
+            let counter = metrics::counter!("raft_proposals_failed_total", labels);
             counter.increment(0);
             counter
         };
         Self {
-            proposal: metrics::histogram!("raft_proposal_seconds"),
-            read_index: metrics::histogram!("raft_read_index_seconds"),
+            proposal: metrics::histogram!("raft_proposal_seconds", group.labels()),
+            read_index: metrics::histogram!("raft_read_index_seconds", group.labels()),
             not_applied: failed("not_applied"),
             unknown: failed("unknown"),
         }
@@ -170,15 +197,15 @@ impl RequestMeters {
 }
 
 /// The time to apply the entries that were committed together.
-pub(crate) fn apply_time_histogram() -> Histogram {
+pub(crate) fn apply_time_histogram(group: GroupLabel) -> Histogram {
     describe_metrics();
-    metrics::histogram!("apply_seconds")
+    metrics::histogram!("apply_seconds", group.labels())
 }
 
 /// The time to write a snapshot.
-pub(crate) fn snapshot_time_histogram() -> Histogram {
+pub(crate) fn snapshot_time_histogram(group: GroupLabel) -> Histogram {
     describe_metrics();
-    metrics::histogram!("snapshot_seconds")
+    metrics::histogram!("snapshot_seconds", group.labels())
 }
 
 /// Messages to a member that were dropped.

@@ -1,34 +1,14 @@
 //! One node of a simulated cluster, through all its boots.
 
 use std::cell::{OnceCell, RefCell};
-use std::fmt;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
-use raft_grpc::{Disk, NodeConfig, NodeId, NodeStatus, RaftHandle, StateMachine};
+use raft_grpc::{NodeConfig, NodeStatus, RaftHandle, StateMachine};
 
-use super::observed::{Journal, Observed};
 use crate::Machine;
-
-/// One start of a node, for which a [`SimCluster`](crate::SimCluster) needs a state machine.
-#[non_exhaustive]
-pub struct Boot {
-    /// The node. The [reference](crate::SimCluster::assert_agreement) of each check has an id that
-    /// nothing had before, and an empty disk.
-    pub id: NodeId,
-    /// The node's data directory, for a state machine with files of its own. A power cut loses a
-    /// random part of what is not synced. The log is there too, so begin your names with `state`.
-    pub disk: Arc<dyn Disk>,
-    /// Whether the power was cut since the last start. A state machine on a mock of a database,
-    /// which the test keeps for each id, must then drop what it has not synced.
-    pub has_lost_power: bool,
-}
-
-impl fmt::Debug for Boot {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Boot").field("id", &self.id).finish_non_exhaustive()
-    }
-}
+use crate::observed::{Journal, Observed};
+use crate::reference::Boot;
 
 pub(super) type Factory<S> = Rc<RefCell<dyn FnMut(&Boot) -> S>>;
 

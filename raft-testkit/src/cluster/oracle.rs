@@ -1,22 +1,12 @@
 //! The divergence check: every replica equals a reference state machine that has had no faults.
 
 use std::fmt::Debug;
-use std::sync::Arc;
-use std::time::Duration;
 
-use raft_grpc::{Consistency, LogPosition, NodeId, RaftHandle, StateMachine};
-use raft_wal::sim::SimDisk;
+use raft_grpc::{Consistency, NodeId, RaftHandle, StateMachine};
 
-use super::observed::Record;
-use super::{Boot, Observed, SimCluster, TEST_TIMEOUT, TRY_TIME};
-
-/// The view of a node's state at one moment.
-pub(super) struct Sample<T> {
-    id: NodeId,
-    time: Duration,
-    applied: LogPosition,
-    view: T,
-}
+use super::{SimCluster, TEST_TIMEOUT, TRY_TIME};
+use crate::observed::Observed;
+use crate::reference::{self, Sample};
 
 impl<S: StateMachine> SimCluster<S> {
     /// Divergence check: asserts that every member runs, has every acknowledged command, and agrees
@@ -74,47 +64,13 @@ impl<S: StateMachine> SimCluster<S> {
         Some(Sample { id, time: self.world.now(), applied, view })
     }
 
-    /// Replays the committed commands on a reference, and compares it with each sample at that
-    /// position.
     pub(super) fn compare_with_reference<T: PartialEq + Debug>(
         &self,
-        mut samples: Vec<Sample<T>>,
+        samples: Vec<Sample<T>>,
         view: fn(&S) -> T,
     ) {
         self.assert_no_failure();
-        samples.sort_by_key(|sample| sample.applied.index);
-        let mut reference = self.new_reference_machine();
-        let mut records = self.journal.lock_records().commands.clone().into_values().peekable();
-        for Sample { id, time, applied, view: seen } in samples {
-            while let Some(Record { entry, response }) =
-                records.next_if(|it| it.entry.position.index <= applied.index)
-            {
-                let (position, command) = (entry.position, &entry.command);
-                let expected = reference.try_apply(&entry).expect("the reference applies it");
-                reference.end_batch(position).expect("the reference ends its batch");
-                assert!(
-                    response == expected,
-                    "the nodes answer {command:?} at {position} with {response:?}, \
-                     the reference with {expected:?}"
-                );
-            }
-            let expected = view(&reference);
-            assert!(
-                seen == expected,
-                "{id} had the state {seen:?} as of {applied}, at {time:?}; \
-                 the reference has {expected:?}\n{}\n\
-                 `apply` is not deterministic, or a snapshot or a restart has changed the state",
-                first_difference(&seen, &expected)
-            );
-        }
-    }
-
-    fn new_reference_machine(&self) -> S {
-        let number = self.journal.lock_records().references;
-        self.journal.lock_records().references += 1;
-        let id = NodeId::new(u64::MAX - number).expect("it is not zero");
-        let disk = Arc::new(SimDisk::new(number));
-        self.factory.borrow_mut()(&Boot { id, disk, has_lost_power: false })
+        reference::compare(&self.journal, |boot| self.factory.borrow_mut()(boot), samples, view);
     }
 
     pub(super) fn assert_no_failure(&self) {
@@ -130,12 +86,4 @@ impl<S: StateMachine> SimCluster<S> {
         self.assert_no_failure();
         panic!("{symptom}")
     }
-}
-
-/// The first line in which the two views differ, when each item has a line.
-fn first_difference<T: Debug>(seen: &T, expected: &T) -> String {
-    let [seen, expected] = [seen, expected].map(|view| format!("{view:#?}"));
-    let lines = seen.lines().zip(expected.lines()).find(|(seen, expected)| seen != expected);
-    let (seen, expected) = lines.unwrap_or_default();
-    format!("the first difference: `{}` in place of `{}`", seen.trim(), expected.trim())
 }

@@ -10,8 +10,8 @@ use futures_util::future::{Either, join, join_all, select};
 use raft_grpc::{Applied, Consistency, NodeId, ProposeError, ReadError, StateMachine, Unknown};
 
 use super::SimCluster;
-use super::oracle::Sample;
 use crate::Link;
+use crate::reference::Sample;
 
 const CLIENTS: u64 = 4;
 

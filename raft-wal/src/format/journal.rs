@@ -183,6 +183,15 @@ pub(crate) fn has_batch_header_at(half: &[u8], salt: u64, offset: usize) -> bool
     })
 }
 
+/// Whether these damaged bytes can have been only one batch with written bytes: they are too few for
+/// two, or one of the two lengths in the header covers them.
+pub(crate) fn is_single_batch(damaged: &[u8]) -> bool {
+    let length = damaged.len() as u64;
+    damaged.len() < 4 * SECTOR_BYTES
+        || u64::from(u32_at(damaged, AT_BATCH_BYTES)) == length
+        || batch_encoded_len(u32_at(damaged, AT_RECORDS_BYTES).into()) == length
+}
+
 /// Decodes the batch at `offset` of this half, if it is whole. Returns its records and its end.
 pub(crate) fn decode_batch(
     half: &[u8],

@@ -9,7 +9,9 @@ use rustix::fs::FlockOperation;
 
 use crate::disk::DiskFile;
 use crate::error::{DiskError, OpenError};
-use crate::file_disk::{LOCK_FILE, RealFile, list_file_names, open_regular, try_flock, unlock};
+use crate::file_disk::{
+    LOCK_FILE, RealFile, descriptors_max, list_file_names, open_regular, try_flock, unlock,
+};
 
 /// All files of a directory at one moment, kept open since then.
 ///
@@ -37,9 +39,9 @@ impl OpenedFiles {
             try_flock(lock, FlockOperation::NonBlockingLockShared, dir)?;
         }
         let names = list_file_names(dir).map_err(failed("list"))?;
-        // If a file cannot be opened, a later read tries again and reports the error.
+        // If a file cannot be opened, or there are too many, a later read tries again and reports the error.
         let open = |name: &String| Some((name.clone(), open_regular(&dir.join(name)).ok()?));
-        let files = names.iter().filter_map(open).collect();
+        let files = names.iter().take(descriptors_max()).filter_map(open).collect();
         if let Some(lock) = &lock {
             unlock(lock);
         }

@@ -135,7 +135,7 @@ impl Log {
     fn try_rewrite_segments(&mut self, place: usize, tail: Tail) -> Result<(), WalError> {
         let number = self.next_temp_file_number();
         let (segment, header) =
-            rewrite_tail(&self.disk, self.segment_bytes, tail, number, &mut self.buffer)
+            rewrite_tail(&self.disk, self.current_segment_bytes(), tail, number, &mut self.buffer)
                 .map_err(WalError::from_allocation_error)?;
         let before = std::mem::replace(&mut self.segment, segment);
         self.header = header;

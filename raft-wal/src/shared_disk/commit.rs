@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use raft_env::sync::wait_while;
 
-use super::{SharedDiskStats, SyncHandle, lock};
+use super::{Descriptor, SharedDiskStats, lock};
 use crate::format::journal::JournalRecord;
 
 /// A request to make something durable in the journal.
@@ -17,8 +17,8 @@ pub(super) enum SyncRequest {
     Written {
         file: String,
         pieces: Vec<(u64, Vec<u8>)>,
-        /// A second handle, to sync the file itself later.
-        handle: Arc<SyncHandle>,
+        /// To sync the file itself later.
+        handle: Arc<Descriptor>,
     },
     /// Checkpoint: the file itself was synced, so all earlier records about it are obsolete.
     Settled { file: String },

@@ -1,52 +1,19 @@
 //! A file of a group, open for writing.
 
-use std::cell::{OnceCell, RefCell};
+use std::cell::RefCell;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use super::commit::SyncRequest;
-use super::{GroupClaim, Shared, SyncHandle, lock};
+use super::{Descriptor, GroupClaim, Shared};
 use crate::disk::DiskFile;
 use crate::format::SECTOR_BYTES;
 use crate::format::journal::JournalRecord;
 
-/// The current name of an open file.
-pub(super) struct CurrentName(Mutex<NameState>);
-
-struct NameState {
-    /// `None` if the file was removed, or another one replaced it.
-    name: Option<String>,
-    /// The number of directory syncs that had begun when the file got its name.
-    since: u64,
-}
-
-impl CurrentName {
-    pub(super) fn new(name: String, since: u64) -> Self {
-        Self(Mutex::new(NameState { name: Some(name), since }))
-    }
-
-    pub(super) fn set(&self, name: Option<String>, since: u64) {
-        *lock(&self.0) = NameState { name, since };
-    }
-
-    fn name(&self) -> Option<String> {
-        lock(&self.0).name.clone()
-    }
-
-    /// The name, if it is durable, so that a replay would find the file under it.
-    fn durable_name(&self, shared: &Shared) -> Option<String> {
-        let synced = shared.lock_files().directory_synced;
-        let named = lock(&self.0);
-        named.name.as_ref().filter(|_| named.since < synced).cloned()
-    }
-}
-
 /// An open file of a group. Its writes go to the file, and its syncs to the journal if possible.
 pub(super) struct GroupFile {
     shared: Arc<Shared>,
-    file: Box<dyn DiskFile>,
-    place: Arc<CurrentName>,
-    second: OnceCell<Arc<SyncHandle>>,
+    file: Arc<Descriptor>,
     unsynced: RefCell<UnsyncedWrites>,
     /// Keeps other logs away from the files of the group.
     _claim: Arc<GroupClaim>,
@@ -91,22 +58,11 @@ impl UnsyncedWrites {
 impl GroupFile {
     pub(super) fn new(
         shared: &Arc<Shared>,
-        file: Box<dyn DiskFile>,
-        place: Arc<CurrentName>,
+        file: Arc<Descriptor>,
         claim: &Arc<GroupClaim>,
     ) -> Self {
         let (shared, claim) = (Arc::clone(shared), Arc::clone(claim));
-        let (second, unsynced) = (OnceCell::new(), RefCell::default());
-        Self { shared, file, place, second, unsynced, _claim: claim }
-    }
-
-    /// A second handle of the file, for the thread that checkpoints it.
-    fn checkpoint_handle(&self, name: &str) -> io::Result<Arc<SyncHandle>> {
-        if let Some(second) = self.second.get() {
-            return Ok(Arc::clone(second));
-        }
-        let file = self.shared.with_poison_guard(|| self.shared.disk.open(name))?;
-        Ok(Arc::clone(self.second.get_or_init(|| Arc::new(Mutex::new(file)))))
+        Self { shared, file, unsynced: RefCell::default(), _claim: claim }
     }
 
     fn sync_bypassing_journal(&self, name: Option<&str>) -> io::Result<()> {
@@ -122,15 +78,16 @@ impl GroupFile {
 
 impl DiskFile for GroupFile {
     fn bytes(&self) -> io::Result<u64> {
-        self.file.bytes()
+        self.file.read(&self.shared, |file| file.bytes())
     }
 
     fn read_at(&self, into: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.file.read_at(into, offset)
+        self.file.read(&self.shared, |file| file.read_at(into, offset))
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
-        let written = self.shared.with_poison_guard(|| self.file.write_at(bytes, offset))?;
+        let write = || self.file.write_at(&self.shared, bytes, offset);
+        let written = self.shared.with_poison_guard(write)?;
         let bytes_max = self.shared.commit.max_journaled_write_bytes();
         self.unsynced.borrow_mut().record_write(
             &bytes[..written.min(bytes.len())],
@@ -142,17 +99,15 @@ impl DiskFile for GroupFile {
 
     fn sync(&self) -> io::Result<()> {
         let UnsyncedWrites { pieces, for_real, .. } = self.unsynced.borrow_mut().take();
-        let name = self.place.durable_name(&self.shared).filter(|_| !for_real);
+        let synced = self.shared.lock_files().directory_synced;
+        let name = self.file.durable_name(synced).filter(|_| !for_real);
         let Some(name) = name.filter(|name| name.len() <= JournalRecord::NAME_BYTES_MAX) else {
-            return self.sync_bypassing_journal(self.place.name().as_deref());
+            return self.sync_bypassing_journal(self.file.name().as_deref());
         };
         if pieces.is_empty() {
             return self.shared.commit.check_not_failed();
         }
-        let Ok(handle) = self.checkpoint_handle(&name) else {
-            // There may be too many open files. If the disk has failed, this reports it.
-            return self.sync_bypassing_journal(Some(&name));
-        };
+        let handle = Arc::clone(&self.file);
         self.shared.commit_to_journal(SyncRequest::Written { file: name, pieces, handle })
     }
 }
@@ -160,7 +115,7 @@ impl DiskFile for GroupFile {
 impl Drop for GroupFile {
     fn drop(&mut self) {
         let open = &mut self.shared.lock_files().open;
-        if let Some(name) = self.place.name() {
+        if let Some(name) = self.file.name() {
             open.remove(&name);
         }
     }

@@ -1,12 +1,13 @@
 //! The disk of one group, which sees only the files of that group.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
 use raft_core::GroupId;
 
-use super::file::{CurrentName, GroupFile};
-use super::{GroupClaim, JOURNAL_FILE, Shared, lock};
+use super::file::GroupFile;
+use super::{Descriptor, GroupClaim, JOURNAL_FILE, Shared, lock};
 use crate::disk::{Disk, DiskFile};
 use crate::identity::IDENTITY_FILE;
 
@@ -18,25 +19,19 @@ const PREFIX: &str = "group-";
 /// name also shows that there must be a journal.
 pub(super) const IDENTITY_OF_FIRST: &str = "group-0.IDENTITY";
 
-/// The files of one group.
-pub(super) struct GroupDisk {
-    shared: Arc<Shared>,
-    /// The prefix of the real names of its files. It is empty for group 0, which may have been a
-    /// single log before.
+/// The mapping between the names that the log of a group uses, and those in the directory.
+pub(super) struct GroupNames {
+    /// Empty for group 0, which may have been a single log before.
     prefix: String,
-    claim: Arc<GroupClaim>,
 }
 
-impl GroupDisk {
-    pub(super) fn new(shared: &Arc<Shared>, group: GroupId, claim: Arc<GroupClaim>) -> Self {
-        let prefix = match group {
-            GroupId(0) => String::new(),
-            GroupId(group) => format!("{PREFIX}{group}."),
-        };
-        Self { shared: Arc::clone(shared), prefix, claim }
+impl GroupNames {
+    pub(super) fn of(group: GroupId) -> Self {
+        let prefix = if group.0 == 0 { String::new() } else { format!("{PREFIX}{}.", group.0) };
+        Self { prefix }
     }
 
-    fn physical_name(&self, name: &str) -> String {
+    pub(super) fn physical(&self, name: &str) -> String {
         if self.prefix.is_empty() && name == IDENTITY_FILE {
             return IDENTITY_OF_FIRST.to_owned();
         }
@@ -44,7 +39,7 @@ impl GroupDisk {
     }
 
     /// The name of this file within the group, if it belongs to the group.
-    fn logical_name<'a>(&self, real: &'a str) -> Option<&'a str> {
+    pub(super) fn logical<'a>(&self, real: &'a str) -> Option<&'a str> {
         if self.prefix.is_empty() {
             if real == IDENTITY_OF_FIRST {
                 return Some(IDENTITY_FILE);
@@ -54,18 +49,74 @@ impl GroupDisk {
         }
         real.strip_prefix(&self.prefix)
     }
+
+    /// The names within the group of those files that belong to it.
+    pub(super) fn select(&self, names: &[String]) -> Vec<String> {
+        names.iter().filter_map(|real| self.logical(real)).map(str::to_owned).collect()
+    }
+}
+
+/// The group and the rest of a name with a prefix.
+fn split_prefix(real: &str) -> Option<(GroupId, &str)> {
+    let (number, rest) = real.strip_prefix(PREFIX)?.split_once('.')?;
+    Some((GroupId(number.parse().ok()?), rest))
 }
 
 /// Whether the name has a group prefix, which occurs only in a directory with several groups.
 pub(super) fn has_group_prefix(real: &str) -> bool {
-    let group = real.strip_prefix(PREFIX).and_then(|rest| rest.split_once('.'));
-    group.is_some_and(|(number, _)| number.parse::<u64>().is_ok())
+    split_prefix(real).is_some()
+}
+
+/// The name of a file within its group.
+pub(super) fn without_prefix(real: &str) -> &str {
+    split_prefix(real).map_or(real, |(_, rest)| rest)
+}
+
+/// The groups that have a log among these files, in order.
+pub(crate) fn groups_with_logs<'a>(names: impl IntoIterator<Item = &'a String>) -> Vec<GroupId> {
+    let files = names.into_iter().filter_map(|name| split_prefix(name));
+    let logs = files.filter(|(_, rest)| *rest == IDENTITY_FILE).map(|(group, _)| group);
+    logs.collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// The files of one group.
+pub(super) struct GroupDisk {
+    shared: Arc<Shared>,
+    names: GroupNames,
+    claim: Arc<GroupClaim>,
+}
+
+impl GroupDisk {
+    pub(super) fn new(shared: &Arc<Shared>, group: GroupId, claim: Arc<GroupClaim>) -> Self {
+        Self { shared: Arc::clone(shared), names: GroupNames::of(group), claim }
+    }
+
+    /// A disk on which files have their real names.
+    pub(super) fn whole_directory(shared: &Arc<Shared>) -> Self {
+        Self::new(shared, GroupId(0), Arc::new(GroupClaim))
+    }
+
+    fn physical_name(&self, name: &str) -> String {
+        self.names.physical(name)
+    }
+
+    /// The real names of this group's files, unless another program has changed them.
+    fn remembered_names(&self) -> Option<Vec<String>> {
+        let prefix = Some(&self.names.prefix).filter(|prefix| !prefix.is_empty())?;
+        let files = self.shared.lock_files();
+        let own = files.names.range(prefix.clone()..).take_while(|it| it.starts_with(prefix));
+        let own: Vec<String> = own.cloned().collect();
+        drop(files);
+        let (disk, identity) = (&self.shared.disk, self.physical_name(IDENTITY_FILE));
+        let has_appeared = !own.contains(&identity) && disk.open(&identity).is_ok();
+        (!has_appeared && own.iter().all(|name| disk.is_in_place(name))).then_some(own)
+    }
 }
 
 impl Disk for GroupDisk {
     fn list(&self) -> io::Result<Vec<String>> {
-        let names = self.shared.disk.list()?;
-        Ok(names.iter().filter_map(|real| self.logical_name(real)).map(str::to_owned).collect())
+        let names = self.remembered_names().map_or_else(|| self.shared.disk.list(), Ok)?;
+        Ok(self.names.select(&names))
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
@@ -73,10 +124,12 @@ impl Disk for GroupDisk {
         // Any earlier file with this name was checkpointed when it was removed or renamed.
         let file = self.shared.with_poison_guard(|| self.shared.disk.create(&name))?;
         let mut files = self.shared.lock_files();
-        let place = Arc::new(CurrentName::new(name.clone(), files.directory_syncs));
-        files.open.insert(name, Arc::clone(&place));
+        let file = Descriptor::new(file, name.clone(), files.directory_syncs);
+        files.names.insert(name.clone());
+        files.open.insert(name, Arc::clone(&file));
         drop(files);
-        Ok(Box::new(GroupFile::new(&self.shared, file, place, &self.claim)))
+        self.shared.descriptors.add(&file);
+        Ok(Box::new(GroupFile::new(&self.shared, file, &self.claim)))
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
@@ -90,11 +143,13 @@ impl Disk for GroupDisk {
         self.shared.with_poison_guard(|| self.shared.disk.rename(&from, &to))?;
         let mut files = self.shared.lock_files();
         let since = files.directory_syncs;
+        files.names.remove(&from);
+        files.names.insert(to.clone());
         if let Some(replaced) = files.open.remove(&to) {
-            replaced.set(None, since);
+            replaced.set_name(None, since);
         }
         if let Some(place) = files.open.remove(&from) {
-            place.set(Some(to.clone()), since);
+            place.set_name(Some(to.clone()), since);
             files.open.insert(to, place);
         }
         Ok(())
@@ -106,8 +161,9 @@ impl Disk for GroupDisk {
         self.shared.with_poison_guard(|| self.shared.disk.remove(&name))?;
         let mut files = self.shared.lock_files();
         let since = files.directory_syncs;
+        files.names.remove(&name);
         if let Some(removed) = files.open.remove(&name) {
-            removed.set(None, since);
+            removed.set_name(None, since);
         }
         Ok(())
     }

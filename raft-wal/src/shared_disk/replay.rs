@@ -5,6 +5,10 @@
 //! a write that a power cut interrupted, and that was never acknowledged. But if a later batch
 //! follows, it was durable, and is damaged.
 //!
+//! One damaged batch is skipped. A segment that lacks its bytes then has a hole before its next
+//! batch or sync marker, and its log treats that like any other damage. More than one could take a
+//! write together with its marker, so the directory is refused.
+//!
 //! A sync of a file or of the journal may have failed in the last run, and then the data read here
 //! may exist only in the memory of the system. Replay writes all of it again, so that the next sync
 //! is meaningful.
@@ -12,17 +16,17 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use super::group::{IDENTITY_OF_FIRST, has_group_prefix};
+use super::group::{IDENTITY_OF_FIRST, has_group_prefix, without_prefix};
 use super::journal::Journal;
 use super::{JOURNAL_FILE, TEMPORARY_JOURNAL_FILE};
 use crate::disk::{Disk, NamedFile, random_u64, remove, sync_directory};
 use crate::error::{DiskError, OpenError};
 use crate::format::journal::{
     HEADERS_BYTES, JournalHeader, JournalHeaderError, JournalRecord, decode_batch,
-    has_batch_header_at,
+    has_batch_header_at, is_single_batch,
 };
 use crate::format::{BLOCK_BYTES, SECTOR_BYTES};
-use crate::identity::{IDENTITY_FILE, StoredIdentity};
+use crate::identity::{IDENTITY_FILE, StoredIdentity, is_temp_file_name};
 use crate::spare::zero_fill;
 
 /// The maximum length of a journal, in bytes.
@@ -40,12 +44,10 @@ pub(super) fn replay_and_open_journal(
         remove(disk, TEMPORARY_JOURNAL_FILE)?;
     }
     let directory = if has(JOURNAL_FILE) {
-        let (content, length) = NamedFile::read(disk, JOURNAL_FILE, JOURNAL_BYTES_MAX)?;
-        if length > JOURNAL_BYTES_MAX || !length.is_multiple_of(2 * BLOCK_BYTES as u64) {
-            return Err(corrupt_journal_error(0, "its length changed"));
-        }
-        let halves = content.split_at(content.len() / 2);
-        replay_into_files(disk, [halves.0, halves.1])?.directory
+        let content = read_journal(disk)?;
+        let (directory, replay) = parse_journal(&content)?;
+        replay.write_into_files(disk)?;
+        directory
     } else if let Some(file) = names.iter().find(|name| has_group_prefix(name)) {
         let what = format!("it is missing, and there are files of several groups, such as {file}");
         return Err(corrupt_journal_error(0, &what));
@@ -93,8 +95,17 @@ fn corrupt_journal_error(offset: u64, what: &str) -> OpenError {
     OpenError::corrupt(JOURNAL_FILE, offset, what)
 }
 
-/// Replays the two newest generations, and returns the header of the newest.
-fn replay_into_files(disk: &dyn Disk, halves: [&[u8]; 2]) -> Result<JournalHeader, OpenError> {
+pub(super) fn read_journal(disk: &dyn Disk) -> Result<Vec<u8>, OpenError> {
+    let (content, length) = NamedFile::read(disk, JOURNAL_FILE, JOURNAL_BYTES_MAX)?;
+    if length > JOURNAL_BYTES_MAX || !length.is_multiple_of(2 * BLOCK_BYTES as u64) {
+        return Err(corrupt_journal_error(0, "its length changed"));
+    }
+    Ok(content)
+}
+
+/// Reads the two newest generations. Returns the directory id, and what the files may lack.
+pub(super) fn parse_journal(content: &[u8]) -> Result<(u128, Replay<'_>), OpenError> {
+    let halves: [&[u8]; 2] = content.split_at(content.len() / 2).into();
     let headers = [find_header(halves[0])?, find_header(halves[1])?];
     let newest = headers.into_iter().flatten().max_by_key(|header| header.generation);
     let newest =
@@ -109,37 +120,29 @@ fn replay_into_files(disk: &dyn Disk, halves: [&[u8]; 2]) -> Result<JournalHeade
             return Err(corrupt_journal_error(start, "both copies of a header are damaged"));
         }
     }
-    let mut wanted = PendingWrites::new();
+    let mut replay = Replay::default();
     if newest.previous_end > 0 {
         let generation = newest.generation - 1;
         let header = headers.into_iter().flatten().find(|it| it.generation == generation);
         let start = Journal::generation_offset(generation, halves[0].len() as u64);
         let header = header
             .ok_or_else(|| corrupt_journal_error(start, "both copies of a header are damaged"))?;
-        let end = read_batches(half_of(generation), &header, &mut wanted);
-        if end as u64 != newest.previous_end {
-            return Err(corrupt_journal_error(
-                start + end as u64,
-                "a batch that was durable does not read",
-            ));
-        }
+        replay.read_generation(half_of(generation), &header, Some(newest.previous_end))?;
     }
-    let half = half_of(newest.generation);
-    let end = read_batches(half, &newest, &mut wanted);
-    let mut later = (end..half.len()).step_by(SECTOR_BYTES);
-    if later.any(|at| has_batch_header_at(half, newest.salt, at) && at > end) {
-        let start = Journal::generation_offset(newest.generation, halves[0].len() as u64);
-        return Err(corrupt_journal_error(
-            start + end as u64,
-            "a batch that was durable does not read",
-        ));
+    replay.read_generation(half_of(newest.generation), &newest, None)?;
+    // Only logs notice a hole, and only they write each sector once.
+    let is_of_log = |file: &&str| {
+        let name = without_prefix(file);
+        name.starts_with("segment-") || is_temp_file_name(name)
+    };
+    match replay.skipped {
+        Some(offset) if !replay.pieces.keys().all(is_of_log) => Err(lost_batch_error(offset)),
+        _ => Ok((newest.directory, replay)),
     }
-    let files = wanted.len();
-    for (file, pieces) in wanted {
-        replay_into_file(disk, file, &pieces)?;
-    }
-    tracing::debug!(files, "replayed the journal into the files");
-    Ok(newest)
+}
+
+fn lost_batch_error(offset: u64) -> OpenError {
+    corrupt_journal_error(offset, "a batch that was durable does not read")
 }
 
 /// Finds a valid copy of a header; `None` if both are damaged.
@@ -162,44 +165,109 @@ fn find_header(half: &[u8]) -> Result<Option<JournalHeader>, OpenError> {
     Ok(newest)
 }
 
-/// The bytes to write into each file, in this order.
-type PendingWrites<'a> = BTreeMap<&'a str, Vec<(u64, &'a [u8])>>;
+/// Bytes of a file with their offsets, in the order of the writes.
+pub(super) type Pieces<'a> = Vec<(u64, &'a [u8])>;
 
-/// Reads batches up to the first invalid one, and returns the offset of that one.
-fn read_batches<'a>(
-    half: &'a [u8],
-    header: &JournalHeader,
-    wanted: &mut PendingWrites<'a>,
-) -> usize {
-    let mut at = HEADERS_BYTES as usize;
-    while let Some((records, end)) = decode_batch(half, header.salt, at) {
-        for record in records {
-            match record {
-                JournalRecord::Written { file, offset, bytes } => {
-                    wanted.entry(file).or_default().push((offset, bytes));
-                }
-                JournalRecord::Settled { file } => drop(wanted.remove(file)),
-            }
-        }
-        at = end;
-    }
-    at
+/// The data in the journal that the files may lack.
+#[derive(Default)]
+pub(super) struct Replay<'a> {
+    pieces: BTreeMap<&'a str, Pieces<'a>>,
+    /// The offset of the damaged batch in the journal.
+    skipped: Option<u64>,
 }
 
-fn replay_into_file(disk: &dyn Disk, name: &str, pieces: &[(u64, &[u8])]) -> Result<(), OpenError> {
-    let file = match NamedFile::open_to_write(disk, name) {
-        // The name was durable, and a file is removed only after a record in the journal.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Err(OpenError::corrupt(
-                name,
-                0,
-                "it is missing, and the journal has bytes for it",
-            ));
+impl<'a> Replay<'a> {
+    /// Reads the batches of a half, which reach to `known_end` if a later generation has begun.
+    fn read_generation(
+        &mut self,
+        half: &'a [u8],
+        header: &JournalHeader,
+        known_end: Option<u64>,
+    ) -> Result<(), OpenError> {
+        let mut at = HEADERS_BYTES as usize;
+        loop {
+            while let Some((records, end)) = decode_batch(half, header.salt, at) {
+                records.into_iter().for_each(|record| self.add(record));
+                at = end;
+            }
+            let mut later = (at..half.len()).step_by(SECTOR_BYTES).skip(1);
+            let next = later.find(|&it| has_batch_header_at(half, header.salt, it));
+            let next = next.map(|it| it as u64).or(known_end.filter(|&end| end != at as u64));
+            let Some(next) = next.map(|it| usize::try_from(it).unwrap_or(usize::MAX)) else {
+                return Ok(());
+            };
+            let offset =
+                Journal::generation_offset(header.generation, half.len() as u64) + at as u64;
+            if self.skipped.replace(offset).is_some()
+                || !half.get(at..next).is_some_and(is_single_batch)
+            {
+                return Err(lost_batch_error(offset));
+            }
+            at = next;
         }
-        file => file?,
-    };
-    for (offset, bytes) in pieces {
-        file.write(bytes, *offset)?;
     }
-    Ok(file.sync()?)
+
+    fn add(&mut self, record: JournalRecord<'a>) {
+        match record {
+            JournalRecord::Written { file, offset, bytes } => {
+                self.pieces.entry(file).or_default().push((offset, bytes));
+            }
+            JournalRecord::Settled { file } => drop(self.pieces.remove(file)),
+        }
+    }
+
+    /// The names of the files.
+    pub(super) fn files(&self) -> impl Iterator<Item = &'a str> {
+        self.pieces.keys().copied()
+    }
+
+    /// The pieces to write into this file.
+    pub(super) fn pieces_of(&self, disk: &dyn Disk, name: &str) -> Result<Pieces<'a>, OpenError> {
+        let pieces = self.pieces.get(name).cloned().unwrap_or_default();
+        let file = match NamedFile::open(disk, name) {
+            // The name was durable, and a file is removed only after a record in the journal.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                let what = "it is missing, and the journal has bytes for it";
+                let error = || OpenError::corrupt(name, 0, what);
+                return self.skipped.map(|_| Vec::new()).ok_or_else(error);
+            }
+            file => file?,
+        };
+        if self.skipped.is_none() {
+            return Ok(pieces);
+        }
+        // The skipped batch may have cancelled these records, and another file may have the name
+        // now. So they may only fill what was never written.
+        let mut harmless = Vec::new();
+        for (start, bytes) in pieces {
+            for (offset, sector) in (start..).step_by(SECTOR_BYTES).zip(bytes.chunks(SECTOR_BYTES))
+            {
+                let mut found = [0; SECTOR_BYTES];
+                let is_inside = file.read_at(&mut found, offset)? == SECTOR_BYTES;
+                if is_inside && (found == sector || found == [0; SECTOR_BYTES]) {
+                    harmless.push((offset, sector));
+                }
+            }
+        }
+        Ok(harmless)
+    }
+
+    fn write_into_files(&self, disk: &dyn Disk) -> Result<(), OpenError> {
+        if let Some(offset) = self.skipped {
+            tracing::error!(
+                offset,
+                "a batch of the journal is damaged: logs that lack it repair themselves"
+            );
+        }
+        for name in self.files() {
+            let pieces = self.pieces_of(disk, name)?;
+            if !pieces.is_empty() {
+                let file = NamedFile::open_to_write(disk, name)?;
+                pieces.into_iter().try_for_each(|(offset, bytes)| file.write(bytes, offset))?;
+                file.sync()?;
+            }
+        }
+        tracing::debug!(files = self.pieces.len(), "replayed the journal into the files");
+        Ok(())
+    }
 }

@@ -47,14 +47,15 @@ fn open_on_full_disk_with_hook(
 ) -> (Wal, Receiver<Completion>) {
     let (tell, completions) = channel();
     let OpenedLog { log, .. } = Log::open(Arc::new(disk.for_this_life()), &config()).unwrap();
-    let mut timers = Timers::new(&config(), Instant::now());
+    let mut timers = Timers::new(&config(), false, Instant::now());
     timers.space_retry = 100 * TIMEOUT;
     disk.set_capacity(Some(disk.used_bytes()));
     let tell = move |completion| {
         drop(tell.send(completion));
         behind();
     };
-    (Wal::start(log, timers, &config(), 0, Box::new(tell)).unwrap(), completions)
+    let threads = WalThreads::for_one_log(config().node).unwrap();
+    (Wal::start(&threads, log, timers, &config(), 0, Box::new(tell)), completions)
 }
 
 fn wait_until(what: &str, is_so: impl Fn() -> bool) {

@@ -7,6 +7,7 @@ use crate::config::WalConfig;
 pub(super) struct Timers {
     mark_after: Duration,
     scrub_interval: Duration,
+    files_interval: Duration,
     /// How long to wait before the next attempt to allocate on a full disk.
     pub(super) space_retry: Duration,
     /// When to write a sync marker.
@@ -20,12 +21,21 @@ pub(super) struct Timers {
 }
 
 impl Timers {
-    pub(super) fn new(config: &WalConfig, now: Instant) -> Self {
+    pub(super) fn new(config: &WalConfig, is_one_of_many: bool, now: Instant) -> Self {
         let WalConfig { mark_after, scrub_interval, .. } = *config;
         let space_retry = SPACE_RETRY;
+        let files_interval = if is_one_of_many { SHARED_FILES_INTERVAL } else { FILES_INTERVAL };
         let (mark, scrub, space, files) = (None, None, None, None);
-        let mut timers =
-            Self { mark_after, scrub_interval, space_retry, mark, scrub, space, files };
+        let mut timers = Self {
+            mark_after,
+            scrub_interval,
+            files_interval,
+            space_retry,
+            mark,
+            scrub,
+            space,
+            files,
+        };
         if !scrub_interval.is_zero() {
             timers.schedule_scrub(now);
         }
@@ -46,7 +56,7 @@ impl Timers {
     }
 
     pub(super) fn schedule_missing_file_check(&mut self, now: Instant) {
-        self.files = Some(now + FILES_INTERVAL);
+        self.files = Some(now + self.files_interval);
     }
 
     pub(super) fn schedule_disk_full_retry(&mut self, now: Instant) {
@@ -68,6 +78,7 @@ const SPACE_RETRY: Duration = Duration::from_millis(500);
 
 /// How long a missing file other than the current segment can go unnoticed.
 const FILES_INTERVAL: Duration = Duration::from_millis(500);
+const SHARED_FILES_INTERVAL: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {
@@ -81,7 +92,7 @@ mod tests {
         let node = NodeId::new(1).unwrap();
         let config = WalConfig::new("d", "c", node, Membership::new([node]).unwrap());
         let mark_after = 10 * MILLISECOND;
-        Timers::new(&WalConfig { mark_after, scrub_interval, ..config }, now)
+        Timers::new(&WalConfig { mark_after, scrub_interval, ..config }, false, now)
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The writer thread, which owns the log and does the group commit.
+//! The writer, which owns the log and does the group commit.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use raft_core::{Entry, LogBase, Write};
 use raft_env::now;
+use raft_env::pool::{Pool, Step, Worker};
 
 use super::timers::{Timers, clear_if_expired};
 use super::{Completion, Job, OnCompletion, OnRewritten, Queue, Shared, lock};
-use crate::background::{BackgroundResult, BackgroundThreads};
+use crate::background::{Background, BackgroundResult};
 use crate::config::WalConfig;
 use crate::error::{WalError, ignore_no_space};
 use crate::format::batch::batch_encoded_len;
@@ -22,11 +23,11 @@ use crate::meters::Meters;
 /// The log failed, and the failure was reported.
 struct Failed;
 
-/// The writer thread, which owns the log.
+/// The writer, which owns the log.
 pub(super) struct Writer {
     shared: Arc<Shared>,
     log: Log,
-    helpers: BackgroundThreads,
+    helpers: Background,
     timers: Timers,
     meters: Meters,
     batch_bytes: u64,
@@ -52,15 +53,16 @@ impl Writer {
     pub(super) fn new(
         shared: &Arc<Shared>,
         log: Log,
-        helpers: BackgroundThreads,
-        timers: Timers,
+        helpers: Background,
+        mut timers: Timers,
         config: &WalConfig,
         on_completion: OnCompletion,
     ) -> Self {
+        timers.schedule_missing_file_check(now());
         Self {
             shared: Arc::clone(shared),
             timers,
-            meters: Meters::new(lock(&shared.stats).damages),
+            meters: Meters::new(config.metrics_label.as_deref(), lock(&shared.stats).damages),
             log,
             helpers,
             batch_bytes: config.batch_bytes,
@@ -70,43 +72,51 @@ impl Writer {
         }
     }
 
-    /// Runs the thread until the queue is closed and empty, or the log fails.
-    pub(super) fn run_thread(mut self) -> Result<(), WalError> {
-        // A panic is a bug, but the waiting callers must still learn of it.
-        let outcome = catch_unwind(AssertUnwindSafe(|| self.run()));
-        let outcome = outcome.unwrap_or_else(|_| {
-            self.report_fatal_error(WalError::WriterPanicked);
-            Err(Failed)
-        });
-        self.helpers.stop();
-        match outcome {
-            // All writes are durable. Only a sync marker may still lack space, and it only helps a
-            // later start.
-            Ok(()) => ignore_no_space(self.log.close()),
-            Err(Failed) => Err(WalError::Poisoned),
-        }
+    /// Runs the writer until the queue is closed and empty, or the log fails.
+    pub(super) fn spawn(self, pool: &Pool) -> Worker {
+        let mut running = Some(self);
+        pool.worker(move || {
+            let Some(writer) = &mut running else { return Step::Done };
+            // A panic is a bug, but the waiting callers must still learn of it.
+            let step = catch_unwind(AssertUnwindSafe(|| writer.step())).unwrap_or_else(|_| {
+                writer.report_fatal_error(WalError::WriterPanicked);
+                Err(Failed)
+            });
+            if let Some(writer) = running.take_if(|_| matches!(step, Ok(Step::Done) | Err(Failed)))
+            {
+                writer.close(step.is_ok());
+            }
+            step.unwrap_or(Step::Done)
+        })
     }
 
-    fn run(&mut self) -> Result<(), Failed> {
-        self.timers.schedule_missing_file_check(now());
-        loop {
-            let done = match self.wait_for_work() {
-                Work::Writes(mut batch) => self.write_retrying_on_full_disk(&mut batch),
-                Work::Compact(base) => self.compact(&base),
-                Work::Rewrite(entries, then) => self.rewrite_entries(&entries).map(then),
-                Work::MarkJoined => {
-                    StoredIdentity::persist_joined_flag(self.log.disk()).map_err(WalError::from)
-                }
-                Work::Maintenance => Ok(()),
-                Work::End => return Ok(()),
-            };
-            if let Err(error) = done.and_then(|()| self.run_maintenance()) {
-                self.report_fatal_error(
-                    error.diagnose_missing_file(|| self.log.check_files_present()),
-                );
-                return Err(Failed);
+    fn close(mut self, is_sound: bool) {
+        self.helpers.stop();
+        // All writes are durable. Only a sync marker may still lack space, and it only helps a
+        // later start.
+        let outcome =
+            if is_sound { ignore_no_space(self.log.close()) } else { Err(WalError::Poisoned) };
+        *lock(&self.shared.outcome) = Some(outcome);
+    }
+
+    fn step(&mut self) -> Result<Step, Failed> {
+        let done = match self.take_work() {
+            Work::Writes(mut batch) => self.write_retrying_on_full_disk(&mut batch),
+            Work::Compact(base) => self.compact(&base),
+            Work::Rewrite(entries, then) => self.rewrite_entries(&entries).map(then),
+            Work::MarkJoined => {
+                StoredIdentity::persist_joined_flag(self.log.disk()).map_err(WalError::from)
             }
+            Work::Maintenance => Ok(()),
+            Work::End => return Ok(Step::Done),
+        };
+        if let Err(error) = done.and_then(|()| self.run_maintenance()) {
+            self.report_fatal_error(error.diagnose_missing_file(|| self.log.check_files_present()));
+            return Err(Failed);
         }
+        let queue = self.shared.lock_queue();
+        let has_work = queue.closed || !queue.jobs.is_empty() || !queue.findings.is_empty();
+        Ok(if has_work { Step::Again } else { Step::Wait(self.timers.next_deadline()) })
     }
 
     /// Ends the log and reports the failure. No later write becomes durable.
@@ -119,13 +129,9 @@ impl Writer {
         (self.on_completion)(Completion::Failed(error));
     }
 
-    /// Waits for work. Group commit: takes queued writes together, so that they share the next
-    /// sync.
-    fn wait_for_work(&self) -> Work {
-        let timeout = self.timers.next_deadline().map(|at| at.saturating_duration_since(now()));
-        let ready =
-            |queue: &Queue| queue.closed || !queue.jobs.is_empty() || !queue.findings.is_empty();
-        let mut queue = self.shared.wait_for_queue(timeout, ready);
+    /// Group commit: takes queued writes together, so that they share the next sync.
+    fn take_work(&self) -> Work {
+        let mut queue = self.shared.lock_queue();
         let (mut batch, mut bytes, mut records) = (Vec::new(), 0, 0);
         while let Some(Job::Write(write)) = queue.jobs.front() {
             bytes += Log::write_encoded_len(write);
@@ -178,7 +184,7 @@ impl Writer {
         lock(&self.shared.stats).waits_for_space += u64::from(!std::mem::replace(waits, true));
         self.set_disk_full(&error);
         let event = |queue: &Queue| queue.closed || !queue.findings.is_empty();
-        let mut queue = self.shared.wait_for_queue(Some(self.timers.space_retry), event);
+        let mut queue = self.shared.wait_for_queue(self.timers.space_retry, event);
         if queue.closed {
             return Err(error);
         }
@@ -269,6 +275,7 @@ impl Writer {
     }
 
     fn publish_free_bytes(&self) {
+        self.shared.segment_bytes.store(self.log.current_segment_bytes(), Ordering::Release);
         self.shared.room.store(self.log.writable_bytes_on_full_disk(), Ordering::Release);
     }
 
@@ -314,7 +321,8 @@ impl Writer {
             // The scrub sets the timer again when it is done. If there is nothing to check, try
             // again later.
             self.timers.schedule_scrub(now);
-            if self.log.next_scrub().is_some_and(|job| self.helpers.start_scrub(job)) {
+            if let Some(job) = self.log.next_scrub() {
+                self.helpers.start_scrub(job);
                 self.timers.scrub = None;
             }
         }

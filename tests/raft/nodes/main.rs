@@ -8,5 +8,6 @@ mod real;
 mod testkit {
     mod own_io;
     mod sim_cluster;
+    mod sim_hosts;
     mod world;
 }

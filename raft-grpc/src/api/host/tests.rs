@@ -2,8 +2,7 @@
 //! not respond.
 
 use bytes::Bytes;
-use raft_core::NodeId;
-use raft_wal::JOURNAL_HALF_BYTES_MIN;
+use raft_wal::Disk;
 use raft_wal::sim::SimDisk;
 
 use super::*;
@@ -19,8 +18,7 @@ fn id(id: u64) -> NodeId {
 async fn start_host(disk: Arc<dyn Disk>, size: u64) -> Host {
     let peers = (1..=size).map(|number| (id(number), format!("localhost:{number}"))).collect();
     let config = config(id(1), ([127, 0, 0, 1], 0).into(), peers);
-    let open = move |_: &Path| SharedDisk::on(disk, JOURNAL_HALF_BYTES_MIN);
-    Host::launch(config, NodeIo::default(), open).await.expect("it starts")
+    Host::start_with(NodeIo::default().disk(disk), config).await.expect("it starts")
 }
 
 /// Whether the host accepts connections from node 2, and connects to it.

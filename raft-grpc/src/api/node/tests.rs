@@ -11,6 +11,7 @@ use raft_wal::sim::{Fault, FaultRule, Operation, SimDisk};
 use super::testing::{HangingDisk, run_in_own_runtime, start_member, start_on_disk};
 use super::*;
 use crate::api::handle::Consistency;
+use crate::error::Fatal;
 use crate::error::{NotApplied, ProposeError, Unknown};
 
 #[tokio::test]

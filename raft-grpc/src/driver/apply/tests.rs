@@ -150,7 +150,7 @@ fn spawn_applier() -> (ApplyQueue, SharedMachine, Receivers) {
     let id = NodeId::new(1).unwrap();
     let applier =
         Applier { id, machine: Arc::clone(&machine), applied, results, seconds: Histogram::noop() };
-    (applier.spawn().unwrap(), machine, (of_applied, receiver))
+    (applier.spawn(&Pool::fixed("apply", 1).unwrap()), machine, (of_applied, receiver))
 }
 
 fn push_command(
@@ -182,7 +182,7 @@ fn inline_apply_keeps_order_and_never_waits_for_readers() {
         assert!(quick.blocking_recv().unwrap().is_ok());
     }
     let begin = Instant::now();
-    while queue.unfinished.load(Ordering::Acquire) > 0 {
+    while queue.backlog.unfinished.load(Ordering::Acquire) > 0 {
         assert!(begin.elapsed().as_secs() < 60, "the thread becomes idle");
         std::thread::yield_now();
     }

@@ -194,7 +194,9 @@ fn handshake_and_forward_samples() -> Vec<(&'static str, Vec<u8>)> {
         answer(6, Outcome::ResponseTooLarge(limit)),
     ];
     let proposal = |group| wire::Proposal { id: 1, command: "ten to alice".into(), group };
-    let proposals = |group| wire::Proposals { proposals: vec![proposal(group)] }.encode_to_vec();
+    let proposals = |group| {
+        wire::Proposals { proposals: vec![proposal(group)], groups: Vec::new() }.encode_to_vec()
+    };
     vec![
         ("hello", hello.encode_to_vec()),
         ("welcome", welcome.encode_to_vec()),

@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::inbox::admin::AdminSender;
 use crate::inbox::pending::{CommandLimits, Proposal};
-use crate::inbox::{Frame, Progress, Senders};
+use crate::inbox::{Frame, Notice, Progress, Senders};
 use crate::support::queue::Sender;
 use crate::telemetry::meters::undelivered_messages_counter;
 
@@ -34,7 +34,7 @@ pub(crate) struct Groups {
 #[derive(Debug)]
 pub(crate) struct GroupEndpoint {
     pub(crate) frames: mpsc::Sender<Frame>,
-    pub(crate) gone: mpsc::Sender<NodeId>,
+    pub(crate) notices: mpsc::Sender<Notice>,
     pub(crate) peer_progress: mpsc::Sender<(NodeId, Progress)>,
     /// The applied index of this node's state machine: at the start, and since then.
     pub(crate) base: LogIndex,
@@ -70,10 +70,16 @@ impl Groups {
         self.endpoints.read().unwrap_or_else(PoisonError::into_inner).len() == 1
     }
 
-    /// Notifies all groups that the process of a peer has ended.
-    pub(crate) fn notify_peer_gone(&self, peer: NodeId) {
+    /// Notifies a group, if it runs here.
+    pub(crate) fn notify(&self, group: GroupId, notice: Notice) {
+        if let Some(endpoint) = self.endpoint(group) {
+            let _ = endpoint.notices.try_send(notice); // If this is lost, an election begins later.
+        }
+    }
+
+    pub(crate) fn notify_all(&self, notice: Notice) {
         for endpoint in self.endpoints.read().unwrap_or_else(PoisonError::into_inner).values() {
-            let _ = endpoint.gone.try_send(peer); // If this is lost, an election begins later.
+            let _ = endpoint.notices.try_send(notice);
         }
     }
 
@@ -91,11 +97,12 @@ impl Groups {
         }
     }
 
-    /// Delivers messages to their groups. The order within each group is kept.
+    /// Delivers messages to their groups, except to those for which the sender has no `origin`. The
+    /// order within each group is kept.
     pub(crate) async fn deliver(
         &self,
         envelopes: Vec<Envelope>,
-        origin: impl Fn(GroupId) -> Origin,
+        origin: impl Fn(GroupId) -> Option<Origin>,
     ) {
         let mut by_group: BTreeMap<GroupId, Vec<Envelope>> = BTreeMap::new();
         for envelope in envelopes {
@@ -105,9 +112,9 @@ impl Groups {
         let patience_ends = Instant::now() + INBOX_TIMEOUT;
         for (group, envelopes) in by_group {
             let count = envelopes.len() as u64;
-            let own = Frame { origin: origin(group), envelopes };
-            let is_delivered = match self.endpoint(group) {
-                Some(endpoint) => {
+            let is_delivered = match self.endpoint(group).zip(origin(group)) {
+                Some((endpoint, origin)) => {
+                    let own = Frame { origin, envelopes };
                     endpoint.enqueue(own, || self.has_single_group(), patience_ends).await
                 }
                 None => false,
@@ -131,11 +138,11 @@ impl GroupEndpoint {
         applied: watch::Receiver<LogIndex>,
         is_full: Arc<AtomicBool>,
     ) -> Self {
-        let Senders { frames, gone, peer_progress, proposals, .. } = senders;
+        let Senders { frames, notices, peer_progress, proposals, .. } = senders;
         let is_behind = AtomicBool::new(false);
         Self {
             frames,
-            gone,
+            notices,
             peer_progress,
             base,
             applied,
@@ -206,7 +213,7 @@ mod tests {
 
     impl Groups {
         async fn send(&self, envelopes: Vec<Envelope>) {
-            self.deliver(envelopes, |_| Origin::default()).await;
+            self.deliver(envelopes, |_| Some(Origin::default())).await;
         }
     }
 
@@ -217,7 +224,7 @@ mod tests {
         let is_behind = AtomicBool::new(false);
         let endpoint = GroupEndpoint {
             frames,
-            gone: mpsc::channel(1).0,
+            notices: mpsc::channel(1).0,
             peer_progress: mpsc::channel(1).0,
             base: LogIndex(0),
             applied: watch::channel(LogIndex(0)).1,

@@ -13,6 +13,9 @@ use crate::support::queue::{ByteSize, SendError};
 /// How much capacity an empty share keeps.
 const ROOM_KEPT: usize = 64;
 
+/// With more shares than this, an empty one is dropped.
+const SHARES_KEPT: usize = 64;
+
 /// An item that belongs to a group.
 pub(crate) trait HasGroup: ByteSize {
     fn group(&self) -> GroupId;
@@ -37,7 +40,6 @@ struct Shared<T> {
 
 #[derive(Debug)]
 struct State<T> {
-    /// The shares of all groups that ever sent an item.
     shares: BTreeMap<GroupId, GroupQueue<T>>,
     /// The groups with waiting items, the next one first.
     turns: VecDeque<GroupId>,
@@ -146,13 +148,16 @@ impl<T: HasGroup> Receiver<T> {
         let State { shares, turns, .. } = &mut *state;
         let turn = turns.iter().position(|group| may_send(*group))?;
         let group = turns.remove(turn)?;
+        let has_many = shares.len() > SHARES_KEPT;
         let share = shares.get_mut(&group)?;
         let item = share.items.pop_front()?;
         share.bytes -= item.size_bytes();
-        if share.items.is_empty() {
-            share.items.shrink_to(ROOM_KEPT);
-        } else {
+        if !share.items.is_empty() {
             turns.push_back(group);
+        } else if has_many {
+            shares.remove(&group);
+        } else {
+            share.items.shrink_to(ROOM_KEPT);
         }
         Some(item)
     }

@@ -64,7 +64,7 @@ fn handshake_between_members_succeeds() {
     let (one, two) = (identity("c", 1), identity("c", 2));
     let caller = two.check_hello(&one.hello_message(id(2))).unwrap().peer.process;
     assert_eq!((caller.id, caller.directory, caller.life), (id(1), one.directory_id(), one.life));
-    one.check_welcome(Some(two.welcome_message()), id(2)).unwrap();
+    one.check_welcome(Some(two.welcome_message(id(2))), id(2)).unwrap();
     assert_eq!(try_handshake(&one, &one), Err(Reason::Itself));
 }
 
@@ -104,7 +104,7 @@ fn peer_with_overlapping_protocol_versions_is_admitted() {
     assert_eq!((hello.oldest_protocol_version, hello.protocol_version), (1, 1));
     (hello.oldest_protocol_version, hello.protocol_version) = (1, 2);
     here.check_hello(&hello).unwrap();
-    let mut welcome = identity("c", 1).welcome_message();
+    let mut welcome = identity("c", 1).welcome_message(id(2));
     welcome.protocol_version = 2;
     let refused = here.check_welcome(Some(welcome.clone()), id(1)).unwrap_err();
     assert_eq!(refused.reason, Reason::Version);
@@ -161,7 +161,7 @@ fn wiped_member_rejoins_after_remove_and_add() {
         (try_handshake(&wiped, &two), wiped.lock_joining_groups().remove(&GROUP)),
         (Ok(()), Some(id(2)))
     );
-    two.check_welcome(Some(wiped.welcome_message()), id(1)).unwrap();
+    two.check_welcome(Some(wiped.welcome_message(id(2))), id(1)).unwrap();
     assert_eq!(try_handshake(&two, &wiped), Ok(()));
 }
 
@@ -186,8 +186,11 @@ async fn stream_of_removed_node_ends_after_grace_period() {
     two.on_membership(GROUP, &membership_with_ids(&[&one, &two]), LogIndex(5));
     assert!(tokio::time::timeout(10 * GOAWAY, &mut refused).await.is_err(), "not committed");
     two.on_committed(GROUP, LogIndex(5));
-    let again = two
-        .add_directory_ids(&membership_with_ids(&[&one, &two]).with_learner(id(3)).unwrap(), None);
+    let again = two.add_directory_ids(
+        GroupId(0),
+        &membership_with_ids(&[&one, &two]).with_learner(id(3)).unwrap(),
+        None,
+    );
     assert_eq!(again.directory(id(3)), None, "a new member with its number is another node");
     commit_membership(&three, 2, &membership_with_ids(&[&one, &two, &three]));
     assert_eq!(
@@ -224,7 +227,7 @@ fn replacement_node_ends_outgoing_stream_to_predecessor() {
         commit_membership(node, 2, &membership_with_ids(&[&one, &two, &old]));
     }
     commit_membership(&new, 9, &membership_with_ids(&[&one, &two, &new]));
-    let called = two.check_welcome(Some(old.welcome_message()), id(3)).unwrap();
+    let called = two.check_welcome(Some(old.welcome_message(id(2))), id(3)).unwrap();
     let _stream = open_session(&two, &new).unwrap();
     assert_second_process(two.wait_for_revocation(called).now_or_never());
 }
@@ -238,7 +241,7 @@ fn refusal_escapes_and_truncates_cluster_name() {
 #[test]
 fn handshake_reply_from_wrong_node_is_refused() {
     let one = identity("c", 1);
-    let welcome = identity("c", 3).welcome_message();
+    let welcome = identity("c", 3).welcome_message(id(2));
     let wrong = one.check_welcome(Some(welcome), id(2)).unwrap_err();
     assert!(wrong.text.starts_with("it looks for n2, this node is n3"), "{wrong}");
     assert_eq!(one.check_welcome(None, id(2)).map(drop), Err(Refusal::no_greeting()));
@@ -250,7 +253,7 @@ fn duplicate_process_is_refused_until_first_disconnects() {
     let streams = [(); 2].map(|()| open_session(&two, &first).unwrap());
     for second in [&wiped_node_identity(1), &on_a_copy] {
         assert_second_process(open_session(&two, second).err());
-        assert_second_process(two.check_welcome(Some(second.welcome_message()), id(1)).err());
+        assert_second_process(two.check_welcome(Some(second.welcome_message(id(2))), id(1)).err());
     }
     drop(streams);
     assert_eq!(try_handshake(&two, &on_a_copy), Ok(()));
@@ -275,8 +278,8 @@ fn only_newer_log_tells_peer_to_stop() {
 fn first_naming_records_directory_of_absent_voter() {
     let [one, three] = [1, 3].map(|number| test_identity("c", number, &[1, 2, 3], 1));
     assert_eq!(try_handshake(&one, &three), Ok(()));
-    commit_membership(&one, 5, &one.add_directory_ids(&members(&[1, 2, 3]), None));
-    let called = one.check_welcome(Some(wiped_node_identity(3).welcome_message()), id(3));
+    commit_membership(&one, 5, &one.add_directory_ids(GroupId(0), &members(&[1, 2, 3]), None));
+    let called = one.check_welcome(Some(wiped_node_identity(3).welcome_message(id(2))), id(3));
     assert_eq!(called.unwrap_err().reason, Reason::OtherDirectory);
 }
 

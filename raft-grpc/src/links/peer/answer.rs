@@ -1,5 +1,7 @@
 //! A peer's last answer to this node's handshake.
 
+use std::sync::Arc;
+
 use raft_core::{Greeting, GroupId};
 
 use crate::links::connect::LinkError;
@@ -15,7 +17,7 @@ pub(crate) enum HandshakeResult {
     Unreachable,
     /// It runs a release that is refused, and may have a cluster.
     Outdated,
-    Welcome(Greeting),
+    Welcome(Arc<Greeting>),
     /// With a reason that forbids a bootstrap.
     Refused(Refusal),
 }
@@ -40,8 +42,10 @@ impl HandshakeResult {
 
     /// Whether the peer's log shows that this group has had a leader which a majority followed.
     pub(crate) fn has_cluster(&self, group: GroupId) -> bool {
-        let Self::Welcome(Greeting { from, groups, .. }) = self else { return false };
-        let mut told = groups.iter().filter(|it| it.group == group);
-        told.any(|it| it.cluster.is_some() || it.membership.directory(*from).is_some())
+        let Self::Welcome(greeting) = self else { return false };
+        let told = greeting.group(group);
+        told.is_some_and(|it| {
+            it.cluster.is_some() || it.membership.directory(greeting.from).is_some()
+        })
     }
 }

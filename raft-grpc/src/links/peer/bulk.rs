@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::linger::Linger;
 use super::{LinkTask, Request, race_with_stream_end, wrap_peer_request};
 use crate::links::connect::{BULK_KEEPALIVE_TIMEOUT, LinkError};
-use crate::links::wire;
+use crate::links::handshake::SentUpdates;
 
 /// How long the connection for snapshot chunks stays open without any chunk.
 const PIECES_IDLE: Duration = Duration::from_secs(10);
@@ -44,7 +44,7 @@ impl LinkTask {
         let timer = &state.entries;
         let ((requests, mut replies), _) = self.connect(BULK_KEEPALIVE_TIMEOUT, timer).await?;
         self.backoff.reset();
-        let mut linger = Linger::default();
+        let (mut linger, mut updates) = (Linger::default(), SentUpdates::default());
         loop {
             // A message leaves the queue only when the stream has space for it.
             let next = async {
@@ -56,8 +56,7 @@ impl LinkTask {
             };
             let (room, (notice, first)) = race_with_stream_end(&mut replies, timer, next).await??;
             // The frame may take long to arrive, so it has no clock.
-            let envelopes = self.fill_frame(notice.into_iter().chain([first]));
-            let frame = wire::Frame { envelopes, ..wire::Frame::default() };
+            let frame = self.fill_frame(notice.into_iter().chain([first]), &mut updates);
             room.send(wrap_peer_request(Request::Frame(frame)));
         }
     }
@@ -92,14 +91,11 @@ impl LinkTask {
         let timer = &state.pieces;
         let ((requests, mut replies), _) = self.connect(BULK_KEEPALIVE_TIMEOUT, timer).await?;
         self.backoff.reset();
-        let mut next = Some(first);
+        let (mut next, mut updates) = (Some(first), SentUpdates::default());
         while let Some(piece) = next {
-            let envelopes = vec![piece.into()];
             // The frame may take long to arrive, so it has no clock.
-            let frame = wrap_peer_request(Request::Frame(wire::Frame {
-                envelopes,
-                ..wire::Frame::default()
-            }));
+            let frame = self.frame_of(vec![piece.into()], &mut updates);
+            let frame = wrap_peer_request(Request::Frame(frame));
             let sent = race_with_stream_end(&mut replies, timer, requests.send(frame)).await?;
             sent.map_err(|_| LinkError::Closed)?;
             let waiting = tokio::time::timeout(PIECES_IDLE, self.queue.recv());

@@ -25,6 +25,11 @@ pub(super) struct LaneSelector {
 }
 
 impl LaneSelector {
+    /// Forgets a group that no longer runs here.
+    pub(super) fn leave_group(&self, group: GroupId) {
+        self.rounds.lock().unwrap_or_else(PoisonError::into_inner).remove(&group);
+    }
+
     /// Chooses the lane of a message. Call this for every message, in order.
     pub(super) fn lane_of(&self, envelope: &Envelope) -> Lane {
         match &envelope.message {

@@ -1,11 +1,12 @@
 //! The state of a link, shared by the tasks of its connections.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use metrics::Counter;
-use raft_core::NodeId;
+use raft_core::{GroupId, NodeId, Term};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -35,6 +36,10 @@ pub(super) struct LinkState {
     pub(super) stalled_at: Mutex<Option<Instant>>,
     /// Ends the pause before the next attempt, because that is now likely to succeed.
     pub(super) wake: Notify,
+    /// Asks for a frame, with or without messages.
+    pub(super) keepalive: Notify,
+    /// For the next frame.
+    pub(super) resignations: Mutex<BTreeMap<GroupId, Term>>,
 }
 
 impl LinkState {
@@ -52,6 +57,8 @@ impl LinkState {
             pieces: ReceiptTimer::default(),
             stalled_at: Mutex::default(),
             wake: Notify::new(),
+            keepalive: Notify::new(),
+            resignations: Mutex::default(),
         }
     }
 

@@ -181,7 +181,7 @@ async fn non_leader_answers_each_forwarded_proposal() {
     let proposals = vec![proposal(7, 1), proposal(8, 2 << 20), proposal(9, 3)];
     let requests = [
         Forward::Hello(identity.hello_message(id(1))),
-        Forward::Proposals(wire::Proposals { proposals }),
+        Forward::Proposals(wire::Proposals { proposals, groups: Vec::new() }),
     ];
     let requests = requests.map(|content| {
         let content = Some(content);

@@ -30,7 +30,7 @@ pub struct Hello {
     /// The oldest version that the caller supports; 0 if it supports only the newest.
     #[prost(uint32, tag = "9")]
     pub oldest_protocol_version: u32,
-    /// The members of the caller's other groups; `membership` is that of group 0.
+    /// The members of the caller's other groups, at most 4096; `membership` is that of group 0.
     #[prost(message, repeated, tag = "10")]
     pub groups: ::prost::alloc::vec::Vec<GroupMembers>,
     /// A random number, new at every start of the caller's process: two processes may run on copies of a directory.
@@ -92,6 +92,99 @@ pub struct Welcome {
     /// As in the Hello.
     #[prost(fixed64, tag = "6")]
     pub life: u64,
+    /// The callee is a host whose groups quiesce. To another such host it sends a Frame at least this often, in
+    /// milliseconds. 0 if it does not.
+    #[prost(uint64, tag = "7")]
+    pub keepalive_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct InquiryRequest {
+    /// As in the Hello.
+    #[prost(string, tag = "1")]
+    pub cluster: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub from: u64,
+    #[prost(uint64, tag = "3")]
+    pub to: u64,
+    /// At most 4096.
+    #[prost(uint64, repeated, tag = "4")]
+    pub groups: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct InquiryReply {
+    /// The random number of the callee's data directory, 16 bytes, big-endian.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub directory: ::prost::bytes::Bytes,
+    /// The same for the caller, as the callee last met it; empty if it never did.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub caller_directory: ::prost::bytes::Bytes,
+    /// The callee has joined some group, so an earlier directory with its number may have had these.
+    #[prost(bool, tag = "3")]
+    pub has_joined: bool,
+    /// The groups of the request that the callee has, or had.
+    #[prost(message, repeated, tag = "4")]
+    pub groups: ::prost::alloc::vec::Vec<inquiry_reply::Group>,
+}
+/// Nested message and enum types in `InquiryReply`.
+pub mod inquiry_reply {
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Group {
+        #[prost(uint64, tag = "1")]
+        pub group: u64,
+        #[prost(enumeration = "State", tag = "2")]
+        pub state: i32,
+        /// With FOUNDING and EXISTS.
+        #[prost(message, optional, tag = "3")]
+        pub membership: ::core::option::Option<super::Membership>,
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        Unspecified = 0,
+        /// It runs with an empty log, and is to be founded by these members.
+        Founding = 1,
+        /// It runs, and has had a leader.
+        Exists = 2,
+        /// It has a log, and does not run.
+        Stopped = 3,
+        Deleted = 4,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "STATE_UNSPECIFIED",
+                Self::Founding => "STATE_FOUNDING",
+                Self::Exists => "STATE_EXISTS",
+                Self::Stopped => "STATE_STOPPED",
+                Self::Deleted => "STATE_DELETED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
+                "STATE_FOUNDING" => Some(Self::Founding),
+                "STATE_EXISTS" => Some(Self::Exists),
+                "STATE_STOPPED" => Some(Self::Stopped),
+                "STATE_DELETED" => Some(Self::Deleted),
+                _ => None,
+            }
+        }
+    }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PeerRequest {
@@ -147,9 +240,23 @@ pub struct Frame {
     /// to a node that is still loading its state. A sender without this field counts as ready.
     #[prost(message, repeated, tag = "3")]
     pub applied: ::prost::alloc::vec::Vec<frame::Applied>,
+    /// From a host: its members in the groups of these messages, unless this stream has had the same.
+    #[prost(message, repeated, tag = "4")]
+    pub groups: ::prost::alloc::vec::Vec<GroupMembers>,
+    /// From a host: the groups that it has stopped or no longer leads, after these messages.
+    #[prost(message, repeated, tag = "5")]
+    pub resignations: ::prost::alloc::vec::Vec<frame::Resignation>,
 }
 /// Nested message and enum types in `Frame`.
 pub mod frame {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Resignation {
+        #[prost(uint64, tag = "1")]
+        pub group: u64,
+        /// The sender does not lead in this term or an earlier one.
+        #[prost(uint64, tag = "2")]
+        pub term: u64,
+    }
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Applied {
         #[prost(uint64, tag = "1")]
@@ -444,6 +551,9 @@ pub mod forward_request {
 pub struct Proposals {
     #[prost(message, repeated, tag = "1")]
     pub proposals: ::prost::alloc::vec::Vec<Proposal>,
+    /// As in a Frame.
+    #[prost(message, repeated, tag = "2")]
+    pub groups: ::prost::alloc::vec::Vec<GroupMembers>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Proposal {
@@ -1043,6 +1153,25 @@ pub mod raft_client {
             req.extensions_mut().insert(GrpcMethod::new("raft.v1.Raft", "Order"));
             self.inner.unary(req, path, codec).await
         }
+        /// What the callee knows of groups that the caller is about to found. The two need not share a group.
+        pub async fn inquire(
+            &mut self,
+            request: impl tonic::IntoRequest<super::InquiryRequest>,
+        ) -> std::result::Result<tonic::Response<super::InquiryReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/raft.v1.Raft/Inquire");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("raft.v1.Raft", "Inquire"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1090,6 +1219,11 @@ pub mod raft_server {
             &self,
             request: tonic::Request<super::OrderRequest>,
         ) -> std::result::Result<tonic::Response<super::OrderReply>, tonic::Status>;
+        /// What the callee knows of groups that the caller is about to found. The two need not share a group.
+        async fn inquire(
+            &self,
+            request: tonic::Request<super::InquiryRequest>,
+        ) -> std::result::Result<tonic::Response<super::InquiryReply>, tonic::Status>;
     }
     #[derive(Debug)]
     pub struct RaftServer<T> {
@@ -1300,6 +1434,49 @@ pub mod raft_server {
                     };
                     Box::pin(fut)
                 }
+                "/raft.v1.Raft/Inquire" => {
+                    #[allow(non_camel_case_types)]
+                    struct InquireSvc<T: Raft>(pub Arc<T>);
+                    impl<T: Raft> tonic::server::UnaryService<super::InquiryRequest>
+                    for InquireSvc<T> {
+                        type Response = super::InquiryReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::InquiryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Raft>::inquire(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = InquireSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 _ => {
                     Box::pin(async move {
                         let mut response = http::Response::new(
@@ -1342,4 +1519,4 @@ pub mod raft_server {
 }
 /// The CRC-32C of `proto/raft.proto`.
 #[cfg(test)]
-pub(crate) const CHECKSUM: u32 = 230107196;
+pub(crate) const CHECKSUM: u32 = 1372242286;

@@ -17,24 +17,24 @@ const DELAY_MS_MAX: u64 = 40;
 
 /// A committed command, with the response of the first node that has applied it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Record {
-    pub(super) entry: AppliedEntry,
-    pub(super) response: Bytes,
+pub(crate) struct Record {
+    pub(crate) entry: AppliedEntry,
+    pub(crate) response: Bytes,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Records {
-    pub(super) commands: BTreeMap<LogIndex, Record>,
+pub(crate) struct Records {
+    pub(crate) commands: BTreeMap<LogIndex, Record>,
     /// The last command whose proposer got an answer.
-    pub(super) acknowledged: LogIndex,
+    pub(crate) acknowledged: LogIndex,
     /// The first contradiction. A panic on the node would only stop that node.
-    pub(super) violation: Option<String>,
+    pub(crate) violation: Option<String>,
     /// How many references have replayed the commands.
-    pub(super) references: u64,
+    pub(crate) references: u64,
 }
 
 impl Records {
-    fn record_violation(&mut self, violation: String) {
+    pub(crate) fn record_violation(&mut self, violation: String) {
         tracing::error!("{violation}");
         self.violation.get_or_insert(violation);
     }
@@ -42,10 +42,10 @@ impl Records {
 
 /// Clones are the same journal.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Journal(Arc<Mutex<Records>>);
+pub(crate) struct Journal(Arc<Mutex<Records>>);
 
 impl Journal {
-    pub(super) fn lock_records(&self) -> MutexGuard<'_, Records> {
+    pub(crate) fn lock_records(&self) -> MutexGuard<'_, Records> {
         raft_env::sync::lock(&self.0)
     }
 
@@ -66,7 +66,7 @@ impl Journal {
         }
     }
 
-    pub(super) fn record_ack(&self, id: NodeId, command: &Bytes, applied: &Applied) {
+    pub(crate) fn record_ack(&self, id: NodeId, command: &Bytes, applied: &Applied) {
         let (mut records, Applied { position, response }) = (self.lock_records(), applied);
         records.acknowledged = records.acknowledged.max(position.index);
         let is_same = |it: &Record| {
@@ -92,7 +92,7 @@ pub struct Observed<S> {
 }
 
 impl<S> Observed<S> {
-    pub(super) const fn new(id: NodeId, state: S, journal: Journal) -> Self {
+    pub(crate) const fn new(id: NodeId, state: S, journal: Journal) -> Self {
         Self { id, state, journal }
     }
 }

@@ -1,0 +1,105 @@
+//! Quiescence: a group with nothing to do needs no heartbeats, if its caller has a failure detector
+//! for the other members. Many groups can share one.
+//!
+//! The caller skips the timer while the node [is idle](Node::is_idle), and then
+//! [resumes](Node::resume) it. That only delays elections and step-downs, so a wrong detector costs
+//! no safety. In particular a lease counts from the last round of heartbeats, as ever.
+
+use core::time::Duration;
+
+use super::Node;
+use super::role::{Follower, Leader, Role};
+use crate::config::Config;
+use crate::progress::Progress;
+use crate::types::{Instant, NodeId};
+
+/// The timeouts as configured, on which the other members rely.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(super) struct Timeouts {
+    election: Duration,
+    heartbeat: Duration,
+    pub(super) lease: Option<Duration>,
+}
+
+impl Timeouts {
+    pub(super) fn from_config(config: &Config) -> Self {
+        let (election, heartbeat) = (config.election_timeout, config.heartbeat_interval);
+        Self { election, heartbeat, lease: config.lease_duration() }
+    }
+}
+
+impl Node {
+    /// Whether this node needs no [`Input::Timer`](crate::Input::Timer) until its next input, or
+    /// until the answer of `is_down` changes for a member. Call this after a [poll](Self::poll).
+    ///
+    /// A follower is idle if its whole log is committed, and its leader is not down. A leader is
+    /// idle if its whole log is applied, and each peer has it and has answered after `since`, or is
+    /// down. The caller must tell the followers when the node no longer leads.
+    #[doc(alias("quiescence", "hibernate"))]
+    #[must_use]
+    pub fn is_idle(&self, since: Instant, is_down: impl Fn(NodeId) -> bool) -> bool {
+        let is_settled = self.commit_index == self.log.last().index
+            && self.membership().contains(self.config.id)
+            && self.patient_reads.is_empty()
+            && self.snapshots.next_request_at() == Instant::FAR_FUTURE;
+        is_settled
+            && match &self.role {
+                Role::Leader(leader) => self.is_idle_leader(leader, since, is_down),
+                Role::Follower(Follower { leader: Some(leader), reads }) => {
+                    reads.len() == 0 && !is_down(leader.id)
+                }
+                Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => false,
+            }
+    }
+
+    fn is_idle_leader(
+        &self,
+        leader: &Leader,
+        since: Instant,
+        is_down: impl Fn(NodeId) -> bool,
+    ) -> bool {
+        let needs_nothing = |peer: &Progress| match is_down(peer.id) {
+            _ if peer.departing.is_some() => false,
+            // Not before the status shows it.
+            true => !peer.is_active(self.now, self.config.election_timeout),
+            false => {
+                (peer.match_index, peer.commit_told) == (self.commit_index, self.commit_index)
+                    && peer.last_contact > since
+                    && self.lagging_peer_applied_index(peer).is_none()
+            }
+        };
+        self.applied == self.commit_index
+            && self.outbox.oldest_write().is_none()
+            && leader.reads.is_empty()
+            && leader.transfer.is_none()
+            && leader.peers.iter().all(needs_nothing)
+            && self.membership().is_quorum(|id| id == self.config.id || !is_down(id))
+    }
+
+    /// Restarts the timers of a node that was [idle](Self::is_idle) until `now`, as if it had just
+    /// heard from the members that were not down. Call this before any other input.
+    pub fn resume(&mut self, now: Instant, was_down: impl Fn(NodeId) -> bool) {
+        self.advance_clock(now);
+        match &mut self.role {
+            Role::Leader(leader) => {
+                leader.heartbeat_due = self.now.after(self.config.heartbeat_interval);
+                let alive = leader.peers.iter_mut().filter(|peer| !was_down(peer.id));
+                alive.for_each(|peer| peer.last_contact = self.now);
+            }
+            Role::Follower(Follower { leader: Some(leader), .. }) if !was_down(leader.id) => {
+                let leader = leader.id;
+                self.on_leader_contact(leader);
+            }
+            Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => {}
+        }
+    }
+
+    /// Makes the election timeout longer than configured by `slack`, and the heartbeat interval by a
+    /// quarter of it, up to half of the configured election timeout. This is for a process with so
+    /// many busy nodes that their messages queue up. A lease keeps its length.
+    pub fn stretch_timeouts(&mut self, slack: Duration) {
+        let Timeouts { election, heartbeat, .. } = self.configured;
+        self.config.election_timeout = election.saturating_add(slack);
+        self.config.heartbeat_interval = heartbeat.saturating_add(slack / 4).min(election / 2);
+    }
+}

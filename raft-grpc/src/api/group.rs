@@ -1,0 +1,376 @@
+//! Starting and stopping one group: the only one of a node, or one of many on a host.
+
+use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, OnceLock};
+
+use raft_core::{DirectoryId, GroupId, LogIndex, LogPosition, Membership, Node, Snapshot};
+use raft_env::random;
+use raft_env::task::blocking_send;
+use raft_state_machine::StateMachine;
+use raft_wal::{Completion, Opened, Wal, WalError};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+use tracing::{Instrument as _, Span};
+
+use crate::api::handle::{RaftHandle, Shared};
+use crate::config::NodeConfig;
+use crate::driver::apply::{Applier, ApplyQueue, Machine};
+use crate::driver::snapshots::Snapshots;
+use crate::driver::{
+    Bootstrap, BusyGroups, Driver, DriverState, EventLogger, Founder, Quiescence, Watchdog,
+};
+use crate::error::{Fatal, StartError, catch_panic};
+use crate::inbox::admin::AdminSender;
+use crate::inbox::pending::CommandLimits;
+use crate::inbox::{Inbox, Senders, inbox};
+use crate::links::groups::dispatch::GroupEndpoint;
+use crate::links::network::Network;
+use crate::requests::{LoadShedder, Requests};
+use crate::status::{Publisher, StatusReceivers};
+use crate::support::clock::Clock;
+use crate::support::saved_state::SavedState;
+use crate::support::state_lock::StateLock;
+use crate::support::workers::Workers;
+use crate::telemetry::facts::{self, Fact};
+use crate::telemetry::meters::{
+    GroupLabel, RequestMeters, apply_time_histogram, snapshot_time_histogram,
+};
+
+/// Log filters depend on this name.
+const LOG_TARGET: &str = "raft_grpc::node";
+
+/// The background task of a node. Dropping it does not stop the node.
+#[derive(Debug)]
+#[must_use = "wait for it, to learn why the node stopped"]
+pub struct NodeTask {
+    task: JoinHandle<Result<(), Fatal>>,
+}
+
+impl NodeTask {
+    /// Returns when the node has stopped: `Ok` after [`RaftHandle::shutdown`].
+    ///
+    /// # Errors
+    /// The reason why the node had to stop. If its log is [missing](RaftHandle::missing_log), save
+    /// the state before the process ends.
+    pub async fn wait(self) -> Result<(), Fatal> {
+        match self.task.await {
+            Ok(end) => end,
+            Err(error) if error.is_panic() => Err(Fatal::Bug),
+            Err(_cancelled) => Ok(()), // The runtime is being shut down.
+        }
+    }
+}
+
+/// The two tokens that control the life of a group.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct StopTokens {
+    /// Asks the group to stop.
+    pub(crate) draining: CancellationToken,
+    /// Cancelled when the group has stopped.
+    pub(crate) stopped: CancellationToken,
+}
+
+/// Gets the completions of a log's writes.
+pub(crate) type OnCompletion = Box<dyn FnMut(Completion) + Send>;
+
+/// Opens the log of a group, perhaps more than once. Blocks.
+pub(crate) type OpenLog = Box<dyn FnMut(OnCompletion) -> Result<Opened, StartError> + Send>;
+
+/// A group that is to start.
+pub(crate) struct GroupStart<'a> {
+    pub(crate) config: &'a NodeConfig,
+    pub(crate) group: GroupId,
+    pub(crate) workers: &'a Workers,
+    pub(crate) stop_tokens: StopTokens,
+    pub(crate) label: GroupLabel,
+    /// `None` if it is the only group of its node.
+    pub(crate) host: Option<OnHost>,
+}
+
+/// What a group gets from its host.
+pub(crate) struct OnHost {
+    /// The directory by which the others know the host.
+    pub(crate) directory: Option<DirectoryId>,
+    pub(crate) busy_groups: BusyGroups,
+    /// Dropped when the group has stopped.
+    pub(crate) registration: Box<dyn Send>,
+}
+
+/// A group whose log was read, and which does not run yet.
+pub(crate) struct RecoveredGroup<'a> {
+    start: GroupStart<'a>,
+    clock: Clock,
+    senders: Senders,
+    inbox: Inbox,
+    applied: watch::Sender<LogIndex>,
+    wal: Wal,
+    pub(crate) node: Node,
+    /// The random number that identifies the log's directory.
+    pub(crate) directory: u128,
+    /// The members as of each entry that changes them. The first element is the log's base.
+    configurations: Vec<(LogIndex, Membership)>,
+    /// Whether the log has never had an entry.
+    is_empty: bool,
+    /// Whether the log was created to join a cluster.
+    joined: bool,
+    lost: LogPosition,
+    snapshot: Option<Snapshot>,
+}
+
+/// The stages after the log: the state machine and its snapshots.
+pub(crate) struct Stages<S> {
+    machine: Arc<StateLock<Machine<S>>>,
+    apply: ApplyQueue,
+    snapshots: Snapshots,
+    /// The assumed length of the state, if snapshots do not have it.
+    state_length_min: u64,
+}
+
+impl<'a> GroupStart<'a> {
+    /// Opens the log so that it continues the state of `machine`, and gives that back.
+    pub(crate) async fn recover<S: StateMachine>(
+        self,
+        machine: S,
+        open: OpenLog,
+    ) -> Result<(RecoveredGroup<'a>, S), StartError> {
+        let accept_data_loss = self.config.accept_data_loss;
+        let read = move || {
+            let saved = SavedState::read(&machine, accept_data_loss);
+            Ok((saved.map_err(StartError::from_state_machine)?, machine))
+        };
+        let (saved, machine) = self.workers.run(read).await?;
+        Ok((self.recover_log(saved, open).await?, machine))
+    }
+
+    async fn recover_log(
+        self,
+        saved: SavedState,
+        mut open: OpenLog,
+    ) -> Result<RecoveredGroup<'a>, StartError> {
+        let Self { config, group, workers, .. } = self;
+        let (id, host) = (config.id, self.host.as_ref().and_then(|host| host.directory));
+        let clock = Clock::start();
+        let (applied, watch_applied) = watch::channel(LogIndex::default());
+        let (senders, inbox) = inbox(watch_applied, self.stop_tokens.draining.clone());
+        let completions = senders.completions.clone();
+        let open = move || {
+            let completions = completions.clone();
+            // Waits while the queue is full. Fails only if the driver has ended, and then the
+            // completion is not needed.
+            open(Box::new(move |completion| drop(blocking_send(&completions, completion))))
+        };
+        let opened = workers.run(move || saved.open_log(id, host, open)).await?;
+        let Opened { wal, restored, identity, report } = opened;
+        let dir = config.data_dir.display();
+        tracing::info!(target: LOG_TARGET, node = %id, group = group.0, %dir, "recovered: {report:?}");
+        let (configurations, is_empty) = (restored.configurations(), restored.is_new());
+        let (lost, snapshot) = (restored.lost, restored.snapshot.clone());
+        facts::report(|| Fact::Started { lost });
+        let mut settings = config.core_config(random());
+        settings.group = group;
+        (settings.directory, settings.joined) =
+            (host.or(DirectoryId::new(identity.incarnation)), report.joined);
+        Ok(RecoveredGroup {
+            start: self,
+            clock,
+            senders,
+            inbox,
+            applied,
+            wal,
+            node: Node::new(settings, restored, clock.now())?,
+            directory: identity.incarnation,
+            configurations,
+            is_empty,
+            joined: report.joined,
+            lost,
+            snapshot,
+        })
+    }
+}
+
+impl RecoveredGroup<'_> {
+    /// Restores the state machine from the snapshot that the node starts from, if there is one and
+    /// the state machine does not have it on its own disk.
+    pub(crate) async fn restore<S: StateMachine>(
+        self,
+        state: S,
+    ) -> Result<(Self, Stages<S>), StartError> {
+        let GroupStart { config, workers, label, .. } = self.start;
+        let (store, snapshot) = (self.wal.snapshots().clone(), self.snapshot.clone());
+        let restore = move || {
+            let machine = Machine::start(state, &store, snapshot.as_ref())?;
+            Ok((catch_panic("sync", || machine.state.sync().is_some())?, machine))
+        };
+        let (can_sync, machine) =
+            workers.run(|| restore().map_err(StartError::from_state_machine)).await?;
+        let (id, machine, results) =
+            (config.id, Arc::new(StateLock::new(machine)), &self.senders.results);
+        let applier = Applier {
+            id,
+            machine: Arc::clone(&machine),
+            applied: self.applied.clone(),
+            results: results.clone(),
+            seconds: apply_time_histogram(label),
+        };
+        let snapshots = Snapshots::start(
+            id,
+            self.wal.snapshots().clone(),
+            results.clone(),
+            config.snapshot_bytes_per_second_max,
+            &workers.snapshots,
+            snapshot_time_histogram(label),
+        );
+        let state_length_min = if can_sync { config.snapshot_after_bytes_max } else { 0 };
+        Ok((
+            self,
+            Stages { machine, apply: applier.spawn(&workers.apply), snapshots, state_length_min },
+        ))
+    }
+
+    /// From now on this log's members decide which nodes may connect, and which are called.
+    fn join_network(&self, network: &Network) -> (Bootstrap, Option<Founder>) {
+        let Self { is_empty, joined, ref node, .. } = *self;
+        let (group, patience, now) =
+            (self.start.group, self.start.config.founding_patience, self.clock.now());
+        network.identity.update_admission(|admission| {
+            admission.enter(group, self.configurations.clone(), is_empty);
+            admission.on_term(group, node.status().term);
+            if joined {
+                admission.mark_joined(group);
+            }
+        });
+        network.links.set_members(group, node.membership());
+        if self.start.host.is_none() {
+            return (Bootstrap::new(patience, now, is_empty, joined), None);
+        }
+        let founder = || Founder::new(&network.inquiries, group, node, joined, (now, patience));
+        (Bootstrap::on_host(group, now, joined), (is_empty || joined).then(founder))
+    }
+
+    /// Starts the driver. The only group of a node stops the network when it ends.
+    pub(crate) fn run<S: StateMachine>(
+        self,
+        stages: Stages<S>,
+        network: &Arc<Network>,
+    ) -> (RaftHandle<S>, NodeTask) {
+        let (bootstrap, founder) = self.join_network(network);
+        let Self { start, clock, senders, inbox, applied, wal, mut node, lost, snapshot, .. } =
+            self;
+        let GroupStart { config, group, workers, stop_tokens, label, host } = start;
+        let StopTokens { draining, stopped } = stop_tokens.clone();
+        let Stages { machine, apply, snapshots, state_length_min } = stages;
+        node.assume_snapshot_length(state_length_min);
+        let orders = AdminSender::new(senders.orders.clone());
+        let (links, identity) = (Arc::clone(&network.links), Arc::clone(&network.identity));
+        let (publisher, published) = Publisher::new(&identity, &node, &links, &wal, lost, label);
+        let StatusReceivers { status, leadership, events } = published;
+        let accepts =
+            CommandLimits { command_bytes_max: config.command_bytes_max, knows: S::knows };
+        let requests = Arc::new(Requests {
+            id: config.id,
+            group,
+            proposals: senders.proposals.clone(),
+            reads: senders.reads.clone(),
+            notices: host.is_some().then(|| senders.notices.clone()),
+            forwarders: Arc::clone(&network.forwarders),
+            leadership,
+            time: Arc::clone(&links.time),
+            accepts,
+            draining: draining.clone(),
+            missing_log: OnceLock::new(),
+            in_flight: AtomicUsize::new(0),
+            shedder: LoadShedder::default(),
+            meters: RequestMeters::new(label),
+        });
+        let base = snapshot.as_ref().map_or(LogIndex(0), Snapshot::index);
+        let state = DriverState::starting_at(base);
+        let (index, is_full) = (applied.subscribe(), state.full_disk.shared_full_flag());
+        let endpoint = GroupEndpoint::new(senders, orders.clone(), accepts, base, index, is_full);
+        network.groups.register(group, endpoint);
+        let (busy_groups, registration) = host.map(|it| (it.busy_groups, it.registration)).unzip();
+        let quiescence = (links.detector.as_ref().zip(busy_groups))
+            .map(|(detector, busy_groups)| Quiescence::new(detector.subscribe(), busy_groups));
+        let driver = Driver {
+            inbox,
+            group,
+            node,
+            clock,
+            wal,
+            apply,
+            snapshots,
+            identity: Arc::clone(&identity),
+            links,
+            publisher,
+            requests: Arc::clone(&requests),
+            shutdown_grace: config.shutdown_grace,
+            event_logger: EventLogger::new(),
+            bootstrap,
+            founder,
+            quiescence,
+            watchdog: Watchdog::new(config.election_timeout),
+            workers: workers.clone(),
+            state,
+        };
+        let task = Supervisor { group, stop_tokens, network: Arc::clone(network), registration }
+            .spawn(driver);
+        let shared = Shared {
+            time: Arc::clone(&network.links.time),
+            machine,
+            requests,
+            orders,
+            identity,
+            status,
+            applied: applied.subscribe(),
+            events,
+            local_addr: network.local_addr,
+            request_timeout: config.request_timeout,
+            draining,
+            stopped,
+        };
+        (RaftHandle::new(shared), NodeTask { task })
+    }
+}
+
+/// The parts of a group that must be stopped in order.
+struct Supervisor {
+    group: GroupId,
+    stop_tokens: StopTokens,
+    network: Arc<Network>,
+    /// That of a host.
+    registration: Option<Box<dyn Send>>,
+}
+
+impl Supervisor {
+    /// Starts the driver and its supervisor. Not generic, so that both are compiled only once.
+    fn spawn(self, driver: Driver) -> JoinHandle<Result<(), Fatal>> {
+        // Adds the group to the program's log lines.
+        let span = match self.registration {
+            None => Span::none(),
+            Some(_) => tracing::info_span!(target: LOG_TARGET, "group", number = self.group.0),
+        };
+        let driver = tokio::spawn(driver.run().instrument(span));
+        tokio::spawn(self.supervise(driver))
+    }
+
+    /// Waits for the driver, which ends when it has drained, and then stops the rest.
+    async fn supervise(self, driver: JoinHandle<Result<(), Fatal>>) -> Result<(), Fatal> {
+        // Callers that wait for the end must be released even if this task is dropped.
+        let _stopped = self.stop_tokens.stopped.drop_guard();
+        let end = match driver.await {
+            Ok(end) => end,
+            Err(error) if error.is_panic() => Err(Fatal::Bug),
+            Err(_cancelled) => Ok(()),
+        };
+        // Stale reads go on without the log, so that the program can save the state.
+        if !matches!(end, Err(Fatal::Disk(WalError::Missing { .. }))) {
+            self.stop_tokens.draining.cancel();
+        }
+        self.network.groups.unregister(self.group);
+        match self.registration {
+            None => self.network.shutdown().await,
+            Some(_registration) => self.network.leave_group(self.group),
+        }
+        end
+    }
+}

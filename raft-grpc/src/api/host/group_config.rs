@@ -1,0 +1,116 @@
+//! How a group begins on a host, and its settings.
+
+use std::fmt;
+use std::sync::Arc;
+
+use raft_core::{Membership, NodeId};
+
+use crate::config::NodeConfig;
+use crate::error::ConfigError;
+
+/// How [`Host::start_group_with`](crate::Host::start_group_with) begins a group that has no log on
+/// this host, and the settings of the group. A group with a log continues from it, so a program can
+/// pass the same at every start.
+///
+/// ```
+/// # use std::time::Duration;
+/// # use raft_grpc::{GroupConfig, NodeId};
+/// let founders = [1, 2, 3].into_iter().filter_map(NodeId::new);
+/// let config = GroupConfig::found(founders).settings(|it| it.request_timeout = Duration::from_secs(1));
+/// ```
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct GroupConfig {
+    /// `None` to join.
+    pub(super) founders: Option<Vec<NodeId>>,
+    settings: Vec<Arc<dyn Fn(&mut NodeConfig) + Send + Sync>>,
+}
+
+impl GroupConfig {
+    /// Bootstraps a new group with these voters, of which this host is one. Start it with the same
+    /// list on each of them.
+    ///
+    /// A founder first asks all hosts that it knows. If one has the group, or has had it, the group
+    /// is not founded again: the node waits, and tells why in
+    /// [`NodeStatus::founding`](crate::NodeStatus::founding) or
+    /// [`joining`](crate::NodeStatus::joining).
+    ///
+    /// All founders must start it. A majority is enough after [`NodeConfig::founding_patience`],
+    /// but only of hosts that have never joined or deleted a group: any other may have replaced a
+    /// disk that had this group.
+    #[doc(alias("bootstrap", "initial_members"))]
+    #[must_use]
+    pub fn found(founders: impl IntoIterator<Item = NodeId>) -> Self {
+        Self { founders: Some(founders.into_iter().collect()), settings: Vec::new() }
+    }
+
+    /// Waits until a member of the group [adds](crate::RaftHandle::add_member) this host, or
+    /// [moves](crate::RaftHandle::move_to) the group to it.
+    #[must_use]
+    pub const fn join() -> Self {
+        Self { founders: None, settings: Vec::new() }
+    }
+
+    /// Changes the host's settings for this group: timeouts, leases, sizes and limits. Those that
+    /// say who and where the host is cannot differ, from `cluster` to `security`, except for
+    /// `founding_patience`. While the group is idle, the loss of its leader is noticed after the
+    /// host's election timeout.
+    #[must_use]
+    pub fn settings(mut self, change: impl Fn(&mut NodeConfig) + Send + Sync + 'static) -> Self {
+        self.settings.push(Arc::new(change));
+        self
+    }
+
+    /// The checked settings of the group on this host.
+    pub(super) fn apply_to(&self, host: &NodeConfig) -> Result<NodeConfig, ConfigError> {
+        let mut config = host.clone();
+        self.settings.iter().for_each(|change| change(&mut config));
+        let of_host = [
+            ("cluster", config.cluster == host.cluster),
+            ("id", config.id == host.id),
+            ("data_dir", config.data_dir == host.data_dir),
+            ("listen", config.listen == host.listen),
+            ("peers", config.peers == host.peers),
+            ("join", config.join == host.join),
+            ("advertise", config.advertise == host.advertise),
+            ("note", config.note == host.note),
+            ("security", config.security == host.security),
+            ("labelled_groups_max", config.labelled_groups_max == host.labelled_groups_max),
+        ];
+        if let Some((field, _)) = of_host.into_iter().find(|(_, is_same)| !is_same) {
+            let rule = "belongs to the host, and cannot differ for a group";
+            return Err(ConfigError { field, value: "another value".into(), rule });
+        }
+        config.validate().map(|()| config)
+    }
+}
+
+/// Checks the founders of a group on the host `own`, which has addresses for the `known` hosts.
+pub(super) fn founding_members(
+    founders: &[NodeId],
+    own: NodeId,
+    known: &[NodeId],
+) -> Result<Membership, ConfigError> {
+    let refuse = |rule| {
+        let ids: Vec<String> = founders.iter().take(16).map(ToString::to_string).collect();
+        ConfigError { field: "founders", value: format!("[{}]", ids.join(", ")), rule }
+    };
+    let members = Membership::new(founders.iter().copied()).ok().filter(|it| it.contains(own));
+    let members =
+        members.ok_or_else(|| refuse("must include this host; any other joins the group"))?;
+    if members.voters().len() > 255 {
+        return Err(refuse("must be at most 255"));
+    }
+    if !members.nodes().all(|id| id == own || known.contains(&id)) {
+        return Err(refuse(
+            "must have known addresses: name them in `peers`, or call `Host::add_peer`",
+        ));
+    }
+    Ok(members)
+}
+
+impl fmt::Debug for GroupConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("GroupConfig").field("founders", &self.founders).finish_non_exhaustive()
+    }
+}

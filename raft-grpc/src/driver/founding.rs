@@ -1,0 +1,142 @@
+//! The first election of a group on a host. **A group has one history**: a node with an empty log
+//! votes, campaigns and takes entries only as the [`rule`] allows, from the answers of all hosts
+//! that it knows.
+
+mod rule;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_core::{
+    Envelope, GroupId, Instant as Moment, LogPosition, Message, Node, NodeId, Origin, Term,
+};
+
+use super::Driver;
+use crate::error::Fatal;
+use crate::links::inquiry::{Answer, GroupState, Inquiries, Inquiry};
+use crate::status::{FoundingWait, Joining};
+use rule::{Founding, Verdict};
+
+/// A founding that takes longer is worth a warning.
+const QUIET_WAIT: Duration = Duration::from_secs(2);
+
+/// The state of a group on a host until its log has an entry.
+pub(crate) struct Founder {
+    inquiries: Arc<Inquiries>,
+    /// `None` once the node waits to be added.
+    inquiry: Option<Inquiry>,
+    answers: BTreeMap<NodeId, Answer>,
+    verdict: Verdict,
+    patience_ends: Moment,
+    warns_from: Moment,
+    warned: Option<FoundingWait>,
+}
+
+impl Founder {
+    /// Begins the inquiry, unless the log has joined.
+    pub(crate) fn new(
+        inquiries: &Arc<Inquiries>,
+        group: GroupId,
+        node: &Node,
+        joined: bool,
+        (now, patience): (Moment, Duration),
+    ) -> Self {
+        Self {
+            inquiries: Arc::clone(inquiries),
+            inquiry: (!joined).then(|| inquiries.begin(group, node.membership().clone())),
+            answers: BTreeMap::new(),
+            verdict: Verdict::Join(Joining::NewMember),
+            patience_ends: now.after(patience),
+            warns_from: now.after(QUIET_WAIT),
+            warned: None,
+        }
+    }
+
+    /// When the verdict may change without a new answer.
+    pub(super) fn next_due(&self, now: Moment) -> Moment {
+        Some(self.patience_ends).filter(|&ends| ends > now).unwrap_or(Moment::FAR_FUTURE)
+    }
+}
+
+impl Driver {
+    /// Decides what the node may do in this turn. Call this before it gets any input.
+    pub(super) fn poll_founding(&mut self, now: Moment) -> Result<(), Fatal> {
+        let Some(founder) = &mut self.founder else { return Ok(()) };
+        if self.node.status().last > LogPosition::ZERO {
+            self.founder = None;
+            self.publisher.set_founding(None);
+            self.publisher.set_joining(None);
+            self.node.campaign_from(now);
+            return Ok(());
+        }
+        if let Some(inquiry) = &founder.inquiry {
+            founder.answers = inquiry.answers();
+            let founding = Founding {
+                id: self.identity.id,
+                directory: self.identity.directory_id(),
+                has_joined: founder.inquiries.has_joined(),
+                has_term: self.node.role().1 > Term(0),
+                founders: self.node.membership(),
+                answers: &founder.answers,
+            };
+            founder.verdict = founding.verdict(now >= founder.patience_ends);
+        }
+        let (verdict, node) = (founder.verdict, self.identity.id);
+        let wait = if let Verdict::Wait(why) = verdict { Some(why) } else { None };
+        if let Some(why) = wait.filter(|_| now >= founder.warns_from && founder.warned != wait) {
+            founder.warned = wait;
+            tracing::warn!(target: "raft_grpc::driver::members", %node, "does not found the group yet: {why}");
+        }
+        self.publisher.set_founding(wait);
+        self.node.campaign_from(if verdict == Verdict::Found { now } else { Moment::FAR_FUTURE });
+        match verdict {
+            Verdict::Join(_) if self.node.membership().cluster().is_some() => {
+                return Err(Fatal::GroupExists);
+            }
+            Verdict::Join(why) => self.join_instead(why),
+            Verdict::Found | Verdict::Wait(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Whether a node with an empty log may receive this message.
+    pub(super) fn founding_admits(&mut self, origin: Origin, envelope: &Envelope) -> bool {
+        let Some(founder) = self.founder.as_ref().filter(|it| it.inquiry.is_some()) else {
+            return true;
+        };
+        let answer = founder.answers.get(&envelope.from);
+        let directory = answer.and_then(|it| it.witness).map(|it| it.directory);
+        let is_cofounder =
+            answer.is_some_and(|it| it.is_cofounder) && directory == origin.directory;
+        match envelope.message {
+            Message::RequestVote { last: LogPosition::ZERO, .. }
+            | Message::RequestVoteReply { .. } => is_cofounder && founder.verdict == Verdict::Found,
+            // Such a leader cannot tell whether an earlier directory had this node's place.
+            Message::AppendEntries { .. } | Message::InstallSnapshot { .. }
+                if answer.is_some_and(|it| it.state == GroupState::Outdated)
+                    && self.node.membership().cluster().is_none() =>
+            {
+                self.join_instead(Joining::NewMember);
+                true
+            }
+            _ => is_cofounder || matches!(founder.verdict, Verdict::Wait(FoundingWait::Exists(_))),
+        }
+    }
+
+    /// From now on the node votes only if a log names its directory.
+    fn join_instead(&mut self, why: Joining) {
+        let Some(founder) = &mut self.founder else { return };
+        founder.verdict = Verdict::Join(why);
+        founder.inquiries.mark_joined();
+        self.publisher.set_joining(Some(why));
+        if founder.inquiry.take().is_some() {
+            let (node, group) = (self.identity.id, self.group);
+            tracing::warn!(target: "raft_grpc::driver::members", %node, "the group exists already: waits to be added to it");
+            self.bootstrap.joined = true;
+            self.wal.mark_joined();
+            self.node.mark_joined();
+            self.identity.update_admission(|admission| admission.mark_joined(group));
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Whether a founder may take part in the first election of its group. The first row that applies
+//! decides. A *cofounder* has had an empty log with the same founders while this node asked.
+//!
+//! | row | a host answers | verdict |
+//! |--:|---|---|
+//! | 1 | it runs the group, with other voters, or with another directory under this node's number | join |
+//! | 2 | it runs the group, is no cofounder, and an earlier directory may have had this node's vote | join |
+//! | 3 | it runs the group, and is no cofounder | follow |
+//! | 4 | it has deleted or stopped the group, cannot tell, or its first answer is pending | wait |
+//! | 5 | it founds the group with others, who have a majority without the cofounders | wait |
+//! | 6 | all founders are cofounders | found |
+//! | 7 | after the patience: a majority are cofounders that cannot have replaced a directory | found |
+//!
+//! A host that cannot be reached blocks nothing by itself, because retired hosts stay known. So a
+//! second history needs a majority of founders that have never had the group, or have lost it with
+//! their disks, while no host that has it or had it can be reached.
+
+use std::collections::BTreeMap;
+
+use raft_core::{DirectoryId, Membership, NodeId};
+
+use crate::links::inquiry::{Answer, GroupState};
+use crate::status::{FoundingWait, Joining};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Found,
+    Wait(FoundingWait),
+    Join(Joining),
+}
+
+/// All that a founder knows.
+pub(super) struct Founding<'a> {
+    pub(super) id: NodeId,
+    pub(super) directory: Option<DirectoryId>,
+    /// Whether another log of this directory has joined its group.
+    pub(super) has_joined: bool,
+    /// Whether this very log has taken part in an election. Its candidate may need it again.
+    pub(super) has_term: bool,
+    pub(super) founders: &'a Membership,
+    pub(super) answers: &'a BTreeMap<NodeId, Answer>,
+}
+
+impl Founding<'_> {
+    pub(super) fn verdict(&self, is_patience_over: bool) -> Verdict {
+        let answers = || self.answers.iter().map(|(&host, answer)| (host, answer));
+        if let Some(why) = answers().find_map(|(_, answer)| self.reason_to_join(answer)) {
+            return Verdict::Join(why);
+        }
+        let has_founded =
+            |it: &Answer| matches!(it.state, GroupState::Exists(_)) && !it.is_cofounder;
+        let exists = answers().find(|it| has_founded(it.1)).map(|it| FoundingWait::Exists(it.0));
+        let objection = || answers().find_map(|(host, answer)| self.objection(host, answer));
+        if let Some(why) = exists.or_else(objection) {
+            return Verdict::Wait(why);
+        }
+        let is_witness = |id| self.is_cofounder(id) && !self.may_be_replacement(id);
+        match self.founders.nodes().find(|&id| !self.is_cofounder(id)) {
+            Some(_) if is_patience_over && self.founders.is_quorum(is_witness) => Verdict::Found,
+            Some(missing) => Verdict::Wait(FoundingWait::MissingFounder(missing)),
+            None => Verdict::Found,
+        }
+    }
+
+    /// Rows 1 and 2.
+    fn reason_to_join(&self, answer: &Answer) -> Option<Joining> {
+        let GroupState::Exists(members) = &answer.state else { return None };
+        let named = members.directory(self.id);
+        if named.is_some() && named != self.directory {
+            return Some(Joining::Replacement);
+        }
+        let has_changed = members.voters() != self.founders.voters() || members.is_joint();
+        let has_taken_part = answer.is_cofounder || self.has_term;
+        let is_unproven = named.is_none() && !has_taken_part && self.may_be_replacement(self.id);
+        (has_changed || is_unproven).then_some(Joining::NewMember)
+    }
+
+    /// Rows 4 and 5.
+    fn objection(&self, host: NodeId, answer: &Answer) -> Option<FoundingWait> {
+        match &answer.state {
+            GroupState::Deleted => Some(FoundingWait::Deleted(host)),
+            GroupState::Stopped if !answer.is_cofounder => Some(FoundingWait::Stopped(host)),
+            GroupState::Outdated => Some(FoundingWait::Outdated(host)),
+            GroupState::Pending => Some(FoundingWait::Unanswered(host)),
+            GroupState::Founding(rivals)
+                if rivals.voters() != self.founders.voters()
+                    && rivals.is_quorum(|id| !self.is_cofounder(id)) =>
+            {
+                Some(FoundingWait::OtherFounders(host))
+            }
+            _ => None,
+        }
+    }
+
+    fn is_cofounder(&self, id: NodeId) -> bool {
+        id == self.id || self.answers.get(&id).is_some_and(|it| it.is_cofounder)
+    }
+
+    fn may_be_replacement(&self, id: NodeId) -> bool {
+        if id == self.id {
+            let mut witnesses = self.answers.values().filter_map(|it| it.witness);
+            return self.has_joined || witnesses.any(|it| it.knows_predecessor);
+        }
+        self.answers.get(&id).and_then(|it| it.witness).is_none_or(|it| it.may_be_replacement)
+    }
+}
+
+#[cfg(test)]
+mod tests;

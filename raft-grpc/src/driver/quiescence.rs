@@ -1,0 +1,213 @@
+//! Quiescence: an idle group of a host has no timers and sends nothing. It relies on the host's
+//! [failure detector](crate::links::failure_detector) instead.
+//!
+//! | who | is idle while | wakes when |
+//! |---|---|---|
+//! | a follower | its log is committed, and its leader's host is up in the epoch of the last AppendEntries | that host is down or has reconnected, the leader resigns, or a request does not reach it |
+//! | a leader | each peer is down, or has the whole log and has answered since the last disturbance | a member's host comes or goes, or a member stops the group or asks for votes |
+//!
+//! All of this concerns liveness only: reads and leases need heartbeats as ever.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use raft_core::{
+    Envelope, Event, Instant as Moment, LogIndex, Membership, Message, NodeId, RoleKind, Term,
+};
+use tokio::sync::watch;
+
+use super::Driver;
+use crate::inbox::Notice;
+use crate::links::failure_detector::{Presence, Presences};
+
+/// How often an idle group has a turn while the driver waits for something that does not wake it.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Each busy group of a host beyond the first few stretches the election timeout of all by this
+/// much. Otherwise thousands of elections at once would time out in each other's queues.
+const SLACK_PER_GROUP: Duration = Duration::from_micros(500);
+const BUSY_GROUPS_WITHOUT_SLACK: u32 = 16;
+
+/// The number of a host's groups whose timers run.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct BusyGroups(Arc<AtomicU32>);
+
+pub(crate) struct Quiescence {
+    detector: watch::Receiver<Presences>,
+    presences: Presences,
+    busy_groups: BusyGroups,
+    is_busy: bool,
+    /// Whether the node's timers stand still since the last turn.
+    is_idle: bool,
+    /// A leader must hear from its peers after this.
+    disturbed_at: Moment,
+    /// The sender of the last AppendEntries, and its presence then.
+    trusted: Option<(NodeId, Presence)>,
+    /// The last leader that has resigned. Its entries may still arrive, on their own connection.
+    resigned: Option<(NodeId, Term)>,
+    /// The term that this node leads.
+    leads: Option<Term>,
+    commit: LogIndex,
+}
+
+impl Quiescence {
+    pub(crate) fn new(mut detector: watch::Receiver<Presences>, busy_groups: BusyGroups) -> Self {
+        let presences = detector.borrow_and_update().clone();
+        Self {
+            detector,
+            presences,
+            busy_groups,
+            is_busy: false,
+            is_idle: false,
+            disturbed_at: Moment::default(),
+            trusted: None,
+            resigned: None,
+            leads: None,
+            commit: LogIndex(0),
+        }
+    }
+
+    pub(super) fn on_message(
+        &mut self,
+        now: Moment,
+        &Envelope { from, term, ref message, .. }: &Envelope,
+    ) {
+        match message {
+            Message::AppendEntries { .. } => {
+                let has_resigned = self.resigned.is_some_and(|it| it.0 == from && it.1 >= term);
+                self.trusted = (!has_resigned).then(|| (from, self.presences.of(from)));
+            }
+            Message::RequestVote { .. } => self.disturb(now, from),
+            _ => {}
+        }
+    }
+
+    /// `leader` is the one that this node follows, with the term.
+    pub(super) fn on_notice(
+        &mut self,
+        now: Moment,
+        notice: Notice,
+        leader: Option<(NodeId, Term)>,
+    ) {
+        match notice {
+            Notice::Resigned(peer, term) => {
+                if leader.is_some_and(|it| it.0 == peer && it.1 > term) {
+                    return; // It leads again.
+                }
+                if leader.is_none_or(|it| it.0 == peer) {
+                    self.resigned = Some((peer, term));
+                }
+                self.disturb(now, peer);
+            }
+            Notice::PeerGone(peer) => self.disturb(now, peer),
+            Notice::LeaderSuspected => self.trusted = None,
+            Notice::Wake => {}
+        }
+    }
+
+    /// Returns the term if this node has ceased to lead it.
+    pub(super) fn on_event(
+        &mut self,
+        now: Moment,
+        event: &Event,
+        members: &Membership,
+    ) -> Option<Term> {
+        match *event {
+            Event::Role { role, term, .. } => {
+                return std::mem::replace(
+                    &mut self.leads,
+                    (role == RoleKind::Leader).then_some(term),
+                );
+            }
+            Event::Committed { index } => {
+                self.commit = index;
+                // A voter that misses the commit index campaigns. A learner needs a heartbeat.
+                if !members.learners().is_empty() {
+                    self.disturbed_at = now.after(POLL_INTERVAL);
+                }
+            }
+            _ => {}
+        }
+        None
+    }
+
+    /// The peer does not lead, and may need a heartbeat.
+    fn disturb(&mut self, now: Moment, peer: NodeId) {
+        self.disturbed_at = self.disturbed_at.max(now);
+        self.trusted.take_if(|it| it.0 == peer);
+    }
+
+    fn is_down(&self, id: NodeId) -> bool {
+        self.presences.of(id) == Presence::Down
+    }
+
+    fn is_trusted(&self, leader: NodeId) -> bool {
+        let presence = self.presences.of(leader);
+        matches!(presence, Presence::Up { .. }) && self.trusted == Some((leader, presence))
+    }
+
+    fn set_busy(&mut self, is_busy: bool) {
+        match (std::mem::replace(&mut self.is_busy, is_busy), is_busy) {
+            (false, true) => self.busy_groups.0.fetch_add(1, Ordering::Relaxed),
+            (true, false) => self.busy_groups.0.fetch_sub(1, Ordering::Relaxed),
+            _ => return,
+        };
+    }
+}
+
+impl Drop for Quiescence {
+    fn drop(&mut self) {
+        self.set_busy(false);
+    }
+}
+
+impl Driver {
+    /// Restarts the timers of an idle node. Call this first in each turn.
+    pub(super) fn resume_if_idle(&mut self, now: Moment) {
+        let Some(this) = &mut self.quiescence else { return };
+        let busy = this.busy_groups.0.load(Ordering::Relaxed);
+        self.node
+            .stretch_timeouts(SLACK_PER_GROUP * busy.saturating_sub(BUSY_GROUPS_WITHOUT_SLACK));
+        if this.is_idle {
+            self.node.resume(now, |id| this.is_down(id));
+        }
+        if this.detector.has_changed().unwrap_or(false) {
+            let before =
+                std::mem::replace(&mut this.presences, this.detector.borrow_and_update().clone());
+            if self.node.membership().nodes().any(|id| before.of(id) != this.presences.of(id)) {
+                this.disturbed_at = this.disturbed_at.max(now);
+            }
+        }
+    }
+
+    /// Decides whether the node is idle after this turn, and returns when its timer is due.
+    pub(super) fn node_deadline(&mut self, now: Moment) -> Option<Moment> {
+        let deadline = self.node.deadline();
+        let Some(this) = &mut self.quiescence else { return Some(deadline) };
+        let needs_heartbeats = |id| this.presences.of(id) == Presence::Unmonitored;
+        let is_full = self.state.full_disk.is_full();
+        this.is_idle = match this.leads {
+            // With a full disk, it must learn which peer has room to take over.
+            Some(_) if is_full || self.node.membership().nodes().any(needs_heartbeats) => false,
+            Some(_) => self.node.is_idle(this.disturbed_at, |id| this.is_down(id)),
+            None => self.node.is_idle(now, |id| !this.is_trusted(id)),
+        };
+        this.set_busy(!this.is_idle && deadline < Moment::FAR_FUTURE);
+        if !this.is_idle {
+            return Some(deadline);
+        }
+        self.has_polled_duties().then(|| now.after(POLL_INTERVAL))
+    }
+
+    fn has_polled_duties(&self) -> bool {
+        let (Some(this), disk) = (&self.quiescence, &self.state.full_disk) else { return true };
+        let can_be_named = |id| id == self.identity.id || !this.is_down(id);
+        disk.is_full()
+            || disk.is_low_on_space()
+            || self.state.applied < this.commit
+            || self.publisher.is_stalled()
+            || !self.inbox.takes_requests()
+            || this.leads.is_some() && self.has_unnamed_member(can_be_named)
+    }
+}

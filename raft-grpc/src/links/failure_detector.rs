@@ -1,0 +1,189 @@
+//! The failure detector of a host. Hosts send each other keepalives, so that idle groups need no
+//! heartbeats of their own.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use raft_core::NodeId;
+use raft_env::sync::lock;
+use tokio::sync::watch;
+
+use crate::inbox::Notice;
+use crate::links::groups::dispatch::Groups;
+
+/// A host is down when it has been silent for so many keepalive intervals: an election timeout.
+pub(crate) const KEEPALIVES_PER_TIMEOUT: u32 = 3;
+
+/// What this host knows of another node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Presence {
+    /// Not connected, or silent.
+    Down,
+    /// Connected, but it sends no keepalives, and expects heartbeats.
+    Unmonitored,
+    /// Alive. The epoch changes with each new connection in either direction, because messages may
+    /// have been lost, or the peer restarted.
+    Up { epoch: u64 },
+}
+
+/// The presence of all nodes at one moment.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Presences(Arc<BTreeMap<NodeId, Presence>>);
+
+impl Presences {
+    pub(crate) fn of(&self, id: NodeId) -> Presence {
+        self.0.get(&id).copied().unwrap_or(Presence::Down)
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct FailureDetector {
+    interval: Duration,
+    groups: Arc<Groups>,
+    state: Mutex<State>,
+    published: watch::Sender<Presences>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The peers to which this host has a connection.
+    peers: BTreeMap<NodeId, Monitored>,
+    last_epoch: u64,
+}
+
+#[derive(Debug)]
+struct Monitored {
+    /// The epoch that began with the outgoing connection, and the current one.
+    connection: u64,
+    epoch: u64,
+    /// The interval of its keepalives.
+    keepalive: Option<Duration>,
+    /// Counted in ticks, so that a pause of this process makes no peer look silent.
+    silence: Duration,
+}
+
+/// An outgoing connection. The peer is down when this is dropped.
+pub(crate) struct Connected {
+    detector: Arc<FailureDetector>,
+    peer: NodeId,
+    connection: u64,
+}
+
+impl FailureDetector {
+    /// Creates a detector that gets a [tick](Self::tick) at this interval, and wakes these groups.
+    pub(crate) fn new(interval: Duration, groups: &Arc<Groups>) -> Arc<Self> {
+        let (state, published) = Default::default();
+        Arc::new(Self { interval, groups: Arc::clone(groups), state, published })
+    }
+
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Presences> {
+        self.published.subscribe()
+    }
+
+    pub(crate) fn on_connected(
+        self: &Arc<Self>,
+        peer: NodeId,
+        keepalive: Option<Duration>,
+    ) -> Connected {
+        let connection = self.update(|State { peers, last_epoch }| {
+            *last_epoch += 1;
+            let (epoch, silence) = (*last_epoch, Duration::ZERO);
+            peers.insert(peer, Monitored { connection: epoch, epoch, keepalive, silence });
+            epoch
+        });
+        Connected { detector: Arc::clone(self), peer, connection }
+    }
+
+    /// Records a frame on a peer's stream of urgent messages.
+    pub(crate) fn on_frame(&self, peer: NodeId, is_first: bool) {
+        let mut state = lock(&self.state);
+        let State { peers, last_epoch } = &mut *state;
+        let Some(peer) = peers.get_mut(&peer) else { return };
+        let before = self.presence(peer);
+        peer.silence = Duration::ZERO;
+        if is_first {
+            *last_epoch += 1;
+            peer.epoch = *last_epoch;
+        }
+        if self.presence(peer) != before {
+            drop(state);
+            self.update(|_| ());
+        }
+    }
+
+    pub(crate) fn tick(&self) {
+        self.update(|state| state.peers.values_mut().for_each(|it| it.silence += self.interval));
+    }
+
+    fn presence(&self, peer: &Monitored) -> Presence {
+        let timeout =
+            |theirs: Duration| theirs.max(self.interval).saturating_mul(KEEPALIVES_PER_TIMEOUT);
+        match peer.keepalive {
+            None => Presence::Unmonitored,
+            Some(theirs) if peer.silence > timeout(theirs) => Presence::Down,
+            Some(_) => Presence::Up { epoch: peer.epoch },
+        }
+    }
+
+    /// Changes the state, and wakes all groups if any presence differs then.
+    fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = lock(&self.state);
+        let outcome = change(&mut state);
+        let now = state.peers.iter().map(|(&id, peer)| (id, self.presence(peer)));
+        let now = Presences(Arc::new(now.collect()));
+        let is_new = self.published.send_if_modified(|it| std::mem::replace(it, now) != *it);
+        drop(state);
+        if is_new {
+            self.groups.notify_all(Notice::Wake);
+        }
+        outcome
+    }
+}
+
+impl Drop for Connected {
+    fn drop(&mut self) {
+        let is_other =
+            |id: &NodeId, it: &mut Monitored| (*id, it.connection) != (self.peer, self.connection);
+        self.detector.update(|state| state.peers.retain(is_other));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const INTERVAL: Duration = Duration::from_millis(100);
+
+    fn detector_and_peer() -> (Arc<FailureDetector>, NodeId) {
+        (FailureDetector::new(INTERVAL, &Arc::default()), NodeId::new(2).unwrap())
+    }
+
+    #[test]
+    fn silent_peer_is_down_and_returns_in_same_epoch() {
+        let (detector, peer) = detector_and_peer();
+        let presence = || detector.subscribe().borrow().of(peer);
+        // Its keepalives are rarer than this host's.
+        let _connected = detector.on_connected(peer, Some(2 * INTERVAL));
+        let up = presence();
+        (0..2 * KEEPALIVES_PER_TIMEOUT).for_each(|_| detector.tick());
+        assert!(matches!(presence(), Presence::Up { .. }));
+        detector.tick();
+        assert_eq!(presence(), Presence::Down);
+        detector.on_frame(peer, false);
+        assert_eq!(presence(), up);
+        detector.on_frame(peer, true);
+        assert!(matches!(presence(), Presence::Up { .. }) && presence() != up);
+    }
+
+    #[test]
+    fn end_of_replaced_connection_keeps_peer_present() {
+        let (detector, peer) = detector_and_peer();
+        let presence = || detector.subscribe().borrow().of(peer);
+        let [old, new] = [(); 2].map(|()| detector.on_connected(peer, None));
+        drop(old);
+        assert_eq!(presence(), Presence::Unmonitored);
+        drop(new);
+        assert_eq!(presence(), Presence::Down);
+    }
+}

@@ -1,0 +1,312 @@
+//! Inquiries: before a group is founded, each founder asks every host that it knows about that group.
+//!
+//! A founder's own log exists before it asks. So of two hosts that would found the same group apart,
+//! at least one learns of the other.
+
+mod answers;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use raft_core::{DirectoryId, GroupId, Membership, NodeId};
+use raft_env::sync::lock;
+use raft_wal::{GroupFiles, SharedDisk};
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tonic::transport::Channel;
+use tonic::{Code, Status};
+
+use crate::inbox::Notice;
+use crate::links::connect::{LinkError, connect, with_handshake_timeout};
+use crate::links::convert::{decode_node_id, decode_raw_directory_id, directory_id_to_wire};
+use crate::links::groups::dispatch::Groups;
+use crate::links::handshake::Identity;
+use crate::links::wire;
+use crate::links::wire::inquiry_reply::State as WireState;
+use crate::links::wire::raft_client::RaftClient;
+pub(crate) use answers::{Answer, GroupState, Witness};
+
+/// The most groups in one request.
+const GROUPS_MAX: usize = 4096;
+
+/// The bounds of the exponential backoff between two requests to a host.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
+
+/// The inquiries of this node, and its answers to those of others.
+pub(crate) struct Inquiries {
+    identity: Arc<Identity>,
+    groups: Arc<Groups>,
+    /// The disk of a host, until it is closed.
+    disk: Mutex<Option<Arc<SharedDisk>>>,
+    has_joined: AtomicBool,
+    state: Mutex<State>,
+    tasks: TaskTracker,
+    stop: CancellationToken,
+}
+
+#[derive(Default)]
+struct State {
+    open: BTreeMap<GroupId, Open>,
+    /// Makes the task that asks a host ask soon.
+    pollers: BTreeMap<NodeId, Arc<Notify>>,
+    last_number: u64,
+}
+
+struct Open {
+    /// Tells the runs of a group apart: an answer counts only if it was asked for in this one.
+    number: u64,
+    founders: Membership,
+    answers: BTreeMap<NodeId, Answer>,
+}
+
+/// The inquiry about one group. It goes on until this is dropped.
+pub(crate) struct Inquiry {
+    inquiries: Arc<Inquiries>,
+    group: GroupId,
+}
+
+impl Inquiries {
+    pub(crate) fn new(
+        identity: &Arc<Identity>,
+        groups: &Arc<Groups>,
+        disk: Option<(SharedDisk, bool)>,
+        tasks: &TaskTracker,
+        stop: &CancellationToken,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            identity: Arc::clone(identity),
+            groups: Arc::clone(groups),
+            has_joined: AtomicBool::new(disk.as_ref().is_some_and(|it| it.1)),
+            disk: Mutex::new(disk.map(|it| Arc::new(it.0))),
+            state: Mutex::default(),
+            tasks: tasks.clone(),
+            stop: stop.clone(),
+        })
+    }
+
+    pub(crate) fn disk(&self) -> Option<Arc<SharedDisk>> {
+        lock(&self.disk).clone()
+    }
+
+    /// Gives the disk up. The host answers no more inquiries.
+    pub(crate) fn take_disk(&self) -> Option<Arc<SharedDisk>> {
+        lock(&self.disk).take()
+    }
+
+    /// Whether any log of this directory has joined its group. It may then have replaced another
+    /// directory, which had groups that this one does not remember.
+    pub(crate) fn has_joined(&self) -> bool {
+        self.has_joined.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn mark_joined(&self) {
+        self.has_joined.store(true, Ordering::Relaxed);
+    }
+
+    /// Begins to ask about a group. Its log must exist.
+    pub(crate) fn begin(self: &Arc<Self>, group: GroupId, founders: Membership) -> Inquiry {
+        let mut state = lock(&self.state);
+        state.last_number += 1;
+        let open = Open { number: state.last_number, founders, answers: BTreeMap::new() };
+        state.open.insert(group, open);
+        state.pollers.values().for_each(|poller| poller.notify_one());
+        Inquiry { inquiries: Arc::clone(self), group }
+    }
+
+    /// Answers the inquiry of another host.
+    pub(crate) fn answer(
+        &self,
+        request: &wire::InquiryRequest,
+    ) -> Result<wire::InquiryReply, Status> {
+        let caller = decode_node_id(request.from, "InquiryRequest.from")
+            .map_err(|why| Status::invalid_argument(why.to_string()))?;
+        if request.groups.len() > GROUPS_MAX {
+            return Err(Status::invalid_argument(format!("more than {GROUPS_MAX} groups")));
+        }
+        let disk = self.disk();
+        if self.identity.is_host() && disk.is_none() {
+            return Err(Status::unavailable("the host was shut down"));
+        }
+        let known = |&group: &u64| {
+            let (state, membership) = self.own_state(GroupId(group), disk.as_deref())?;
+            let membership = membership.map(Into::into);
+            Some(wire::inquiry_reply::Group { group, state: state.into(), membership })
+        };
+        let groups = request.groups.iter().filter_map(known).collect();
+        self.ask_back(caller, &request.groups);
+        let met = self.identity.book.directory(caller);
+        Ok(wire::InquiryReply {
+            directory: directory_id_to_wire(self.identity.incarnation),
+            caller_directory: met.map(|it| directory_id_to_wire(it.get())).unwrap_or_default(),
+            has_joined: self.has_joined(),
+            groups,
+        })
+    }
+
+    fn own_state(
+        &self,
+        group: GroupId,
+        disk: Option<&SharedDisk>,
+    ) -> Option<(WireState, Option<Membership>)> {
+        let admission = self.identity.lock_admission();
+        match admission.group_members(group) {
+            Some(it) if it.is_empty => Some((WireState::Founding, Some(it.membership))),
+            Some(_) if admission.has_history(group) => {
+                Some((WireState::Exists, admission.membership(group).cloned()))
+            }
+            Some(_) => None, // It waits to be added, and knows nothing.
+            None => match disk?.files_of(group) {
+                GroupFiles::Never => None,
+                GroupFiles::Deleted => Some((WireState::Deleted, None)),
+                _ => Some((WireState::Stopped, None)),
+            },
+        }
+    }
+
+    /// A host that asks about a group is founding it, which may be news.
+    fn ask_back(&self, caller: NodeId, groups: &[u64]) {
+        let state = lock(&self.state);
+        let is_known = |it: &Answer| matches!(it.state, GroupState::Founding(_)) || it.is_replaced;
+        let mut open = groups.iter().filter_map(|&group| state.open.get(&GroupId(group)));
+        if open.any(|it| !it.answers.get(&caller).is_some_and(is_known)) {
+            state.pollers.get(&caller).inspect(|poller| poller.notify_one());
+        }
+    }
+
+    /// Asks one host about all open inquiries, again and again.
+    async fn poll_host(self: Arc<Self>, host: NodeId, wake: Arc<Notify>) {
+        let (mut client, mut failures, mut pause) = (None, 0, PAUSES.0);
+        loop {
+            let open: Vec<_> =
+                lock(&self.state).open.iter().map(|(&id, it)| (id, it.number)).collect();
+            if open.is_empty() {
+                client = None;
+                wake.notified().await;
+                pause = PAUSES.0;
+                continue;
+            }
+            for groups in open.chunks(GROUPS_MAX) {
+                let reply = self.ask(host, &mut client, failures, groups).await;
+                failures += usize::from(reply.is_err());
+                self.record(host, groups, reply);
+            }
+            tokio::time::sleep(PAUSES.0).await;
+            let is_woken = tokio::time::timeout(pause - PAUSES.0, wake.notified()).await.is_ok();
+            pause = if is_woken { PAUSES.0 } else { (pause * 2).min(PAUSES.1) };
+        }
+    }
+
+    async fn ask(
+        &self,
+        host: NodeId,
+        kept: &mut Option<RaftClient<Channel>>,
+        failures: usize,
+        groups: &[(GroupId, u64)],
+    ) -> Result<wire::InquiryReply, LinkError> {
+        let mut client = match kept.take() {
+            Some(client) => client,
+            None => connect(&self.identity, host, failures).await?,
+        };
+        let request = wire::InquiryRequest {
+            cluster: self.identity.cluster.clone(),
+            from: self.identity.id.get(),
+            to: host.get(),
+            groups: groups.iter().map(|(group, _)| group.0).collect(),
+        };
+        let reply = with_handshake_timeout(async { Ok(client.inquire(request).await?) }).await?;
+        *kept = Some(client);
+        Ok(reply.into_inner())
+    }
+
+    fn record(
+        &self,
+        host: NodeId,
+        asked: &[(GroupId, u64)],
+        reply: Result<wire::InquiryReply, LinkError>,
+    ) {
+        let (witness, mut states, unlisted) = match reply.map(|reply| self.decode(host, reply)) {
+            Ok(Some((witness, states))) => (Some(witness), states, GroupState::Never),
+            Err(LinkError::Status(it)) if it.code() == Code::Unimplemented => {
+                (None, BTreeMap::new(), GroupState::Outdated)
+            }
+            Ok(None) | Err(_) => (None, BTreeMap::new(), GroupState::Unreachable),
+        };
+        for &(group, number) in asked {
+            let mut state = lock(&self.state);
+            let Some(open) = state.open.get_mut(&group).filter(|it| it.number == number) else {
+                continue;
+            };
+            let told = states.remove(&group).unwrap_or_else(|| unlisted.clone());
+            let before = open.answers.get(&host);
+            let answer = before.cloned().unwrap_or_default().updated(told, witness, &open.founders);
+            if before != Some(&answer) {
+                open.answers.insert(host, answer);
+                drop(state);
+                self.groups.notify(group, Notice::Wake);
+            }
+        }
+    }
+
+    /// `None` if the reply is malformed.
+    fn decode(
+        &self,
+        host: NodeId,
+        reply: wire::InquiryReply,
+    ) -> Option<(Witness, BTreeMap<GroupId, GroupState>)> {
+        let directory = |bytes: &[u8]| DirectoryId::new(decode_raw_directory_id(bytes).ok()?);
+        let (own, theirs) = (self.identity.directory_id(), directory(&reply.directory)?);
+        let was_other = self.identity.book.directory(host).is_some_and(|met| met != theirs);
+        let witness = Witness {
+            directory: theirs,
+            may_be_replacement: reply.has_joined || was_other,
+            knows_predecessor: directory(&reply.caller_directory).is_some_and(|it| Some(it) != own),
+        };
+        let state = |told: wire::inquiry_reply::Group| {
+            let (kind, members) = (told.state(), told.membership.map(Membership::try_from));
+            let state = match kind {
+                WireState::Founding => GroupState::Founding(members?.ok()?),
+                WireState::Exists => GroupState::Exists(members?.ok()?),
+                WireState::Deleted => GroupState::Deleted,
+                // A state of a later release forbids a founding too.
+                WireState::Stopped | WireState::Unspecified => GroupState::Stopped,
+            };
+            Some((GroupId(told.group), state))
+        };
+        Some((witness, reply.groups.into_iter().map(state).collect::<Option<_>>()?))
+    }
+}
+
+impl std::fmt::Debug for Inquiries {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Inquiries").finish_non_exhaustive()
+    }
+}
+
+impl Inquiry {
+    /// The answer of each other known host. Hosts that have become known are asked from now on.
+    pub(crate) fn answers(&self) -> BTreeMap<NodeId, Answer> {
+        let Inquiries { identity, state, tasks, stop, .. } = &*self.inquiries;
+        let hosts = identity.book.ids().into_iter().filter(|&id| id != identity.id);
+        let State { open, pollers, .. } = &mut *lock(state);
+        let mut answers = open.get(&self.group).map(|it| it.answers.clone()).unwrap_or_default();
+        for host in hosts {
+            answers.entry(host).or_default();
+            pollers.entry(host).or_insert_with(|| {
+                let wake = Arc::<Notify>::default();
+                let polling = Arc::clone(&self.inquiries).poll_host(host, Arc::clone(&wake));
+                tasks.spawn(stop.clone().run_until_cancelled_owned(polling));
+                wake
+            });
+        }
+        answers
+    }
+}
+
+impl Drop for Inquiry {
+    fn drop(&mut self) {
+        lock(&self.inquiries.state).open.remove(&self.group);
+    }
+}

@@ -1,0 +1,78 @@
+//! What a founder has learnt from one host. Evidence that a group exists is never forgotten.
+
+use raft_core::{DirectoryId, Membership};
+
+/// What a host has of a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum GroupState {
+    /// The first request has not ended yet.
+    #[default]
+    Pending,
+    /// No request has reached it.
+    Unreachable,
+    /// Its release answers no inquiries.
+    Outdated,
+    Never,
+    Founding(Membership),
+    Exists(Membership),
+    Stopped,
+    Deleted,
+}
+
+/// What an answer tells about the host itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Witness {
+    pub(crate) directory: DirectoryId,
+    /// An earlier directory with its number may have had the group.
+    pub(crate) may_be_replacement: bool,
+    /// It has met the asking host with another directory.
+    pub(crate) knows_predecessor: bool,
+}
+
+/// The sum of a host's answers since the group was started here.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Answer {
+    pub(crate) state: GroupState,
+    pub(crate) witness: Option<Witness>,
+    /// This very directory had an empty log with the same founders, and has not withdrawn. Whatever
+    /// it has written since belongs to this founding.
+    pub(crate) is_cofounder: bool,
+    /// It has answered from two directories.
+    pub(crate) is_replaced: bool,
+}
+
+impl Answer {
+    pub(crate) fn updated(
+        self,
+        told: GroupState,
+        witness: Option<Witness>,
+        founders: &Membership,
+    ) -> Self {
+        use GroupState::{
+            Deleted, Exists, Founding, Never, Outdated, Pending, Stopped, Unreachable,
+        };
+        let both = self.witness.zip(witness);
+        let is_replaced = self.is_replaced || both.is_some_and(|(a, b)| a.directory != b.directory);
+        let is_cofounder = !is_replaced
+            && match &told {
+                Founding(theirs) => theirs.voters() == founders.voters(),
+                Never | Deleted => false,
+                _ => self.is_cofounder,
+            };
+        let is_kept = match (&self.state, &told) {
+            (Pending, _) | (_, Exists(_)) => false,
+            (Exists(_) | Deleted, _) | (_, Unreachable) => true,
+            (Stopped, Founding(_)) => is_replaced,
+            (Stopped, Never | Outdated) => true,
+            _ => false,
+        };
+        let witness = both.map_or(witness.or(self.witness), |(before, now)| {
+            Some(Witness {
+                may_be_replacement: before.may_be_replacement || now.may_be_replacement,
+                knows_predecessor: before.knows_predecessor || now.knows_predecessor,
+                ..now
+            })
+        });
+        Self { state: if is_kept { self.state } else { told }, witness, is_cofounder, is_replaced }
+    }
+}

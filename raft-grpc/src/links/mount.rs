@@ -1,0 +1,113 @@
+//! The Raft service on a server of the program.
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll};
+
+use raft_env::sync::lock;
+use tonic::Status;
+use tonic::body::Body;
+use tonic::codegen::{BoxFuture, StdError, http};
+use tonic::server::NamedService;
+use tonic::transport::server::TcpConnectInfo;
+use tower_service::Service as Call;
+
+use crate::config::security::CertificateNames;
+use crate::links::connect::MESSAGE_BYTES_MAX;
+use crate::links::service::Service;
+use crate::links::transport::Remote;
+use crate::links::wire::raft_server::RaftServer;
+
+/// The gRPC service between the nodes, to mount on a tonic or axum server of your own, beside your
+/// own routes. Give it to a node with [`NodeIo::mounted`](crate::NodeIo::mounted). It answers
+/// `UNAVAILABLE` while no node runs on it. Clones are the same service.
+///
+/// ```no_run
+/// # async fn run(config: raft_grpc::NodeConfig) -> Result<(), Box<dyn std::error::Error>> {
+/// use raft_grpc::{Host, NodeIo, RaftService};
+///
+/// let raft = RaftService::default();
+/// let app: axum::Router = axum::Router::new().route_service(RaftService::ROUTE, raft.clone());
+/// let listener = tokio::net::TcpListener::bind(config.listen).await?;
+/// tokio::spawn(async { axum::serve(axum::serve::ListenerExt::tap_io(listener, no_delay), app).await });
+/// let host = Host::start_with(NodeIo::default().mounted(&raft), config).await?;
+/// # Ok(())
+/// # }
+///
+/// fn no_delay(connection: &mut tokio::net::TcpStream) {
+///     let _ = connection.set_nodelay(true);
+/// }
+/// ```
+///
+/// With tonic, it is `Server::builder().add_service(raft)`. The server must speak HTTP/2, set
+/// `TCP_NODELAY`, and put no limit on the time or the length of these requests. It should send
+/// keepalive pings: until it closes the connections of a machine that has lost its power, the next
+/// process of that node is refused.
+///
+/// With [`PeerSecurity::Tls`](crate::PeerSecurity::Tls), the server terminates TLS with the node's
+/// certificate, and adds a [`PeerCertificate`] to each request. Requests without one are refused.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct RaftService {
+    server: Arc<Mutex<Option<RaftServer<Service>>>>,
+}
+
+/// A request extension for a [`RaftService`]: the client certificate of the connection, which the
+/// server has verified against the cluster's authority.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct PeerCertificate(Arc<CertificateNames>);
+
+impl PeerCertificate {
+    /// Takes the names from the first certificate of the client's chain. Verifies nothing.
+    #[must_use]
+    pub fn from_der(certificate: &[u8]) -> Self {
+        Self(Arc::new(CertificateNames::from_certificate(&certificate.into())))
+    }
+}
+
+impl RaftService {
+    /// The paths of the service, as a route of axum.
+    pub const ROUTE: &str = "/raft.v1.Raft/{method}";
+
+    pub(crate) fn attach(&self, service: Service) {
+        let server = RaftServer::new(service).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        *lock(&self.server) = Some(server);
+    }
+
+    pub(crate) fn detach(&self) {
+        *lock(&self.server) = None;
+    }
+}
+
+impl NamedService for RaftService {
+    const NAME: &'static str = RaftServer::<Service>::NAME;
+}
+
+impl<B> Call<http::Request<B>> for RaftService
+where
+    B: http_body::Body<Data = bytes::Bytes> + Send + 'static,
+    B::Error: Into<StdError>,
+{
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<Self::Response, Infallible>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<B>) -> Self::Future {
+        let Some(mut server) = lock(&self.server).clone() else {
+            return Box::pin(async { Ok(Status::unavailable("no node runs here").into_http()) });
+        };
+        let mut request = request.map(Body::new);
+        let extensions = request.extensions_mut();
+        let address = extensions.get().and_then(TcpConnectInfo::remote_addr);
+        let address = address.unwrap_or(SocketAddr::from(([0; 4], 0)));
+        let names = extensions.get().map(|PeerCertificate(names)| Arc::clone(names));
+        extensions.insert(Remote { address, names, has_read: None });
+        server.call(request)
+    }
+}

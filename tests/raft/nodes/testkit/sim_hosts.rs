@@ -1,0 +1,69 @@
+//! Hosts with many groups under random faults. `HOST_SEEDS=2000` runs a campaign, and `SEED=7` one
+//! seed with its whole trace.
+
+use std::panic::catch_unwind;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use node_tests::simulated::{Counter, number_command};
+use raft_grpc::{Consistency, NodeConfig};
+use raft_testkit::{GroupClient, SimHosts, World};
+
+const RUN_TIME: Duration = Duration::from_secs(15);
+
+async fn session(client: &GroupClient<'_, Counter>) {
+    match client.random(0..4) {
+        0 => drop(client.query(Consistency::Linearizable, |_| ()).await),
+        1 => drop(client.query(Consistency::Lease, |_| ()).await),
+        _ => drop(client.propose(number_command(client.random(0..100))).await),
+    }
+}
+
+fn run(seed: u64) {
+    World::run(seed, async |world| {
+        if seed.is_multiple_of(2) {
+            world.lower_knobs();
+            world.set_buggify(true);
+        }
+        let has_leases = seed.is_multiple_of(3);
+        let configure =
+            |it: &mut NodeConfig| it.lease_clock_drift_ppm = has_leases.then_some(10_000);
+        // A snapshot of this size takes several chunks, and a few fill the journal.
+        let make = |_, _: &_| Counter { padding: 5000, ..Counter::default() };
+        let hosts = SimHosts::start_with(&world, 4 + seed / 6 % 2, make, configure);
+        let _print = variable("SEED").map(|_| PrintTrace(world.clone()));
+        hosts.run_with_faults(RUN_TIME, |it| (it.sum, it.commands, it.digest), session).await;
+    });
+}
+
+struct PrintTrace(World);
+
+impl Drop for PrintTrace {
+    fn drop(&mut self) {
+        println!("{}", self.0.trace());
+    }
+}
+
+fn variable(name: &str) -> Option<u64> {
+    std::env::var(name).ok().map(|value| value.parse().expect("it is a number"))
+}
+
+#[test]
+fn groups_agree_with_reference_under_random_faults() {
+    if let Some(seed) = variable("SEED") {
+        return run(seed);
+    }
+    let (next, last) = (AtomicU64::new(1), variable("HOST_SEEDS").unwrap_or(8));
+    let seeds = || {
+        std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed)).take_while(|&it| it <= last)
+    };
+    let failed_seeds =
+        || seeds().filter(|&seed| catch_unwind(|| run(seed)).is_err()).collect::<Vec<_>>();
+    let failed: Vec<u64> = std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..std::thread::available_parallelism().map_or(1, usize::from))
+            .map(|_| scope.spawn(failed_seeds))
+            .collect();
+        threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
+    });
+    assert!(failed.is_empty(), "replay these with SEED=: {failed:?}");
+}
