@@ -24,6 +24,9 @@ type Outcome<T> = Result<T, Box<dyn Error>>;
 const WRITERS: usize = 256;
 const COMMAND: Bytes = Bytes::from_static(&[7; 64]);
 
+/// A proposal that has left for a leader that hangs waits for its whole timeout.
+const TRY_TIME: Duration = Duration::from_millis(500);
+
 /// Longer than idle threads stay.
 const SETTLE_TIME: Duration = Duration::from_secs(8);
 
@@ -82,7 +85,8 @@ fn measure(groups: u64, seconds: u64) -> Outcome<()> {
         println!("idle: {:.1} % of a core, {}", 100.0 * share, host.resources()?);
     }
 
-    for (what, groups) in [("one group", 1), ("all groups", groups)] {
+    // The segments of the logs grow with their first writes.
+    for (what, groups) in [("one group", 1), ("all groups, new", groups), ("all groups", groups)] {
         let writes = ask_all(&mut hosts, &format!("load {groups} {seconds}"))?;
         println!("{WRITERS} writers in {what}: {}/s; {}", writes / seconds, hosts[0].resources()?);
     }
@@ -210,7 +214,8 @@ async fn write(
             while let Some(turn) =
                 Some(next.fetch_add(1, Ordering::Relaxed)).filter(|&it| goes_on(it))
             {
-                while nodes[turn % nodes.len()].propose(COMMAND).await.is_err() {}
+                let node = &nodes[turn % nodes.len()];
+                while node.propose_within(COMMAND, TRY_TIME).await.is_err() {}
                 writes += 1;
             }
             writes

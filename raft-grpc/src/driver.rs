@@ -160,7 +160,7 @@ impl Driver {
         let give_up_at = self.state.give_up_at.unwrap_or(Moment::FAR_FUTURE);
         let begin_due = self.founder.as_ref().map_or(self.bootstrap.due, |it| it.next_due(now));
         let due = match self.node_deadline(now) {
-            None if self.publisher.is_current() => Moment::FAR_FUTURE,
+            None if self.publisher.is_current => Moment::FAR_FUTURE,
             None => self.publisher.next_due(),
             Some(due) => due.min(self.publisher.next_due()),
         };

@@ -18,7 +18,8 @@ use crate::telemetry::meters::{
 };
 
 /// The last published status of a node and its links. It is published at once when the role, the
-/// term or the leader changes, and otherwise at most ten milliseconds late.
+/// term or the leader changes, and otherwise at most ten milliseconds late, or later
+/// on a [`Host`](crate::Host) with many busy groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
@@ -209,6 +210,10 @@ pub(crate) struct Publisher {
     chronicle: EventBuffer,
     gauges: StatusGauges,
     is_urgent: bool,
+    /// Whether the published status is that of the last turn.
+    pub(crate) is_current: bool,
+    /// How much later than usual the numbers may be published.
+    pub(crate) slack: Duration,
     last: Moment,
     due: Moment,
 }
@@ -248,6 +253,8 @@ impl Publisher {
             chronicle,
             gauges: StatusGauges::new(label),
             is_urgent: false,
+            is_current: true,
+            slack: Duration::ZERO,
             last: Moment::default(),
             due: Moment::FAR_FUTURE,
         };
@@ -267,11 +274,6 @@ impl Publisher {
     /// When [`publish`](Self::publish) must be called again at the latest.
     pub(crate) fn next_due(&self) -> Moment {
         self.due
-    }
-
-    /// Whether the published status is that of the last turn.
-    pub(crate) fn is_current(&self) -> bool {
-        self.due > self.last.after(PUBLISH_INTERVAL)
     }
 
     pub(crate) fn is_stalled(&self) -> bool {
@@ -368,8 +370,9 @@ impl Publisher {
         (wal, is_full): (&Wal, bool),
         queues: QueueDepths,
     ) {
-        let next = self.last.after(PUBLISH_INTERVAL);
-        if !self.is_urgent && now < next {
+        let next = self.last.after(PUBLISH_INTERVAL + self.slack);
+        self.is_current = self.is_urgent || now >= next;
+        if !self.is_current {
             self.due = next;
             return;
         }

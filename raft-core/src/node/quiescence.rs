@@ -94,12 +94,13 @@ impl Node {
         }
     }
 
-    /// Makes the election timeout longer than configured by `slack`, and the heartbeat interval by a
-    /// quarter of it, up to half of the configured election timeout. This is for a process with so
-    /// many busy nodes that their messages queue up. A lease keeps its length.
+    /// Makes the election timeout and the heartbeat interval longer than configured by `slack`; the
+    /// interval only up to half of the configured election timeout, which other members may have.
+    /// This is for a process with so many busy nodes that their messages queue up. A lease keeps its
+    /// length.
     pub fn stretch_timeouts(&mut self, slack: Duration) {
         let Timeouts { election, heartbeat, .. } = self.configured;
         self.config.election_timeout = election.saturating_add(slack);
-        self.config.heartbeat_interval = heartbeat.saturating_add(slack / 4).min(election / 2);
+        self.config.heartbeat_interval = heartbeat.saturating_add(slack).min(election / 2);
     }
 }

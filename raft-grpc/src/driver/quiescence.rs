@@ -167,8 +167,9 @@ impl Driver {
     pub(super) fn resume_if_idle(&mut self, now: Moment) {
         let Some(this) = &mut self.quiescence else { return };
         let busy = this.busy_groups.0.load(Ordering::Relaxed);
-        self.node
-            .stretch_timeouts(SLACK_PER_GROUP * busy.saturating_sub(BUSY_GROUPS_WITHOUT_SLACK));
+        let slack = SLACK_PER_GROUP * busy.saturating_sub(BUSY_GROUPS_WITHOUT_SLACK);
+        self.node.stretch_timeouts(slack);
+        self.publisher.slack = slack;
         if this.is_idle {
             self.node.resume(now, |id| this.is_down(id));
         }

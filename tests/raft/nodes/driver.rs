@@ -2,12 +2,14 @@
 
 mod damage;
 mod failover;
+mod group_life;
 mod groups;
 mod loading;
 mod members;
 mod network;
 mod non_members;
 mod overload;
+mod quiescence;
 mod removal;
 mod requests;
 mod safety;

@@ -1,9 +1,51 @@
-//! The directory of a host of several groups.
+//! Hosts of several groups: their directories, backups, metrics and ports.
 
 use std::collections::BTreeMap;
+use std::io::Cursor;
+use std::path::Path;
+use std::process::Command;
 
-use node_tests::real::{Counter, decode_number, free_address, id, number_command};
-use raft_grpc::{GroupId, Host, NodeConfig};
+use metrics_exporter_prometheus::PrometheusBuilder;
+use node_tests::real::{Counter, TEST_TIMEOUT, decode_number, free_address, id, number_command};
+use raft_grpc::{
+    Backup, Consistency, GroupConfig, GroupId, Host, Inspector, NodeConfig, NodeIo, RaftHandle,
+    RaftService, StartError, rescue_backup,
+};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+/// The settings of the hosts 1 to `N`.
+fn configs<const N: usize>(dir: &Path) -> [NodeConfig; N] {
+    let addresses = [(); N].map(|()| free_address());
+    let peers: BTreeMap<_, _> = (1..).map(id).zip(addresses.map(|it| it.to_string())).collect();
+    std::array::from_fn(|place| {
+        let (id, listen) = (id(place + 1), addresses[place]);
+        let mut config =
+            NodeConfig::new("test", id, dir.join(id.to_string()), listen, peers.clone());
+        config.request_timeout = TEST_TIMEOUT;
+        config
+    })
+}
+
+async fn start_group(host: &Host, group: u64) -> RaftHandle<Counter> {
+    host.start_group(GroupId(group), Counter::default()).await.unwrap().0
+}
+
+async fn add(node: &RaftHandle<Counter>, addend: u64) -> u64 {
+    decode_number(&node.propose(number_command(addend)).await.unwrap().response)
+}
+
+async fn restore(host: &Host, group: u64, backup: Backup) -> Result<(), StartError> {
+    let mut bytes = Vec::new();
+    backup.state.write(&mut bytes).unwrap();
+    host.restore_group(
+        GroupId(group),
+        [id(1)],
+        backup.position,
+        backup.timestamp,
+        Cursor::new(bytes),
+    )
+    .await
+}
 
 /// A node can change from one group to several, but not back.
 #[test]
@@ -31,4 +73,152 @@ fn single_log_directory_migrates_to_group_0() {
         assert!(refused.is_safety_refusal(), "{refused}");
         assert!(refused.to_string().contains("several groups"), "{refused}");
     });
+}
+
+#[tokio::test]
+async fn any_group_is_rescued_and_restored() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let [[old], [new]] = dirs.each_ref().map(|dir| configs(dir.path()));
+    let host = Host::start(old.clone()).await.unwrap();
+    for group in [0, 1, 2] {
+        add(&start_group(&host, group).await, 10 + group).await;
+    }
+    let live = host.group::<Counter>(GroupId(2)).unwrap().backup().await.unwrap();
+    host.shutdown().await;
+    let rescue = |group: Option<u64>| {
+        let directory = Inspector::open(&old.data_dir).unwrap();
+        let directory =
+            group.into_iter().fold(directory, |it, group| it.group(GroupId(group)).unwrap());
+        rescue_backup(directory, Counter::default()).unwrap()
+    };
+
+    let (host, mut ids) = (Host::start(new).await.unwrap(), Vec::new());
+    for (group, backup, sum) in
+        [(0, rescue(None), 10), (1, rescue(Some(1)), 11), (2, live, 12), (3, rescue(Some(1)), 11)]
+    {
+        restore(&host, group, backup).await.unwrap();
+        let node = start_group(&host, group).await;
+        assert_eq!(add(&node, 0).await, sum);
+        assert!(!ids.contains(&node.status().cluster_id));
+        ids.push(node.status().cluster_id);
+    }
+    assert!(matches!(restore(&host, 1, rescue(None)).await, Err(StartError::GroupRuns(_))));
+    host.stop_group(GroupId(1)).await;
+    assert!(
+        restore(&host, 1, rescue(None)).await.unwrap_err().to_string().contains("delete it first")
+    );
+    host.delete_group(GroupId(1)).await.unwrap();
+    let again = restore(&host, 1, rescue(Some(1))).await;
+    assert!(matches!(again, Err(StartError::GroupDeleted(_))), "it has voted under that id");
+    host.shutdown().await;
+}
+
+#[tokio::test]
+async fn deleted_group_is_restored_under_its_number() {
+    let dir = tempfile::tempdir().unwrap();
+    let [config] = configs(dir.path());
+    let host = Host::start(config).await.unwrap();
+    let node = start_group(&host, 1).await;
+    add(&node, 5).await;
+    let backup = node.backup().await.unwrap();
+    add(&node, 100).await;
+    host.delete_group(GroupId(1)).await.unwrap();
+    restore(&host, 1, backup).await.unwrap();
+    assert_eq!(add(&start_group(&host, 1).await, 1).await, 6);
+    host.shutdown().await;
+}
+
+/// `hosts-0.1.1.tar.gz` has three hosts of commit `1dd6ca47` that were killed. Each of the groups 0,
+/// 1 and 2 had added its number plus one a hundred times, and had snapshots. `n4` ran group 5 alone.
+#[tokio::test]
+async fn directories_of_released_hosts_open_whole() {
+    let dir = tempfile::tempdir().unwrap();
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/real/hosts-0.1.1.tar.gz");
+    assert!(
+        Command::new("tar")
+            .args(["-xzf", archive, "-C"])
+            .arg(dir.path())
+            .status()
+            .unwrap()
+            .success()
+    );
+    let [one, two, three, mut alone] = configs(dir.path());
+    alone.peers.retain(|peer, _| *peer == id(4));
+    let mut hosts = Vec::new();
+    for mut config in [one, two, three] {
+        config.peers.remove(&id(4));
+        let host = Host::start(config).await.unwrap();
+        for group in host.stored_groups() {
+            start_group(&host, group.0).await;
+        }
+        hosts.push(host);
+    }
+    for (host, group) in hosts.iter().flat_map(|host| (0..3).map(move |group| (host, group))) {
+        let node = host.group::<Counter>(GroupId(group)).unwrap();
+        assert_eq!(node.query(Consistency::Linearizable, |it| it.sum).await, Ok(100 * (group + 1)));
+    }
+    hosts.push(Host::start(alone).await.unwrap());
+    let node = start_group(&hosts[3], 5).await;
+    assert_eq!(add(&node, 0).await, 600);
+    let status = node.status();
+    assert_eq!(
+        status.cluster_id.map(|it| it.get()),
+        Some(status.incarnation),
+        "as in its state files"
+    );
+    for host in hosts {
+        host.shutdown().await;
+    }
+}
+
+#[tokio::test]
+async fn mounted_hosts_share_their_port_with_other_routes() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut hosts, mut nodes) = (Vec::new(), Vec::new());
+    for config in configs::<2>(dir.path()) {
+        let raft = RaftService::default();
+        let app = axum::Router::new().route_service(RaftService::ROUTE, raft.clone());
+        let app = app.route("/own", axum::routing::get(async || "of the program"));
+        let listener = tokio::net::TcpListener::bind(config.listen).await.unwrap();
+        tokio::spawn(async { axum::serve(listener, app).await });
+        hosts.push(Host::start_with(NodeIo::default().mounted(&raft), config).await.unwrap());
+        nodes.push(start_group(&hosts[hosts.len() - 1], 1).await);
+    }
+    assert_eq!([add(&nodes[0], 1).await, add(&nodes[1], 1).await], [1, 2]);
+    let mut client = tokio::net::TcpStream::connect(hosts[0].local_addr()).await.unwrap();
+    client.write_all(b"GET /own HTTP/1.0\r\n\r\n").await.unwrap();
+    let mut answer = String::new();
+    client.read_to_string(&mut answer).await.unwrap();
+    assert!(answer.ends_with("of the program"), "{answer}");
+    for host in hosts {
+        host.shutdown().await;
+    }
+}
+
+/// The recorder is that of this thread, on which the whole runtime runs.
+#[tokio::test]
+async fn metrics_label_first_groups_and_pool_the_rest() {
+    let (dir, recorder) = (tempfile::tempdir().unwrap(), PrometheusBuilder::new().build_recorder());
+    let _recording = metrics::set_default_local_recorder(&recorder);
+    let [mut config] = configs(dir.path());
+    config.labelled_groups_max = 1;
+    let host = Host::start(config).await.unwrap();
+    for group in [7, 8, 9].map(GroupId) {
+        let started = host.start_group_with(group, GroupConfig::found([id(1)]), Counter::default());
+        add(&started.await.unwrap().0, 1).await;
+    }
+    let text = recorder.handle().render();
+    for line in [
+        r#"raft_is_leader{group="7"} 1"#,
+        r#"raft_proposal_seconds_count{group="7"} 1"#,
+        r#"raft_proposal_seconds_count{group="other"} 2"#,
+        r#"apply_seconds_count{group="other"}"#,
+    ] {
+        assert!(text.contains(line), "{line} in {text}");
+    }
+    assert!(
+        !text.contains(r#"raft_is_leader{group="other"}"#) && !text.contains(r#"group="8""#),
+        "{text}"
+    );
+    host.shutdown().await;
 }

@@ -410,3 +410,21 @@ fn foreign_state_files_stop_node_after_log_repair() {
     let end = cluster.block_on(nodes[0].wait_for_exit());
     assert!(format!("{end:?}").contains("another cluster"), "{end:?}");
 }
+
+#[tokio::test]
+async fn start_with_files_of_another_group_is_refused() {
+    let cluster = Cluster::new(1);
+    let host = raft_grpc::Host::start(cluster.configs[0].clone()).await.unwrap();
+    let sums = [Sum::default(), Sum::default(), Sum::default()];
+    for (group, sum) in (0..).map(raft_grpc::GroupId).zip(&sums) {
+        let (node, _task) = host.start_group(group, sum.clone()).await.unwrap();
+        add_100(&node).await;
+        node.shutdown().await;
+    }
+    for (group, of_files) in [(2, 1), (2, 0), (0, 1)] {
+        let started = host.start_group(raft_grpc::GroupId(group), sums[of_files].clone()).await;
+        let error = started.map(drop).unwrap_err();
+        assert!(error.to_string().contains("another cluster"), "{error}");
+    }
+    host.shutdown().await;
+}

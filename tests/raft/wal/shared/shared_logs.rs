@@ -269,10 +269,11 @@ fn group_cannot_be_opened_twice() {
 #[test]
 fn failed_group_open_does_not_affect_others() {
     let dir = tempfile::tempdir().unwrap();
-    let shared = SharedDisk::open(dir.path()).unwrap();
-    let mut log = Log::open(shared.group(GroupId(1)).unwrap(), &config()).unwrap().log;
+    drop(SharedDisk::open(dir.path()).unwrap());
     // A directory of this name can be neither removed like a file nor replaced by one.
     std::fs::create_dir(dir.path().join("group-7.spare-1.tmp")).unwrap();
+    let shared = SharedDisk::open(dir.path()).unwrap();
+    let mut log = Log::open(shared.group(GroupId(1)).unwrap(), &config()).unwrap().log;
     let error = Log::open(shared.group(GroupId(7)).unwrap(), &config()).map(drop).unwrap_err();
     assert!(error.is_disk_failure(), "{error}");
     log.append(&[LogModel::default().random_write(&mut Random(1))]).unwrap();

@@ -30,6 +30,15 @@ impl Setup {
         Self { node, authority, dir }
     }
 
+    async fn connect_as(&self, cluster: &str, node: u64, name: &str) -> RaftClient<Channel> {
+        let files = tls_files(self.authority.write(self.dir.path(), "liar", &[name], VALID));
+        let mut who = test_identity(cluster, node, &[1, 2, 3], 0);
+        who.security = Security::with_files(cluster, id(node), files);
+        let address = self.node.local_addr().to_string();
+        who.book.merge(vec![wire::Member { node: 1, address, version: 1, ..Default::default() }]);
+        connect(&who, id(1), 0).await.unwrap()
+    }
+
     /// Sends `hello` to each of the three methods, over a connection with a certificate for `name`,
     /// which is the name of `node` in `cluster`. Returns how each call ends.
     async fn call_all_rpcs(
@@ -39,12 +48,7 @@ impl Setup {
         name: &str,
         hello: &wire::Hello,
     ) -> [Result<(), Status>; 3] {
-        let files = tls_files(self.authority.write(self.dir.path(), "liar", &[name], VALID));
-        let mut who = test_identity(cluster, node, &[1, 2, 3], 0);
-        who.security = Security::with_files(cluster, id(node), files);
-        let address = self.node.local_addr().to_string();
-        who.book.merge(vec![wire::Member { node: 1, address, version: 1, ..Default::default() }]);
-        let mut client = connect(&who, id(1), 0).await.unwrap();
+        let mut client = self.connect_as(cluster, node, name).await;
         let first = Forward::Hello(hello.clone());
         let first = tokio_stream::once(wire::ForwardRequest { content: Some(first) });
         let forward = async {
@@ -125,4 +129,56 @@ async fn non_member_with_valid_certificate_is_refused() {
         assert!(end.message().contains("n9 is not one of the other members"), "{end}");
     }
     setup.node.shutdown().await;
+}
+
+fn inquiry(from: u64) -> wire::InquiryRequest {
+    wire::InquiryRequest { cluster: "test".into(), from, to: 1, groups: vec![0, 1] }
+}
+
+#[tokio::test]
+async fn inquiry_needs_certificate_but_no_membership() {
+    let setup = Setup::start().await;
+    let mut client = setup.connect_as("test", 9, "n9.test.raft.internal").await;
+    assert_eq!(client.inquire(inquiry(2)).await.unwrap_err().code(), Code::Unauthenticated);
+    let too_many = wire::InquiryRequest { groups: vec![0; 5000], ..inquiry(9) };
+    assert_eq!(client.inquire(too_many).await.unwrap_err().code(), Code::InvalidArgument);
+    let told = client.inquire(inquiry(9)).await.unwrap().into_inner().groups;
+    let told: Vec<_> = told.iter().map(|it| (it.group, it.state())).collect();
+    assert_eq!(told, [(0, wire::inquiry_reply::State::Founding)]);
+    setup.node.shutdown().await;
+}
+
+#[tokio::test]
+async fn mounted_service_with_tls_needs_peer_certificate() {
+    use rustls::pki_types::{CertificateDer, pem::PemObject as _};
+    let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new("ours"));
+    let peers = (1..=3).map(|number| (id(number), format!("localhost:{number}"))).collect();
+    let mut config =
+        NodeConfig::new("test", id(1), dir.path().join("data"), ([127, 0, 0, 1], 1).into(), peers);
+    config.security = PeerSecurity::Tls(tls_files(authority.write(
+        dir.path(),
+        "n1",
+        &["n1.test.raft.internal"],
+        VALID,
+    )));
+    let service = crate::RaftService::default();
+    let inquire = async |name: Option<&str>| {
+        let mut request = Request::new(inquiry(2));
+        if let Some(name) = name {
+            let der = CertificateDer::from_pem_slice(authority.sign(&[name], VALID).0.as_bytes())
+                .unwrap();
+            request.extensions_mut().insert(crate::PeerCertificate::from_der(&der));
+        }
+        RaftClient::new(service.clone()).inquire(request).await.map(drop).map_err(|it| it.code())
+    };
+    assert_eq!(inquire(None).await, Err(Code::Unavailable));
+    let (node, _task) =
+        crate::start_with(crate::NodeIo::default().mounted(&service), config, Count(0))
+            .await
+            .unwrap();
+    assert_eq!(inquire(None).await, Err(Code::Unauthenticated));
+    assert_eq!(inquire(Some("n3.test.raft.internal")).await, Err(Code::Unauthenticated));
+    assert_eq!(inquire(Some("n2.test.raft.internal")).await, Ok(()));
+    node.shutdown().await;
+    assert_eq!(inquire(Some("n2.test.raft.internal")).await, Err(Code::Unavailable));
 }

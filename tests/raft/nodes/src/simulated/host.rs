@@ -2,11 +2,11 @@
 
 use std::rc::{Rc, Weak};
 
-use raft_grpc::{GroupId, Host, SharedDiskStats, StartError};
+use raft_grpc::{GroupConfig, GroupId, Host, SharedDiskStats, StartError};
 use raft_testkit::{Machine, Task};
 use tokio::sync::{Notify, oneshot};
 
-use super::{Cluster, Counter, Node, block_on, wait_for};
+use super::{Cluster, Counter, Node, block_on, id, wait_for};
 
 /// A running host. Its process owns it, because only there can it wait for its threads.
 pub struct RunningHost {
@@ -32,13 +32,44 @@ impl RunningHost {
     }
 
     pub fn try_start_group(&self, group: u64) -> Result<Node, StartError> {
-        let host = self.host.upgrade().expect("it runs");
-        let start = async move { host.start_group(GroupId(group), Counter::default()).await };
-        block_on(self.machine.spawn(start)).map(|started| Node::new(&self.machine, started))
+        let start =
+            async move |host: &Host| host.start_group(GroupId(group), Counter::default()).await;
+        self.call(start).map(|started| Node::new(&self.machine, started))
     }
 
     pub fn start_group(&self, group: u64) -> Node {
         self.try_start_group(group).expect("the group starts")
+    }
+
+    pub fn try_start_group_with(
+        &self,
+        group: u64,
+        config: GroupConfig,
+    ) -> Result<Node, StartError> {
+        let start = async move |host: &Host| {
+            host.start_group_with(GroupId(group), config, Counter::default()).await
+        };
+        self.call(start).map(|started| Node::new(&self.machine, started))
+    }
+
+    pub fn found(&self, group: u64, founders: &[usize]) -> Node {
+        let config = GroupConfig::found(founders.iter().copied().map(id));
+        self.try_start_group_with(group, config).expect("the group starts")
+    }
+
+    pub fn join(&self, group: u64) -> Node {
+        self.try_start_group_with(group, GroupConfig::join()).expect("the group starts")
+    }
+
+    pub fn delete_group(&self, group: u64) {
+        self.call(async move |host| host.delete_group(GroupId(group)).await)
+            .expect("it is deleted");
+    }
+
+    /// Does work in the host's process.
+    pub fn call<T: 'static>(&self, work: impl AsyncFnOnce(&Host) -> T + 'static) -> T {
+        let host = self.host.upgrade().expect("it runs");
+        block_on(self.machine.spawn(async move { work(&host).await }))
     }
 
     pub fn disk_stats(&self) -> SharedDiskStats {

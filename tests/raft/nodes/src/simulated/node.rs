@@ -13,7 +13,7 @@ use raft_grpc::{
 use raft_testkit::{Machine, Task};
 use tokio::sync::oneshot;
 
-use super::{Counter, TEST_TIMEOUT, block_on, decode_number, number_command, wait_for};
+use super::{Counter, TEST_TIMEOUT, block_on, decode_number, id, number_command, wait_for};
 
 /// A running node.
 #[derive(Clone)]
@@ -133,6 +133,11 @@ impl Node {
 
     pub fn remove_member(&self, id: NodeId) -> Result<(), OrderError> {
         self.call(async move |node, timeout| node.remove_member(id, timeout).await)
+    }
+
+    pub fn move_to(&self, voters: &[usize]) -> Result<(), OrderError> {
+        let voters: Vec<NodeId> = voters.iter().copied().map(id).collect();
+        self.call(async move |node, timeout| node.move_to(&voters, timeout).await)
     }
 
     pub fn transfer_leadership(&self, to: NodeId) -> Result<NodeId, OrderError> {

@@ -1,0 +1,124 @@
+//! Idle groups on hosts send nothing, and are as safe and as available as busy ones.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use node_tests::simulated::{
+    Cluster, Node, RunningHost, advance_time, id, number_command, simulate, wait_until, world,
+};
+use raft_grpc::{Consistency, Fact, RoleKind};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Three hosts with a group that has the sum 5 and is idle. Host 1 leads.
+fn idle_group(cluster: &Cluster) -> ([RunningHost; 3], [Node; 3]) {
+    let hosts = [1, 2, 3].map(|number| RunningHost::start(cluster, number));
+    let nodes = hosts.each_ref().map(|host| host.found(1, &[1, 2, 3]));
+    nodes[0].propose(5).unwrap();
+    wait_until("host 1 to lead", || nodes[0].transfer_leadership(id(1)) == Ok(id(1)));
+    advance_time(SECOND);
+    (hosts, nodes)
+}
+
+/// The number of Raft messages that all nodes send during `work`.
+fn count_messages(work: impl FnOnce()) -> u64 {
+    let count = Rc::new(Cell::new(0));
+    let counted = Rc::clone(&count);
+    world().observe(move |_, fact| {
+        counted.update(|it| it + u64::from(matches!(fact.downcast_ref(), Some(Fact::Sent { .. }))));
+        Ok(())
+    });
+    work();
+    count.get()
+}
+
+#[test]
+fn idle_group_sends_nothing_and_keeps_its_leader() {
+    simulate(|| {
+        let cluster = Cluster::new(3);
+        let (_hosts, nodes) = idle_group(&cluster);
+        let term = nodes[0].status().raft.term;
+        assert_eq!(count_messages(|| advance_time(60 * SECOND)), 0);
+        let messages = count_messages(|| {
+            nodes[1].propose(1).unwrap();
+            advance_time(10 * SECOND);
+        });
+        assert_eq!(messages, 6, "to each follower the entry and the commit index, and its answer");
+        assert!(nodes.iter().all(|it| it.read(Consistency::Stale) == Ok(6)));
+        assert_eq!(nodes[2].status().raft.term, term);
+
+        cluster.machine(3).power_off();
+        advance_time(2 * SECOND);
+        assert_eq!(count_messages(|| advance_time(10 * SECOND)), 0, "also without a follower");
+    });
+}
+
+#[test]
+fn idle_followers_replace_dead_leader_without_any_request() {
+    simulate(|| {
+        let cluster = Cluster::new(3);
+        let (_hosts, nodes) = idle_group(&cluster);
+        cluster.machine(1).power_off();
+        advance_time(2 * SECOND);
+        assert!(nodes[1..].iter().any(|it| it.status().raft.role == RoleKind::Leader));
+    });
+}
+
+/// The leader's clock goes on while it is paused, but its failure detector counts no time.
+#[test]
+fn deposed_idle_leader_serves_no_stale_read() {
+    simulate(|| {
+        let cluster = Cluster::new(3).with_config(|it| it.lease_clock_drift_ppm = Some(10_000));
+        let (_hosts, nodes) = idle_group(&cluster);
+        assert_eq!(nodes[0].read(Consistency::Lease), Ok(5));
+        cluster.machine(1).pause();
+        [2, 3]
+            .into_iter()
+            .for_each(|other| world().cut(cluster.machine(1), cluster.machine(other)));
+        advance_time(2 * SECOND);
+        assert_eq!(nodes[1].propose(1), Ok(6));
+        assert_eq!(nodes[0].status().raft.role, RoleKind::Leader);
+        cluster.machine(1).resume();
+        for consistency in [Consistency::Lease, Consistency::Linearizable] {
+            assert!(
+                nodes[0].with_timeout(SECOND / 20).read(consistency).is_err(),
+                "{consistency:?}"
+            );
+        }
+    });
+}
+
+/// A learner never asks for votes, which would wake the leader.
+#[test]
+fn restarted_learner_finds_idle_leader() {
+    simulate(|| {
+        let cluster = Cluster::new(4);
+        let (hosts, nodes) = idle_group(&cluster);
+        let fourth = RunningHost::start(&cluster, 4);
+        let _keeps_the_links = [&hosts[0], &fourth].map(|host| host.found(2, &[1, 4]));
+        let learner = fourth.join(1);
+        nodes[0].add_member(id(4), &cluster.address(4)).unwrap();
+        assert_eq!(learner.read(Consistency::Linearizable), Ok(5));
+        advance_time(SECOND);
+        learner.shutdown();
+        advance_time(10 * SECOND);
+        assert_eq!(fourth.join(1).with_timeout(SECOND).read(Consistency::Linearizable), Ok(5));
+    });
+}
+
+/// There are more of them than threads in the pool.
+#[test]
+fn hung_state_machines_stop_only_their_groups() {
+    simulate(|| {
+        let cluster = Cluster::new(1);
+        let host = RunningHost::start(&cluster, 1);
+        let nodes: Vec<Node> = (0..=20).map(|group| host.found(group, &[1])).collect();
+        nodes.iter().for_each(|node| assert_eq!(node.propose(2), Ok(2)));
+        let hung: Vec<_> =
+            nodes[1..].iter().map(|it| (it.block_apply(), it.submit(number_command(2)))).collect();
+        assert_eq!(nodes[0].with_timeout(SECOND).propose(2), Ok(4));
+        drop(hung);
+        assert_eq!(nodes[20].read(Consistency::Linearizable), Ok(4));
+    });
+}
