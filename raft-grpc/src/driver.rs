@@ -137,15 +137,18 @@ impl Driver {
             }
             self.node.poll(&mut self.state.output);
             self.dispatch_output(now);
-            let queues = self.queue_depths();
-            let disk = (&self.wal, self.apply.is_disk_full());
-            self.publisher.publish(now, &self.node, &self.links, disk, queues);
+            self.publish(now);
             if self.is_drained(now) {
                 break Ok(());
             }
             due = self.next_deadline(now);
         };
         self.shut_down(end).await
+    }
+
+    fn publish(&mut self, now: Moment) {
+        let (disk, queues) = ((&self.wal, self.apply.is_disk_full()), self.queue_depths());
+        self.publisher.publish(now, &self.node, &self.links, disk, queues);
     }
 
     fn queue_depths(&self) -> QueueDepths {
@@ -161,6 +164,12 @@ impl Driver {
         let begin_due = self.founder.as_ref().map_or(self.bootstrap.due, |it| it.next_due(now));
         let due = match self.node_deadline(now) {
             None if self.publisher.is_current => Moment::FAR_FUTURE,
+            // Among many busy groups, a turn for the timer would cost more than this.
+            None if !self.publisher.slack.is_zero() => {
+                self.publisher.is_urgent = true;
+                self.publish(now);
+                Moment::FAR_FUTURE
+            }
             None => self.publisher.next_due(),
             Some(due) => due.min(self.publisher.next_due()),
         };

@@ -209,7 +209,7 @@ pub(crate) struct Publisher {
     leadership: watch::Sender<Leadership>,
     chronicle: EventBuffer,
     gauges: StatusGauges,
-    is_urgent: bool,
+    pub(crate) is_urgent: bool,
     /// Whether the published status is that of the last turn.
     pub(crate) is_current: bool,
     /// How much later than usual the numbers may be published.

@@ -15,7 +15,7 @@ use crate::scrub::{ScrubJob, Scrubbed};
 use crate::spare::{Spare, SpareJob};
 
 /// A writer waits for its sync on a thread, so this many logs can share one sync.
-const SHARED_WRITERS: usize = 12;
+const SHARED_WRITERS: usize = 20;
 const SHARED_PREALLOCATORS: usize = 2;
 
 /// Thread pools for many logs: see [`Wal::open_in`](crate::Wal::open_in).
@@ -29,7 +29,7 @@ pub struct WalThreads {
 }
 
 impl WalThreads {
-    /// Starts three threads. Under load there are up to 16, and one more for each log that waits
+    /// Starts three threads. Under load there are up to 23, and one more for each log that waits
     /// for a full or hung disk.
     ///
     /// # Errors

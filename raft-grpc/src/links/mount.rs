@@ -23,27 +23,12 @@ use crate::links::wire::raft_server::RaftServer;
 /// own routes. Give it to a node with [`NodeIo::mounted`](crate::NodeIo::mounted). It answers
 /// `UNAVAILABLE` while no node runs on it. Clones are the same service.
 ///
-/// ```no_run
-/// # async fn run(config: raft_grpc::NodeConfig) -> Result<(), Box<dyn std::error::Error>> {
-/// use raft_grpc::{Host, NodeIo, RaftService};
-///
-/// let raft = RaftService::default();
-/// let app: axum::Router = axum::Router::new().route_service(RaftService::ROUTE, raft.clone());
-/// let listener = tokio::net::TcpListener::bind(config.listen).await?;
-/// tokio::spawn(async { axum::serve(axum::serve::ListenerExt::tap_io(listener, no_delay), app).await });
-/// let host = Host::start_with(NodeIo::default().mounted(&raft), config).await?;
-/// # Ok(())
-/// # }
-///
-/// fn no_delay(connection: &mut tokio::net::TcpStream) {
-///     let _ = connection.set_nodelay(true);
-/// }
-/// ```
-///
+/// [The guide](crate::guide#your-own-server-network-or-disk) has an example with axum.
 /// With tonic, it is `Server::builder().add_service(raft)`. The server must speak HTTP/2, set
 /// `TCP_NODELAY`, and put no limit on the time or the length of these requests. It should send
 /// keepalive pings: until it closes the connections of a machine that has lost its power, the next
-/// process of that node is refused.
+/// process of that node is refused. [`PeerLink::stalled`](crate::PeerLink::stalled) is never set for a
+/// mounted peer.
 ///
 /// With [`PeerSecurity::Tls`](crate::PeerSecurity::Tls), the server terminates TLS with the node's
 /// certificate, and adds a [`PeerCertificate`] to each request. Requests without one are refused.
