@@ -293,19 +293,18 @@ impl Driver {
                 && self.founding_admits(origin, &envelope)
                 && self.state.full_disk.try_admit_message(&envelope)
             {
-                self.quiescence.iter_mut().for_each(|it| it.on_message(now, &envelope));
+                if self.quiescence.as_mut().is_some_and(|it| it.on_message(now, &envelope)) {
+                    self.links.request_heartbeat(self.group);
+                }
                 self.node.receive(now, origin, envelope);
             }
         }
     }
 
     fn on_notice(&mut self, now: Moment, notice: Notice) {
-        if let Some(quiescence) = &mut self.quiescence {
-            quiescence.on_notice(
-                now,
-                notice,
-                self.node.leader().map(|id| (id, self.node.role().1)),
-            );
+        let leader = self.node.leader().map(|id| (id, self.node.role().1));
+        if self.quiescence.as_mut().is_some_and(|it| it.on_notice(now, notice, leader)) {
+            self.links.request_heartbeat(self.group);
         }
         if let Notice::PeerGone(peer) = notice {
             self.node.step(now, Input::PeerGone(peer));

@@ -276,7 +276,8 @@ impl<S: StateMachine> RaftHandle<S> {
     }
 
     /// `Some` once a file of this node's log, or its directory, was deleted, moved or replaced. The
-    /// node notices that within a second, and then takes no part in the cluster. It still serves
+    /// node notices that within a second, or an idle group of a host within thirty, and then takes no
+    /// part in the cluster. It still serves
     /// [stale](Consistency::Stale) reads, because its memory may hold the last copy of the data,
     /// also after [`NodeTask::wait`](crate::NodeTask::wait) has returned the error.
     #[must_use]

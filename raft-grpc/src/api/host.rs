@@ -308,7 +308,7 @@ impl Host {
     ///
     /// A tombstone of 1 KiB stays, also if the group never ran here: it is never founded again while
     /// this host can be reached. The host can still [join](GroupConfig::join) it, or
-    /// [restore](Self::restore_group) it.
+    /// [restore](Self::restore_group) it, unless its log was [unreadable](StartError::GroupVotesLost).
     ///
     /// # Errors
     /// If the disk fails, or the group is started meanwhile.
@@ -317,6 +317,7 @@ impl Host {
         self.stop_group(group).await;
         let _registration = self.registry.register(group)?;
         let log = self.claim_log(group).await?;
+        self.network.inquiries.mark_joined(); // As after a restart, which cannot tell.
         self.workers.run(|| log.delete()).await
     }
 
@@ -325,8 +326,8 @@ impl Host {
     /// [`restore_backup`](crate::restore_backup) for the arguments.
     ///
     /// The result is a new group with another id. It may have the number of the old one, once that
-    /// is [deleted](Self::delete_group) here. After an error or a crash, repeat the call before you
-    /// start the group.
+    /// is [deleted](Self::delete_group) on all hosts; this call asks no other host. After an error or
+    /// a crash, delete the group here, and restore it again before you start it.
     ///
     /// # Errors
     /// If the group has a log here, if `snapshot` or the disk fails, or

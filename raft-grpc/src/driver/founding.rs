@@ -28,6 +28,7 @@ pub(crate) struct Founder {
     inquiry: Option<Inquiry>,
     answers: BTreeMap<NodeId, Answer>,
     verdict: Verdict,
+    has_term: bool,
     patience_ends: Moment,
     warns_from: Moment,
     warned: Option<FoundingWait>,
@@ -47,6 +48,7 @@ impl Founder {
             inquiry: (!joined).then(|| inquiries.begin(group, node.membership().clone())),
             answers: BTreeMap::new(),
             verdict: Verdict::Join(Joining::NewMember),
+            has_term: node.role().1 > Term(0),
             patience_ends: now.after(patience),
             warns_from: now.after(QUIET_WAIT),
             warned: None,
@@ -76,14 +78,18 @@ impl Driver {
                 id: self.identity.id,
                 directory: self.identity.directory_id(),
                 has_joined: founder.inquiries.has_joined(),
-                has_term: self.node.role().1 > Term(0),
+                has_term: founder.has_term,
                 founders: self.node.membership(),
                 answers: &founder.answers,
             };
             founder.verdict = founding.verdict(now >= founder.patience_ends);
         }
         let (verdict, node) = (founder.verdict, self.identity.id);
-        let wait = if let Verdict::Wait(why) = verdict { Some(why) } else { None };
+        let wait = match verdict {
+            Verdict::Wait(why) => Some(why),
+            Verdict::Follow(host) => Some(FoundingWait::Exists(host)),
+            Verdict::Found | Verdict::Join(_) => None,
+        };
         if let Some(why) = wait.filter(|_| now >= founder.warns_from && founder.warned != wait) {
             founder.warned = wait;
             tracing::warn!(target: "raft_grpc::driver::members", %node, "does not found the group yet: {why}");
@@ -95,7 +101,7 @@ impl Driver {
                 return Err(Fatal::GroupExists);
             }
             Verdict::Join(why) => self.join_instead(why),
-            Verdict::Found | Verdict::Wait(_) => {}
+            Verdict::Found | Verdict::Follow(_) | Verdict::Wait(_) => {}
         }
         Ok(())
     }
@@ -120,7 +126,9 @@ impl Driver {
                 self.join_instead(Joining::NewMember);
                 true
             }
-            _ => is_cofounder || matches!(founder.verdict, Verdict::Wait(FoundingWait::Exists(_))),
+            // An empty log may have taken the place of one whose files were lost.
+            Message::RequestVote { .. } if !founder.has_term => is_cofounder,
+            _ => is_cofounder || matches!(founder.verdict, Verdict::Follow(_)),
         }
     }
 

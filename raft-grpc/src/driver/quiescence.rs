@@ -3,8 +3,8 @@
 //!
 //! | who | is idle while | wakes when |
 //! |---|---|---|
-//! | a follower | its log is committed, and its leader's host is up in the epoch of the last AppendEntries | that host is down or has reconnected, the leader resigns, or a request does not reach it |
-//! | a leader | each peer is down, or has the whole log and has answered since the last disturbance | a member's host comes or goes, or a member stops the group or asks for votes |
+//! | a follower | its log is committed, and its leader's host is up in the epoch of the last AppendEntries | that host is down or has reconnected, the leader resigns, a request does not reach it, or a member asks for votes |
+//! | a leader | each peer is down, or has the whole log and has answered since the last disturbance | a member's host comes or goes, or a member stops the group, suspects it or asks for votes |
 //!
 //! All of this concerns liveness only: reads and leases need heartbeats as ever.
 
@@ -68,42 +68,54 @@ impl Quiescence {
         }
     }
 
+    /// Returns whether the node has begun to [suspect](Self::suspect_leader) its leader.
     pub(super) fn on_message(
         &mut self,
         now: Moment,
         &Envelope { from, term, ref message, .. }: &Envelope,
-    ) {
+    ) -> bool {
         match message {
             Message::AppendEntries { .. } => {
                 let has_resigned = self.resigned.is_some_and(|it| it.0 == from && it.1 >= term);
                 self.trusted = (!has_resigned).then(|| (from, self.presences.of(from)));
             }
-            Message::RequestVote { .. } => self.disturb(now, from),
+            Message::RequestVote { .. } => {
+                self.disturb(now, from);
+                return self.suspect_leader();
+            }
             _ => {}
         }
+        false
     }
 
-    /// `leader` is the one that this node follows, with the term.
+    /// `leader` is the one that this node follows, with the term. Returns the same as `on_message`.
     pub(super) fn on_notice(
         &mut self,
         now: Moment,
         notice: Notice,
         leader: Option<(NodeId, Term)>,
-    ) {
+    ) -> bool {
         match notice {
+            // It leads again.
+            Notice::Resigned(peer, term)
+                if leader.is_some_and(|it| it.0 == peer && it.1 > term) => {}
             Notice::Resigned(peer, term) => {
-                if leader.is_some_and(|it| it.0 == peer && it.1 > term) {
-                    return; // It leads again.
-                }
-                if leader.is_none_or(|it| it.0 == peer) {
+                if leader.is_none_or(|it| it.0 == peer) && term > Term(0) {
                     self.resigned = Some((peer, term));
                 }
                 self.disturb(now, peer);
             }
             Notice::PeerGone(peer) => self.disturb(now, peer),
-            Notice::LeaderSuspected => self.trusted = None,
+            Notice::LeaderSuspected => return self.suspect_leader(),
             Notice::Wake => {}
         }
+        false
+    }
+
+    /// Lets the election timer run until the next AppendEntries. If this returns true, the caller
+    /// must ask the leader for one.
+    fn suspect_leader(&mut self) -> bool {
+        self.trusted.take().is_some()
     }
 
     /// Returns the term if this node has ceased to lead it.

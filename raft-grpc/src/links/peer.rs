@@ -169,9 +169,15 @@ impl Links {
     /// Tells the other hosts of a group that this one does not lead it up to this term.
     pub(crate) fn resign(&self, group: GroupId, term: Term) {
         for link in self.read_links().values().filter(|link| link.state.is_connected()) {
-            lock(&link.state.resignations).insert(group, term);
+            let mut resignations = lock(&link.state.resignations);
+            resignations.entry(group).and_modify(|it| *it = term.max(*it)).or_insert(term);
             link.state.keepalive.notify_one();
         }
+    }
+
+    /// Wakes the leader of a group, as any resignation does.
+    pub(crate) fn request_heartbeat(&self, group: GroupId) {
+        self.resign(group, Term(0));
     }
 
     fn read_links(&self) -> RwLockReadGuard<'_, BTreeMap<NodeId, Link>> {

@@ -5,8 +5,7 @@ use std::convert::Infallible;
 use std::io::Cursor;
 
 use raft_grpc::{
-    Consistency, GroupConfig, GroupId, Host, NodeId, OrderError, RaftHandle, StartError,
-    StateMachine,
+    Consistency, GroupConfig, GroupId, Host, NodeId, OrderError, RaftHandle, StateMachine,
 };
 
 use super::{SimHosts, TRY_TIME};
@@ -135,17 +134,9 @@ impl<S: StateMachine> SimHosts<S> {
         self.journal(to).lock_records().commands = commands;
         for &id in voters {
             let (members, bytes) = (voters.to_vec(), Cursor::new(bytes.clone()));
-            let restore = async move |host: &Host| match host
-                .restore_group(to, members, position, timestamp, bytes)
-                .await
-            {
-                // An attempt that was interrupted has got far enough.
-                Err(StartError::Backup(error))
-                    if error.kind() == std::io::ErrorKind::AlreadyExists =>
-                {
-                    Ok(())
-                }
-                outcome => outcome,
+            let restore = async move |host: &Host| {
+                host.delete_group(to).await?; // An earlier attempt may have been interrupted.
+                host.restore_group(to, members, position, timestamp, bytes).await
             };
             self.retry(&format!("restore {to} on {id}"), async || {
                 self.call(id, restore.clone()).await
@@ -166,7 +157,15 @@ impl<S: StateMachine> SimHosts<S> {
     pub async fn replace_disk(&self, id: NodeId) {
         tracing::info!("{id} gets an empty disk");
         let (host, mut founded) = (self.host(id), self.founders.borrow().clone());
-        founded.retain(|_, founders| founders.contains(&id));
+        let others = self.hosts.iter().filter(|it| *it.0 != id);
+        let files: Vec<String> = others.flat_map(|(_, host)| host.machine.disk().names()).collect();
+        // Nothing can keep a group from being founded again if only this disk had a trace of it.
+        let has_trace = |GroupId(number)| {
+            [format!("group-{number}.IDENTITY"), format!("deleted-{number}")]
+                .iter()
+                .any(|it| files.contains(it))
+        };
+        founded.retain(|&group, founders| founders.contains(&id) && has_trace(group));
         host.machine.wipe();
         for (&group, founders) in &founded {
             host.assign(group, GroupConfig::found(founders.iter().copied()));

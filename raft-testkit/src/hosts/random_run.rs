@@ -9,8 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{join, join_all, select};
 use raft_grpc::{
-    Applied, Consistency, GroupId, NodeId, NotApplied, ProposeError, ReadError, StateMachine,
-    Unknown,
+    Applied, Consistency, GroupConfig, GroupId, NodeId, NotApplied, ProposeError, ReadError,
+    StateMachine, Unknown,
 };
 
 use super::SimHosts;
@@ -138,10 +138,10 @@ impl<S: StateMachine> SimHosts<S> {
         let (groups, voters, action) = (self.groups(), self.random_voters(), self.random_in(0..10));
         let has_room = groups.len() < GROUPS.end;
         let Some(group) = self.pick(&groups).filter(|_| groups.len() >= GROUPS.start) else {
-            return self.found(self.unused_group(), &voters).await;
+            return self.found_beside_bystander(&voters).await;
         };
         match action {
-            0 | 1 if has_room => self.found(self.unused_group(), &voters).await,
+            0 | 1 if has_room => self.found_beside_bystander(&voters).await,
             2 if has_room => self.restore(group, self.unused_group(), &voters).await,
             3 => self.delete_group(group).await,
             4 => {
@@ -157,6 +157,17 @@ impl<S: StateMachine> SimHosts<S> {
             }
             _ => self.move_group(group, &voters).await,
         }
+    }
+
+    /// A host that waits to be added must not keep the others from founding the group.
+    async fn found_beside_bystander(&self, founders: &[NodeId]) {
+        let (group, bystander) = (self.unused_group(), self.random_host());
+        if founders.contains(&bystander) {
+            return self.found(group, founders).await;
+        }
+        self.host(bystander).assign(group, GroupConfig::join());
+        self.found(group, founders).await;
+        self.stop_on(bystander, group).await;
     }
 
     /// What needs the other hosts: without them, a group can be founded again.

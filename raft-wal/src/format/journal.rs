@@ -183,21 +183,31 @@ pub(crate) fn has_batch_header_at(half: &[u8], salt: u64, offset: usize) -> bool
     })
 }
 
-/// Whether these damaged bytes can have been only one batch with written bytes: they are too few for
-/// two, or one of the two lengths in the header covers them.
-pub(crate) fn is_single_batch(damaged: &[u8]) -> bool {
-    let length = damaged.len() as u64;
-    damaged.len() < 4 * SECTOR_BYTES
-        || u64::from(u32_at(damaged, AT_BATCH_BYTES)) == length
-        || batch_encoded_len(u32_at(damaged, AT_RECORDS_BYTES).into()) == length
-}
-
 /// Decodes the batch at `offset` of this half, if it is whole. Returns its records and its end.
 pub(crate) fn decode_batch(
     half: &[u8],
     salt: u64,
     offset: usize,
 ) -> Option<(Vec<JournalRecord<'_>>, usize)> {
+    let (records, end) = record_bytes(half, salt, offset)?;
+    let crc = crc32c::crc32c_append(checksum_seed(salt, offset as u64, 1), records);
+    if crc != u32_at(&half[offset..], AT_RECORDS_CRC) {
+        return None;
+    }
+    Some((decode_records(records)?, end))
+}
+
+/// Like [`decode_batch`], for a batch whose records fail their checksum, but can be told apart.
+pub(crate) fn decode_damaged_batch(
+    half: &[u8],
+    salt: u64,
+    offset: usize,
+) -> Option<(Vec<JournalRecord<'_>>, usize)> {
+    let (records, end) = record_bytes(half, salt, offset)?;
+    Some((decode_records(records)?, end))
+}
+
+fn record_bytes(half: &[u8], salt: u64, offset: usize) -> Option<(&[u8], usize)> {
     if !has_batch_header_at(half, salt, offset) {
         return None;
     }
@@ -206,11 +216,7 @@ pub(crate) fn decode_batch(
     let batch = half.get(offset..end)?;
     let records =
         batch.get(BATCH_HEADER_BYTES..)?.get(..u32_at(header, AT_RECORDS_BYTES) as usize)?;
-    let crc = crc32c::crc32c_append(checksum_seed(salt, offset as u64, 1), records);
-    if crc != u32_at(header, AT_RECORDS_CRC) {
-        return None;
-    }
-    Some((decode_records(records)?, end))
+    Some((records, end))
 }
 
 fn decode_records(mut bytes: &[u8]) -> Option<Vec<JournalRecord<'_>>> {

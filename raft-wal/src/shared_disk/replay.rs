@@ -5,9 +5,9 @@
 //! a write that a power cut interrupted, and that was never acknowledged. But if a later batch
 //! follows, it was durable, and is damaged.
 //!
-//! One damaged batch is skipped. A segment that lacks its bytes then has a hole before its next
-//! batch or sync marker, and its log treats that like any other damage. More than one could take a
-//! write together with its marker, so the directory is refused.
+//! One damaged batch is skipped, if no loss can go unnoticed: each of its files has its bytes
+//! already, or has a later record. A segment that lacks the bytes then has a hole before its next
+//! batch or sync marker, and its log treats that like any other damage.
 //!
 //! A sync of a file or of the journal may have failed in the last run, and then the data read here
 //! may exist only in the memory of the system. Replay writes all of it again, so that the next sync
@@ -23,7 +23,7 @@ use crate::disk::{Disk, NamedFile, random_u64, remove, sync_directory};
 use crate::error::{DiskError, OpenError};
 use crate::format::journal::{
     HEADERS_BYTES, JournalHeader, JournalHeaderError, JournalRecord, decode_batch,
-    has_batch_header_at, is_single_batch,
+    decode_damaged_batch, has_batch_header_at,
 };
 use crate::format::{BLOCK_BYTES, SECTOR_BYTES};
 use crate::identity::{IDENTITY_FILE, StoredIdentity, is_temp_file_name};
@@ -174,6 +174,8 @@ pub(super) struct Replay<'a> {
     pieces: BTreeMap<&'a str, Pieces<'a>>,
     /// The offset of the damaged batch in the journal.
     skipped: Option<u64>,
+    /// What that batch wrote to files that no later record mentions.
+    last_writes: BTreeMap<&'a str, Pieces<'a>>,
 }
 
 impl<'a> Replay<'a> {
@@ -198,16 +200,39 @@ impl<'a> Replay<'a> {
             };
             let offset =
                 Journal::generation_offset(header.generation, half.len() as u64) + at as u64;
-            if self.skipped.replace(offset).is_some()
-                || !half.get(at..next).is_some_and(is_single_batch)
-            {
+            let damaged = decode_damaged_batch(half, header.salt, at).filter(|it| it.1 == next);
+            let (Some((records, _)), None) = (damaged, self.skipped.replace(offset)) else {
                 return Err(lost_batch_error(offset));
+            };
+            for record in records {
+                if let JournalRecord::Written { file, offset, bytes } = record {
+                    self.last_writes.entry(file).or_default().push((offset, bytes));
+                }
             }
             at = next;
         }
     }
 
+    /// Refuses a skipped batch that had the only copy of a file's last write.
+    pub(super) fn check_losses_are_noticed(&self, disk: &dyn Disk) -> Result<(), OpenError> {
+        let Some(skipped) = self.skipped else { return Ok(()) };
+        for (name, pieces) in &self.last_writes {
+            let file = NamedFile::open(disk, name).map_err(|_| lost_batch_error(skipped))?;
+            for &(offset, bytes) in pieces {
+                let mut found = vec![0; bytes.len()];
+                file.read_at(&mut found, offset).map_err(|_| lost_batch_error(skipped))?;
+                // A log writes no sector of zeros.
+                if found.chunks(SECTOR_BYTES).any(|sector| sector.iter().all(|&byte| byte == 0)) {
+                    return Err(lost_batch_error(skipped));
+                }
+            }
+        }
+        Ok(())
+    }
+
     fn add(&mut self, record: JournalRecord<'a>) {
+        let (JournalRecord::Written { file, .. } | JournalRecord::Settled { file }) = record;
+        self.last_writes.remove(file);
         match record {
             JournalRecord::Written { file, offset, bytes } => {
                 self.pieces.entry(file).or_default().push((offset, bytes));
@@ -253,6 +278,7 @@ impl<'a> Replay<'a> {
     }
 
     fn write_into_files(&self, disk: &dyn Disk) -> Result<(), OpenError> {
+        self.check_losses_are_noticed(disk)?;
         if let Some(offset) = self.skipped {
             tracing::error!(
                 offset,

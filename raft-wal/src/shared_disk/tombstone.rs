@@ -32,6 +32,9 @@ pub struct Tombstone {
     pub hard_state: HardState,
     /// The last entry that the node may have acknowledged.
     pub last: LogPosition,
+    /// No deleted log has voted or acknowledged anything on top of this index. Unlike `last`, it
+    /// ignores terms, which mean nothing between a cluster and its restored backup.
+    pub index_max: LogIndex,
     /// The disk epoch of the log.
     pub incarnation: Incarnation,
     /// Whether the log or the tombstone was too damaged to tell. The other fields mean nothing
@@ -43,6 +46,7 @@ impl Tombstone {
     const UNKNOWN: Self = Self {
         hard_state: HardState { term: Term(0), voted_for: None },
         last: LogPosition::ZERO,
+        index_max: LogIndex(0),
         incarnation: Incarnation(0),
         is_unknown: true,
     };
@@ -50,19 +54,23 @@ impl Tombstone {
     /// Adds the promises of a later log.
     fn with_log(self, log: &Restored) -> Self {
         let last = log.entries.last().map_or(log.base.position, raft_core::Entry::position);
+        let index_max =
+            if log.hard_state.term > last.term { last.index.next() } else { last.index };
         let order = |state: &HardState| (state.term, state.voted_for.is_some());
         Self {
             hard_state: std::cmp::max_by_key(self.hard_state, log.hard_state, order),
             last: self.last.max(last).max(log.lost),
+            index_max: self.index_max.max(index_max).max(log.lost.index),
             incarnation: self.incarnation.max(log.incarnation),
             is_unknown: self.is_unknown,
         }
     }
 
     fn encode(&self) -> [u8; SECTOR_BYTES] {
-        let Self { hard_state, last, incarnation, is_unknown } = *self;
+        let Self { hard_state, last, index_max, incarnation, is_unknown } = *self;
         let (term, vote) = (hard_state.term.0, hard_state.voted_for.map_or(0, NodeId::get));
-        let fields = [term, vote, last.term.0, last.index.0, incarnation.0, is_unknown.into()];
+        let fields =
+            [term, vote, last.term.0, last.index.0, incarnation.0, is_unknown.into(), index_max.0];
         let mut copy = [0; SECTOR_BYTES];
         copy[..AT_CRC].copy_from_slice(MAGIC);
         for (at, field) in (AT_FIELDS..).step_by(8).zip(fields) {
@@ -82,6 +90,7 @@ impl Tombstone {
             last: LogPosition::new(Term(field(2)), LogIndex(field(3))),
             incarnation: Incarnation(field(4)),
             is_unknown: field(5) != 0,
+            index_max: LogIndex(field(6)),
         })
     }
 }

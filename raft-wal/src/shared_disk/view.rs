@@ -27,6 +27,7 @@ impl GroupView {
     pub(crate) fn open(directory: Arc<dyn Disk>, group: GroupId) -> Result<Self, OpenError> {
         let (names, journal) = (GroupNames::of(group), read_journal(directory.as_ref())?);
         let (_, replay) = parse_journal(&journal)?;
+        replay.check_losses_are_noticed(directory.as_ref())?;
         let mut patches = BTreeMap::new();
         for file in replay.files().filter(|file| names.logical(file).is_some()) {
             let pieces = replay.pieces_of(directory.as_ref(), file)?.into_iter();

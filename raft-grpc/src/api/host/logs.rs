@@ -19,8 +19,8 @@ use crate::error::StartError;
 /// The length of a log's first segment after a start. Later ones grow with its traffic.
 const FIRST_SEGMENT_BYTES: u64 = 32 << 10;
 
-/// A sync marker costs as much as a write, and most groups write rarely. Meanwhile the journal has
-/// a second copy of the last write.
+/// A sync marker costs as much as a write, and most groups write rarely. Until then, damage to the
+/// last write of a log looks like a torn write, unless the journal has a second copy.
 const MARK_AFTER: Duration = Duration::from_secs(1);
 
 /// The claim on the files of one group.
@@ -88,7 +88,7 @@ impl GroupLog {
         snapshot: &mut dyn io::Read,
     ) -> Result<(), StartError> {
         // The same backup gives the same cluster id, under which this host may have voted already.
-        if self.tombstone()?.is_some_and(|it| it.last.index >= base.position.index) {
+        if self.tombstone()?.is_some_and(|it| it.index_max > base.position.index) {
             return Err(StartError::GroupDeleted(self.group));
         }
         write_initial_log(|done| self.open_wal(config, done), self.group, base, snapshot)

@@ -150,7 +150,7 @@ fn spawn_applier() -> (ApplyQueue, SharedMachine, Receivers) {
     let id = NodeId::new(1).unwrap();
     let applier =
         Applier { id, machine: Arc::clone(&machine), applied, results, seconds: Histogram::noop() };
-    (applier.spawn(&Pool::fixed("apply", 1).unwrap()), machine, (of_applied, receiver))
+    (applier.spawn(&Pool::fixed("apply-n1", 1).unwrap()), machine, (of_applied, receiver))
 }
 
 fn push_command(

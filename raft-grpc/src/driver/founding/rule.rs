@@ -4,12 +4,14 @@
 //! | row | a host answers | verdict |
 //! |--:|---|---|
 //! | 1 | it runs the group, with other voters, or with another directory under this node's number | join |
-//! | 2 | it runs the group, is no cofounder, and an earlier directory may have had this node's vote | join |
-//! | 3 | it runs the group, and is no cofounder | follow |
+//! | 2 | it runs the group without this node's directory, is no cofounder, and this node may be a replacement | join |
+//! | 3 | it runs the group, and is no cofounder | follow if it names this node's directory; else wait until it does |
 //! | 4 | it has deleted or stopped the group, cannot tell, or its first answer is pending | wait |
 //! | 5 | it founds the group with others, who have a majority without the cofounders | wait |
 //! | 6 | all founders are cofounders | found |
 //! | 7 | after the patience: a majority are cofounders that cannot have replaced a directory | found |
+//!
+//! A log that has taken part in an election before this start is exempt from row 2, and follows.
 //!
 //! A host that cannot be reached blocks nothing by itself, because retired hosts stay known. So a
 //! second history needs a majority of founders that have never had the group, or have lost it with
@@ -25,6 +27,8 @@ use crate::status::{FoundingWait, Joining};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Found,
+    /// Takes entries from a leader, but votes only when it has some.
+    Follow(NodeId),
     Wait(FoundingWait),
     Join(Joining),
 }
@@ -35,7 +39,7 @@ pub(super) struct Founding<'a> {
     pub(super) directory: Option<DirectoryId>,
     /// Whether another log of this directory has joined its group.
     pub(super) has_joined: bool,
-    /// Whether this very log has taken part in an election. Its candidate may need it again.
+    /// Whether this very log had taken part in an election at its start. Its candidate may need it again.
     pub(super) has_term: bool,
     pub(super) founders: &'a Membership,
     pub(super) answers: &'a BTreeMap<NodeId, Answer>,
@@ -47,9 +51,18 @@ impl Founding<'_> {
         if let Some(why) = answers().find_map(|(_, answer)| self.reason_to_join(answer)) {
             return Verdict::Join(why);
         }
-        let has_founded =
-            |it: &Answer| matches!(it.state, GroupState::Exists(_)) && !it.is_cofounder;
-        let exists = answers().find(|it| has_founded(it.1)).map(|it| FoundingWait::Exists(it.0));
+        let founded = || {
+            answers().filter_map(|(host, answer)| match &answer.state {
+                GroupState::Exists(members) if !answer.is_cofounder => Some((host, members)),
+                _ => None,
+            })
+        };
+        if let Some((host, _)) =
+            founded().find(|it| self.has_term || it.1.directory(self.id).is_some())
+        {
+            return Verdict::Follow(host);
+        }
+        let exists = founded().next().map(|it| FoundingWait::Exists(it.0));
         let objection = || answers().find_map(|(host, answer)| self.objection(host, answer));
         if let Some(why) = exists.or_else(objection) {
             return Verdict::Wait(why);

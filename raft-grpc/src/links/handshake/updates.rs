@@ -62,6 +62,8 @@ impl ReceivedUpdates {
         let admission = identity.lock_admission();
         match admission.admit_to_group(group, &peer.greeting, theirs, met) {
             Ok(()) => Some(origin),
+            // An older release sends no updates, so its greeting may be older than its membership.
+            Err(NotAdmitted::Stranger) if !self.0.contains_key(&group) => Some(origin),
             // A removed leader hands over, and a removed follower confirms that it knows.
             Err(NotAdmitted::Stranger) => {
                 origin.cluster.filter(|&it| admission.cluster(group) == Some(it)).map(|_| origin)

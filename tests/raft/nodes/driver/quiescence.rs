@@ -89,6 +89,19 @@ fn deposed_idle_leader_serves_no_stale_read() {
     });
 }
 
+/// Host 3 campaigns all the time, and host 2 must not begin to agree.
+#[test]
+fn idle_leader_survives_follower_that_cannot_reach_it() {
+    simulate(|| {
+        let cluster = Cluster::new(3);
+        let (_hosts, nodes) = idle_group(&cluster);
+        let term = nodes[0].status().raft.term;
+        world().cut(cluster.machine(1), cluster.machine(3));
+        advance_time(20 * SECOND);
+        assert_eq!((nodes[1].status().raft.term, nodes[1].handle.leader()), (term, Some(id(1))));
+    });
+}
+
 /// A learner never asks for votes, which would wake the leader.
 #[test]
 fn restarted_learner_finds_idle_leader() {

@@ -114,17 +114,29 @@ async fn any_group_is_rescued_and_restored() {
 }
 
 #[tokio::test]
-async fn deleted_group_is_restored_under_its_number() {
+async fn deleted_group_is_restored_under_its_number_but_runs_only_once() {
     let dir = tempfile::tempdir().unwrap();
     let [config] = configs(dir.path());
     let host = Host::start(config).await.unwrap();
     let node = start_group(&host, 1).await;
     add(&node, 5).await;
-    let backup = node.backup().await.unwrap();
-    add(&node, 100).await;
-    host.delete_group(GroupId(1)).await.unwrap();
-    restore(&host, 1, backup).await.unwrap();
+    let mut backups = Vec::new();
+    for _ in 0..3 {
+        backups.push(node.backup().await.unwrap());
+    }
+    // The old group gets a higher term than the restored one will have.
+    for _ in 0..2 {
+        host.stop_group(GroupId(1)).await;
+        add(&start_group(&host, 1).await, 100).await;
+    }
+    let mut restore_again = async || {
+        host.delete_group(GroupId(1)).await.unwrap();
+        restore(&host, 1, backups.remove(0)).await
+    };
+    restore_again().await.unwrap();
+    restore_again().await.expect("the first one has never run");
     assert_eq!(add(&start_group(&host, 1).await, 1).await, 6);
+    assert!(matches!(restore_again().await, Err(StartError::GroupDeleted(_))));
     host.shutdown().await;
 }
 

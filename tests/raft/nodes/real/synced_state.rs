@@ -413,8 +413,10 @@ fn foreign_state_files_stop_node_after_log_repair() {
 
 #[tokio::test]
 async fn start_with_files_of_another_group_is_refused() {
-    let cluster = Cluster::new(1);
-    let host = raft_grpc::Host::start(cluster.configs[0].clone()).await.unwrap();
+    let (dir, id) = (tempfile::tempdir().unwrap(), NodeId::new(1).unwrap());
+    let peers = [(id, "127.0.0.1:1".to_owned())].into();
+    let config = NodeConfig::new("test", id, dir.path(), ([127, 0, 0, 1], 0).into(), peers);
+    let host = raft_grpc::Host::start(config).await.unwrap();
     let sums = [Sum::default(), Sum::default(), Sum::default()];
     for (group, sum) in (0..).map(raft_grpc::GroupId).zip(&sums) {
         let (node, _task) = host.start_group(group, sum.clone()).await.unwrap();

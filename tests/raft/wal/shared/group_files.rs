@@ -100,11 +100,16 @@ fn damaged_journal_batch_costs_one_log_and_is_noticed() {
     let batches: Vec<usize> =
         (0..journal.len()).step_by(512).filter(|&at| journal[at..].starts_with(b"JBAT")).collect();
     let mut degraded = 0;
+    let mut refused = 0;
     for &at in &batches[..batches.len() - 1] {
         let (disk, mut damaged) = (cut.fork(1), journal.clone());
-        damaged[at + 100] ^= 1;
+        damaged[at + 300] ^= 1;
         disk.put("JOURNAL", damaged);
-        let shared = open_shared(&disk);
+        let Ok(shared) = SharedDisk::on(Arc::new(disk.for_this_life()), JOURNAL_HALF_BYTES_MIN)
+        else {
+            refused += 1;
+            continue;
+        };
         let hurt: Vec<_> = [1, 2]
             .map(|group| open_log(&shared, group).restored)
             .into_iter()
@@ -115,6 +120,26 @@ fn damaged_journal_batch_costs_one_log_and_is_noticed() {
         degraded += hurt.len();
     }
     assert!(degraded as u64 >= ENTRIES, "{degraded}");
+    assert_eq!(refused, 1, "nothing would show the loss of the last write of group 1");
+}
+
+/// The process is killed, so the files have all that the journal has.
+#[test]
+fn damaged_journal_batch_costs_nothing_if_files_have_it() {
+    let written = SimDisk::new(1);
+    let shared = open_shared(&written);
+    [1, 2].into_iter().for_each(|group| fill(&shared, group));
+    let journal = written.read("JOURNAL").unwrap();
+    for at in (0..journal.len()).step_by(512).filter(|&at| journal[at..].starts_with(b"JBAT")) {
+        let (disk, mut damaged) = (written.fork(1), journal.clone());
+        damaged[at + 300] ^= 1;
+        disk.put("JOURNAL", damaged);
+        let shared = open_shared(&disk);
+        assert!(
+            [1, 2].into_iter().all(|group| is_whole(&open_log(&shared, group).restored)),
+            "at {at}"
+        );
+    }
 }
 
 #[test]

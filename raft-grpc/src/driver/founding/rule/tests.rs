@@ -86,7 +86,13 @@ fn majority_with_possible_replacement_never_founds() {
 #[test]
 fn any_host_that_had_the_group_blocks_founding_for_good() {
     let case = |state| Case::new([ours(), ours(), state]).then(4, Unreachable);
-    assert_eq!(case(Stopped).then(4, Never).verdicts(), waits(FoundingWait::Stopped, 4));
+    let wiped = case(Stopped).then_with(4, Never, |it| it.directory = directory(9));
+    assert_eq!(wiped.verdicts(), waits(FoundingWait::Stopped, 4));
+    assert_eq!(
+        case(Stopped).then(4, Never).verdicts(),
+        [Verdict::Found; 2],
+        "it waits to be added"
+    );
     assert_eq!(case(Deleted).then(4, Never).verdicts(), waits(FoundingWait::Deleted, 4));
     assert_eq!(case(Outdated).verdicts(), waits(FoundingWait::Outdated, 4));
     assert_eq!(case(Outdated).then(4, Never).verdicts(), [Verdict::Found; 2]);
@@ -108,12 +114,9 @@ fn late_founder_keeps_its_vote_only_if_no_other_directory_had_it() {
     };
     let late = |has_joined, named| Case { has_joined, ..Case::new([exists(named), Never, Never]) };
     assert_eq!(late(false, None).verdicts(), waits(FoundingWait::Exists, 2));
-    assert_eq!(late(true, Some(1)).verdicts(), waits(FoundingWait::Exists, 2));
+    assert_eq!(late(true, Some(1)).verdicts(), [Verdict::Follow(id(2)); 2]);
     assert_eq!(late(true, None).verdicts(), [Verdict::Join(Joining::NewMember); 2]);
-    assert_eq!(
-        Case { has_term: true, ..late(true, None) }.verdicts(),
-        waits(FoundingWait::Exists, 2)
-    );
+    assert_eq!(Case { has_term: true, ..late(true, None) }.verdicts(), [Verdict::Follow(id(2)); 2]);
     assert_eq!(late(false, Some(9)).verdicts(), [Verdict::Join(Joining::Replacement); 2]);
 }
 
