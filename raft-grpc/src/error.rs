@@ -216,8 +216,8 @@ pub enum StartError {
     GroupRuns(GroupId),
     /// The group was [deleted](crate::Host::delete_group) on this host.
     #[error(
-        "the group {} was deleted here, and cannot be founded or restored again; join it if it \
-         exists elsewhere, or choose another number", .0.0
+        "the group {} was deleted here, so it cannot be founded again, nor restored if it has run here from this or \
+         a later backup; join it if it exists elsewhere, or choose another number", .0.0
     )]
     GroupDeleted(GroupId),
     /// The log of the group was damaged when it was [deleted](crate::Host::delete_group), so this

@@ -95,7 +95,10 @@ impl std::fmt::Display for FoundingWait {
             Self::OtherFounders(id) => {
                 (id, "founds it with other members; stop it, and start it with the same on all")
             }
-            Self::Exists(id) => (id, "runs the group already; its leader will send the log"),
+            Self::Exists(id) => (
+                id,
+                "runs the group already; wait for its leader, or if it was restored, restore it here too",
+            ),
             Self::Stopped(id) => (id, "has a log of the group; start the group there"),
             Self::Deleted(id) => (id, "has deleted the group; join it, or choose another number"),
             Self::Outdated(id) => (id, "runs an older release; upgrade it first"),

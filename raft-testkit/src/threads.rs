@@ -22,6 +22,10 @@ const PREEMPT_ONE_IN: u8 = 16;
 /// How often all threads may run before the tasks get their turn.
 const ROUNDS_MAX: usize = 4;
 
+/// While one thread of a killed process unwinds, the others run on, and their timeouts pass at once.
+/// After so many they stand still, or a thread that waits in a loop would never yield.
+const TIMEOUTS_AFTER_KILL_MAX: u32 = 1000;
+
 /// The payload with which the threads of a killed process unwind.
 struct Killed;
 
@@ -39,6 +43,7 @@ pub(crate) struct Threads {
     /// The earliest end of a wait with a timeout.
     wake_at: Cell<Option<Instant>>,
     is_killed: Cell<bool>,
+    timeouts_after_kill: Cell<u32>,
     /// Threads whose name begins like this stand still.
     stalled: RefCell<Option<String>>,
 }
@@ -52,6 +57,7 @@ impl Threads {
             has_progressed: Cell::new(false),
             wake_at: Cell::new(None),
             is_killed: Cell::new(false),
+            timeouts_after_kill: Cell::new(0),
             stalled: RefCell::default(),
         }
     }
@@ -109,7 +115,7 @@ impl Threads {
     pub(crate) fn block(&self, timeout: Option<Duration>, ready: &mut dyn FnMut() -> bool) {
         let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         self.unwind_if_killed();
-        while !ready() && deadline.is_none_or(|it| !self.is_killed.get() && Instant::now() < it) {
+        while !ready() && !deadline.is_some_and(|it| self.has_timed_out(it)) {
             self.suspend(deadline);
         }
         self.has_progressed.set(true);
@@ -123,6 +129,14 @@ impl Threads {
             self.suspend(Some(until));
             self.has_progressed.set(true);
         }
+    }
+
+    fn has_timed_out(&self, deadline: Instant) -> bool {
+        if !self.is_killed.get() {
+            return Instant::now() >= deadline;
+        }
+        self.timeouts_after_kill.update(|count| count.saturating_add(1));
+        self.timeouts_after_kill.get() <= TIMEOUTS_AFTER_KILL_MAX
     }
 
     fn is_stalled(&self) -> bool {

@@ -35,6 +35,7 @@ use raft_env::sync::lock;
 use raft_env::thread::{self, JoinHandle};
 use rustix::io::Errno;
 
+use crate::config::WalConfig;
 use crate::disk::Disk;
 #[cfg(doc)]
 use crate::disk::DiskFile;
@@ -269,6 +270,21 @@ impl SharedDisk {
         let exists = tombstone::exists(&files.names, group);
         drop(files);
         exists.then(|| tombstone::read(self.shared.disk.as_ref(), group)).transpose()
+    }
+
+    /// Checks that the logs here are of the node and the cluster in `config`, before any is opened.
+    ///
+    /// # Errors
+    /// [`OpenError::ForeignDirectory`] if there are logs of another, and none of these.
+    pub fn check_owner(&self, config: &WalConfig) -> Result<(), OpenError> {
+        let load = |group| StoredIdentity::load(self.group_view(group).as_ref()).ok();
+        let mut verdicts = self
+            .groups()
+            .into_iter()
+            .filter_map(load)
+            .map(|(it, _)| it.check_node_identity(config));
+        let first = verdicts.next().unwrap_or(Ok(()));
+        first.or_else(|error| verdicts.find(Result::is_ok).unwrap_or(Err(error)))
     }
 
     /// Whether any log here has [joined](crate::RecoveryReport::joined) its group, or may have: it

@@ -104,3 +104,26 @@ impl Node {
         self.config.heartbeat_interval = heartbeat.saturating_add(slack).min(election / 2);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::membership::Membership;
+    use crate::restored::Restored;
+
+    #[test]
+    fn slack_stretches_timeouts_but_not_lease() {
+        let id = NodeId::new(1).unwrap();
+        let mut config = Config::new(id, 1);
+        config.lease_clock_drift_ppm = Some(1000);
+        let (election, lease) = (config.election_timeout, config.lease_duration());
+        let restored = Restored::empty(Membership::new([id]).unwrap());
+        let mut node = Node::new(config, restored, Instant::default()).unwrap();
+        for slack in [election * 10, election] {
+            node.stretch_timeouts(slack);
+            let Config { election_timeout, heartbeat_interval, .. } = node.config;
+            assert_eq!((election_timeout, heartbeat_interval), (election + slack, election / 2));
+            assert_eq!(node.configured.lease, lease);
+        }
+    }
+}

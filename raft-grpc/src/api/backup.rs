@@ -141,8 +141,18 @@ pub(crate) fn write_initial_log(
         let why = format!("the group {} has a log here: delete it first", group.0);
         return Err(StartError::Backup(io::Error::new(ErrorKind::AlreadyExists, why)));
     }
-    // The new cluster has no votes yet; its terms continue after those of the old one.
+    let commit = |write: Write| {
+        wal.submit(write.for_group(group));
+        match raft_env::sync::recv(&completions) {
+            Some(Completion::Durable(_)) => Ok(()),
+            Some(Completion::Failed(error)) => Err(failed(error)),
+            ended => Err(StartError::Backup(io::Error::other(format!("the log ended: {ended:?}")))),
+        }
+    };
+    // The new cluster has no votes yet; its terms continue after those of the old one. Recovery
+    // takes a snapshot of a later term than the log's for damage, so the term comes first.
     let state = HardState { term: base.position.term, voted_for: None };
+    commit(Write::detached(Some(state), None, Vec::new()))?;
     let mut writer = wal.snapshots().create(base).map_err(failed)?;
     io::copy(snapshot, &mut writer).map_err(StartError::Backup)?;
     writer.update_base(|base, digest| {
@@ -150,12 +160,8 @@ pub(crate) fn write_initial_log(
         base.membership = base.membership.named(Some(id), []);
     });
     let snapshot = writer.finish().map_err(failed)?;
-    wal.submit(Write::detached_snapshot(Some(state), snapshot, Vec::new()).for_group(group));
-    match raft_env::sync::recv(&completions) {
-        Some(Completion::Durable(_)) => wal.close().map_err(failed),
-        Some(Completion::Failed(error)) => Err(failed(error)),
-        ended => Err(StartError::Backup(io::Error::other(format!("the log ended: {ended:?}")))),
-    }
+    commit(Write::detached_snapshot(None, snapshot, Vec::new()))?;
+    wal.close().map_err(failed)
 }
 
 /// The id of a restored cluster. Nodes that are restored alike agree on it, also if different

@@ -431,14 +431,16 @@ impl<S: StateMachine> RaftHandle<S> {
     /// [delete](crate::Host::delete_group) it. Safe to repeat, as [`add_member`](Self::add_member) is.
     ///
     /// # Errors
-    /// See [`OrderError`]; [`NotAMember`](OrderError::NotAMember) if this node does not know the
-    /// [address](crate::Host::add_peer) of a new host. Hosts that were added stay as learners.
+    /// See [`OrderError`]; [`LostDirectory`](OrderError::LostDirectory) if a member that is to stay
+    /// has a new disk. Hosts that were added stay as learners, until they are
+    /// [removed](Self::remove_member).
     #[doc(alias("relocate", "rebalance"))]
     pub async fn move_to(&self, voters: &[NodeId], timeout: Duration) -> Result<(), OrderError> {
-        let (deadline, members) = (deadline_in(timeout), self.status().raft.membership);
+        let (deadline, leader) = (deadline_in(timeout), self.leader());
         let left = || deadline.saturating_duration_since(Instant::now());
-        for &id in voters.iter().filter(|&&id| !members.contains(id)) {
-            let known = self.shared.identity.book.get(id).ok_or(OrderError::NotAMember(id))?;
+        // For a member, this only checks that it still has its directory.
+        for &id in voters.iter().filter(|&&id| Some(id) != leader) {
+            let known = self.shared.identity.book.get(id).ok_or(OrderError::UnknownAddress(id))?;
             self.add_member(id, &known.address, left()).await?;
         }
         self.set_voters(voters, left()).await

@@ -98,8 +98,8 @@ impl Host {
     /// this cannot be undone.
     ///
     /// # Errors
-    /// If the configuration is invalid, the directory cannot be opened or the port is taken.
-    /// Nothing runs then.
+    /// If the configuration is invalid, the directory cannot be opened or is another host's, or the
+    /// port is taken. Nothing runs then.
     pub async fn start(config: NodeConfig) -> Result<Self, StartError> {
         Self::start_with(NodeIo::default(), config).await
     }
@@ -119,9 +119,11 @@ impl Host {
     /// The same as for [`start`](Self::start).
     pub async fn start_with(mut io: NodeIo, mut config: NodeConfig) -> Result<Self, StartError> {
         let security = check_config(&mut config, &mut io)?;
-        let (dir, disk) = (config.data_dir.clone(), io.disk.clone());
+        let (owner, disk) =
+            (wal_config(&config, GroupId(0), members_until_added(&config)), io.disk.clone());
         let open = move || {
-            let disk = disk.map_or_else(|| SharedDisk::open(&dir), SharedDisk::open_disk)?;
+            let disk = disk.map_or_else(|| SharedDisk::open(&owner.dir), SharedDisk::open_disk)?;
+            disk.check_owner(&owner)?;
             Ok((disk.has_joined(), disk))
         };
         let workers = Workers::for_many_groups(config.id)?;
@@ -192,14 +194,14 @@ impl Host {
             return Err(StartError::GroupDeleted(group));
         }
         let label = self.registry.label(group, config.labelled_groups_max);
-        let mut wal = wal_config(config, group, self.members_until_added());
+        let mut wal = wal_config(config, group, members_until_added(config));
         wal.metrics_label = label.value();
         let open: OpenLog = Box::new(move |on_completion| {
             let tombstone = log.tombstone()?;
             if let Some(founders) = founders.as_ref().filter(|_| tombstone.is_none()) {
                 wal.membership = founders.clone();
             }
-            Ok(log.open(&wal, tombstone, on_completion)?)
+            log.open(&wal, tombstone, on_completion)
         });
         let host = Some(OnHost {
             directory: self.network.identity.directory_id(),
@@ -232,14 +234,6 @@ impl Host {
         Ok(members.named(identity.new_cluster_id(group).filter(|_| needs_id), []))
     }
 
-    /// The members in a log that joins. They only must not include this host.
-    fn members_until_added(&self) -> Membership {
-        let others = self.config.peers.keys().copied().filter(|&id| id != self.config.id);
-        let any_other = NodeId::new(self.config.id.get() % u64::MAX + 1);
-        let members = Membership::new(others).or_else(|_| Membership::new(any_other));
-        members.expect("the other id is not zero")
-    }
-
     /// Claims the files of a group that does not run. A thread of its last run may still write a
     /// snapshot; this waits until that thread has ended.
     async fn claim_log(&self, group: GroupId) -> Result<GroupLog, StartError> {
@@ -265,7 +259,7 @@ impl Host {
         self.registry.running()
     }
 
-    /// The groups that have a log on this host, running or not, in order.
+    /// The groups that have a log on this host, running or not, in order. None once it is closed.
     #[must_use]
     pub fn stored_groups(&self) -> Vec<GroupId> {
         self.disk().map(|disk| disk.groups()).unwrap_or_default()
@@ -316,7 +310,10 @@ impl Host {
     pub async fn delete_group(&self, group: GroupId) -> Result<(), StartError> {
         self.stop_group(group).await;
         let _registration = self.registry.register(group)?;
-        let log = self.claim_log(group).await?;
+        self.delete_log(self.claim_log(group).await?).await
+    }
+
+    async fn delete_log(&self, log: GroupLog) -> Result<(), StartError> {
         self.network.inquiries.mark_joined(); // As after a restart, which cannot tell.
         self.workers.run(|| log.delete()).await
     }
@@ -327,7 +324,7 @@ impl Host {
     ///
     /// The result is a new group with another id. It may have the number of the old one, once that
     /// is [deleted](Self::delete_group) on all hosts; this call asks no other host. After an error or
-    /// a crash, delete the group here, and restore it again before you start it.
+    /// a crash, delete the group here, and restore it again. What it has left never starts as an empty group.
     ///
     /// # Errors
     /// If the group has a log here, if `snapshot` or the disk fails, or
@@ -346,7 +343,12 @@ impl Host {
             restored_base(position, timestamp, founding_members(&voters, self.config.id, &known)?)?;
         let wal = wal_config(&self.config, group, base.membership.clone());
         let _registration = self.registry.register(group)?;
-        let log = self.claim_log(group).await?;
+        let mut log = self.claim_log(group).await?;
+        if log.files() == GroupFiles::Never {
+            // With a tombstone, the empty log of an interrupted restore founds no empty group.
+            self.delete_log(log).await?;
+            log = self.claim_log(group).await?;
+        }
         self.workers.run(move || log.restore(&wal, base, &mut snapshot)).await
     }
 
@@ -393,6 +395,15 @@ impl Host {
             }
         }
     }
+}
+
+/// The members in a log that joins. They only must not include this host.
+fn members_until_added(config: &NodeConfig) -> Membership {
+    let others = config.peers.keys().copied().filter(|&id| id != config.id);
+    let any_other = NodeId::new(config.id.get() % u64::MAX + 1);
+    Membership::new(others)
+        .or_else(|_| Membership::new(any_other))
+        .expect("the other id is not zero")
 }
 
 impl std::fmt::Debug for Host {

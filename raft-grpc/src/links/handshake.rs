@@ -60,7 +60,7 @@ pub(crate) struct Identity {
     /// If this node is a host of many groups: how often it tells other hosts that it is alive.
     pub(crate) keepalive: Option<Duration>,
     /// The processes that are connected.
-    sessions: Sessions,
+    pub(crate) sessions: Sessions,
     /// The members in the logs of this node, which decide who is accepted.
     admission: Mutex<Admission>,
     /// Wakes the open streams when that decision may have changed.

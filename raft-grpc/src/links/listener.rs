@@ -146,7 +146,7 @@ impl Connection {
         place: OwnedSemaphorePermit,
     ) -> Self {
         let remote = Remote {
-            address: arrival.address,
+            address: Some(arrival.address),
             names: names.map(Arc::new),
             has_read: Some(Arc::default()),
         };

@@ -1,7 +1,6 @@
 //! The Raft service on a server of the program.
 
 use std::convert::Infallible;
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
@@ -25,10 +24,13 @@ use crate::links::wire::raft_server::RaftServer;
 ///
 /// [The guide](crate::guide#your-own-server-network-or-disk) has an example with axum.
 /// With tonic, it is `Server::builder().add_service(raft)`. The server must speak HTTP/2, set
-/// `TCP_NODELAY`, and put no limit on the time or the length of these requests. It should send
-/// keepalive pings: until it closes the connections of a machine that has lost its power, the next
-/// process of that node is refused. [`PeerLink::stalled`](crate::PeerLink::stalled) is never set for a
-/// mounted peer.
+/// `TCP_NODELAY`, and put no limit on the time or the length of these requests.
+/// [`PeerLink::stalled`](crate::PeerLink::stalled) is never set for a mounted peer.
+///
+/// [`Host`](crate::Host)s notice by themselves that a peer has lost its power. For a node of
+/// [`start_with`](crate::start_with), **the server must send keepalives**, or the peer's next process
+/// is refused for as long as the old connections seem open. With tonic, set
+/// `http2_keepalive_interval` to one second, and `http2_keepalive_timeout` to three.
 ///
 /// With [`PeerSecurity::Tls`](crate::PeerSecurity::Tls), the server terminates TLS with the node's
 /// certificate, and adds a [`PeerCertificate`] to each request. Requests without one are refused.
@@ -90,7 +92,6 @@ where
         let mut request = request.map(Body::new);
         let extensions = request.extensions_mut();
         let address = extensions.get().and_then(TcpConnectInfo::remote_addr);
-        let address = address.unwrap_or(SocketAddr::from(([0; 4], 0)));
         let names = extensions.get().map(|PeerCertificate(names)| Arc::clone(names));
         extensions.insert(Remote { address, names, has_read: None });
         server.call(request)

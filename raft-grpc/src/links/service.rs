@@ -17,7 +17,7 @@ use crate::error::NotApplied;
 use crate::inbox::admin::OrderError;
 use crate::inbox::pending::{Answer, Failure, Forwarded, Proposal, Waiter};
 use crate::inbox::{Notice, Progress};
-use crate::links::connect::{FRAME_BYTES_TARGET, GREETING_TIMEOUT};
+use crate::links::connect::{FRAME_BYTES_TARGET, GREETING_TIMEOUT, KEEPALIVE_TIMEOUT};
 use crate::links::convert::{admin_outcome_to_wire, admin_request_from_wire, answer_to_wire};
 use crate::links::forward::{FRAME_PROPOSALS_MAX, UNDER_WAY_MAX};
 use crate::links::groups::dispatch::Groups;
@@ -37,6 +37,9 @@ use crate::telemetry::meters::refused_peers_counter;
 
 /// How many replies of a stream may wait to be written to the connection.
 const REPLIES_MAX: usize = 2;
+
+/// A mounted host waits for so many of its own keepalive intervals: the peer's may be longer.
+const SILENT_KEEPALIVES_MAX: u32 = 10;
 
 /// The maximum timeout of a forwarded admin request.
 const ORDER_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
@@ -83,6 +86,7 @@ impl Raft for Service {
             requests,
             groups: Arc::clone(&self.groups),
             visit,
+            is_mounted: has_read.is_none(),
             identity: Arc::clone(&self.identity),
             links: Arc::clone(&self.links),
         };
@@ -217,7 +221,7 @@ impl Service {
     fn refuse(&self, remote: Option<&Remote>, why: &Refusal) -> Status {
         refused_peers_counter().increment(1);
         let node = self.identity.id;
-        let remote = remote.map(|remote| tracing::field::display(remote.address));
+        let remote = remote.and_then(|remote| remote.address).map(tracing::field::display);
         self.refusals.log_once(&why.text, || {
             let suppressed = self.throttle.allow();
             if let Some(suppressed) = suppressed {
@@ -251,7 +255,7 @@ async fn with_hello_timeout<T>(
 
 /// Logs the end of a stream: a peer that broke a rule gets a warning, a broken connection does not.
 fn log_stream_end(throttle: &Throttle, remote: Option<&Remote>, status: &Status) {
-    let remote = remote.map(|remote| tracing::field::display(remote.address));
+    let remote = remote.and_then(|remote| remote.address).map(tracing::field::display);
     if status.code() != tonic::Code::InvalidArgument && status.code() != tonic::Code::OutOfRange {
         tracing::debug!(target: "raft_grpc::service", remote, "a peer's stream broke: {}", status.message());
     } else if let Some(suppressed) = throttle.allow() {
@@ -264,6 +268,7 @@ struct MessageStream {
     requests: Streaming<wire::PeerRequest>,
     groups: Arc<Groups>,
     visit: Session,
+    is_mounted: bool,
     identity: Arc<Identity>,
     links: Arc<Links>,
 }
@@ -274,7 +279,8 @@ impl MessageStream {
     async fn receive_all(mut self) -> Result<(), Status> {
         let peer = self.visit.peer.process.id;
         let (mut updates, mut is_first) = (ReceivedUpdates::default(), true);
-        while let Some(request) = self.requests.message().await? {
+        let mut has_keepalives = false;
+        while let Some(request) = self.next_request(has_keepalives).await? {
             let frame = match request.content {
                 Some(wire::peer_request::Content::Frame(frame)) => frame,
                 Some(wire::peer_request::Content::Addresses(addresses)) => {
@@ -286,6 +292,7 @@ impl MessageStream {
                 }
             };
             self.links.on_frame(peer, frame.clock_ms);
+            has_keepalives |= frame.envelopes.is_empty();
             // Only the stream of urgent messages has clocks.
             if let Some(detector) = self.links.detector.as_ref().filter(|_| frame.clock_ms > 0) {
                 detector.on_frame(peer, std::mem::take(&mut is_first));
@@ -307,6 +314,25 @@ impl MessageStream {
             }
         }
         Ok(())
+    }
+
+    /// The server of a program may never notice that the peer has lost its power. Then the open
+    /// streams would keep the peer's next process out.
+    async fn next_request(
+        &mut self,
+        has_keepalives: bool,
+    ) -> Result<Option<wire::PeerRequest>, Status> {
+        let next = self.requests.message();
+        let Some(interval) = self.identity.keepalive.filter(|_| self.is_mounted && has_keepalives)
+        else {
+            return next.await;
+        };
+        let silence_max =
+            KEEPALIVE_TIMEOUT.saturating_add(interval.saturating_mul(SILENT_KEEPALIVES_MAX));
+        tokio::time::timeout(silence_max, next).await.unwrap_or_else(|_| {
+            self.identity.sessions.evict(&self.visit.peer.process);
+            Err(Status::deadline_exceeded("it sends no more keepalives"))
+        })
     }
 
     /// Decodes a message, and checks that its sender and its receiver are the two nodes of this

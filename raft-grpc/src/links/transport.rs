@@ -40,7 +40,8 @@ pub(crate) enum Transport {
 /// The address and the certificate's names of an accepted connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Remote {
-    pub(crate) address: SocketAddr,
+    /// A server of the program may not tell it.
+    pub(crate) address: Option<SocketAddr>,
     /// The names in the caller's certificate; `None` on a plaintext connection.
     pub(crate) names: Option<Arc<CertificateNames>>,
     /// Set whenever bytes arrive, for [receipts](crate::links::receipts). `None` on a server of

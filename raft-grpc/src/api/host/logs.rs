@@ -51,19 +51,23 @@ impl GroupLog {
         config: &WalConfig,
         tombstone: Option<Tombstone>,
         on_completion: OnCompletion,
-    ) -> Result<Opened, OpenError> {
-        let Some(tombstone) = tombstone else { return self.open_wal(config, on_completion) };
+    ) -> Result<Opened, StartError> {
+        let Some(tombstone) = tombstone else { return Ok(self.open_wal(config, on_completion)?) };
         let mut config = config.clone();
         let later = Incarnation(tombstone.incarnation.0.saturating_add(1));
         config.first_incarnation = config.first_incarnation.max(later);
         let Opened { wal, restored, report, .. } = self.open_wal(&config, Box::new(drop))?;
+        if !report.joined && restored.is_new() {
+            let why = "its restore was interrupted; delete the group here, and restore it again";
+            return Err(StartError::Backup(io::Error::other(why)));
+        }
         let order = |state: HardState| (state.term, state.voted_for.is_some());
         if report.joined && order(restored.hard_state) < order(tombstone.hard_state) {
             wal.submit(
                 Write::detached(Some(tombstone.hard_state), None, Vec::new()).for_group(self.group),
             );
         }
-        wal.close()?;
+        wal.close().map_err(OpenError::from)?;
         let mut opened = self.open_wal(&config, on_completion)?;
         if report.joined {
             opened.restored.lost = restored.lost.max(opened.restored.lost).max(tombstone.last);

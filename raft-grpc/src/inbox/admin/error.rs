@@ -90,6 +90,9 @@ pub enum OrderError {
     /// The state machine has nothing to snapshot yet, or the disk has no space for the snapshot.
     #[error("no snapshot was taken: {0}")]
     NoSnapshot(&'static str),
+    /// This node has no address for a host that a group is to [move to](crate::RaftHandle::move_to).
+    #[error("the address of {0} is not known here; name it in `peers`, or call `Host::add_peer`")]
+    UnknownAddress(NodeId),
     /// The leader runs another version, and refused the request for a reason that this version does
     /// not know.
     #[error("the leader refused it: {0}")]

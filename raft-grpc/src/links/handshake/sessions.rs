@@ -69,6 +69,12 @@ impl Sessions {
         Ok((Session { _token: token, peer }, is_first))
     }
 
+    /// Lets another process take the place of this one, although some of its streams are open.
+    pub(crate) fn evict(&self, process: &Process) {
+        lock(&self.connected)
+            .retain(|_, (known, _)| known.id != process.id || !known.is_same(process));
+    }
+
     /// Checks that no other process has a better claim to this node id.
     pub(crate) fn check_node_id_conflict(&self, other: &Process) -> Result<(), Refusal> {
         self.get(other.id).map_or(Ok(()), |known| known.check_replaceable_by(other))

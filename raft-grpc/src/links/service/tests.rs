@@ -236,3 +236,33 @@ async fn admin_rpc_rejects_non_members_and_malformed_requests() {
     assert_eq!(end, Err(crate::OrderError::NotLeader { leader: None }), "it does not lead");
     node.shutdown().await;
 }
+
+/// No server ends this stream, as after a power loss of the peer.
+#[tokio::test]
+async fn mounted_host_admits_next_process_of_silent_peer() {
+    let (service, peers) =
+        (crate::RaftService::default(), (1..=3).map(|it| (id(it), format!("localhost:{it}"))));
+    let config =
+        crate::api::node::testing::config(id(1), ([127, 0, 0, 1], 1).into(), peers.collect());
+    let io = crate::NodeIo::default().mounted(&service).disk(Arc::new(SimDisk::new(1)));
+    let host = crate::Host::start_with(io, config).await.unwrap();
+    let _group = host.start_group(GroupId(0), crate::api::node::testing::Count(0)).await.unwrap();
+    let open = async |process: &Identity, contents: Vec<Peer>| {
+        let contents = [Peer::Hello(process.hello_message(id(1)))].into_iter().chain(contents);
+        let requests =
+            tokio_stream::iter(contents.map(|it| wire::PeerRequest { content: Some(it) }));
+        let mut request = Request::new(requests.chain(tokio_stream::pending()));
+        request.metadata_mut().insert(RECEIPTS, 1.into());
+        RaftClient::new(service.clone()).peer(request).await.map(Response::into_inner)
+    };
+    let [old, new] = [(); 2].map(|()| test_identity("test", 2, &[1, 2, 3], 0));
+    let mut urgent = open(&old, vec![Peer::Frame(wire::Frame::default())]).await.unwrap();
+    let mut entries = open(&old, Vec::new()).await.unwrap();
+    assert!(open(&new, Vec::new()).await.is_err());
+    tokio::time::pause();
+    while urgent.message().await.is_ok() {}
+    tokio::time::resume();
+    let _admitted = open(&new, Vec::new()).await.unwrap();
+    while entries.message().await.unwrap().is_some() {}
+    host.shutdown().await;
+}

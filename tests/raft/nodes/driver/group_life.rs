@@ -1,12 +1,15 @@
 //! The life of a group on hosts: it is founded once, moved and deleted.
 
+use std::io::Cursor;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use node_tests::simulated::{
-    Cluster, Counter, Node, RunningHost, advance_time, id, simulate, wait_until,
+    Cluster, Counter, Node, RunningHost, advance_time, id, simulate, wait_for, wait_until,
 };
 use raft_grpc::{
-    Consistency, Fatal, FoundingWait, GroupConfig, GroupId, Joining, NotApplied, StartError,
+    Consistency, Fatal, FoundingWait, GroupConfig, GroupId, Host, Joining, LogIndex, LogPosition,
+    NotApplied, OrderError, StartError, Term, Timestamp,
 };
 
 const GROUP: u64 = 7;
@@ -194,6 +197,71 @@ fn rejoined_host_keeps_promises_of_deleted_log() {
         assert_no_leader(&behind);
         let _complete = hosts[1].join(GROUP);
         assert_eq!(rejoined.read(Consistency::Linearizable), Ok(5));
+    });
+}
+
+#[test]
+fn move_that_keeps_voter_with_new_disk_is_refused() {
+    simulate(|| {
+        let (cluster, hosts, new) = moved_group();
+        let replaced = wipe(&cluster, 6);
+        hosts[0].delete_group(GROUP);
+        let _joining = [&hosts[0], &replaced].map(|host| host.join(GROUP));
+        wait_until("a write", || new[0].propose(0).is_ok());
+        assert_eq!(new[0].move_to(&[1, 4, 6]), Err(OrderError::LostDirectory(id(6))));
+    });
+}
+
+#[test]
+fn move_uses_corrected_address_of_new_host() {
+    simulate(|| {
+        let mut cluster = Cluster::new(1);
+        cluster.add_joining(2);
+        let [one, two] = start_hosts(&cluster);
+        let (first, _joining) = (one.found(GROUP, &[1]), two.join(GROUP));
+        first.propose(1).unwrap();
+        let move_with = |address: String| {
+            one.call(async move |host| host.add_peer(id(2), &address)).unwrap();
+            first.with_timeout(LONG).move_to(&[1, 2])
+        };
+        assert!(first.move_to(&[1, 2]).unwrap_err().to_string().contains("add_peer"));
+        assert!(move_with(cluster.address(2).replace(":7000", ":1")).is_err());
+        assert_eq!(move_with(cluster.address(2)), Ok(()));
+    });
+}
+
+#[test]
+fn restore_cut_at_any_write_never_starts_empty_and_can_be_repeated() {
+    let restore = async |host: &Host| {
+        // A counter with the sum 5.
+        let state = Cursor::new([5_u64, 1, 0, 3, 9].map(u64::to_be_bytes).concat());
+        let position = LogPosition::new(Term(3), LogIndex(9));
+        host.restore_group(GroupId(GROUP), [id(1)], position, Timestamp(0), state).await
+    };
+    simulate(move || {
+        let cluster = Cluster::new(1);
+        let machine = cluster.machine(1);
+        // The first writes make the tombstone, before which there is no trace of the restore.
+        for changes in 8.. {
+            let host = wipe(&cluster, 1);
+            machine.power_off_after(changes);
+            let mut restoring = host.spawn(restore);
+            let is_through = wait_for("its end", || (&mut restoring).now_or_never()).is_some();
+            machine.power_off();
+            let host = RunningHost::start(&cluster, 1);
+            let started = host.try_start_group_with(GROUP, GroupConfig::found([id(1)]));
+            let sum = started.ok().and_then(|it| it.with_timeout(LONG / 10).propose(0).ok());
+            if sum.is_none() {
+                host.delete_group(GROUP);
+                host.call(restore).unwrap();
+            }
+            let sum = sum.unwrap_or_else(|| host.join(GROUP).propose(0).unwrap());
+            assert_eq!(sum, 5, "after {changes} changes");
+            if is_through {
+                assert!(changes > 20);
+                break;
+            }
+        }
     });
 }
 

@@ -76,6 +76,21 @@ fn single_log_directory_migrates_to_group_0() {
 }
 
 #[tokio::test]
+async fn directory_of_another_host_is_refused_before_any_group_starts() {
+    let dir = tempfile::tempdir().unwrap();
+    let [one, mut two] = configs(dir.path());
+    let host = Host::start(one.clone()).await.unwrap();
+    start_group(&host, 5).await;
+    host.shutdown().await;
+    two.data_dir = one.data_dir;
+    let refused = Host::start(two).await.unwrap_err();
+    assert!(
+        refused.is_safety_refusal() && refused.to_string().contains("belongs to n1"),
+        "{refused}"
+    );
+}
+
+#[tokio::test]
 async fn any_group_is_rescued_and_restored() {
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let [[old], [new]] = dirs.each_ref().map(|dir| configs(dir.path()));

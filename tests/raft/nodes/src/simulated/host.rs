@@ -66,10 +66,14 @@ impl RunningHost {
             .expect("it is deleted");
     }
 
-    /// Does work in the host's process.
-    pub fn call<T: 'static>(&self, work: impl AsyncFnOnce(&Host) -> T + 'static) -> T {
+    /// Begins work in the host's process.
+    pub fn spawn<T: 'static>(&self, work: impl AsyncFnOnce(&Host) -> T + 'static) -> Task<T> {
         let host = self.host.upgrade().expect("it runs");
-        block_on(self.machine.spawn(async move { work(&host).await }))
+        self.machine.spawn(async move { work(&host).await })
+    }
+
+    pub fn call<T: 'static>(&self, work: impl AsyncFnOnce(&Host) -> T + 'static) -> T {
+        block_on(self.spawn(work))
     }
 
     pub fn disk_stats(&self) -> SharedDiskStats {
