@@ -380,7 +380,7 @@ impl Driver {
             chunks,
             incoming,
             compacted,
-            events,
+            events: _,
         } = &mut self.state.output;
         if let Some(write) = write.take() {
             if write.truncate_from().is_some() {
@@ -437,7 +437,11 @@ impl Driver {
         for outcome in reads.drain(..) {
             self.state.reads.on_outcome(outcome, self.state.applied);
         }
-        for event in events.drain(..) {
+        self.dispatch_events(now);
+    }
+
+    fn dispatch_events(&mut self, now: Moment) {
+        for event in self.state.output.events.drain(..) {
             update_connections(self.group, &event, &self.node, &self.identity, &self.links);
             // In this order, so that the caller of a transfer finds the new leader published.
             self.publisher.on_event(&event);

@@ -10,6 +10,9 @@ use crate::format::{
 };
 
 pub(crate) const IDENTITY_FILE: &str = "IDENTITY";
+
+/// The name of the journal, in a directory that several logs share.
+pub(crate) const JOURNAL_FILE: &str = "JOURNAL";
 const TEMPORARY_FILE: &str = "IDENTITY.tmp";
 
 /// The journal of a shared disk, while it is created.

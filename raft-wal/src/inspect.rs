@@ -28,7 +28,7 @@ use std::path::{Path, PathBuf};
 use std::slice;
 use std::sync::Arc;
 
-use raft_core::{GroupId, Membership, NodeId, Restored};
+use raft_core::{Membership, NodeId, Restored};
 
 use crate::config::WalConfig;
 use crate::disk::{Disk, NamedFile};
@@ -39,7 +39,6 @@ use crate::recovery::findings::DirectoryScan;
 use crate::recovery::plan;
 use crate::recovery::{find_identity, is_quarantined};
 use crate::scan::{Scan, SegmentFile, SupersededSegments, segment_files, take_superseded_segments};
-use crate::shared_disk::view::{GroupView, groups_with_logs};
 use crate::snapshots::{CheckedSnapshot, SnapshotFiles, SnapshotStore};
 
 mod inspection;
@@ -71,9 +70,9 @@ pub struct Recovered {
 /// A read-only checker of one log directory.
 #[doc(alias("fsck", "dry run"))]
 pub struct Inspector {
-    dir: PathBuf,
-    disk: ReadOnlyDisk,
-    accept_data_loss: bool,
+    pub(crate) dir: PathBuf,
+    pub(crate) disk: ReadOnlyDisk,
+    pub(crate) accept_data_loss: bool,
 }
 
 impl Inspector {
@@ -98,26 +97,6 @@ impl Inspector {
         Self { dir, disk: ReadOnlyDisk::new(files), accept_data_loss: false }
     }
 
-    /// The groups that have a log in the directory of a [`SharedDisk`](crate::SharedDisk), in
-    /// order. Empty for the directory of a single log.
-    ///
-    /// # Errors
-    /// [`OpenError::Io`] if the directory cannot be listed.
-    pub fn groups(&self) -> Result<Vec<GroupId>, OpenError> {
-        Ok(groups_with_logs(&self.file_names()?))
-    }
-
-    /// Narrows the directory of a [`SharedDisk`](crate::SharedDisk) to the log of one group, with
-    /// the data that only the journal has.
-    ///
-    /// # Errors
-    /// If a start would refuse the journal.
-    pub fn group(self, group: GroupId) -> Result<Self, OpenError> {
-        let view = GroupView::open(Arc::new(self.disk), group)?;
-        let accept_data_loss = self.accept_data_loss;
-        Ok(Self { accept_data_loss, ..Self::on(Arc::new(view), self.dir) })
-    }
-
     /// Assumes a start that accepts the loss of data ([`WalConfig::accept_data_loss`]).
     #[must_use]
     pub fn accepting_data_loss(mut self) -> Self {
@@ -134,7 +113,7 @@ impl Inspector {
         self
     }
 
-    fn file_names(&self) -> Result<Vec<String>, OpenError> {
+    pub(crate) fn file_names(&self) -> Result<Vec<String>, OpenError> {
         let dir = self.dir.display().to_string();
         let mut names = self.disk.list().map_err(DiskError::context("list", &dir))?;
         names.sort_unstable();

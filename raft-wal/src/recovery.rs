@@ -10,11 +10,12 @@ use crate::config::WalConfig;
 use crate::disk::{Disk, PoisonOnSyncError, remove, sync_directory};
 use crate::error::{DiskError, OpenError};
 use crate::format::FORMAT_VERSION;
-use crate::identity::{IDENTITY_FILE, Identity, StoredIdentity, remove_temporary_files};
+use crate::identity::{
+    IDENTITY_FILE, Identity, JOURNAL_FILE, StoredIdentity, remove_temporary_files,
+};
 use crate::log::Log;
 pub use crate::report::{Damage, RecoveryReport};
 use crate::scan::{BROKEN_SUFFIX, segment_files};
-use crate::shared_disk::JOURNAL_FILE;
 use crate::snapshots::{SnapshotFiles, SnapshotStore};
 
 pub(crate) mod findings;

@@ -42,7 +42,7 @@ use crate::disk::DiskFile;
 use crate::error::{DiskError, OpenError, is_disk_full};
 use crate::file_disk::open_directory;
 use crate::format::{BLOCK_BYTES, round_up};
-use crate::identity::{IDENTITY_FILE, StoredIdentity, TEMPORARY_JOURNAL_FILE};
+use crate::identity::{IDENTITY_FILE, JOURNAL_FILE, StoredIdentity, TEMPORARY_JOURNAL_FILE};
 
 mod commit;
 mod descriptor;
@@ -51,16 +51,13 @@ mod group;
 mod journal;
 pub(crate) mod replay;
 pub(crate) mod tombstone;
-pub(crate) mod view;
+mod view;
 
 use commit::{GroupCommit, SyncRequest};
 use descriptor::{Descriptor, OpenDescriptors};
 use group::{GroupDisk, GroupNames};
 use journal::Journal;
 use tombstone::Tombstone;
-
-/// The name of the journal file.
-pub(crate) const JOURNAL_FILE: &str = "JOURNAL";
 
 /// The minimum length of each half of a journal, in bytes.
 pub const JOURNAL_HALF_BYTES_MIN: u64 = 16 * BLOCK_BYTES as u64;
@@ -256,6 +253,12 @@ impl SharedDisk {
         } else {
             GroupFiles::Never
         }
+    }
+
+    /// Whether the group has a [tombstone](Self::tombstone). Does not wait for the disk.
+    #[must_use]
+    pub fn was_deleted(&self, group: GroupId) -> bool {
+        tombstone::exists(&self.shared.lock_files().names, group)
     }
 
     /// The tombstone of a group's last deletion. It stays if the group gets a log again.

@@ -138,8 +138,7 @@ pub(crate) fn write_initial_log(
     let (done, completions) = mpsc::channel();
     let Opened { wal, restored, identity, .. } = open(Box::new(move |it| drop(done.send(it))))?;
     if !restored.is_new() || restored.hard_state != HardState::default() {
-        let why = format!("the group {} has a log here: delete it first", group.0);
-        return Err(StartError::Backup(io::Error::new(ErrorKind::AlreadyExists, why)));
+        return Err(has_log_error(group));
     }
     let commit = |write: Write| {
         wal.submit(write.for_group(group));
@@ -162,6 +161,11 @@ pub(crate) fn write_initial_log(
     let snapshot = writer.finish().map_err(failed)?;
     commit(Write::detached_snapshot(None, snapshot, Vec::new()))?;
     wal.close().map_err(failed)
+}
+
+pub(crate) fn has_log_error(group: GroupId) -> StartError {
+    let why = format!("the group {} has a log here: delete it first", group.0);
+    StartError::Backup(io::Error::new(ErrorKind::AlreadyExists, why))
 }
 
 /// The id of a restored cluster. Nodes that are restored alike agree on it, also if different

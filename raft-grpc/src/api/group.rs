@@ -27,7 +27,7 @@ use crate::inbox::{Inbox, Senders, inbox};
 use crate::links::groups::dispatch::GroupEndpoint;
 use crate::links::network::Network;
 use crate::requests::{LoadShedder, Requests};
-use crate::status::{Publisher, StatusReceivers};
+use crate::status::{Leadership, Publisher, StatusReceivers};
 use crate::support::clock::Clock;
 use crate::support::saved_state::SavedState;
 use crate::support::state_lock::StateLock;
@@ -248,6 +248,32 @@ impl RecoveredGroup<'_> {
         (Bootstrap::on_host(group, now, joined), (is_empty || joined).then(founder))
     }
 
+    fn requests(
+        &self,
+        network: &Network,
+        leadership: watch::Receiver<Leadership>,
+        knows: fn(&[u8]) -> bool,
+    ) -> Requests {
+        let (GroupStart { config, group, stop_tokens, label, host, .. }, senders) =
+            (&self.start, &self.senders);
+        Requests {
+            id: config.id,
+            group: *group,
+            proposals: senders.proposals.clone(),
+            reads: senders.reads.clone(),
+            notices: host.is_some().then(|| senders.notices.clone()),
+            forwarders: Arc::clone(&network.forwarders),
+            leadership,
+            time: Arc::clone(&network.links.time),
+            accepts: CommandLimits { command_bytes_max: config.command_bytes_max, knows },
+            draining: stop_tokens.draining.clone(),
+            missing_log: OnceLock::new(),
+            in_flight: AtomicUsize::new(0),
+            shedder: LoadShedder::default(),
+            meters: RequestMeters::new(*label),
+        }
+    }
+
     /// Starts the driver. The only group of a node stops the network when it ends.
     pub(crate) fn run<S: StateMachine>(
         self,
@@ -255,34 +281,17 @@ impl RecoveredGroup<'_> {
         network: &Arc<Network>,
     ) -> (RaftHandle<S>, NodeTask) {
         let (bootstrap, founder) = self.join_network(network);
-        let Self { start, clock, senders, inbox, applied, wal, mut node, lost, snapshot, .. } =
-            self;
-        let GroupStart { config, group, workers, stop_tokens, label, host } = start;
+        let (links, identity) = (Arc::clone(&network.links), Arc::clone(&network.identity));
+        let (publisher, StatusReceivers { status, leadership, events }) =
+            Publisher::new(&identity, &self.node, &links, &self.wal, self.lost, self.start.label);
+        let requests = Arc::new(self.requests(network, leadership, S::knows));
+        let Self { start, clock, senders, inbox, applied, wal, mut node, snapshot, .. } = self;
+        let GroupStart { config, group, workers, stop_tokens, host, .. } = start;
         let StopTokens { draining, stopped } = stop_tokens.clone();
         let Stages { machine, apply, snapshots, state_length_min } = stages;
         node.assume_snapshot_length(state_length_min);
         let orders = AdminSender::new(senders.orders.clone());
-        let (links, identity) = (Arc::clone(&network.links), Arc::clone(&network.identity));
-        let (publisher, published) = Publisher::new(&identity, &node, &links, &wal, lost, label);
-        let StatusReceivers { status, leadership, events } = published;
-        let accepts =
-            CommandLimits { command_bytes_max: config.command_bytes_max, knows: S::knows };
-        let requests = Arc::new(Requests {
-            id: config.id,
-            group,
-            proposals: senders.proposals.clone(),
-            reads: senders.reads.clone(),
-            notices: host.is_some().then(|| senders.notices.clone()),
-            forwarders: Arc::clone(&network.forwarders),
-            leadership,
-            time: Arc::clone(&links.time),
-            accepts,
-            draining: draining.clone(),
-            missing_log: OnceLock::new(),
-            in_flight: AtomicUsize::new(0),
-            shedder: LoadShedder::default(),
-            meters: RequestMeters::new(label),
-        });
+        let accepts = requests.accepts;
         let base = snapshot.as_ref().map_or(LogIndex(0), Snapshot::index);
         let state = DriverState::starting_at(base);
         let (index, is_full) = (applied.subscribe(), state.full_disk.shared_full_flag());

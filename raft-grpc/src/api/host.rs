@@ -345,8 +345,7 @@ impl Host {
         let _registration = self.registry.register(group)?;
         let mut log = self.claim_log(group).await?;
         if log.files() == GroupFiles::Never {
-            // With a tombstone, the empty log of an interrupted restore founds no empty group.
-            self.delete_log(log).await?;
+            self.delete_log(log).await?; // A restore needs a tombstone.
             log = self.claim_log(group).await?;
         }
         self.workers.run(move || log.restore(&wal, base, &mut snapshot)).await
@@ -391,7 +390,7 @@ impl Host {
             }
             Ok(_) => {}
             Err(_) => {
-                tracing::error!(target: LOG_TARGET, %node, "the disk does not answer: it is left as it is")
+                tracing::error!(target: LOG_TARGET, %node, "the disk does not answer: it is left as it is");
             }
         }
     }

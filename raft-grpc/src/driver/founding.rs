@@ -8,9 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_core::{
-    Envelope, GroupId, Instant as Moment, LogPosition, Message, Node, NodeId, Origin, Term,
-};
+use raft_core::{Envelope, GroupId, Instant as Moment, LogPosition, Message, Node, NodeId, Origin};
 
 use super::Driver;
 use crate::error::Fatal;
@@ -28,7 +26,7 @@ pub(crate) struct Founder {
     inquiry: Option<Inquiry>,
     answers: BTreeMap<NodeId, Answer>,
     verdict: Verdict,
-    has_term: bool,
+    has_voted: bool,
     patience_ends: Moment,
     warns_from: Moment,
     warned: Option<FoundingWait>,
@@ -48,7 +46,7 @@ impl Founder {
             inquiry: (!joined).then(|| inquiries.begin(group, node.membership().clone())),
             answers: BTreeMap::new(),
             verdict: Verdict::Join(Joining::NewMember),
-            has_term: node.role().1 > Term(0),
+            has_voted: false,
             patience_ends: now.after(patience),
             warns_from: now.after(QUIET_WAIT),
             warned: None,
@@ -65,7 +63,9 @@ impl Driver {
     /// Decides what the node may do in this turn. Call this before it gets any input.
     pub(super) fn poll_founding(&mut self, now: Moment) -> Result<(), Fatal> {
         let Some(founder) = &mut self.founder else { return Ok(()) };
-        if self.node.status().last > LogPosition::ZERO {
+        let status = self.node.status();
+        founder.has_voted |= status.voted_for.is_some();
+        if status.last > LogPosition::ZERO {
             self.founder = None;
             self.publisher.set_founding(None);
             self.publisher.set_joining(None);
@@ -78,7 +78,7 @@ impl Driver {
                 id: self.identity.id,
                 directory: self.identity.directory_id(),
                 has_joined: founder.inquiries.has_joined(),
-                has_term: founder.has_term,
+                has_voted: founder.has_voted,
                 founders: self.node.membership(),
                 answers: &founder.answers,
             };
@@ -127,7 +127,7 @@ impl Driver {
                 true
             }
             // An empty log may have taken the place of one whose files were lost.
-            Message::RequestVote { .. } if !founder.has_term => is_cofounder,
+            Message::RequestVote { .. } if !founder.has_voted => is_cofounder,
             _ => is_cofounder || matches!(founder.verdict, Verdict::Follow(_)),
         }
     }

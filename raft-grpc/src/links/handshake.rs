@@ -236,7 +236,7 @@ impl Identity {
             }
         })?;
         let (session, is_first) = self.sessions.open(peer)?;
-        self.record_peer(&session.peer, hello.members.clone());
+        self.record_peer(&session.peer, hello.members.clone(), Direction::Inbound);
         if is_first {
             // Streams in either direction may lead to its predecessor.
             self.changes.send_replace(());
@@ -338,10 +338,17 @@ impl Identity {
 
     /// Records the addresses and the directory id of an accepted node. If it has this node as a
     /// learner of a group that was to bootstrap here, marks that group as joined.
-    fn record_peer(&self, Peer { greeting, .. }: &Peer, members: Vec<wire::Member>) {
+    fn record_peer(
+        &self,
+        Peer { greeting, .. }: &Peer,
+        members: Vec<wire::Member>,
+        direction: Direction,
+    ) {
         self.book.merge_hello(greeting.from, members);
         let mut admission = self.lock_admission();
-        if admission.is_member(greeting.from) {
+        // Row 11: that one group of a host admits a caller proves nothing to the others.
+        let is_met = !self.is_host() || matches!(direction, Direction::Outbound);
+        if is_met && admission.is_member(greeting.from) {
             self.book.record_directory(greeting.from, greeting.directory);
         }
         if self.is_host() {
@@ -375,7 +382,7 @@ impl Identity {
         let peer =
             self.decode_peer(this, &welcome.incarnation, welcome.life, welcome.groups.into_iter())?;
         self.check_admission(&peer, Direction::Outbound)?;
-        self.record_peer(&peer, welcome.members);
+        self.record_peer(&peer, welcome.members, Direction::Outbound);
         let keepalive =
             Some(Duration::from_millis(welcome.keepalive_ms)).filter(|it| !it.is_zero());
         Ok(Peer { keepalive, ..peer })

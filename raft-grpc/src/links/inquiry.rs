@@ -157,7 +157,8 @@ impl Inquiries {
             Some(_) if admission.has_history(group) => {
                 Some((WireState::Exists, admission.membership(group).cloned()))
             }
-            Some(_) => None, // It waits to be added, and knows nothing.
+            // It waits to be added.
+            Some(_) => disk?.was_deleted(group).then_some((WireState::Deleted, None)),
             None => match disk?.files_of(group) {
                 GroupFiles::Never => None,
                 GroupFiles::Deleted => Some((WireState::Deleted, None)),

@@ -279,8 +279,8 @@ impl MessageStream {
     async fn receive_all(mut self) -> Result<(), Status> {
         let peer = self.visit.peer.process.id;
         let (mut updates, mut is_first) = (ReceivedUpdates::default(), true);
-        let mut has_keepalives = false;
-        while let Some(request) = self.next_request(has_keepalives).await? {
+        let mut keepalives = None;
+        while let Some(request) = self.next_request(keepalives).await? {
             let frame = match request.content {
                 Some(wire::peer_request::Content::Frame(frame)) => frame,
                 Some(wire::peer_request::Content::Addresses(addresses)) => {
@@ -292,7 +292,9 @@ impl MessageStream {
                 }
             };
             self.links.on_frame(peer, frame.clock_ms);
-            has_keepalives |= frame.envelopes.is_empty();
+            if frame.envelopes.is_empty() {
+                keepalives.get_or_insert_with(|| self.visit.begin_keepalives());
+            }
             // Only the stream of urgent messages has clocks.
             if let Some(detector) = self.links.detector.as_ref().filter(|_| frame.clock_ms > 0) {
                 detector.on_frame(peer, std::mem::take(&mut is_first));
@@ -320,17 +322,18 @@ impl MessageStream {
     /// streams would keep the peer's next process out.
     async fn next_request(
         &mut self,
-        has_keepalives: bool,
+        keepalives: Option<u64>,
     ) -> Result<Option<wire::PeerRequest>, Status> {
         let next = self.requests.message();
-        let Some(interval) = self.identity.keepalive.filter(|_| self.is_mounted && has_keepalives)
+        let Some((interval, stream)) =
+            self.identity.keepalive.zip(keepalives).filter(|_| self.is_mounted)
         else {
             return next.await;
         };
         let silence_max =
             KEEPALIVE_TIMEOUT.saturating_add(interval.saturating_mul(SILENT_KEEPALIVES_MAX));
         tokio::time::timeout(silence_max, next).await.unwrap_or_else(|_| {
-            self.identity.sessions.evict(&self.visit.peer.process);
+            self.identity.sessions.evict(&self.visit, stream);
             Err(Status::deadline_exceeded("it sends no more keepalives"))
         })
     }

@@ -28,12 +28,12 @@ pub(crate) struct Workers {
 
 impl Workers {
     pub(crate) fn for_one_group(id: NodeId) -> Result<Self, StartError> {
-        Self::start(id, None, |name, size| Pool::fixed(name, size))
+        Self::start(id, None, Pool::fixed)
     }
 
     pub(crate) fn for_many_groups(id: NodeId) -> Result<Self, StartError> {
         let wal = WalThreads::start().map_err(StartError::Thread)?;
-        Self::start(id, Some(wal), |name, size| Pool::elastic(name, size))
+        Self::start(id, Some(wal), Pool::elastic)
     }
 
     fn start(

@@ -177,7 +177,7 @@ impl<S: StateMachine> SimHosts<S> {
         match self.random_in(0..6) {
             0 | 1 if self.groups().into_iter().all(is_redundant) => self.replace_disk(id).await,
             2 => {
-                self.found_twice(self.unused_group(), [(); 2].map(|()| self.random_voters())).await
+                self.found_twice(self.unused_group(), [(); 2].map(|()| self.random_voters())).await;
             }
             3 if !self.machine(id).disk().names().iter().any(|name| name.starts_with("state")) => {
                 tracing::info!("the disk of {id} is full");

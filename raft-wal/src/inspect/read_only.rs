@@ -9,7 +9,7 @@ use crate::disk::{Disk, DiskFile};
 type ProgressCallback = Arc<dyn Fn(u64) + Send + Sync>;
 
 /// Passes reads on and reports their length; refuses everything else.
-pub(super) struct ReadOnlyDisk {
+pub(crate) struct ReadOnlyDisk {
     files: FileSource,
     watcher: Option<ProgressCallback>,
 }

@@ -213,10 +213,14 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Refuses a skipped batch that had the only copy of a file's last write.
-    pub(super) fn check_losses_are_noticed(&self, disk: &dyn Disk) -> Result<(), OpenError> {
+    /// Refuses a skipped batch that had the only copy of the last write to one of these files.
+    pub(super) fn check_losses_are_noticed(
+        &self,
+        disk: &dyn Disk,
+        matters: impl Fn(&str) -> bool,
+    ) -> Result<(), OpenError> {
         let Some(skipped) = self.skipped else { return Ok(()) };
-        for (name, pieces) in &self.last_writes {
+        for (name, pieces) in self.last_writes.iter().filter(|it| matters(it.0)) {
             let file = NamedFile::open(disk, name).map_err(|_| lost_batch_error(skipped))?;
             for &(offset, bytes) in pieces {
                 let mut found = vec![0; bytes.len()];
@@ -278,7 +282,7 @@ impl<'a> Replay<'a> {
     }
 
     fn write_into_files(&self, disk: &dyn Disk) -> Result<(), OpenError> {
-        self.check_losses_are_noticed(disk)?;
+        self.check_losses_are_noticed(disk, |_| true)?;
         if let Some(offset) = self.skipped {
             tracing::error!(
                 offset,

@@ -12,7 +12,7 @@ use raft_wal::{
     Disk, GroupFiles, OpenError, Opened, SharedDisk, Tombstone, Wal, WalConfig, WalThreads,
 };
 
-use crate::api::backup::write_initial_log;
+use crate::api::backup::{has_log_error, write_initial_log};
 use crate::api::group::OnCompletion;
 use crate::error::StartError;
 
@@ -91,8 +91,10 @@ impl GroupLog {
         base: LogBase,
         snapshot: &mut dyn io::Read,
     ) -> Result<(), StartError> {
+        // Without a tombstone, the empty log of an interrupted restore would found an empty group.
+        let tombstone = self.tombstone()?.ok_or_else(|| has_log_error(self.group))?;
         // The same backup gives the same cluster id, under which this host may have voted already.
-        if self.tombstone()?.is_some_and(|it| it.index_max > base.position.index) {
+        if tombstone.index_max > base.position.index {
             return Err(StartError::GroupDeleted(self.group));
         }
         write_initial_log(|done| self.open_wal(config, done), self.group, base, snapshot)

@@ -11,7 +11,7 @@
 //! | 6 | all founders are cofounders | found |
 //! | 7 | after the patience: a majority are cofounders that cannot have replaced a directory | found |
 //!
-//! A log that has taken part in an election before this start is exempt from row 2, and follows.
+//! A log that has voted already is exempt from row 2, and follows.
 //!
 //! A host that cannot be reached blocks nothing by itself, because retired hosts stay known. So a
 //! second history needs a majority of founders that have never had the group, or have lost it with
@@ -39,8 +39,8 @@ pub(super) struct Founding<'a> {
     pub(super) directory: Option<DirectoryId>,
     /// Whether another log of this directory has joined its group.
     pub(super) has_joined: bool,
-    /// Whether this very log had taken part in an election at its start. Its candidate may need it again.
-    pub(super) has_term: bool,
+    /// Whether this very log has voted in the group. Its candidate may need it again.
+    pub(super) has_voted: bool,
     pub(super) founders: &'a Membership,
     pub(super) answers: &'a BTreeMap<NodeId, Answer>,
 }
@@ -58,7 +58,7 @@ impl Founding<'_> {
             })
         };
         if let Some((host, _)) =
-            founded().find(|it| self.has_term || it.1.directory(self.id).is_some())
+            founded().find(|it| self.has_voted || it.1.directory(self.id).is_some())
         {
             return Verdict::Follow(host);
         }
@@ -83,7 +83,7 @@ impl Founding<'_> {
             return Some(Joining::Replacement);
         }
         let has_changed = members.voters() != self.founders.voters() || members.is_joint();
-        let has_taken_part = answer.is_cofounder || self.has_term;
+        let has_taken_part = answer.is_cofounder || self.has_voted;
         let is_unproven = named.is_none() && !has_taken_part && self.may_be_replacement(self.id);
         (has_changed || is_unproven).then_some(Joining::NewMember)
     }

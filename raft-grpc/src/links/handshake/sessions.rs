@@ -1,6 +1,7 @@
 //! Sessions: the connected processes, one for each node id.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 
 use raft_core::{DirectoryId, LogIndex, NodeId};
@@ -16,7 +17,7 @@ use super::{Peer, Reason, Refusal};
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
     /// The process with each id, and a token that lives as long as any of its streams.
-    connected: Mutex<BTreeMap<NodeId, (Process, Weak<()>)>>,
+    connected: Mutex<BTreeMap<NodeId, (Process, Weak<AtomicU64>)>>,
 }
 
 /// A process of another node.
@@ -33,8 +34,16 @@ pub(crate) struct Process {
 /// An open stream of a caller.
 #[derive(Debug)]
 pub(crate) struct Session {
-    _token: Arc<()>,
+    /// Counts the streams of the process that have sent keepalives.
+    token: Arc<AtomicU64>,
     pub(crate) peer: Peer,
+}
+
+impl Session {
+    /// Makes this the stream that shows whether its process is alive, and returns its number.
+    pub(crate) fn begin_keepalives(&self) -> u64 {
+        self.token.fetch_add(1, Ordering::Relaxed) + 1
+    }
 }
 
 impl Process {
@@ -66,13 +75,16 @@ impl Sessions {
         let shared = known.filter(|it| it.0.is_same(&process)).and_then(|it| it.1.upgrade());
         let (is_first, token) = (shared.is_none(), shared.unwrap_or_default());
         connected.insert(process.id, (process, Arc::downgrade(&token)));
-        Ok((Session { _token: token, peer }, is_first))
+        Ok((Session { token, peer }, is_first))
     }
 
-    /// Lets another process take the place of this one, although some of its streams are open.
-    pub(crate) fn evict(&self, process: &Process) {
-        lock(&self.connected)
-            .retain(|_, (known, _)| known.id != process.id || !known.is_same(process));
+    /// Lets another process take the place of one whose [keepalives](Session::begin_keepalives) have
+    /// ended, although some of its streams are open. Does nothing if a later stream has them.
+    pub(crate) fn evict(&self, silent: &Session, stream: u64) {
+        let is_its = |token: &Weak<AtomicU64>| token.as_ptr() == Arc::as_ptr(&silent.token);
+        if silent.token.load(Ordering::Relaxed) == stream {
+            lock(&self.connected).retain(|_, (_, token)| !is_its(token));
+        }
     }
 
     /// Checks that no other process has a better claim to this node id.

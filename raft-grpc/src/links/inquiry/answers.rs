@@ -61,10 +61,9 @@ impl Answer {
             };
         let is_kept = match (&self.state, &told) {
             (Pending, _) | (_, Exists(_)) => false,
-            (Exists(_) | Deleted, _) | (_, Unreachable) => true,
+            (Exists(_) | Deleted, _) | (_, Unreachable) | (Stopped, Outdated) => true,
             // The same directory has started a log that turns out to be empty.
             (Stopped, Founding(_) | Never) => is_replaced,
-            (Stopped, Outdated) => true,
             _ => false,
         };
         let witness = both.map_or(witness.or(self.witness), |(before, now)| {

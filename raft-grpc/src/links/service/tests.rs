@@ -256,11 +256,16 @@ async fn mounted_host_admits_next_process_of_silent_peer() {
         RaftClient::new(service.clone()).peer(request).await.map(Response::into_inner)
     };
     let [old, new] = [(); 2].map(|()| test_identity("test", 2, &[1, 2, 3], 0));
-    let mut urgent = open(&old, vec![Peer::Frame(wire::Frame::default())]).await.unwrap();
+    let keepalive = || vec![Peer::Frame(wire::Frame::default())];
+    let mut urgent = open(&old, keepalive()).await.unwrap();
     let mut entries = open(&old, Vec::new()).await.unwrap();
     assert!(open(&new, Vec::new()).await.is_err());
     tokio::time::pause();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let mut reconnected = open(&old, keepalive()).await.unwrap();
     while urgent.message().await.is_ok() {}
+    assert!(open(&new, Vec::new()).await.is_err(), "the old process has a later stream");
+    while reconnected.message().await.is_ok() {}
     tokio::time::resume();
     let _admitted = open(&new, Vec::new()).await.unwrap();
     while entries.message().await.unwrap().is_some() {}

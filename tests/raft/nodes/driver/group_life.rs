@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use node_tests::simulated::{
-    Cluster, Counter, Node, RunningHost, advance_time, id, simulate, wait_for, wait_until,
+    Cluster, Counter, Node, RunningHost, advance_time, id, simulate, wait_for, wait_until, world,
 };
 use raft_grpc::{
     Consistency, Fatal, FoundingWait, GroupConfig, GroupId, Host, Joining, LogIndex, LogPosition,
@@ -70,6 +70,11 @@ fn stopped_or_deleted_group_on_any_host_blocks_founding() {
         hosts[3].delete_group(GROUP);
         assert_no_leader(&again[0].0);
         assert_eq!(again[0].0.status().founding, Some(FoundingWait::Deleted(id(4))));
+
+        // The tombstone also counts for a founder that asks while the host has a new, empty log.
+        let _rejoining = hosts[3].join(GROUP);
+        again[0].0.shutdown();
+        assert_no_leader(&again[0].1.found(GROUP, &[1, 2, 3]));
     });
 }
 
@@ -128,6 +133,24 @@ fn late_founder_catches_up_and_votes() {
         assert_eq!(late.read(Consistency::Linearizable), Ok(5));
         cluster.machine(late.handle.leader().unwrap().get() as usize).power_off();
         wait_until("a write", || late.propose(0) == Ok(5));
+    });
+}
+
+/// Each of the two has a log that does not name the other, and so waits to reach it first.
+#[test]
+fn late_founders_of_each_others_groups_connect() {
+    simulate(|| {
+        let cluster = Cluster::new(3);
+        let hosts = start_hosts::<3>(&cluster);
+        world().cut(cluster.machine(1), cluster.machine(2));
+        for group in [1, 2] {
+            let early = [group - 1, 2].map(|place| hosts[place].found(group as u64, &[1, 2, 3]));
+            wait_until("it to lead", || early[0].transfer_leadership(id(group)) == Ok(id(group)));
+        }
+        advance_time(LONG);
+        let late = [hosts[0].found(2, &[1, 2, 3]), hosts[1].found(1, &[1, 2, 3])];
+        world().heal();
+        assert_eq!(late.each_ref().map(|node| node.propose(1)), [Ok(1), Ok(1)]);
     });
 }
 

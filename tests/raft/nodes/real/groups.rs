@@ -118,6 +118,10 @@ async fn any_group_is_rescued_and_restored() {
         ids.push(node.status().cluster_id);
     }
     assert!(matches!(restore(&host, 1, rescue(None)).await, Err(StartError::GroupRuns(_))));
+    let _empty =
+        host.start_group_with(GroupId(9), GroupConfig::join(), Counter::default()).await.unwrap();
+    host.stop_group(GroupId(9)).await;
+    assert!(restore(&host, 9, rescue(None)).await.is_err(), "even an empty log is deleted first");
     host.stop_group(GroupId(1)).await;
     assert!(
         restore(&host, 1, rescue(None)).await.unwrap_err().to_string().contains("delete it first")
@@ -189,7 +193,7 @@ async fn directories_of_released_hosts_open_whole() {
     assert_eq!(add(&node, 0).await, 600);
     let status = node.status();
     assert_eq!(
-        status.cluster_id.map(|it| it.get()),
+        status.cluster_id.map(raft_grpc::DirectoryId::get),
         Some(status.incarnation),
         "as in its state files"
     );

@@ -174,7 +174,7 @@ fn inspector_reads_group_through_journal_and_changes_nothing() {
 fn segments_grow_from_first_length_to_limit() {
     let disk = SimDisk::new(1);
     let small = |it: &mut WalConfig| {
-        (it.first_segment_bytes, it.segment_bytes) = (Some(SEGMENT_BYTES_MIN), 128 << 10)
+        (it.first_segment_bytes, it.segment_bytes) = (Some(SEGMENT_BYTES_MIN), 128 << 10);
     };
     let mut log = Log::open(Arc::new(disk.clone()), &configure(config(), small)).unwrap().log;
     for index in 1..=60 {

@@ -24,7 +24,7 @@ fn ours() -> GroupState {
 #[derive(Clone, Default)]
 struct Case {
     has_joined: bool,
-    has_term: bool,
+    has_voted: bool,
     answers: BTreeMap<NodeId, Answer>,
 }
 
@@ -50,9 +50,9 @@ impl Case {
 
     /// Before and after the patience.
     fn verdicts(&self) -> [Verdict; 2] {
-        let Self { has_joined, has_term, ref answers } = *self;
+        let Self { has_joined, has_voted, ref answers } = *self;
         let (directory, founders) = (Some(directory(1)), &members(&[1, 2, 3]));
-        let founding = Founding { id: id(1), directory, has_joined, has_term, founders, answers };
+        let founding = Founding { id: id(1), directory, has_joined, has_voted, founders, answers };
         [false, true].map(|is_patience_over| founding.verdict(is_patience_over))
     }
 }
@@ -116,7 +116,10 @@ fn late_founder_keeps_its_vote_only_if_no_other_directory_had_it() {
     assert_eq!(late(false, None).verdicts(), waits(FoundingWait::Exists, 2));
     assert_eq!(late(true, Some(1)).verdicts(), [Verdict::Follow(id(2)); 2]);
     assert_eq!(late(true, None).verdicts(), [Verdict::Join(Joining::NewMember); 2]);
-    assert_eq!(Case { has_term: true, ..late(true, None) }.verdicts(), [Verdict::Follow(id(2)); 2]);
+    assert_eq!(
+        Case { has_voted: true, ..late(true, None) }.verdicts(),
+        [Verdict::Follow(id(2)); 2]
+    );
     assert_eq!(late(false, Some(9)).verdicts(), [Verdict::Join(Joining::Replacement); 2]);
 }
 
