@@ -243,7 +243,8 @@ pub struct Frame {
     /// From a host: its members in the groups of these messages, unless this stream has had the same.
     #[prost(message, repeated, tag = "4")]
     pub groups: ::prost::alloc::vec::Vec<GroupMembers>,
-    /// From a host: the groups that it has stopped or no longer leads, after these messages.
+    /// From a host: the groups that it has stopped or no longer leads, after these messages. An idle leader
+    /// answers with a heartbeat; a follower that only wants that sends the term 0.
     #[prost(message, repeated, tag = "5")]
     pub resignations: ::prost::alloc::vec::Vec<frame::Resignation>,
 }
@@ -1519,4 +1520,4 @@ pub mod raft_server {
 }
 /// The CRC-32C of `proto/raft.proto`.
 #[cfg(test)]
-pub(crate) const CHECKSUM: u32 = 1372242286;
+pub(crate) const CHECKSUM: u32 = 554959720;
