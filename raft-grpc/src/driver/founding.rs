@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_core::{Envelope, GroupId, Instant as Moment, LogPosition, Message, Node, NodeId, Origin};
+use raft_core::{
+    Envelope, GroupId, Instant as Moment, LogPosition, Message, Node, NodeId, Origin, Term,
+};
 
 use super::Driver;
 use crate::error::Fatal;
@@ -27,6 +29,7 @@ pub(crate) struct Founder {
     answers: BTreeMap<NodeId, Answer>,
     verdict: Verdict,
     has_voted: bool,
+    had_term_at_start: bool,
     patience_ends: Moment,
     warns_from: Moment,
     warned: Option<FoundingWait>,
@@ -47,10 +50,18 @@ impl Founder {
             answers: BTreeMap::new(),
             verdict: Verdict::Join(Joining::NewMember),
             has_voted: false,
+            had_term_at_start: node.role().1 > Term(0),
             patience_ends: now.after(patience),
             warns_from: now.after(QUIET_WAIT),
             warned: None,
         }
+    }
+
+    /// A later term erases the vote on the disk. But before a leader has named this node's
+    /// directory, only the first election can have given it a term.
+    fn may_have_voted(&self, id: NodeId) -> bool {
+        let names_it = |it: &Answer| matches!(&it.state, GroupState::Exists(members) if members.directory(id).is_some());
+        self.has_voted || self.had_term_at_start && !self.answers.values().any(names_it)
     }
 
     /// When the verdict may change without a new answer.
@@ -67,6 +78,7 @@ impl Driver {
         founder.has_voted |= status.voted_for.is_some();
         if status.last > LogPosition::ZERO {
             self.founder = None;
+            self.identity.lock_admission().on_first_entry(self.group);
             self.publisher.set_founding(None);
             self.publisher.set_joining(None);
             self.node.campaign_from(now);
@@ -78,7 +90,7 @@ impl Driver {
                 id: self.identity.id,
                 directory: self.identity.directory_id(),
                 has_joined: founder.inquiries.has_joined(),
-                has_voted: founder.has_voted,
+                has_voted: founder.may_have_voted(self.identity.id),
                 founders: self.node.membership(),
                 answers: &founder.answers,
             };
@@ -127,7 +139,7 @@ impl Driver {
                 true
             }
             // An empty log may have taken the place of one whose files were lost.
-            Message::RequestVote { .. } if !founder.has_voted => is_cofounder,
+            Message::RequestVote { .. } if !founder.may_have_voted(envelope.to) => is_cofounder,
             _ => is_cofounder || matches!(founder.verdict, Verdict::Follow(_)),
         }
     }

@@ -79,6 +79,8 @@ pub(crate) struct Peer {
     /// From its `Welcome`, if it is a host that sends keepalives.
     pub(crate) keepalive: Option<Duration>,
     changes: watch::Receiver<()>,
+    /// Whether this node has opened the connection.
+    was_called: bool,
 }
 
 /// Who has opened a stream: the peer, or this node, which has then found the peer at its address.
@@ -272,7 +274,13 @@ impl Identity {
         let member_since = named.map(|it| it.index).max().unwrap_or_default();
         let process = Process { id, directory, life, member_since };
         let greeting = Arc::new(Greeting { from: id, directory, groups });
-        Ok(Peer { process, greeting, keepalive: None, changes: self.changes.subscribe() })
+        Ok(Peer {
+            process,
+            greeting,
+            keepalive: None,
+            was_called: false,
+            changes: self.changes.subscribe(),
+        })
     }
 
     /// Checks a peer against the logs, and against the connected processes.
@@ -326,9 +334,11 @@ impl Identity {
                 return why;
             }
             // Only a handshake records the directory of a node that has become a member since.
+            // On a host, only one of its own calls does.
             let id = peer.process.id;
             let lacks = |it: &Membership| it.contains(id) && it.directory(id).is_none();
-            if self.book.get(id).is_some_and(|it| it.directory.is_none())
+            if (peer.was_called || !self.is_host())
+                && self.book.get(id).is_some_and(|it| it.directory.is_none())
                 && self.lock_admission().groups().any(|(_, members)| lacks(members))
             {
                 return Refusal::not_admitted(&NotAdmitted::NeverMet, id, false);
@@ -385,7 +395,7 @@ impl Identity {
         self.record_peer(&peer, welcome.members, Direction::Outbound);
         let keepalive =
             Some(Duration::from_millis(welcome.keepalive_ms)).filter(|it| !it.is_zero());
-        Ok(Peer { keepalive, ..peer })
+        Ok(Peer { keepalive, was_called: true, ..peer })
     }
 }
 

@@ -197,14 +197,27 @@ pub(crate) fn decode_batch(
     Some((decode_records(records)?, end))
 }
 
-/// Like [`decode_batch`], for a batch whose records fail their checksum, but can be told apart.
-pub(crate) fn decode_damaged_batch(
-    half: &[u8],
+/// A batch whose records fail their checksum, but can be told apart.
+pub(crate) struct DamagedBatch<'a> {
+    pub(crate) records: Vec<JournalRecord<'a>>,
+    pub(crate) end: usize,
+    header: &'a [u8],
     salt: u64,
-    offset: usize,
-) -> Option<(Vec<JournalRecord<'_>>, usize)> {
-    let (records, end) = record_bytes(half, salt, offset)?;
-    Some((decode_records(records)?, end))
+}
+
+impl<'a> DamagedBatch<'a> {
+    pub(crate) fn decode(half: &'a [u8], salt: u64, offset: usize) -> Option<Self> {
+        let (records, end) = record_bytes(half, salt, offset)?;
+        let header = &half[offset..][..BATCH_HEADER_BYTES];
+        Some(Self { records: decode_records(records)?, end, header, salt })
+    }
+
+    /// Whether the batch has the checksum of these records.
+    pub(crate) fn was<'r>(&self, records: impl Iterator<Item = JournalRecord<'r>>) -> bool {
+        let mut batch = Vec::new();
+        encode_batch(&mut batch, self.salt, u64_at(self.header, AT_BATCH_OFFSET), records);
+        batch.starts_with(self.header)
+    }
 }
 
 fn record_bytes(half: &[u8], salt: u64, offset: usize) -> Option<(&[u8], usize)> {

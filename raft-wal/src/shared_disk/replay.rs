@@ -13,7 +13,7 @@
 //! may exist only in the memory of the system. Replay writes all of it again, so that the next sync
 //! is meaningful.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use super::group::{IDENTITY_OF_FIRST, has_group_prefix, without_prefix};
@@ -22,8 +22,8 @@ use super::{JOURNAL_FILE, TEMPORARY_JOURNAL_FILE};
 use crate::disk::{Disk, NamedFile, random_u64, remove, sync_directory};
 use crate::error::{DiskError, OpenError};
 use crate::format::journal::{
-    HEADERS_BYTES, JournalHeader, JournalHeaderError, JournalRecord, decode_batch,
-    decode_damaged_batch, has_batch_header_at,
+    DamagedBatch, HEADERS_BYTES, JournalHeader, JournalHeaderError, JournalRecord, decode_batch,
+    has_batch_header_at,
 };
 use crate::format::{BLOCK_BYTES, SECTOR_BYTES};
 use crate::identity::{IDENTITY_FILE, StoredIdentity, is_temp_file_name};
@@ -174,8 +174,9 @@ pub(super) struct Replay<'a> {
     pieces: BTreeMap<&'a str, Pieces<'a>>,
     /// The offset of the damaged batch in the journal.
     skipped: Option<u64>,
-    /// What that batch wrote to files that no later record mentions.
-    last_writes: BTreeMap<&'a str, Pieces<'a>>,
+    damaged: Option<DamagedBatch<'a>>,
+    /// The files that this batch wrote, and that no later record mentions.
+    last_writes: BTreeSet<&'a str>,
 }
 
 impl<'a> Replay<'a> {
@@ -200,13 +201,13 @@ impl<'a> Replay<'a> {
             };
             let offset =
                 Journal::generation_offset(header.generation, half.len() as u64) + at as u64;
-            let damaged = decode_damaged_batch(half, header.salt, at).filter(|it| it.1 == next);
-            let (Some((records, _)), None) = (damaged, self.skipped.replace(offset)) else {
+            let damaged = DamagedBatch::decode(half, header.salt, at).filter(|it| it.end == next);
+            let (Some(damaged), None) = (damaged, self.skipped.replace(offset)) else {
                 return Err(lost_batch_error(offset));
             };
-            for record in records {
-                if let JournalRecord::Written { file, offset, bytes } = record {
-                    self.last_writes.entry(file).or_default().push((offset, bytes));
+            for record in &self.damaged.insert(damaged).records {
+                if let JournalRecord::Written { file, .. } = record {
+                    self.last_writes.insert(file);
                 }
             }
             at = next;
@@ -219,19 +220,31 @@ impl<'a> Replay<'a> {
         disk: &dyn Disk,
         matters: impl Fn(&str) -> bool,
     ) -> Result<(), OpenError> {
-        let Some(skipped) = self.skipped else { return Ok(()) };
-        for (name, pieces) in self.last_writes.iter().filter(|it| matters(it.0)) {
-            let file = NamedFile::open(disk, name).map_err(|_| lost_batch_error(skipped))?;
-            for &(offset, bytes) in pieces {
+        let (Some(skipped), Some(damaged)) = (self.skipped, &self.damaged) else { return Ok(()) };
+        let (lost, mut in_files) = (|_| lost_batch_error(skipped), BTreeMap::new());
+        for (number, record) in damaged.records.iter().enumerate() {
+            if let JournalRecord::Written { file, offset, bytes } = *record
+                && self.last_writes.contains(file)
+                && matters(file)
+            {
                 let mut found = vec![0; bytes.len()];
-                file.read_at(&mut found, offset).map_err(|_| lost_batch_error(skipped))?;
-                // A log writes no sector of zeros.
-                if found.chunks(SECTOR_BYTES).any(|sector| sector.iter().all(|&byte| byte == 0)) {
-                    return Err(lost_batch_error(skipped));
-                }
+                NamedFile::open(disk, file)
+                    .and_then(|it| it.read_at(&mut found, offset))
+                    .map_err(lost)?;
+                in_files.extend((found != bytes).then_some((number, (file, offset, found))));
             }
         }
-        Ok(())
+        // Where a file differs from the batch, only the checksum can prove that the file is right.
+        let repaired = damaged.records.iter().enumerate().map(|(number, record)| {
+            in_files.get(&number).map_or(*record, |&(file, offset, ref bytes)| {
+                JournalRecord::Written { file, offset, bytes }
+            })
+        });
+        if in_files.is_empty() || damaged.was(repaired) {
+            Ok(())
+        } else {
+            Err(lost_batch_error(skipped))
+        }
     }
 
     fn add(&mut self, record: JournalRecord<'a>) {

@@ -57,9 +57,12 @@ impl Tombstone {
         let index_max =
             if log.hard_state.term > last.term { last.index.next() } else { last.index };
         let order = |state: &HardState| (state.term, state.voted_for.is_some());
+        // A longer log has all that was committed of the earlier one, or belongs to a restored group,
+        // whose terms may be lower.
+        let earlier = if last.index > self.last.index { last } else { self.last };
         Self {
             hard_state: std::cmp::max_by_key(self.hard_state, log.hard_state, order),
-            last: self.last.max(last).max(log.lost),
+            last: earlier.max(last).max(log.lost),
             index_max: self.index_max.max(index_max).max(log.lost.index),
             incarnation: self.incarnation.max(log.incarnation),
             is_unknown: self.is_unknown,

@@ -255,6 +255,10 @@ async fn mounted_host_admits_next_process_of_silent_peer() {
         request.metadata_mut().insert(RECEIPTS, 1.into());
         RaftClient::new(service.clone()).peer(request).await.map(Response::into_inner)
     };
+    let end = async |replies: &mut tonic::Streaming<wire::PeerReply>| {
+        while replies.message().await.map_err(|status| status.code())?.is_some() {}
+        Ok(())
+    };
     let [old, new] = [(); 2].map(|()| test_identity("test", 2, &[1, 2, 3], 0));
     let keepalive = || vec![Peer::Frame(wire::Frame::default())];
     let mut urgent = open(&old, keepalive()).await.unwrap();
@@ -263,11 +267,11 @@ async fn mounted_host_admits_next_process_of_silent_peer() {
     tokio::time::pause();
     tokio::time::sleep(Duration::from_secs(1)).await;
     let mut reconnected = open(&old, keepalive()).await.unwrap();
-    while urgent.message().await.is_ok() {}
+    assert_eq!(end(&mut urgent).await, Err(Code::DeadlineExceeded));
     assert!(open(&new, Vec::new()).await.is_err(), "the old process has a later stream");
-    while reconnected.message().await.is_ok() {}
+    assert_eq!(end(&mut reconnected).await, Err(Code::DeadlineExceeded));
     tokio::time::resume();
     let _admitted = open(&new, Vec::new()).await.unwrap();
-    while entries.message().await.unwrap().is_some() {}
+    assert_eq!(end(&mut entries).await, Ok(()));
     host.shutdown().await;
 }

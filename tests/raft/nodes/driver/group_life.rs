@@ -11,6 +11,7 @@ use raft_grpc::{
     Consistency, Fatal, FoundingWait, GroupConfig, GroupId, Host, Joining, LogIndex, LogPosition,
     NotApplied, OrderError, StartError, Term, Timestamp,
 };
+use raft_testkit::Link;
 
 const GROUP: u64 = 7;
 
@@ -28,6 +29,11 @@ fn assert_no_leader(node: &Node) {
 fn wipe(cluster: &Cluster, number: usize) -> RunningHost {
     cluster.machine(number).wipe();
     RunningHost::start(cluster, number)
+}
+
+fn found_without_campaigning(host: &RunningHost, founders: &[usize]) -> Node {
+    let config = GroupConfig::found(founders.iter().copied().map(id));
+    host.try_start_group_with(GROUP, config.settings(|it| it.election_timeout = 6 * LONG)).unwrap()
 }
 
 /// Six hosts, and a group with the sum 5 that has moved from the first three to the others.
@@ -91,6 +97,24 @@ fn majority_of_replaced_disks_does_not_found_group_alone() {
         let again = hosts.each_ref().map(|host| host.found(GROUP, &[1, 2, 3]));
         assert_no_leader(&again[0]);
         assert_eq!(again[0].status().founding, Some(FoundingWait::MissingFounder(id(3))));
+    });
+}
+
+/// Host 2 has acknowledged entries, but has not heard that they are committed.
+#[test]
+fn uncommitted_entries_on_any_host_block_founding() {
+    simulate(|| {
+        let cluster = Cluster::new(3);
+        let hosts = start_hosts::<3>(&cluster);
+        let _first = hosts[0].found(GROUP, &[1, 2, 3]);
+        let second = found_without_campaigning(&hosts[1], &[1, 2, 3]);
+        world().set_link(cluster.machine(1), cluster.machine(2), Link::delayed(LONG / 100));
+        wait_until("an entry", || second.status().raft.last > LogPosition::ZERO);
+        assert_eq!(second.status().raft.commit, LogIndex(0));
+        let replaced = wipe(&cluster, 1);
+        let again = [&replaced, &hosts[2]].map(|host| host.found(GROUP, &[1, 2, 3]));
+        assert_no_leader(&again[1]);
+        assert_eq!(again[1].status().founding, Some(FoundingWait::Exists(id(2))));
     });
 }
 
@@ -285,6 +309,32 @@ fn restore_cut_at_any_write_never_starts_empty_and_can_be_repeated() {
                 break;
             }
         }
+    });
+}
+
+#[test]
+fn rejoined_voter_of_restored_group_ignores_terms_of_old_group() {
+    simulate(|| {
+        let cluster = Cluster::new(2);
+        let hosts = start_hosts::<2>(&cluster);
+        for (term, index) in [(9, 5), (3, 500)] {
+            hosts.iter().for_each(|host| host.delete_group(GROUP));
+            for host in &hosts {
+                let state = Cursor::new([5, 1, 0, term, index].map(u64::to_be_bytes).concat());
+                let (at, voters) = (LogPosition::new(Term(term), LogIndex(index)), [1, 2].map(id));
+                host.call(async move |it| {
+                    it.restore_group(GroupId(GROUP), voters, at, Timestamp(0), state)
+                        .await
+                        .unwrap();
+                });
+            }
+            let nodes = hosts.each_ref().map(|host| host.join(GROUP));
+            assert_eq!(nodes[0].propose(1), Ok(6));
+            advance_time(LONG);
+        }
+        hosts[0].delete_group(GROUP);
+        let rejoined = hosts[0].join(GROUP);
+        wait_until("a write", || rejoined.propose(0) == Ok(6));
     });
 }
 
