@@ -1,45 +1,45 @@
 //! A node that loads its log is alive, and says that it is starting.
 
 use std::collections::BTreeMap;
-use std::net::TcpStream;
-use std::sync::mpsc;
-use std::time::Instant;
+use std::time::Duration;
 
+use leaderboard_app::cli::run_embedded;
 use leaderboard_app::node::{Node, NodeSettings};
 use raft_grpc::{NodeConfig, NodeId};
-use service_tests::cluster::free_address_array;
-use service_tests::polling::TEST_TIMEOUT;
-use service_tests::program::{leaderboard_command, request, run, wait_until_ready};
+use raft_testkit::World;
+use service_tests::client::Endpoint;
+use service_tests::worlds::{run_on, seed};
 
 #[test]
 fn starting_node_serves_only_livez() {
-    let directory = tempfile::tempdir().unwrap();
-    let [http] = free_address_array();
-    let id = NodeId::new(1).unwrap();
-    let peers = BTreeMap::from([(id, "127.0.0.1:1".to_owned())]);
-    let raft = NodeConfig::new("c", id, directory.path(), "127.0.0.1:0".parse().unwrap(), peers);
-    let mut runtime = tokio::runtime::Builder::new_multi_thread();
-    let runtime = runtime.worker_threads(1).max_blocking_threads(1).enable_all().build().unwrap();
-    // The log cannot be opened while this has the only thread for it.
-    let (release, held) = mpsc::channel::<()>();
-    runtime.spawn_blocking(move || held.recv());
-    let starting = runtime.spawn(Node::start(NodeSettings::new(raft, http)));
-    let deadline = Instant::now() + TEST_TIMEOUT;
-    while TcpStream::connect(http).is_err() {
-        assert!(Instant::now() < deadline, "the node does not listen");
-        std::thread::yield_now();
-    }
-    let address = http.to_string();
-    assert_eq!(request(&address, "GET /livez").status, 200);
-    for head in ["GET /readyz", "POST /add_vote?player=a"] {
-        request(&address, head).assert_problem(503, "loading", "not_applied", "safe");
-    }
-    let (code, stderr) = run(leaderboard_command(&["transfer", "--endpoints", &address]));
-    assert_eq!((code, stderr.contains("is starting")), (Some(1), true), "{stderr}");
+    World::run(seed(), async |world| {
+        let (machine, client) = (world.machine("n1"), Endpoint("127.0.0.1:8081".parse().unwrap()));
+        let id = NodeId::new(1).unwrap();
+        let peers = BTreeMap::from([(id, "127.0.0.1:1".to_owned())]);
+        let raft = NodeConfig::new("c", id, "/data", "127.0.0.1:7081".parse().unwrap(), peers);
+        machine.set_sync_time(Some(Duration::from_secs(3600))); // The log cannot be opened.
+        let _running = machine.spawn(async move {
+            let _node = Node::start(NodeSettings::new(raft, client.0)).await.unwrap();
+            std::future::pending::<()>().await;
+        });
+        world.sleep(Duration::from_millis(100)).await;
+        let while_starting = async move {
+            assert_eq!(client.get("/livez").await.status, 200);
+            for (method, target) in [("GET", "/readyz"), ("POST", "/add_vote?player=a")] {
+                let refused = client.send(method, target, &[], "").await;
+                refused.assert_problem(503, "loading", "not_applied", "safe");
+            }
+            let transfer = vec!["transfer".to_owned(), format!("--endpoints={}", client.0)];
+            let ended = run_embedded(transfer, std::future::pending()).await;
+            assert!(ended.exit_code == 1 && ended.output.contains("is starting"), "{ended:?}");
+        };
+        run_on(&world, &machine, while_starting).await;
 
-    drop(release);
-    let node = runtime.block_on(starting).unwrap().unwrap();
-    wait_until_ready(&address);
-    assert!(request(&address, "POST /add_vote?player=a").text().contains(r#""score":1,"#));
-    runtime.block_on(node.stop()).unwrap();
+        machine.set_sync_time(None);
+        let afterwards = async move {
+            client.wait_until_ready().await;
+            assert_eq!(client.vote("a", 1).await.json()["score"], 1);
+        };
+        run_on(&world, &machine, afterwards).await;
+    });
 }

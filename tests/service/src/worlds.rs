@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_testkit::World;
+use raft_testkit::{Machine, World};
 
 /// Runs a test on the system.
 pub fn run<T>(test: impl Future<Output = T>) -> T {
@@ -21,7 +21,11 @@ pub fn seed() -> u64 {
 
 /// Runs a test on a new machine of this world.
 pub async fn run_in_simulation(world: &World, test: impl Future<Output = ()> + 'static) {
-    let machine = world.machine("front");
+    run_on(world, &world.machine("front"), test).await;
+}
+
+/// Runs a part of a test on this machine.
+pub async fn run_on(world: &World, machine: &Machine, test: impl Future<Output = ()> + 'static) {
     let mut task = machine.spawn(test);
     let end = loop {
         match world.timeout(Duration::from_millis(1), &mut task).await {
