@@ -113,6 +113,13 @@ impl Driver {
                 return Err(Fatal::GroupExists);
             }
             Verdict::Join(why) => self.join_instead(why),
+            // The first leader names the directories in the address book, which may still have
+            // those of replaced disks.
+            Verdict::Found if status.term == Term(0) => {
+                for (&id, answer) in founder.answers.iter().filter(|it| it.1.is_cofounder) {
+                    self.identity.book.record_directory(id, answer.witness.map(|it| it.directory));
+                }
+            }
             Verdict::Found | Verdict::Follow(_) | Verdict::Wait(_) => {}
         }
         Ok(())

@@ -160,6 +160,25 @@ fn late_founder_catches_up_and_votes() {
     });
 }
 
+/// The election is over before a connection for messages has reached the new disk.
+#[test]
+fn new_group_names_current_disk_of_slow_founder() {
+    simulate(|| {
+        let cluster = Cluster::new(3);
+        let hosts = start_hosts::<3>(&cluster);
+        let earlier = hosts.each_ref().map(|host| host.found(1, &[1, 2, 3]));
+        earlier[2].propose(1).unwrap();
+        advance_time(LONG);
+        hosts.iter().for_each(|host| host.delete_group(1));
+        let replaced = wipe(&cluster, 3);
+        let _early = [0, 1].map(|place| hosts[place].found(GROUP, &[1, 2, 3]));
+        advance_time(LONG);
+        cluster.set_links(Link::delayed(LONG / 100), |from, to| from == 3 || to == 3);
+        let late = replaced.found(GROUP, &[1, 2, 3]);
+        assert_eq!(late.with_timeout(LONG).read(Consistency::Linearizable), Ok(0));
+    });
+}
+
 /// Each of the two has a log that does not name the other, and so waits to reach it first.
 #[test]
 fn late_founders_of_each_others_groups_connect() {
