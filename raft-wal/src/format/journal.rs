@@ -209,7 +209,19 @@ impl<'a> DamagedBatch<'a> {
     pub(crate) fn decode(half: &'a [u8], salt: u64, offset: usize) -> Option<Self> {
         let (records, end) = record_bytes(half, salt, offset)?;
         let header = &half[offset..][..BATCH_HEADER_BYTES];
-        Some(Self { records: decode_records(records)?, end, header, salt })
+        let crc = crc32c::crc32c_append(checksum_seed(salt, offset as u64, 1), records);
+        let flipped = find_flipped_bit(records, crc ^ u32_at(header, AT_RECORDS_CRC));
+        let records = decode_records(records)?;
+        // With a bit flipped in its name, a record could pass for that of another file.
+        let is_data = |byte| {
+            records.iter().any(|it| matches!(it, JournalRecord::Written { bytes, .. } if bytes.as_ptr_range().contains(&byte)))
+        };
+        flipped.map(std::ptr::from_ref).is_none_or(is_data).then_some(Self {
+            records,
+            end,
+            header,
+            salt,
+        })
     }
 
     /// Whether the batch has the checksum of these records.
@@ -218,6 +230,16 @@ impl<'a> DamagedBatch<'a> {
         encode_batch(&mut batch, self.salt, u64_at(self.header, AT_BATCH_OFFSET), records);
         batch.starts_with(self.header)
     }
+}
+
+/// The byte in which one flipped bit would change the CRC-32C of `bytes` by this syndrome.
+fn find_flipped_bit(bytes: &[u8], syndrome: u32) -> Option<&u8> {
+    const POLYNOMIAL: u32 = 0x82f6_3b78;
+    // The syndrome of each bit, from the last one back.
+    let syndromes =
+        std::iter::successors(Some(POLYNOMIAL), |it| Some((it >> 1) ^ (POLYNOMIAL * (it & 1))));
+    let bits = syndromes.take(8 * bytes.len()).position(|it| it == syndrome)?;
+    bytes.iter().nth_back(bits / 8)
 }
 
 fn record_bytes(half: &[u8], salt: u64, offset: usize) -> Option<(&[u8], usize)> {

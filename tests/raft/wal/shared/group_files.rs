@@ -124,16 +124,21 @@ fn damaged_journal_batch_costs_one_log_and_is_noticed() {
 }
 
 #[test]
-fn damaged_offset_in_journal_does_not_hide_loss_of_last_write() {
+fn damaged_offset_or_name_in_journal_does_not_hide_loss_of_last_write() {
     let written = SimDisk::new(1);
     let shared = open_shared(&written);
-    [1, 2].into_iter().for_each(|group| fill(&shared, group));
-    let disk = written.after_power_cut(1, |_| false);
-    let mut journal = disk.read("JOURNAL").unwrap();
-    let name = journal.windows(8).rposition(|it| it == b"group-1.").unwrap();
-    journal[name - 8..name].fill(0); // The file has its header there.
-    disk.put("JOURNAL", journal);
-    assert!(SharedDisk::on(Arc::new(disk.for_this_life()), JOURNAL_HALF_BYTES_MIN).is_err());
+    [1, 3].into_iter().for_each(|group| fill(&shared, group));
+    for is_name in [false, true] {
+        let disk = written.after_power_cut(1, |_| false);
+        let mut journal = disk.read("JOURNAL").unwrap();
+        let name = journal.windows(8).rposition(|it| it == b"group-1.").unwrap();
+        match is_name {
+            true => journal[name + 6] = b'3',
+            false => journal[name - 8..name].fill(0), // The file has its header there.
+        }
+        disk.put("JOURNAL", journal);
+        assert!(SharedDisk::on(Arc::new(disk.for_this_life()), JOURNAL_HALF_BYTES_MIN).is_err());
+    }
 }
 
 /// The process is killed, so the files have all that the journal has.
