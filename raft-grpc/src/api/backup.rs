@@ -1,8 +1,6 @@
 //! Restoring a backup: a new cluster that begins with the state of an old one.
 
-use std::fs::{self, File};
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 
 use raft_core::{
@@ -15,8 +13,7 @@ use crate::api::node::{configured_members, wal_config};
 use crate::config::NodeConfig;
 use crate::error::StartError;
 
-/// The extension of a data directory that is not complete yet.
-const INCOMPLETE: &str = "incomplete";
+mod staging;
 
 /// No cluster has ever reached this index.
 const INDEX_MAX: u64 = 1 << 62;
@@ -38,8 +35,9 @@ const LEFT_OUT: u64 = 1 << 32;
 /// cluster used after the backup, and these must not be used again. `timestamp` must not be earlier
 /// than that of any entry in the snapshot.
 ///
-/// Reads `snapshot` to its end, and blocks the thread while it reads and writes. After a crash
-/// either the complete directory exists or none.
+/// Reads `snapshot` to its end, and blocks the thread while it reads and writes. The directory may
+/// be a mount point, and the files get its owner. After a crash, repeat the call: no node starts on a
+/// part of the backup.
 ///
 /// # Errors
 /// If the configuration is invalid, or the directory is not empty or cannot be written.
@@ -60,17 +58,10 @@ pub fn restore_backup(
     if raft_env::is_simulated() {
         return write(wal, snapshot); // A simulated disk is one directory, without a name.
     }
-    check_dir_unused(dir).map_err(StartError::Backup)?;
-    let incomplete = staging_dir(dir);
-    match fs::remove_dir_all(&incomplete) {
-        Err(error) if error.kind() != ErrorKind::NotFound => {
-            return Err(StartError::Backup(error));
-        }
-        _ => {}
-    }
-    wal.dir.clone_from(&incomplete);
-    write(wal, snapshot)?;
-    fs::rename(&incomplete, dir).and_then(|()| sync_parent(dir)).map_err(StartError::Backup)
+    staging::fill_directory(dir, |staging| {
+        wal.dir = staging;
+        write(wal, snapshot)
+    })
 }
 
 /// The base of a log that begins with a backup.
@@ -86,45 +77,6 @@ pub(crate) fn restored_base(
     let index = LogIndex(position.index.0 + LEFT_OUT);
     let (position, membership_index) = (LogPosition::new(position.term, index), index);
     Ok(LogBase { position, timestamp, membership, membership_index })
-}
-
-fn check_dir_unused(dir: &Path) -> io::Result<()> {
-    // First: a new file system may have a directory `lost+found`, which is no data.
-    if is_mount_point(dir) {
-        let why = format!("{} is a mount point: choose a directory below it", dir.display());
-        return Err(io::Error::new(ErrorKind::InvalidInput, why));
-    }
-    let is_used = match fs::read_dir(dir) {
-        Ok(mut entries) => entries.next().is_some(),
-        Err(error) if error.kind() == ErrorKind::NotFound => false,
-        Err(error) => return Err(error),
-    };
-    if is_used {
-        let why = format!("{} is not empty: choose a new directory", dir.display());
-        return Err(io::Error::new(ErrorKind::AlreadyExists, why));
-    }
-    Ok(())
-}
-
-/// Whether the directory is a mount point: such a directory cannot be replaced by a rename.
-#[cfg(unix)]
-fn is_mount_point(dir: &Path) -> bool {
-    use std::os::unix::fs::MetadataExt as _;
-    let device = |dir: &Path| fs::metadata(dir).map(|found| found.dev()).ok();
-    device(dir).is_some_and(|of_dir| device(&dir.join("..")) != Some(of_dir))
-}
-
-#[cfg(not(unix))]
-fn is_mount_point(_: &Path) -> bool {
-    false
-}
-
-/// The temporary directory. It is beside `dir`, so that it can be renamed to it.
-fn staging_dir(dir: &Path) -> PathBuf {
-    let mut name = dir.file_name().unwrap_or_default().to_owned();
-    name.push(".");
-    name.push(INCOMPLETE);
-    dir.with_file_name(name)
 }
 
 /// Lets the empty log that `open` opens begin with this snapshot.
@@ -181,14 +133,10 @@ fn derive_cluster_id(name: &str, group: GroupId, base: &LogBase, digest: u128) -
     DirectoryId::of_restored_cluster(raft_wal::snapshot_digest(&bytes))
 }
 
-fn sync_parent(dir: &Path) -> io::Result<()> {
-    let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
-    File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
+    use std::fs;
     use std::time::Duration;
 
     use bytes::Bytes;
