@@ -380,6 +380,13 @@ impl Node {
         self.log.get(index)
     }
 
+    /// The position and timestamp of the entry at `index`, if it is in this node's log or is its base.
+    #[must_use]
+    pub fn position_at(&self, index: LogIndex) -> Option<(LogPosition, Timestamp)> {
+        let position = LogPosition::new(self.log.term_at(index)?, index);
+        Some((position, self.log.timestamp_at(index)?))
+    }
+
     fn on_timer(&mut self) {
         if self.now >= self.min_index_read_deadline() {
             self.resolve_min_index_reads();

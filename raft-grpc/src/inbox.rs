@@ -18,6 +18,7 @@ use crate::inbox::pending::{Proposal, ReadWaiter};
 use crate::support::queue::{ByteSize, Receiver, Sender, queue};
 
 pub(crate) mod admin;
+pub(crate) mod committed;
 pub(crate) mod packing;
 pub(crate) mod pending;
 pub(crate) mod worker_result;

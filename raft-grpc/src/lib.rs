@@ -93,13 +93,14 @@ pub use error::{
 };
 pub use inbox::QueueDepths;
 pub use inbox::admin::{Lag, OrderError};
+pub use inbox::committed::{CommittedEntries, EntriesError};
 pub use inbox::pending::Applied;
 pub use links::mount::{PeerCertificate, RaftService};
 pub use links::peer::PeerLink;
 pub use raft_core::{
-    ChangeRefusal, DirectoryId, Event, GroupId, Ignored, Incarnation, LogIndex, LogPosition,
-    Membership, NodeId, NodeIdError, PeerPace, PeerStatus, RoleKind, SnapshotId, Status, Term,
-    Timestamp, TransferRefusal, VoteRefusal,
+    ChangeRefusal, DirectoryId, Entry, Event, GroupId, Ignored, Incarnation, LogIndex, LogPosition,
+    Membership, NodeId, NodeIdError, Payload, PeerPace, PeerStatus, RoleKind, SnapshotId, Status,
+    Term, Timestamp, TransferRefusal, VoteRefusal,
 };
 pub use raft_env::resolver::Resolver;
 pub use raft_env::{Disk, DiskFile, net};

@@ -21,6 +21,7 @@ use crate::config::NodeConfig;
 use crate::driver::apply::Machine;
 use crate::error::{ProposeError, ReadError};
 use crate::inbox::admin::{AdminOutcome, AdminSender, LeaderRequest, MembershipEdit, OrderError};
+use crate::inbox::committed::{CommittedEntries, EntriesError};
 use crate::inbox::pending::Applied;
 use crate::links::handshake::Identity;
 use crate::requests::{Requests, send_to_leader};
@@ -273,6 +274,25 @@ impl<S: StateMachine> RaftHandle<S> {
         let captured = timeout_at(deadline, captured).await.map_err(|_| ReadError::Timeout)?;
         let captured = captured.map_err(|_no_thread| ReadError::ShuttingDown)?;
         captured.unwrap_or_else(|panic| resume_unwind(panic)).ok_or(ReadError::ShuttingDown)
+    }
+
+    /// Returns the committed entries that follow the index `after`, for an archive or a change feed:
+    /// as many as fit into `bytes_max` and 2 MiB, but at least one if there is any. Works on any
+    /// node, and does not wait for new entries: [`watch_applied`](Self::watch_applied) does.
+    ///
+    /// # Errors
+    /// [`EntriesError::Compacted`] if the reader has fallen behind by more than
+    /// [`NodeConfig::trailing_bytes_max`] when the node took a snapshot.
+    #[doc(alias("change feed", "CDC", "log shipping", "tail"))]
+    pub async fn committed_entries(
+        &self,
+        after: LogIndex,
+        bytes_max: u64,
+    ) -> Result<CommittedEntries, EntriesError> {
+        self.shared
+            .orders
+            .read_log(after, bytes_max, deadline_in(self.shared.request_timeout))
+            .await
     }
 
     /// `Some` once a file of this node's log, or its directory, was deleted, moved or replaced. The

@@ -42,7 +42,7 @@ pub enum RescueError {
     #[error(transparent)]
     Log(#[from] OpenError),
     /// The directory has no log, or none of this group.
-    #[error("there is no log in it")]
+    #[error("there is no log in it, or none of this group")]
     NoLog,
     /// The state machine cannot follow the log, for a reason that would stop a node.
     #[error(transparent)]

@@ -8,6 +8,7 @@ use super::Driver;
 use crate::inbox::admin::{
     AdminRequest, Answer, MembershipEdit, OrderError, check_caught_up, target_membership,
 };
+use crate::inbox::committed::CommittedEntries;
 
 impl Driver {
     pub(super) fn complete_snapshot_requests(
@@ -56,6 +57,9 @@ impl Driver {
                 self.state.wants_snapshot.push(answer);
             }
             AdminRequest::PurgeLog(answer) => self.purge_log(now, answer),
+            AdminRequest::ReadLog(after, bytes_max, answer) => {
+                drop(answer.send(Ok(CommittedEntries::read(&self.node, after, bytes_max))));
+            }
         }
     }
 

@@ -15,6 +15,8 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use crate::config::is_valid_contact;
+use crate::error::ReadError;
+use crate::inbox::committed::{CommittedEntries, EntriesError};
 
 mod error;
 
@@ -23,6 +25,9 @@ pub use error::{Lag, OrderError};
 /// The maximum number of requests in the queue, including those that a node retries until they are
 /// possible. Operators do not need more at a time.
 pub(crate) const ORDERS_MAX: usize = 64;
+
+/// Further readers of the log wait outside the queue, which leaves room for operators.
+const LOG_READS_MAX: usize = 4;
 
 /// How long to wait before a request that is not possible yet is retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -128,6 +133,8 @@ pub(crate) enum AdminRequest {
     Snapshot(Answer<SnapshotId>),
     /// Answered with whether the log was written again: not if there is no room on the disk.
     PurgeLog(Answer<bool>),
+    /// Reads the committed entries after this index, up to so many bytes.
+    ReadLog(LogIndex, u64, Answer<Result<CommittedEntries, EntriesError>>),
 }
 
 /// The sender of a request's answer.
@@ -287,12 +294,30 @@ impl Drop for PendingTransfer {
 pub(crate) struct AdminSender {
     queue: mpsc::Sender<AdminRequest>,
     room: Arc<Semaphore>,
+    log_reads: Arc<Semaphore>,
 }
 
 impl AdminSender {
     /// Creates the sender for this queue.
     pub(crate) fn new(queue: mpsc::Sender<AdminRequest>) -> Self {
-        Self { queue, room: Arc::new(Semaphore::new(ORDERS_MAX)) }
+        let [room, log_reads] = [ORDERS_MAX, LOG_READS_MAX].map(Semaphore::new).map(Arc::new);
+        Self { queue, room, log_reads }
+    }
+
+    pub(crate) async fn read_log(
+        &self,
+        after: LogIndex,
+        bytes_max: u64,
+        deadline: Instant,
+    ) -> Result<CommittedEntries, EntriesError> {
+        let _turn =
+            timeout_at(deadline, self.log_reads.acquire()).await.map_err(|_| ReadError::Timeout)?;
+        let read = self.submit(|answer| AdminRequest::ReadLog(after, bytes_max, answer), deadline);
+        read.await.map_err(|error| match error {
+            OrderError::Busy => ReadError::Busy,
+            OrderError::Timeout => ReadError::Timeout,
+            _ => ReadError::ShuttingDown,
+        })?
     }
 
     /// Carries out a request on this node, which should be the leader.

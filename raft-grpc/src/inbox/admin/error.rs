@@ -128,7 +128,7 @@ impl fmt::Display for Lag {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Silent => {
-                f.write_str("it does not answer; see that it runs at that address with that number, was told to join, and has the same cluster name: its log says more")
+                f.write_str("it does not answer; see that it runs at that address with that number, was told to join (on a host: this group), and has the same cluster name: its log says more")
             }
             Self::Entries(missing) => write!(f, "it lacks {missing} entries"),
             Self::Snapshot { held } => {

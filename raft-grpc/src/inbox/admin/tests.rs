@@ -90,7 +90,9 @@ async fn shutdown_reports_unknown_outcome_only_for_started_requests() {
         match inbox.recv().await.unwrap() {
             AdminRequest::Change(_, answer) => changes.register(position, answer),
             AdminRequest::Transfer(_, answer) => transfer.register(answer),
-            AdminRequest::Snapshot(_) | AdminRequest::PurgeLog(_) => panic!("nobody asked for it"),
+            AdminRequest::Snapshot(_) | AdminRequest::PurgeLog(_) | AdminRequest::ReadLog(..) => {
+                panic!("nobody asked for it")
+            }
         }
     }
     let waiting = carry_out(LeaderRequest::Change(MembershipEdit::Remove(id(3), None)));
@@ -116,7 +118,9 @@ async fn expired_retries_return_last_refusal_not_timeout() {
             match order {
                 AdminRequest::Change(_, answer) => drop(answer.send(Err(why()))),
                 AdminRequest::Transfer(_, answer) => drop(answer.send(Err(why()))),
-                AdminRequest::Snapshot(_) | AdminRequest::PurgeLog(_) => {
+                AdminRequest::Snapshot(_)
+                | AdminRequest::PurgeLog(_)
+                | AdminRequest::ReadLog(..) => {
                     panic!("nobody asked for it")
                 }
             }

@@ -1,7 +1,9 @@
 //! Snapshots keep the log short, and bring nodes up to date that need deleted entries.
 
-use node_tests::simulated::{Cluster, id, segment_names, simulate, wait_until};
-use raft_grpc::{Consistency, LogIndex};
+use node_tests::simulated::{
+    Cluster, Node, id, number_command, segment_names, simulate, wait_until,
+};
+use raft_grpc::{Consistency, EntriesError, LogIndex, Payload};
 
 #[test]
 fn lagging_follower_catches_up_by_snapshot() {
@@ -27,6 +29,41 @@ fn lagging_follower_catches_up_by_snapshot() {
         cluster.leader();
         cluster.node(away).increment(10);
         assert_eq!(cluster.wait_for_convergence(), (1_120, 1_120));
+    });
+}
+
+#[test]
+fn reader_of_log_gets_committed_entries_until_they_are_compacted() {
+    let read = |node: &Node, after, bytes| {
+        node.call(async move |it, _| it.committed_entries(after, bytes).await)
+    };
+    simulate(move || {
+        let cluster = Cluster::with_frequent_snapshots(3).start_all();
+        (1..=5).for_each(|number| assert!(cluster.propose(1, number).is_ok()));
+        cluster.wait_for_convergence();
+        let (old, mut last, mut commands) = (cluster.leader(), LogIndex(0), Vec::new());
+        cluster.isolate(old);
+        let _never_committed = cluster.node(old).submit(number_command(6));
+        while let [entry] = &read(&cluster.node(old), last, 0).unwrap().entries[..] {
+            assert_eq!(entry.index, last.next());
+            last = entry.index;
+            if let Payload::Command(command) = &entry.payload {
+                commands.push(command.clone());
+            }
+        }
+        assert_eq!(commands, Vec::from_iter((1..=5).map(number_command)));
+        assert!(matches!(
+            read(&cluster.node(old), last.next(), 0),
+            Err(EntriesError::Ahead { .. })
+        ));
+
+        let new = cluster.wait_for_new_leader(old);
+        cluster.node(new).increment(500);
+        wait_until("compaction", || cluster.log_base(new) > last);
+        let compacted = read(&cluster.node(new), last, u64::MAX);
+        assert!(
+            matches!(compacted, Err(EntriesError::Compacted { through, .. }) if through > last)
+        );
     });
 }
 
