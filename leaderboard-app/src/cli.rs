@@ -116,6 +116,16 @@ enum Command {
     Man(ManArgs),
 }
 
+impl Command {
+    /// Whether it runs until a signal stops it, and writes a log.
+    const fn is_service(&self) -> bool {
+        match self {
+            Self::Client(command) => command.is_service(),
+            _ => matches!(self, Self::Node(_) | Self::Balancer(_)),
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum LogFormat {
     /// For people
@@ -279,6 +289,12 @@ fn run_async<'a>(
 ) -> LocalBoxFuture<'a, Result<(), Failure>> {
     match &cli.command {
         Command::Cluster(args) => Box::pin(launcher::run(args)),
+        Command::Client(command) if command.is_service() => Box::pin(async {
+            tokio::select! {
+                ended = command.run() => ended,
+                () = shutdown => Ok(()),
+            }
+        }),
         Command::Client(command) => command.run(),
         Command::Node(args) => Box::pin(async {
             node::run_with(NodeOptions::clone(args), shutdown)
@@ -301,7 +317,7 @@ fn run_async<'a>(
 
 /// Resolves when a node or balancer should stop. Other commands keep the default signal handlers.
 fn shutdown_signal(cli: &Cli) -> Result<BoxFuture<'static, ()>, Failure> {
-    if !matches!(cli.command, Command::Node(_) | Command::Balancer(_)) {
+    if !cli.command.is_service() {
         return Ok(Box::pin(std::future::pending()));
     }
     let requested = shutdown::listen_for_signals(cli.common.exit_with_stdin).map_err(|error| {
@@ -373,8 +389,8 @@ fn parse_log_filter(text: &str) -> Result<String, String> {
 }
 
 fn start_logging(Cli { command, common, warnings }: &Cli) {
-    let serves = matches!(command, Command::Node(_) | Command::Balancer(_));
-    let filter = common.log.as_deref().unwrap_or(if serves { "info" } else { "warn" });
+    let filter =
+        common.log.as_deref().unwrap_or(if command.is_service() { "info" } else { "warn" });
     let colour = std::io::stderr().is_terminal()
         && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let lines = tracing_subscriber::fmt()

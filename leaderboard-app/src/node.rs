@@ -22,6 +22,7 @@ use tokio::task::JoinHandle;
 use crate::feeds::streams::Streams;
 use crate::rest::Rest;
 use crate::rest::support::api::Api;
+use crate::rest::support::backup_monitor::BackupMonitor;
 use crate::rest::support::memory::MemoryBudget;
 use crate::rest::support::memory_monitor;
 use crate::tasks::command_version::CommandVersion;
@@ -245,6 +246,7 @@ impl Node {
             stopping,
             listeners: Arc::new(Semaphore::new(rest::LISTENERS_MAX)),
             backups: Arc::new(Semaphore::new(rest::BACKUPS_MAX)),
+            backup_monitor: BackupMonitor::new(),
             exports: Arc::new(Semaphore::new(rest::EXPORTS_MAX)),
             streams,
             disk: DiskMonitor::default(),

@@ -16,7 +16,9 @@ use leaderboard_app_http::headers::{
     COALESCE_BY, COALESCE_BY_VALUE, IDEMPOTENCY_REPLAYED, RAFT_ADDRESS, RAFT_CLUSTER, RAFT_LEADER,
     RAFT_NODE, REQUEST_ID,
 };
-use leaderboard_app_http::protection::{Guard, Requirement, Scope, preflight_response};
+use leaderboard_app_http::protection::{
+    Caller, Guard, PlayerToken, Requirement, Scope, preflight_response,
+};
 use leaderboard_app_http::{request_id, routes};
 use tokio::time::Instant;
 use tracing::{Instrument as _, debug, debug_span};
@@ -31,10 +33,11 @@ pub(crate) mod support;
 
 pub(crate) use admin::backup::BACKUPS_MAX;
 pub(crate) use admin::events::LISTENERS_MAX;
-use admin::{backup, cluster, events, metrics, operations, reset_time};
+use admin::{backup, cluster, events, log, metrics, operations, reset_time};
 pub(crate) use boards::EXPORTS_MAX;
 use boards::{rankings, stream, votes};
 use support::api::Api;
+use support::audit::Audit;
 use support::problem::Problem;
 use support::router::{RequestMetrics, Routes};
 use support::{cluster_check, page};
@@ -66,6 +69,7 @@ fn routes() -> Routes {
         .route(&routes::RESET_TIME, reset_time::reset_board_time)
         .route(&routes::CUT_SNAPSHOT, operations::take_snapshot)
         .route(&routes::TAKE_BACKUP, backup::backup)
+        .route(&routes::READ_LOG, log::read_log)
         .route(&routes::METRICS, metrics::metrics)
         .route(&routes::LIVEZ, cluster::livez)
         .route(&routes::READYZ, cluster::readyz);
@@ -107,20 +111,9 @@ impl Rest {
         let name = id.to_str().unwrap_or_default();
         let span = debug_span!("request", %method, route = route.pattern, path, id = name);
         let visit = self.guard.cors_context(&request);
-        let required = route.requirement(method, path);
-        let (key, scope) = (request.headers().get(AUTHORIZATION).cloned(), required.scope);
-        // Before the API key, which another cluster would not know.
-        let admitted =
-            cluster_check::check_cluster_header(&self.api, &request, route).and_then(|()| {
-                if route.is_probe(method) {
-                    return Ok(None);
-                }
-                self.guard.admit(peer, request.headers(), required).map_err(Problem::denied)
-            });
+        let (key, scope) = (request.headers().get(AUTHORIZATION).cloned(), route.scope(method));
+        let admitted = self.admit(&mut request, route, peer);
         let token = admitted.as_ref().ok().cloned().flatten();
-        if let Some(token) = &token {
-            request.extensions_mut().insert(Arc::clone(token));
-        }
         let admitted = admitted.and_then(|_| self.check_origin(&request, scope));
         let response = match admitted {
             _ if visit.is_preflight() => Ok(preflight_response()),
@@ -167,6 +160,35 @@ impl Rest {
         debug!(parent: &span, status = response.status().as_u16(), "answered");
         self.meters.record(route, response.status(), begin.elapsed());
         response
+    }
+
+    /// Checks the cluster and the credentials of a request, and adds its client for the handler.
+    fn admit(
+        &self,
+        request: &mut Request,
+        route: &routes::Path,
+        peer: IpAddr,
+    ) -> Result<Option<Arc<PlayerToken>>, Problem> {
+        // Before the API key, which another cluster would not know.
+        cluster_check::check_cluster_header(&self.api, request, route)?;
+        let (method, headers) = (request.method(), request.headers());
+        if route.is_probe(method) {
+            return Ok(None);
+        }
+        let required = route.requirement(method, request.uri().path());
+        let caller = self.guard.authorize(peer, headers, required, route.also_for(method));
+        let Caller { token, key_name, .. } = caller.map_err(Problem::denied)?;
+        if let Some(token) = &token {
+            request.extensions_mut().insert(Arc::clone(token));
+        } else if route.is_audited(method, headers) {
+            let audit = Audit::new(
+                key_name.or_else(|| self.guard.forwarded_key_name(headers)),
+                route,
+                headers,
+            );
+            request.extensions_mut().insert(audit);
+        }
+        Ok(token)
     }
 
     /// Refuses an operator's request that comes from a page of another site.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use leaderboard_app_state::board::Board;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::ranking::standings::{Place, Scores};
-use leaderboard_app_state::rules::Ranking;
+use leaderboard_app_state::rules::{Order, Ranking, Rules};
 use leaderboard_app_state::types::BoardId;
 use raft_grpc::{LogIndex, Timestamp};
 use serde::{Serialize, Serializer};
@@ -26,6 +26,7 @@ pub(crate) struct Subscription {
 pub(crate) struct RankingId {
     /// The entry that made the board.
     pub(crate) created: LogIndex,
+    pub(crate) order: Order,
     pub(crate) ranking: Ranking,
     pub(crate) season: Option<SeasonOrigin>,
 }
@@ -69,7 +70,8 @@ impl Subscription {
                 (Some(SeasonOrigin { name, from, is_open, is_sealed }), season.scores())
             }
         };
-        Ok((RankingId { created: board.created(), ranking: board.rules().ranking, season }, scores))
+        let Rules { order, ranking, .. } = *board.rules();
+        Ok((RankingId { created: board.created(), order, ranking, season }, scores))
     }
 }
 

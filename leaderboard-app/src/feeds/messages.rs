@@ -93,7 +93,9 @@ pub(crate) enum ResyncReason {
 impl ResyncReason {
     /// Why a list of the first ranking is over. A season that is sealed or reopened goes on.
     pub(crate) fn from_ranking_change(before: &RankingId, after: &RankingId) -> Option<Self> {
-        if (before.created, before.ranking) != (after.created, after.ranking) {
+        if (before.created, before.order, before.ranking)
+            != (after.created, after.order, after.ranking)
+        {
             return Some(Self::BoardReplaced);
         }
         let (before, after) = before.season.as_ref().zip(after.season.as_ref())?;

@@ -3,6 +3,7 @@
 pub(crate) mod backup;
 pub(crate) mod cluster;
 pub(crate) mod events;
+pub(crate) mod log;
 pub(crate) mod metrics;
 mod newcomer;
 pub(crate) mod operations;

@@ -44,6 +44,7 @@ pub(crate) mod names;
 mod players;
 mod ranges;
 pub(crate) mod rankings;
+mod restore;
 mod rules;
 mod scores;
 mod seasons;
@@ -68,6 +69,7 @@ pub(super) fn routes(routes: Routes) -> Routes {
         .route(&routes::SET_BOARD, put_board)
         .route(&routes::CHANGE_BOARD, patch_board)
         .route(&routes::DELETE_BOARD, delete_board)
+        .route(&routes::RESTORE_BOARD, restore::restore_step)
         .route(&routes::LIST_SEASONS, seasons::list_seasons)
         .route(&routes::CHANGE_SEASON, seasons::change_season)
         .route(&routes::LIST_BANS, bans::list_bans)
@@ -239,21 +241,15 @@ fn exceeds_board_limit(api: &Api, state: &Leaderboard, board: &BoardId) -> bool 
     state.boards().len() >= api.boards_max && state.board(board).is_none()
 }
 
-async fn propose_board_rules(
+/// Checks the name and the number of boards, unless this one exists.
+async fn check_if_new(
     api: &Api,
     writing: &WriteOptions,
     board: &BoardId,
-    presence: Presence,
-    rules: RulesChange,
-    extra: ExtraRulesChange,
-) -> Result<Response, Problem> {
-    let (is_new, is_too_many) = match presence {
-        Presence::Present => (false, false),
-        _ => {
-            let state = writing.read_stale(api).await?;
-            (state.board(board).is_none(), exceeds_board_limit(api, &state, board))
-        }
-    };
+) -> Result<Option<write::Veto>, Problem> {
+    let state = writing.read_stale(api).await?;
+    let (is_new, is_too_many) =
+        (state.board(board).is_none(), exceeds_board_limit(api, &state, board));
     // Browsers take `.` and `..` for steps in the path.
     let is_step =
         matches!(board.as_str(), "." | "..").then(|| "cannot be in an address".to_owned());
@@ -265,10 +261,24 @@ async fn propose_board_rules(
             format!("The name of the new board {why}."),
         ));
     }
-    let veto = is_too_many.then(|| {
+    Ok(is_too_many.then(|| {
         let refusal = Refusal::TooManyBoards;
         write::Veto { refusal, problem: refusal_to_problem(refusal, board) }
-    });
+    }))
+}
+
+async fn propose_board_rules(
+    api: &Api,
+    writing: &WriteOptions,
+    board: &BoardId,
+    presence: Presence,
+    rules: RulesChange,
+    extra: ExtraRulesChange,
+) -> Result<Response, Problem> {
+    let veto = match presence {
+        Presence::Present => None,
+        _ => check_if_new(api, writing, board).await?,
+    };
     let mut rules = model::RulesChange::from(rules);
     (rules.extra, rules.resets_extra) = (extra, presence != Presence::Present);
     let action = Action::SetBoard { board: board.as_str(), presence, rules };
@@ -340,6 +350,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
     corrections::add_to_openapi(document);
     import::add_to_openapi(document);
     export::add_to_openapi(document);
+    restore::add_to_openapi(document);
     ranges::add_to_openapi(document);
     players::add_to_openapi(document);
     distribution::add_to_openapi(document);

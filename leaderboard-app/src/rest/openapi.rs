@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 
-use super::admin::{backup, cluster, events, metrics, operations, reset_time};
+use super::admin::{backup, cluster, events, log, metrics, operations, reset_time};
 use super::boards;
 use super::boards::{rankings, stream, votes};
 use super::support::page;
@@ -44,6 +44,7 @@ fn build_document() -> Document {
     operations::add_to_openapi(&mut document);
     reset_time::add_to_openapi(&mut document);
     backup::add_to_openapi(&mut document);
+    log::add_to_openapi(&mut document);
     metrics::add_to_openapi(&mut document);
     document.tag("Documents", "What people read.");
     page::add_to_openapi(&mut document);

@@ -1,6 +1,8 @@
 //! What all handlers share: their state, the parsing of requests, reads, writes and refusals.
 
 pub(crate) mod api;
+pub(crate) mod audit;
+pub(crate) mod backup_monitor;
 pub(crate) mod cluster_check;
 pub(crate) mod download;
 pub(crate) mod etag;

@@ -11,8 +11,10 @@ use hyper::body::Incoming;
 use leaderboard_app_http::connection::exchange::TrackedBody;
 use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::connector::Connector;
-use leaderboard_app_http::headers::{PLAYER_TOKEN_REQUIRED, REQUEST_ID};
-use leaderboard_app_http::protection::{Authorities, Guard, Requirement, preflight_response};
+use leaderboard_app_http::headers::{API_KEY_NAME, PLAYER_TOKEN_REQUIRED, REQUEST_ID};
+use leaderboard_app_http::protection::{
+    Authorities, Caller, Denial, Guard, Requirement, Scope, preflight_response,
+};
 use leaderboard_app_http::routes::BalancerPath;
 use leaderboard_app_http::server::{Handler, Limits};
 use leaderboard_app_http::{request_id, routes, server};
@@ -154,6 +156,29 @@ impl Handler for ClientHandler {
     }
 }
 
+/// Nodes check access too, but those that listen only on this machine may have no keys. Returns the
+/// scope that the request needs, and the name of its key only if the log is to record that.
+fn authorize<B>(
+    shared: &Shared,
+    request: &Request<B>,
+    origin: &Origin,
+    own: Option<BalancerPath<'_>>,
+) -> Result<(Caller, Option<Scope>), Denial> {
+    let (method, path, headers) = (request.method(), request.uri().path(), request.headers());
+    let route = routes::find(path);
+    if route.is_probe(method) {
+        return Ok(Default::default());
+    }
+    let required = match own {
+        Some(own) => Requirement::api_key(own.scope(method)),
+        None => route.requirement(method, path),
+    };
+    let mut caller =
+        shared.guard.authorize(origin.peer.ip(), headers, required, route.also_for(method))?;
+    caller.key_name.take_if(|_| !route.is_audited(method, headers));
+    Ok((caller, required.scope))
+}
+
 async fn handle_request(
     shared: &Shared,
     request: Request<TrackedBody<Incoming>>,
@@ -169,17 +194,8 @@ async fn handle_request(
             .map(ReplyBody::from);
     }
     let own = BalancerPath::find(path);
-    // Nodes check access too, but those that listen only on this machine may have no keys.
-    let (required, is_probe) = match own {
-        Some(own) => (Requirement::api_key(own.scope(request.method())), false),
-        None => {
-            let route = routes::find(path);
-            (route.requirement(request.method(), path), route.is_probe(request.method()))
-        }
-    };
-    let admit = || shared.guard.admit(origin.peer.ip(), request.headers(), required);
-    let (token, scope) = match if is_probe { Ok(None) } else { admit() } {
-        Ok(token) => (token, required.scope),
+    let (Caller { token, key_name, .. }, scope) = match authorize(shared, &request, origin, own) {
+        Ok(allowed) => allowed,
         Err(denied) => return problem::denied_response(denied).map(ReplyBody::from),
     };
     // Rare futures are boxed, because each request would have to move their bytes.
@@ -207,6 +223,8 @@ async fn handle_request(
     .await
     {
         Ok(mut request) => {
+            request.headers.remove(API_KEY_NAME);
+            request.headers.extend(key_name.and_then(|it| Some((API_KEY_NAME, it.parse().ok()?))));
             if token.is_some() {
                 request.headers.insert(PLAYER_TOKEN_REQUIRED, HeaderValue::from_static("true"));
             }

@@ -51,6 +51,12 @@ pub(crate) static USUAL: [HeaderName; 13] = [
 /// From the balancer: it has admitted this request for a player token, so the node must check that too.
 pub const PLAYER_TOKEN_REQUIRED: HeaderName = HeaderName::from_static("player-token-required");
 
+/// From the balancer: the name of the API key of a change that the history lists.
+pub const API_KEY_NAME: HeaderName = HeaderName::from_static("api-key-name");
+
+/// Any text that all requests of one import share, so that the history lists them as one.
+pub const IMPORT_ID: HeaderName = HeaderName::from_static("import-id");
+
 /// In the answer to a probe: the node lets a balancer coalesce reads of pages that agree in these
 /// request headers. A node that has a rate limit must see every request, and does not send it.
 pub const COALESCE_BY: HeaderName = HeaderName::from_static("coalesce-by");

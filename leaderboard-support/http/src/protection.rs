@@ -44,7 +44,7 @@ pub use denial::Denial;
 pub(crate) use followed_files::FileError;
 use followed_files::{Followed, News};
 use keys::{Key, KeyRing};
-pub use keys::{Scope, bearer_header};
+pub use keys::{Role, Scope, bearer_header};
 pub use new_key::{KeyArgs, run as run_key_command};
 pub use permissions::Requirement;
 pub use proxies::{Network, NetworkError, Proxies};
@@ -55,7 +55,7 @@ use tls::{Stream, Tls};
 pub use tokens::PlayerToken;
 use tokens::{SigningKeys, is_jwt};
 
-use crate::headers::PLAYER_TOKEN_REQUIRED;
+use crate::headers::{API_KEY_NAME, PLAYER_TOKEN_REQUIRED};
 
 /// How a node or a balancer is protected; by default only by listening at a loopback address.
 #[derive(Clone, Debug, Default)]
@@ -135,6 +135,16 @@ pub struct Guard {
 enum Principal<'a> {
     Key(&'a Key),
     Player(Arc<PlayerToken>),
+}
+
+/// The client of a request that is allowed.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct Caller {
+    /// Its player token.
+    pub token: Option<Arc<PlayerToken>>,
+    /// The name of its API key.
+    pub key_name: Option<Arc<str>>,
 }
 
 impl Guard {
@@ -251,30 +261,53 @@ impl Guard {
         headers: &HeaderMap,
         required: Requirement<'_>,
     ) -> Result<Option<Arc<PlayerToken>>, Denial> {
+        self.authorize(peer, headers, required, None).map(|caller| caller.token)
+    }
+
+    /// The name of the key that a balancer has checked. Only a node without keys believes it: there
+    /// every client may do everything.
+    pub fn forwarded_key_name(&self, headers: &HeaderMap) -> Option<Arc<str>> {
+        let name = headers.get(API_KEY_NAME).filter(|_| !self.has_keys())?.to_str().ok()?;
+        keys::validate_name(name).ok().map(Arc::from)
+    }
+
+    /// Like [`admit`](Self::admit), for a route that is `also_for` keys with a role below its scope.
+    pub fn authorize(
+        &self,
+        peer: IpAddr,
+        headers: &HeaderMap,
+        required: Requirement<'_>,
+        also_for: Option<Role>,
+    ) -> Result<Caller, Denial> {
         // Only nodes read the players in a body. One that ignored the token would let it submit for all.
         let needs_token = headers.contains_key(PLAYER_TOKEN_REQUIRED);
         if needs_token && self.tokens.is_none() {
             return Err(Denial::InvalidToken("cannot be checked: the node needs --token-keys too"));
         }
         if self.is_unrestricted() {
-            return Ok(None);
+            return Ok(Caller::default());
         }
         let ring = self.keys.as_ref().map(|keys| keys.current());
         let principal = self.authenticate(ring.as_deref(), headers);
         // The rate limit comes first, to count clients that try one key after the other.
         self.enforce_rate_limit(principal.as_ref().ok(), peer, headers)
             .map_err(Denial::rate_limited)?;
-        let Some(scope) = required.scope else { return Ok(None) };
+        let Some(scope) = required.scope else { return Ok(Caller::default()) };
         let is_public = self.public_rankings && required.reads_rankings;
+        let player = |token| Caller { token: Some(token), key_name: None };
         match principal {
             // A client can have the balancer drop the token as a hop-by-hop header.
             Err(denial) if needs_token => Err(denial),
-            Ok(Principal::Key(key)) if key.scope < scope => Err(Denial::NeedsScope(scope)),
-            Ok(Principal::Key(_)) => Ok(None),
-            Ok(Principal::Player(token)) if is_public => Ok(Some(token)),
-            Ok(Principal::Player(token)) => token.authorize_route(required).map(|()| Some(token)),
-            Err(Denial::NoKey) if is_public => Ok(None),
-            Err(Denial::NoKey | Denial::UnknownKey) if ring.is_none() => Ok(None),
+            Ok(Principal::Key(key)) if key.role.scope() < scope && also_for != Some(key.role) => {
+                Err(Denial::NeedsScope(scope))
+            }
+            Ok(Principal::Key(key)) => {
+                Ok(Caller { token: None, key_name: Some(Arc::clone(&key.name)) })
+            }
+            Ok(Principal::Player(token)) if is_public => Ok(player(token)),
+            Ok(Principal::Player(token)) => token.authorize_route(required).map(|()| player(token)),
+            Err(Denial::NoKey) if is_public => Ok(Caller::default()),
+            Err(Denial::NoKey | Denial::UnknownKey) if ring.is_none() => Ok(Caller::default()),
             Err(denial) => Err(denial),
         }
     }
@@ -333,7 +366,8 @@ impl Guard {
                 return std::future::pending().await;
             };
             let secret = authorization.as_ref().and_then(parse_bearer).unwrap_or_default();
-            let is_good = |ring: &KeyRing| ring.find(secret).is_some_and(|key| key.scope >= scope);
+            let is_good =
+                |ring: &KeyRing| ring.find(secret).is_some_and(|key| key.role.scope() >= scope);
             // An error means that the guard is gone, and the server with it.
             drop(rings.wait_for(|ring| !is_good(ring)).await);
         }

@@ -11,7 +11,8 @@ use Scope::{Admin, Read, Submit};
 use http::header::IF_NONE_MATCH;
 use http::{HeaderMap, Method};
 
-use crate::protection::{Requirement, Scope};
+use crate::headers::IMPORT_ID;
+use crate::protection::{Requirement, Role, Scope};
 
 /// Whether a request may be sent again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +59,7 @@ routes! {
     SET_BOARD: PUT "/v1/boards/{board}" Some(Admin), Write;
     CHANGE_BOARD: PATCH "/v1/boards/{board}" Some(Admin), Write;
     DELETE_BOARD: DELETE "/v1/boards/{board}" Some(Admin), Write;
+    RESTORE_BOARD: POST "/v1/boards/{board}/restore" Some(Admin), Write;
     LIST_SEASONS: GET "/v1/boards/{board}/seasons" Some(Read), Read;
     CHANGE_SEASON: POST "/v1/boards/{board}/seasons/{season}" Some(Admin), Write;
     SUBMIT_SCORES: POST "/v1/boards/{board}/scores" Some(Submit), Write;
@@ -89,6 +91,7 @@ routes! {
     CUT_SNAPSHOT: POST "/v1/snapshots" Some(Admin), AdminRequest;
     // A backup contains everything, including the idempotency keys of clients.
     TAKE_BACKUP: GET "/v1/backup" Some(Admin), Stream;
+    READ_LOG: GET "/v1/log" Some(Admin), Stream;
     METRICS: GET "/metrics" Some(Read), Read;
     LIVEZ: GET "/livez" None, Read;
     READYZ: GET "/readyz" None, Read;
@@ -114,6 +117,9 @@ static RANKINGS: &[&Route] = &[
 /// The pages of rankings, which many clients ask for alike: nodes cache them, and the balancer
 /// coalesces their reads. Each depends only on its target and on one board.
 static PAGES: &[&Route] = &[&TOP_N_SCORES, &TOP, &RANKS, &DISTRIBUTION];
+
+/// The routes that the role [`Role::Backup`] adds to its scope.
+static BACKUPS: &[&Route] = &[&TAKE_BACKUP, &READ_LOG];
 
 /// The routes by which a player token submits.
 static SUBMISSIONS: &[&Route] = &[&ADD_VOTE, &SUBMIT_SCORES];
@@ -277,6 +283,21 @@ impl Path {
             false => None,
         };
         Requirement { scope: self.scope(method), reads_rankings, board }
+    }
+
+    /// The role that may send this request, although its scope is too low.
+    pub fn also_for(&self, method: &Method) -> Option<Role> {
+        let route = self.route(method)?;
+        BACKUPS.iter().any(|it| std::ptr::eq(*it, route)).then_some(Role::Backup)
+    }
+
+    /// Whether the log records the name of the key: for an administrator's change, and an import.
+    pub fn is_audited(&self, method: &Method, headers: &HeaderMap) -> bool {
+        self.route(method).is_some_and(|route| match route.kind {
+            Kind::Read | Kind::Stream => false,
+            Kind::Write => route.scope == Some(Admin) || headers.contains_key(IMPORT_ID),
+            Kind::Upload | Kind::AdminRequest => true,
+        })
     }
 
     /// Whether the request has `If-None-Match: *` for a change that cannot honour it, and so must

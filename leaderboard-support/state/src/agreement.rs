@@ -1,6 +1,8 @@
 //! The comparison of states between nodes: each node records its digest at a [`Change::Compare`],
 //! and compares an earlier one with the leader's.
 
+use raft_state_machine::LogIndex;
+
 use crate::encoding::digest::{Digest, Mark};
 use crate::log::change::Change;
 
@@ -16,8 +18,8 @@ pub struct Difference {
 #[derive(Clone, Debug, Default)]
 pub struct Agreement {
     mark: Option<Mark>,
-    /// The digest of the last comparison.
-    compared: Option<Digest>,
+    /// The leader's side of the last comparison.
+    compared: Option<Mark>,
     difference: Option<Difference>,
 }
 
@@ -28,7 +30,7 @@ impl Agreement {
         if let (Some(here), Some(leader)) = (self.mark, leader)
             && here.index == leader.index
         {
-            self.compared = Some(leader.digest);
+            self.compared = Some(leader);
             self.difference = (here.digest != leader.digest)
                 .then_some(Difference { here, leader: leader.digest });
         }
@@ -45,17 +47,21 @@ impl Agreement {
         self.compared.is_some()
     }
 
+    /// The entry whose states were compared last.
+    pub fn compared_at(&self) -> Option<LogIndex> {
+        self.compared.map(|it| it.index)
+    }
+
     /// The change that the leader should propose, if its state has changed since the last
     /// comparison.
     pub fn next(&self, now: Digest) -> Option<Change<'static>> {
-        (self.compared != Some(now)).then_some(Change::Compare { before: self.mark })
+        (self.compared.map(|it| it.digest) != Some(now))
+            .then_some(Change::Compare { before: self.mark })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use raft_state_machine::LogIndex;
-
     use super::*;
 
     #[test]

@@ -256,6 +256,13 @@ impl BoardState {
         self.open_rankings().chain(self.ended.iter().map(|season| &season.standings))
     }
 
+    /// The same rankings, each with whether it is sealed.
+    pub(crate) fn rankings_mut(&mut self) -> impl Iterator<Item = (&mut Standings, bool)> {
+        let seasons = self.open.iter_mut().chain(&mut self.ended);
+        std::iter::once((&mut self.all_time, false))
+            .chain(seasons.map(|it| (&mut it.standings, it.seal.is_some())))
+    }
+
     /// The number of the open season with this name, for [`BoardState::submit`].
     pub(crate) fn find_open_season(&self, name: &str) -> Option<usize> {
         self.open.iter().position(|season| season.has_name(name))

@@ -12,6 +12,7 @@ use crate::ranking::history::RecentChanges;
 use crate::ranking::names::Names;
 use crate::ranking::place::Place;
 use crate::ranking::sparse_array::SparseArray;
+use crate::staging::{Staging, Stagings};
 use crate::types::BoardId;
 
 /// A collection begins when a quarter as many names have come or gone as the last one has left, but
@@ -74,6 +75,7 @@ impl NameCollector {
         &mut self,
         names: &mut Names,
         boards: &BTreeMap<BoardId, BoardState>,
+        stagings: &Stagings,
         recent: &RecentChanges,
     ) {
         let new = names.total_added() - std::mem::replace(&mut self.added, names.total_added());
@@ -86,7 +88,10 @@ impl NameCollector {
                 Phase::Idle => {
                     names.unmark_all();
                     self.turnover_left = gc_threshold(names);
-                    self.phase = Phase::Marking(MarkCursor::default());
+                    // First, because a staged board may appear where the walk has been.
+                    let staged = stagings.values().flat_map(Staging::rankings);
+                    let rankings = staged.map(|it| it.player_places().clone()).collect();
+                    self.phase = Phase::Marking(MarkCursor { rankings, ..MarkCursor::default() });
                 }
                 Phase::Marking(marking) => {
                     if !marking.mark_next_page(names, boards) {

@@ -22,17 +22,21 @@ use crate::collector::NameCollector;
 use crate::encoding::digest::Digest;
 use crate::idempotency::{IdempotencyTable, Limits};
 use crate::log::change::Change;
+use crate::log::response::Response;
 use crate::log::{codec, command};
 use crate::outcome::to_stored;
 use crate::ranking::history::RecentChanges;
 use crate::ranking::names::Names;
 use crate::reply::{Replies, Reply};
+use crate::staging::Stagings;
 use crate::types::{BoardId, Player};
 pub use crate::version::BOARDS_MAX;
 use crate::version::Version;
 
 mod decide;
+pub(crate) mod detached;
 mod execute;
+mod restore;
 
 /// All boards of one Raft group, and the idempotency keys of the commands that changed them.
 #[derive(Clone, Debug)]
@@ -40,6 +44,7 @@ pub struct Leaderboard {
     names: Names,
     collector: NameCollector,
     boards: BTreeMap<BoardId, BoardState>,
+    pub(crate) stagings: Stagings,
     keys: IdempotencyTable,
     time: BoardTime,
     bans: Bans,
@@ -99,6 +104,7 @@ impl Leaderboard {
             names,
             collector,
             boards,
+            stagings: Stagings::new(),
             keys,
             time,
             bans,
@@ -179,6 +185,7 @@ impl Leaderboard {
             bytes.extend(self.keys.watermarks().iter().flat_map(|it| it.dropped.0.to_le_bytes()));
             rest.add(&bytes);
         }
+        self.stagings.iter().for_each(|(name, it)| it.add_to_digest(name, &mut rest));
         self.boards.values().fold(rest, |sum, board| sum.and(board.digest()))
     }
 
@@ -273,6 +280,16 @@ impl Leaderboard {
         self.respond(position, timestamp, if is_change { command } else { &[] }).to_replies()
     }
 
+    /// Applies an entry, as a node does.
+    #[doc(hidden)]
+    pub fn apply_entry(&mut self, entry: &AppliedEntry) -> Response {
+        let AppliedEntry { position, timestamp, command, .. } = entry;
+        self.latest = self.latest.max(*timestamp);
+        let response = self.respond(*position, *timestamp, command);
+        self.collector.run_gc_step(&mut self.names, &self.boards, &self.stagings, &self.recent);
+        response
+    }
+
     /// The digest of all boards together.
     #[doc(hidden)]
     pub fn boards_digest(&self) -> Digest {
@@ -290,11 +307,7 @@ impl StateMachine for Leaderboard {
     }
 
     fn apply(&mut self, entry: &AppliedEntry) -> Bytes {
-        let AppliedEntry { position, timestamp, command, .. } = entry;
-        self.latest = self.latest.max(*timestamp);
-        let response = self.respond(*position, *timestamp, command);
-        self.collector.run_gc_step(&mut self.names, &self.boards, &self.recent);
-        response.encode(codec::version_of(command))
+        self.apply_entry(entry).encode(codec::version_of(&entry.command))
     }
 
     fn snapshot(&self) -> Capture {

@@ -41,6 +41,7 @@ pub mod reply;
 pub mod rules;
 #[doc(hidden)]
 pub mod snapshot;
+mod staging;
 pub mod types;
 mod version;
 
@@ -51,10 +52,13 @@ pub mod model {
     pub use crate::board::{Effects, SeasonAction};
     pub use crate::board_rules::RulesChange;
     pub use crate::idempotency::watermarks::Since;
+    pub use crate::leaderboard::detached::DetachedBoard;
+    pub use crate::log::batch::{EntryId, LogBatch};
     pub use crate::log::codec::Logged;
-    pub use crate::log::model::{Action, Command};
+    pub use crate::log::model::{ALL_TIME_ONLY, Action, Command, Provenance, RestoreStep};
     pub use crate::log::response::{Outcomes, Response};
     pub use crate::outcome::{Applied, Outcome, Refusal};
     pub use crate::snapshot::read::TooLarge;
+    pub use crate::staging::part_metadata;
     pub use crate::version::Version;
 }

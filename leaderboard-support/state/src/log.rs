@@ -2,6 +2,7 @@
 
 #[doc(hidden)]
 pub mod admin;
+pub(crate) mod batch;
 pub mod change;
 pub(crate) mod codec;
 pub mod command;

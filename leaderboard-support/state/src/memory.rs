@@ -4,8 +4,9 @@
 use crate::board::{BoardState, Submission};
 use crate::leaderboard::Leaderboard;
 use crate::log::change::Change;
-use crate::log::model::Action;
+use crate::log::model::{Action, RestoreStep};
 use crate::ranking::standings::Standings;
+use crate::staging::Staging;
 
 /// The memory of a ban with a name of usual length.
 const BAN_BYTES: usize = 80;
@@ -43,6 +44,7 @@ impl Leaderboard {
         let boards = names.memory_bytes()
             + size_of::<BoardState>() * boards.len()
             + rankings.sum::<usize>()
+            + self.stagings.values().map(Staging::memory_bytes).sum::<usize>()
             + self.bans().len() * BAN_BYTES;
         let large_keys = self.keys().batches().large_batch_bytes() as u64;
         Footprint { boards: boards as u64, keys: self.keys().memory_bytes() as u64, large_keys }
@@ -60,6 +62,9 @@ impl Action<'_> {
     /// The growth of the boards, as they are now, by this action.
     #[must_use]
     pub fn growth(&self, state: &Leaderboard) -> Growth {
+        if let Self::Restore { step: RestoreStep::Part { .. }, .. } = self {
+            return Growth::New;
+        }
         let (names, boards) = state.names_and_boards();
         let Some(name) = self.board() else { return Growth::None };
         let Some(board) = boards.get(name) else {

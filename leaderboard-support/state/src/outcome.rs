@@ -17,7 +17,7 @@ pub enum Applied {
     Improved(Receipt),
     /// The player has no better score than before. The rank is 0 if the board has no room.
     NotImproved(Receipt),
-    /// The board is new.
+    /// The board is new, or restored.
     BoardCreated,
     /// The board has the requested rules.
     BoardChanged,
@@ -33,7 +33,7 @@ pub enum Applied {
     Banned(u64),
     /// The ban is lifted.
     Unbanned,
-    /// The leader's housekeeping is done.
+    /// The leader's housekeeping, or a step of a restore, is done.
     Done,
 }
 
@@ -84,6 +84,10 @@ pub enum Refusal {
     MetadataTooLong,
     /// The board is not in the state in which the change was wanted.
     ConditionFailed,
+    /// The restore is not in progress, or lacks an earlier part.
+    RestoreEnded,
+    /// These bytes are not the next part of any board. The restore has ended.
+    InvalidPart,
     /// The idempotency key was used for a different request.
     KeyReused,
     /// The key is unknown, but may have been dropped: an earlier copy of the request may count.
@@ -116,7 +120,7 @@ pub(crate) const fn to_stored(outcome: Outcome) -> reply::Outcome {
         Err(Refusal::TooManyBoards) => Stored::Refused(Code::TooManyBoards),
         Err(Refusal::BoardOfVotes) => Stored::Refused(Code::BoardOfVotes),
         Err(Refusal::BoardNotEmpty) => Stored::Refused(Code::BoardNotEmpty),
-        Err(Refusal::InvalidRules) => Stored::Refused(Code::InvalidRules),
+        Err(Refusal::InvalidRules | Refusal::InvalidPart) => Stored::Refused(Code::InvalidRules),
         Err(Refusal::TooManyEvictions | Refusal::TooManyBans) => {
             Stored::Refused(Code::TooManyToDrop)
         }
@@ -129,6 +133,8 @@ pub(crate) const fn to_stored(outcome: Outcome) -> reply::Outcome {
         }
         Err(Refusal::NameTaken) => Stored::Refused(Code::PlayerExists),
         Err(Refusal::MetadataTooLong) => Stored::Refused(Code::MetadataTooLong),
-        Err(Refusal::ConditionFailed) => Stored::Refused(Code::ConditionFailed),
+        Err(Refusal::ConditionFailed | Refusal::RestoreEnded) => {
+            Stored::Refused(Code::ConditionFailed)
+        }
     }
 }

@@ -70,6 +70,18 @@
 //! | 8 | how many points of the timeline follow, ascending |
 //! | 8, 8 | *point*: a timestamp, and an index up to which no entry is later |
 //!
+//! Version 7 is version 6 with the following after the timeline. A node writes it only while a board
+//! is being restored.
+//!
+//! | bytes | version 7 |
+//! |---|---|
+//! | 8 | how many restores follow |
+//! | text, 1, 1, 1 | *restore*: its board; whether it replaces, merges, forces |
+//! | 8, 8, 8, 8, 8 | *restore*: its id, the time of its last step, the number of its parts, the ranking and the change of its last line |
+//! | board | *restore*, if it has a part |
+//! | 8 | *restore*: how many commands of its backlog follow |
+//! | 8, 8, number and bytes | *command*: its index, its time, its length and its bytes |
+//!
 //! Version 1 had no rules, no seasons and no metadata: a board had its name and one ranking.
 //!
 //! No bytes follow. The digest covers the records; the hash at the end also covers the limits, the
@@ -95,8 +107,10 @@ use crate::leaderboard::Leaderboard;
 use crate::ranking::names::NameStore;
 use crate::ranking::standings::Standings;
 use crate::rules::RulesChange;
+use crate::staging::Stagings;
 use crate::version::Version;
 
+mod outline;
 pub(crate) mod read;
 mod source;
 pub use read::{Contents, check};
@@ -111,6 +125,8 @@ const VERSION_4: u8 = 4;
 const VERSION_5: u8 = 5;
 /// The version with the version of commands, and the watermarks of dropped keys.
 const VERSION_6: u8 = 6;
+/// The version with boards that are being restored.
+const VERSION_7: u8 = 7;
 /// The first version, which is still readable.
 const VERSION_1: u8 = 1;
 const HASH_BYTES: usize = size_of::<u128>();
@@ -136,6 +152,7 @@ pub struct Captured {
     raised_at: LogIndex,
     watermarks: [Watermark; 3],
     timeline: Timeline,
+    stagings: Stagings,
     digest: Digest,
 }
 
@@ -157,6 +174,7 @@ impl Leaderboard {
             raised_at: self.raised_at(),
             watermarks: self.keys().watermarks().map(Watermark::clone),
             timeline: self.keys().timeline().clone(),
+            stagings: self.stagings.clone(),
             digest: self.digest(),
         }
     }
@@ -200,8 +218,7 @@ impl Leaderboard {
 impl Captured {
     /// Writes the bytes of the snapshot.
     pub(crate) fn write(&self, to: &mut dyn io::Write) -> io::Result<()> {
-        let mut out =
-            HashingWriter { to, hash: Xxh3::new(), gathered: Vec::with_capacity(BUFFER_BYTES) };
+        let mut out = HashingWriter::new(to);
         let head = out.buffer()?;
         let version = self.min_format_version();
         head.push(version);
@@ -211,7 +228,7 @@ impl Captured {
         put_limits(head, self.limits);
         put_element_count(head, self.boards.len());
         for board in &self.boards {
-            self.write_board(board, version, &mut out)?;
+            write_board(board, &self.names, version, &mut out)?;
         }
         put_element_count(out.buffer()?, self.keys.len());
         for record in self.keys.iter() {
@@ -233,13 +250,18 @@ impl Captured {
             self.watermarks.iter().for_each(|watermark| watermark.encode_into(tail));
             self.timeline.encode_into(tail);
         }
+        if version >= VERSION_7 {
+            self.write_stagings(&mut out)?;
+        }
         out.buffer()?.extend_from_slice(&self.digest.get().to_le_bytes());
         out.finish()
     }
 
     /// The oldest version that can hold the state, so that older releases read it if they can.
     fn min_format_version(&self) -> u8 {
-        if self.commands > Version::BASE {
+        if !self.stagings.is_empty() {
+            VERSION_7
+        } else if self.commands > Version::BASE {
             VERSION_6
         } else if self.bans.len() > 0
             || self.boards.iter().any(|board| board.version.extends_boards())
@@ -254,70 +276,85 @@ impl Captured {
         }
     }
 
-    fn write_board(
-        &self,
-        board: &BoardState,
-        version: u8,
-        out: &mut HashingWriter<'_>,
-    ) -> io::Result<()> {
-        let head = out.buffer()?;
-        codec::put_short_string(head, board.id.as_str());
-        head.put_u64_le(board.created.0);
-        RulesChange::diff_from_default(&board.rules).encode_into(head);
-        if version >= VERSION_5 {
-            head.put_u8(board.version.extends_boards().into());
-        }
-        if board.version.extends_boards() {
-            board.encode_extension(head);
-            for names in [&board.effects.1.ended, &board.effects.1.discarded] {
-                out.write_strings(names.len(), names.iter().map(|name| &**name))?;
+    fn write_stagings(&self, out: &mut HashingWriter<'_>) -> io::Result<()> {
+        put_element_count(out.buffer()?, self.stagings.len());
+        for (name, staging) in &self.stagings {
+            staging.encode_head(name, out.buffer()?);
+            if let Some(board) = &staging.board {
+                write_board(board, &self.names, VERSION_7, out)?;
             }
-        }
-        self.write_ranking(&board.all_time, out)?;
-        put_element_count(out.buffer()?, board.open.len());
-        put_element_count(out.buffer()?, board.ended.len());
-        for season in board.open.iter().chain(&board.ended) {
-            let head = out.buffer()?;
-            codec::put_short_string(head, &season.name);
-            head.put_u8(match season.kind {
-                SeasonKind::Calendar(Window::Day) => 0,
-                SeasonKind::Calendar(Window::Week) => 1,
-                SeasonKind::Calendar(Window::Month) => 2,
-                SeasonKind::Named => 3,
-            });
-            head.put_u64_le(season.from.0);
-            let (kind, until) = match season.until {
-                SeasonEnd::Open => (0, Timestamp::default()),
-                SeasonEnd::Planned(end) => (1, end),
-                SeasonEnd::Ended(end) => (2, end),
-            };
-            head.put_u8(kind);
-            head.put_u64_le(until.0);
-            if version >= VERSION_5 {
-                head.put_u8(season.seal.is_some().into());
+            put_element_count(out.buffer()?, staging.backlog().len());
+            for (by, command) in staging.backlog() {
+                let record = out.buffer()?;
+                record.put_u64_le(by.index.0);
+                record.put_u64_le(by.now.0);
+                codec::put_varint_bytes(record, command);
             }
-            if let Some(seal) = season.seal {
-                head.put_u64_le(seal.index.0);
-                head.put_u128_le(seal.digest.get());
-            }
-            self.write_ranking(&season.standings, out)?;
         }
         Ok(())
     }
+}
 
-    fn write_ranking(&self, standings: &Standings, out: &mut HashingWriter<'_>) -> io::Result<()> {
-        let head = out.buffer()?;
-        head.put_u64_le(standings.change_count());
-        head.put_u64_le(standings.len());
-        for row in standings.rows_after(&self.names, 0) {
-            let line = out.buffer()?;
-            codec::put_short_string(line, row.player);
-            line.put_i64_le(row.place.score.get());
-            line.put_u64_le(row.place.seq);
-            codec::put_varint_bytes(line, row.metadata.unwrap_or_default().as_bytes());
-        }
-        Ok(())
+fn write_board(
+    board: &BoardState,
+    players: &NameStore,
+    version: u8,
+    out: &mut HashingWriter<'_>,
+) -> io::Result<()> {
+    let head = out.buffer()?;
+    codec::put_short_string(head, board.id.as_str());
+    head.put_u64_le(board.created.0);
+    RulesChange::diff_from_default(&board.rules).encode_into(head);
+    if version >= VERSION_5 {
+        head.put_u8(board.version.extends_boards().into());
     }
+    if board.version.extends_boards() {
+        board.encode_extension(head);
+        for names in [&board.effects.1.ended, &board.effects.1.discarded] {
+            out.write_strings(names.len(), names.iter().map(|name| &**name))?;
+        }
+    }
+    write_ranking(&board.all_time, players, out)?;
+    put_element_count(out.buffer()?, board.open.len());
+    put_element_count(out.buffer()?, board.ended.len());
+    for season in board.open.iter().chain(&board.ended) {
+        let head = out.buffer()?;
+        codec::put_short_string(head, &season.name);
+        head.put_u8(match season.kind {
+            SeasonKind::Calendar(Window::Day) => 0,
+            SeasonKind::Calendar(Window::Week) => 1,
+            SeasonKind::Calendar(Window::Month) => 2,
+            SeasonKind::Named => 3,
+        });
+        head.put_u64_le(season.from.0);
+        let (kind, until) = match season.until {
+            SeasonEnd::Open => (0, Timestamp::default()),
+            SeasonEnd::Planned(end) => (1, end),
+            SeasonEnd::Ended(end) => (2, end),
+        };
+        head.put_u8(kind);
+        head.put_u64_le(until.0);
+        if version >= VERSION_5 {
+            head.put_u8(season.seal.is_some().into());
+        }
+        if let Some(seal) = season.seal {
+            head.put_u64_le(seal.index.0);
+            head.put_u128_le(seal.digest.get());
+        }
+        write_ranking(&season.standings, players, out)?;
+    }
+    Ok(())
+}
+
+fn write_ranking(
+    standings: &Standings,
+    players: &NameStore,
+    out: &mut HashingWriter<'_>,
+) -> io::Result<()> {
+    let head = out.buffer()?;
+    head.put_u64_le(standings.change_count());
+    head.put_u64_le(standings.len());
+    standings.rows_after(players, 0).try_for_each(|row| out.buffer().map(|it| row.encode_into(it)))
 }
 
 /// A writer that hashes its output.
@@ -328,7 +365,11 @@ struct HashingWriter<'a> {
     gathered: Vec<u8>,
 }
 
-impl HashingWriter<'_> {
+impl<'a> HashingWriter<'a> {
+    fn new(to: &'a mut dyn io::Write) -> Self {
+        Self { to, hash: Xxh3::new(), gathered: Vec::with_capacity(BUFFER_BYTES) }
+    }
+
     /// The buffer for the next few bytes.
     fn buffer(&mut self) -> io::Result<&mut Vec<u8>> {
         // No single call puts more bytes than this.

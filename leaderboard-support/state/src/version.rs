@@ -68,6 +68,12 @@ impl Version {
         self >= Self::V6
     }
 
+    /// Whether boards can be restored, and scores can count for all time only.
+    #[must_use]
+    pub fn takes_old_data(self) -> bool {
+        self >= Self::V6
+    }
+
     /// Whether a board keeps seasons that end without players.
     pub(crate) fn keeps_empty_seasons(self) -> bool {
         self >= Self::V5

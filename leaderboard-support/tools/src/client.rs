@@ -121,6 +121,12 @@ impl Client {
         Self { cluster_id: Arc::default(), latest_index: Arc::default(), ..self.clone() }
     }
 
+    /// The same client, for the cluster with this id only.
+    pub(crate) fn for_cluster(&self, id: u128) -> Self {
+        let id = HeaderValue::try_from(format!("{id:032x}")).expect("hexadecimal digits");
+        Self { cluster_id: Arc::new(id.into()), ..self.for_any_cluster() }
+    }
+
     /// Keeps to the cluster of this view, unless it has one already. False if that is another one.
     fn pin_cluster(&self, view: &ClusterView) -> bool {
         // An empty node has no cluster yet.

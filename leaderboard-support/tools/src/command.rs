@@ -23,7 +23,7 @@ pub enum ClientCommand {
     /// Take a snapshot on the nodes now
     #[command(after_help = snapshot::SNAPSHOT_HELP)]
     Snapshot(snapshot::SnapshotArgs),
-    /// Save the state of a cluster, and start a new cluster from it
+    /// Back up a cluster, undo a mistake, and restore a board or the cluster
     #[command(after_help = backup::BACKUP_HELP)]
     Backup(backup::BackupArgs),
     /// List, create, change and delete boards
@@ -83,6 +83,12 @@ impl ClientCommand {
     #[must_use]
     pub const fn opens_many_files(&self) -> bool {
         matches!(self, Self::Backup(_))
+    }
+
+    /// Whether the command runs until it is stopped, and writes a log.
+    #[must_use]
+    pub const fn is_service(&self) -> bool {
+        matches!(self, Self::Backup(args) if args.is_service())
     }
 
     /// Whether the command can share a process with others: it starts no threads of its own.

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`ClientCommand`] | the commands for a running cluster: `admin` for operators, `scores` for everybody |
 //! | `client` | their HTTP client: endpoints, failover, retries |
+//! | `archive` | the files of a continuous backup, and the replay of their log |
 //! | [`offline`] | commands for files: logs, certificates, manual pages |
 //! | [`launcher`] | `leaderboard cluster`, which supervises a cluster's processes on one machine |
 //! | [`output`], [`exit`] | what commands print, and their exit codes |
@@ -12,6 +13,7 @@
 //! `leaderboard-app` re-exports the stable API. The rest is public for that crate alone.
 
 mod admin;
+mod archive;
 mod client;
 mod command;
 pub mod data_home;

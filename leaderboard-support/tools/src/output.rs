@@ -6,6 +6,7 @@ pub mod console;
 pub(crate) mod escape;
 pub(crate) mod progress;
 pub(crate) mod table;
+pub(crate) mod text;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Output {

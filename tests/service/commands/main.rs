@@ -12,6 +12,7 @@ mod scores;
 mod single_node;
 mod starting;
 mod tls;
+mod undo;
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;

@@ -71,6 +71,9 @@ struct Cluster {
     /// By how much the time of the boards is ahead of the clocks, because a leader's clock was.
     /// Until the clocks reach it, days, weeks and months stand still.
     boards_ahead_seconds: u64,
+    /// How long ago a continuous backup last told this node that it is up to date; `null` if none has
+    /// since the node's start. It tells only one node at a time.
+    backup_age_seconds: Option<u64>,
     log: Log,
     /// The disk with the data directory, if the system reports it.
     disk: Option<Disk>,
@@ -270,6 +273,7 @@ pub(crate) async fn get_cluster(api: Arc<Api>, request: Request) -> Result<Respo
         outdated_members: raft.membership.nodes().filter(is_outdated).map(NodeId::get).collect(),
         links: links.collect(),
         boards_ahead_seconds: ahead.as_secs(),
+        backup_age_seconds: api.backup_monitor.age().map(|it| it.as_secs()),
         log: Log::from_status(&status.log, api.raft.missing_log(), applied),
         disk: api.disk.latest().map(Disk::from),
         memory: api.memory.usage(),
@@ -471,6 +475,7 @@ impl Cluster {
             incarnation: "0000000000000000000000006943f5a1".to_owned(),
             links: vec![link(2), link(3)],
             boards_ahead_seconds: 0,
+            backup_age_seconds: Some(0),
             log: Log {
                 space: "ample",
                 limping: false,

@@ -15,6 +15,7 @@ use serde::Serialize;
 
 use super::operations::{read_params, refuse_if_stopping};
 use crate::rest::support::api::Api;
+use crate::rest::support::audit::Audit;
 use crate::rest::support::problem::{Code, Problem};
 use crate::rest::support::response::json;
 
@@ -30,6 +31,7 @@ struct Reset {
 
 /// Requires the leader, which knows the clocks of all nodes, and clocks that agree.
 pub(crate) async fn reset_board_time(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let audit: Audit = request.extensions().get().cloned().unwrap_or_default();
     let (_, deadline) = read_params(api.request_timeout, request, &[]).await?;
     refuse_if_stopping(&api)?;
     let status = api.raft.status();
@@ -67,8 +69,9 @@ pub(crate) async fn reset_board_time(api: Arc<Api>, request: Request) -> Result<
     if ahead <= AHEAD_MAX {
         return Ok(json(&Reset { ahead_seconds: 0 }));
     }
-    let command =
-        Command::from(Action::SetTime { now, back: true }).encode(api.command_version.at_least());
+    let mut command = Command::from(Action::SetTime { now, back: true });
+    command.provenance = audit.provenance();
+    let command = command.encode(api.command_version.at_least());
     let done = api.raft.propose_within(command, deadline.remaining()).await;
     done.map_err(|error| Problem::from_write_error(&error, true))?;
     tracing::warn!(target: LOG_TARGET, "the time of the boards was set back by {} s", ahead.as_secs());

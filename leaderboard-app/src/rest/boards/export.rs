@@ -37,7 +37,7 @@ pub(super) async fn export(api: Arc<Api>, request: Request) -> Result<Response, 
     let mut params = Params::from_query(request.uri().query(), allowed)?;
     let query = RankingQuery::from_request(&request, &mut params, api.request_timeout)?;
     let format = enum_param(&mut params, "format")?.unwrap_or(Format::Csv);
-    let for_spreadsheet = flag(&mut params, "spreadsheet")?;
+    let for_spreadsheet = params.flag("spreadsheet")?;
     let (media_type, extension) = match format {
         Format::Json | Format::Jsonl if for_spreadsheet => {
             return Err(Problem::client_error(
@@ -95,13 +95,6 @@ fn write_export(
     }
     writer.finish(&mut piece);
     if piece.is_empty() { Ok(()) } else { to.write_all(&piece) }
-}
-
-/// A parameter that is `true` or `false`, and false if it is missing.
-pub(super) fn flag(params: &mut Params, name: &str) -> Result<bool, Problem> {
-    let wrong =
-        |_| Problem::client_error(Code::WrongType, format!("`{name}` must be true or false."));
-    params.text(name)?.map_or(Ok(false), |text| text.parse().map_err(wrong))
 }
 
 /// One of a few values, if it was given.

@@ -23,9 +23,9 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::task::yield_now;
 
-use super::export::{enum_param, flag};
+use super::export::enum_param;
 use super::names;
-use super::scores::validate_season_name;
+use super::scores::target_season;
 use crate::rest::support::api::Api;
 use crate::rest::support::params::Params;
 use crate::rest::support::problem::{Code, Problem};
@@ -58,6 +58,7 @@ const PARAMETERS: &[&str] = &[
     "separator",
     "list",
     "season",
+    "all_time_only",
     "dry_run",
     "strict",
 ];
@@ -113,9 +114,8 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     let writing = WriteOptions::from_head(&head, api.request_timeout)?.for_batch(SCORES_MAX);
     let mut params = Params::from_query(head.uri.query(), PARAMETERS)?;
     let mut hints = hints(&mut params, parse_upload_charset(&head.headers)?)?;
-    let (is_dry_run, is_strict) = (flag(&mut params, "dry_run")?, flag(&mut params, "strict")?);
-    let season = params.text("season")?;
-    season.as_deref().map_or(Ok(()), validate_season_name)?;
+    let (is_dry_run, is_strict) = (params.flag("dry_run")?, params.flag("strict")?);
+    let season = target_season(params.text("season")?, params.flag("all_time_only")?)?;
     let file = request::read_body(&head.headers, body, writing.deadline).await?;
     hints.board_scale = board_scale(&api, &board, writing.deadline).await?;
     let slot = api.memory.acquire_import_slot()?;
@@ -379,9 +379,15 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         )
         .query("strict", "Fail if any row is refused, not only if all are.", &flag)
         .query("season", "Count the scores only while this season is open.", &text)
+        .query("all_time_only", "Count the scores in no season: for old data.", &flag)
         .request_body(true, &content)
         .idempotent_write()
-        .error_codes(&[Code::UnclearFile, Code::SeasonOver])
+        .error_codes(&[
+            Code::UnclearFile,
+            Code::SeasonOver,
+            Code::NodesDiffer,
+            Code::ConflictingParameters,
+        ])
         .json_response(StatusCode::OK, "What counted", &example)
         .finish();
 }

@@ -8,7 +8,7 @@ use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::log::change::SCORES_MAX;
-use leaderboard_app_state::model::{Action, Applied, Outcome, Refusal};
+use leaderboard_app_state::model::{ALL_TIME_ONLY, Action, Applied, Outcome, Refusal};
 use leaderboard_app_state::rules::{SeasonName, SeasonNameError};
 use leaderboard_app_state::types::{BoardId, Player, Score};
 use raft_grpc::LogPosition;
@@ -236,12 +236,10 @@ impl ParsedScore {
 /// `POST /v1/boards/{board}/scores`: submits one score, or several that are decided independently.
 pub(super) async fn submit(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
-    let allowed = &["player", "score", "metadata", "scores", "season"];
+    let allowed = &["player", "score", "metadata", "scores", "season", "all_time_only"];
     let (mut params, writing) = WriteOptions::parse(request, allowed, api.request_timeout).await?;
-    let season = params.text("season")?;
-    if let Some(season) = &season {
-        validate_season_name(season)?;
-    }
+    let season =
+        target_season(params.text("season")?, params.boolean("all_time_only")?.unwrap_or(false))?;
     if let Some(rows) = read_batch(&mut params)? {
         let rows = normalize_player_names(&api, &writing, rows).await?;
         return submit_batch(
@@ -345,9 +343,24 @@ fn read_batch(
     Ok(rows)
 }
 
+/// The `season` of a command, from the two parameters that choose it.
+pub(super) fn target_season(
+    season: Option<String>,
+    is_all_time_only: bool,
+) -> Result<Option<String>, Problem> {
+    match season {
+        None => Ok(is_all_time_only.then(|| ALL_TIME_ONLY.to_owned())),
+        Some(_) if is_all_time_only => Err(Problem::client_error(
+            Code::ConflictingParameters,
+            "Give `season` or `all_time_only`, not both.",
+        )),
+        Some(name) => validate_season_name(&name).map(|()| Some(name)),
+    }
+}
+
 /// Checks the name of a season that must still be open. An alias such as `week` is refused, because
 /// it always means an open season.
-pub(super) fn validate_season_name(name: &str) -> Result<(), Problem> {
+fn validate_season_name(name: &str) -> Result<(), Problem> {
     let detail = match SeasonName::new(name) {
         Ok(_) => return Ok(()),
         Err(SeasonNameError::Name(error)) => format!("`season` {error}."),
@@ -379,10 +392,13 @@ pub(super) fn add_to_openapi(document: &mut Document) {
     };
     let mut one = score.clone();
     one["season"] = name.clone();
+    one["all_time_only"] =
+        json!({ "type": "boolean", "description": "Count in no season: for old data." });
     let items = object(&score, &["player", "score"][..]);
     let several = json!({
         "scores": { "type": "array", "items": items, "minItems": 1, "maxItems": SCORES_MAX },
         "season": name,
+        "all_time_only": one["all_time_only"],
     });
     let schema =
         json!({ "oneOf": [object(&one, &["player", "score"]), object(&several, &["scores"])] });
@@ -401,6 +417,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         .error_codes(&[
             Code::ConflictingParameters,
             Code::SeasonOver,
+            Code::NodesDiffer,
             Code::PlayerBanned,
             Code::ScoreOutOfBounds,
             Code::MetadataTooLong,

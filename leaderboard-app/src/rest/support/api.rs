@@ -10,6 +10,7 @@ use leaderboard_app_state::leaderboard::Leaderboard;
 use raft_grpc::{NodeId, RaftHandle};
 use tokio::sync::{Semaphore, watch};
 
+use super::backup_monitor::BackupMonitor;
 use super::memory;
 use crate::feeds::streams::Streams;
 use crate::tasks::command_version::CommandVersion;
@@ -35,6 +36,7 @@ pub(crate) struct Api {
     pub(crate) listeners: Arc<Semaphore>,
     /// Slots for clients that take backups.
     pub(crate) backups: Arc<Semaphore>,
+    pub(crate) backup_monitor: BackupMonitor,
     /// Slots for clients that export boards.
     pub(crate) exports: Arc<Semaphore>,
     /// The boards that clients follow.

@@ -12,7 +12,7 @@ use leaderboard_app_process::memory_limit;
 use leaderboard_app_state::idempotency::{IdempotencyKey, SMALL_MAX};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::memory::{Footprint, Growth};
-use leaderboard_app_state::model::Action;
+use leaderboard_app_state::model::{Action, RestoreStep};
 use raft_env::sim;
 use raft_grpc::{Consistency, NodeConfig, NodeId, RaftHandle};
 use schemars::JsonSchema;
@@ -366,10 +366,14 @@ fn format_bytes(bytes: u64) -> String {
 
 /// The memory that an action takes if all that it names is new.
 fn max_growth_bytes(action: &Action<'_>) -> usize {
-    if let Action::SetBoard { .. } = action {
-        return BOARD_BYTES;
+    match action {
+        Action::SetBoard { .. } => BOARD_BYTES,
+        // A row has about twenty bytes or more.
+        Action::Restore { step: RestoreStep::Part { bytes, .. }, .. } => {
+            bytes.len() / 20 * LINE_BYTES
+        }
+        _ => action.scores().iter().map(|it| LINE_BYTES + it.metadata.map_or(0, str::len)).sum(),
     }
-    action.scores().iter().map(|score| LINE_BYTES + score.metadata.map_or(0, str::len)).sum()
 }
 
 #[cfg(test)]

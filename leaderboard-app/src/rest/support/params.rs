@@ -206,6 +206,13 @@ impl Params {
         }
     }
 
+    /// A parameter of the query that is `true` or `false`, and false if it is missing.
+    pub(crate) fn flag(&mut self, name: &str) -> Result<bool, Problem> {
+        let wrong =
+            |_| Problem::client_error(Code::WrongType, format!("`{name}` must be true or false."));
+        self.text(name)?.map_or(Ok(false), |text| text.parse().map_err(wrong))
+    }
+
     /// A whole number within a range, if it was given.
     pub(crate) fn integer(
         &mut self,

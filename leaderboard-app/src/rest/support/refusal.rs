@@ -95,6 +95,17 @@ const fn fixed_explanation(refusal: Refusal) -> Option<(Code, &'static str)> {
             Code::ConditionFailed,
             "The state has changed since the one with this entity tag; read it again.",
         ),
+        R::RestoreEnded => (
+            Code::ConditionFailed,
+            "The restore is not in progress: another one has begun, the board was deleted, it has \
+             paused for ten minutes, or later changes were too many or did not fit. Begin it again; \
+             for a very busy board, while fewer scores arrive.",
+        ),
+        R::InvalidPart => (
+            Code::InvalidRules,
+            "This is not the next part of a valid board, so the restore has ended. Only a board with \
+             the rules of `default` can replace that one.",
+        ),
         R::KeyReused => (
             Code::IdempotencyKeyReused,
             "The Idempotency-Key was used for a different request; use a new one for each request.",

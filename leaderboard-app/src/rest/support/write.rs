@@ -12,7 +12,7 @@ use leaderboard_app_state::idempotency::IdempotencyKey;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::condition::Condition;
 use leaderboard_app_state::model::{
-    self, Action, Applied, Command, Outcome, Outcomes, Refusal, Since,
+    self, ALL_TIME_ONLY, Action, Applied, Command, Outcome, Outcomes, Provenance, Refusal, Since,
 };
 use leaderboard_app_state::types::{self, BoardId};
 use raft_grpc::{Consistency, LogIndex, LogPosition, ReadGuard};
@@ -20,6 +20,7 @@ use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::api::Api;
+use super::audit::Audit;
 use super::params::Params;
 use super::problem::{Code, Problem};
 use super::refusal::{not_understood, refusal_to_problem};
@@ -38,6 +39,7 @@ pub(crate) struct WriteOptions {
     condition: Condition,
     pub(crate) deadline: Deadline,
     token: Option<Arc<PlayerToken>>,
+    audit: Audit,
 }
 
 impl WriteOptions {
@@ -91,7 +93,8 @@ impl WriteOptions {
         let since = request::idempotency_since(headers)?
             .filter(|_| key.is_some())
             .map(|index| Since::new(index, 1));
-        Ok(Self { key, since, condition: etag::parse_if_match(headers)?, deadline, token })
+        let audit = head.extensions.get().cloned().unwrap_or_default();
+        Ok(Self { key, since, condition: etag::parse_if_match(headers)?, deadline, token, audit })
     }
 
     /// The options for a request with up to so many scores.
@@ -177,6 +180,7 @@ impl WriteOptions {
         (command.key, command.since) = (self.key.as_ref().map(IdempotencyKey::as_str), self.since);
         (command.condition, command.veto) =
             (self.condition.clone(), veto.as_ref().map(|it| it.refusal));
+        command.provenance = self.audit.provenance();
         let decided = self.commit(api, &command).await?;
         match veto.filter(|veto| decided.response.outcome() == Err(veto.refusal)) {
             Some(veto) => Err(decided.add_position_to_problem(veto.problem)),
@@ -185,12 +189,24 @@ impl WriteOptions {
     }
 
     async fn commit(&self, api: &Api, command: &Command<'_>) -> Result<WriteResult, Problem> {
-        // An older version would lose `since`, and nothing else.
-        let version = match command.since {
-            Some(_) => api.command_version.current(self.deadline.remaining()).await,
-            None => Ok(api.command_version.at_least()),
+        let is_old_data = matches!(
+            command.action,
+            Action::Restore { .. } | Action::Submit { season: Some(ALL_TIME_ONLY), .. }
+        );
+        // An older version would lose these, and nothing else.
+        let version = match command.since.is_some()
+            || is_old_data
+            || command.provenance != Provenance::default()
+        {
+            true => api.command_version.current(self.deadline.remaining()).await,
+            false => Ok(api.command_version.at_least()),
         };
-        let bytes = command.encode(version.map_err(Problem::from_read_before_write)?);
+        let version = version.map_err(Problem::from_read_before_write)?;
+        if is_old_data && !version.takes_old_data() {
+            let detail = "A member still runs release 0.1.1, which cannot do this. Finish the upgrade first.";
+            return Err(Problem::client_error(Code::NodesDiffer, detail));
+        }
+        let bytes = command.encode(version);
         let has_key = self.key.is_some();
         let applied = api.raft.propose_within(bytes.clone(), self.deadline.remaining()).await;
         let applied = applied.map_err(|error| Problem::from_write_error(&error, has_key))?;

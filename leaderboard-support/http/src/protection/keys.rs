@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::hint::black_box;
+use std::sync::Arc;
 
 use clap::ValueEnum;
 use followed_files::{Content, FileError};
@@ -46,11 +47,42 @@ impl fmt::Display for Scope {
     }
 }
 
+/// What a key may do, which the manual calls its scope too: a [`Scope`], and perhaps some routes
+/// beyond that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[non_exhaustive]
+pub enum Role {
+    /// Read rankings, the cluster's status and metrics
+    Read,
+    /// Read, and submit scores
+    Submit,
+    /// Read, and take backups
+    Backup,
+    /// Everything, including changes of boards and members
+    Admin,
+}
+
+impl Role {
+    pub(super) const fn scope(self) -> Scope {
+        match self {
+            Self::Read | Self::Backup => Scope::Read,
+            Self::Submit => Scope::Submit,
+            Self::Admin => Scope::Admin,
+        }
+    }
+}
+
+impl fmt::Display for Role {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.to_possible_value().map_or(Ok(()), |it| f.write_str(it.get_name()))
+    }
+}
+
 /// The entry of a key, without the key itself.
 #[derive(Debug)]
 pub(super) struct Key {
-    pub(super) name: String,
-    pub(super) scope: Scope,
+    pub(super) name: Arc<str>,
+    pub(super) role: Role,
     hash: Hash,
 }
 
@@ -109,17 +141,17 @@ impl Key {
         else {
             return Err("a key is NAME SCOPE sha256:HASH, as `leaderboard key new` prints it");
         };
-        let name = validate_name(name)?.to_owned();
-        let scope = Scope::from_str(scope, false);
-        let scope = scope.map_err(|_| "a scope is read, submit or admin")?;
+        let name = validate_name(name)?.into();
+        let role = Role::from_str(scope, false);
+        let role = role.map_err(|_| "a scope is read, submit, backup or admin")?;
         let hash = hash.strip_prefix(HASH_PREFIX).and_then(parse_hex_hash);
         let hash = hash.ok_or("a hash is `sha256:` and 64 hexadecimal digits")?;
-        Ok(Self { name, scope, hash })
+        Ok(Self { name, role, hash })
     }
 }
 
 /// The line of the file for this key.
-pub(super) fn format_key_line(name: &str, scope: Scope, secret: &str) -> String {
+pub(super) fn format_key_line(name: &str, scope: impl fmt::Display, secret: &str) -> String {
     format!("{name} {scope} {HASH_PREFIX}{}", hex::encode(&hash_secret(secret.as_bytes())))
 }
 
@@ -173,7 +205,8 @@ mod tests {
                     sha256:2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b\n";
         let second = format_key_line("ops", Scope::Admin, "other");
         let ring = KeyRing::parse(format!("{file}{second}").as_bytes()).unwrap();
-        let found = |secret: &str| ring.find(secret.as_bytes()).map(|key| (&*key.name, key.scope));
+        let found =
+            |secret: &str| ring.find(secret.as_bytes()).map(|key| (&*key.name, key.role.scope()));
         assert_eq!(found("secret"), Some(("game", Scope::Submit)));
         assert_eq!(found("other"), Some(("ops", Scope::Admin)));
         for nothing in ["", "Secret", "secret ", "game"] {

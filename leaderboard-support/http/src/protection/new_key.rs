@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use followed_files::Followed;
 
-use super::keys::{Scope, format_key_line, validate_name};
+use super::keys::{Role, format_key_line, validate_name};
 use super::tokens::SigningKeys;
 use crate::hex;
 
@@ -28,7 +28,7 @@ enum KeyCommand {
         name: String,
         /// What the key allows
         #[arg(long, value_name = "SCOPE")]
-        scope: Scope,
+        scope: Role,
     },
     /// Create a key that signs player tokens: prints its line, with the secret, for the --token-keys file
     NewSecret {

@@ -96,7 +96,7 @@ proptest! {
             prop_assert_eq!(state.apply_change(log_position(index), Timestamp(index), &command), expected);
             let (collector, names, boards) = state.name_gc_parts();
             (collector.turnover_left, collector.extra_work, collector.added) = (0, 0, names.total_added());
-            collector.run_gc_step(names, boards, &RecentChanges::default());
+            collector.run_gc_step(names, boards, &Stagings::new(), &RecentChanges::default());
             if index % 50 == 0 {
                 state = Leaderboard::from_snapshot(&state.to_snapshot()).unwrap();
             }

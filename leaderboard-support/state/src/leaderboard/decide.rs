@@ -106,7 +106,11 @@ impl Leaderboard {
             None if !self.condition_holds(command) => {
                 Outcomes::Single(Err(Refusal::ConditionFailed))
             }
-            None => self.execute(&command.action, *version, by),
+            None => {
+                let outcomes = self.execute(&command.action, *version, by);
+                self.update_stagings(&command.action, &outcomes, by);
+                outcomes
+            }
         }
     }
 

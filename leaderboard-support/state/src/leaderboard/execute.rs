@@ -9,7 +9,7 @@ use crate::board_rules::RulesChange;
 use crate::discard::drop_in_background;
 use crate::encoding::digest::Mark;
 use crate::log::change::Presence;
-use crate::log::model::Action;
+use crate::log::model::{ALL_TIME_ONLY, Action};
 use crate::log::response::Outcomes;
 use crate::outcome::{Applied, Outcome, Refusal};
 use crate::ranking::names::Names;
@@ -35,7 +35,7 @@ impl Leaderboard {
                 self.vote(board, &Submission { player, score: delta, metadata: None }, by)
             }
             Action::Submit { board, season, ref scores } => {
-                match self.submit(board, season, scores, by) {
+                match self.submit(board, season, scores, version, by) {
                     Ok(outcomes) => return Outcomes::PerScore(outcomes),
                     Err(refusal) => Err(refusal),
                 }
@@ -76,6 +76,7 @@ impl Leaderboard {
                 Ok(Applied::Done)
             }
             Action::RaiseVersion => self.raise_version(version, by),
+            Action::Restore { board, step } => self.restore_board(board, step, by),
         };
         if let Ok(Applied::PlayerRemoved(_) | Applied::PlayerRenamed(_) | Applied::Banned(_)) =
             outcome
@@ -114,15 +115,31 @@ impl Leaderboard {
         board: &str,
         season: Option<&str>,
         scores: &[Submission<'_>],
+        version: Version,
         by: ApplyContext,
     ) -> Result<Vec<Outcome>, Refusal> {
         let (board, names, bans) = self.board_for_write(board, by)?;
+        if season == Some(ALL_TIME_ONLY) && version.takes_old_data() {
+            let seasons = std::mem::take(&mut board.open);
+            let outcomes = Self::submit_each((board, names, bans), None, scores, by);
+            board.open = seasons;
+            return Ok(outcomes);
+        }
         let open = |name| board.find_open_season(name).ok_or(Refusal::SeasonNotOpen);
         let season = season.map(open).transpose()?;
+        Ok(Self::submit_each((board, names, bans), season, scores, by))
+    }
+
+    fn submit_each(
+        (board, names, bans): (&mut BoardState, &mut Names, &Bans),
+        season: Option<usize>,
+        scores: &[Submission<'_>],
+        by: ApplyContext,
+    ) -> Vec<Outcome> {
         if let [score] = scores
             && !bans.contains(score.player)
         {
-            return Ok(vec![board.submit(names, score, season, by)]);
+            return vec![board.submit(names, score, season, by)];
         }
         let mut outcomes = Vec::with_capacity(scores.len());
         for some in scores.chunks(READ_AHEAD) {
@@ -134,7 +151,7 @@ impl Leaderboard {
                 });
             }
         }
-        Ok(outcomes)
+        outcomes
     }
 
     fn set_board(

@@ -13,6 +13,7 @@
 //! | condition | the [state](super::condition) in which the action is wanted | 2, 3, and from 5 |
 //! | 1 | the number of the [refusal](reply::Refusal) that is the veto, or 0 | 3, and from 5 |
 //! | 1, number | 0; or 1 for at most one score, 2 for at most 20, 3 for more, and the index of [`Since`] | from 6 |
+//! | text, number | if 128 is added to the byte above, the [`Provenance`]: the name of the key or an empty text, the import or 0 | from 6 |
 //!
 //! | bytes | then, by the kind | in version 6, and in |
 //! |---|---|---|
@@ -33,15 +34,20 @@
 //! | text, text | 13, *end*; 14, *seal*; 15, *reopen*: the board, the season | 5 |
 //! | text | 16, *ban*; 17, *lift a ban*: the player | 5 |
 //! | | 18, *raise the version* | |
+//! | text, 1 | 19, *restore*: the board; 0 to begin, 1 for a part, 2 to finish, 3 to cancel | |
+//! | 1, 1, 1 | *begin*: whether it replaces, merges, forces | |
+//! | number, number, number and bytes | the id; unless it cancels, the number of earlier parts; of a *part*, its length and its bytes | |
 //!
 //! No bytes follow. [`Version`] says how the versions differ in meaning.
+
+use std::num::NonZeroU64;
 
 use bytes::{BufMut as _, Bytes};
 use raft_state_machine::{LogIndex, Timestamp};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::condition::Condition;
-use super::model::{Action, Command, Presence, SCORES_MAX};
+use super::model::{Action, Command, Presence, Provenance, SCORES_MAX};
 use crate::board::{SeasonAction, Submission};
 use crate::board_rules::RulesChange;
 use crate::encoding::codec::{self, DecodeError, Reader};
@@ -54,6 +60,7 @@ use crate::rules::{self, METADATA_BYTES_MAX};
 use crate::version::Version;
 use crate::{reply, types};
 
+mod restore;
 pub(super) mod vote;
 
 use vote::{VoteRef, vote_fingerprint};
@@ -76,6 +83,7 @@ pub(super) mod kind {
     pub(crate) const BAN: u8 = 16;
     pub(crate) const UNBAN: u8 = 17;
     pub(crate) const RAISE_VERSION: u8 = 18;
+    pub(crate) const RESTORE: u8 = 19;
 }
 
 pub(super) const PRESENCES: [Presence; 3] = [Presence::Present, Presence::Either, Presence::Absent];
@@ -92,7 +100,7 @@ pub(super) const fn has_kind(version: u8, kind: u8) -> bool {
             | (1..=3, SUBMIT..=REMOVE_FROM_SEASON)
             | (4, TRIM_KEYS)
             | (5, SET_BOARD | END_SEASON..=UNBAN)
-            | (6, VOTE..=RAISE_VERSION)
+            | (6, VOTE..=RESTORE)
     )
 }
 
@@ -140,7 +148,7 @@ impl Command<'_> {
 
     /// Encodes the command in a version that has its kind, without the parts that this lacks.
     pub(super) fn encode_as(&self, version: Version) -> Bytes {
-        let Self { action, key, since, condition, veto } = self;
+        let Self { action, key, since, condition, veto, provenance } = self;
         if let (Action::Vote { board, player, delta }, Version::V1) = (action, version) {
             return VoteRef::new(board, player, *delta, *key).encode();
         }
@@ -161,7 +169,7 @@ impl Command<'_> {
             }
         }
         if version >= Version::V6 {
-            put_since(&mut bytes, *since);
+            put_origin(&mut bytes, *since, *provenance);
         }
         action.encode_into(&mut bytes, version);
         bytes.into()
@@ -208,7 +216,8 @@ impl<'a> Logged<'a> {
             if has_head_from(Version::V2) { Condition::read(reader)? } else { Condition::Always };
         let veto = if has_head_from(Version::V3) { reader.u8()? } else { 0 };
         let veto = (veto != 0).then(|| reply::Refusal::from_code(veto)).transpose()?;
-        let since = if has_head_from(Version::V6) { read_since(reader)? } else { None };
+        let (since, provenance) =
+            if has_head_from(Version::V6) { read_origin(reader)? } else { Default::default() };
         let request = reader.0;
         let action = Action::read(kind, version, reader)?;
         reader.expect_end()?;
@@ -217,7 +226,8 @@ impl<'a> Logged<'a> {
         }
         let fingerprint = fingerprint(&action, version, request);
         let veto = veto.map(|code| action.refusal(code));
-        Ok(Self { command: Command { action, key, since, condition, veto }, version, fingerprint })
+        let command = Command { action, key, since, condition, veto, provenance };
+        Ok(Self { command, version, fingerprint })
     }
 
     /// The idempotency key with the fingerprint of the request.
@@ -261,6 +271,7 @@ impl<'a> Action<'a> {
             Self::Ban { .. } => kind::BAN,
             Self::Unban { .. } => kind::UNBAN,
             Self::RaiseVersion => kind::RAISE_VERSION,
+            Self::Restore { .. } => kind::RESTORE,
         }
     }
 
@@ -312,6 +323,10 @@ impl<'a> Action<'a> {
             }
             Self::ChangeSeason { board, season, .. } => put_names(bytes, [board, season]),
             Self::Ban { player } | Self::Unban { player } => put_names(bytes, [player]),
+            Self::Restore { board, step } => {
+                put_names(bytes, [board]);
+                restore::put_step(bytes, step);
+            }
         }
     }
 
@@ -363,6 +378,9 @@ impl<'a> Action<'a> {
             kind::BAN => Self::Ban { player: read_name(reader)? },
             kind::UNBAN => Self::Unban { player: read_name(reader)? },
             kind::RAISE_VERSION => Self::RaiseVersion,
+            kind::RESTORE => {
+                Self::Restore { board: read_name(reader)?, step: restore::read_step(reader)? }
+            }
             kind => return Err(DecodeError::UnknownKind(kind)),
         })
     }
@@ -376,17 +394,33 @@ pub(super) fn read_key<'a>(reader: &mut Reader<'a>) -> Result<Option<&'a str>, D
     Ok(key)
 }
 
-fn put_since(bytes: &mut Vec<u8>, since: Option<Since>) {
-    bytes.put_u8(since.map_or(0, |since| 1 + since.room as u8));
+const HAS_PROVENANCE: u8 = 128;
+
+fn put_origin(bytes: &mut Vec<u8>, since: Option<Since>, provenance: Provenance<'_>) {
+    let flag = if provenance == Provenance::default() { 0 } else { HAS_PROVENANCE };
+    bytes.put_u8(flag | since.map_or(0, |since| 1 + since.room as u8));
     if let Some(since) = since {
         codec::put_varint(bytes, since.index.0);
     }
+    if flag != 0 {
+        put_names(bytes, [provenance.key_name.unwrap_or_default()]);
+        codec::put_varint(bytes, provenance.import.map_or(0, NonZeroU64::get));
+    }
 }
 
-fn read_since(reader: &mut Reader<'_>) -> Result<Option<Since>, DecodeError> {
-    let Some(at) = reader.u8()?.checked_sub(1) else { return Ok(None) };
-    let room = Room::ALL.get(usize::from(at)).ok_or(DecodeError::Damaged("no such room"))?;
-    Ok(Some(Since { index: LogIndex(reader.varint()?), room: *room }))
+fn read_origin<'a>(
+    reader: &mut Reader<'a>,
+) -> Result<(Option<Since>, Provenance<'a>), DecodeError> {
+    let (first, mut since, mut provenance) = (reader.u8()?, None, Provenance::default());
+    if let Some(at) = (first & !HAS_PROVENANCE).checked_sub(1) {
+        let room = Room::ALL.get(usize::from(at)).ok_or(DecodeError::Damaged("no such room"))?;
+        since = Some(Since { index: LogIndex(reader.varint()?), room: *room });
+    }
+    if first & HAS_PROVENANCE != 0 {
+        provenance.key_name = Some(reader.read_short_string()?).filter(|it| !it.is_empty());
+        provenance.import = NonZeroU64::new(reader.varint()?);
+    }
+    Ok((since, provenance))
 }
 
 fn read_submit<'a>(reader: &mut Reader<'a>) -> Result<Action<'a>, DecodeError> {

@@ -2,6 +2,7 @@
 //! [`codec`](super::codec) maps it to the versions in the log, and the released types convert to it.
 
 use std::borrow::Cow;
+use std::num::NonZeroU64;
 
 use raft_state_machine::{LogIndex, Timestamp};
 
@@ -15,6 +16,10 @@ use crate::types::Score;
 
 /// The maximum number of scores in one command.
 pub const SCORES_MAX: usize = 1000;
+
+/// The `season` of scores that count in the ranking of all time only, from version 6 on. No season
+/// can have this name.
+pub const ALL_TIME_ONLY: &str = "all";
 
 /// An action, and the terms on which it is wanted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,11 +36,23 @@ pub struct Command<'a> {
     /// The proposer's refusal, for a reason that the state machine does not check. It is recorded
     /// under the key, unless that has a decision already.
     pub veto: Option<Refusal>,
+    /// Versions before 6 lack this.
+    pub provenance: Provenance<'a>,
+}
+
+/// Where an administrator's change or an import comes from. It has no effect on the state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Provenance<'a> {
+    /// The name of the API key.
+    pub key_name: Option<&'a str>,
+    /// The same number in all commands of one import.
+    pub import: Option<NonZeroU64>,
 }
 
 impl<'a> From<Action<'a>> for Command<'a> {
     fn from(action: Action<'a>) -> Self {
-        Self { action, key: None, since: None, condition: Condition::Always, veto: None }
+        let (condition, provenance) = (Condition::Always, Provenance::default());
+        Self { action, key: None, since: None, condition, veto: None, provenance }
     }
 }
 
@@ -46,7 +63,7 @@ impl<'a> From<Action<'a>> for Command<'a> {
 pub enum Action<'a> {
     /// Adds to a player's score.
     Vote { board: &'a str, player: &'a str, delta: Score },
-    /// Submits scores, each decided on its own, if `season` is open or `None`.
+    /// Submits scores, each decided on its own, if `season` is open, `None` or [`ALL_TIME_ONLY`].
     Submit { board: &'a str, season: Option<&'a str>, scores: Vec<Submission<'a>> },
     /// Creates a board, or changes its rules.
     SetBoard { board: &'a str, presence: Presence, rules: RulesChange },
@@ -77,6 +94,24 @@ pub enum Action<'a> {
     TrimKeys { through: LogIndex, count: u64 },
     /// Makes the version in which this command is written that of the cluster, unless it is lower.
     RaiseVersion,
+    /// A step of the restore of a board.
+    Restore { board: &'a str, step: RestoreStep<'a> },
+}
+
+/// A step of the restore of a board. The `id` of a restore is the index of its first step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
+pub enum RestoreStep<'a> {
+    /// Begins a restore, in place of any other of this board. Only with `replaces` may the board
+    /// exist. With `merges`, its changes from now on also go to the restored board. Only with
+    /// `forces` may a later change conflict with the restored board.
+    Begin { replaces: bool, merges: bool, forces: bool },
+    /// Adds a part of the board. Their numbers begin at 0.
+    Part { id: LogIndex, number: u64, bytes: &'a [u8] },
+    /// Makes the board visible, if it has so many parts.
+    Finish { id: LogIndex, parts: u64 },
+    /// Drops the parts.
+    Cancel { id: LogIndex },
 }
 
 /// Whether a board must exist before it is set.
@@ -92,13 +127,15 @@ pub enum Presence {
 
 impl<'a> Action<'a> {
     /// The board that the action is about, if it is only one.
-    pub(crate) const fn board(&self) -> Option<&'a str> {
+    #[must_use]
+    pub const fn board(&self) -> Option<&'a str> {
         match *self {
             Self::Vote { board, .. }
             | Self::Submit { board, .. }
             | Self::SetBoard { board, .. }
             | Self::DeleteBoard { board }
             | Self::ChangeSeason { board, .. }
+            | Self::Restore { board, .. }
             | Self::SetScore { board, .. }
             | Self::RemoveFromSeason { board, .. } => Some(board),
             Self::RemovePlayer { board, .. } => board,

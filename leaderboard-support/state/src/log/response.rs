@@ -146,6 +146,7 @@ impl Action<'_> {
         use reply::Refusal as Code;
         match (code, self) {
             (Code::MetadataTooLong, _) => Refusal::MetadataTooLong,
+            (Code::InvalidRules, Self::Restore { .. }) => Refusal::InvalidPart,
             (Code::InvalidRules, _) => Refusal::InvalidRules,
             (Code::BoardOfVotes, _) => Refusal::BoardOfVotes,
             (Code::BoardNotEmpty, _) => Refusal::BoardNotEmpty,
@@ -164,6 +165,7 @@ impl Action<'_> {
             ) => Refusal::PlayerBanned,
             (Code::UnknownPlayer, Self::Unban { .. }) => Refusal::NotBanned,
             (Code::UnknownPlayer, _) => Refusal::UnknownPlayer,
+            (Code::ConditionFailed, Self::Restore { .. }) => Refusal::RestoreEnded,
             (Code::ConditionFailed, _) => Refusal::ConditionFailed,
             (Code::UnknownSeason, _) => Refusal::UnknownSeason,
             (Code::PlayerExists, _) => Refusal::NameTaken,

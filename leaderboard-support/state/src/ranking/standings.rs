@@ -20,7 +20,11 @@ use crate::rules::{Order, Ranking, Rules};
 use crate::types::{BoardId, Player, Score};
 
 mod builder;
+mod row;
 pub(crate) use builder::StandingsBuilder;
+use row::ERASED;
+pub use row::Row;
+pub(crate) use row::erased_player_name;
 
 /// With more players to remove than this, [`Standings::truncate_to_capacity`] builds a new index.
 const REMOVED_ONE_BY_ONE: u64 = 1000;
@@ -28,36 +32,6 @@ const REMOVED_ONE_BY_ONE: u64 = 1000;
 /// The index of this many players, 7 MB, mostly stays in the processor's cache: a second descent to
 /// prefetch its leaves costs more than it saves.
 const CACHED_PLAYERS_MAX: u64 = 1 << 18;
-
-/// One line of a ranking.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Row<'a> {
-    /// The rank; 1 is the best. The board's [`Ranking`] decides whether equal scores share a rank.
-    pub rank: u64,
-    /// The name of the player.
-    pub player: &'a str,
-    /// The score, and the number that breaks ties.
-    pub place: Place,
-    /// The metadata of the score: JSON, or nothing.
-    pub metadata: Option<&'a str>,
-}
-
-impl<'a> Row<'a> {
-    /// The name of the player, unless the player was erased from a sealed season. Such a row has a
-    /// placeholder in [`Row::player`], which is no valid name.
-    #[must_use]
-    pub fn name(&self) -> Option<&'a str> {
-        Some(self.player).filter(|name| !name.starts_with(ERASED))
-    }
-}
-
-/// The first character of a placeholder.
-const ERASED: char = '\0';
-
-/// The name of an erased player at this place. No two places of a ranking have the same `seq`.
-pub(crate) fn erased_player_name(place: Place) -> String {
-    format!("{ERASED}{}", place.seq)
-}
 
 /// The scope of a ranking: a board for all time, or one of its seasons.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,7 +73,7 @@ impl Standings {
     }
 
     /// Creates a ranking without players that has had `seq` changes.
-    fn empty_with_change_count(scope: Scope, rules: &Rules, seq: u64) -> Self {
+    pub(crate) fn empty_with_change_count(scope: Scope, rules: &Rules, seq: u64) -> Self {
         Self {
             own_digest: scope.digest_with_change_count(seq),
             scope,
@@ -216,15 +190,25 @@ impl Standings {
         let Some(place) = self.player_place(from.0) else { return };
         let metadata = self.metadata_of(from.0).map(str::to_owned);
         self.remove(from.0, from.1, by);
-        *self.places.get_mut(to.0) = place;
-        let key = place.index_key(self.order, to.0);
-        self.index.insert(key).expect("the place has just become free");
+        self.insert_at(to, place, metadata.as_deref());
+        self.record_change(Change { index: by, player: to.0, before: Place::default() });
+    }
+
+    /// Puts a player without a place at one whose `seq` no other has. That is no change of its own.
+    pub(crate) fn insert_at(
+        &mut self,
+        (player, name): (u32, &str),
+        place: Place,
+        metadata: Option<&str>,
+    ) {
+        *self.places.get_mut(player) = place;
+        let key = place.index_key(self.order, player);
+        self.index.insert(key).expect("the place is free");
         if self.ranking == Ranking::Dense {
             self.levels.insert(Key::first_with(key.score));
         }
-        self.update_player_digest(Digest::add, to.1, place);
-        self.set_metadata(to.0, to.1, metadata.as_deref());
-        self.record_change(Change { index: by, player: to.0, before: Place::default() });
+        self.update_player_digest(Digest::add, name, place);
+        self.set_metadata(player, name, metadata);
     }
 
     /// Removes all players after the best `capacity` ones.

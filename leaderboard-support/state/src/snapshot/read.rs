@@ -1,6 +1,6 @@
 //! The decoder for snapshots. It refuses any bytes that are not a valid state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,9 +8,9 @@ use std::time::Duration;
 use raft_state_machine::{LogIndex, LogPosition, Term, Timestamp};
 
 use super::source::Source;
-use super::{VERSION_1, VERSION_3, VERSION_4, VERSION_5, VERSION_6};
+use super::{VERSION_1, VERSION_3, VERSION_4, VERSION_5, VERSION_6, VERSION_7};
 use crate::bans::Bans;
-use crate::board::{BoardState, Effects, Seal, SeasonEnd, SeasonKind, SeasonState};
+use crate::board::{ApplyContext, BoardState, Effects, Seal, SeasonEnd, SeasonKind, SeasonState};
 use crate::board_rules;
 use crate::board_time::BoardTime;
 use crate::calendar::Window;
@@ -22,11 +22,10 @@ use crate::idempotency::{
 };
 use crate::leaderboard::Leaderboard;
 use crate::ranking::names::Names;
-use crate::ranking::standings::{
-    Place, Row, Scope, Standings, StandingsBuilder, erased_player_name,
-};
+use crate::ranking::standings::{Row, Scope, Standings, StandingsBuilder};
 use crate::reply::Outcome;
-use crate::rules::{METADATA_BYTES_MAX, Rules, RulesChange, SeasonName};
+use crate::rules::{Rules, RulesChange, SeasonName};
+use crate::staging::{Staging, Stagings};
 use crate::types::{self, BoardId};
 use crate::version::Version;
 
@@ -72,7 +71,7 @@ type Extension = (ExtraRules, (LogIndex, Arc<Effects>));
 /// Reads a snapshot.
 pub(super) struct Decoder<'a> {
     pub(super) source: Source<'a>,
-    version: u8,
+    pub(super) version: u8,
     names: Names,
     /// Whether to keep players and keys; otherwise they only count for the digest.
     keeps: bool,
@@ -122,7 +121,7 @@ impl<'a> Decoder<'a> {
     /// Reads the state before the digest.
     pub(super) fn decode_state(&mut self) -> Result<Leaderboard, DecodeError> {
         self.version = match self.source.read_record(Reader::u8)? {
-            version @ VERSION_1..=VERSION_6 => version,
+            version @ VERSION_1..=VERSION_7 => version,
             version => return Err(DecodeError::UnknownVersion(version)),
         };
         let has_time = self.version >= VERSION_3;
@@ -160,8 +159,37 @@ impl<'a> Decoder<'a> {
             }
         }
         let commands = self.decode_key_history(&mut keys)?;
+        let stagings = self.decode_stagings()?;
         let names = std::mem::take(&mut self.names);
-        Ok(Leaderboard::from_parts(names, boards, keys, BoardTime { behind_ms }, bans, commands))
+        let mut state =
+            Leaderboard::from_parts(names, boards, keys, BoardTime { behind_ms }, bans, commands);
+        state.stagings = stagings;
+        Ok(state)
+    }
+
+    fn decode_stagings(&mut self) -> Result<Stagings, DecodeError> {
+        const INVALID: DecodeError = DecodeError::Damaged("the restores are not valid");
+        let (mut stagings, scores) = (Stagings::new(), self.scores);
+        if self.version < VERSION_7 {
+            return Ok(stagings);
+        }
+        for _ in 0..self.source.read_record(Reader::u64)? {
+            let (name, mut staging) = self.source.read_record(Staging::read_head)?;
+            staging.board = (staging.parts > 0).then(|| self.decode_board()).transpose()?;
+            for _ in 0..self.source.read_record(Reader::u64)? {
+                self.source.read_record(|it| {
+                    let by = ApplyContext { index: LogIndex(it.u64()?), now: Timestamp(it.u64()?) };
+                    it.read_varint_bytes().map(|command| staging.defer(by, command))
+                })?;
+            }
+            if staging.board.iter().any(|it| it.id != name)
+                || stagings.insert(name, staging).is_some()
+            {
+                return Err(INVALID);
+            }
+        }
+        self.scores = scores;
+        if stagings.is_empty() { Err(INVALID) } else { Ok(stagings) }
     }
 
     fn decode_keys(&mut self, limits: Limits) -> Result<IdempotencyTable, DecodeError> {
@@ -254,7 +282,7 @@ impl<'a> Decoder<'a> {
         Ok(())
     }
 
-    fn decode_board(&mut self) -> Result<BoardState, DecodeError> {
+    pub(super) fn decode_board(&mut self) -> Result<BoardState, DecodeError> {
         let id = self.source.read_record(|reader| {
             BoardId::new(reader.read_short_string()?)
                 .map_err(|_| DecodeError::Damaged("a board has no valid name"))
@@ -289,11 +317,11 @@ impl<'a> Decoder<'a> {
         let all_time = self.decode_all_time_ranking(scope, &rules)?;
         let counts = self.source.read_record(|reader| Ok([reader.u64()?, reader.u64()?]))?;
         let mut seasons: [Vec<SeasonState>; 2] = [Vec::new(), Vec::new()];
+        let mut names = BTreeSet::new();
         for (at, count) in counts.into_iter().enumerate() {
             for _ in 0..count {
                 let season = self.decode_season(&id, &rules)?;
-                let mut others = seasons.iter().flatten();
-                if others.any(|other| other.name == season.name) {
+                if !names.insert(Arc::clone(&season.name)) {
                     return Err(DecodeError::Damaged("a board has a season twice"));
                 }
                 seasons[at].push(season);
@@ -348,8 +376,9 @@ impl<'a> Decoder<'a> {
         let mut left = lines;
         while left > 0 {
             let Self { source, names, version, keeps, .. } = self;
-            let rows = source
-                .read_buffered_records(left, |reader| read_row(reader, *version, is_sealed))?;
+            let rows = source.read_buffered_records(left, |reader| {
+                Row::read(reader, *version > VERSION_1, is_sealed)
+            })?;
             left -= rows.len() as u64;
             if *keeps {
                 let players = names.prefetch_lookups(rows.iter().map(|row| row.player));
@@ -434,24 +463,6 @@ fn read_season(
         _ => return Err(DecodeError::Damaged("a season has no such end")),
     };
     Ok(SeasonState::new(board, rules, kind, name, from, until))
-}
-
-fn read_row<'a>(
-    reader: &mut Reader<'a>,
-    version: u8,
-    is_sealed: bool,
-) -> Result<Row<'a>, DecodeError> {
-    let player = reader.read_short_string()?;
-    let place = Place { score: reader.score()?, seq: reader.u64()? };
-    if types::checked(player).is_err() && !(is_sealed && player == erased_player_name(place)) {
-        return Err(DecodeError::Damaged("a player has no valid name"));
-    }
-    let metadata = match version {
-        VERSION_1 => "",
-        _ => reader.read_varint_string(METADATA_BYTES_MAX.into())?,
-    };
-    let metadata = Some(metadata).filter(|metadata| !metadata.is_empty());
-    Ok(Row { rank: 0, player, place, metadata })
 }
 
 fn read_idempotency_record<'a>(

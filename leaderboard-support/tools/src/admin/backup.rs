@@ -1,4 +1,4 @@
-//! `leaderboard backup`: saves the state of a cluster to a file, and starts a new cluster from it.
+//! `leaderboard backup`: its options, and the commands for backup files.
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read};
@@ -13,6 +13,9 @@ use raft_grpc::{
     Backup, Inspector, NodeConfig, NodeId, RescueError, rescue_backup, restore_backup,
 };
 
+use crate::archive::point::{Point, PointArgs};
+use crate::archive::replay::Replay;
+use crate::archive::source::Source;
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
 use crate::client::download::{
@@ -23,12 +26,16 @@ use crate::exit::{BAD_USAGE, DISK_FAILURE, FAILED, Failure, REFUSED_FOR_SAFETY};
 use crate::output::{console, print_line, print_progress as tell, progress};
 use crate::{exit, peers};
 
+mod follow;
+mod history;
+mod log_reader;
 mod missing_logs;
+mod restore_board;
 
 pub(crate) const BACKUP_HELP: &str = "\
-A backup contains all boards and idempotency keys, so a new cluster continues where
-the old one was. It protects against what replication can't, such as boards that
-were deleted by mistake.";
+A backup protects against what replication can't, such as a board that was deleted
+by mistake. `follow` keeps an archive, which has the state at any moment. `save`
+writes a file with the state of one moment.";
 
 /// The first bytes of a file that gzip has made.
 const GZIP: &[u8] = b"\x1f\x8b";
@@ -40,10 +47,11 @@ Writes continue meanwhile. The file is checked before it gets its name.
 Examples:
   leaderboard backup save monday.backup
   leaderboard backup save - | gzip > monday.backup.gz
-  leaderboard backup save rescue.backup --data-dir /var/lib/leaderboard";
+  leaderboard backup save rescue.backup --data-dir /var/lib/leaderboard
+  leaderboard backup save noon.backup --archive /backups/archive --at 2026-12-29T12:00:00Z";
 
 const RESTORE_HELP: &str = "\
-Run this for EVERY node of the new cluster, with the same file, --peers and --cluster,
+Run this for EVERY node of the new cluster, with the same source, --peers and --cluster,
 before you start the first one: nodes without restored data could start an empty
 cluster. The new name keeps nodes of the old cluster away. Then start the nodes with
 the same --cluster, --id, --peers and --data-dir.
@@ -61,8 +69,23 @@ pub(crate) struct BackupArgs {
     what: BackupCommand,
 }
 
+impl BackupArgs {
+    pub(crate) const fn is_service(&self) -> bool {
+        matches!(self.what, BackupCommand::Follow(_))
+    }
+}
+
 #[derive(Clone, Debug, Subcommand)]
 enum BackupCommand {
+    /// Back up the cluster continuously into a directory, the archive
+    #[command(after_help = follow::HELP)]
+    Follow(follow::FollowArgs),
+    /// List what administrators have changed, or one player's scores
+    #[command(after_help = history::HELP)]
+    History(history::HistoryArgs),
+    /// Bring one board back into a running cluster, or undo a change of it
+    #[command(after_help = restore_board::HELP)]
+    RestoreBoard(restore_board::RestoreBoardArgs),
     /// Save the state of the cluster to a new file
     #[command(after_help = SAVE_HELP)]
     Save {
@@ -78,21 +101,28 @@ enum BackupCommand {
         /// good, and choose the node whose log ends last, according to `leaderboard log verify`
         #[arg(long, value_name = "DIR", conflicts_with = "stale")]
         data_dir: Option<PathBuf>,
+        /// Save the last state in an archive, or that of --at or --before
+        #[arg(long, value_name = "DIR", conflicts_with_all = ["stale", "data_dir"])]
+        archive: Option<PathBuf>,
+        #[command(flatten)]
+        point: PointArgs,
         #[command(flatten)]
         endpoints: EndpointArgs,
     },
-    /// Check a backup file, and show its contents
+    /// Check a backup file or an archive, and show its contents
     Verify {
-        /// The backup file; `-` is standard input
+        /// The backup file or the archive; `-` is standard input
         #[arg(value_name = "FILE")]
         file: PathBuf,
     },
     /// Create a node's data directory for a new cluster that starts from a backup
     #[command(after_help = RESTORE_HELP)]
     Restore {
-        /// The backup file
+        /// The backup file; or, with --at or --before, an archive or the data directory of a stopped node
         #[arg(value_name = "FILE")]
         file: PathBuf,
+        #[command(flatten)]
+        point: PointArgs,
         #[command(flatten)]
         node: RestoreArgs,
     },
@@ -116,16 +146,23 @@ struct RestoreArgs {
 
 pub(crate) async fn backup(args: &BackupArgs) -> Result<(), Failure> {
     match &args.what {
-        BackupCommand::Save { file, data_dir: Some(dir), .. } => {
-            if file == Path::new("-") {
-                let message = "with --data-dir, FILE must be a file".to_owned();
-                return Err(Failure { exit_code: BAD_USAGE, message });
-            }
-            let new = PartialFile::for_path(file)?;
-            let written = save_from_data_dir(dir, &new.incomplete);
-            new.finish(written, verify)
+        BackupCommand::Follow(args) => follow::run(args).await,
+        BackupCommand::History(args) => history::run(args),
+        BackupCommand::RestoreBoard(args) => restore_board::run(args).await,
+        BackupCommand::Save { file, data_dir: Some(dir), point, .. } if point.get().is_none() => {
+            save_offline(file, |to| save_from_data_dir(dir, to))
         }
-        BackupCommand::Save { file, stale, data_dir: None, endpoints } => {
+        BackupCommand::Save { file, data_dir: Some(dir), point, .. }
+        | BackupCommand::Save { file, archive: Some(dir), point, .. } => save_offline(file, |to| {
+            replay(dir, point.get()).and_then(|it| write_file(to, |file| it.write(file)))
+        }),
+        BackupCommand::Save { point, .. } if point.get().is_some() => {
+            let message =
+                "a running cluster has only its current state: add --archive or --data-dir"
+                    .to_owned();
+            Err(Failure { exit_code: BAD_USAGE, message })
+        }
+        BackupCommand::Save { file, stale, endpoints, .. } => {
             let client = endpoints.client()?;
             if file == Path::new("-") && console::is_terminal(&io::stdout()) {
                 let message = "a terminal can't show a backup: redirect the output".to_owned();
@@ -133,9 +170,45 @@ pub(crate) async fn backup(args: &BackupArgs) -> Result<(), Failure> {
             }
             save(&client, file, *stale).await.map_err(|error| error.into_failure(client.guessing))
         }
+        BackupCommand::Verify { file } if file.is_dir() => {
+            let source = Source::open(file)?;
+            source.last_index().and_then(|_| source.verify_from(0))?;
+            print_line(&format!("undamaged; {}", source.describe()));
+            Ok(())
+        }
         BackupCommand::Verify { file } => verify(file).map(|about| print_line(&about)),
-        BackupCommand::Restore { file, node } => restore(file, node),
+        BackupCommand::Restore { file, point, node } => restore(file, point.get(), node),
     }
+}
+
+fn replay(dir: &Path, point: Option<Point>) -> Result<Replay, Failure> {
+    let source = Source::open(dir)?;
+    Replay::at(&source, source.resolve(point)?)
+}
+
+fn save_offline(
+    file: &Path,
+    write: impl FnOnce(&Path) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    if file == Path::new("-") {
+        let message = "with --data-dir or --archive, FILE must be a file".to_owned();
+        return Err(Failure { exit_code: BAD_USAGE, message });
+    }
+    let new = PartialFile::for_path(file)?;
+    let written = write(&new.incomplete);
+    new.finish(written, verify)
+}
+
+fn write_file(
+    to: &Path,
+    content: impl FnOnce(&mut dyn io::Write) -> io::Result<()>,
+) -> Result<(), Failure> {
+    let write = || {
+        let mut file = BufWriter::new(recreate_file(to, PRIVATE)?);
+        content(&mut file)?;
+        file.into_inner().map_err(io::IntoInnerError::into_error)?.sync_all()
+    };
+    write().map_err(|error| file_failure(to, &error))
 }
 
 async fn save(client: &Client, file: &Path, stale: bool) -> Result<(), RequestError> {
@@ -207,25 +280,36 @@ fn save_from_data_dir(dir: &Path, to: &Path) -> Result<(), Failure> {
     if let Some(lost) = lost {
         tell(&format!("its disk has lost entries, up to {lost}: another node may have them"));
     }
-    let write = || {
-        let mut file = BufWriter::new(recreate_file(to, PRIVATE)?);
-        Head { cluster, position, taken: timestamp }.write(&mut file)?;
-        state.write(&mut file)?;
-        file.into_inner().map_err(io::IntoInnerError::into_error)?.sync_all()
-    };
-    write().map_err(|error| file_failure(to, &error))
+    let head = Head { cluster, position, taken: timestamp };
+    write_file(to, |file| head.write(file).and_then(|()| state.write(file)))
 }
 
-fn restore(file: &Path, args: &RestoreArgs) -> Result<(), Failure> {
+/// A backup that is known to be whole.
+fn open_backup(file: &Path, point: Option<Point>) -> Result<Box<dyn Read>, Failure> {
+    let failed = |error: io::Error| file_failure(file, &error);
     if file == Path::new("-") {
         let message = "restore reads the backup twice, so it must be a file".to_owned();
         return Err(Failure { exit_code: BAD_USAGE, message });
     }
-    // Checks the whole file before anything is written.
+    if point.is_some() {
+        let mut bytes = Vec::new();
+        replay(file, point)?.write(&mut bytes).map_err(failed)?;
+        return Ok(Box::new(io::Cursor::new(bytes)));
+    }
+    if file.is_dir() {
+        let source = Source::open(file)?;
+        return Err(source.failure(format!(
+            "all nodes need the same state, so name it with --at or --before\n{}",
+            source.describe()
+        )));
+    }
     verify(file)?;
-    let failed = |error: io::Error| file_failure(file, &error);
-    let mut from = BufReader::new(File::open(file).map_err(failed)?);
-    let head = Head::read(&mut from).map_err(failed)?;
+    Ok(Box::new(BufReader::new(File::open(file).map_err(failed)?)))
+}
+
+fn restore(file: &Path, point: Option<Point>, args: &RestoreArgs) -> Result<(), Failure> {
+    let mut from = open_backup(file, point)?;
+    let head = Head::read(&mut from).map_err(|error| file_failure(file, &error))?;
     let usage = |message: String| Failure { exit_code: BAD_USAGE, message };
     if args.cluster == head.cluster {
         return Err(usage(format!(

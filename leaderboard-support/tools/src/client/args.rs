@@ -42,7 +42,7 @@ pub(crate) struct EndpointArgs {
         value_parser = parse_timeout
     )]
     timeout: Duration,
-    /// API key, if the cluster requires one. Its scope must be read, submit (to add scores) or admin (to
+    /// API key, if the cluster requires one. Its scope must be read, submit (to add scores), backup or admin (to
     /// change anything else). Prefer the variable: other users of this machine can see a process's
     /// arguments
     #[arg(

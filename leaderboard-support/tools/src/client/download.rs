@@ -21,7 +21,7 @@ use crate::output::escape::sanitize;
 use crate::output::{console, print_line, progress};
 
 /// The connection counts as lost after this time without data.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// The beginning of the reason if a node has answered, but not to the end.
 const CUT_OFF: &str = "the download was cut off";

@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use http::HeaderMap;
 use http::header::HeaderName;
 use http::request::Builder;
-use leaderboard_app_http::headers::{IDEMPOTENCY_KEY, IDEMPOTENCY_SINCE, RAFT_CLUSTER, RAFT_INDEX};
+use leaderboard_app_http::headers::{
+    IDEMPOTENCY_KEY, IDEMPOTENCY_SINCE, IMPORT_ID, RAFT_CLUSTER, RAFT_INDEX,
+};
 
 /// The highest log index in the answers of a cluster; 0 before any is known.
 #[derive(Debug, Default)]
@@ -29,6 +31,7 @@ impl LatestIndex {
 #[derive(Debug)]
 pub(crate) struct KeyedWrite<'a> {
     key: &'a str,
+    import: Option<&'a str>,
     /// 0 for none.
     since: AtomicU64,
     /// An attempt may have counted, and a later `since` would hide that.
@@ -37,7 +40,12 @@ pub(crate) struct KeyedWrite<'a> {
 
 impl<'a> KeyedWrite<'a> {
     pub(crate) fn new(key: &'a str) -> Self {
-        Self { key, since: AtomicU64::new(0), is_in_doubt: AtomicBool::new(false) }
+        Self { key, import: None, since: AtomicU64::new(0), is_in_doubt: AtomicBool::new(false) }
+    }
+
+    /// The same write, as a part of this import.
+    pub(crate) fn of_import(self, id: &'a str) -> Self {
+        Self { import: Some(id), ..self }
     }
 
     pub(super) fn is_in_doubt(&self) -> bool {
@@ -53,7 +61,10 @@ impl<'a> KeyedWrite<'a> {
         if !self.is_in_doubt() {
             self.since.store(latest.0.load(Relaxed), Relaxed);
         }
-        let request = request.header(IDEMPOTENCY_KEY, self.key);
+        let mut request = request.header(IDEMPOTENCY_KEY, self.key);
+        if let Some(id) = self.import {
+            request = request.header(IMPORT_ID, id);
+        }
         match self.since.load(Relaxed) {
             0 => request,
             since => request.header(IDEMPOTENCY_SINCE, since),

@@ -57,6 +57,8 @@ pub(crate) struct ClusterView {
     pub(crate) disk: Option<DiskView>,
     #[serde(default)]
     pub(crate) boards_ahead_seconds: u64,
+    #[serde(default)]
+    pub(crate) backup_age_seconds: Option<u64>,
 }
 
 /// The connection of a node to another one.

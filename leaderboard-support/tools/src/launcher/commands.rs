@@ -78,6 +78,7 @@ pub(crate) fn parse(line: &str) -> Command {
     let node = |id: &str| id.parse().ok();
     let member = |name: &str| match name {
         "b" => Some(Member::Balancer),
+        "backup" => Some(Member::Backup),
         id => node(id).map(Member::Node),
     };
     let pause = |name, turn| member(name).map(|member| Command::Pause(member, turn));

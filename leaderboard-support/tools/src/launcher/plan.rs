@@ -72,6 +72,9 @@ pub struct ClusterArgs {
     /// Connect the nodes directly, not through this program: a little faster, but no node can be cut off
     #[arg(long)]
     direct: bool,
+    /// Run no continuous backup into the folder `archive` of --data-dir
+    #[arg(long)]
+    no_backup: bool,
     /// File with the API keys that clients need; `leaderboard key new` creates keys
     #[arg(long, value_name = "FILE", requires = "api_key")]
     api_keys: Option<PathBuf>,
@@ -79,7 +82,7 @@ pub struct ClusterArgs {
     /// then read, submit and administer the cluster
     #[arg(long, conflicts_with = "api_keys")]
     no_api_keys: bool,
-    /// API key for this command's own requests. Showing the status needs the scope read; writing
+    /// API key for this command's own requests. Showing the status needs the scope read, and the backup the scope backup; writing
     /// and checking scores needs admin
     #[arg(long, env = "LEADERBOARD_API_KEY", hide_env_values = true, value_name = "KEY")]
     api_key: Option<String>,
@@ -113,6 +116,7 @@ impl ClusterArgs {
 pub(crate) enum Member {
     Node(u16),
     Balancer,
+    Backup,
 }
 
 impl fmt::Display for Member {
@@ -120,6 +124,7 @@ impl fmt::Display for Member {
         match self {
             Self::Node(id) => write!(f, "node {id}"),
             Self::Balancer => f.write_str("balancer"),
+            Self::Backup => f.write_str("backup"),
         }
     }
 }
@@ -130,6 +135,7 @@ impl Member {
         match self {
             Self::Node(id) => id.to_string(),
             Self::Balancer => "b".to_owned(),
+            Self::Backup => "backup".to_owned(),
         }
     }
 }
@@ -143,6 +149,7 @@ pub(crate) struct Plan {
     data_dir: PathBuf,
     tls: bool,
     direct: bool,
+    no_backup: bool,
     api_keys: Option<PathBuf>,
     no_api_keys: bool,
     api_key: Option<String>,
@@ -185,6 +192,7 @@ impl Plan {
             api_keys,
             no_api_keys,
             api_key,
+            no_backup: options.no_backup,
             player_arguments: options.player_arguments(),
         };
         match plan.node_ids().find(|&id| listen.port() == plan.http_address(id).port()) {
@@ -312,7 +320,10 @@ impl Plan {
 
     /// All processes, in the order of their start.
     pub(crate) fn processes(&self) -> impl Iterator<Item = Member> + use<> {
-        self.node_ids().map(Member::Node).chain([Member::Balancer])
+        self.node_ids()
+            .map(Member::Node)
+            .chain([Member::Balancer])
+            .chain((!self.no_backup).then_some(Member::Backup))
     }
 
     pub(crate) fn balancer_address(&self) -> SocketAddr {
@@ -362,6 +373,10 @@ impl Plan {
         self.data_dir.join(format!("node-{id}"))
     }
 
+    pub(crate) fn archive_dir(&self) -> PathBuf {
+        self.data_dir.join("archive")
+    }
+
     fn certs_dir(&self) -> PathBuf {
         self.data_dir.join("certs")
     }
@@ -371,6 +386,7 @@ impl Plan {
         self.data_dir.join(match member {
             Member::Node(id) => format!("node-{id}.log"),
             Member::Balancer => "balancer.log".to_owned(),
+            Member::Backup => "backup.log".to_owned(),
         })
     }
 
@@ -403,6 +419,14 @@ impl Plan {
                     option("--tls-key", files.key.into());
                 }
                 arguments.insert(0, "node".into());
+            }
+            Member::Backup => {
+                arguments =
+                    ["backup", "follow", "--exit-with-stdin", "--endpoints"].map(Into::into).into();
+                arguments.extend([
+                    list(&|id| self.http_address(id).to_string()),
+                    self.archive_dir().into(),
+                ]);
             }
             Member::Balancer => {
                 option("--listen", self.listen.to_string().into());
@@ -505,11 +529,11 @@ mod tests {
     }
 
     #[test]
-    fn origins_and_token_keys_apply_to_all_processes() {
+    fn origins_and_token_keys_apply_to_all_servers() {
         let origins = "http://localhost:3000,capacitor://localhost";
         let plan =
             parse_plan(&["--cors-origin", origins, "--token-keys", "t"]).expect("it can run");
-        for member in plan.processes() {
+        for member in plan.processes().filter(|it| *it != Member::Backup) {
             assert_eq!(flag_value(&plan, member, "--token-keys"), "t", "{member}");
             for origin in origins.split(',') {
                 assert!(
@@ -522,10 +546,10 @@ mod tests {
     }
 
     #[test]
-    fn api_keys_apply_to_all_processes_or_none() {
+    fn api_keys_apply_to_all_servers_or_none() {
         let keys = parse_plan(&["--api-keys", "k", "--api-key", "s", "--listen", "0.0.0.0:8080"]);
         let keys = keys.expect("it can run");
-        for member in keys.processes() {
+        for member in keys.processes().filter(|it| *it != Member::Backup) {
             assert_eq!(flag_value(&keys, member, "--api-keys"), "k", "{member}");
         }
         assert_eq!(keys.api_key(), Some("s"));

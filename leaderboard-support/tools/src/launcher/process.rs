@@ -41,6 +41,7 @@ impl Process {
     pub(crate) fn start(
         exe: &Path,
         arguments: &[OsString],
+        api_key: Option<&str>,
         log: &Path,
     ) -> io::Result<(Self, impl Future<Output = io::Result<ExitStatus>> + use<>)> {
         let log = OpenOptions::new().create(true).append(true).open(log)?;
@@ -48,6 +49,7 @@ impl Process {
         let child = Command::new(exe)
             .arg0("leaderboard") // By its name, a program that embeds this one knows what to be.
             .args(arguments)
+            .envs(api_key.map(|key| ("LEADERBOARD_API_KEY", key)))
             .stdin(Stdio::piped())
             .stdout(log.try_clone()?)
             .stderr(log)

@@ -101,6 +101,7 @@ impl Screen {
         rows: &[NodeRow],
         listen: SocketAddr,
         balancer: Option<u32>,
+        backup: Option<(u32, String)>,
         data_dir: &str,
     ) {
         let title = ["node", "pid", "HTTP", "Raft", "data"].map(str::to_owned);
@@ -111,6 +112,11 @@ impl Screen {
         }
         let (none, logs) = ("–".to_owned(), format!("logs in {data_dir}"));
         table.push(vec!["balancer".into(), format_pid(balancer), listen.to_string(), none, logs]);
+        table.extend(
+            backup.map(|(pid, dir)| {
+                vec!["backup".into(), pid.to_string(), "–".into(), "–".into(), dir]
+            }),
+        );
         self.print_line("");
         self.print_table(&table);
         let page = self.styled(Style::Bold, web_ui_url(listen));

@@ -147,8 +147,10 @@ impl<'a> Launcher<'a> {
     /// Starts one process; returns its pid.
     fn start(&mut self, member: Member) -> Result<u32, String> {
         let log = self.plan.log_path(member);
-        let (process, life) = Process::start(&self.exe, &self.plan.process_arguments(member), &log)
-            .map_err(|error| format!("cannot start {member}: {error}"))?;
+        let key = self.plan.api_key().filter(|_| member == Member::Backup);
+        let (process, life) =
+            Process::start(&self.exe, &self.plan.process_arguments(member), key, &log)
+                .map_err(|error| format!("cannot start {member}: {error}"))?;
         let pid = process.pid;
         if let (Some(relays), Member::Node(id)) = (&self.relays, member) {
             relays.set_pid(id, pid);
@@ -166,6 +168,9 @@ impl<'a> Launcher<'a> {
             &rows,
             self.plan.balancer_address(),
             pid,
+            self.running
+                .get(&Member::Backup)
+                .map(|it| (it.pid, display_path(&self.plan.archive_dir()))),
             &display_path(self.plan.data_dir()),
         );
     }
@@ -265,7 +270,7 @@ impl<'a> Launcher<'a> {
         let log_start = self.running.remove(&member).map_or(0, |process| process.log_start);
         let was_leader = match member {
             Member::Node(id) => self.observer.on_exit(id, Instant::now()),
-            Member::Balancer => false,
+            Member::Balancer | Member::Backup => false,
         };
         let mut words = format!("{member} {}", describe_exit(status));
         if was_leader {
@@ -311,9 +316,10 @@ impl<'a> Launcher<'a> {
         self.screen.print_stopping();
         let nodes: Vec<Member> = self.plan.node_ids().map(Member::Node).collect();
         let mut stopped = Ok(());
-        for (members, timeout) in
-            [(vec![Member::Balancer], BALANCER_STOP_TIMEOUT), (nodes, NODES_STOP_TIMEOUT)]
-        {
+        for (members, timeout) in [
+            (vec![Member::Balancer, Member::Backup], BALANCER_STOP_TIMEOUT),
+            (nodes, NODES_STOP_TIMEOUT),
+        ] {
             self.signal(&members, Signal::TERM);
             self.signal(&members, Signal::CONT); // A paused process handles no other signal.
             tokio::select! {

@@ -9,12 +9,12 @@ use raft_wal::inspect::Inspector;
 use serde::Serialize;
 
 use crate::exit::{BAD_USAGE, DISK_FAILURE, FAILED, REFUSED_FOR_SAFETY};
+use crate::output::text;
 
 mod commands;
 mod dump;
 mod records;
 mod table;
-mod text;
 mod verify;
 
 /// Options of `leaderboard log`.

@@ -13,6 +13,11 @@ pub(crate) fn byte_progress_bar(what: &'static str, total: Option<u64>) -> Progr
     styled_bar(line, total).with_message(what)
 }
 
+/// Progress in steps of any kind.
+pub(crate) fn count_progress_bar(what: &'static str, total: u64) -> ProgressBar {
+    styled_bar("{msg}  {bar:30}  {percent} %, {eta} left", Some(total)).with_message(what)
+}
+
 /// Progress in seconds, with a message about the results so far.
 pub(crate) fn time_progress_bar(total: u64) -> ProgressBar {
     styled_bar("{bar:30}  {pos} of {len} s  {msg}", Some(total))

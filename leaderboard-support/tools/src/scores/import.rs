@@ -15,6 +15,7 @@ use http::Method;
 use indicatif::ProgressBar;
 use leaderboard_app_score_files::{Format, Hints, Reader, Row, RowError, Writer, is_failure};
 use leaderboard_app_state::log::change::SCORES_MAX;
+use leaderboard_app_state::model::ALL_TIME_ONLY;
 use leaderboard_app_state::rules::SeasonName;
 use raft_env::sim;
 use serde::Deserialize;
@@ -89,6 +90,9 @@ pub(crate) struct ImportArgs {
     /// Count the scores only while this season is open, such as 2026-W51
     #[arg(long, value_name = "NAME")]
     season: Option<String>,
+    /// Count the scores in the ranking of all time only, and in no season: for old data
+    #[arg(long, conflicts_with = "season")]
+    all_time_only: bool,
     /// Begin at this line of the file. The rows from there on count even if an earlier import has
     /// counted them
     #[arg(long, value_name = "LINE")]
@@ -133,6 +137,11 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
         source.print_preview(&args.file);
         return check_refusals(source.survey.rows, source.survey.refused, args.strict);
     }
+    if args.season.as_deref() == Some(ALL_TIME_ONLY) {
+        let message =
+            "--season needs the name of a season; --all-time-only counts in none".to_owned();
+        return Err(Failure { exit_code: FAILED, message });
+    }
     let client = args.endpoints.client()?.with_pool_size(1);
     // First, so that all further requests go to one cluster.
     let (cluster, _) = client.fetch_any_view().await?;
@@ -164,7 +173,7 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
     let mut import = Import {
         client: &client,
         path: format!("{path}/scores"),
-        season: args.season.as_deref(),
+        season: if args.all_time_only { Some(ALL_TIME_ONLY) } else { args.season.as_deref() },
         begun: cluster.commit_index,
         note: size.map(|_| path_with_suffix(&args.file, ".import")),
         done: ImportProgress { target, from_line, ..ImportProgress::default() },
@@ -278,7 +287,9 @@ impl Batch {
     fn finish(self, season: Option<&str>) -> (Vec<Row>, Bytes) {
         let Self { rows, mut json, writer } = self;
         writer.finish(&mut json);
-        if let Some(season) = season {
+        if season == Some(ALL_TIME_ONLY) {
+            json.extend_from_slice(b",\"all_time_only\":true");
+        } else if let Some(season) = season {
             json.extend_from_slice(format!(",\"season\":{}", json!(season)).as_bytes());
         }
         json.push(b'}');
@@ -463,7 +474,7 @@ impl Import<'_> {
     async fn send_with_retries(&self, request: Bytes, key: &str) -> Result<Bytes, RequestError> {
         let policy = RetryPolicy::UntilAnswered;
         let begin = Instant::now();
-        let write = KeyedWrite::new(key);
+        let write = KeyedWrite::new(key).of_import(&self.done.target);
         let mut is_waiting = false;
         loop {
             let sent = self.client.try_endpoints(policy, |endpoint, limit| {

@@ -24,7 +24,7 @@ pub(crate) fn parse_metadata(text: &str) -> Result<Value, String> {
 }
 
 /// Asks a person at a terminal for the name, which nobody types by mistake.
-pub(super) fn confirm(name: &str, warning: &str) -> Result<(), Failure> {
+pub(crate) fn confirm(name: &str, warning: &str) -> Result<(), Failure> {
     if !console::is_terminal(&io::stdin()) {
         return Ok(());
     }

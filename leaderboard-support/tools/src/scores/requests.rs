@@ -11,7 +11,7 @@ use crate::output::escape::sanitize;
 /// Characters that need no escape in a path segment or a query.
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-pub(super) fn board_path(board: &str) -> String {
+pub(crate) fn board_path(board: &str) -> String {
     format!("/v1/boards/{}", percent_encode(board))
 }
 

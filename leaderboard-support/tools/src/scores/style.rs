@@ -2,6 +2,7 @@
 
 use http::Method;
 use leaderboard_app_score_files::Scale;
+use leaderboard_app_state::extra_rules::ExtraRules;
 use leaderboard_app_state::extra_rules::{DECIMALS_MAX, ScoreFormat};
 use serde::Deserialize;
 
@@ -11,12 +12,16 @@ use crate::client::Client;
 /// The rules of a board that say how its scores are shown. Older nodes have none.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct ScoreStyle {
+pub(crate) struct ScoreStyle {
     format: ScoreFormat,
     decimals: u8,
 }
 
 impl ScoreStyle {
+    pub(crate) const fn of(rules: ExtraRules) -> Self {
+        Self { format: rules.format, decimals: rules.decimals }
+    }
+
     /// Whole numbers if the rules cannot be read: a score that has counted must still be reported.
     pub(super) async fn fetch(client: &Client, board: &str) -> Self {
         client.request_typed(&Method::GET, &board_path(board), None, None).await.unwrap_or_default()
@@ -26,7 +31,7 @@ impl ScoreStyle {
         Scale::of_board(self.format, self.decimals)
     }
 
-    pub(super) fn format(self, score: i64) -> String {
+    pub(crate) fn format(self, score: i64) -> String {
         let decimals = self.decimals.min(DECIMALS_MAX as u8);
         let (unit, digits) = (10_u64.pow(decimals.into()), usize::from(decimals));
         let (whole, fraction) = (score.unsigned_abs() / unit, score.unsigned_abs() % unit);

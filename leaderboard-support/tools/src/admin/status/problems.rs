@@ -18,6 +18,9 @@ const APART_MAX_SECONDS: u64 = 1;
 /// How far the time of the boards may be ahead of the clocks without a warning.
 const AHEAD_MAX_SECONDS: u64 = 10;
 
+/// A continuous backup that has not been up to date for longer has stopped.
+const BACKUP_AGE_MAX_SECONDS: u64 = 30;
+
 /// A disk is nearly full with less free space than this, and than a tenth of its size.
 const ROOM_BYTES: u64 = 1 << 30;
 
@@ -79,6 +82,10 @@ pub(super) fn diagnose(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<F
         found.extend(report_corruption(view));
     }
     found.extend(report_memory_full(&active).map(|text| Severity::AllowsRestart.to_finding(text)));
+    found.extend(
+        report_stopped_backup(views, reference)
+            .map(|text| Severity::AllowsRestart.to_finding(text)),
+    );
     found.extend(report_command_version(&active).map(|text| Severity::Note.to_finding(text)));
     found.extend(report_version_skew(&active).map(|text| Severity::Note.to_finding(text)));
     found.extend(
@@ -92,6 +99,18 @@ pub(super) fn diagnose(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<F
         )));
     }
     found
+}
+
+/// A backup reports to one node at a time, so only all members together can tell.
+fn report_stopped_backup(views: &[&ClusterView], reference: &ClusterView) -> Option<String> {
+    let age = views.iter().filter_map(|view| view.backup_age_seconds).min()?;
+    let knows_all = reference.members.iter().all(|it| views.iter().any(|view| view.node == it.id));
+    (knows_all && age > BACKUP_AGE_MAX_SECONDS).then(|| {
+        format!(
+            "the continuous backup has stopped, or is behind, since {}: start `leaderboard backup follow`, or read its log",
+            format_duration(Duration::from_secs(age))
+        )
+    })
 }
 
 /// The commands that add a node which waits for that.

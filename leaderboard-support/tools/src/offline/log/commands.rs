@@ -5,7 +5,9 @@ use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::encoding::codec::DecodeError;
 use leaderboard_app_state::extra_rules::ExtraRules;
 use leaderboard_app_state::log::change::Presence;
-use leaderboard_app_state::model::{Action, Logged, RulesChange, SeasonAction, Version};
+use leaderboard_app_state::model::{
+    Action, Logged, RestoreStep, RulesChange, SeasonAction, Version,
+};
 use leaderboard_app_state::rules::Rules;
 use serde::Serialize;
 
@@ -74,6 +76,11 @@ pub(super) enum CommandField {
     Ban {
         player: String,
         lifted: bool,
+        key: Option<String>,
+    },
+    Restore {
+        board: String,
+        step: String,
         key: Option<String>,
     },
     Turn,
@@ -168,6 +175,9 @@ impl CommandField {
             }
             Action::Ban { player } => Self::Ban { player: player.into(), lifted: false, key },
             Action::Unban { player } => Self::Ban { player: player.into(), lifted: true, key },
+            Action::Restore { board, step } => {
+                Self::Restore { board: board.into(), step: format_step(step), key }
+            }
             Action::Turn => Self::Turn,
             Action::Compare { before } => Self::Compare {
                 index: before.map(|mark| mark.index.0),
@@ -224,6 +234,9 @@ impl CommandField {
                 format!("{}ban {}", if *lifted { "un" } else { "" }, text::quote_if_needed(player)),
                 key,
             ),
+            Self::Restore { board, step, key } => {
+                (format!("restore {} {step}", text::quote_if_needed(board)), key)
+            }
             Self::Turn => ("turn seasons".to_owned(), &None),
             Self::RaiseVersion { version } => {
                 (format!("raise commands to version {version}"), &None)
@@ -270,6 +283,15 @@ fn format_scores(scores: &[ScoreField]) -> String {
     match scores.len().saturating_sub(SCORES_SHOWN) {
         0 => shown,
         more => format!("{shown} and {more} more"),
+    }
+}
+
+fn format_step(step: RestoreStep<'_>) -> String {
+    match step {
+        RestoreStep::Begin { .. } => "begin".to_owned(),
+        RestoreStep::Part { id, number, .. } => format!("part {number} of {id}"),
+        RestoreStep::Finish { id, .. } => format!("finish {id}"),
+        RestoreStep::Cancel { id } => format!("cancel {id}"),
     }
 }
 

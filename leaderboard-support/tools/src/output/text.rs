@@ -5,13 +5,13 @@ use std::borrow::Cow;
 use rustix::termios::tcgetwinsize;
 
 /// The width of the terminal, if standard output is one.
-pub(super) fn terminal_columns() -> Option<usize> {
+pub(crate) fn terminal_columns() -> Option<usize> {
     let size = tcgetwinsize(std::io::stdout()).ok()?;
     Some(usize::from(size.ws_col)).filter(|columns| *columns >= 20)
 }
 
 /// Escapes all characters that are not visible, because files may have any content and any name.
-pub(super) fn escape_unprintable(text: &str) -> Cow<'_, str> {
+pub(crate) fn escape_unprintable(text: &str) -> Cow<'_, str> {
     if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
         return Cow::Borrowed(text);
     }
@@ -26,14 +26,14 @@ pub(super) fn escape_unprintable(text: &str) -> Cow<'_, str> {
 }
 
 /// A name as one word, quoted if it could be taken for several words or for something else.
-pub(super) fn quote_if_needed(name: &str) -> String {
+pub(crate) fn quote_if_needed(name: &str) -> String {
     let plain =
         |c: char| c.is_alphanumeric() || matches!(c, '-' | '_' | '.' | ':' | '@' | '/' | '+');
     if !name.is_empty() && name.chars().all(plain) { name.to_owned() } else { format!("{name:?}") }
 }
 
 /// Cuts a line to `width` characters; the last one shows that there are more.
-pub(super) fn truncate(line: &str, width: usize) -> Cow<'_, str> {
+pub(crate) fn truncate(line: &str, width: usize) -> Cow<'_, str> {
     if line.len() <= width || line.chars().count() <= width {
         return Cow::Borrowed(line);
     }
@@ -42,7 +42,7 @@ pub(super) fn truncate(line: &str, width: usize) -> Cow<'_, str> {
 }
 
 /// Wraps text at `width` characters, except for longer words. Indents all lines but the first.
-pub(super) fn wrap(first: &str, indent: usize, text: &str, width: usize) -> Vec<String> {
+pub(crate) fn wrap(first: &str, indent: usize, text: &str, width: usize) -> Vec<String> {
     let mut lines = Vec::new();
     let mut line = format!("{first:<indent$}");
     let mut empty = true;
@@ -63,7 +63,7 @@ pub(super) fn wrap(first: &str, indent: usize, text: &str, width: usize) -> Vec<
 }
 
 /// `412 B`, `8 KiB`, `1.5 GiB`: at most eight characters.
-pub(super) fn format_size(bytes: u64) -> String {
+pub(crate) fn format_size(bytes: u64) -> String {
     const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     if bytes < 1024 {
         return format!("{bytes} B");
@@ -81,7 +81,7 @@ pub(super) fn format_size(bytes: u64) -> String {
 }
 
 /// `1 record`, `2 records`.
-pub(super) fn pluralize(number: u64, what: &str) -> String {
+pub(crate) fn pluralize(number: u64, what: &str) -> String {
     format!("{number} {what}{}", if number == 1 { "" } else { "s" })
 }
 

@@ -1,0 +1,104 @@
+//! `POST /v1/boards/{board}/restore`: one step of `leaderboard backup restore-board`.
+
+use std::sync::Arc;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use http::StatusCode;
+use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
+use leaderboard_app_score_files::metadata;
+use leaderboard_app_state::model::{Action, RestoreStep, part_metadata};
+use raft_grpc::LogIndex;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::json;
+
+use crate::rest::support::api::Api;
+use crate::rest::support::params::Params;
+use crate::rest::support::path;
+use crate::rest::support::problem::{Code, Problem};
+use crate::rest::support::write::WriteOptions;
+
+/// A step of a restore that is done.
+#[derive(Serialize, JsonSchema)]
+struct RestoreStepDone {
+    /// The log index of the step. That of `begin` is the `id` of the later ones.
+    index: u64,
+}
+
+pub(super) async fn restore_step(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let board = path::board(&request)?;
+    let allowed = &["step", "replace", "merge", "force", "id", "parts", "data"];
+    let (mut params, writing) = WriteOptions::parse(request, allowed, api.request_timeout).await?;
+    let bytes = BASE64_STANDARD.decode(params.text("data")?.unwrap_or_default());
+    let bytes =
+        bytes.map_err(|_| Problem::client_error(Code::WrongType, "`data` must be base64."))?;
+    let step = parse_step(&mut params, &bytes)?;
+    let is_compact_json = |text: &str| {
+        metadata::validate_and_compact(text).is_ok_and(|it| it.as_deref() == Some(text))
+    };
+    let veto = match step {
+        RestoreStep::Begin { .. } => super::check_if_new(&api, &writing, &board).await?,
+        RestoreStep::Part { number: 1.., .. } if !part_metadata(&bytes).all(is_compact_json) => {
+            return Err(Problem::client_error(
+                Code::MalformedJson,
+                "The metadata of a row is not compact JSON.",
+            ));
+        }
+        _ => None,
+    };
+    let action = Action::Restore { board: board.as_str(), step };
+    let decided = writing.propose_with_veto(&api, action, veto).await?;
+    decided.applied(&board, Some)?;
+    Ok(decided.respond(&RestoreStepDone { index: decided.position().index.0 }))
+}
+
+fn parse_step<'a>(params: &mut Params, bytes: &'a [u8]) -> Result<RestoreStep<'a>, Problem> {
+    let step = params.text("step")?.ok_or_else(|| params.missing_error("step"))?;
+    let replaces = params.boolean("replace")?.unwrap_or(false);
+    let merges = params.boolean("merge")?.unwrap_or(false);
+    let forces = params.boolean("force")?.unwrap_or(false);
+    let parts = params.integer("parts", 0..=i64::MAX)?.unwrap_or(0).unsigned_abs();
+    let id = params.integer("id", 1..=i64::MAX)?.map(|it| LogIndex(it.unsigned_abs()));
+    let id = id.ok_or_else(|| params.missing_error("id"));
+    match &*step {
+        "begin" => Ok(RestoreStep::Begin { replaces, merges, forces }),
+        "part" => Ok(RestoreStep::Part { id: id?, number: parts, bytes }),
+        "finish" => Ok(RestoreStep::Finish { id: id?, parts }),
+        "cancel" => Ok(RestoreStep::Cancel { id: id? }),
+        _ => {
+            Err(Problem::client_error(Code::OutOfRange, "`step` is begin, part, finish or cancel."))
+        }
+    }
+}
+
+pub(super) fn add_to_openapi(document: &mut Document) {
+    let schema = json!({
+        "type": "object", "required": ["step"], "additionalProperties": false,
+        "properties": {
+            "step": { "type": "string", "enum": ["begin", "part", "finish", "cancel"] },
+            "replace": { "type": "boolean", "description": "For `begin`: the board may exist." },
+            "merge": { "type": "boolean", "description": "For `begin`: its changes from now on stay." },
+            "force": { "type": "boolean", "description": "For `begin`: later changes may conflict with the board." },
+            "id": { "type": "integer", "minimum": 1, "description": "The `index` of `begin`." },
+            "parts": { "type": "integer", "minimum": 0, "description": "The number of earlier parts." },
+            "data": { "type": "string", "description": "For `part`: its bytes in base64." },
+        },
+    });
+    document
+        .operation(&routes::RESTORE_BOARD, "restoreBoard", "Take a step of the restore of a board")
+        .with_description("For `leaderboard backup restore-board`. The board appears at `finish`.")
+        .json_body(true, &schema, &json!({ "cancel": { "value": { "step": "cancel", "id": 7 } } }))
+        .conditional_write()
+        .error_codes(&[
+            Code::CrossOrigin,
+            Code::BoardExists,
+            Code::TooManyBoards,
+            Code::InvalidRules,
+            Code::InvalidName,
+            Code::NodesDiffer,
+        ])
+        .json_response(StatusCode::OK, "Done", &RestoreStepDone { index: 8 })
+        .finish();
+}

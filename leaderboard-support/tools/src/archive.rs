@@ -1,0 +1,21 @@
+//! An archive: the directory of a continuous backup. A base and the entries after it give the state
+//! at any index.
+//!
+//! | file | content |
+//! |---|---|
+//! | `ARCHIVE` | the [`manifest`] |
+//! | `base-<index>.backup` | a *base*: an ordinary backup |
+//! | `log-<index>-<term>-<time>` | a *segment*: [batches](leaderboard_app_state::model::LogBatch) of the entries after that one |
+//!
+//! **The manifest names only what is durable, and nothing else counts.** So a torn write is never
+//! taken for damage, nor a cut file for the end. No file is continued after a crash or an error: a
+//! segment ends where the next one begins.
+
+mod files;
+pub(crate) mod manifest;
+pub(crate) mod point;
+pub(crate) mod replay;
+pub(crate) mod source;
+#[cfg(test)]
+mod tests;
+pub(crate) mod writer;

@@ -1,0 +1,99 @@
+//! The files of an archive: their names, and reading them while a backup runs.
+
+use std::fs::{self, File};
+use std::io::{self, BufReader, Read, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use leaderboard_app_state::model::EntryId;
+use raft_env::{Disk, DiskFile};
+
+pub(super) fn base_name(index: u64) -> String {
+    format!("base-{index:020}.backup")
+}
+
+pub(super) fn parse_base_name(name: &str) -> Option<u64> {
+    let index = name.strip_prefix("base-")?.strip_suffix(".backup")?.parse().ok();
+    index.filter(|&it| base_name(it) == name)
+}
+
+pub(super) fn segment_name(EntryId { index, term, time_ms }: EntryId) -> String {
+    format!("log-{index:020}-{term}-{time_ms}")
+}
+
+pub(super) fn parse_segment_name(name: &str) -> Option<EntryId> {
+    let mut numbers = name.strip_prefix("log-")?.split('-').map(|it| it.parse().ok());
+    let id = EntryId { index: numbers.next()??, term: numbers.next()??, time_ms: numbers.next()?? };
+    (segment_name(id) == name).then_some(id)
+}
+
+/// A directory to read. A real [`Disk`] would need its lock.
+#[derive(Clone)]
+pub(super) enum Files {
+    Directory(PathBuf),
+    Disk(Arc<dyn Disk>),
+}
+
+impl Files {
+    pub(super) fn at(dir: &Path) -> Self {
+        raft_env::disk(dir).map_or_else(|| Self::Directory(dir.to_owned()), Self::Disk)
+    }
+
+    pub(super) fn list(&self) -> io::Result<Vec<String>> {
+        match self {
+            Self::Disk(disk) => disk.list(),
+            Self::Directory(dir) => fs::read_dir(dir)?
+                .map(|it| Ok(it?.file_name().to_string_lossy().into_owned()))
+                .collect(),
+        }
+    }
+
+    /// The entries after which the segments begin, in order.
+    pub(super) fn segments(&self) -> io::Result<Vec<EntryId>> {
+        let mut segments: Vec<_> =
+            self.list()?.iter().filter_map(|it| parse_segment_name(it)).collect();
+        segments.sort_by_key(|it| it.index);
+        Ok(segments)
+    }
+
+    pub(super) fn open(&self, name: &str) -> io::Result<Box<dyn Read>> {
+        Ok(match self {
+            Self::Disk(disk) => Box::new(BufReader::new(Sequential::new(disk.open(name)?))),
+            Self::Directory(dir) => Box::new(BufReader::new(File::open(dir.join(name))?)),
+        })
+    }
+}
+
+/// A file that is read or written from its beginning. Flushing makes it durable.
+pub(super) struct Sequential {
+    file: Box<dyn DiskFile>,
+    pub(super) offset: u64,
+}
+
+impl Sequential {
+    fn new(file: Box<dyn DiskFile>) -> Self {
+        Self { file, offset: 0 }
+    }
+
+    /// Creates a file in place of one that a failed attempt has left.
+    pub(super) fn create(disk: &dyn Disk, name: &str) -> io::Result<Self> {
+        let _ = disk.remove(name); // If it stays, the next line fails.
+        disk.create(name).map(Self::new)
+    }
+}
+
+impl Read for Sequential {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.file.read_at(into, self.offset).inspect(|&bytes| self.offset += bytes as u64)
+    }
+}
+
+impl Write for Sequential {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.file.write_at(bytes, self.offset).inspect(|&bytes| self.offset += bytes as u64)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.sync()
+    }
+}

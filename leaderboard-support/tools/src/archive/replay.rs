@@ -1,0 +1,182 @@
+//! Replays a [`Source`] with the state machine of the nodes.
+
+use std::io::{self, Write};
+
+use bytes::Bytes;
+use leaderboard_app_state::backup::{self, Head};
+use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::model::{EntryId, Logged, Response};
+use raft_grpc::{AppliedEntry, StateMachine as _, Timestamp};
+
+use super::manifest::{Base, Span};
+use super::point::{Point, format_moment};
+use super::source::{Source, check_digest};
+use crate::exit::{FAILED, Failure};
+use crate::output::progress;
+
+/// The progress bar reads the clock, which would cost as much as a small entry.
+const ENTRIES_PER_TICK: u64 = 64;
+
+/// Sees the commands of a replay.
+pub(crate) trait Observer {
+    /// The command is applied next.
+    fn before(&mut self, _state: &Leaderboard, _logged: &Logged<'_>) {}
+
+    fn applied(
+        &mut self,
+        state: &Leaderboard,
+        entry: EntryId,
+        logged: &Logged<'_>,
+        response: &Response,
+    ) -> Result<(), Failure>;
+
+    /// The outcomes between these two entries are not known.
+    fn gap(&mut self, from: EntryId, to: EntryId) -> Result<(), Failure>;
+
+    /// A command at the end of a gap, before the next base.
+    fn undecided(&mut self, _entry: EntryId, _logged: &Logged<'_>) {}
+}
+
+/// The state of the cluster after an entry.
+pub(crate) struct Replay {
+    pub(crate) state: Leaderboard,
+    pub(crate) last: EntryId,
+    cluster: String,
+    /// The last entry at which the state is known to have been that of the cluster.
+    confirmed: u64,
+}
+
+impl Replay {
+    /// The state right after this entry, from the newest base that is whole.
+    pub(crate) fn at(source: &Source, index: u64) -> Result<Self, Failure> {
+        let span = source.manifest.span_with(index);
+        let reach = span.map_or(index, |it| it.start.index)..=index;
+        let mut bases =
+            source.manifest.bases.iter().rev().filter(|it| reach.contains(&it.index)).peekable();
+        let mut replay = loop {
+            match Self::load(source, bases.next().ok_or_else(|| source.lacks(Point::Index(index)))?)
+            {
+                Err(damage) if bases.peek().is_some() => {
+                    tracing::warn!("{}; taking the one before", damage.message);
+                }
+                loaded => break loaded?,
+            }
+        };
+        span.map_or(Ok(()), |span| replay.run(source, span, index, None))?;
+        Ok(replay)
+    }
+
+    fn load(source: &Source, base: &Base) -> Result<Self, Failure> {
+        let load = || {
+            let (Head { cluster, position, taken }, mut snapshot) = source.open_base(base)?;
+            let state = Leaderboard::default().restore(&mut snapshot).map_err(io::Error::other)?;
+            check_digest(base, state.digest().get())?;
+            // Only the log has the time of the entry itself.
+            let end = source
+                .manifest
+                .span_with(base.index)
+                .map(|it| it.end)
+                .filter(|it| it.position() == position);
+            Ok(Self {
+                state,
+                last: end.unwrap_or(EntryId::new(position, taken)),
+                cluster,
+                confirmed: base.index,
+            })
+        };
+        load().map_err(|why| source.damaged_base(base, &why))
+    }
+
+    /// Goes on to the end of the source. After a gap, the next base replaces the state.
+    pub(crate) fn run_to_end(
+        &mut self,
+        source: &Source,
+        observer: &mut dyn Observer,
+    ) -> Result<(), Failure> {
+        for span in &source.manifest.spans {
+            if span.start.index > self.last.index {
+                let base = source.manifest.first_base_in(span);
+                let next = base.map(|it| Self::load(source, it)).transpose()?;
+                let to = next.as_ref().map_or(span.end, |it| it.last);
+                let before = source.manifest.span_with(self.last.index);
+                observer.gap(before.map_or(self.last, Span::last_moment), to)?;
+                for (_, entry) in
+                    (span.start.index..to.index).zip(source.entries(span, span.start.index))
+                {
+                    let (id, command) = entry?;
+                    Logged::decode(&command).iter().for_each(|it| observer.undecided(id, it));
+                }
+                let Some(next) = next else { continue };
+                *self = next;
+            }
+            self.run(source, span, span.end.index, Some(observer))?;
+        }
+        Ok(())
+    }
+
+    fn run(
+        &mut self,
+        source: &Source,
+        span: &Span,
+        through: u64,
+        mut observer: Option<&mut (dyn Observer + '_)>,
+    ) -> Result<(), Failure> {
+        let count = through.saturating_sub(self.last.index);
+        let bar = progress::count_progress_bar("replaying", count);
+        for (done, entry) in (0..count).zip(source.entries(span, self.last.index)) {
+            self.apply(entry?, observer.as_deref_mut())?;
+            if done % ENTRIES_PER_TICK == 0 {
+                bar.set_position(done);
+            }
+        }
+        Ok(())
+    }
+
+    /// Applies the next entry.
+    pub(crate) fn apply(
+        &mut self,
+        (id, command): (EntryId, Bytes),
+        observer: Option<&mut (dyn Observer + '_)>,
+    ) -> Result<(), Failure> {
+        let failed = |message| Err(Failure { exit_code: FAILED, message });
+        if !Leaderboard::knows(&command) {
+            let last = format_moment(self.last);
+            return failed(format!(
+                "the log has a command of a later release: upgrade this program. The last good moment is {last}."
+            ));
+        }
+        self.last = id;
+        if command.is_empty() {
+            return Ok(());
+        }
+        let entry = AppliedEntry::new(id.position(), Timestamp(id.time_ms), command);
+        match observer.and_then(|it| Some((it, Logged::decode(&entry.command).ok()?))) {
+            None => drop(self.state.apply_entry(&entry)),
+            Some((observer, logged)) => {
+                observer.before(&self.state, &logged);
+                let response = self.state.apply_entry(&entry);
+                observer.applied(&self.state, id, &logged, &response)?;
+            }
+        }
+        // The leader puts its digests into the log.
+        let agreement = self.state.agreement();
+        if let Some(difference) = agreement.difference() {
+            let (index, good) = (difference.here.index.0, self.confirmed);
+            return failed(format!(
+                "at entry {index}, the replay differs from the state that the leader had. The last good moment is entry {good}."
+            ));
+        }
+        self.confirmed = agreement.compared_at().map_or(self.confirmed, |it| it.0);
+        Ok(())
+    }
+
+    /// Writes the state as a backup.
+    pub(crate) fn write(&self, to: &mut dyn Write) -> io::Result<()> {
+        let head = Head {
+            cluster: self.cluster.clone(),
+            position: self.last.position(),
+            taken: Timestamp(self.last.time_ms),
+        };
+        backup::write(&head, &self.state.capture(), to)
+    }
+}

@@ -1,0 +1,319 @@
+//! Where past states come from: an archive, the directory of a stopped node, or a backup file. Each
+//! is a list of bases, and of spans of the log.
+
+use std::fmt::{Display, Write as _};
+use std::fs::File;
+use std::io::{self, BufReader, Read};
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use leaderboard_app_state::backup::Head;
+use leaderboard_app_state::model::{EntryId, LogBatch};
+use leaderboard_app_state::snapshot;
+use raft_grpc::{Entry, Inspector, LogPosition, Payload, Timestamp};
+use raft_wal::inspect::Recovered;
+
+use super::files::{Files, base_name, parse_segment_name, segment_name};
+use super::manifest::{self, Base, Manifest, Span};
+use super::point::{Point, format_gap, format_moment};
+use crate::exit::{FAILED, Failure};
+use crate::output::progress;
+
+pub(crate) type Entries<'a> = Box<dyn Iterator<Item = Result<(EntryId, Bytes), Failure>> + 'a>;
+
+pub(crate) struct Source {
+    pub(crate) path: PathBuf,
+    pub(crate) manifest: Manifest,
+    store: Store,
+}
+
+enum Store {
+    Archive { files: Files, segments: Vec<EntryId> },
+    Node(Box<Recovered>),
+    File,
+}
+
+impl Source {
+    pub(crate) fn open(path: &Path) -> Result<Self, Failure> {
+        let open = || {
+            if path.is_file() {
+                return Self::of_file(path);
+            }
+            let files = Files::at(path);
+            let names = files.list()?;
+            if names.iter().any(|it| it == manifest::FILE) {
+                Self::of_archive(path, files)
+            } else if names.iter().any(|it| parse_segment_name(it).is_some()) {
+                Err(io::Error::other(
+                    "the file ARCHIVE is missing. The last good moment is that of the newest file base-….backup, which is an ordinary backup",
+                ))
+            } else {
+                Self::of_node(path)
+            }
+        };
+        open().map_err(|why| failure(path, why))
+    }
+
+    pub(super) fn of_archive(path: &Path, files: Files) -> io::Result<Self> {
+        // In this order, so that the list has all segments that the manifest needs.
+        let (manifest, segments) = (Manifest::read(&files)?, files.segments()?);
+        Ok(Self { path: path.to_owned(), manifest, store: Store::Archive { files, segments } })
+    }
+
+    fn of_file(path: &Path) -> io::Result<Self> {
+        let Head { position, taken, .. } = Head::read(&mut File::open(path)?)?;
+        let base = Base {
+            index: position.index.0,
+            taken_ms: taken.0,
+            bytes: path.metadata()?.len(),
+            digest: None,
+        };
+        let manifest = Manifest { bases: vec![base], ..Manifest::default() };
+        Ok(Self { path: path.to_owned(), manifest, store: Store::File })
+    }
+
+    fn of_node(path: &Path) -> io::Result<Self> {
+        let node = Inspector::open(path).and_then(Inspector::recover).map_err(io::Error::other)?;
+        let node = node.ok_or_else(|| {
+            io::Error::other("it is neither an archive nor the data directory of a node")
+        })?;
+        let log = &node.restored;
+        let start = EntryId::new(log.base.position, log.base.timestamp);
+        let end = log.entries.last().map_or(start, |it| id_and_command(it).0);
+        let empty =
+            log.entries.first().filter(|_| start.index == 0).map(|it| (0, it.timestamp.0, 0));
+        let held = node
+            .snapshots
+            .held()
+            .into_iter()
+            .map(|it| (it.index().0, it.base.timestamp.0, it.length));
+        let manifest = Manifest {
+            cluster: log
+                .configurations()
+                .pop()
+                .and_then(|it| it.1.cluster())
+                .map(raft_grpc::DirectoryId::get),
+            spans: vec![Span { start, end, complete_at_ms: end.time_ms }],
+            bases: empty
+                .into_iter()
+                .chain(held)
+                .map(|(index, taken_ms, bytes)| Base { index, taken_ms, bytes, digest: None })
+                .collect(),
+            ..Manifest::default()
+        };
+        Ok(Self { path: path.to_owned(), manifest, store: Store::Node(Box::new(node)) })
+    }
+
+    pub(crate) const fn is_archive(&self) -> bool {
+        matches!(self.store, Store::Archive { .. })
+    }
+
+    pub(crate) fn failure(&self, why: impl Display) -> Failure {
+        failure(&self.path, why)
+    }
+
+    /// The failure for a state that is not there.
+    pub(crate) fn lacks(&self, point: impl Display) -> Failure {
+        self.failure(format!("it does not have the state at {point}\n{}", self.describe()))
+    }
+
+    pub(crate) fn last_index(&self) -> Result<u64, Failure> {
+        self.manifest.last_index().ok_or_else(|| self.failure("it has no base backup yet"))
+    }
+
+    /// A line for each time that can be restored, and for each gap between.
+    pub(crate) fn describe(&self) -> String {
+        let (mut text, mut covered) = (String::new(), None::<EntryId>);
+        for base in &self.manifest.bases {
+            let first = EntryId { index: base.index, term: 0, time_ms: base.taken_ms };
+            match covered {
+                Some(last) if last.index >= base.index => continue,
+                Some(last) => text += &format!("\n{}\n", format_gap(last, first)),
+                None => {}
+            }
+            let last = self.manifest.span_with(base.index).map_or(first, Span::last_moment);
+            let first = EntryId { time_ms: first.time_ms.min(last.time_ms), ..first };
+            let _ =
+                write!(text, "it reaches from {} to {}", format_moment(first), format_moment(last));
+            covered = Some(last);
+        }
+        text
+    }
+
+    /// The head of a base, and its snapshot.
+    pub(super) fn open_base(&self, base: &Base) -> io::Result<(Head, impl Read + use<>)> {
+        let with_head = |mut file: Box<dyn Read>| Head::read(&mut file).map(|head| (head, file));
+        let (head, snapshot) = match &self.store {
+            Store::Archive { files, .. } => with_head(files.open(&base_name(base.index))?)?,
+            Store::File => with_head(Box::new(BufReader::new(File::open(&self.path)?)))?,
+            Store::Node(node) => open_snapshot(node, base)?,
+        };
+        if head.position.index.0 != base.index {
+            return Err(io::Error::other(OTHER_BASE));
+        }
+        Ok((head, progress::byte_progress_bar("reading", Some(base.bytes)).wrap_read(snapshot)))
+    }
+
+    /// Reads the bases and the log from this index on, in little memory.
+    pub(crate) fn verify_from(&self, index: u64) -> Result<(), Failure> {
+        for span in self.manifest.spans.iter().filter(|it| it.end.index > index) {
+            self.entries(span, index.max(span.start.index)).try_for_each(|it| it.map(drop))?;
+        }
+        self.manifest.bases.iter().filter(|it| it.index >= index).try_for_each(|base| {
+            let checked = self.open_base(base).and_then(|(_, mut it)| snapshot::check(&mut it));
+            checked
+                .and_then(|it| check_digest(base, it.digest.get()))
+                .map_err(|why| self.damaged_base(base, &why))
+        })
+    }
+
+    pub(super) fn damaged_base(&self, base: &Base, why: &io::Error) -> Failure {
+        self.failure(format!("the base backup of entry {}: {why}", base.index))
+    }
+
+    /// The index of the last entry at this point, or at all.
+    pub(crate) fn resolve(&self, point: Option<Point>) -> Result<u64, Failure> {
+        let (point, time) = match point {
+            None => return self.last_index(),
+            Some(Point::Index(index)) => return Ok(index),
+            Some(point @ Point::Time(time)) => (point, time),
+        };
+        let has_it = |it: &&Span| {
+            point.includes(it.start) && (time < it.end.time_ms || time <= it.complete_at_ms)
+        };
+        let span = self.manifest.spans.iter().find(has_it).ok_or_else(|| self.lacks(point))?;
+        let mut index = span.start.index;
+        if let Store::Archive { segments, .. } = &self.store {
+            index = segments
+                .iter()
+                .rfind(|it| span.has(it.index) && point.includes(**it))
+                .map_or(index, |it| it.index);
+        }
+        for entry in self.entries(span, index) {
+            match entry?.0 {
+                id if point.includes(id) => index = id.index,
+                next if self.manifest.stamped_ahead.iter().any(|it| it.contains(&next.time_ms)) => {
+                    return Err(self.failure(format!("a clock was ahead, so the times after entry {index} are wrong: give an index from `backup history`")));
+                }
+                _ => break,
+            }
+        }
+        Ok(index)
+    }
+
+    /// The entries of a span after this index. Stop at the first error.
+    pub(crate) fn entries(&self, span: &Span, after: u64) -> Entries<'_> {
+        let all: Entries<'_> = match &self.store {
+            Store::File => Box::new(std::iter::empty()),
+            Store::Node(node) => Box::new(node.restored.entries.iter().map(id_and_command).map(Ok)),
+            Store::Archive { .. } if after >= span.end.index => Box::new(std::iter::empty()),
+            Store::Archive { files, segments } => {
+                let first =
+                    segments.iter().rfind(|it| (span.start.index..=after).contains(&it.index));
+                let (last, batch) = (first.copied().unwrap_or(span.start), Vec::new().into_iter());
+                Box::new(SegmentReader {
+                    source: self,
+                    files,
+                    segments,
+                    file: None,
+                    last,
+                    end: span.end,
+                    batch,
+                })
+            }
+        };
+        Box::new(all.skip_while(move |it| it.as_ref().is_ok_and(|it| it.0.index <= after)))
+    }
+}
+
+const OTHER_BASE: &str = "another backup has taken its place";
+
+pub(super) fn check_digest(base: &Base, digest: u128) -> io::Result<()> {
+    if base.digest.is_none_or(|it| it == digest) {
+        Ok(())
+    } else {
+        Err(io::Error::other(OTHER_BASE))
+    }
+}
+
+fn failure(path: &Path, why: impl Display) -> Failure {
+    Failure { exit_code: FAILED, message: format!("{}: {why}", path.display()) }
+}
+
+fn id_and_command(entry: &Entry) -> (EntryId, Bytes) {
+    let command = if let Payload::Command(it) = &entry.payload { it.clone() } else { Bytes::new() };
+    (EntryId::new(entry.position(), entry.timestamp), command)
+}
+
+/// The base at index 0 is the initial state.
+fn open_snapshot(node: &Recovered, base: &Base) -> io::Result<(Head, Box<dyn Read>)> {
+    let head = |position| Head {
+        cluster: node.identity.cluster.clone(),
+        position,
+        taken: Timestamp(base.taken_ms),
+    };
+    let Some(held) = node.snapshots.held().into_iter().find(|it| it.index().0 == base.index) else {
+        let initial = leaderboard_app_state::leaderboard::Leaderboard::default().to_snapshot();
+        return Ok((head(LogPosition::ZERO), Box::new(io::Cursor::new(initial))));
+    };
+    let reader = node.snapshots.open(held.id()).map_err(io::Error::other)?;
+    Ok((head(held.base.position), Box::new(reader.ok_or(io::ErrorKind::NotFound)?)))
+}
+
+/// Reads a span, and checks that each batch continues the one before.
+struct SegmentReader<'a> {
+    source: &'a Source,
+    files: &'a Files,
+    segments: &'a [EntryId],
+    /// The open segment, and its name.
+    file: Option<(String, Box<dyn Read>)>,
+    last: EntryId,
+    end: EntryId,
+    batch: std::vec::IntoIter<(EntryId, Bytes)>,
+}
+
+impl SegmentReader<'_> {
+    fn read_batch(&mut self) -> Result<(), String> {
+        let has_own = self.segments.binary_search_by_key(&self.last.index, |it| it.index).is_ok();
+        let (name, file) = match &mut self.file {
+            Some(open) if !has_own => open,
+            other => {
+                let name = segment_name(self.last);
+                let file = self.files.open(&name).map_err(|why| format!("{name}: {why}"))?;
+                other.insert((name, file))
+            }
+        };
+        let batch = LogBatch::read(file)
+            .map_err(|why| format!("{name} is damaged, or the file after it is missing: {why}"))?;
+        if (Some(batch.cluster), batch.previous) != (self.source.manifest.cluster, self.last)
+            || batch.entries.is_empty()
+        {
+            return Err(format!("{name} does not continue this log"));
+        }
+        self.batch = batch.entries.into_iter();
+        Ok(())
+    }
+}
+
+impl Iterator for SegmentReader<'_> {
+    type Item = Result<(EntryId, Bytes), Failure>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if self.last.index >= self.end.index {
+            return None;
+        }
+        if self.batch.len() == 0
+            && let Err(why) = self.read_batch()
+        {
+            let last = format_moment(self.last);
+            let later = self.source.manifest.bases.iter().find(|it| it.index > self.last.index);
+            let later = later
+                .map(|it| format!("\nFrom entry {} on, no restore needs this part.", it.index));
+            let why = why + &later.unwrap_or_default();
+            return Some(Err(self
+                .source
+                .failure(format!("{why}\n`backup save --archive --at` can save the last good moment before that, {last}."))));
+        }
+        self.batch.next().inspect(|it| self.last = it.0).map(Ok)
+    }
+}

@@ -1,0 +1,229 @@
+//! The continuous backup, its history, and restores from it.
+
+use std::fs;
+use std::time::Instant;
+
+use serde_json::Value;
+use service_tests::polling::TEST_TIMEOUT;
+use service_tests::program::{
+    ChildProcess, leaderboard_command, node_command, run, start_single_node, wait_until_ready,
+};
+use tempfile::TempDir;
+
+/// A node with keys, its backup, and the board `b` with a sealed season and an open one.
+struct Studio {
+    node: ChildProcess,
+    backup: Option<ChildProcess>,
+    at: String,
+    /// Of the scopes admin, backup and submit.
+    keys: [String; 3],
+    dir: TempDir,
+}
+
+impl Studio {
+    fn open() -> Self {
+        let (dir, mut lines) = (tempfile::tempdir().unwrap(), Vec::new());
+        let keys = ["admin", "backup", "submit"].map(|scope| {
+            let name = format!("{scope}-1");
+            let made = leaderboard_command(&["key", "new", "--name", &name, "--scope", scope])
+                .output()
+                .unwrap();
+            lines.extend(made.stdout);
+            String::from_utf8(made.stderr).unwrap().lines().last().unwrap().to_owned()
+        });
+        fs::write(dir.path().join("keys"), lines).unwrap();
+        fs::write(
+            dir.path().join("wrong.csv"),
+            (0..2500).map(|it| format!("p{it},900\n")).collect::<String>() + "ann,900\n",
+        )
+        .unwrap();
+        let mut command = node_command(&dir.path().join("data"));
+        command.arg("--api-keys").arg(dir.path().join("keys"));
+        let mut node = ChildProcess::start(command);
+        let at = node.http_address();
+        wait_until_ready(&at);
+        let mut studio = Self { node, backup: None, at, keys, dir };
+        let backup = ChildProcess::start(studio.command("backup follow archive", 1));
+        studio.backup.insert(backup).wait_for_log("took a base backup");
+        studio.ok("boards set b --operator sum --season spring; submit b cat 5; submit b ann 5; submit b bea 5");
+        studio.ok("boards set b --season summer; seasons seal b spring; submit b ann 1");
+        studio
+    }
+
+    fn command(&self, line: &str, key: usize) -> std::process::Command {
+        let mut command = leaderboard_command(&Vec::from_iter(line.split(' ')));
+        command
+            .current_dir(&self.dir)
+            .env("LEADERBOARD_ENDPOINTS", &self.at)
+            .env("LEADERBOARD_API_KEY", &self.keys[key]);
+        command
+    }
+
+    #[track_caller]
+    fn ok(&self, lines: &str) -> String {
+        let run = |line| {
+            let output = self.command(line, 0).output().unwrap();
+            assert!(output.status.success(), "{line}: {output:?}");
+            String::from_utf8(output.stdout).unwrap()
+        };
+        lines.split("; ").map(run).collect()
+    }
+
+    #[track_caller]
+    fn fails(&self, line: &str, key: usize, code: i32, why: &str) {
+        let (exit_code, stderr) = run(self.command(line, key));
+        assert!(exit_code == Some(code) && stderr.contains(why), "{line}: {exit_code:?}, {stderr}");
+    }
+
+    /// Waits for this line of the history.
+    fn change(&self, text: &str) -> Value {
+        let deadline = Instant::now() + TEST_TIMEOUT;
+        loop {
+            let lines: Vec<Value> =
+                serde_json::from_str(&self.ok("backup history archive -o json")).unwrap();
+            if let Some(line) = lines.iter().find(|it| it["change"] == text) {
+                return line.clone();
+            }
+            assert!(Instant::now() < deadline, "{lines:?}");
+        }
+    }
+
+    fn contents(&self, board: &str) -> String {
+        self.ok(&format!("export {board}; export {board} --season spring; export {board} --season summer; seasons list {board}"))
+    }
+}
+
+#[test]
+fn deleted_board_comes_back_from_archive_file_and_stopped_node() {
+    let mut studio = Studio::open();
+    let before = studio.contents("b");
+    studio.ok("backup save b.backup; boards delete b; snapshot");
+    studio.fails("submit b dan 1", 0, 1, "no board");
+    let deletion = studio.change("deleted the board, with 3 players");
+    assert_eq!(deletion["key"], "admin-1");
+    studio.ok("backup restore-board archive b");
+    assert_eq!(studio.contents("b"), before);
+    studio.fails("backup restore-board b.backup b", 0, 1, "--replace");
+
+    studio.node.signal("TERM");
+    studio.node.exit_code();
+    studio.backup = None;
+    (studio.node, studio.at) = start_single_node(&studio.dir.path().join("other"));
+    let time = deletion["time"].as_str().unwrap();
+    for source in [
+        "b.backup",
+        &format!("archive --before {time}"),
+        &format!("data --before {}", deletion["index"]),
+    ] {
+        studio.ok(&format!("backup restore-board {source} b --as moved --replace"));
+        assert_eq!(studio.contents("moved"), before, "{source}");
+    }
+    studio.fails("backup follow archive", 1, 3, "another cluster");
+    studio.fails("backup follow data", 1, 3, "empty directory");
+}
+
+#[test]
+fn undone_import_keeps_later_scores_that_only_the_cluster_has() {
+    let mut studio = Studio::open();
+    studio.ok("import b wrong.csv; submit b ann 10");
+    let index = studio.change("imported 2501 scores")["index"].take();
+    studio.backup = None;
+    studio.ok(&format!("submit b dan 2; backup restore-board archive b --undo {index} --replace"));
+    assert_eq!(studio.ok("export b"), "player,score\nann,16\ncat,5\nbea,5\ndan,2\n");
+    studio.fails(
+        &format!("backup restore-board archive b --undo {index} --replace"),
+        0,
+        1,
+        "restored later",
+    );
+}
+
+#[test]
+fn undone_rule_brings_back_evicted_players() {
+    let studio = Studio::open();
+    studio.ok("boards set b --capacity 1; submit b bea 3");
+    let index = &studio.change("changed capacity from null to 1, removed 2 players")["index"];
+    studio.ok(&format!("backup restore-board archive b --undo {index} --replace"));
+    assert_eq!(studio.ok("export b"), "player,score\nbea,8\nann,6\ncat,5\n");
+}
+
+#[test]
+fn banned_and_erased_players_do_not_come_back() {
+    let studio = Studio::open();
+    let index = &studio.change("sealed the season spring")["index"];
+    studio.ok("players rename ann anna; boards delete b; players ban bea");
+    studio.fails("players remove anna", 0, 1, "no score");
+    studio.ok(&format!("backup restore-board archive b --at {index}"));
+    assert_eq!(studio.ok("export b"), "player,score\ncat,5\n");
+    assert!(!studio.contents("b").contains("ann"));
+}
+
+#[test]
+fn scope_backup_reads_the_log_and_changes_nothing() {
+    let studio = Studio::open();
+    for line in [
+        "submit b ann 1",
+        "boards delete b",
+        "snapshot",
+        "backup restore-board archive default --as c",
+    ] {
+        studio.fails(line, 1, 1, "scope");
+    }
+    studio.fails("backup follow second", 2, 1, "scope `backup`");
+}
+
+#[test]
+fn import_for_all_time_only_counts_in_no_season() {
+    let studio = Studio::open();
+    let season = studio.ok("export b --season summer");
+    studio.ok("import b wrong.csv --all-time-only");
+    assert_eq!(studio.ok("export b --season summer"), season);
+    assert!(studio.ok("rank b ann").contains("906"));
+    studio.fails("import b wrong.csv", 0, 1, "with other options");
+}
+
+#[test]
+fn undo_that_costs_score_or_seal_needs_force() {
+    let studio = Studio::open();
+    studio.ok(r#"boards set b --rules {"metadata_bytes_max":0}; boards set b --rules {"metadata_bytes_max":9}"#);
+    studio.ok("submit b dan 1 --metadata 7; boards set b --season autumn; seasons seal b summer");
+    let index = &studio.change("changed metadata_bytes_max from 0 to 9")["index"];
+    let (undo, before) =
+        (format!("backup restore-board archive b --undo {index} --replace"), studio.contents("b"));
+    for why in ["later scores or changes: 1", "seal of summer"] {
+        studio.fails(&undo, 0, 1, why);
+    }
+    assert_eq!(studio.contents("b"), before);
+    studio.ok(&format!("{undo} --force"));
+    assert!(!studio.contents("b").contains("dan"));
+}
+
+#[test]
+fn import_repeated_after_restore_counts_once() {
+    let studio = Studio::open();
+    studio.ok(
+        "import b wrong.csv; boards delete b; backup restore-board archive b; import b wrong.csv",
+    );
+    assert!(studio.ok("rank b ann").contains("has 906"));
+}
+
+#[test]
+fn undone_ban_stays_undone_in_reopened_season() {
+    let studio = Studio::open();
+    let before = studio.ok("export b; export b --season summer");
+    studio.ok("players ban ann; seasons end b summer; seasons reopen b summer; players unban ann");
+    let index = &studio.change("banned ann, who was on 1 board")["index"];
+    studio.ok(&format!("backup restore-board archive b --undo {index} --replace"));
+    assert_eq!(studio.ok("export b; export b --season summer"), before);
+}
+
+#[test]
+fn undone_deletion_merges_recreated_board_once() {
+    let studio = Studio::open();
+    studio.ok("boards delete b; boards set b --operator sum; import b wrong.csv");
+    let index = &studio.change("deleted the board, with 3 players")["index"];
+    let undo = format!("backup restore-board archive b --undo {index} --replace");
+    studio.fails(&undo, 0, 1, "other rules");
+    studio.ok(&format!("{undo} --force; import b wrong.csv"));
+    assert!(studio.ok("rank b ann").contains("has 906"));
+}
