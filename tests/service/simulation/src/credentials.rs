@@ -11,12 +11,19 @@ use crate::clients::{ADMIN_KEY, READER_KEY, SUBMITTER_KEY, TOKEN_SECRET};
 /// A key with the scope `read` that a drill revokes.
 pub(crate) const VISITOR_KEY: &str = "lbk_visitor";
 
+pub(crate) const BACKUP_KEY: &str = "lbk_backup";
+
 /// The options of nodes and balancers for these files.
 pub(crate) const OPTIONS: &str = "--api-keys $FILES/keys --token-keys $FILES/token-keys";
 
 /// `visitors` are further keys with the scope `read`.
 pub(crate) fn write_files(folder: &Path, visitors: &[&str]) {
-    let keys = [(ADMIN_KEY, "admin"), (SUBMITTER_KEY, "submit"), (READER_KEY, "read")];
+    let keys = [
+        (ADMIN_KEY, "admin"),
+        (SUBMITTER_KEY, "submit"),
+        (READER_KEY, "read"),
+        (BACKUP_KEY, "backup"),
+    ];
     let mut lines = String::new();
     for (key, scope) in keys.into_iter().chain(visitors.iter().map(|key| (*key, "read"))) {
         let hash = digest(&SHA256, key.as_bytes());

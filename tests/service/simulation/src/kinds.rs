@@ -191,6 +191,12 @@ kinds! {
         Reconcile,
         /// The scores of a day that has ended are checked.
         MidnightCheck,
+        /// A state from a continuous backup is compared with that of the nodes.
+        ArchiveCheck,
+        /// A deleted board is restored while clients write to it.
+        UndoDeletion,
+        /// An import is undone while clients write to its board.
+        UndoImport,
         /// A cluster of one node has grown.
         GrowFromOne,
         /// The node that began alone loses its disk.

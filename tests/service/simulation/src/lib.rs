@@ -1,5 +1,6 @@
 //! The whole service in a deterministic simulation: see README.md. [`run`] is one seed.
 
+mod archive;
 pub mod campaign;
 pub mod clients;
 mod cluster;

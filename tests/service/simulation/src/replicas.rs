@@ -194,6 +194,16 @@ impl Replicas {
         })
     }
 
+    /// The digests that nodes of any cluster have had right after this entry.
+    pub(crate) fn digests_at(&self, position: LogPosition) -> Vec<Digest> {
+        let states = self.states.range((position, Timestamp(0))..=(position, Timestamp(u64::MAX)));
+        states.map(|(_, (_, digests))| digests.all).collect()
+    }
+
+    pub(crate) fn commit_of(&self, machine: &str) -> Option<u64> {
+        self.views.get(machine).map(|view| view.commit.0)
+    }
+
     /// The term in which the machine led when it was last seen.
     pub(crate) fn term_led_by(&self, machine: &str) -> Option<Term> {
         self.views.get(machine).filter(|view| view.role == RoleKind::Leader).map(|view| view.term)

@@ -8,11 +8,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use futures_util::future::{Either, select, try_join3};
+use futures_util::future::{Either, OptionFuture, select, try_join4};
 use raft_testkit::World;
 
 use self::changes::{interrupt_removal, probe_quorums};
 use self::restore::restore_backup;
+use crate::archive::Archive;
 use crate::clients::{History, MIDNIGHT};
 use crate::cluster::Cluster;
 use crate::drills::run_drills;
@@ -220,7 +221,11 @@ async fn run_faults(
         Ok::<_, Violation>(())
     };
     let errands = operator.run_errands(cluster, until).map(Ok);
-    let all = try_join3(faults, operator.run_procedures(cluster, until), errands);
+    let archive = site.one_in(2).then(|| Archive::new(site, cluster));
+    let backup = OptionFuture::from(archive.as_ref().map(|it| it.run_with_faults(until)))
+        .map(Option::transpose);
+    let all = try_join4(faults, operator.run_procedures(cluster, until), errands, backup);
     let ended = site.world.timeout(time + 6 * LIVENESS_BOUND, all).await;
-    ended.ok_or("liveness: without faults, a procedure of the manual does not end")?.map(drop)
+    ended.ok_or("liveness: without faults, a procedure of the manual does not end")??;
+    OptionFuture::from(archive.as_ref().map(Archive::check_after_faults)).await.unwrap_or(Ok(()))
 }
