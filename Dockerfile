@@ -20,5 +20,5 @@ EXPOSE 7081 8080 8081
 HEALTHCHECK --interval=5s --timeout=3s --start-period=10m \
     CMD ["curl", "--fail", "--silent", "--noproxy", "*", "http://127.0.0.1:8081/readyz"]
 ENTRYPOINT ["leaderboard"]
-# The data is below the mount point, because `backup restore` creates its directory.
+# The data is below the mount point, so that it can be set aside for a restore.
 CMD ["node", "--data-dir=/var/lib/leaderboard/data", "--http=0.0.0.0:8081"]

@@ -1,4 +1,4 @@
-# Three nodes and the balancer: see docs/containers.md.
+# Three nodes, the balancer and the continuous backup: see docs/containers.md.
 name: leaderboard
 
 x-container: &container
@@ -63,8 +63,25 @@ services:
     healthcheck:
       test: [CMD, curl, --fail, --silent, --noproxy, "*", "http://127.0.0.1:8080/readyz"]
     mem_limit: 512m
+  backup:
+    <<: *container
+    command: [backup, follow, /var/lib/leaderboard/archive]
+    # The other services start without this file too. make-secrets adds it.
+    env_file:
+      - path: secrets/backup.env
+        required: false
+    environment:
+      LEADERBOARD_ENDPOINTS: leaderboard-0:8081,leaderboard-1:8081,leaderboard-2:8081
+    volumes:
+      - backup:/var/lib/leaderboard
+    # It has no port: `leaderboard status` reports a backup that has stopped.
+    healthcheck:
+      disable: true
+    # As for a node, because `history` and `restore-board` load the boards.
+    mem_limit: 1g
 
 volumes:
   data-0:
   data-1:
   data-2:
+  backup:

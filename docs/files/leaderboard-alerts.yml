@@ -108,6 +108,15 @@ groups:
           summary: "{{ $labels.instance }} does not answer"
           action: Restart it. If its disk is lost, remove the node and add a new one. If a second node fails, the cluster may stop.
 
+      # A backup reports to one node at a time. A node without a report has 0, so this also fires if there never was a backup.
+      - alert: LeaderboardBackupStopped
+        expr: time() - max(backup_current_timestamp_seconds{job="leaderboard-node"}) > 60
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: No continuous backup is up to date, so a mistake could cost the newest scores
+          action: Start `leaderboard backup follow`, or read its log. Check its disk and its API key.
+
       # An average, so that a link which keeps failing and returning counts too.
       - alert: LeaderboardLinkDown
         expr: avg_over_time(raft_peer_up[2m]) < 0.75

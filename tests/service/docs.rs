@@ -82,16 +82,26 @@ pub(crate) fn trials() -> Vec<Trial> {
             "pages with curl are skipped: curl 7.82 or later is missing (LEADERBOARD_NO_SKIP=1 forbids it)"
         );
     }
+    let lacks_redis = !must_not_skip()
+        && std::process::Command::new("redis-server").arg("--version").output().is_err();
+    if lacks_redis {
+        eprintln!(
+            "pages with Redis are skipped: redis-server is missing (LEADERBOARD_NO_SKIP=1 forbids it)"
+        );
+    }
     for page in pages {
         let text =
             std::fs::read_to_string(repo_root().join(&page)).expect("it was listed just now");
         let blocks = parse_blocks(&text);
         let mut run = blocks.iter().filter(|block| block.not_run.is_none()).peekable();
         if run.peek().is_some() {
-            let needs_curl = run.flat_map(|it| &it.commands).any(|it| it.text.contains("curl "));
+            let lacks_tool = run.flat_map(|it| &it.commands).any(|it| {
+                (lacks_curl && it.text.contains("curl "))
+                    || (lacks_redis && it.text.contains("redis-server "))
+            });
             let name = format!("docs::{}", page.display());
             let trial = Trial::test(name, move || Ok(run::check_page(&repo_root().join(&page))?));
-            trials.push(trial.with_ignored_flag(needs_curl && lacks_curl));
+            trials.push(trial.with_ignored_flag(lacks_tool));
         }
     }
     trials

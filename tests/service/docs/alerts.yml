@@ -97,3 +97,28 @@ tests:
         eval_time: 70m
         exp_samples:
           - { labels: '{alertname="LeaderboardVersionsMixed"}', value: 1 }
+  - name: the backup moves to another node after 10 minutes, and stops after 30
+    interval: 15s
+    input_series:
+      - { series: 'raft_is_leader{job="leaderboard-node",instance="a"}', values: 1x300 }
+      - { series: 'backup_current_timestamp_seconds{job="leaderboard-node",instance="a"}', values: 0+15x40 600x260 }
+      - { series: 'backup_current_timestamp_seconds{job="leaderboard-node",instance="b"}', values: 0x40 615+15x79 1800x180 }
+      - { series: 'backup_current_timestamp_seconds{job="leaderboard-node",instance="c"}', values: 0x300 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 38m
+        exp_samples:
+          - { labels: '{alertname="LeaderboardBackupStopped"}', value: 1 }
+  - name: there never was a backup
+    interval: 15s
+    input_series:
+      - { series: 'raft_is_leader{job="leaderboard-node",instance="a"}', values: 1x300 }
+      - { series: 'backup_current_timestamp_seconds{job="leaderboard-node",instance="a"}', values: 0x300 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="LeaderboardBackupStopped"}', value: 1 }

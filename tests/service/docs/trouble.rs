@@ -42,6 +42,7 @@ const CASES: &[(&str, &str, Case)] = cases! {
     "a node logs damage" => wal_damage_at_startup_shows_in_status_and_metrics,
     "writes fail with `disk_full`" => status_reports_full_disk,
     "new players get `memory_full`" => status_reports_memory_limit_but_allows_restart,
+    "the archive does not grow" => status_reports_stopped_backup_but_allows_restart,
     "an upgrade is not complete" => status_notes_mixed_versions,
     "the same `APPLIED`, but different `DIGEST`" => status_reports_diverged_state,
     "two nodes lead" => status_reports_two_clusters,
@@ -114,13 +115,17 @@ async fn expect_status(text: &str, at: SocketAddr) -> Result<()> {
     Ok(())
 }
 
-/// For faults that a test cannot cause in seconds: freezes the real answers of all nodes, changes the
-/// leader's, and gives them as a balancer would.
 async fn expect_mocked_status(
     lab: &ProxiedCluster,
     text: &str,
     change: impl Fn(&mut Value),
 ) -> Result<()> {
+    expect_status(text, mock_cluster(lab, change).await?).await
+}
+
+/// For faults that a test cannot cause in seconds: freezes the real answers of all nodes, changes the
+/// leader's, and gives them as a balancer would.
+async fn mock_cluster(lab: &ProxiedCluster, change: impl Fn(&mut Value)) -> Result<SocketAddr> {
     let said = lab.run_ok(&["status", "--wait", "30s", "-o", "json"]).await?;
     let mut nodes: Vec<Value> = serde_json::from_str(&said)?;
     let leader = nodes.iter_mut().map(|it| &mut it["cluster"]).find(|it| it["role"] == "leader");
@@ -128,7 +133,7 @@ async fn expect_mocked_status(
     change(leader);
     let mut answer = leader.clone();
     answer["nodes"] = nodes.into();
-    expect_status(text, start_stub_server(&answer).await?).await
+    start_stub_server(&answer).await
 }
 
 async fn fetch_readiness(at: SocketAddr, level: &str) -> Result<Value> {
@@ -313,6 +318,17 @@ async fn status_reports_memory_limit_but_allows_restart(
     lab.restart(one).await?;
     wait_for_status_text(text, &[lab.address_of(leader)]).await?;
     lab.run_ok(&["status", "--wait", "30s"]).await.map(drop)
+}
+
+async fn status_reports_stopped_backup_but_allows_restart(
+    lab: &mut ProxiedCluster,
+    text: &str,
+) -> Result<()> {
+    let at = mock_cluster(lab, |view| view["backup_age_seconds"] = json!(60)).await?;
+    wait_for_status_text(text, &[at]).await?;
+    let (succeeds, said) = run_command(&["status", "--wait", "30s"], &[at]).await?;
+    assert!(succeeds, "{said}");
+    Ok(())
 }
 
 async fn status_notes_mixed_versions(lab: &mut ProxiedCluster, text: &str) -> Result<()> {

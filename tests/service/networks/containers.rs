@@ -70,13 +70,33 @@ pub(super) async fn compose_lost_volume_keeps_exact_sums(keep: &Path) -> Result<
     lone.env.push(("LEADERBOARD_NO_API_KEYS".to_owned(), "1".to_owned()));
     specs.push(lone);
     let mut containers = Engine::new(specs, keep)?;
-    start_all(&mut containers, &[0, 1, 2, 3, 4]).await?;
+    start_all(&mut containers, &[0, 1, 2, 3, 4, 5]).await?;
     let load = Load::new((containers.ip(3), 8080).into())?;
     load.during(async {
         load.wait_for_progress().await?;
-        replace_volume(&mut containers, 2, 3, &load).await
+        replace_volume(&mut containers, 2, 3, &load).await?;
+        undo_deletion(&containers, 4).await
     })
     .await
+}
+
+/// Deletes a board, and brings it back in the backup's container, with the operators' key.
+async fn undo_deletion(engine: &Engine, backup: usize) -> Result<()> {
+    let (archive, polling) = ("/var/lib/leaderboard/archive", Polling::start());
+    let verify = format!("leaderboard backup verify {archive}");
+    while let Err(why) = engine.exec(backup, &verify).await {
+        polling.sleep_or_fail(why.to_string()).await?;
+    }
+    for line in ["boards set monza", "submit monza ann 10", "boards delete monza --yes"] {
+        engine.exec(0, &format!("leaderboard {line}")).await?;
+    }
+    let restore = format!("leaderboard backup restore-board {archive} monza");
+    assert!(engine.exec(backup, &restore).await.is_err(), "the backup's key can write");
+    let key = std::fs::read_to_string(format!("{HOST}/secrets/mounted/admin-key"))?;
+    engine.exec(backup, &format!("env LEADERBOARD_API_KEY={key} {restore}")).await?;
+    let rank = engine.exec(0, "leaderboard rank monza ann").await?;
+    assert!(rank.starts_with("ann has 10,"), "{rank}");
+    Ok(())
 }
 
 async fn start_all(engine: &mut Engine, all: &[usize]) -> Result<()> {

@@ -88,7 +88,8 @@ fn compose_service(dir: &Path, name: &str, service: &Yaml) -> Result<Spec> {
     };
     let mut spec = image(field("hostname").as_str().unwrap_or("random"), Some(field("command")))?;
     spec.names.push(name.to_owned());
-    for line in std::fs::read_to_string(dir.join(text(field("env_file"))))?.lines() {
+    let env_file = list(field("env_file")).next().map_or(field("env_file"), |it| &it["path"]);
+    for line in std::fs::read_to_string(dir.join(text(env_file)))?.lines() {
         let (name, value) = line.split_once('=').ok_or("no variable")?;
         spec.env.push((name.to_owned(), value.to_owned()));
     }
@@ -100,6 +101,9 @@ fn compose_service(dir: &Path, name: &str, service: &Yaml) -> Result<Spec> {
             [_, target] => spec.volume = Some(target.to_owned()),
             _ => return Err(format!("unknown volume {volume}").into()),
         }
+    }
+    if field("healthcheck")["disable"].as_bool() == Some(true) {
+        spec.readiness.clear();
     }
     if let Some(test) = field("healthcheck")["test"].as_vec() {
         spec.readiness = vec![Probe::Exec(test[1..].iter().map(text).collect())];
