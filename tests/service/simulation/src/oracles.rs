@@ -106,7 +106,13 @@ pub(crate) async fn check_liveness(
     site.count_event(Kind::LivenessCheck);
     let mut nodes = cluster.nodes();
     nodes.retain(|it| !it.is_lost.get() && it.holds.get() == 0);
-    if !can_write_within(site, cluster, &nodes, LIVENESS_BOUND).await {
+    // A retired member that has booted again may lead. Probes avoid its address, and faults may
+    // keep the others from forwarding to it, but the balancer reaches it.
+    let has_retired_member =
+        || cluster.nodes().iter().any(|it| it.is_retired.get() && it.has_process());
+    let is_live = can_write_within(site, cluster, &nodes, LIVENESS_BOUND).await
+        || has_retired_member() && can_write_within(site, cluster, &balancers, OUTAGE).await;
+    if !is_live {
         return Err(format!("liveness: {core:?} are healthy, but no write succeeds"));
     }
     // A leader that its followers hear may still be out of reach under its name.
