@@ -83,6 +83,24 @@ impl Manifest {
         disk.sync_directory()
     }
 
+    /// Drops the oldest bases, which must not be all, and the log that only they need.
+    pub(super) fn expire(&mut self, expired: usize, segments: &[EntryId]) {
+        let Self { spans, bases, .. } = self;
+        bases.drain(..expired);
+        let oldest = bases[0].index;
+        // The last span stays, because the next batch must continue it.
+        spans.drain(
+            ..spans.partition_point(|it| it.end.index < oldest).min(spans.len().saturating_sub(1)),
+        );
+        if let Some(span) = spans.first_mut() {
+            let starts = segments.iter().copied().chain([span.end]);
+            span.start = starts
+                .rev()
+                .find(|it| span.has(it.index) && it.index <= oldest)
+                .unwrap_or(span.start);
+        }
+    }
+
     pub(crate) fn span_with(&self, index: u64) -> Option<&Span> {
         self.spans.iter().find(|it| it.has(index))
     }

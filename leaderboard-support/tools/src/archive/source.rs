@@ -13,7 +13,7 @@ use leaderboard_app_state::snapshot;
 use raft_grpc::{Entry, Inspector, LogPosition, Payload, Timestamp};
 use raft_wal::inspect::Recovered;
 
-use super::files::{Files, base_name, parse_segment_name, segment_name};
+use super::files::{Files, base_name, parse_base_name, parse_segment_name, segment_name};
 use super::manifest::{self, Base, Manifest, Span};
 use super::point::{Point, format_gap, format_moment};
 use crate::exit::{FAILED, Failure};
@@ -42,7 +42,7 @@ impl Source {
             let files = Files::at(path);
             let names = files.list()?;
             if names.iter().any(|it| it == manifest::FILE) {
-                Self::of_archive(path, files)
+                Ok(Self::of_archive(path, files)?.without_expired(&names))
             } else if names.iter().any(|it| parse_segment_name(it).is_some()) {
                 Err(io::Error::other(
                     "the file ARCHIVE is missing. The last good moment is that of the newest file base-….backup, which is an ordinary backup",
@@ -58,6 +58,19 @@ impl Source {
         // In this order, so that the list has all segments that the manifest needs.
         let (manifest, segments) = (Manifest::read(&files)?, files.segments()?);
         Ok(Self { path: path.to_owned(), manifest, store: Store::Archive { files, segments } })
+    }
+
+    /// On a full disk the manifest may still list the oldest bases and their log, which the writer
+    /// has deleted to make room. A base that is missing while its log is there counts as damage.
+    pub(super) fn without_expired(mut self, names: &[String]) -> Self {
+        let Store::Archive { segments, .. } = &self.store else { return self };
+        let Manifest { bases, spans, .. } = &self.manifest;
+        let oldest = names.iter().filter_map(|it| parse_base_name(it)).min();
+        let expired = bases.iter().position(|it| Some(it.index) == oldest).unwrap_or(0);
+        if expired > 0 && spans.first().is_some_and(|it| !segments.contains(&it.start)) {
+            self.manifest.expire(expired, segments);
+        }
+        self
     }
 
     fn of_file(path: &Path) -> io::Result<Self> {

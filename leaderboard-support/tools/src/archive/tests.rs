@@ -78,6 +78,7 @@ fn filled(keep: u64) -> SimDisk {
 
 fn source(disk: &SimDisk) -> Result<Source, String> {
     Source::of_archive(Path::new("a"), Files::Disk(Arc::new(disk.clone())))
+        .map(|it| it.without_expired(&disk.names()))
         .map_err(|it| it.to_string())
 }
 
@@ -108,6 +109,25 @@ fn archive_has_each_moment_of_its_retention_and_no_older_file() {
         disk.names()[1..],
         [base_name(9), base_name(13), segment_name(id(9)), segment_name(id(13))]
     );
+}
+
+#[test]
+fn expiry_on_full_disk_leaves_whole_archive() {
+    let disk = filled(100);
+    let mut writer = open(&disk, 5).unwrap();
+    disk.inject(Fault::Full, 0);
+    store(&mut writer, LAST + 1).unwrap_err();
+    assert!(!disk.names().contains(&base_name(1)));
+    source(&disk).unwrap().verify_from(0).unwrap();
+    assert_eq!(restore(&disk, Some(Point::Index(9))), Ok(9));
+    assert!(restore(&disk, Some(Point::Index(8))).unwrap_err().contains("(entry 9) to"));
+}
+
+#[test]
+fn oldest_base_missing_beside_its_log_is_damage() {
+    let disk = filled(100);
+    disk.take(&base_name(1));
+    assert!(source(&disk).unwrap().verify_from(0).is_err());
 }
 
 #[test]

@@ -215,20 +215,7 @@ impl Writer {
         }
         sim::probe("an archive deletes an old base");
         let segments = Files::Disk(Arc::clone(&self.disk)).segments()?;
-        let Manifest { spans, bases, .. } = &mut self.manifest;
-        bases.drain(..expired);
-        let oldest = bases[0].index;
-        // The last span stays, because the next batch must continue it.
-        spans.drain(
-            ..spans.partition_point(|it| it.end.index < oldest).min(spans.len().saturating_sub(1)),
-        );
-        if let Some(span) = spans.first_mut() {
-            let starts = segments.into_iter().chain([span.end]);
-            span.start = starts
-                .rev()
-                .find(|it| span.has(it.index) && it.index <= oldest)
-                .unwrap_or(span.start);
-        }
+        self.manifest.expire(expired, &segments);
         (self.segment, self.saved_ms) = (None, None);
         // On a full disk, the files must go before the manifest can say so.
         match self.save() {
