@@ -4,6 +4,7 @@ use std::fs;
 use std::time::Instant;
 
 use serde_json::Value;
+use service_tests::cluster::free_address_array;
 use service_tests::polling::TEST_TIMEOUT;
 use service_tests::program::{
     ChildProcess, leaderboard_command, node_command, run, start_single_node, wait_until_ready,
@@ -226,4 +227,43 @@ fn undone_deletion_merges_recreated_board_once() {
     studio.fails(&undo, 0, 1, "other rules");
     studio.ok(&format!("{undo} --force; import b wrong.csv"));
     assert!(studio.ok("rank b ann").contains("has 906"));
+}
+
+#[test]
+fn board_deleted_twice_after_archive_ends_comes_back_as_it_was_last() {
+    let mut studio = Studio::open();
+    studio.ok("boards set c --operator sum; import c wrong.csv");
+    studio.change("imported 2501 scores");
+    studio.backup = None;
+    studio.ok("boards delete c; boards set c --operator sum; submit c ann 900; boards delete c");
+    studio.ok("backup restore-board archive c");
+    assert_eq!(studio.ok("export c"), "player,score\nann,900\n");
+}
+
+#[test]
+fn undo_from_middle_of_import_names_its_first_entry() {
+    let studio = Studio::open();
+    studio.ok("import b wrong.csv");
+    let first = &studio.change("imported 2501 scores")["index"];
+    let index_of = |player: &str| {
+        let lines = studio.ok(&format!("backup history archive --player {player} -o json"));
+        serde_json::from_str::<Value>(&lines).unwrap()[0]["index"].as_u64().unwrap()
+    };
+    let later = index_of("p0").max(index_of("p2499"));
+    let undo = format!("backup restore-board archive b --undo {later} --replace");
+    studio.fails(&undo, 0, 1, &format!("use --undo {first}"));
+}
+
+#[test]
+fn restore_through_empty_node_is_refused() {
+    let studio = Studio::open();
+    studio.ok("boards delete b");
+    let [http, raft, peer] = free_address_array();
+    let mut command = leaderboard_command(&["node", "--id=2", "--join"]);
+    command.args([format!("--http={http}"), format!("--raft={raft}"), format!("--peers=1={peer}")]);
+    command.arg("--data-dir").arg(studio.dir.path().join("empty"));
+    let mut empty = ChildProcess::start(command);
+    let endpoints = format!("{},{}", empty.http_address(), studio.at);
+    let restore = format!("backup restore-board archive b --endpoints {endpoints}");
+    studio.fails(&restore, 0, 1, "does not know its cluster");
 }

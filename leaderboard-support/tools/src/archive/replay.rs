@@ -114,7 +114,7 @@ impl Replay {
         Ok(())
     }
 
-    fn run(
+    pub(crate) fn run(
         &mut self,
         source: &Source,
         span: &Span,

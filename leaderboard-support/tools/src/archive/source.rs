@@ -68,6 +68,10 @@ impl Source {
         let oldest = names.iter().filter_map(|it| parse_base_name(it)).min();
         let expired = bases.iter().position(|it| Some(it.index) == oldest).unwrap_or(0);
         if expired > 0 && spans.first().is_some_and(|it| !segments.contains(&it.start)) {
+            tracing::warn!(
+                "the files before entry {} were deleted, as the backup does on a full disk",
+                bases[expired].index
+            );
             self.manifest.expire(expired, segments);
         }
         self

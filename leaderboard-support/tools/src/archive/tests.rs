@@ -9,7 +9,7 @@ use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::model::{Action, Command, EntryId, LogBatch, Version};
 use leaderboard_app_state::types::Score;
 use raft_grpc::{AppliedEntry, Timestamp};
-use raft_wal::sim::{Fault, SimDisk};
+use raft_wal::sim::{Fault, FaultRule, SimDisk};
 
 use super::files::{Files, base_name, segment_name};
 use super::point::Point;
@@ -54,15 +54,17 @@ fn store(writer: &mut Writer, index: u64) -> io::Result<()> {
         complete_at_ms: Some(now),
     };
     writer.store(&batch, now)?;
-    if writer.progress().is_base_due {
-        let head =
-            Head { cluster: "c".to_owned(), position: id(index).position(), taken: Timestamp(now) };
-        let (mut base, mut bytes) = (writer.begin_base()?, Vec::new());
-        backup::write(&head, &state_at(index).capture(), &mut bytes)?;
-        base.write(&bytes)?;
-        writer.add_base(base.finish()?)?;
-    }
-    Ok(())
+    if writer.progress().is_base_due { take_base(writer, index) } else { Ok(()) }
+}
+
+fn take_base(writer: &mut Writer, index: u64) -> io::Result<()> {
+    let now = id(index).time_ms;
+    let head =
+        Head { cluster: "c".to_owned(), position: id(index).position(), taken: Timestamp(now) };
+    let (mut base, mut bytes) = (writer.begin_base()?, Vec::new());
+    backup::write(&head, &state_at(index).capture(), &mut bytes)?;
+    base.write(&bytes)?;
+    writer.add_base(base.finish()?)
 }
 
 fn end(writer: &Writer) -> u64 {
@@ -121,6 +123,20 @@ fn expiry_on_full_disk_leaves_whole_archive() {
     source(&disk).unwrap().verify_from(0).unwrap();
     assert_eq!(restore(&disk, Some(Point::Index(9))), Ok(9));
     assert!(restore(&disk, Some(Point::Index(8))).unwrap_err().contains("(entry 9) to"));
+}
+
+#[test]
+fn base_that_manifest_lacks_expires_no_other() {
+    let disk = filled(5);
+    let mut writer = open(&disk, 5).unwrap();
+    disk.add_fault(FaultRule::new(Fault::Full).files("ARCHIVE").always());
+    take_base(&mut writer, LAST).unwrap_err();
+    assert!(disk.names().contains(&base_name(LAST)));
+    store(&mut writer, 100).unwrap_err();
+    disk.clear_faults();
+    disk.crash();
+    open(&disk, 5).unwrap();
+    assert_eq!(restore(&disk, None), Ok(LAST));
 }
 
 #[test]

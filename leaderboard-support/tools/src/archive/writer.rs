@@ -52,6 +52,8 @@ pub(crate) struct Writer {
     manifest: Manifest,
     /// When its file was written; `None` if that lacks entries or a base.
     saved_ms: Option<u64>,
+    /// The last base that its file lists. Only that one, or an older one, outlasts a crash.
+    saved_base: Option<u64>,
     segment: Option<(String, Sequential)>,
     /// The last base, or the log after it, is damaged.
     is_damaged: bool,
@@ -84,6 +86,7 @@ impl Writer {
         let writer = Self {
             disk,
             retention,
+            saved_base: manifest.bases.last().map(|it| it.index),
             manifest,
             saved_ms: None,
             segment: None,
@@ -177,7 +180,7 @@ impl Writer {
             let base = self.manifest.bases.last();
             self.is_damaged |= base.is_some_and(|it| !self.disk.is_in_place(&base_name(it.index)));
             self.manifest.write(&*self.disk)?;
-            self.saved_ms = Some(self.now_ms);
+            (self.saved_ms, self.saved_base) = (Some(self.now_ms), base.map(|it| it.index));
         }
         Ok(())
     }
@@ -208,6 +211,7 @@ impl Writer {
     fn expire(&mut self, now_ms: u64) -> io::Result<()> {
         let is_old = |it: &&Base| {
             Duration::from_millis(now_ms.saturating_sub(it.taken_ms)) >= self.retention.keep
+                && Some(it.index) <= self.saved_base
         };
         let expired = self.manifest.bases.iter().take_while(is_old).count().saturating_sub(1);
         if expired == 0 || self.is_damaged {

@@ -93,6 +93,11 @@ pub(super) async fn run(args: &RestoreBoardArgs) -> Result<(), Failure> {
     };
     let cluster = target.client.fetch_any_view().await?.0;
     let own = source.manifest.cluster.filter(|id| cluster.cluster_id == Some(format!("{id:032x}")));
+    // Mistaken for another cluster, it would not be asked for what the source lacks.
+    if own != source.manifest.cluster && (cluster.commit_index == 0 || cluster.is_unconfirmed) {
+        let message = "the first endpoint does not know its cluster yet: try again, or put another one first in --endpoints";
+        return Err(Failure { exit_code: FAILED, message: message.to_owned() });
+    }
     let deadline = Instant::now() + LAG_MAX;
     while own.is_some()
         && source.is_archive()

@@ -1,6 +1,6 @@
 //! The board that a restore will send: a copy from the past, which follows the later log.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
 
 use leaderboard_app_state::leaderboard::Leaderboard;
@@ -35,6 +35,7 @@ pub(super) struct Rebuild {
     seen: u64,
     undone: BTreeSet<u64>,
     undone_imports: BTreeSet<NonZeroU64>,
+    kept_imports: Imports,
     undone_scores: u64,
     conflicts: Vec<String>,
     deleted_at: Option<EntryId>,
@@ -51,11 +52,12 @@ impl Rebuild {
         goal: Goal,
         is_lossless: bool,
     ) -> Result<(Self, Replay), Failure> {
+        let mut kept_imports = Imports { board: id.clone(), first: BTreeMap::new() };
         let replay = match &goal {
             Goal::Last => last_state_with(source, id)?,
             Goal::At(point) => Replay::at(source, source.resolve(Some(*point))?)?,
             Goal::Undo(entries) => {
-                Replay::at(source, entries.first().map_or(0, |it| it.saturating_sub(1)))?
+                kept_imports.replay(source, entries.first().map_or(0, |it| it.saturating_sub(1)))?
             }
         };
         let board = DetachedBoard::copy(&replay.state, id, !matches!(goal, Goal::At(_)));
@@ -71,6 +73,7 @@ impl Rebuild {
             seen: replay.last.index,
             undone: BTreeSet::new(),
             undone_imports: BTreeSet::new(),
+            kept_imports,
             undone_scores: 0,
             conflicts: Vec::new(),
             deleted_at: None,
@@ -157,6 +160,12 @@ impl Observer for Rebuild {
                     outcomes.len()
                 ));
             }
+            if let Some(first) = import.and_then(|it| self.kept_imports.first.get(&it)) {
+                self.conflicts.push(format!(
+                    "the import of entry {} began earlier, and its first scores would stay: use --undo {first}",
+                    entry.index
+                ));
+            }
             if let Action::Ban { player } = action {
                 self.board.pardon(player);
             }
@@ -168,8 +177,16 @@ impl Observer for Rebuild {
                 outcomes.iter().flatten().count().min(action.scores().len()) as u64;
             return Ok(());
         }
+        self.kept_imports.applied(state, entry, logged, response)?;
         match (&self.goal, action, response.outcome()) {
             (Goal::At(_), ..) => {}
+            // The last board of that name is wanted, as if the source had reached this far.
+            (Goal::Last, Action::SetBoard { .. }, Ok(Applied::BoardCreated)) if is_own => {
+                self.board = DetachedBoard::copy(state, &self.id, true)
+                    .expect("this entry has created the board");
+                (self.copied_at, self.deleted_at) = (entry, None);
+                return Ok(());
+            }
             (_, Action::SetBoard { .. }, Ok(Applied::BoardCreated)) if is_own => {
                 let differs = state
                     .board(&self.id)
@@ -214,6 +231,51 @@ impl Observer for Rebuild {
 
     fn undecided(&mut self, entry: EntryId, logged: &Logged<'_>) {
         self.board.follow_undecided(entry, logged);
+    }
+}
+
+/// The first entry that counted of each import into a board.
+struct Imports {
+    board: BoardId,
+    first: BTreeMap<NonZeroU64, u64>,
+}
+
+impl Imports {
+    /// Replays up to an index from the last base but one: an import may be under way at the last.
+    fn replay(&mut self, source: &Source, index: u64) -> Result<Replay, Failure> {
+        let Some(span) = source.manifest.span_with(index) else { return Replay::at(source, index) };
+        let bases = source.manifest.bases.iter().rev().map(|it| it.index);
+        let mut bases = bases.filter(|it| (span.start.index..=index).contains(it));
+        let last = bases.next().unwrap_or(index);
+        let mut run_from = |base| {
+            let mut replay = Replay::at(source, base)?;
+            replay.run(source, span, index, Some(self)).map(|()| replay)
+        };
+        // Damage in log that the restore does not need must not prevent it.
+        bases.next().and_then(|it| run_from(it).ok()).map_or_else(|| run_from(last), Ok)
+    }
+}
+
+impl Observer for Imports {
+    fn applied(
+        &mut self,
+        _: &Leaderboard,
+        entry: EntryId,
+        logged: &Logged<'_>,
+        response: &Response,
+    ) -> Result<(), Failure> {
+        if let Some(import) = logged.command.provenance.import
+            && logged.command.action.board() == Some(self.board.as_str())
+            && !response.replayed
+            && response.outcomes.as_slice().iter().any(Result::is_ok)
+        {
+            self.first.entry(import).or_insert(entry.index);
+        }
+        Ok(())
+    }
+
+    fn gap(&mut self, _: EntryId, _: EntryId) -> Result<(), Failure> {
+        Ok(())
     }
 }
 
