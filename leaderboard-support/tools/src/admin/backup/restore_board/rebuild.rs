@@ -120,6 +120,18 @@ impl Rebuild {
         Ok((self.board.parts(name), summary))
     }
 
+    /// Notes a conflict if undoing this entry takes away more or less than one change or import.
+    fn check_extent(&mut self, index: u64, import: Option<NonZeroU64>, scores: usize) {
+        if import.is_none() && scores > 1 {
+            self.conflicts.push(format!("entry {index} has {scores} scores, and all of them go"));
+        }
+        if let Some(first) = import.and_then(|it| self.kept_imports.first.get(&it)) {
+            self.conflicts.push(format!(
+                "the import of entry {index} began earlier, and its first scores would stay: use --undo {first}"
+            ));
+        }
+    }
+
     fn cannot_undo(&self, index: u64) -> Failure {
         failure(format!(
             "entry {index} is neither a change of {} nor a ban: take the index from `leaderboard backup history`. \
@@ -153,19 +165,7 @@ impl Observer for Rebuild {
             {
                 return Err(self.cannot_undo(entry.index));
             }
-            if import.is_none() && outcomes.len() > 1 {
-                self.conflicts.push(format!(
-                    "entry {} has {} scores, and all of them go",
-                    entry.index,
-                    outcomes.len()
-                ));
-            }
-            if let Some(first) = import.and_then(|it| self.kept_imports.first.get(&it)) {
-                self.conflicts.push(format!(
-                    "the import of entry {} began earlier, and its first scores would stay: use --undo {first}",
-                    entry.index
-                ));
-            }
+            self.check_extent(entry.index, import, outcomes.len());
             if let Action::Ban { player } = action {
                 self.board.pardon(player);
             }
