@@ -1,4 +1,4 @@
-//! Who has asked for an administrator's change or an import. The log keeps that for the history.
+//! The author of an administrator's change or an import. The log keeps that for the history.
 
 use std::num::NonZeroU64;
 use std::sync::Arc;

@@ -47,7 +47,7 @@ impl fmt::Display for Scope {
     }
 }
 
-/// What a key may do, which the manual calls its scope too: a [`Scope`], and perhaps some routes
+/// The rights of a key, which the manual calls its scope too: a [`Scope`], and perhaps some routes
 /// beyond that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[non_exhaustive]

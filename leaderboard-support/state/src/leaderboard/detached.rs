@@ -178,7 +178,7 @@ const fn context_of(cluster: &Leaderboard, entry: EntryId) -> ApplyContext {
     }
 }
 
-/// What reaches the board of an action with these outcomes. Each has at most one score.
+/// The parts of an action with these outcomes that reach the board. Each has at most one score.
 pub(super) fn later_changes<'a>(
     board: &BoardId,
     merges: bool,

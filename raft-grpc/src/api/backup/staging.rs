@@ -45,7 +45,7 @@ fn is_log_file(name: &str) -> bool {
     name.starts_with("segment-") || name.starts_with("snapshot-")
 }
 
-/// What an interrupted restore has left, its subdirectories last. Fails if there is anything else.
+/// The leftovers of an interrupted restore, subdirectories last. Fails if there is anything else.
 fn leftovers(dir: &Path) -> io::Result<Vec<String>> {
     let mut names = file_names(dir)?;
     names.retain(|name| name != LOCK && name != "lost+found");

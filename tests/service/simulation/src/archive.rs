@@ -29,7 +29,7 @@ pub(crate) struct Archive<'a> {
     undo: RefCell<Undo>,
 }
 
-/// What must be true of the board `undo`, on which each player scores once.
+/// The invariants of the board `undo`, on which each player scores once.
 #[derive(Default)]
 struct Undo {
     acknowledged: Vec<String>,

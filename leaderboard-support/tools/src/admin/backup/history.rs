@@ -212,7 +212,7 @@ impl Observer for History<'_> {
 }
 
 impl History<'_> {
-    /// What an administrator's command has changed, if anything. `board` is as it is afterwards.
+    /// The change that an administrator's command made, if any. `board` is as it is afterwards.
     fn describe(
         &self,
         board: Option<Board<'_>>,
