@@ -27,6 +27,12 @@ impl Scale {
     pub fn of_board(format: ScoreFormat, decimals: u8) -> Option<Self> {
         (decimals > 0 || format == ScoreFormat::Time).then_some(Self(decimals.min(9)))
     }
+
+    /// The stored score for a text such as `83.456` or `1:12.350`, on a board with this scale.
+    /// `None` if it is malformed or too large, or would have to be rounded.
+    pub fn parse_shown(scale: Option<Self>, text: &str) -> Option<Score> {
+        parse_scaled(text, Some(DecimalMark::Point), scale).ok()
+    }
 }
 
 impl FromStr for Scale {
@@ -68,6 +74,14 @@ pub(crate) fn parse(text: &str, mark: Option<DecimalMark>) -> Result<Score, Numb
 /// Whether a text is a number or a time, even if it is no score.
 pub(crate) fn is_number(text: &str) -> bool {
     parse(text, None) != Err(NotANumber)
+}
+
+/// Whether a number is written with decimals, even if they are zeros. One with an exponent is not:
+/// spreadsheets write large whole numbers so.
+pub(crate) fn has_decimals(text: &str, mark: Option<DecimalMark>) -> bool {
+    let text: String = text.chars().map(fold_to_ascii).collect();
+    let (_, digits) = split_sign(text.trim());
+    split_at_decimal_mark(digits, mark, false).is_ok_and(|(_, fraction)| !fraction.is_empty())
 }
 
 /// The seconds of a time such as `1:23.456` or `1:02:03`, with a point before the fraction.

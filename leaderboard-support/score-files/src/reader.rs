@@ -230,8 +230,11 @@ impl<R> Reader<R> {
                 scale == board || scale.0 == 0 && !(text.contains(':') && number::is_number(text))
             }
             (Some(_), Ok(_)) => text.contains(['.', ',']),
-            (None, Ok(_)) => self.rows.columns().is_some_and(Columns::are_of_export),
-            (None, Err(NumberError::NotWhole)) => {
+            (None, Ok(_)) if !number::has_decimals(text, mark) => {
+                self.rows.columns().is_some_and(Columns::are_of_export)
+            }
+            // No export has `41.00`.
+            (None, Ok(_) | Err(NumberError::NotWhole)) => {
                 self.hints.scale = Some(board);
                 self.scores == 0
             }
