@@ -28,9 +28,9 @@ pub enum ClientCommand {
     Backup(backup::BackupArgs),
     /// List, create, change and delete boards
     Boards(boards::BoardsArgs),
-    /// List, end, seal and reopen the seasons of a board
+    /// List, end, review, seal and reopen the seasons of a board
     Seasons(seasons::SeasonsArgs),
-    /// Correct scores and names, and remove or ban players
+    /// Find players, correct their scores and names, and hide, ban or remove them
     #[command(alias = "scores")]
     Players(players::PlayersArgs),
     /// Submit a score

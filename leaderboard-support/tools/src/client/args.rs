@@ -42,9 +42,9 @@ pub(crate) struct EndpointArgs {
         value_parser = parse_timeout
     )]
     timeout: Duration,
-    /// API key, if the cluster requires one. Its scope must be read, submit (to add scores), backup or admin (to
-    /// change anything else). Prefer the variable: other users of this machine can see a process's
-    /// arguments
+    /// API key, if the cluster requires one. Its scope must be read, submit (to add scores), moderate
+    /// (to find, correct, hide and ban players), backup or admin (to change anything else). Prefer
+    /// the variable: other users of this machine can see a process's arguments
     #[arg(
         long,
         global = true,

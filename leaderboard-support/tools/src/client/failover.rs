@@ -107,6 +107,18 @@ impl Client {
         body: Option<&Value>,
         key: Option<&str>,
     ) -> Result<T, Failure> {
+        let answer = self.try_request(method, path, body, key).await;
+        answer.map_err(|request_error| request_error.into_failure(self.guessing))
+    }
+
+    /// The same, for a caller that handles some refusals itself.
+    pub(crate) async fn try_request<T: DeserializeOwned>(
+        &self,
+        method: &Method,
+        path: &str,
+        body: Option<&Value>,
+        key: Option<&str>,
+    ) -> Result<T, RequestError> {
         let body = body.map(|body| Bytes::from(body.to_string()));
         let policy = RetryPolicy::UntilAnswered;
         let begin = Instant::now();
@@ -139,9 +151,12 @@ impl Client {
                     let is_in_doubt = write.as_ref().is_some_and(KeyedWrite::is_in_doubt);
                     return Err(match key {
                         Some(key) if is_in_doubt && !request_error.is_key_expired() => {
-                            unknown_outcome_failure(key, &request_error.reason())
+                            RequestError::Failed(unknown_outcome_failure(
+                                key,
+                                &request_error.reason(),
+                            ))
                         }
-                        _ => request_error.into_failure(self.guessing),
+                        _ => request_error,
                     });
                 }
             }

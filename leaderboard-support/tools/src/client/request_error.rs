@@ -31,6 +31,11 @@ impl RequestError {
         matches!(self, Self::Refused(refusal) if refusal.code == "idempotency_key_expired")
     }
 
+    /// Whether a working node has refused the request itself, so that waiting does not help.
+    pub(crate) fn is_rejection(&self) -> bool {
+        matches!(self, Self::Refused(refusal) if !refusal.may_try_again && !refusal.unknown)
+    }
+
     /// The reason at one address, in a line.
     pub(crate) fn reason(self) -> String {
         match self {
@@ -57,6 +62,12 @@ impl RequestError {
                  addresses of nodes or a balancer."
             ),
             Self::Broken(why) => format!("{why}\n{UNKNOWN}"),
+            // The node's detail is about paths and methods, which the user has not chosen.
+            Self::Refused(refusal)
+                if matches!(&*refusal.code, "unknown_path" | "method_not_allowed") =>
+            {
+                format!("the node runs an older version, which lacks this operation\n{UPGRADE}")
+            }
             Self::Refused(refusal) => match advice_for_refusal(&refusal) {
                 "" => refusal.detail,
                 advice => format!("{}\n{advice}", refusal.detail),
@@ -74,6 +85,12 @@ const UNKNOWN: &str = "The outcome is unknown: check it with `leaderboard member
 const KEY_EXPIRED: &str = "the cluster may have dropped the idempotency key of this request\nThe \
     outcome is unknown, and a repetition could count again: check it first, with `leaderboard rank` \
     for a score.";
+
+const UPGRADE: &str = "Finish the upgrade of all nodes, and repeat the command. `leaderboard \
+    status` shows their versions.";
+
+/// The parameters of options that older nodes lack. Any other unknown one is a mistake in `--rules`.
+const NEWER_PARAMETERS: [&str; 3] = ["`if_score`", "`season_ranks`", "`time_zone`"];
 
 /// Advice about a refusal.
 fn advice_for_refusal(refusal: &Refusal) -> &'static str {
@@ -108,6 +125,9 @@ fn advice_for_refusal(refusal: &Refusal) -> &'static str {
             "Use https://HOST:PORT in --endpoints, and name the certificate authority with --ca."
         }
         "key_required" => "Set a valid API key in LEADERBOARD_API_KEY, or use --api-key.",
+        "scope_required" if refusal.detail.contains("`moderate`") => {
+            "Create one with `leaderboard key new --scope moderate`."
+        }
         "scope_required" => {
             "Create one with `leaderboard key new --scope admin`, or `--scope submit` for scores."
         }
@@ -115,7 +135,10 @@ fn advice_for_refusal(refusal: &Refusal) -> &'static str {
             "The balancer runs, but reaches no node. Start the nodes, or check its --nodes."
         }
         "wrong_cluster" => "Name only nodes of one cluster in --endpoints.",
-        "unknown_path" => "The node runs an older version.",
+        "nodes_differ" => UPGRADE,
+        "unknown_parameter" if NEWER_PARAMETERS.iter().any(|it| refusal.detail.starts_with(it)) => {
+            "The node runs an older version, which lacks this option. Finish the upgrade first."
+        }
         _ => "",
     }
 }

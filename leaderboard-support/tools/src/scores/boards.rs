@@ -6,12 +6,13 @@ use clap::{Args, Subcommand};
 use http::Method;
 use leaderboard_app_http::duration::format_duration;
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::input::{confirm, parse_name};
 use super::requests::{board_path, from_json, new_idempotency_key};
-use super::rules::{RulesArgs, rules_table};
+use super::rules::{RulesArgs, inherit_rules, rules_table};
 use super::seasons::{Effects, list_seasons};
+use super::style::ScoreStyle;
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
 use crate::exit::Failure;
@@ -28,8 +29,8 @@ Examples:
   leaderboard boards set race --operator best --order asc
   leaderboard boards set arcade --windows day,week,month --capacity 100000
   leaderboard boards set arcade --season spring      ends the current season
-  leaderboard boards set race --format time --decimals 3 --bounds 0..3600000
-  leaderboard boards set race --utc-offset +09:00 --week-start sunday --seal-after 1h
+  leaderboard boards set race --format time --decimals 3 --bounds 0:30.000..5:00.000
+  leaderboard boards set race --time-zone Asia/Tokyo --week-start sunday --seal-after 1h
   leaderboard boards set cup --season final --season-until '2030-12-31 18:00 +09:00'";
 
 const RESET_TIME_HELP: &str = "\
@@ -123,6 +124,8 @@ struct Board {
     capacity: Option<u64>,
     windows: Vec<String>,
     season: Option<String>,
+    #[serde(flatten)]
+    other_rules: Map<String, Value>,
 }
 
 pub(crate) async fn boards(args: &BoardsArgs) -> Result<(), Failure> {
@@ -143,18 +146,12 @@ pub(crate) async fn boards(args: &BoardsArgs) -> Result<(), Failure> {
             }
         }
         BoardsCommand::Seasons { board, output } => list_seasons(&client, board, *output).await?,
-        BoardsCommand::Create { board, rules } => create(&client, board, &rules.to_json()?).await?,
+        BoardsCommand::Create { board, rules } => {
+            let rules = rules.resolve_bounds(rules.to_json()?, ScoreStyle::default())?;
+            create(&client, board, &rules).await?;
+        }
         BoardsCommand::Set { board, like, rules } => {
-            let mut rules = rules.to_json()?;
-            if let (Some(like), Value::Object(rules)) = (like, &mut rules) {
-                let other = client.request(&Method::GET, &board_path(like), None, None).await?;
-                for (name, rule) in from_json::<serde_json::Map<String, Value>>(other)? {
-                    if !["board", "players", "created_index"].contains(&&*name) {
-                        rules.entry(name).or_insert(rule);
-                    }
-                }
-            }
-            set(&client, board, &rules).await?;
+            set(&client, board, like.as_deref(), rules).await?
         }
         BoardsCommand::Delete { board, yes } => {
             if !yes {
@@ -178,9 +175,22 @@ async fn create(client: &Client, board: &str, rules: &Value) -> Result<(), Failu
 }
 
 /// Rules that are not given stay as they are, or get their defaults on a new board.
-async fn set(client: &Client, board: &str, rules: &Value) -> Result<(), Failure> {
+async fn set(
+    client: &Client,
+    board: &str,
+    like: Option<&str>,
+    args: &RulesArgs,
+) -> Result<(), Failure> {
+    let mut rules = args.to_json()?;
+    if let Some(like) = like {
+        let other = client.request(&Method::GET, &board_path(like), None, None).await?;
+        inherit_rules(&mut rules, from_json(other)?);
+    }
     let there: Boards = from_json(client.request(&Method::GET, "/v1/boards", None, None).await?)?;
-    if !there.boards.iter().any(|it| it.board == board) {
+    let current = there.boards.iter().find(|it| it.board == board);
+    let style = current.map(|it| ScoreStyle::default().with_rules(&it.other_rules));
+    let rules = &args.resolve_bounds(rules, style.unwrap_or_default())?;
+    if current.is_none() {
         return create(client, board, rules).await;
     }
     let key = new_idempotency_key();

@@ -1,9 +1,8 @@
-//! What the user types: names, scores and metadata as arguments, and the confirmation of a deletion.
+//! What the user types: names and metadata as arguments, and the confirmation of a deletion.
 
 use std::io;
 
-use leaderboard_app_http::integer;
-use leaderboard_app_state::types::{self, Score};
+use leaderboard_app_state::types;
 use serde_json::Value;
 
 use crate::exit::{FAILED, Failure};
@@ -14,21 +13,26 @@ pub(crate) fn parse_name(text: &str) -> Result<String, String> {
     types::checked(text).map(str::to_owned).map_err(|error| format!("a name {error}"))
 }
 
-pub(crate) fn parse_score(text: &str) -> Result<i64, String> {
-    let score = integer::parse_integer(text).ok().flatten().and_then(Score::new).map(Score::get);
-    score.ok_or_else(|| "a score is a whole number within ±9007199254740991".to_owned())
-}
-
 pub(crate) fn parse_metadata(text: &str) -> Result<Value, String> {
     serde_json::from_str(text).map_err(|error| format!("it must be JSON: {error}"))
 }
 
 /// Asks a person at a terminal for the name, which nobody types by mistake.
 pub(crate) fn confirm(name: &str, warning: &str) -> Result<(), Failure> {
-    if !console::is_terminal(&io::stdin()) {
+    if !is_interactive() {
         return Ok(());
     }
-    print_progress(&format!("{} Type its name to go on:", sanitize(warning)));
+    ask_to_type(name, &format!("{warning} Type its name to go on:"))
+}
+
+/// Whether a person can answer a question.
+pub(super) fn is_interactive() -> bool {
+    console::is_terminal(&io::stdin())
+}
+
+/// Fails unless the answer to the prompt is `name`.
+pub(super) fn ask_to_type(name: &str, prompt: &str) -> Result<(), Failure> {
+    print_progress(&sanitize(prompt));
     let mut typed = String::new();
     if io::stdin().read_line(&mut typed).is_ok() && typed.trim_end_matches(['\r', '\n']) == name {
         return Ok(());

@@ -1,21 +1,50 @@
-//! `leaderboard players`: corrects scores and names, and removes and bans players.
+//! `leaderboard players`: finds players, corrects their scores and names, and hides, bans and
+//! removes them.
 
 use clap::{Args, Subcommand};
 use http::Method;
-use serde::Deserialize;
 use serde_json::json;
 
+use self::change::{report, row_path, send};
+use self::hiding::TargetArgs;
+use self::profile::player_path;
 use super::input::parse_name;
-use super::requests::{
-    board_path, check_answer_names_player, new_idempotency_key, percent_encode, player_query,
-};
+use super::requests::player_query;
+use super::score_input::ScoreInput;
 use super::style::ScoreStyle;
 use super::submit::{ScoreArgs, format_receipt};
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
 use crate::exit::Failure;
-use crate::output::escape::sanitize;
-use crate::output::{Output, print_json, print_line};
+use crate::output::Output;
+
+mod bans;
+mod change;
+mod hiding;
+mod profile;
+mod search;
+
+const NAME_HELP: &str = "\
+The display name shows beside the id in every ranking, also in sealed seasons. No score
+changes. Several players may have the same display name.
+
+Examples:
+  leaderboard players name u17 Kenji
+  leaderboard players name u17 --clear";
+
+const HIDE_HELP: &str = "\
+Without --board, hides the player in all rankings that are not sealed, also in future
+ones. New scores still count, out of sight. `players unhide` gives the places back,
+except in seasons that were sealed meanwhile.
+
+Examples:
+  leaderboard players hide u17 --reason 'impossible lap'
+  leaderboard players hide u17 --reason 'cut a corner' --board race --season 2026-W51";
+
+const BAN_HELP: &str = "\
+Deletes the player's scores of all time and of open seasons; `players hide` deletes
+nothing. In ended seasons that wait for an automatic seal, the scores are hidden. Other
+ended seasons keep the player, and the command warns of those that are not sealed.";
 
 const SET_HELP: &str = "\
 The board's rules don't matter: the player has exactly this score afterwards. Only one
@@ -24,12 +53,13 @@ ended. A changed score loses its metadata, unless you give --metadata again.
 
 Examples:
   leaderboard players set race alice 71250
+  leaderboard players set race alice 1:11.250 --if-score 0:11.250
   leaderboard players set race alice 71250 --season week
   leaderboard players set race alice 71250 --season 2026-W51";
 
 const RENAME_HELP: &str = "\
 Scores and places stay, also among equal scores and in seasons that have ended. No
-other player may have the new name.
+other player may have the new id. `players name` changes only the display name.
 
 Example:
   leaderboard players rename alice alicia";
@@ -47,12 +77,31 @@ Examples:
 pub(crate) struct PlayersArgs {
     #[command(subcommand)]
     what: PlayersCommand,
+    /// Output format
+    #[arg(short, long, global = true, value_name = "FORMAT", default_value = "text")]
+    output: Output,
     #[command(flatten)]
     endpoints: EndpointArgs,
 }
 
 #[derive(Clone, Debug, Subcommand)]
 enum PlayersCommand {
+    /// Find players by id, or by the beginning of a display name
+    Find {
+        /// An id, or the beginning of a display name in upper or lower case
+        #[arg(value_name = "TEXT")]
+        text: String,
+        /// Maximum number of players
+        #[arg(short, value_name = "N", default_value = "20", value_parser = clap::value_parser!(u8).range(1..=100))]
+        n: u8,
+    },
+    /// Show a player's scores, ranks and standing on all boards
+    #[command(after_help = "A rank in brackets is the rank that a hidden score would have.")]
+    Show {
+        /// Id of the player
+        #[arg(value_name = "PLAYER", value_parser = parse_name)]
+        player: String,
+    },
     /// Set a player's score
     #[command(after_help = SET_HELP)]
     Set {
@@ -62,21 +111,41 @@ enum PlayersCommand {
         /// [default: all time]
         #[arg(long, value_name = "SEASON", value_parser = parse_name)]
         season: Option<String>,
+        /// Fail unless the player still has this score in that ranking
+        #[arg(long, value_name = "SCORE", allow_hyphen_values = true)]
+        if_score: Option<ScoreInput>,
+        #[command(flatten)]
+        id: NewIdArgs,
     },
-    /// Rename a player on all boards
-    #[command(after_help = RENAME_HELP)]
-    Rename {
-        /// Name of the player
+    /// Set or clear a player's display name
+    #[command(after_help = NAME_HELP)]
+    Name {
+        /// Id of the player
         #[arg(value_name = "PLAYER", value_parser = parse_name)]
         player: String,
-        /// The new name
+        /// The display name, of at most 128 bytes
+        #[arg(value_name = "NAME", required_unless_present = "clear")]
+        name: Option<String>,
+        /// Remove the display name
+        #[arg(long, conflicts_with = "name")]
+        clear: bool,
+        #[command(flatten)]
+        id: NewIdArgs,
+    },
+    /// Change a player's id on all boards
+    #[command(after_help = RENAME_HELP)]
+    Rename {
+        /// Id of the player
+        #[arg(value_name = "PLAYER", value_parser = parse_name)]
+        player: String,
+        /// The new id
         #[arg(value_name = "NAME", value_parser = parse_name)]
         to: String,
     },
     /// Remove a player
     #[command(after_help = REMOVE_HELP)]
     Remove {
-        /// Name of the player
+        /// Id of the player
         #[arg(value_name = "PLAYER", value_parser = parse_name)]
         player: String,
         /// Remove the player only from this board
@@ -87,93 +156,145 @@ enum PlayersCommand {
         #[arg(long, value_name = "SEASON", value_parser = parse_name, requires = "board")]
         season: Option<String>,
     },
-    /// Remove a player from all open rankings for good, and refuse further scores
+    /// Take a player or single scores out of the ranks, and delete nothing
+    #[command(after_help = HIDE_HELP)]
+    Hide {
+        #[command(flatten)]
+        target: TargetArgs,
+        /// The reason, for other moderators: one line of at most 200 bytes
+        #[arg(long, value_name = "TEXT")]
+        reason: String,
+    },
+    /// Undo a `players hide` that had the same --board and --season
+    Unhide(TargetArgs),
+    /// List the hidden players. `seasons review` also lists single hidden scores
+    Hidden,
+    /// Remove a player from all open rankings for good, and refuse further scores. Asks first if
+    /// standard input is a terminal
+    #[command(after_help = BAN_HELP)]
     Ban {
-        /// Name of the player
+        /// Id of the player
         #[arg(value_name = "PLAYER", value_parser = parse_name)]
         player: String,
+        /// Don't ask for confirmation
+        #[arg(short, long)]
+        yes: bool,
+        #[command(flatten)]
+        id: NewIdArgs,
     },
     /// Lift a ban. The removed scores do not come back
     Unban {
-        /// Name of the player
+        /// Id of the player
         #[arg(value_name = "PLAYER", value_parser = parse_name)]
         player: String,
     },
     /// List the banned players
-    Bans {
-        /// Output format
-        #[arg(short, long, value_name = "FORMAT", default_value = "text")]
-        output: Output,
-    },
+    Bans,
 }
 
-#[derive(Deserialize)]
-struct BansPage {
-    players: Vec<String>,
-    next: Option<String>,
+/// The option of commands that also take an id which the cluster does not know yet.
+#[derive(Clone, Debug, Args)]
+struct NewIdArgs {
+    /// Take PLAYER as an id, even if it is known only as another player's display name
+    #[arg(long)]
+    exact_id: bool,
 }
 
 pub(crate) async fn players(args: &PlayersArgs) -> Result<(), Failure> {
-    let client = args.endpoints.client()?;
-    let on_board = |board: &str, player: &str, season: &Option<String>| {
-        let season = season.as_deref().map(|season| format!("&season={}", percent_encode(season)));
-        let path = format!("{}/players/-?{}", board_path(board), player_query(player));
-        path + &season.unwrap_or_default()
-    };
-    let everywhere = |player: &str| format!("/v1/players/-?{}", player_query(player));
-    let ban = |player: &str| format!("/v1/bans/-?{}", player_query(player));
-    let (method, path, body, player) = match &args.what {
-        PlayersCommand::Set { new, season } => {
-            let body = json!({ "score": new.score, "metadata": new.metadata });
-            (Method::PUT, on_board(&new.board, &new.player, season), Some(body), &new.player)
+    let (client, output) = (&args.endpoints.client()?, args.output);
+    args.what.check_id(client).await?;
+    match &args.what {
+        PlayersCommand::Find { text, n } => search::find(client, text, *n, output).await,
+        PlayersCommand::Show { player } => profile::show(client, player, output).await,
+        PlayersCommand::Set { new, season, if_score, .. } => {
+            set_score(client, new, season.as_deref(), if_score.as_ref(), output).await
+        }
+        PlayersCommand::Name { player, name, .. } => {
+            set_name(client, player, name.as_deref(), output).await
         }
         PlayersCommand::Rename { player, to } => {
-            (Method::PATCH, everywhere(player), Some(json!({ "player": to })), to)
+            let body = Some(json!({ "player": to }));
+            let answer = send(client, Method::PATCH, &player_path(player), body, to).await?;
+            report(output, &answer, &format!("{player} is {to} now"));
+            Ok(())
         }
-        PlayersCommand::Remove { player, board, season } => match board {
-            Some(board) => (Method::DELETE, on_board(board, player, season), None, player),
-            None => (Method::DELETE, everywhere(player), None, player),
-        },
-        PlayersCommand::Ban { player } => (Method::PUT, ban(player), None, player),
-        PlayersCommand::Unban { player } => (Method::DELETE, ban(player), None, player),
-        PlayersCommand::Bans { output } => return list_bans(&client, *output).await,
-    };
-    let said = client.request(&method, &path, body.as_ref(), Some(&new_idempotency_key())).await?;
-    check_answer_names_player(said["player"].as_str(), player)?;
-    print_line(&match &args.what {
-        PlayersCommand::Set { new, .. } => {
-            // Maybe the name has a mistake.
-            let is_new = said["previous"].is_null();
-            let style = ScoreStyle::fetch(&client, &new.board).await;
-            format_receipt(said, style)? + if is_new { ", and was not there before" } else { "" }
+        PlayersCommand::Remove { player, board, season } => {
+            let path = match board {
+                Some(board) => row_path(board, "players", player, season.as_deref()),
+                None => player_path(player),
+            };
+            let answer = send(client, Method::DELETE, &path, None, player).await?;
+            report(output, &answer, &format!("{player} is removed"));
+            Ok(())
         }
-        PlayersCommand::Rename { player, to } => {
-            format!("{} is {} now", sanitize(player), sanitize(to))
+        PlayersCommand::Hide { target, reason } => target.hide(client, reason, output).await,
+        PlayersCommand::Unhide(target) => target.unhide(client, output).await,
+        PlayersCommand::Hidden => hiding::list(client, output).await,
+        PlayersCommand::Ban { player, yes, .. } => bans::ban(client, player, *yes, output).await,
+        PlayersCommand::Unban { player } => bans::unban(client, player, output).await,
+        PlayersCommand::Bans => bans::list(client, output).await,
+    }
+}
+
+impl PlayersCommand {
+    /// Fails if the command has a display name in place of an id.
+    async fn check_id(&self, client: &Client) -> Result<(), Failure> {
+        let (player, advice) = match self {
+            Self::Set { new: ScoreArgs { player, .. }, id, .. }
+            | Self::Name { player, id, .. }
+            | Self::Ban { player, id, .. } => match id.exact_id {
+                true => return Ok(()),
+                false => (player, " If you mean a new id, add --exact-id."),
+            },
+            Self::Show { player }
+            | Self::Rename { player, .. }
+            | Self::Remove { player, .. }
+            | Self::Unban { player } => (player, ""),
+            Self::Hide { target, .. } | Self::Unhide(target) => (&target.player, ""),
+            Self::Find { .. } | Self::Hidden | Self::Bans => return Ok(()),
+        };
+        search::check_id(client, player, advice).await
+    }
+}
+
+async fn set_score(
+    client: &Client,
+    new: &ScoreArgs,
+    season: Option<&str>,
+    if_score: Option<&ScoreInput>,
+    output: Output,
+) -> Result<(), Failure> {
+    let style = ScoreStyle::try_fetch(client, &new.board).await?;
+    let mut body = json!({ "metadata": new.metadata });
+    for (field, score) in [("score", Some(&new.score)), ("if_score", if_score)] {
+        let Some(score) = score else { continue };
+        body[field] = score.resolve(style)?.into();
+        if output == Output::Text {
+            score.explain_unit(style);
         }
-        PlayersCommand::Remove { player, .. } => format!("{} is removed", sanitize(player)),
-        PlayersCommand::Ban { player } => {
-            // None if the name has a mistake.
-            let boards = said["boards"].as_u64().unwrap_or_default();
-            let plural = if boards == 1 { "" } else { "s" };
-            format!("{} is banned, and removed from {boards} board{plural}", sanitize(player))
-        }
-        PlayersCommand::Unban { player } => format!("{} may submit scores again", sanitize(player)),
-        PlayersCommand::Bans { .. } => return Ok(()),
-    });
+    }
+    let path = row_path(&new.board, "players", &new.player, season);
+    let answer = send(client, Method::PUT, &path, Some(body), &new.player).await?;
+    // Maybe the id has a mistake.
+    let remark = if answer["previous"].is_null() { ", and was not there before" } else { "" };
+    report(output, &answer, &(format_receipt(answer.clone(), style)? + remark));
     Ok(())
 }
 
-async fn list_bans(client: &Client, output: Output) -> Result<(), Failure> {
-    let (mut players, mut next) = (Vec::new(), Some("bans".to_owned()));
-    while let Some(path) = next {
-        let page: BansPage =
-            client.request_typed(&Method::GET, &format!("/v1/{path}"), None, None).await?;
-        players.extend(page.players);
-        next = page.next;
-    }
-    match output {
-        Output::Json => print_json(&json!({ "players": players })),
-        Output::Text => players.iter().for_each(|player| print_line(&sanitize(player))),
-    }
+async fn set_name(
+    client: &Client,
+    player: &str,
+    name: Option<&str>,
+    output: Output,
+) -> Result<(), Failure> {
+    let path = format!("/v1/players/-/name?{}", player_query(player));
+    let method = if name.is_some() { Method::PUT } else { Method::DELETE };
+    let body = name.map(|name| json!({ "display_name": name }));
+    let answer = send(client, method, &path, body, player).await?;
+    let line = match answer["display_name"].as_str() {
+        Some(name) => format!("{player} is shown as {name}"),
+        None => format!("{player} has no display name"),
+    };
+    report(output, &answer, &line);
     Ok(())
 }

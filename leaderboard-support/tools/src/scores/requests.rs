@@ -1,10 +1,16 @@
-//! What the commands' requests share: paths, idempotency keys, and the checks of an answer.
+//! What the commands' requests share: paths, idempotency keys, pages, and the checks of an answer.
 
+use std::collections::BTreeMap;
+
+use http::Method;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
+use serde_json::value::{RawValue, to_raw_value};
 use unicode_normalization::UnicodeNormalization as _;
 
+use crate::client::Client;
 use crate::exit::{FAILED, Failure};
 use crate::output::escape::sanitize;
 
@@ -37,6 +43,69 @@ pub(crate) fn new_idempotency_key() -> String {
 
 pub(crate) fn from_json<T: for<'a> Deserialize<'a>>(answer: Value) -> Result<T, Failure> {
     serde_json::from_value(answer).map_err(|_| unexpected_response())
+}
+
+pub(super) fn from_raw_json<T: DeserializeOwned>(answer: &RawValue) -> Result<T, Failure> {
+    serde_json::from_str(answer.get()).map_err(|_| unexpected_response())
+}
+
+/// An answer for `--output json`. Stored metadata may be more than a [`Value`] can hold, such as
+/// `1e999`; then it is the text of the node.
+pub(super) fn to_json_line(answer: &RawValue) -> String {
+    let value = serde_json::from_str::<Value>(answer.get());
+    value.map_or_else(|_| answer.get().replace(['\r', '\n'], " "), |value| value.to_string())
+}
+
+/// A read that a command can do without: `None` if the node is too old for it, the key does not
+/// allow it, or the thing does not exist. An outage is an error, so that it skips no check.
+pub(super) async fn fetch_optional<T: DeserializeOwned>(
+    client: &Client,
+    path: &str,
+) -> Result<Option<T>, Failure> {
+    match client.try_request::<Box<RawValue>>(&Method::GET, path, None, None).await {
+        Ok(answer) => Ok(from_raw_json(&answer).ok()),
+        Err(request_error) if request_error.is_rejection() => Ok(None),
+        Err(request_error) => Err(request_error.into_failure(client.guessing)),
+    }
+}
+
+/// One answer without `next`, whose `list` has the items of all pages.
+pub(super) async fn fetch_all_pages(
+    client: &Client,
+    path: &str,
+    list: &str,
+) -> Result<Box<RawValue>, Failure> {
+    let (route, _) = path.split_once('?').unwrap_or((path, ""));
+    let (mut target, mut items) = (path.to_owned(), Vec::new());
+    loop {
+        let mut page: BTreeMap<String, Box<RawValue>> =
+            client.request_typed(&Method::GET, &target, None, None).await?;
+        let next = page.remove("next").unwrap_or_default();
+        let listed = page.get_mut(list).ok_or_else(unexpected_response)?;
+        items.extend(from_raw_json::<Vec<Box<RawValue>>>(listed)?);
+        let Some(next) = from_raw_json::<Option<String>>(&next)? else {
+            *listed = to_raw_value(&items).map_err(|_| unexpected_response())?;
+            return to_raw_value(&page).map_err(|_| unexpected_response());
+        };
+        let (_, query) = next.split_once('?').ok_or_else(unexpected_response)?;
+        target = format!("{route}?{query}");
+    }
+}
+
+/// A season's own name. Nodes take no alias for a change: it could mean another season when the
+/// request is repeated.
+pub(super) async fn resolve_season(
+    client: &Client,
+    board: &str,
+    season: &str,
+) -> Result<String, Failure> {
+    #[derive(Deserialize)]
+    struct Top {
+        season: String,
+    }
+    let path = format!("{}/top?n=1&season={}", board_path(board), percent_encode(season));
+    let answer: Box<RawValue> = client.request_typed(&Method::GET, &path, None, None).await?;
+    Ok(from_raw_json::<Top>(&answer)?.season)
 }
 
 /// The failure for an answer that no node of ours would give.

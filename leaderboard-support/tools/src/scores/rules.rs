@@ -5,7 +5,8 @@ use leaderboard_app_state::types::Score;
 use serde_json::{Map, Value, json};
 use time::{Date, Month};
 
-use super::input::parse_score;
+use super::score_input::ScoreInput;
+use super::style::ScoreStyle;
 use crate::exit::{BAD_USAGE, Failure};
 use crate::output::table::{format_table, format_timestamp};
 
@@ -47,16 +48,20 @@ pub(super) struct RulesArgs {
     /// Offset from UTC at which days, weeks and months begin, such as +09:00
     #[arg(long, value_name = "OFFSET", value_parser = parse_offset, allow_hyphen_values = true)]
     utc_offset: Option<i64>,
+    /// Time zone in which days, weeks and months begin, with its summer time, such as
+    /// Europe/Berlin; `none` removes it. It replaces --utc-offset, and the reverse
+    #[arg(long, value_name = "ZONE", conflicts_with = "utc_offset")]
+    time_zone: Option<String>,
     /// First day of a week, as in sunday
     #[arg(long, value_name = "DAY")]
     week_start: Option<String>,
-    /// Allowed range of a player's resulting score, such as 0..1000; with 0.. there is no upper
-    /// limit
+    /// Allowed range of a player's resulting score, such as 0..1000 or 0:30.000..5:00.000; with 0..
+    /// there is no upper limit
     #[arg(long, value_name = "MIN..MAX", value_parser = parse_bounds, allow_hyphen_values = true)]
-    bounds: Option<Value>,
+    bounds: Option<Bounds>,
     /// Allowed range of a single submitted score, such as 1..100
     #[arg(long, value_name = "MIN..MAX", value_parser = parse_bounds, allow_hyphen_values = true)]
-    submission_bounds: Option<Value>,
+    submission_bounds: Option<Bounds>,
     /// How scores are shown: number, or time (in seconds)
     #[arg(long, value_name = "FORMAT")]
     format: Option<String>,
@@ -68,8 +73,17 @@ pub(super) struct RulesArgs {
     rules: Option<Map<String, Value>>,
 }
 
+/// A range of scores, whose ends may be open.
+#[derive(Clone, Debug)]
+struct Bounds {
+    min: Option<ScoreInput>,
+    max: Option<ScoreInput>,
+}
+
 impl RulesArgs {
-    pub(super) fn to_json(&self) -> Result<Value, Failure> {
+    /// The given rules. Bounds are `null` until [`Self::resolve_bounds`] knows their unit.
+    pub(super) fn to_json(&self) -> Result<Map<String, Value>, Failure> {
+        let zone = |name: &str| if name == "none" { Value::Null } else { name.into() };
         let mut rules = self.rules.clone().unwrap_or_default();
         for (name, value) in [
             ("operator", self.operator.clone().map(Value::from)),
@@ -82,9 +96,10 @@ impl RulesArgs {
             ("seal_after_seconds", self.seal_after.clone()),
             ("seasons_kept", self.seasons_kept.map(Value::from)),
             ("utc_offset_minutes", self.utc_offset.map(Value::from)),
+            ("time_zone", self.time_zone.as_deref().map(zone)),
             ("week_start", self.week_start.clone().map(Value::from)),
-            ("bounds", self.bounds.clone()),
-            ("submission_bounds", self.submission_bounds.clone()),
+            ("bounds", self.bounds.as_ref().map(|_| Value::Null)),
+            ("submission_bounds", self.submission_bounds.as_ref().map(|_| Value::Null)),
             ("format", self.format.clone().map(Value::from)),
             ("decimals", self.decimals.map(Value::from)),
         ] {
@@ -94,17 +109,62 @@ impl RulesArgs {
                 return Err(Failure { exit_code: BAD_USAGE, message });
             }
         }
+        Ok(rules)
+    }
+
+    /// Completes `rules` with the bounds, read as the board will show scores after the change.
+    pub(super) fn resolve_bounds(
+        &self,
+        mut rules: Map<String, Value>,
+        current: ScoreStyle,
+    ) -> Result<Value, Failure> {
+        let style = current.with_rules(&rules);
+        let end = |score: &Option<ScoreInput>, open: Score| {
+            let Some(score) = score else { return Ok(open.get()) };
+            score.explain_unit(style);
+            score.resolve(style)
+        };
+        for (name, bounds) in
+            [("bounds", &self.bounds), ("submission_bounds", &self.submission_bounds)]
+        {
+            let Some(Bounds { min, max }) = bounds else { continue };
+            let bounds = json!({ "min": end(min, Score::MIN)?, "max": end(max, Score::MAX)? });
+            rules.insert(name.to_owned(), bounds);
+        }
         Ok(Value::Object(rules))
+    }
+}
+
+/// Adds the rules of another board that `rules` lacks.
+pub(super) fn inherit_rules(rules: &mut Map<String, Value>, mut other: Map<String, Value>) {
+    // A board has a zone or an offset, so either overrides both.
+    if rules.contains_key("time_zone") || other.contains_key("time_zone") {
+        other.remove("utc_offset_minutes");
+    }
+    if rules.contains_key("utc_offset_minutes") {
+        other.remove("time_zone");
+    }
+    for (name, rule) in other {
+        if !["board", "players", "created_index"].contains(&&*name) {
+            rules.entry(name).or_insert(rule);
+        }
     }
 }
 
 /// All that a node says about a board, so that newer nodes can say more.
 pub(super) fn rules_table(board: &Map<String, Value>) -> String {
+    let style = ScoreStyle::default().with_rules(board);
     let rows = board.iter().map(|(name, value)| {
         let shown = match (&**name, value.as_i64()) {
             ("season_until_ms", Some(ms @ 0..)) => {
                 format!("{ms} ({})", format_timestamp(ms.unsigned_abs()))
             }
+            ("bounds" | "submission_bounds", _) => {
+                let [stored, shown] =
+                    [ScoreStyle::default(), style].map(|it| format_bounds(value, it));
+                if stored == shown { stored } else { format!("{stored} ({shown})") }
+            }
+            ("utc_offset_minutes", _) if board.contains_key("time_zone") => String::new(),
             ("utc_offset_minutes", Some(minutes)) => {
                 let (sign, size) = (if minutes < 0 { '-' } else { '+' }, minutes.unsigned_abs());
                 format!("{minutes} ({sign}{:02}:{:02})", size / 60, size % 60)
@@ -117,19 +177,20 @@ pub(super) fn rules_table(board: &Map<String, Value>) -> String {
     format_table(&["NAME", "VALUE"], &rows.collect::<Vec<_>>())
 }
 
-fn format_rule(value: &Value) -> String {
+fn format_bounds(value: &Value, style: ScoreStyle) -> String {
     let end = |name: &str| {
         let limit =
             value[name].as_i64().filter(|it| ![Score::MIN.get(), Score::MAX.get()].contains(it));
-        limit.map(|it| it.to_string()).unwrap_or_default()
+        limit.map(|it| style.format(it)).unwrap_or_default()
     };
+    format!("{}..{}", end("min"), end("max"))
+}
+
+fn format_rule(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
         Value::String(text) => text.clone(),
         Value::Array(items) => items.iter().map(format_rule).collect::<Vec<_>>().join(","),
-        Value::Object(bounds) if bounds.contains_key("min") => {
-            format!("{}..{}", end("min"), end("max"))
-        }
         other => other.to_string(),
     }
 }
@@ -138,11 +199,10 @@ fn parse_json_object(text: &str) -> Result<Map<String, Value>, String> {
     serde_json::from_str(text).map_err(|error| format!("it must be a JSON object: {error}"))
 }
 
-fn parse_bounds(text: &str) -> Result<Value, String> {
+fn parse_bounds(text: &str) -> Result<Bounds, &'static str> {
     let (min, max) = text.split_once("..").ok_or("expected a range, as in 0..100 or 0..")?;
-    let end =
-        |text: &str, none: Score| if text.is_empty() { Ok(none.get()) } else { parse_score(text) };
-    Ok(json!({ "min": end(min, Score::MIN)?, "max": end(max, Score::MAX)? }))
+    let end = |text: &str| (!text.is_empty()).then(|| text.parse()).transpose();
+    Ok(Bounds { min: end(min)?, max: end(max)? })
 }
 
 /// Seconds, or `null`.

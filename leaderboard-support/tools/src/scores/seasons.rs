@@ -1,17 +1,27 @@
-//! `leaderboard seasons`: lists, ends, seals and reopens the seasons of a board.
+//! `leaderboard seasons`: lists, ends, reviews, seals and reopens the seasons of a board.
 
 use clap::{Args, Subcommand};
 use http::Method;
 use serde::Deserialize;
 
 use super::input::{confirm, parse_name};
-use super::requests::{board_path, from_json, new_idempotency_key, percent_encode};
+use super::requests::{board_path, from_json, new_idempotency_key, percent_encode, resolve_season};
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
 use crate::exit::Failure;
 use crate::output::escape::sanitize;
 use crate::output::table::{format_table, format_timestamp, or_dash};
-use crate::output::{Output, print_json, print_line};
+use crate::output::{Output, print_json, print_line, print_progress};
+
+mod review;
+
+const REVIEW_HELP: &str = "\
+Hidden rows follow the ranked ones, with the rank that they would have in brackets. A
+row that is hidden at the seal stays hidden for good.
+
+Examples:
+  leaderboard seasons review race 2026-W51
+  leaderboard seasons review cup previous -n 3";
 
 /// Options of `leaderboard seasons`.
 #[derive(Clone, Debug, Args)]
@@ -35,7 +45,20 @@ enum SeasonsCommand {
     },
     /// End a named season
     End(SeasonArgs),
-    /// Make the ranks of an ended season final. Asks first if standard input is a terminal
+    /// Show the best rows of a season before its seal, with banned and hidden players
+    #[command(after_help = REVIEW_HELP)]
+    Review {
+        #[command(flatten)]
+        which: SeasonArgs,
+        /// Number of ranked rows, and of hidden rows
+        #[arg(short, value_name = "N", default_value = "20", value_parser = clap::value_parser!(u16).range(1..=1000))]
+        n: u16,
+        /// Output format
+        #[arg(short, long, value_name = "FORMAT", default_value = "text")]
+        output: Output,
+    },
+    /// Make the ranks of an ended season final. Warns of banned players among the first 100.
+    /// Asks first if standard input is a terminal
     Seal {
         #[command(flatten)]
         which: SeasonArgs,
@@ -78,12 +101,13 @@ struct Seal {
     digest: String,
 }
 
-/// The seasons that a change has ended or discarded.
+/// The seasons that a change has ended or discarded, and the banned winners that it has sealed.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Effects {
     ended: Vec<String>,
     discarded: Vec<String>,
+    banned: Vec<String>,
 }
 
 impl Effects {
@@ -94,6 +118,10 @@ impl Effects {
         for season in &self.discarded {
             print_line(&format!("season {} is discarded, with its scores", sanitize(season)));
         }
+        if !self.banned.is_empty() {
+            let players = sanitize(&self.banned.join(", "));
+            print_progress(&format!("warning: the sealed ranks include banned players: {players}"));
+        }
     }
 }
 
@@ -103,14 +131,17 @@ pub(crate) async fn seasons(args: &SeasonsArgs) -> Result<(), Failure> {
         SeasonsCommand::List { board, output } => {
             return list_seasons(&client, board, *output).await;
         }
+        SeasonsCommand::Review { which, n, output } => {
+            return review::review(&client, &which.board, &which.season, *n, *output).await;
+        }
         SeasonsCommand::End(which) => (which, "end", "had ended already"),
         SeasonsCommand::Seal { which, .. } => (which, "seal", "is sealed"),
         SeasonsCommand::Reopen(which) => (which, "reopen", "is open"),
     };
-    // Nodes take no alias for a change: it could mean another season when the request is repeated.
-    let top = format!("{}/top?n=1&season={}", board_path(board), percent_encode(season));
-    let season: &String =
-        &from_json(client.request(&Method::GET, &top, None, None).await?["season"].take())?;
+    let season = &resolve_season(&client, board, season).await?;
+    if matches!(args.what, SeasonsCommand::Seal { .. }) {
+        review::warn_before_seal(&client, board, season).await?;
+    }
     if matches!(args.what, SeasonsCommand::Seal { yes: false, .. }) {
         confirm(season, &format!("This seals {season}: nobody can ever correct or reopen it."))?;
     }

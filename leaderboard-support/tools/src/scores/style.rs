@@ -5,9 +5,11 @@ use leaderboard_app_score_files::Scale;
 use leaderboard_app_state::extra_rules::ExtraRules;
 use leaderboard_app_state::extra_rules::{DECIMALS_MAX, ScoreFormat};
 use serde::Deserialize;
+use serde_json::{Map, Value};
 
 use super::requests::board_path;
 use crate::client::Client;
+use crate::exit::Failure;
 
 /// The rules of a board that say how its scores are shown. Older nodes have none.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
@@ -18,13 +20,33 @@ pub(crate) struct ScoreStyle {
 }
 
 impl ScoreStyle {
+    pub(super) const fn new(format: ScoreFormat, decimals: u8) -> Self {
+        Self { format, decimals }
+    }
+
     pub(crate) const fn of(rules: ExtraRules) -> Self {
         Self { format: rules.format, decimals: rules.decimals }
     }
 
+    /// The style after a change of rules. `null` resets a rule; nodes refuse other invalid values.
+    pub(super) fn with_rules(self, rules: &Map<String, Value>) -> Self {
+        let format = rules.get("format").map(|it| ScoreFormat::deserialize(it).unwrap_or_default());
+        let decimals = rules.get("decimals").map(|it| u8::deserialize(it).unwrap_or_default());
+        Self::new(format.unwrap_or(self.format), decimals.unwrap_or(self.decimals))
+    }
+
     /// Whole numbers if the rules cannot be read: a score that has counted must still be reported.
     pub(super) async fn fetch(client: &Client, board: &str) -> Self {
-        client.request_typed(&Method::GET, &board_path(board), None, None).await.unwrap_or_default()
+        Self::try_fetch(client, board).await.unwrap_or_default()
+    }
+
+    /// For reading a score, where a guess would store a wrong one.
+    pub(super) async fn try_fetch(client: &Client, board: &str) -> Result<Self, Failure> {
+        client.request_typed(&Method::GET, &board_path(board), None, None).await
+    }
+
+    pub(super) const fn has_decimals(self) -> bool {
+        self.decimals > 0
     }
 
     pub(super) fn scale(self) -> Option<Scale> {

@@ -6,14 +6,17 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::input::{parse_metadata, parse_name, parse_score};
+use super::input::{parse_metadata, parse_name};
 use super::requests::{
     check_answer_names_player, from_json, new_idempotency_key, percent_encode, player_query,
-    unexpected_response,
+    to_json_line, unexpected_response,
 };
+use super::score_input::ScoreInput;
+use super::standing::player_label;
 use super::style::ScoreStyle;
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
+use crate::client::request_error::RequestError;
 use crate::exit::Failure;
 use crate::output::escape::sanitize;
 use crate::output::table::format_table;
@@ -22,11 +25,14 @@ use crate::output::{Output, print_json, print_line, print_progress};
 pub(crate) const SUBMIT_HELP: &str = "\
 The board's rules decide how the score counts: for instance it is added, or replaces
 a lower one. The command returns when a majority of nodes has the score on disk. A
-lost response is retried, and the score still counts once. SCORE is always whole: on
-a board with --format time --decimals 3, 71255 is shown as 1:11.255.
+lost response is retried, and the score still counts once.
+
+SCORE is as the board shows it, such as 1:11.255 or 71.255. A number without a decimal
+point is in stored units: with --decimals 3, 71255 is 71.255, and 71 is 0.071.
 
 Examples:
   leaderboard submit default alice 10
+  leaderboard submit race bob 1:11.255 --season-ranks
   leaderboard submit race bob -- -3
   leaderboard submit race bob 59140 --metadata '{\"car\":\"red\"}' --season 2026-W51
 
@@ -48,12 +54,13 @@ pub(crate) struct ScoreArgs {
     /// The board
     #[arg(value_name = "BOARD", value_parser = parse_name)]
     pub(crate) board: String,
-    /// Name of the player
+    /// Id of the player
     #[arg(value_name = "PLAYER", value_parser = parse_name)]
     pub(crate) player: String,
-    /// A whole number from -9007199254740991 to 9007199254740991
-    #[arg(value_name = "SCORE", value_parser = parse_score, allow_negative_numbers = true)]
-    pub(crate) score: i64,
+    /// The score as the board shows it, such as 83.456 or 1:12.350; or a whole number of stored
+    /// units, within ±9007199254740991
+    #[arg(value_name = "SCORE", allow_negative_numbers = true)]
+    pub(super) score: ScoreInput,
     /// JSON to store with the score; the board limits its size. If the score changes and this
     /// option is missing, the player's metadata is removed
     #[arg(long, value_name = "JSON", value_parser = parse_metadata)]
@@ -68,6 +75,9 @@ pub(crate) struct SubmitArgs {
     /// Count the score only while this season is open, such as 2026-W51
     #[arg(long, value_name = "NAME")]
     season: Option<String>,
+    /// Also show the player's score and rank in each open season
+    #[arg(long)]
+    season_ranks: bool,
     /// Repeated submissions with the same key count once, while the cluster keeps the key [default: a new key]
     #[arg(long, value_name = "KEY")]
     idempotency_key: Option<String>,
@@ -109,7 +119,7 @@ pub(crate) struct TopArgs {
 pub(crate) struct RankArgs {
     #[command(flatten)]
     ranking: RankingArgs,
-    /// Name of the player
+    /// Id of the player
     #[arg(value_name = "PLAYER", value_parser = parse_name)]
     player: String,
     /// Also show this many players above and below
@@ -125,11 +135,12 @@ pub(crate) struct Row {
     pub(crate) rank: u64,
     /// `None` if the player was erased from a sealed season.
     pub(crate) player: Option<String>,
+    pub(crate) display_name: Option<String>,
     pub(crate) score: i64,
 }
 
 impl Row {
-    /// The name for a terminal.
+    /// The id for a terminal.
     pub(super) fn name(&self) -> String {
         sanitize(self.player.as_deref().unwrap_or("(erased)"))
     }
@@ -168,9 +179,18 @@ pub(super) fn format_receipt(answer: Value, style: ScoreStyle) -> Result<String,
 }
 
 #[derive(Deserialize)]
+struct SeasonRank {
+    season: String,
+    score: i64,
+    rank: u64,
+    of: u64,
+}
+
+#[derive(Deserialize)]
 struct PlayerRank {
     rank: u64,
     player: String,
+    display_name: Option<String>,
     score: i64,
     of: u64,
     percentile: f64,
@@ -178,7 +198,16 @@ struct PlayerRank {
 
 pub(crate) async fn submit(args: &SubmitArgs) -> Result<(), Failure> {
     let client = args.endpoints.client()?;
-    let mut body = json!({ "player": args.new.player, "score": args.new.score });
+    let ScoreArgs { board, player, score, .. } = &args.new;
+    // A stored score needs no read before its write.
+    let style = match score.needs_style() {
+        true => Some(ScoreStyle::try_fetch(&client, board).await?),
+        false => None,
+    };
+    let mut body = json!({ "player": player, "score": score.resolve(style.unwrap_or_default())? });
+    if args.season_ranks {
+        body["season_ranks"] = json!(true);
+    }
     if let Some(metadata) = &args.new.metadata {
         body["metadata"] = metadata.clone();
     }
@@ -186,13 +215,31 @@ pub(crate) async fn submit(args: &SubmitArgs) -> Result<(), Failure> {
         body["season"] = json!(season);
     }
     let key = args.idempotency_key.clone().unwrap_or_else(new_idempotency_key);
-    let path = format!("/v1/boards/{}/scores", percent_encode(&args.new.board));
-    let answer = client.request(&Method::POST, &path, Some(&body), Some(&key)).await?;
+    let path = format!("/v1/boards/{}/scores", percent_encode(board));
+    let answer = client.try_request(&Method::POST, &path, Some(&body), Some(&key)).await;
+    // The unit may also be the cause of a refusal.
+    let is_answered = answer.as_ref().err().is_none_or(RequestError::is_rejection);
+    let style = match style {
+        None if is_answered && args.output == Output::Text => {
+            ScoreStyle::fetch(&client, board).await
+        }
+        style => style.unwrap_or_default(),
+    };
+    score.explain_unit(style);
+    let answer: Value = answer.map_err(|error| error.into_failure(client.guessing))?;
     if args.output == Output::Json {
         print_json(&answer);
         return Ok(());
     }
-    print_line(&format_receipt(answer, ScoreStyle::fetch(&client, &args.new.board).await)?);
+    let seasons: Option<Vec<SeasonRank>> = from_json(answer["seasons"].clone())?;
+    print_line(&format_receipt(answer, style)?);
+    if args.season_ranks && seasons.is_none() {
+        print_progress("the ranks in seasons could not be read: see `leaderboard rank --season`");
+    }
+    for SeasonRank { season, score, rank, of } in seasons.unwrap_or_default() {
+        let (season, score) = (sanitize(&season), style.format(score));
+        print_line(&format!("season {season}: {score}, rank {rank} of {of}"));
+    }
     Ok(())
 }
 
@@ -217,7 +264,7 @@ pub(crate) async fn rank(args: &RankArgs) -> Result<(), Failure> {
     }
     let path = args.ranking.resource_path(&format!("players/-?{player}"));
     let answer: Box<RawValue> = client.request_typed(&Method::GET, &path, None, None).await?;
-    let PlayerRank { rank, player, score, of, percentile } =
+    let PlayerRank { rank, player, display_name, score, of, percentile } =
         serde_json::from_str(answer.get()).map_err(|_| unexpected_response())?;
     check_answer_names_player([&*player], &args.player)?;
     if args.ranking.output == Output::Json {
@@ -225,19 +272,12 @@ pub(crate) async fn rank(args: &RankArgs) -> Result<(), Failure> {
         return Ok(());
     }
     let style = ScoreStyle::fetch(&client, &args.ranking.board).await;
-    let (player, score) = (sanitize(&player), style.format(score));
+    let (player, score) = (player_label(&player, display_name.as_deref()), style.format(score));
     print_line(&format!(
         "{player} has {score}, rank {rank} of {of}, at least as good as {percentile:.1} % of the \
          players"
     ));
     Ok(())
-}
-
-/// An answer for `--output json`. Stored metadata may be more than a [`Value`] can hold, such as
-/// `1e999`; then it is the text of the node.
-fn to_json_line(answer: &RawValue) -> String {
-    let value = serde_json::from_str::<Value>(answer.get());
-    value.map_or_else(|_| answer.get().replace(['\r', '\n'], " "), |value| value.to_string())
 }
 
 impl RankingArgs {
@@ -283,8 +323,13 @@ pub(super) fn ranking_table(players: &[Row], marked: Option<&str>, style: ScoreS
             row.rank.to_string(),
             format!("{:>width$}", style.format(row.score)),
             row.name() + mark,
+            row.display_name.clone().unwrap_or_default(),
         ]
     });
+    let names = if players.iter().any(|row| row.display_name.is_some()) { "NAME" } else { "" };
     // Numbers come first: they line up whatever script the names are in.
-    format_table(&["RANK", &format!("{:>width$}", "SCORE"), "PLAYER"], &cells.collect::<Vec<_>>())
+    format_table(
+        &["RANK", &format!("{:>width$}", "SCORE"), "PLAYER", names],
+        &cells.collect::<Vec<_>>(),
+    )
 }

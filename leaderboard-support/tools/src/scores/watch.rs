@@ -35,9 +35,9 @@ const SILENCE_MAX: Duration = Duration::from_secs(12);
 /// The pause before another address is tried.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Maximum bytes of an event: 1,000 rows with names of 64 bytes, of which each may take six in
-/// JSON.
-const EVENT_BYTES_MAX: usize = 1 << 20;
+/// Maximum bytes of an event: 1,000 rows with ids of 64 bytes and display names of 128, of which
+/// each may take six in JSON.
+const EVENT_BYTES_MAX: usize = 2 << 20;
 
 /// The ranking, as far as it is known.
 #[derive(Default)]
@@ -66,6 +66,7 @@ struct Delta {
 struct MovedRow {
     at: usize,
     player: Option<String>,
+    display_name: Option<String>,
     score: i64,
 }
 
@@ -226,11 +227,13 @@ impl TopArgs {
             return print_line(&format!("\u{1b}[H\u{1b}[2J{}\n\n{list}", sanitize(&head)));
         }
         for row in watched.rows.iter().filter(|row| changed.contains(&row.player)) {
+            let name = row.display_name.as_deref().map(|name| format!("\t{}", sanitize(name)));
             print_line(&format!(
-                "{}\t{}\t{}",
+                "{}\t{}\t{}{}",
                 row.rank,
                 watched.style.format(row.score),
-                row.name()
+                row.name(),
+                name.unwrap_or_default()
             ));
         }
     }
@@ -248,8 +251,8 @@ impl LiveRanking {
     fn apply_delta(&mut self, Delta { gone, rows }: Delta) -> Vec<Option<String>> {
         let moved: Vec<_> = rows.iter().map(|row| row.player.clone()).collect();
         self.rows.retain(|row| !gone.contains(&row.player) && !moved.contains(&row.player));
-        for MovedRow { at, player, score } in rows {
-            self.rows.insert(at.min(self.rows.len()), Row { rank: 0, player, score });
+        for MovedRow { at, player, display_name, score } in rows {
+            self.rows.insert(at.min(self.rows.len()), Row { rank: 0, player, display_name, score });
         }
         let (mut rank, mut above) = (0, None);
         for (place, row) in (1..).zip(&mut self.rows) {
@@ -278,9 +281,18 @@ mod tests {
 
     #[test]
     fn ranks_are_recomputed_after_delta() {
-        let row = |player: &str, score| Row { rank: 0, player: Some(player.to_owned()), score };
-        let moved =
-            |at, player: &str, score| MovedRow { at, player: Some(player.to_owned()), score };
+        let row = |player: &str, score| Row {
+            rank: 0,
+            player: Some(player.to_owned()),
+            display_name: None,
+            score,
+        };
+        let moved = |at, player: &str, score| MovedRow {
+            at,
+            player: Some(player.to_owned()),
+            display_name: None,
+            score,
+        };
         for (ranking, ranks) in
             [("ordinal", [1, 2, 3, 4]), ("competition", [1, 2, 2, 4]), ("dense", [1, 2, 2, 3])]
         {

@@ -1,0 +1,110 @@
+//! `leaderboard players ban`, `unban` and `bans`.
+
+use http::Method;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::change::{report, send};
+use super::profile::{Profile, player_path, scores_table};
+use crate::client::Client;
+use crate::exit::Failure;
+use crate::output::escape::sanitize;
+use crate::output::text::pluralize;
+use crate::output::{Output, print_json, print_line, print_progress};
+use crate::scores::input::{ask_to_type, is_interactive};
+use crate::scores::requests::{
+    fetch_all_pages, fetch_optional, from_json, from_raw_json, player_query,
+};
+use crate::scores::standing::{hide_command, player_label};
+
+/// How many scores the question lists, so that it fits on a screen.
+const LISTED_MAX: usize = 15;
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct BanEffects {
+    boards: u64,
+    hidden_in: Vec<Place>,
+    still_ranked_in: Vec<Place>,
+}
+
+#[derive(Deserialize)]
+struct Place {
+    board: String,
+    season: String,
+    rank: u64,
+}
+
+#[derive(Deserialize)]
+struct Bans {
+    players: Vec<String>,
+}
+
+pub(super) async fn ban(
+    client: &Client,
+    player: &str,
+    yes: bool,
+    output: Output,
+) -> Result<(), Failure> {
+    if !yes && is_interactive() {
+        confirm_ban(client, player).await?;
+    }
+    let answer = send(client, Method::PUT, &ban_path(player), None, player).await?;
+    let BanEffects { boards, hidden_in, still_ranked_in } = from_json(answer.clone())?;
+    let boards = pluralize(boards, "board");
+    report(output, &answer, &format!("{player} is banned, and removed from {boards}"));
+    if output == Output::Text {
+        for Place { board, season, rank } in hidden_in {
+            print_line(&sanitize(&format!(
+                "{player} is hidden in season {season} of {board}, which waits for its seal, and \
+                 had rank {rank} there"
+            )));
+        }
+    }
+    for Place { board, season, rank } in still_ranked_in {
+        print_progress(&sanitize(&format!(
+            "warning: {player} still has rank {rank} in the ended season {season} of {board}. To \
+             hide that score:"
+        )));
+        print_progress(&format!("  {}", hide_command(player, &board, &season)));
+    }
+    Ok(())
+}
+
+async fn confirm_ban(client: &Client, player: &str) -> Result<(), Failure> {
+    let profile: Option<Profile> = fetch_optional(client, &player_path(player)).await?;
+    let label = player_label(player, profile.as_ref().and_then(|it| it.display_name.as_deref()));
+    print_progress(&format!(
+        "This bans {label}, and deletes the player's scores of all time and of open seasons, for good."
+    ));
+    if let Some(Profile { mut scores, next, .. }) = profile {
+        scores.retain(|it| it.state == "open");
+        if !scores.is_empty() {
+            print_progress(&scores_table(&scores[..scores.len().min(LISTED_MAX)]));
+        }
+        if scores.len() > LISTED_MAX || next.is_some() {
+            print_progress("There are more scores: `leaderboard players show` lists all.");
+        }
+    }
+    print_progress("`leaderboard players hide` deletes nothing, and can be undone.");
+    ask_to_type(player, "Type the player's id to go on:")
+}
+
+pub(super) async fn unban(client: &Client, player: &str, output: Output) -> Result<(), Failure> {
+    let answer = send(client, Method::DELETE, &ban_path(player), None, player).await?;
+    report(output, &answer, &format!("{player} may submit scores again"));
+    Ok(())
+}
+
+pub(super) async fn list(client: &Client, output: Output) -> Result<(), Failure> {
+    let Bans { players } = from_raw_json(&fetch_all_pages(client, "/v1/bans", "players").await?)?;
+    match output {
+        Output::Json => print_json(&json!({ "players": players })),
+        Output::Text => players.iter().for_each(|player| print_line(&sanitize(player))),
+    }
+    Ok(())
+}
+
+fn ban_path(player: &str) -> String {
+    format!("/v1/bans/-?{}", player_query(player))
+}

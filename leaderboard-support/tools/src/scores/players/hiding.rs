@@ -1,0 +1,115 @@
+//! `leaderboard players hide`, `unhide` and `hidden`: moderation that can be undone.
+
+use clap::Args;
+use http::Method;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::change::{report, row_path, send};
+use super::profile::{Profile, player_path, scores_table};
+use crate::client::Client;
+use crate::exit::Failure;
+use crate::output::table::{format_table, format_timestamp, or_dash};
+use crate::output::text::pluralize;
+use crate::output::{Output, print_json, print_line, print_progress};
+use crate::scores::input::parse_name;
+use crate::scores::requests::{
+    fetch_all_pages, fetch_optional, from_raw_json, player_query, resolve_season, to_json_line,
+};
+
+/// A player, or some of the player's rows.
+#[derive(Clone, Debug, Args)]
+pub(super) struct TargetArgs {
+    /// Id of the player
+    #[arg(value_name = "PLAYER", value_parser = parse_name)]
+    pub(super) player: String,
+    /// Only the scores that the player has on this board now
+    #[arg(long, value_name = "BOARD", value_parser = parse_name)]
+    board: Option<String>,
+    /// Only the score in this season of --board: all (for all time), day, week, month, current,
+    /// previous, or a season's name
+    #[arg(long, value_name = "SEASON", value_parser = parse_name, requires = "board")]
+    season: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct HiddenPlayers {
+    players: Vec<HiddenPlayer>,
+}
+
+#[derive(Deserialize)]
+struct HiddenPlayer {
+    player: String,
+    display_name: Option<String>,
+    reason: String,
+    time_ms: u64,
+}
+
+impl TargetArgs {
+    pub(super) async fn hide(
+        &self,
+        client: &Client,
+        reason: &str,
+        output: Output,
+    ) -> Result<(), Failure> {
+        let (path, body) = (self.path(client).await?, json!({ "reason": reason }));
+        let answer = send(client, Method::PUT, &path, Some(body), &self.player).await?;
+        report(output, &answer, &format!("{} is hidden {}", self.player, self.extent(&answer)));
+        Ok(())
+    }
+
+    pub(super) async fn unhide(&self, client: &Client, output: Output) -> Result<(), Failure> {
+        let path = self.path(client).await?;
+        let answer = send(client, Method::DELETE, &path, None, &self.player).await?;
+        report(output, &answer, &format!("{} is unhidden {}", self.player, self.extent(&answer)));
+        // A row can be hidden for several causes, and this has lifted only one.
+        let profile = fetch_optional(client, &player_path(&self.player)).await;
+        let Ok(Some(Profile { mut scores, .. })) = profile else { return Ok(()) };
+        scores.retain(|it| {
+            it.can_be_unhidden() && self.board.as_ref().is_none_or(|board| it.is_on(board))
+        });
+        if !scores.is_empty() {
+            print_progress(&format!(
+                "These scores stay hidden. `players unhide` lifts (player) without --board, and \
+                 (score) and (ban) with it:\n{}",
+                scores_table(&scores)
+            ));
+        }
+        Ok(())
+    }
+
+    async fn path(&self, client: &Client) -> Result<String, Failure> {
+        let Some(board) = &self.board else {
+            return Ok(format!("/v1/hidden/-?{}", player_query(&self.player)));
+        };
+        let season = match &self.season {
+            Some(season) => Some(resolve_season(client, board, season).await?),
+            None => None,
+        };
+        Ok(row_path(board, "hidden", &self.player, season.as_deref()))
+    }
+
+    fn extent(&self, answer: &Value) -> String {
+        let count = |field: &str, what| pluralize(answer[field].as_u64().unwrap_or_default(), what);
+        match &self.board {
+            Some(board) => format!("in {} of {board}", count("scores", "ranking")),
+            None => format!("on {}", count("boards", "board")),
+        }
+    }
+}
+
+pub(super) async fn list(client: &Client, output: Output) -> Result<(), Failure> {
+    let answer = fetch_all_pages(client, "/v1/hidden", "players").await?;
+    let HiddenPlayers { players } = from_raw_json(&answer)?;
+    let rows = players.into_iter().map(|it| {
+        vec![format_timestamp(it.time_ms), it.player, or_dash(it.display_name), it.reason]
+    });
+    match (output, &*rows.collect::<Vec<_>>()) {
+        (Output::Json, _) => print_json(&to_json_line(&answer)),
+        (Output::Text, []) => print_progress("no player is hidden"),
+        (Output::Text, rows) => {
+            print_line(&format_table(&["SINCE", "PLAYER", "NAME", "REASON"], rows))
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,96 @@
+//! `leaderboard players show`: one player across all boards.
+
+use leaderboard_app_state::extra_rules::ScoreFormat;
+use serde::Deserialize;
+
+use crate::client::Client;
+use crate::exit::Failure;
+use crate::output::table::{format_table, format_timestamp, or_dash};
+use crate::output::{Output, print_json, print_line};
+use crate::scores::requests::{
+    check_answer_names_player, fetch_all_pages, from_raw_json, player_query, to_json_line,
+};
+use crate::scores::standing::{Hiding, player_label, row_standing};
+use crate::scores::style::ScoreStyle;
+
+#[derive(Deserialize)]
+pub(super) struct Profile {
+    player: String,
+    pub(super) display_name: Option<String>,
+    banned: bool,
+    hidden: Option<Hiding>,
+    pub(super) scores: Vec<ProfileScore>,
+    pub(super) next: Option<String>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct ProfileScore {
+    board: String,
+    season: String,
+    pub(super) state: String,
+    format: ScoreFormat,
+    decimals: u8,
+    score: i64,
+    rank: u64,
+    of: u64,
+    time_ms: Option<u64>,
+    hidden_by: Vec<String>,
+    hiding: Option<Hiding>,
+}
+
+pub(super) fn player_path(player: &str) -> String {
+    format!("/v1/players/-?{}", player_query(player))
+}
+
+pub(super) async fn show(client: &Client, player: &str, output: Output) -> Result<(), Failure> {
+    let answer = fetch_all_pages(client, &player_path(player), "scores").await?;
+    let profile: Profile = from_raw_json(&answer)?;
+    check_answer_names_player([&*profile.player], player)?;
+    if output == Output::Json {
+        print_json(&to_json_line(&answer));
+        return Ok(());
+    }
+    let standing = match (profile.banned, &profile.hidden) {
+        (false, None) => String::new(),
+        (true, None) => " is banned".to_owned(),
+        (false, Some(hiding)) => format!(" is hidden {}", hiding.describe()),
+        (true, Some(hiding)) => format!(" is banned, and hidden {}", hiding.describe()),
+    };
+    print_line(&(player_label(&profile.player, profile.display_name.as_deref()) + &standing));
+    match &*profile.scores {
+        [] => print_line("no scores"),
+        scores => print_line(&scores_table(scores)),
+    }
+    Ok(())
+}
+
+pub(super) fn scores_table(scores: &[ProfileScore]) -> String {
+    let rows = scores.iter().map(|it| {
+        let rank = match it.hidden_by.is_empty() {
+            true => format!("{} of {}", it.rank, it.of),
+            false => format!("({})", it.rank),
+        };
+        vec![
+            it.board.clone(),
+            it.season.clone(),
+            it.state.clone(),
+            ScoreStyle::new(it.format, it.decimals).format(it.score),
+            rank,
+            or_dash(it.time_ms.map(format_timestamp)),
+            row_standing(&it.hidden_by, it.hiding.as_ref()),
+        ]
+    });
+    let head = ["BOARD", "SEASON", "STATE", "SCORE", "RANK", "REACHED", "STANDING"];
+    format_table(&head, &rows.collect::<Vec<_>>())
+}
+
+impl ProfileScore {
+    /// Whether the row is hidden and can still be shown.
+    pub(super) fn can_be_unhidden(&self) -> bool {
+        !self.hidden_by.is_empty() && self.state != "sealed"
+    }
+
+    pub(super) fn is_on(&self, board: &str) -> bool {
+        self.board == board
+    }
+}

@@ -1,0 +1,329 @@
+//! The commands of a support desk: find, show, name, correct, hide, ban and review.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::process::{Command, Stdio};
+
+use serde_json::{Value, json};
+use service_tests::program::{
+    ChildProcess, leaderboard_command, node_command, run_cli, wait_until_ready,
+};
+
+/// A node with keys. In the season `spring` of `laps`, u1 (Kenji) leads, and u2 and u3 are tied.
+struct Desk {
+    _node: ChildProcess,
+    _data: tempfile::TempDir,
+    at: String,
+    admin_key: String,
+    moderator_key: String,
+}
+
+impl Desk {
+    fn start() -> Self {
+        let data = tempfile::tempdir().unwrap();
+        let mut file = std::fs::File::create(data.path().join("keys")).unwrap();
+        let [admin_key, moderator_key] = ["admin", "moderate"].map(|scope| {
+            let mut command =
+                leaderboard_command(&["key", "new", "--name", scope, "--scope", scope]);
+            let made = command.output().unwrap();
+            assert!(made.status.success(), "{made:?}");
+            file.write_all(&made.stdout).unwrap();
+            String::from_utf8(made.stderr).unwrap().lines().last().unwrap().to_owned()
+        });
+        let mut command = node_command(&data.path().join("node"));
+        command.arg("--api-keys").arg(data.path().join("keys"));
+        let mut node = ChildProcess::start(command);
+        let at = node.http_address();
+        wait_until_ready(&at);
+        let desk = Self { _node: node, _data: data, at, admin_key, moderator_key };
+        desk.admin("boards create laps --order asc --format time --decimals 3 --season spring");
+        for row in ["u1 0:09.000", "u2 1:12.350", "u3 1:12.350"] {
+            desk.admin(&format!("submit laps {row}"));
+        }
+        assert_eq!(desk.moderator("players name u1 Kenji"), "u1 is shown as Kenji\n");
+        desk
+    }
+
+    /// Standard output, then standard error. With two endpoints, a write first probes the cluster.
+    fn run(&self, key: &str, words: &str, code: i32) -> String {
+        let endpoints = [self.at.clone(), self.at.clone()];
+        let (found, stdout, stderr) = run_cli(&format!("{words} --api-key {key}"), &endpoints);
+        assert_eq!(found, Some(code), "{words}: {stdout}{stderr}");
+        stdout + &stderr
+    }
+
+    fn admin(&self, words: &str) -> String {
+        self.run(&self.admin_key, words, 0)
+    }
+
+    fn moderator(&self, words: &str) -> String {
+        self.run(&self.moderator_key, words, 0)
+    }
+
+    fn refused(&self, words: &str) -> String {
+        self.run(&self.moderator_key, words, 1)
+    }
+
+    fn json(&self, words: &str) -> Value {
+        serde_json::from_str(&self.moderator(&format!("{words} -o json"))).unwrap()
+    }
+
+    /// Runs the words through a shell on a pseudo-terminal, and types a line.
+    fn on_terminal(&self, words: &str, typed: &str, code: i32) -> String {
+        let mut script = Command::new("script");
+        script.args(["-qec", &format!("\"$PROGRAM\" {words}"), "/dev/null"]);
+        script.env("SHELL", "/bin/sh").env("PROGRAM", leaderboard_command(&[]).get_program());
+        script.env("LEADERBOARD_ENDPOINTS", &self.at).env("LEADERBOARD_API_KEY", &self.admin_key);
+        let mut child = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        child.stdin.as_mut().unwrap().write_all(typed.as_bytes()).unwrap();
+        let done = child.wait_with_output().unwrap();
+        let screen = String::from_utf8(done.stdout).unwrap();
+        assert_eq!(done.status.code(), Some(code), "{words}: {screen}");
+        screen
+    }
+}
+
+#[track_caller]
+fn assert_in_order(text: &str, parts: &[&str]) {
+    parts.iter().fold(text, |rest, part| {
+        rest.split_once(part).unwrap_or_else(|| panic!("{part:?} is missing in:\n{text}")).1
+    });
+}
+
+#[test]
+fn display_name_is_found_and_shown_beside_id() {
+    let desk = Desk::start();
+    assert_eq!(desk.moderator("players find ken"), "PLAYER  NAME   STANDING\nu1      Kenji  -\n");
+    assert_eq!(desk.json("players find ken")["players"][0]["player"], "u1");
+    assert_in_order(&desk.moderator("top laps"), &["PLAYER  NAME\n", "u1      Kenji\n", "u2\n"]);
+    assert_in_order(&desk.moderator("rank laps u1"), &["u1 (Kenji) has 0:09.000"]);
+    let shown = desk.moderator("players show u1");
+    assert_in_order(
+        &shown,
+        &["u1 (Kenji)\n", "laps", "all", "0:09.000  1 of 3", "Z  ranked", "spring"],
+    );
+    assert_eq!(desk.json("players show u1")["scores"][1]["score"], 9000);
+
+    let mut watch = leaderboard_command(&["watch", "laps", "-n", "1", "--endpoints", &desk.at]);
+    watch.env("LEADERBOARD_API_KEY", &desk.moderator_key);
+    let mut watch = ChildProcess::start(watch);
+    let mut lines = BufReader::new(watch.child.stdout.take().unwrap()).lines();
+    assert_eq!(lines.next().unwrap().unwrap(), "1\t0:09.000\tu1\tKenji");
+    assert_eq!(desk.json("players name u1 Ken")["display_name"], "Ken");
+    assert_eq!(lines.next().unwrap().unwrap(), "1\t0:09.000\tu1\tKen");
+    assert_eq!(desk.moderator("players name u1 --clear"), "u1 has no display name\n");
+    assert_eq!(lines.next().unwrap().unwrap(), "1\t0:09.000\tu1");
+    assert_in_order(&desk.moderator("players find ken"), &["no player"]);
+}
+
+#[test]
+fn display_name_in_place_of_id_is_refused_with_ids() {
+    let desk = Desk::start();
+    desk.moderator("players name u3 kenji");
+    for words in
+        ["ban Kenji", "show KENJI", "hide Kenji --reason x", "set laps Kenji 1.0", "name Kenji K"]
+    {
+        let told = desk.refused(&format!("players {words}"));
+        assert_in_order(&told, &["display name of", "u1", "u3"]);
+    }
+    assert_eq!(desk.moderator("players ban Ken"), "Ken is banned, and removed from 0 boards\n");
+    assert_eq!(desk.moderator("players bans"), "Ken\n");
+    desk.moderator("players ban Kenji --exact-id");
+    assert_in_order(&desk.moderator("players ban Kenji"), &["0 boards", "warning", "u1"]);
+}
+
+#[test]
+fn hidden_player_after_unhide_has_same_place() {
+    let desk = Desk::start();
+    let before = desk.moderator("top laps");
+    assert_eq!(desk.moderator("players hide u2 --reason odd"), "u2 is hidden on 1 board\n");
+    assert!(!desk.moderator("top laps").contains("u2"));
+    assert_in_order(&desk.moderator("players hidden"), &["REASON", "u2", "odd"]);
+    assert_eq!(desk.json("players hidden")["players"][0]["reason"], "odd");
+    assert_in_order(
+        &desk.moderator("players show u2"),
+        &["hidden since", "odd", "(2)", "(player)"],
+    );
+
+    let hidden = desk.moderator("players hide u2 --reason cut --board laps --season current");
+    assert_eq!(hidden, "u2 is hidden in 1 ranking of laps\n");
+    assert_in_order(&desk.moderator("players unhide u2"), &["stay hidden", "spring", "cut"]);
+    assert_eq!(desk.moderator("top laps"), before);
+    desk.moderator("players hide u2 --reason cut --board laps --season all");
+    assert_eq!(desk.json("players unhide u2 --board laps")["scores"], 2);
+    assert_eq!(desk.moderator("top laps --season spring"), before);
+    desk.refused("players unhide u2");
+}
+
+#[test]
+fn conditional_correction_keeps_newer_score() {
+    let desk = Desk::start();
+    desk.admin("submit laps u2 1:10.000");
+    desk.refused("players set laps u2 1:15.000 --if-score 1:12.350");
+    let told = desk.moderator("players set laps u2 1:15.000 --if-score 1:10.000");
+    assert_eq!(told, "u2 has 1:15.000, rank 3 of 3\n");
+}
+
+#[test]
+fn ban_on_terminal_lists_losses_and_asks() {
+    let desk = Desk::start();
+    let screen = desk.on_terminal("players ban u1", "y\n", 1);
+    assert_in_order(&screen, &["u1 (Kenji)", "for good", "0:09.000", "players hide", "stays"]);
+    assert_eq!(desk.moderator("players bans"), "");
+    desk.on_terminal("players ban u1", "u1\n", 0);
+    desk.on_terminal("players ban newcomer", "newcomer\n", 0);
+    desk.on_terminal("players ban u2 --yes", "", 0);
+    assert_eq!(desk.moderator("players bans"), "newcomer\nu1\nu2\n");
+}
+
+#[test]
+fn ban_in_grace_period_reports_hidden_rows() {
+    let desk = Desk::start();
+    desk.admin("boards set laps --seal-after 1h --season summer");
+    assert_in_order(
+        &desk.moderator("players ban u1"),
+        &["hidden in season spring of laps", "rank 1"],
+    );
+    let review = desk.moderator("seasons review laps previous");
+    let parts = ["ended, 2 ranked players, to be sealed at", "u2", "(1)", "Kenji", "hidden (ban)"];
+    assert_in_order(&review, &parts);
+    assert_eq!(desk.json("seasons review laps spring")["hidden"][0]["player"], "u1");
+}
+
+#[test]
+fn ban_that_leaves_rank_suggests_working_command() {
+    let desk = Desk::start();
+    let quoted = r#"-- "-o'b \$HOME\\""#;
+    desk.on_terminal(&format!("submit laps {quoted} 1.0"), "", 0);
+    desk.admin("seasons end laps spring");
+    let told = desk.on_terminal(&format!("players ban --yes {quoted}"), "", 0);
+    assert_in_order(&told, &["warning", "still has rank 1", "spring"]);
+    desk.on_terminal(told.split_once("  leaderboard ").unwrap().1.trim(), "", 0);
+    assert_eq!(desk.admin("seasons seal laps spring"), "season spring is sealed\n");
+}
+
+#[test]
+fn seal_with_banned_winner_warns_with_and_without_terminal() {
+    let desk = Desk::start();
+    desk.admin("seasons end laps spring");
+    desk.moderator("players ban u1");
+    let warning = "warning: u1 (Kenji) is banned, and has rank 1";
+    assert_in_order(&desk.moderator("seasons review laps spring"), &["banned, ranked", warning]);
+    let screen = desk.on_terminal("seasons seal laps spring", "\n", 1);
+    assert_in_order(&screen, &[warning, "players hide", "Type its name"]);
+    assert_in_order(&desk.admin("seasons seal laps spring"), &[warning, "banned players: u1"]);
+}
+
+#[test]
+fn board_deletion_with_only_hidden_rows_asks() {
+    let desk = Desk::start();
+    for player in ["u1", "u2", "u3"] {
+        desk.moderator(&format!("players hide {player} --reason x"));
+    }
+    assert_in_order(&desk.on_terminal("boards delete laps", "\n", 1), &["for good", "stays"]);
+}
+
+#[test]
+fn submit_with_season_ranks_shows_open_seasons() {
+    let desk = Desk::start();
+    desk.admin("boards set laps --season summer");
+    assert_eq!(
+        desk.admin("submit laps u2 1:20.000 --season-ranks"),
+        "u2 stays at 1:12.350, rank 2 of 3\nseason summer: 1:20.000, rank 1 of 1\n"
+    );
+    assert_eq!(desk.admin("submit default u2 1 --season-ranks"), "u2 has 1, rank 1 of 1\n");
+}
+
+#[test]
+fn time_zone_is_shown_copied_and_replaced() {
+    let desk = Desk::start();
+    desk.admin("boards set laps --windows day --time-zone Europe/Berlin");
+    assert_in_order(&desk.admin("boards show laps"), &["time_zone", "Europe/Berlin"]);
+    for (options, zone) in [
+        ("--like laps", json!("Europe/Berlin")),
+        ("--like laps --utc-offset +09:00", Value::Null),
+        ("--like default --time-zone Asia/Tokyo", json!("Asia/Tokyo")),
+        ("--like default", Value::Null),
+        ("--time-zone Asia/Tokyo", json!("Asia/Tokyo")),
+        ("--time-zone none", Value::Null),
+    ] {
+        desk.admin(&format!("boards set copy {options}"));
+        assert_eq!(desk.json("boards show copy")["time_zone"], zone, "{options}");
+    }
+    desk.run(&desk.admin_key, "boards set copy --time-zone Europe/Atlantis", 1);
+}
+
+/// Answers each request line with a status and a body. Returns its address.
+fn start_mock(answer: fn(&str) -> (u16, Value)) -> [String; 1] {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let (status, body) = answer(&BufReader::new(&stream).lines().next().unwrap().unwrap());
+            let length = body.to_string().len();
+            let _ = write!(stream, "HTTP/1.1 {status} -\r\ncontent-length: {length}\r\n\r\n{body}");
+            // An unread body would reset the connection.
+            let _ = std::io::copy(&mut stream, &mut std::io::sink());
+        }
+    });
+    [address]
+}
+
+fn problem(status: u16, code: &str) -> (u16, Value) {
+    (status, json!({ "code": code, "detail": "No.", "outcome": "not_applied", "retry": "never" }))
+}
+
+#[test]
+fn older_node_runs_released_commands_and_is_named_for_others() {
+    let at = start_mock(|line| match line {
+        _ if line.starts_with("GET /v1/players/") => problem(405, "method_not_allowed"),
+        _ if line.contains("/review") => problem(501, "nodes_differ"),
+        _ if line.contains("/v1/players") || line.contains("/hidden") => {
+            problem(404, "unknown_path")
+        }
+        _ => (200, json!({ "player": "a", "season": "s", "score": 1, "improved": true, "of": 1 })),
+    });
+    for words in ["players ban a", "players unban a", "players set b a 1", "seasons seal b s"] {
+        let (code, _, stderr) = run_cli(words, &at);
+        assert_eq!((code, &*stderr), (Some(0), ""), "{words}");
+    }
+    for words in ["players show a", "players hide a --reason x"] {
+        let (code, _, stderr) = run_cli(words, &at);
+        assert_eq!(code, Some(1));
+        assert_in_order(
+            &stderr,
+            &["leaderboard: the node runs an older version", "Finish the upgrade"],
+        );
+    }
+}
+
+#[test]
+fn names_and_reasons_of_all_pages_are_escaped() {
+    let at = start_mock(|line| {
+        let text = "x\u{1b}[2J\u{202e}";
+        let hiding = json!({ "reason": text, "time_ms": 1 });
+        let row = json!({
+            "player": "a", "display_name": text, "reason": text, "time_ms": 1, "banned": true,
+            "hidden": true, "board": text, "season": text, "state": "ended", "format": "number",
+            "decimals": 0, "score": 1, "rank": 1, "of": 1, "hidden_by": ["score"], "hiding": hiding,
+            "more": false, "percentile": 1,
+        });
+        let mut page = row.clone();
+        for list in ["players", "scores", "rows", "hidden_in", "still_ranked_in"] {
+            page[list] = json!([row]);
+        }
+        page["hidden"] = if line.contains("/review") { json!([row]) } else { hiding };
+        page["next"] = json!((!line.contains("cursor=2")).then_some("-?player=a&cursor=2"));
+        (200, page)
+    });
+    let commands = "players show a,players find x,players hidden,players name a x,players ban a,\
+                    seasons review b s,top b,rank b a";
+    for words in commands.split(',') {
+        for output in ["text", "json"] {
+            let (code, stdout, stderr) = run_cli(&format!("{words} -o {output}"), &at);
+            let told = stdout + &stderr;
+            assert!(code == Some(0) && told.contains("[2J"), "{words}: {told}");
+            assert!(!told.contains(['\u{1b}', '\u{202e}']), "{words}: {told:?}");
+        }
+    }
+    assert_eq!(run_cli("players show a", &at).1.matches("hidden (score)").count(), 2);
+}

@@ -1,0 +1,95 @@
+//! Commands take scores as the board shows them.
+
+use service_tests::program::{run_cli, run_cli_ok, start_single_node};
+
+#[test]
+fn score_with_point_or_colon_is_read_as_shown() {
+    let data = tempfile::tempdir().unwrap();
+    let (_node, at) = start_single_node(data.path());
+    run_cli_ok("boards create laps --operator latest --format time --decimals 3", &at);
+    for (typed, stored) in [
+        ("1:12.350", 72_350),
+        ("83.456", 83_456),
+        ("83.000", 83_000),
+        ("83.0", 83_000),
+        ("1:02:03", 3_723_000),
+        ("-0.5", -500),
+        ("83", 83),
+        ("1.25E7", 12_500_000),
+    ] {
+        for command in ["submit", "players set"] {
+            let receipt = run_cli_ok(&format!("{command} laps ann {typed} -o json"), &at);
+            assert!(receipt.contains(&format!(r#""score":{stored},"#)), "{typed}: {receipt}");
+        }
+    }
+    assert_eq!(run_cli_ok("submit default ann 12.0", &at), "ann has 12, rank 1 of 1\n");
+}
+
+#[test]
+fn score_that_does_not_fit_board_is_usage_error() {
+    let data = tempfile::tempdir().unwrap();
+    let (_node, at) = start_single_node(data.path());
+    run_cli_ok("boards create laps --format time --decimals 3", &at);
+    for typed in ["83.4567", "83,456", "1.12.350", "1:60", "1:12:350", "83.", "9007199254741.0"] {
+        let (code, _, stderr) =
+            run_cli(&format!("submit laps a {typed}"), std::slice::from_ref(&at));
+        assert!(code == Some(2) && stderr.contains("1:12.350"), "{typed}: {stderr}");
+    }
+    assert_eq!(run_cli_ok("top laps", &at), "");
+    assert_eq!(run_cli("submit default ann 1:12", &[at]).0, Some(2));
+}
+
+#[test]
+fn whole_number_on_board_with_decimals_is_explained() {
+    let data = tempfile::tempdir().unwrap();
+    let (_node, at) = start_single_node(data.path());
+    run_cli_ok("boards create laps --format time --decimals 3", &at);
+    for (words, code, is_explained) in [
+        ("submit laps ann 72", 0, true),
+        ("players set laps ann 72", 0, true),
+        ("boards set laps --bounds 72..", 0, true),
+        ("boards set laps --submission-bounds 1:00..", 0, false),
+        ("submit laps bob 72", 1, true),
+        ("submit laps bob 72.0", 0, false),
+        ("submit default bob 72", 0, false),
+    ] {
+        let (found, _, stderr) = run_cli(words, std::slice::from_ref(&at));
+        assert_eq!(found, Some(code), "{words}: {stderr}");
+        let note = "72 is read as 0:00.072";
+        assert!(
+            if is_explained { stderr.contains(note) } else { stderr.is_empty() },
+            "{words}: {stderr}"
+        );
+    }
+}
+
+#[test]
+fn bounds_are_read_by_rules_after_change() {
+    let data = tempfile::tempdir().unwrap();
+    let (_node, at) = start_single_node(data.path());
+    for (board, options, shown) in [
+        ("a", "--decimals 2 --bounds -1.5..83.00", " -150..8300 (-1.50..83.00)\n"),
+        ("a", "--bounds 2.0..", " 200.. (2.00..)\n"),
+        ("a", "--format time --decimals 3 --bounds ..1:00", " ..60000 (..1:00.000)\n"),
+        ("b", "--like a --submission-bounds 0:30..", " 30000.. (0:30.000..)\n"),
+        ("b", r#"--rules {"decimals":1} --bounds 2.0.."#, " 20.. (0:02.0..)\n"),
+    ] {
+        run_cli_ok(&format!("boards set {board} {options}"), &at);
+        let rules = run_cli_ok(&format!("boards show {board}"), &at);
+        assert!(rules.contains(shown), "{options}: {rules}");
+    }
+}
+
+#[test]
+fn import_with_zero_fractions_is_read_as_shown() {
+    let data = tempfile::tempdir().unwrap();
+    let (_node, at) = start_single_node(&data.path().join("node"));
+    let file = data.path().join("scores.csv");
+    std::fs::write(&file, "player,score\nann,41.00\nbob,40.0\n").unwrap();
+    run_cli_ok("boards create b --decimals 2", &at);
+    run_cli_ok(&format!("import b {}", file.display()), &at);
+    assert_eq!(
+        run_cli_ok("top b", &at),
+        "RANK  SCORE  PLAYER\n1     41.00  ann\n2     40.00  bob\n"
+    );
+}
