@@ -14,6 +14,7 @@ use leaderboard_app_http::server::Limits;
 use leaderboard_app_http::{recorder, server};
 use leaderboard_app_state::idempotency;
 use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_tools::audit::AuditLog;
 use raft_env::net::Listener;
 use raft_grpc::{Fatal, NodeConfig, NodeId, NodeTask, RaftHandle, RoleKind, StartError};
 use tokio::sync::{Semaphore, oneshot, watch};
@@ -27,7 +28,7 @@ use crate::rest::support::memory::MemoryBudget;
 use crate::rest::support::memory_monitor;
 use crate::tasks::command_version::CommandVersion;
 use crate::tasks::disk_space::DiskMonitor;
-use crate::tasks::{divergence, season_clock, summary};
+use crate::tasks::{divergence, season_clock, summary, time_zones};
 use crate::{member_metadata, rest};
 
 mod args;
@@ -149,6 +150,7 @@ fn spawn_background_tasks(api: &Arc<Api>, data_dir: PathBuf, addresses: joining:
     let (summing, until) = (Arc::clone(api), stopping());
     tokio::spawn(async move { summing.summaries.run(until).await });
     tokio::spawn(season_clock::end_seasons_when_due(api.raft.clone(), stopping()));
+    tokio::spawn(time_zones::renew_when_due(api.raft.clone(), stopping()));
     tokio::spawn(divergence::run_divergence_checks(
         api.raft.clone(),
         divergence::INTERVAL,
@@ -230,7 +232,9 @@ impl Node {
         let (stop_serving, stop) = oneshot::channel();
         // Not yet a task, so that a failed or cancelled start releases the port.
         let mut serving = Box::pin(serve(listener, limits, Arc::clone(&service), drain, stop));
-        let state = Leaderboard::with_limits(keys).with_restore_limit(memory.state_bytes_max());
+        let state = Leaderboard::with_limits(keys)
+            .with_restore_limit(memory.state_bytes_max())
+            .with_auditor(Arc::new(AuditLog::start()));
         let (raft, life) = tokio::select! {
             started = raft_grpc::start(raft, state) => started?,
             () = &mut serving => unreachable!("only `stop_serving` ends the server"),

@@ -176,11 +176,12 @@ impl Rest {
             return Ok(None);
         }
         let required = route.requirement(method, request.uri().path());
-        let caller = self.guard.authorize(peer, headers, required, route.also_for(method));
-        let Caller { token, key_name, .. } = caller.map_err(Problem::denied)?;
+        let caller =
+            self.guard.authorize(peer, headers, required, |role| route.is_granted_to(method, role));
+        let Caller { token, key_name, role, .. } = caller.map_err(Problem::denied)?;
         if let Some(token) = &token {
             request.extensions_mut().insert(Arc::clone(token));
-        } else if route.is_audited(method, headers) {
+        } else if route.is_audited(method, headers, role) {
             let audit = Audit::new(
                 key_name.or_else(|| self.guard.forwarded_key_name(headers)),
                 route,

@@ -6,3 +6,4 @@ pub(crate) mod divergence;
 pub(crate) mod erasure;
 pub(crate) mod season_clock;
 pub(crate) mod summary;
+pub(crate) mod time_zones;

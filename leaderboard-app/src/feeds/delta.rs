@@ -1,14 +1,13 @@
 //! The difference between two lists, which is small even if a player enters at the top.
 //!
-//! It names only players that are new, have another score or metadata, or are gone. All others keep
+//! It names only players that are new, have another score, metadata or display name, or are gone. All others keep
 //! their order, and shift. It has no ranks: a client with the whole list knows them.
 
 use std::collections::{HashMap, HashSet};
 
-use leaderboard_app_state::ranking::standings::Place;
 use serde::Serialize;
 
-use super::list::{ListedPlayer, serialize_metadata};
+use super::list::{ListedPlayer, RowJson, Shown};
 
 /// How to change a list: first remove all named players, then insert the rows one after the other.
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -24,10 +23,8 @@ pub(crate) struct Delta<'a> {
 pub(crate) struct InsertedRow<'a> {
     /// The number of players before this one.
     pub(crate) at: usize,
-    pub(crate) player: &'a str,
-    pub(crate) score: i64,
-    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_metadata")]
-    pub(crate) metadata: Option<&'a str>,
+    #[serde(flatten)]
+    pub(crate) row: RowJson<'a>,
 }
 
 /// The difference between two lists of one ranking; `None` if they are equal.
@@ -35,20 +32,18 @@ pub(crate) struct InsertedRow<'a> {
 /// Places have a fixed order, and are never given twice. So players with the same place on both
 /// lists are in the same order on both, and there is no need to search for common parts.
 pub(crate) fn diff<'a>(
-    before: impl Iterator<Item = (&'a str, (Place, Option<&'a str>))>,
+    before: impl Iterator<Item = (&'a str, Shown<'a>)>,
     after: &'a [ListedPlayer],
 ) -> Option<Delta<'a>> {
     let mut before: Vec<_> = before.collect();
     let were: HashMap<_, _> = before.iter().copied().collect();
-    let is_new = |(_, line): &(usize, &ListedPlayer)| {
-        were.get(&*line.player) != Some(&(line.place, line.metadata.as_deref()))
-    };
-    let rows = after.iter().enumerate().filter(is_new).map(|(at, line)| InsertedRow {
-        at,
-        player: &line.player,
-        score: line.place.score.get(),
-        metadata: line.metadata.as_deref(),
-    });
+    let is_new =
+        |(_, line): &(usize, &ListedPlayer)| were.get(&*line.player) != Some(&line.shown());
+    let rows = after
+        .iter()
+        .enumerate()
+        .filter(is_new)
+        .map(|(at, line)| InsertedRow { at, row: line.to_json() });
     let rows: Vec<InsertedRow<'_>> = rows.collect();
     // Nobody is new, and the lists have the same length, so nobody is gone.
     if rows.is_empty() && before.len() == after.len() {

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use super::delta;
-use super::list::{NotFound, Subscription, TopList};
+use super::list::{NotFound, Shown, Subscription, TopList};
 use super::messages::{self, ResyncReason};
 
 /// The pause after a step with a change: there are at most ten per second.
@@ -264,7 +264,7 @@ impl Feed {
         let before = self.latest_step();
         let (index, list) = {
             let (origin, scores) = self.wanted.find_ranking(&state)?;
-            let had = digest.replace(scores.digest());
+            let had = digest.replace(scores.digest().and(state.display_names_digest()));
             let is_same = had == *digest && origin == before.list.origin;
             let list = (!is_same).then(|| TopList::from_scores(origin, scores, &self.wanted));
             (state.applied().index, list)
@@ -356,7 +356,18 @@ impl Feed {
         });
         let Some(before) = before else { return Some(step.resync_message(ResyncReason::TooOld)) };
         sim::probe("a stream resumes from the recent changes");
-        let before = before.into_iter().map(|(name, place)| (name, (place, None)));
+        // The history has no display names. If any has changed, the delta has all rows.
+        let has_same_names = state.last_display_name_change() <= from;
+        let before = before.into_iter().map(|(player, place)| {
+            (
+                player,
+                if has_same_names {
+                    (place, None, state.display_name(player))
+                } else {
+                    Shown::default()
+                },
+            )
+        });
         Some(messages::encode_delta(step.index, &delta::diff(before, &step.list.lines)?).into())
     }
 }

@@ -83,6 +83,36 @@ pub(crate) struct ListedPlayer {
     pub(crate) player: Arc<str>,
     pub(crate) place: Place,
     pub(crate) metadata: Option<String>,
+    pub(crate) display_name: Option<String>,
+    pub(crate) time_ms: Option<u64>,
+}
+
+/// The place, metadata and display name of a row. Its time changes only with its place.
+pub(crate) type Shown<'a> = (Place, Option<&'a str>, Option<&'a str>);
+
+/// A row in an event, after its rank or position.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct RowJson<'a> {
+    pub(crate) player: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    display_name: Option<&'a str>,
+    pub(crate) score: i64,
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_metadata")]
+    metadata: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time_ms: Option<u64>,
+}
+
+impl ListedPlayer {
+    pub(crate) fn shown(&self) -> Shown<'_> {
+        (self.place, self.metadata.as_deref(), self.display_name.as_deref())
+    }
+
+    pub(crate) fn to_json(&self) -> RowJson<'_> {
+        let (place, metadata, display_name) = self.shown();
+        let player = Some(&*self.player).filter(|name| !name.is_empty());
+        RowJson { player, display_name, score: place.score.get(), metadata, time_ms: self.time_ms }
+    }
 }
 
 /// The first rows of a ranking.
@@ -99,10 +129,12 @@ impl TopList {
         scores: Scores<'_>,
         wanted: &Subscription,
     ) -> Self {
-        let lines = scores.rows_at(0).take(wanted.rows).map(|row| ListedPlayer {
+        let lines = scores.records_at(0).take(wanted.rows).map(|row| ListedPlayer {
             rank: row.rank,
             player: Arc::from(row.name().unwrap_or_default()),
             place: row.place,
+            display_name: row.display_name.map(str::to_owned),
+            time_ms: row.time.map(|it| it.0),
             // The data of an event is one line.
             metadata: row
                 .metadata
@@ -112,16 +144,13 @@ impl TopList {
         Self { origin, lines: lines.collect() }
     }
 
-    /// The names in it, with their places and metadata.
-    pub(crate) fn player_sort_keys(&self) -> impl Iterator<Item = (&str, (Place, Option<&str>))> {
-        self.lines.iter().map(|line| (&*line.player, (line.place, line.metadata.as_deref())))
+    /// The names in it, with what can change.
+    pub(crate) fn player_sort_keys(&self) -> impl Iterator<Item = (&str, Shown<'_>)> {
+        self.lines.iter().map(|line| (&*line.player, line.shown()))
     }
 }
 
 /// Only JSON is accepted as metadata, but other versions write to the log too: the rest is `null`.
-pub(super) fn serialize_metadata<S: Serializer>(
-    json: &Option<&str>,
-    to: S,
-) -> Result<S::Ok, S::Error> {
+fn serialize_metadata<S: Serializer>(json: &Option<&str>, to: S) -> Result<S::Ok, S::Error> {
     json.and_then(|json| serde_json::from_str::<&RawValue>(json).ok()).serialize(to)
 }

@@ -6,7 +6,7 @@ use raft_grpc::{LogIndex, NodeId};
 use serde::Serialize;
 
 use super::delta::Delta;
-use super::list::{ListedPlayer, NotFound, RankingId, TopList, serialize_metadata};
+use super::list::{ListedPlayer, NotFound, RankingId, RowJson, TopList};
 
 #[derive(Serialize)]
 struct SnapshotEvent<'a> {
@@ -22,19 +22,13 @@ struct SnapshotEvent<'a> {
 #[derive(Serialize)]
 struct Row<'a> {
     rank: u64,
-    player: Option<&'a str>,
-    score: i64,
-    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_metadata")]
-    metadata: Option<&'a str>,
+    #[serde(flatten)]
+    row: RowJson<'a>,
 }
 
 /// The whole list.
 pub(crate) fn encode_snapshot<'a>(index: LogIndex, list: &'a TopList) -> Vec<u8> {
-    let row = |line: &'a ListedPlayer| {
-        let ListedPlayer { rank, player, place, metadata } = line;
-        let player = Some(&**player).filter(|name| !name.is_empty());
-        Row { rank: *rank, player, score: place.score.get(), metadata: metadata.as_deref() }
-    };
+    let row = |line: &'a ListedPlayer| Row { rank: line.rank, row: line.to_json() };
     let season = list.origin.season.as_ref();
     let what = SnapshotEvent {
         index: index.0,

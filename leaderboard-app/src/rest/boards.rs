@@ -2,7 +2,7 @@
 //!
 //! This module handles the boards themselves, `seasons` their seasons and `bans` the bans; `scores` adds scores; `corrections` sets scores, and
 //! renames and removes players; `rankings`, `ranges`, `players` and `distribution` read rankings;
-//! `import` and `export` take and give files.
+//! `import` and `export` take and give files; `profile`, `hiding` and `display_names` are for support.
 
 use std::sync::Arc;
 
@@ -13,10 +13,10 @@ use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::board::Board;
 use leaderboard_app_state::calendar::Window;
-use leaderboard_app_state::extra_rules::{ExtraRules, ExtraRulesChange};
+use leaderboard_app_state::extra_rules::ExtraRules;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::change::Presence;
-use leaderboard_app_state::model::{self, Action, Applied, Refusal};
+use leaderboard_app_state::model::{self, Action, Applied, Refusal, Zone};
 use leaderboard_app_state::rules::{Rules, RulesChange, Windows};
 use leaderboard_app_state::types::BoardId;
 use percent_encoding::utf8_percent_encode;
@@ -33,15 +33,19 @@ use super::support::refusal::refusal_to_problem;
 use super::support::response::json;
 use super::support::router::Routes;
 use super::support::{path, write};
+use crate::rest::support::spelling::confusable_reason;
 
 mod bans;
 mod corrections;
 pub(crate) mod cursor;
+mod display_names;
 mod distribution;
 mod export;
+mod hiding;
 mod import;
 pub(crate) mod names;
 mod players;
+mod profile;
 mod ranges;
 pub(crate) mod rankings;
 mod restore;
@@ -75,6 +79,17 @@ pub(super) fn routes(routes: Routes) -> Routes {
         .route(&routes::LIST_BANS, bans::list_bans)
         .route(&routes::BAN, bans::ban)
         .route(&routes::UNBAN, bans::unban)
+        .route(&routes::FIND_PLAYERS, display_names::find_players)
+        .route(&routes::FIND_ROWS, display_names::find_rows)
+        .route(&routes::SET_DISPLAY_NAME, display_names::set_or_remove)
+        .route(&routes::REMOVE_DISPLAY_NAME, display_names::set_or_remove)
+        .route(&routes::GET_PROFILE, profile::get_profile)
+        .route(&routes::REVIEW, profile::review)
+        .route(&routes::LIST_HIDDEN, hiding::list_hidden)
+        .route(&routes::HIDE_PLAYER, hiding::change_player)
+        .route(&routes::UNHIDE_PLAYER, hiding::change_player)
+        .route(&routes::HIDE_SCORES, hiding::change_scores)
+        .route(&routes::UNHIDE_SCORES, hiding::change_scores)
         .route(&routes::SUBMIT_SCORES, scores::submit)
         .route(&routes::IMPORT, import::import)
         .route(&routes::EXPORT, export::export)
@@ -100,6 +115,9 @@ struct BoardJson<'a> {
     rules: &'a Rules,
     #[serde(flatten)]
     extra_rules: ExtraRules,
+    /// The time zone of days, weeks and months; missing if they follow `utc_offset_minutes`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time_zone: Option<&'a str>,
     /// The number of players in the ranking of all time.
     players: u64,
     /// The log index of the entry that created the board.
@@ -112,6 +130,7 @@ impl<'a> From<Board<'a>> for BoardJson<'a> {
             board: board.id().as_str(),
             rules: board.rules(),
             extra_rules: board.extra_rules(),
+            time_zone: board.zone().map(Zone::name),
             players: board.all_time().len(),
             created_index: board.created().0,
         }
@@ -192,16 +211,10 @@ async fn put_board(api: Arc<Api>, request: Request) -> Result<Response, Problem>
         WriteOptions::parse(request, rules::NAMES, api.request_timeout).await?;
     let of_votes = board == BoardId::default();
     let default = if of_votes { Rules::of_votes() } else { Rules::default() };
-    let rules = RulesChange::from(&rules::parse_rules(&mut params)?.applied_to(&default));
-    propose_board_rules(
-        &api,
-        &writing,
-        &board,
-        presence,
-        rules,
-        rules::parse_extra_rules(&mut params)?,
-    )
-    .await
+    let mut rules = rules::parse(&mut params, api.raft.time())?;
+    (rules.basic, rules.resets_extra) =
+        (RulesChange::from(&rules.basic.applied_to(&default)), true);
+    propose_board_rules(&api, &writing, &board, presence, rules).await
 }
 
 /// Whether the request has the header `If-None-Match: *`.
@@ -222,16 +235,8 @@ async fn patch_board(api: Arc<Api>, request: Request) -> Result<Response, Proble
     let board = path::board(&request)?;
     let (mut params, writing) =
         WriteOptions::parse(request, rules::NAMES, api.request_timeout).await?;
-    let rules = rules::parse_rules(&mut params)?;
-    propose_board_rules(
-        &api,
-        &writing,
-        &board,
-        Presence::Present,
-        rules,
-        rules::parse_extra_rules(&mut params)?,
-    )
-    .await
+    let rules = rules::parse(&mut params, api.raft.time())?;
+    propose_board_rules(&api, &writing, &board, Presence::Present, rules).await
 }
 
 /// Whether the board is new, and there are as many boards as this node allows. Nodes may have
@@ -253,7 +258,7 @@ async fn check_if_new(
     // Browsers take `.` and `..` for steps in the path.
     let is_step =
         matches!(board.as_str(), "." | "..").then(|| "cannot be in an address".to_owned());
-    if let Some(why) = is_step.or_else(|| names::confusable_reason(board.as_str()))
+    if let Some(why) = is_step.or_else(|| confusable_reason(board.as_str()))
         && is_new
     {
         return Err(Problem::client_error(
@@ -272,15 +277,12 @@ async fn propose_board_rules(
     writing: &WriteOptions,
     board: &BoardId,
     presence: Presence,
-    rules: RulesChange,
-    extra: ExtraRulesChange,
+    rules: model::RulesChange,
 ) -> Result<Response, Problem> {
     let veto = match presence {
         Presence::Present => None,
         _ => check_if_new(api, writing, board).await?,
     };
-    let mut rules = model::RulesChange::from(rules);
-    (rules.extra, rules.resets_extra) = (extra, presence != Presence::Present);
     let action = Action::SetBoard { board: board.as_str(), presence, rules };
     let decided = writing.propose_with_veto(api, action, veto).await?;
     let created = decided.applied(board, |applied| Some(applied == Applied::BoardCreated))?;
@@ -320,6 +322,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         board: "race",
         rules: &rules,
         extra_rules: ExtraRules::default(),
+        time_zone: None,
         players: 3,
         created_index: 7,
     };
@@ -346,6 +349,9 @@ pub(super) fn add_to_openapi(document: &mut Document) {
     describe_changes(document);
     seasons::add_to_openapi(document);
     bans::add_to_openapi(document);
+    hiding::add_to_openapi(document);
+    profile::add_to_openapi(document);
+    display_names::add_to_openapi(document);
     scores::add_to_openapi(document);
     corrections::add_to_openapi(document);
     import::add_to_openapi(document);

@@ -18,4 +18,5 @@ pub(crate) mod refusal;
 pub(crate) mod request;
 pub(crate) mod response;
 pub(crate) mod router;
+pub(crate) mod spelling;
 pub(crate) mod write;

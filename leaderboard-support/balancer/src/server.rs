@@ -173,9 +173,10 @@ fn authorize<B>(
         Some(own) => Requirement::api_key(own.scope(method)),
         None => route.requirement(method, path),
     };
-    let mut caller =
-        shared.guard.authorize(origin.peer.ip(), headers, required, route.also_for(method))?;
-    caller.key_name.take_if(|_| !route.is_audited(method, headers));
+    let mut caller = shared
+        .guard
+        .authorize(origin.peer.ip(), headers, required, |role| route.is_granted_to(method, role))?;
+    caller.key_name.take_if(|_| !route.is_audited(method, headers, caller.role));
     Ok((caller, required.scope))
 }
 
@@ -229,6 +230,11 @@ async fn handle_request(
                 request.headers.insert(PLAYER_TOKEN_REQUIRED, HeaderValue::from_static("true"));
             }
             let answer = shared.forwarder.forward(&mut request).await;
+            if let Some(problem) =
+                problem::of_older_node(&request.method, request.target.path(), &answer)
+            {
+                return problem.response().map(ReplyBody::from);
+            }
             let kind = answer.headers().get(CONTENT_TYPE).map(HeaderValue::as_bytes);
             if kind.is_none_or(|kind| !kind.starts_with(b"text/event-stream")) {
                 return answer;

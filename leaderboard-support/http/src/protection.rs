@@ -145,6 +145,8 @@ pub struct Caller {
     pub token: Option<Arc<PlayerToken>>,
     /// The name of its API key.
     pub key_name: Option<Arc<str>>,
+    /// The role of that key.
+    pub role: Option<Role>,
 }
 
 impl Guard {
@@ -261,7 +263,7 @@ impl Guard {
         headers: &HeaderMap,
         required: Requirement<'_>,
     ) -> Result<Option<Arc<PlayerToken>>, Denial> {
-        self.authorize(peer, headers, required, None).map(|caller| caller.token)
+        self.authorize(peer, headers, required, |_| false).map(|caller| caller.token)
     }
 
     /// The name of the key that a balancer has checked. Only a node without keys believes it: there
@@ -271,13 +273,13 @@ impl Guard {
         keys::validate_name(name).ok().map(Arc::from)
     }
 
-    /// Like [`admit`](Self::admit), for a route that is `also_for` keys with a role below its scope.
+    /// Like [`admit`](Self::admit), for a route that `is_granted` to some roles below its scope.
     pub fn authorize(
         &self,
         peer: IpAddr,
         headers: &HeaderMap,
         required: Requirement<'_>,
-        also_for: Option<Role>,
+        is_granted: impl Fn(Role) -> bool,
     ) -> Result<Caller, Denial> {
         // Only nodes read the players in a body. One that ignored the token would let it submit for all.
         let needs_token = headers.contains_key(PLAYER_TOKEN_REQUIRED);
@@ -294,16 +296,18 @@ impl Guard {
             .map_err(Denial::rate_limited)?;
         let Some(scope) = required.scope else { return Ok(Caller::default()) };
         let is_public = self.public_rankings && required.reads_rankings;
-        let player = |token| Caller { token: Some(token), key_name: None };
+        let player = |token| Caller { token: Some(token), ..Caller::default() };
         match principal {
             // A client can have the balancer drop the token as a hop-by-hop header.
             Err(denial) if needs_token => Err(denial),
-            Ok(Principal::Key(key)) if key.role.scope() < scope && also_for != Some(key.role) => {
+            Ok(Principal::Key(key)) if key.role.scope() < Some(scope) && !is_granted(key.role) => {
                 Err(Denial::NeedsScope(scope))
             }
-            Ok(Principal::Key(key)) => {
-                Ok(Caller { token: None, key_name: Some(Arc::clone(&key.name)) })
-            }
+            Ok(Principal::Key(key)) => Ok(Caller {
+                token: None,
+                key_name: Some(Arc::clone(&key.name)),
+                role: Some(key.role),
+            }),
             Ok(Principal::Player(token)) if is_public => Ok(player(token)),
             Ok(Principal::Player(token)) => token.authorize_route(required).map(|()| player(token)),
             Err(Denial::NoKey) if is_public => Ok(Caller::default()),
@@ -366,8 +370,11 @@ impl Guard {
                 return std::future::pending().await;
             };
             let secret = authorization.as_ref().and_then(parse_bearer).unwrap_or_default();
-            let is_good =
-                |ring: &KeyRing| ring.find(secret).is_some_and(|key| key.role.scope() >= scope);
+            // A moderator was admitted only to the stream of a ranking.
+            let is_good = |ring: &KeyRing| {
+                ring.find(secret)
+                    .is_some_and(|key| key.role.scope().unwrap_or(Scope::Read) >= scope)
+            };
             // An error means that the guard is gone, and the server with it.
             drop(rings.wait_for(|ring| !is_good(ring)).await);
         }

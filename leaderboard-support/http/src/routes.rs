@@ -81,6 +81,18 @@ routes! {
     BAN: PUT "/v1/bans/{player}" Some(Admin), Write;
     UNBAN: DELETE "/v1/bans/{player}" Some(Admin), Write;
 
+    FIND_PLAYERS: GET "/v1/players" Some(Admin), Read;
+    FIND_ROWS: GET "/v1/boards/{board}/players" Some(Read), Read;
+    GET_PROFILE: GET "/v1/players/{player}" Some(Admin), Read;
+    SET_DISPLAY_NAME: PUT "/v1/players/{player}/name" Some(Submit), Write;
+    REMOVE_DISPLAY_NAME: DELETE "/v1/players/{player}/name" Some(Submit), Write;
+    LIST_HIDDEN: GET "/v1/hidden" Some(Admin), Read;
+    HIDE_PLAYER: PUT "/v1/hidden/{player}" Some(Admin), Write;
+    UNHIDE_PLAYER: DELETE "/v1/hidden/{player}" Some(Admin), Write;
+    HIDE_SCORES: PUT "/v1/boards/{board}/hidden/{player}" Some(Admin), Write;
+    UNHIDE_SCORES: DELETE "/v1/boards/{board}/hidden/{player}" Some(Admin), Write;
+    REVIEW: GET "/v1/boards/{board}/review" Some(Admin), Read;
+
     CLUSTER: GET "/v1/cluster" Some(Read), Read;
     CLUSTER_EVENTS: GET "/v1/cluster/events" Some(Read), Stream;
     ADD_MEMBER: POST "/v1/cluster/members" Some(Admin), AdminRequest;
@@ -112,6 +124,7 @@ static RANKINGS: &[&Route] = &[
     &GET_PLAYERS,
     &GET_PLAYER,
     &AROUND,
+    &FIND_ROWS,
 ];
 
 /// The pages of rankings, which many clients ask for alike: nodes cache them, and the balancer
@@ -120,6 +133,40 @@ static PAGES: &[&Route] = &[&TOP_N_SCORES, &TOP, &RANKS, &DISTRIBUTION];
 
 /// The routes that the role [`Role::Backup`] adds to its scope.
 static BACKUPS: &[&Route] = &[&TAKE_BACKUP, &READ_LOG];
+
+/// The routes of the role [`Role::Moderate`], besides [`RANKINGS`].
+static MODERATION: &[&Route] = &[
+    &SET_SCORE,
+    &LIST_BANS,
+    &BAN,
+    &UNBAN,
+    &FIND_PLAYERS,
+    &GET_PROFILE,
+    &SET_DISPLAY_NAME,
+    &REMOVE_DISPLAY_NAME,
+    &LIST_HIDDEN,
+    &HIDE_PLAYER,
+    &UNHIDE_PLAYER,
+    &HIDE_SCORES,
+    &UNHIDE_SCORES,
+    &REVIEW,
+];
+
+/// The routes that nodes of the previous release lack.
+static NEW: &[&Route] = &[
+    &RESTORE_BOARD,
+    &FIND_ROWS,
+    &FIND_PLAYERS,
+    &GET_PROFILE,
+    &SET_DISPLAY_NAME,
+    &REMOVE_DISPLAY_NAME,
+    &LIST_HIDDEN,
+    &HIDE_PLAYER,
+    &UNHIDE_PLAYER,
+    &HIDE_SCORES,
+    &UNHIDE_SCORES,
+    &REVIEW,
+];
 
 /// The routes by which a player token submits.
 static SUBMISSIONS: &[&Route] = &[&ADD_VOTE, &SUBMIT_SCORES];
@@ -272,10 +319,7 @@ impl Path {
 
     /// What a request for `path`, which has this pattern, requires of its client.
     pub fn requirement<'a>(&self, method: &Method, path: &'a str) -> Requirement<'a> {
-        let route = self.route(method);
-        let is_in = |routes: &[&Route]| {
-            route.is_some_and(|route| routes.iter().any(|it| std::ptr::eq(*it, route)))
-        };
+        let is_in = |routes| self.is_among(method, routes);
         let reads_rankings = is_in(RANKINGS);
         let board = match reads_rankings || is_in(SUBMISSIONS) {
             true if is_in(OF_DEFAULT_BOARD) => Some("default"),
@@ -285,17 +329,31 @@ impl Path {
         Requirement { scope: self.scope(method), reads_rankings, board }
     }
 
-    /// The role that may send this request, although its scope is too low.
-    pub fn also_for(&self, method: &Method) -> Option<Role> {
-        let route = self.route(method)?;
-        BACKUPS.iter().any(|it| std::ptr::eq(*it, route)).then_some(Role::Backup)
+    fn is_among(&self, method: &Method, routes: &[&Route]) -> bool {
+        self.route(method).is_some_and(|route| routes.iter().any(|it| std::ptr::eq(*it, route)))
     }
 
-    /// Whether the log records the name of the key: for an administrator's change, and an import.
-    pub fn is_audited(&self, method: &Method, headers: &HeaderMap) -> bool {
+    /// Whether a key with this role may send the request, whatever its scope is.
+    pub fn is_granted_to(&self, method: &Method, role: Role) -> bool {
+        match role {
+            Role::Backup => self.is_among(method, BACKUPS),
+            Role::Moderate => self.is_among(method, RANKINGS) || self.is_among(method, MODERATION),
+            Role::Read | Role::Submit | Role::Admin => false,
+        }
+    }
+
+    /// Whether nodes of the previous release lack this route.
+    pub fn is_new(&self, method: &Method) -> bool {
+        self.is_among(method, NEW)
+    }
+
+    /// Whether the log records the name of the key: for a change by staff, and for an import. The display
+    /// names that a game sets for each of its players are neither.
+    pub fn is_audited(&self, method: &Method, headers: &HeaderMap, role: Option<Role>) -> bool {
         self.route(method).is_some_and(|route| match route.kind {
             Kind::Read | Kind::Stream => false,
-            Kind::Write => route.scope == Some(Admin) || headers.contains_key(IMPORT_ID),
+            Kind::Write if self.is_among(method, SUBMISSIONS) => headers.contains_key(IMPORT_ID),
+            Kind::Write => role != Some(Role::Submit),
             Kind::Upload | Kind::AdminRequest => true,
         })
     }

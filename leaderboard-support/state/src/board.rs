@@ -19,12 +19,15 @@ use crate::reply::Receipt;
 use crate::rules::{Operator, Order, Rules, RulesChange};
 use crate::types::{BoardId, Score};
 use crate::version::Version;
+use crate::zone::Zone;
 
 mod correct;
+mod hide;
 mod lifecycle;
 mod season;
 mod set_time;
 
+pub(crate) use hide::Rankings;
 #[doc(hidden)]
 pub use lifecycle::{Effects, SeasonAction};
 pub use season::{Seal, Season, SeasonKind};
@@ -35,6 +38,19 @@ pub(crate) use season::{SeasonEnd, SeasonState};
 pub(crate) struct ApplyContext {
     pub(crate) index: LogIndex,
     pub(crate) now: Timestamp,
+    /// The cluster's version of commands at that entry.
+    pub(crate) cluster: Version,
+    /// The time that a new score gets.
+    pub(crate) score_time: Option<Timestamp>,
+    /// Whether the player of a score is hidden.
+    pub(crate) is_player_hidden: bool,
+}
+
+impl ApplyContext {
+    pub(crate) fn new(index: LogIndex, now: Timestamp, cluster: Version) -> Self {
+        let score_time = cluster.has_moderation().then_some(now);
+        Self { index, now, cluster, score_time, is_player_hidden: false }
+    }
 }
 
 /// A submitted score.
@@ -72,6 +88,8 @@ pub(crate) struct BoardState {
     /// A season with players has opened again, and may have banned ones. Snapshots lack this, so
     /// the same entry must call [`BoardState::remove_banned`].
     pub(crate) has_reopened: bool,
+    /// The last entry that has sealed a season since this node loaded the board, for its log.
+    pub(crate) last_seal: LogIndex,
 }
 
 impl BoardState {
@@ -103,6 +121,7 @@ impl BoardState {
             effects: effects.unwrap_or_default(),
             next_end: Timestamp::default(),
             has_reopened: false,
+            last_seal: LogIndex(0),
         };
         board.next_end = board.compute_season_deadline();
         board
@@ -129,7 +148,8 @@ impl BoardState {
     }
 
     pub(crate) fn digest(&self) -> Digest {
-        let mut digest = self.all_time.digest();
+        let zone = self.rules.zone.as_ref().map(Zone::digest);
+        let mut digest = self.all_time.digest().and(zone.unwrap_or_default());
         for season in self.open.iter().chain(&self.ended) {
             digest = digest.and(season.digest());
         }
@@ -218,7 +238,7 @@ impl BoardState {
         }
         let Self { rules, all_time, open, .. } = self;
         let mut settle =
-            |standings| apply_score(standings, rules, names, submission, &mut player, by.index);
+            |standings| apply_score(standings, rules, names, submission, &mut player, by);
         let mut told = settle(all_time);
         for (at, open) in open.iter_mut().enumerate() {
             let outcome = settle(&mut open.standings);
@@ -268,7 +288,8 @@ impl BoardState {
         self.open.iter().position(|season| season.has_name(name))
     }
 
-    /// Changes the rules by a command of this version.
+    /// Changes the rules by a command of this version. Returns the seasons that a new calendar has
+    /// merged into others.
     ///
     /// # Errors
     /// A refusal, if the rules are not valid or do not fit the board; they then stay as they were.
@@ -278,7 +299,7 @@ impl BoardState {
         change: &board_rules::RulesChange,
         version: Version,
         by: ApplyContext,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Vec<Arc<str>>, Refusal> {
         self.roll_over_seasons(by);
         let rules = change.applied_to(&self.rules);
         if !rules.are_valid() {
@@ -289,7 +310,7 @@ impl BoardState {
         if self.is_default_board() && (!same_order || rules.capacity.is_some()) {
             return Err(Refusal::BoardOfVotes);
         }
-        if !same_order && self.all_rankings().any(|standings| standings.len() > 0) {
+        if !same_order && self.all_rankings().any(Standings::has_records) {
             return Err(Refusal::BoardNotEmpty);
         }
         let new_name = rules.season.as_ref().filter(|_| rules.season != self.rules.season);
@@ -308,7 +329,7 @@ impl BoardState {
         if version.extends_boards() {
             self.version = Version::V5;
         }
-        self.follow_calendar(&before.extra, names, by);
+        let merged = self.follow_calendar(&before, names, by);
         if !same_order {
             let empty = Self::new(self.id.clone(), self.rules.basic.clone(), self.created);
             let (rules, effects) = (self.rules.clone(), std::mem::take(&mut self.effects));
@@ -328,12 +349,17 @@ impl BoardState {
         self.end_seasons(is_over, by.now);
         self.open_missing_seasons(by);
         self.roll_over_seasons(by); // Some seasons may be due for their seal.
-        Ok(())
+        Ok(merged)
     }
 }
 
 fn player_place(standings: &Standings, player: Option<u32>) -> Option<Place> {
     standings.player_place(player?)
+}
+
+/// The number of players for a receipt, which does not reveal that its row is hidden.
+fn players_with(standings: &Standings, player: u32) -> u64 {
+    standings.len() + u64::from(standings.is_hidden(player))
 }
 
 /// Puts a checked score into one ranking.
@@ -343,7 +369,7 @@ fn apply_score(
     names: &mut Names,
     submission: &Submission<'_>,
     player: &mut NameLookup,
-    by: LogIndex,
+    by: ApplyContext,
 ) -> Applied {
     let Submission { player: name, score: submitted, metadata } = *submission;
     let place = player_place(standings, player.number);
@@ -358,7 +384,7 @@ fn apply_score(
             standings.set_metadata(number, name, metadata);
         }
         let rank = standings.rank_of(number, place);
-        return Applied::NotImproved(receipt(rank, standings.len()));
+        return Applied::NotImproved(receipt(rank, players_with(standings, number)));
     }
     let capacity = rules.capacity.map_or(u64::MAX, std::num::NonZeroU64::get);
     if previous.is_none()
@@ -369,14 +395,17 @@ fn apply_score(
         return Applied::NotImproved(receipt(0, standings.len()));
     }
     let number = names.intern_with_lookup(player, name);
-    let rank = standings.set_score(number, name, score, by);
+    let rank = standings.set_score(number, name, score, by.score_time, by.index);
     standings.set_metadata(number, name, metadata);
-    standings.truncate_to_capacity(capacity, names.name_store(), by);
+    if by.is_player_hidden {
+        standings.change_hiding((number, name), by.index, |it| it.player = true);
+    }
+    standings.truncate_to_capacity(capacity, names.name_store(), by.index);
     let is_better = previous.is_none_or(|previous| match rules.order {
         Order::Desc => score > previous,
         Order::Asc => score < previous,
     });
-    let receipt = receipt(rank, standings.len());
+    let receipt = receipt(rank, players_with(standings, number));
     if is_better { Applied::Improved(receipt) } else { Applied::NotImproved(receipt) }
 }
 
@@ -410,6 +439,26 @@ impl<'a> Board<'a> {
     #[must_use]
     pub fn extra_rules(self) -> ExtraRules {
         self.state.rules.extra
+    }
+
+    /// The time zone of the board's days, weeks and months, unless they have a fixed offset.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn zone(self) -> Option<&'a Zone> {
+        self.state.rules.zone.as_ref()
+    }
+
+    /// When the rules will seal this season, which has ended.
+    #[must_use]
+    pub fn seal_time(self, season: Season<'_>) -> Option<Timestamp> {
+        season.state.auto_seal_time(&self.state.rules.extra)
+    }
+
+    /// The digest of all display names, which the rows of any board may show.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn display_names_digest(self) -> Digest {
+        self.names.display_digest()
     }
 
     /// The ranking of all time.

@@ -5,6 +5,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use time::{Date, Duration, Month, OffsetDateTime, Weekday};
 
+use crate::zone::Transition;
+
 /// A season that the calendar begins and ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
@@ -64,13 +66,27 @@ impl Window {
     pub(crate) fn local_span_at(
         self,
         moment: Timestamp,
-        offset_minutes: i16,
+        transitions: &[Transition],
         week_start: WeekStart,
     ) -> Span {
         let days = if self == Self::Week { week_start as i64 } else { 0 };
-        let shift_ms = (i64::from(offset_minutes) + days * 24 * 60) * 60_000;
-        let local = self.span_at(Timestamp(moment.0.saturating_add_signed(shift_ms)));
-        let to_utc = |local: Timestamp| Timestamp(local.0.saturating_add_signed(-shift_ms));
+        // The first and the last moment of each offset, and how far it shifts the calendar.
+        let ends = transitions.iter().skip(1).map(|next| next.0.0 - 1).chain([u64::MAX]);
+        let periods = transitions.iter().zip(ends).map(|(&(from, minutes), last)| {
+            (from.0, last, (i64::from(minutes) + days * 24 * 60) * 60_000)
+        });
+        // The latest local time so far: clocks that go back over midnight do not bring a day back.
+        let begun = periods.clone().filter(|(first, ..)| *first <= moment.0);
+        let latest =
+            begun.map(|(_, last, shift)| last.min(moment.0).saturating_add_signed(shift)).max();
+        let local = self.span_at(latest.map_or(moment, Timestamp));
+        // The first moment at or after a local time, which clocks may skip or show twice.
+        let to_utc = |local: Timestamp| {
+            let within = |(first, last, shift): (u64, u64, i64)| {
+                Some(local.0.saturating_add_signed(-shift).max(first)).filter(|it| *it <= last)
+            };
+            periods.clone().find_map(within).map_or(local, Timestamp)
+        };
         let until = if local.until.0 == u64::MAX { local.until } else { to_utc(local.until) };
         Span { label: local.label, from: to_utc(local.from).min(moment), until }
     }
@@ -148,8 +164,9 @@ mod tests {
     fn calendar_periods_follow_utc_offset_and_week_start() {
         // Saturday, 2026-12-26, 15:00 UTC, is the first moment of Sunday in Tokyo.
         let midnight = 1_798_297_200_000;
-        let in_tokyo =
-            |window: Window, ms| window.local_span_at(Timestamp(ms), 540, WeekStart::Sunday);
+        let in_tokyo = |window: Window, ms| {
+            window.local_span_at(Timestamp(ms), &[(Timestamp(0), 540)], WeekStart::Sunday)
+        };
         for (window, before, after) in
             [(Window::Day, "2026-12-26", "2026-12-27"), (Window::Week, "2026-W52", "2026-W53")]
         {
@@ -168,7 +185,7 @@ mod tests {
             week_start in prop::sample::select(&WeekStart::ALL[..]),
         ) {
             for window in Window::ALL {
-                let span = window.local_span_at(Timestamp(moment), offset, week_start);
+                let span = window.local_span_at(Timestamp(moment), &[(Timestamp(0), offset)], week_start);
                 prop_assert!((span.from.0..span.until.0).contains(&moment));
             }
         }

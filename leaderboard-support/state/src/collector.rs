@@ -10,7 +10,7 @@ use raft_env::sim;
 use crate::board::BoardState;
 use crate::ranking::history::RecentChanges;
 use crate::ranking::names::Names;
-use crate::ranking::place::Place;
+use crate::ranking::place::Slot;
 use crate::ranking::sparse_array::SparseArray;
 use crate::staging::{Staging, Stagings};
 use crate::types::BoardId;
@@ -48,7 +48,7 @@ enum Phase {
 struct MarkCursor {
     board: Option<BoardId>,
     /// The rankings of `board` that are left, as they were when the walk reached it.
-    rankings: Vec<SparseArray<Place>>,
+    rankings: Vec<SparseArray<Slot>>,
     /// The next number in the last of them.
     next: usize,
 }

@@ -11,9 +11,8 @@ use crate::calendar::WeekStart;
 use crate::encoding::codec::{DecodeError, Reader};
 use crate::rules::Bounds;
 use crate::types::Score;
+pub use crate::zone::UTC_OFFSETS;
 
-/// The offsets that time zones have.
-pub const UTC_OFFSETS: RangeInclusive<i64> = -720..=840;
 /// The upper limit of [`ExtraRules::seal_after_seconds`]: a year.
 pub const SEAL_AFTER_MAX: i64 = 366 * 24 * 60 * 60;
 /// The upper limit of [`ExtraRules::decimals`].

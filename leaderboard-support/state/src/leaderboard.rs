@@ -20,6 +20,7 @@ use crate::board::{Board, BoardState};
 use crate::board_time::BoardTime;
 use crate::collector::NameCollector;
 use crate::encoding::digest::Digest;
+use crate::hiding::HiddenPlayers;
 use crate::idempotency::{IdempotencyTable, Limits};
 use crate::log::change::Change;
 use crate::log::response::Response;
@@ -29,13 +30,16 @@ use crate::ranking::history::RecentChanges;
 use crate::ranking::names::Names;
 use crate::reply::{Replies, Reply};
 use crate::staging::Stagings;
-use crate::types::{BoardId, Player};
+use crate::types::BoardId;
 pub use crate::version::BOARDS_MAX;
 use crate::version::Version;
 
+pub(crate) mod audit;
 mod decide;
 pub(crate) mod detached;
 mod execute;
+mod moderate;
+mod players;
 mod restore;
 
 /// All boards of one Raft group, and the idempotency keys of the commands that changed them.
@@ -48,6 +52,7 @@ pub struct Leaderboard {
     keys: IdempotencyTable,
     time: BoardTime,
     bans: Bans,
+    pub(crate) hidden: HiddenPlayers,
     /// The version of commands that the cluster writes. It only rises.
     version: Version,
     /// The entry that raised it to 6; 0 if the state was still the initial one.
@@ -61,6 +66,9 @@ pub struct Leaderboard {
     restores: u64,
     /// The last entry that this node has applied since then which removed a player's name.
     last_removal: LogIndex,
+    /// The last such entry that changed a display name.
+    last_display_name: LogIndex,
+    auditor: Option<Arc<dyn audit::Auditor>>,
     /// The most memory that a state from a snapshot may take on this node.
     restore_bytes_max: u64,
 }
@@ -115,6 +123,9 @@ impl Leaderboard {
             latest,
             restores,
             last_removal,
+            hidden: HiddenPlayers::default(),
+            last_display_name: LogIndex(0),
+            auditor: None,
             restore_bytes_max: u64::MAX,
         }
     }
@@ -160,15 +171,6 @@ impl Leaderboard {
         self.boards.get(id).map(|board| board.view(&self.names))
     }
 
-    /// Whether this player is on any board, was in one of its seasons, or is banned.
-    #[doc(hidden)]
-    pub fn has_player(&self, player: &Player) -> bool {
-        let number = self.names.number_of(player.as_str());
-        self.bans.contains(player.as_str())
-            || number
-                .is_some_and(|number| self.boards.values().any(|board| board.has_player(number)))
-    }
-
     /// The known idempotency keys.
     #[must_use]
     pub const fn keys(&self) -> &IdempotencyTable {
@@ -179,6 +181,7 @@ impl Leaderboard {
     #[must_use]
     pub fn digest(&self) -> Digest {
         let mut rest = self.keys.digest().and(self.time.digest()).and(self.bans.digest());
+        rest = rest.and(self.hidden.digest()).and(self.names.display_digest());
         if self.version.has_watermarks() {
             let mut bytes = vec![b'v', self.version.get()];
             bytes.extend(self.raised_at.0.to_le_bytes());
@@ -307,7 +310,7 @@ impl StateMachine for Leaderboard {
     }
 
     fn apply(&mut self, entry: &AppliedEntry) -> Bytes {
-        self.apply_entry(entry).encode(codec::version_of(&entry.command))
+        self.apply_audited(entry).encode(codec::version_of(&entry.command))
     }
 
     fn snapshot(&self) -> Capture {
@@ -320,6 +323,7 @@ impl StateMachine for Leaderboard {
         Ok(Self {
             restores,
             restore_bytes_max,
+            auditor: self.auditor.clone(),
             ..Self::read_snapshot(snapshot, restore_bytes_max)?
         })
     }
@@ -328,6 +332,10 @@ impl StateMachine for Leaderboard {
 #[cfg(test)]
 mod admin_tests;
 #[cfg(test)]
+mod fixture;
+#[cfg(test)]
 mod late_copy_tests;
+#[cfg(test)]
+mod moderation_tests;
 #[cfg(test)]
 pub(crate) mod tests;

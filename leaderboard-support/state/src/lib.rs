@@ -30,6 +30,7 @@ mod discard;
 pub mod encoding;
 pub mod extra_rules;
 mod hash_index;
+mod hiding;
 pub mod idempotency;
 pub mod leaderboard;
 pub mod log;
@@ -44,6 +45,7 @@ pub mod snapshot;
 mod staging;
 pub mod types;
 mod version;
+mod zone;
 
 /// The one model of commands, for the leaderboard's crates alone: it changes with any release.
 #[doc(hidden)]
@@ -51,14 +53,19 @@ pub mod model {
     pub use crate::bans::BANS_MAX;
     pub use crate::board::{Effects, SeasonAction};
     pub use crate::board_rules::RulesChange;
+    pub use crate::hiding::{HIDDEN_PLAYERS_MAX, HiddenBy, Hiding, REASON_BYTES_MAX};
     pub use crate::idempotency::watermarks::Since;
+    pub use crate::leaderboard::audit::Auditor;
     pub use crate::leaderboard::detached::DetachedBoard;
     pub use crate::log::batch::{EntryId, LogBatch};
     pub use crate::log::codec::Logged;
     pub use crate::log::model::{ALL_TIME_ONLY, Action, Command, Provenance, RestoreStep};
     pub use crate::log::response::{Outcomes, Response};
     pub use crate::outcome::{Applied, Outcome, Refusal};
+    pub use crate::ranking::names::{DISPLAY_NAME_BYTES_MAX, Matches};
+    pub use crate::ranking::standings::Record;
     pub use crate::snapshot::read::TooLarge;
     pub use crate::staging::part_metadata;
     pub use crate::version::Version;
+    pub use crate::zone::Zone;
 }

@@ -2,6 +2,7 @@
 //! of the allocator, which keeps freed pages: so they fall as soon as a board is deleted.
 
 use crate::board::{BoardState, Submission};
+use crate::hiding::HIDING_BYTES;
 use crate::leaderboard::Leaderboard;
 use crate::log::change::Change;
 use crate::log::model::{Action, RestoreStep};
@@ -45,7 +46,8 @@ impl Leaderboard {
             + size_of::<BoardState>() * boards.len()
             + rankings.sum::<usize>()
             + self.stagings.values().map(Staging::memory_bytes).sum::<usize>()
-            + self.bans().len() * BAN_BYTES;
+            + self.bans().len() * BAN_BYTES
+            + self.hidden.len() * HIDING_BYTES;
         let large_keys = self.keys().batches().large_batch_bytes() as u64;
         Footprint { boards: boards as u64, keys: self.keys().memory_bytes() as u64, large_keys }
     }
@@ -66,6 +68,13 @@ impl Action<'_> {
             return Growth::New;
         }
         let (names, boards) = state.names_and_boards();
+        if let Self::SetDisplayName { player, name: Some(name) } = self {
+            return match state.display_name(player) {
+                None => Growth::New,
+                Some(old) if old.len() < name.len() => Growth::Update,
+                Some(_) => Growth::None,
+            };
+        }
         let Some(name) = self.board() else { return Growth::None };
         let Some(board) = boards.get(name) else {
             return if self.creates_board() { Growth::New } else { Growth::None };

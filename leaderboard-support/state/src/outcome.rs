@@ -33,6 +33,10 @@ pub enum Applied {
     Banned(u64),
     /// The ban is lifted.
     Unbanned,
+    /// The player is hidden or shown again on so many boards, or so many rows are.
+    HidingChanged(u64),
+    /// The player has the requested display name; with `true` that is new.
+    DisplayNameSet(bool),
     /// The leader's housekeeping, or a step of a restore, is done.
     Done,
 }
@@ -73,6 +77,10 @@ pub enum Refusal {
     NotBanned,
     /// The list of bans is full.
     TooManyBans,
+    /// There is nothing to unhide.
+    NotHidden,
+    /// The list of hidden players is full.
+    TooManyHidden,
     /// The new score would be out of bounds.
     OutOfBounds {
         /// The score, which stays as it was.
@@ -107,10 +115,13 @@ pub(crate) const fn to_stored(outcome: Outcome) -> reply::Outcome {
         Ok(Applied::BoardChanged | Applied::SeasonChanged | Applied::Unbanned | Applied::Done) => {
             Stored::BoardChanged
         }
-        Ok(Applied::PlayerRemoved(boards) | Applied::Banned(boards)) => {
-            Stored::PlayerRemoved { boards }
-        }
+        Ok(
+            Applied::PlayerRemoved(boards)
+            | Applied::Banned(boards)
+            | Applied::HidingChanged(boards),
+        ) => Stored::PlayerRemoved { boards },
         Ok(Applied::PlayerRenamed(boards)) => Stored::PlayerRenamed { boards },
+        Ok(Applied::DisplayNameSet(is_new)) => Stored::PlayerRenamed { boards: is_new as u64 },
         Err(Refusal::UnknownBoard) => Stored::UnknownBoard,
         Err(Refusal::OutOfBounds { score, delta }) => Stored::OutOfBounds { score, delta },
         // No record has `KeyExpired`, and a response has its own kind for it.
@@ -121,16 +132,19 @@ pub(crate) const fn to_stored(outcome: Outcome) -> reply::Outcome {
         Err(Refusal::BoardOfVotes) => Stored::Refused(Code::BoardOfVotes),
         Err(Refusal::BoardNotEmpty) => Stored::Refused(Code::BoardNotEmpty),
         Err(Refusal::InvalidRules | Refusal::InvalidPart) => Stored::Refused(Code::InvalidRules),
-        Err(Refusal::TooManyEvictions | Refusal::TooManyBans) => {
+        Err(Refusal::TooManyEvictions | Refusal::TooManyBans | Refusal::TooManyHidden) => {
             Stored::Refused(Code::TooManyToDrop)
         }
         Err(Refusal::UnknownSeason) => Stored::Refused(Code::UnknownSeason),
         Err(Refusal::SeasonNotOpen | Refusal::SeasonSealed | Refusal::SeasonState) => {
             Stored::Refused(Code::SeasonOver)
         }
-        Err(Refusal::UnknownPlayer | Refusal::PlayerBanned | Refusal::NotBanned) => {
-            Stored::Refused(Code::UnknownPlayer)
-        }
+        Err(
+            Refusal::UnknownPlayer
+            | Refusal::PlayerBanned
+            | Refusal::NotBanned
+            | Refusal::NotHidden,
+        ) => Stored::Refused(Code::UnknownPlayer),
         Err(Refusal::NameTaken) => Stored::Refused(Code::PlayerExists),
         Err(Refusal::MetadataTooLong) => Stored::Refused(Code::MetadataTooLong),
         Err(Refusal::ConditionFailed | Refusal::RestoreEnded) => {

@@ -69,8 +69,15 @@
 //! | 8, 8 | *watermark*, ascending: an entry that decided a key, and the last one that found it again |
 //! | 8 | how many points of the timeline follow, ascending |
 //! | 8, 8 | *point*: a timestamp, and an index up to which no entry is later |
+//! | 8 | how many hidden players follow, ascending |
+//! | text, text, 8 | *hidden player*: the player, the reason, the time |
+//! | 8 | how many display names follow, ascending by player |
+//! | text, text, 1 | *display name*: the player, the name, 1 if a token has claimed it |
+//! | zone | also *board*, before its ranking: its time zone, as in a command |
+//! | number, 1 | also *line*, at its end: the time of the score, or 0; the sum of 1 if its player is hidden, 2 if a ban hides it, 4 if the score is hidden |
+//! | text, 8 | *line* of a hidden score: the reason, the time |
 //!
-//! Version 7 is version 6 with the following after the timeline. A node writes it only while a board
+//! Version 7 is version 6 with the following after the display names. A node writes it only while a board
 //! is being restored.
 //!
 //! | bytes | version 7 |
@@ -102,13 +109,16 @@ use crate::board_time::BoardTime;
 use crate::calendar::Window;
 use crate::encoding::codec::{self, DecodeError};
 use crate::encoding::digest::Digest;
+use crate::hiding::HiddenPlayers;
 use crate::idempotency::{BatchRecords, Limits, Records, Timeline, Watermark};
 use crate::leaderboard::Leaderboard;
 use crate::ranking::names::NameStore;
+use crate::ranking::ordered_index::OrderedIndex;
 use crate::ranking::standings::Standings;
 use crate::rules::RulesChange;
 use crate::staging::Stagings;
 use crate::version::Version;
+use crate::zone::Zone;
 
 mod outline;
 pub(crate) mod read;
@@ -148,6 +158,8 @@ pub struct Captured {
     keys: Records,
     batches: BatchRecords,
     bans: Bans,
+    hidden: HiddenPlayers,
+    display_index: OrderedIndex,
     commands: Version,
     raised_at: LogIndex,
     watermarks: [Watermark; 3],
@@ -170,6 +182,8 @@ impl Leaderboard {
             keys: self.keys().records().clone(),
             batches: self.keys().batches().clone(),
             bans: self.bans().clone(),
+            hidden: self.hidden.clone(),
+            display_index: names.display_index().clone(),
             commands: self.command_version(),
             raised_at: self.raised_at(),
             watermarks: self.keys().watermarks().map(Watermark::clone),
@@ -179,7 +193,7 @@ impl Leaderboard {
         }
     }
 
-    /// Encodes the whole state as a snapshot: about 20 bytes and the name for each player, about 80
+    /// Encodes the whole state as a snapshot: about 25 bytes and the name for each player, about 80
     /// bytes and the text for each known key.
     #[must_use]
     pub fn to_snapshot(&self) -> Bytes {
@@ -249,6 +263,7 @@ impl Captured {
             tail.put_u64_le(self.raised_at.0);
             self.watermarks.iter().for_each(|watermark| watermark.encode_into(tail));
             self.timeline.encode_into(tail);
+            self.write_players(&mut out)?;
         }
         if version >= VERSION_7 {
             self.write_stagings(&mut out)?;
@@ -274,6 +289,19 @@ impl Captured {
         } else {
             VERSION
         }
+    }
+
+    fn write_players(&self, out: &mut HashingWriter<'_>) -> io::Result<()> {
+        put_element_count(out.buffer()?, self.hidden.len());
+        for (player, hiding) in self.hidden.iter_after("") {
+            codec::put_short_string(out.buffer()?, player);
+            hiding.encode_into(out.buffer()?);
+        }
+        put_element_count(out.buffer()?, self.display_index.len());
+        for (player, name) in self.names.display_names(&self.display_index) {
+            name.encode_into(player, out.buffer()?);
+        }
+        Ok(())
     }
 
     fn write_stagings(&self, out: &mut HashingWriter<'_>) -> io::Result<()> {
@@ -314,7 +342,10 @@ fn write_board(
             out.write_strings(names.len(), names.iter().map(|name| &**name))?;
         }
     }
-    write_ranking(&board.all_time, players, out)?;
+    if version >= VERSION_6 {
+        Zone::encode_into(board.rules.zone.as_ref(), out.buffer()?);
+    }
+    write_ranking(&board.all_time, players, version, out)?;
     put_element_count(out.buffer()?, board.open.len());
     put_element_count(out.buffer()?, board.ended.len());
     for season in board.open.iter().chain(&board.ended) {
@@ -341,7 +372,7 @@ fn write_board(
             head.put_u64_le(seal.index.0);
             head.put_u128_le(seal.digest.get());
         }
-        write_ranking(&season.standings, players, out)?;
+        write_ranking(&season.standings, players, version, out)?;
     }
     Ok(())
 }
@@ -349,11 +380,17 @@ fn write_board(
 fn write_ranking(
     standings: &Standings,
     players: &NameStore,
+    version: u8,
     out: &mut HashingWriter<'_>,
 ) -> io::Result<()> {
     let head = out.buffer()?;
     head.put_u64_le(standings.change_count());
-    head.put_u64_le(standings.len());
+    head.put_u64_le(standings.record_count());
+    if version >= VERSION_6 {
+        return standings
+            .all_records(players)
+            .try_for_each(|record| out.buffer().map(|it| record.encode_into(it)));
+    }
     standings.rows_after(players, 0).try_for_each(|row| out.buffer().map(|it| row.encode_into(it)))
 }
 

@@ -57,6 +57,13 @@ pub fn checked(name: &str) -> Result<&str, NameError> {
     }
 }
 
+/// Whether a text has 1 to `bytes_max` bytes, and no control character.
+#[doc(hidden)]
+#[must_use]
+pub fn is_line(text: &str, bytes_max: usize) -> bool {
+    (1..=bytes_max).contains(&text.len()) && !text.contains(char::is_control)
+}
+
 impl Player {
     /// The player of this name.
     ///

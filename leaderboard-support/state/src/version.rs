@@ -74,6 +74,12 @@ impl Version {
         self >= Self::V6
     }
 
+    /// Whether the state has hidden rows, display names, times of scores and time zones.
+    #[must_use]
+    pub fn has_moderation(self) -> bool {
+        self >= Self::V6
+    }
+
     /// Whether a board keeps seasons that end without players.
     pub(crate) fn keeps_empty_seasons(self) -> bool {
         self >= Self::V5

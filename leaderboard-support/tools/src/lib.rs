@@ -5,6 +5,7 @@
 //! | [`ClientCommand`] | the commands for a running cluster: `admin` for operators, `scores` for everybody |
 //! | `client` | their HTTP client: endpoints, failover, retries |
 //! | `archive` | the files of a continuous backup, and the replay of their log |
+//! | [`audit`] | administrative changes in words, which nodes log too |
 //! | [`offline`] | commands for files: logs, certificates, manual pages |
 //! | [`launcher`] | `leaderboard cluster`, which supervises a cluster's processes on one machine |
 //! | [`output`], [`exit`] | what commands print, and their exit codes |
@@ -14,6 +15,7 @@
 
 mod admin;
 mod archive;
+pub mod audit;
 mod client;
 mod command;
 pub mod data_home;

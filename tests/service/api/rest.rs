@@ -20,6 +20,7 @@ mod seasons;
 mod smuggling;
 mod stream;
 mod subscriber;
+mod support;
 mod telemetry;
 mod tls;
 mod votes;

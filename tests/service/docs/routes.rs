@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use leaderboard_app_http::protection::Role;
 use leaderboard_app_http::routes;
 use service_tests::Result;
 
@@ -24,8 +25,14 @@ pub(crate) fn check_route_table() -> Result<()> {
     let (mut table, mut undescribed) = (TABLE_HEAD.to_owned(), Vec::new());
     for route in routes::all() {
         let name = format!("`{} {}`", route.method, route.pattern);
-        let scope = routes::find(route.pattern).scope(&route.method);
-        let scope = scope.map_or_else(|| "none".to_owned(), |scope| scope.to_string());
+        let path = routes::find(route.pattern);
+        let mut scope =
+            path.scope(&route.method).map_or_else(|| "none".to_owned(), |scope| scope.to_string());
+        for role in [Role::Backup, Role::Moderate] {
+            if path.is_granted_to(&route.method, role) {
+                write!(scope, ", {role}")?;
+            }
+        }
         let purpose = purposes.get(name.as_str()).copied().unwrap_or_default();
         writeln!(table, "| {name} | {scope} | {purpose} |")?;
         if purpose.is_empty() {

@@ -114,7 +114,7 @@ proptest! {
 
         let (_, scores) = wanted.find_ranking(&state).unwrap();
         let remembered = scores.top_at(was_at, size).unwrap();
-        let remembered = remembered.into_iter().map(|(name, place)| (name, (place, None)));
+        let remembered = remembered.into_iter().map(|(name, place)| (name, (place, None, None)));
         prop_assert_eq!(diff(remembered, &new.lines), diff(old.player_sort_keys(), &new.lines));
     }
 }

@@ -22,6 +22,7 @@ use serde_json::{Value, json};
 use super::newcomer::{check_newcomer, take_back};
 use crate::member_metadata;
 use crate::rest::support::api::Api;
+use crate::rest::support::audit::Audit;
 use crate::rest::support::params::Params;
 use crate::rest::support::problem::{Code, Problem, to_sentence};
 use crate::rest::support::request::{Deadline, MediaType};
@@ -52,6 +53,7 @@ pub(crate) struct NewMember {
 /// `POST /v1/cluster/members`: adds a node as a learner. Makes it a voter once it has caught up,
 /// unless it is to stay a learner.
 pub(crate) async fn add_member(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let audit = Audit::of(&request);
     let (addition, deadline) = read_new_member(request, api.request_timeout).await?;
     refuse_if_stopping(&api)?;
     let NewMember { id, raft, note, stays_learner } = addition;
@@ -61,6 +63,7 @@ pub(crate) async fn add_member(api: Arc<Api>, request: Request) -> Result<Respon
     let note = member_metadata::with_announced(&note, &announced);
     let added = api.raft.add_member_with_note(id, &raft, &note, deadline.remaining()).await;
     added.map_err(|error| admin_error_to_problem(&error))?;
+    audit.note(&api, &format!("added node {}", id.get()), deadline).await;
     if let Err(problem) = check_newcomer(&api, id, !stays_learner, deadline).await {
         let is_too_old = problem.code_and_detail().0 == Code::NodesDiffer;
         if is_too_old && (was_member || take_back(&api, id, deadline).await) {
@@ -78,6 +81,7 @@ pub(crate) async fn add_member(api: Arc<Api>, request: Request) -> Result<Respon
         api.raft.promote(id, deadline.remaining()).await.map_err(|error| {
             admin_error_to_problem(&error).with_partial_progress(&not_a_voter_yet(id))
         })?;
+        audit.note(&api, &format!("made node {} a voter", id.get()), deadline).await;
         "voter"
     };
     Ok(json(&Added { id: id.get(), kind }))
@@ -106,6 +110,7 @@ pub(crate) async fn read_new_member(
 
 /// `POST /v1/cluster/members/{id}:promote`: makes a learner a voter, once it has caught up.
 pub(crate) async fn promote_learner(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let audit = Audit::of(&request);
     let member = path::member(&request)?;
     let id = member.strip_suffix(":promote").and_then(parse_node_id).ok_or_else(no_such_path)?;
     let (_, deadline) = read_params(api.request_timeout, request, &[]).await?;
@@ -115,6 +120,7 @@ pub(crate) async fn promote_learner(api: Arc<Api>, request: Request) -> Result<R
         .promote(id, deadline.remaining())
         .await
         .map_err(|error| admin_error_to_problem(&error))?;
+    audit.note(&api, &format!("made node {} a voter", id.get()), deadline).await;
     Ok(json(&Added { id: id.get(), kind: "voter" }))
 }
 
@@ -127,6 +133,7 @@ struct Removed {
 
 /// `DELETE /v1/cluster/members/{id}`: the node is no longer a member, if it was one.
 pub(crate) async fn remove_member(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let audit = Audit::of(&request);
     let member = path::member(&request)?;
     let id = parse_node_id(&member).ok_or_else(no_such_path)?;
     let (mut params, deadline) = read_params(api.request_timeout, request, &["as_of"]).await?;
@@ -137,6 +144,7 @@ pub(crate) async fn remove_member(api: Arc<Api>, request: Request) -> Result<Res
         None => api.raft.remove_member(id, deadline.remaining()).await,
     };
     removed.map_err(|error| admin_error_to_problem(&error))?;
+    audit.note(&api, &format!("removed node {}", id.get()), deadline).await;
     Ok(json(&Removed { id: id.get(), removed: true }))
 }
 
@@ -150,11 +158,13 @@ pub(crate) async fn transfer_leadership(
     api: Arc<Api>,
     request: Request,
 ) -> Result<Response, Problem> {
+    let audit = Audit::of(&request);
     let (mut params, deadline) = read_params(api.request_timeout, request, &["to"]).await?;
     refuse_if_stopping(&api)?;
     let to = node_id_param(&mut params, "to")?;
     let leader = api.raft.transfer_leadership(to, deadline.remaining()).await;
     let leader = leader.map_err(|error| admin_error_to_problem(&error))?;
+    audit.note(&api, &format!("made node {} the leader", leader.get()), deadline).await;
     Ok(json(&Leads { leader: leader.get() }))
 }
 

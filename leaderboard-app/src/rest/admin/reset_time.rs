@@ -31,7 +31,7 @@ struct Reset {
 
 /// Requires the leader, which knows the clocks of all nodes, and clocks that agree.
 pub(crate) async fn reset_board_time(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
-    let audit: Audit = request.extensions().get().cloned().unwrap_or_default();
+    let audit = Audit::of(&request);
     let (_, deadline) = read_params(api.request_timeout, request, &[]).await?;
     refuse_if_stopping(&api)?;
     let status = api.raft.status();

@@ -1,5 +1,6 @@
 //! Bans: players whose scores are refused.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use http::StatusCode;
@@ -7,14 +8,13 @@ use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{Action, Applied};
+use leaderboard_app_state::model::{Action, Applied, HiddenBy};
 use leaderboard_app_state::types::BoardId;
 use percent_encoding::utf8_percent_encode;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
 
-use super::corrections::Removed;
 use super::names;
 use super::ranges::PLAIN;
 use crate::rest::support::api::Api;
@@ -33,6 +33,9 @@ const PAGE: usize = 1000;
 struct Bans<'a> {
     /// Their names, in order.
     players: Vec<&'a str>,
+    /// The display names that they have; missing if there are none.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    display_names: BTreeMap<&'a str, &'a str>,
     /// The address of the next page, relative to that of this one; `null` on the last page.
     next: Option<String>,
 }
@@ -49,10 +52,50 @@ pub(super) async fn list_bans(api: Arc<Api>, request: Request) -> Result<Respons
         let last = banned.next().and(players.last());
         let next =
             last.map(|it| format!("bans?cursor={}{in_link}", utf8_percent_encode(it, PLAIN)));
-        json(&Bans { players, next })
+        let display_names =
+            players.iter().filter_map(|it| Some((*it, state.display_name(it)?))).collect();
+        Ok(json(&Bans { players, display_names, next }))
     };
-    // No digest of a board covers the bans.
-    reading.with_body_in_etag().read_all_boards(&api, page).await
+    reading.read_all(&api, page).await
+}
+
+/// A banned player. A list is missing if it is empty.
+#[derive(Default, Serialize, JsonSchema)]
+struct Banned<'a> {
+    /// The name of the player.
+    player: &'a str,
+    /// The number of boards from whose open rankings the player is gone.
+    boards: u64,
+    /// The ended seasons that wait for their automatic seal, in which the ban hides the player.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    hidden_in: Vec<EndedRank<'a>>,
+    /// A warning: these seasons would be sealed with the player. Hide the scores there.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    still_ranked_in: Vec<EndedRank<'a>>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct EndedRank<'a> {
+    board: &'a str,
+    season: &'a str,
+    rank: u64,
+}
+
+/// The first of a player's rows in unsealed seasons that `is_wanted` accepts.
+fn unsealed_ranks<'a>(
+    state: &'a Leaderboard,
+    player: &str,
+    is_wanted: fn(&HiddenBy) -> bool,
+) -> Vec<EndedRank<'a>> {
+    let seasons =
+        state.boards().flat_map(|board| board.seasons().map(move |season| (board, season)));
+    let ranks = seasons
+        .filter(|(_, season)| !season.is_open() && season.seal().is_none())
+        .filter_map(|(board, season)| {
+            let record = season.scores().record_of(player).filter(|it| is_wanted(&it.hidden_by))?;
+            Some(EndedRank { board: board.id().as_str(), season: season.name(), rank: record.rank })
+        });
+    ranks.take(PAGE).collect()
 }
 
 /// `PUT /v1/bans/{player}`
@@ -66,7 +109,16 @@ pub(super) async fn ban(api: Arc<Api>, mut request: Request) -> Result<Response,
         Applied::Banned(boards) => Some(boards),
         _ => None,
     })?;
-    Ok(decided.respond(&Removed { player, boards }))
+    let state = writing.read_after(&api, &decided).await;
+    let ranks = |is_wanted| {
+        state.as_ref().map(|it| unsealed_ranks(it, player, is_wanted)).unwrap_or_default()
+    };
+    Ok(decided.respond(&Banned {
+        player,
+        boards,
+        hidden_in: ranks(|it| it.ban),
+        still_ranked_in: ranks(|it| !it.any()),
+    }))
 }
 
 /// A player whose ban was lifted.
@@ -92,18 +144,29 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         .operation(&routes::LIST_BANS, "listBans", "List the banned players")
         .query("cursor", "From the previous page's `next`.", &json!({ "type": "string" }))
         .board_read()
-        .json_response(StatusCode::OK, "A page", &Bans { players: vec!["mallory"], next: None })
+        .json_response(
+            StatusCode::OK,
+            "A page",
+            &Bans { players: vec!["mallory"], display_names: BTreeMap::new(), next: None },
+        )
         .finish();
     document
         .operation(&routes::BAN, "ban", "Ban a player")
-        .with_description("Removes the player from all open rankings, and refuses further scores.")
+        .with_description(
+            "Removes the player from all open rankings, and refuses further scores. Hides the \
+             player in seasons that wait for their automatic seal.",
+        )
         .conditional_write()
         .error_codes(&[Code::CrossOrigin, Code::InvalidName, Code::TooManyPlayers])
-        .json_response(StatusCode::OK, "Banned", &Removed { player: "mallory", boards: 1 })
+        .json_response(
+            StatusCode::OK,
+            "Banned",
+            &Banned { player: "mallory", boards: 1, ..Banned::default() },
+        )
         .finish();
     document
         .operation(&routes::UNBAN, "unban", "Lift a ban")
-        .with_description("The removed scores do not come back.")
+        .with_description("The removed scores do not come back; those that the ban has hidden do.")
         .conditional_write()
         .error_codes(&[Code::CrossOrigin])
         .json_response(StatusCode::OK, "Lifted", &Unbanned { player: "mallory" })

@@ -8,7 +8,9 @@ use http::header::IF_NONE_MATCH;
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
-use leaderboard_app_state::board::Board;
+use leaderboard_app_state::board::{Board, Season};
+use leaderboard_app_state::encoding::digest::Digest;
+use leaderboard_app_state::log::condition::Condition;
 use leaderboard_app_state::model::{Action, Applied, Refusal};
 use leaderboard_app_state::types::{BoardId, Player, Score};
 use raft_grpc::Consistency;
@@ -18,7 +20,7 @@ use serde_json::json;
 
 use super::names;
 use super::scores::{ParsedScore, Receipt};
-use super::view::{ALL, with_season_param};
+use super::view::{ALL, find_season, with_season_param};
 use crate::rest::support::api::Api;
 use crate::rest::support::path;
 use crate::rest::support::problem::{Code, Problem};
@@ -28,40 +30,72 @@ use crate::rest::support::write::{Veto, WriteOptions};
 pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
     let player = path::player(&mut request)?;
-    let allowed = &["score", "metadata"];
+    let allowed = &["score", "metadata", "if_score"];
     let only_new = request.headers().get_all(IF_NONE_MATCH).iter().any(|tags| tags == "*");
-    let (season, mut params, writing) =
+    let (season, mut params, mut writing) =
         WriteOptions::parse_with_season(request, allowed, api.request_timeout).await?;
     let sent = ParsedScore::from_params_for_player(player, &mut params)?
         .normalize_player_name(&api, writing.deadline)
         .await?;
     let season = season.as_deref().filter(|season| *season != ALL);
-    let mut veto = None;
-    if only_new || season.is_some() {
+    let (if_score, mut veto) = (params.score("if_score")?, None);
+    if if_score.is_some() && (only_new || writing.condition != Condition::Always) {
+        return Err(Problem::client_error(
+            Code::ConflictingParameters,
+            "Give `if_score` or a condition in a header, not both.",
+        ));
+    }
+    let is_conditional = only_new || if_score.is_some();
+    if is_conditional || season.is_some() {
         // A change just before this must count, also on a node that lags.
         let state =
             api.raft.read_within(Consistency::Linearizable, writing.deadline.remaining()).await;
-        veto = state.map_err(Problem::from_read_error)?.board(&board).and_then(|board| {
-            let exists = only_new.then(|| veto_overwrite(board, season, &sent.player));
-            exists.flatten().or_else(|| veto_eviction(board, season?))
-        });
+        let state = state.map_err(Problem::from_read_error)?;
+        let (board, is_upgraded) = (state.board(&board), state.command_version().has_moderation());
+        veto = board
+            .zip(season)
+            .filter(|_| !is_upgraded)
+            .and_then(|(board, season)| veto_eviction(board, season));
+        match is_conditional.then(|| expect_score(board, season, &sent.player, if_score)) {
+            Some(Err(other)) => veto = Some(other),
+            // The state checks again, because a score may come between this read and the entry.
+            Some(Ok(digest)) if is_upgraded && writing.condition == Condition::Always => {
+                writing.condition = Condition::OneOf(vec![digest]);
+            }
+            Some(Ok(_)) if if_score.is_some() => return Err(Problem::upgrade_first()),
+            _ => {}
+        }
     }
     let action = Action::SetScore { board: board.as_str(), season, score: sent.to_submission() };
     let decided = writing.propose_with_veto(&api, action, veto).await?;
     Ok(decided.respond(&sent.receipt_or_problem(&decided, &board)?))
 }
 
-/// Vetoes a score for a player who has one in this ranking.
-fn veto_overwrite(board: Board<'_>, season: Option<&str>, player: &Player) -> Option<Veto> {
-    season
-        .map_or(Some(board.all_time()), |name| Some(board.season(name)?.scores()))?
-        .row_of(player)?;
-    let problem = Problem::client_error(Code::ConditionFailed, "The player has a score.");
-    Some(Veto { refusal: Refusal::ConditionFailed, problem })
+/// The digest of the player's score in this ranking, if that is the `expected` one, or none as expected.
+fn expect_score(
+    board: Option<Board<'_>>,
+    season: Option<&str>,
+    player: &Player,
+    expected: Option<Score>,
+) -> Result<Digest, Veto> {
+    // The state refuses a missing board itself. If it has come meanwhile, this digest matches nothing.
+    let Some(board) = board else { return Ok(Digest::default()) };
+    let season = season.map(|name| find_season(board, name)).transpose();
+    let season = season.map_err(|problem| Veto { refusal: Refusal::UnknownSeason, problem })?;
+    let scores = season.map_or(board.all_time(), Season::scores);
+    let detail = match scores.record_of(player.as_str()).map(|it| it.place.score) {
+        score if score == expected => return Ok(scores.score_digest(player.as_str())),
+        Some(score) => format!("The player has a score of {score}."),
+        None => "The player has no score.".to_owned(),
+    };
+    Err(Veto {
+        refusal: Refusal::ConditionFailed,
+        problem: Problem::client_error(Code::ConditionFailed, detail),
+    })
 }
 
 /// Vetoes a correction that would remove other players from an ended season: it kept them when the
-/// board got its capacity, and the correction would apply that to it.
+/// board got its capacity, and before version 6 of commands the correction would apply that to it.
 fn veto_eviction(board: Board<'_>, season: &str) -> Option<Veto> {
     let players = board
         .season(season)
@@ -82,11 +116,11 @@ fn veto_eviction(board: Board<'_>, season: &str) -> Option<Veto> {
 /// A removed player.
 #[derive(Serialize, JsonSchema)]
 #[schemars(rename = "RemovedPlayer")]
-pub(super) struct Removed<'a> {
+struct Removed<'a> {
     /// The name of the player.
-    pub(super) player: &'a str,
+    player: &'a str,
     /// The number of boards that had the player.
-    pub(super) boards: u64,
+    boards: u64,
 }
 
 /// `DELETE /v1/boards/{board}/players/{player}`: removes the player from the board and its seasons,
@@ -172,6 +206,10 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         "type": "object",
         "properties": {
             "score": { "type": "integer", "minimum": Score::MIN, "maximum": Score::MAX },
+            "if_score": {
+                "type": "integer", "minimum": Score::MIN, "maximum": Score::MAX,
+                "description": "Only replace this score. `If-Match` with the `etag` of the score also covers its metadata.",
+            },
             "metadata": { "description": "Any JSON value; `null` for none. The board limits its length." },
         },
         "required": ["score"],
@@ -187,6 +225,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         .conditional_write()
         .error_codes(&[Code::CrossOrigin, Code::InvalidName, Code::ScoreOutOfBounds])
         .error_codes(&[
+            Code::ConflictingParameters,
             Code::MetadataTooLong,
             Code::TooManyPlayers,
             Code::SeasonSealed,

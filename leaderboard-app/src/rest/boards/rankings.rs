@@ -8,7 +8,7 @@ use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::board::Board;
-use leaderboard_app_state::ranking::standings::{Place, Row};
+use leaderboard_app_state::ranking::standings::{Place, Record};
 use leaderboard_app_state::types::{BoardId, Player};
 use raft_grpc::LogIndex;
 use schemars::JsonSchema;
@@ -35,13 +35,19 @@ const TOP_ROWS: i64 = 10;
 struct RowJson<'a> {
     rank: u64,
     player: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    display_name: Option<&'a str>,
     score: i64,
 }
 
-impl<'a> From<Row<'a>> for RowJson<'a> {
-    fn from(row: Row<'a>) -> Self {
-        let Row { rank, player, place, .. } = row;
-        Self { rank, player, score: place.score.get() }
+impl<'a> From<Record<'a>> for RowJson<'a> {
+    fn from(row: Record<'a>) -> Self {
+        Self {
+            rank: row.rank,
+            player: row.player,
+            display_name: row.display_name,
+            score: row.place.score.get(),
+        }
     }
 }
 
@@ -57,7 +63,7 @@ struct PlayerJson<'a> {
 pub(crate) async fn top_n_scores(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let (rows, reading) = parse_top_request(&request, api.request_timeout)?;
     let top = |board: Board<'_>, _| {
-        let top = board.all_time().rows_at(0).take(rows).map(RowJson::from);
+        let top = board.all_time().records_at(0).take(rows).map(RowJson::from);
         Ok(json(&top.collect::<Vec<_>>()))
     };
     reading.read_board(&api, &BoardId::default(), top).await
@@ -161,7 +167,7 @@ fn row_count_param(params: &mut Params, name: &str, default: i64) -> Result<usiz
 }
 
 pub(crate) fn add_to_openapi(document: &mut Document) {
-    let alice = || RowJson { rank: 1, player: "alice", score: 10 };
+    let alice = || RowJson { rank: 1, player: "alice", display_name: None, score: 10 };
     let rows = json!({ "type": "integer", "minimum": 1, "maximum": ROWS_MAX });
     document
         .operation(&routes::TOP_N_SCORES, "topScores", "Get the best players")

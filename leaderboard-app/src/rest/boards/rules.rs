@@ -7,11 +7,13 @@ use leaderboard_app_state::calendar::{WeekStart, Window};
 use leaderboard_app_state::extra_rules::{
     DECIMALS_MAX, ExtraRules, ExtraRulesChange, SEAL_AFTER_MAX, ScoreFormat, UTC_OFFSETS,
 };
+use leaderboard_app_state::model::{self, Zone};
 use leaderboard_app_state::rules::{
     Bounds, METADATA_BYTES_MAX, OPERATORS, ORDERS, RANKINGS, Rules, RulesChange, SEASONS_KEPT_MAX,
     SeasonName,
 };
 use leaderboard_app_state::types::{NAME_BYTES_MAX, Score};
+use raft_grpc::Timestamp;
 use serde::Deserialize;
 use serde::de::IntoDeserializer as _;
 use serde::de::value::Error;
@@ -19,6 +21,7 @@ use serde_json::{Value, json};
 
 use crate::rest::support::params::Params;
 use crate::rest::support::problem::{Code, Problem};
+use crate::tasks::time_zones;
 
 /// The names of the rules.
 pub(super) const NAMES: &[&str] = &[
@@ -38,10 +41,36 @@ pub(super) const NAMES: &[&str] = &[
     "submission_bounds",
     "format",
     "decimals",
+    "time_zone",
 ];
 
-/// Parses the rules that are given.
-pub(super) fn parse_rules(params: &mut Params) -> Result<RulesChange, Problem> {
+/// Parses the rules that are given; `now` decides which offsets of a time zone go into the log.
+pub(super) fn parse(params: &mut Params, now: Timestamp) -> Result<model::RulesChange, Problem> {
+    let mut change = model::RulesChange::from(parse_rules(params)?);
+    (change.extra, change.zone) = (parse_extra_rules(params)?, zone_param(params, now)?);
+    if matches!(change.zone, Some(Some(_)))
+        && change.extra.utc_offset_minutes.is_some_and(|it| it != 0)
+    {
+        return Err(Problem::client_error(
+            Code::InvalidRules,
+            "Give `time_zone` or `utc_offset_minutes`, not both.",
+        ));
+    }
+    Ok(change)
+}
+
+fn zone_param(params: &mut Params, now: Timestamp) -> Result<Option<Option<Zone>>, Problem> {
+    if params.take_null("time_zone") {
+        return Ok(Some(None));
+    }
+    let Some(name) = params.text("time_zone")? else { return Ok(None) };
+    let detail = "`time_zone` must be a name from the IANA database, such as Europe/Berlin.";
+    let zone = time_zones::look_up(&name, now)
+        .ok_or_else(|| Problem::client_error(Code::InvalidRules, detail))?;
+    Ok(Some(Some(zone)))
+}
+
+fn parse_rules(params: &mut Params) -> Result<RulesChange, Problem> {
     let capacity = nullable_u64_param(params, "capacity", 1..=Score::MAX.get())?
         .map(|it| NonZeroU64::new(it?));
     let season = if params.take_null("season") {
@@ -65,8 +94,7 @@ pub(super) fn parse_rules(params: &mut Params) -> Result<RulesChange, Problem> {
     })
 }
 
-/// Parses the extra rules that are given.
-pub(super) fn parse_extra_rules(params: &mut Params) -> Result<ExtraRulesChange, Problem> {
+fn parse_extra_rules(params: &mut Params) -> Result<ExtraRulesChange, Problem> {
     let mut change = ExtraRulesChange::default();
     change.utc_offset_minutes =
         params.integer("utc_offset_minutes", UTC_OFFSETS)?.map(|it| it as i16);
@@ -169,10 +197,7 @@ pub(super) fn schema() -> Value {
             number(0..=SEASONS_KEPT_MAX.into()),
             "How many ended seasons of each kind stay; older ones are discarded, even if sealed.",
         ),
-        (
-            number(UTC_OFFSETS),
-            "The time zone of `windows`, east of UTC: 540 for Tokyo. No summer time.",
-        ),
+        (number(UTC_OFFSETS), "A fixed offset east of UTC, instead of `time_zone`: 540 for Tokyo."),
         (json!({ "enum": WeekStart::ALL }), "The first day of a week."),
         (or_null(0, Score::MAX.get()), "When `season` ends by itself, in milliseconds since 1970."),
         (
@@ -188,6 +213,7 @@ pub(super) fn schema() -> Value {
             number(0..=DECIMALS_MAX),
             "How many digits of a score are shown as decimals: with 3, 71255 is 71.255.",
         ),
+        (json!({ "type": ["string", "null"] }), "The zone of `windows`, such as `Europe/Berlin`."),
     ];
     let defaults = [json!(Rules::default()), json!(ExtraRules::default())];
     let properties = NAMES.iter().zip(rules).map(|(name, (mut schema, description))| {

@@ -6,7 +6,7 @@ use http::StatusCode;
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
-use leaderboard_app_state::board::Submission;
+use leaderboard_app_state::board::{Board, Submission};
 use leaderboard_app_state::log::change::SCORES_MAX;
 use leaderboard_app_state::model::{ALL_TIME_ONLY, Action, Applied, Outcome, Refusal};
 use leaderboard_app_state::rules::{SeasonName, SeasonNameError};
@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::names;
+use super::seasons::{SeasonRank, open_season_ranks};
 use crate::rest::support::api::Api;
 use crate::rest::support::params::Params;
 use crate::rest::support::path;
@@ -24,6 +25,7 @@ use crate::rest::support::problem::{Code, Problem};
 use crate::rest::support::refusal::{not_understood, refusal_to_problem};
 use crate::rest::support::request::Deadline;
 use crate::rest::support::response::json;
+use crate::rest::support::spelling::confusable_reason;
 use crate::rest::support::write::{WriteOptions, WriteResult, mark_idempotency_unrecorded};
 
 /// The result of a submitted score.
@@ -45,6 +47,15 @@ pub(super) struct Receipt<'a> {
     rank: Option<u64>,
     /// The number of players on the board now.
     of: u64,
+    /// With `season_ranks`: the open seasons that have the player, just after the write.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    seasons: Option<Vec<SeasonRank<'a>>>,
+}
+
+impl<'a> Receipt<'a> {
+    fn with_season_ranks(self, board: Option<Board<'a>>) -> Self {
+        Self { seasons: board.map(|board| open_season_ranks(board, self.player)), ..self }
+    }
 }
 
 impl Receipt<'static> {
@@ -57,6 +68,7 @@ impl Receipt<'static> {
         improved: true,
         rank: Some(1),
         of: 3,
+        seasons: None,
     };
 }
 
@@ -213,18 +225,20 @@ impl ParsedScore {
             improved,
             rank: Some(receipt.rank).filter(|rank| *rank > 0),
             of: receipt.of,
+            seasons: None,
         })
     }
 
     /// The result for one of several scores.
-    fn to_batch_result(
-        &self,
+    fn to_batch_result<'a>(
+        &'a self,
         outcome: Outcome,
         position: LogPosition,
         board: &BoardId,
-    ) -> Settled<'_> {
+        after: Option<Board<'a>>,
+    ) -> Settled<'a> {
         match self.to_receipt(outcome, position, board) {
-            Ok(receipt) => Settled::Counted(receipt),
+            Ok(receipt) => Settled::Counted(receipt.with_season_ranks(after)),
             Err(problem) => {
                 let player = Some(self.player.as_str());
                 Settled::Refused(Refused { player, error: Reason::from_problem(&problem) })
@@ -236,10 +250,12 @@ impl ParsedScore {
 /// `POST /v1/boards/{board}/scores`: submits one score, or several that are decided independently.
 pub(super) async fn submit(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
-    let allowed = &["player", "score", "metadata", "scores", "season", "all_time_only"];
+    let allowed =
+        &["player", "score", "metadata", "scores", "season", "all_time_only", "season_ranks"];
     let (mut params, writing) = WriteOptions::parse(request, allowed, api.request_timeout).await?;
     let season =
         target_season(params.text("season")?, params.boolean("all_time_only")?.unwrap_or(false))?;
+    let wants_ranks = params.boolean("season_ranks")?.unwrap_or(false);
     if let Some(rows) = read_batch(&mut params)? {
         let rows = normalize_player_names(&api, &writing, rows).await?;
         return submit_batch(
@@ -248,6 +264,7 @@ pub(super) async fn submit(api: Arc<Api>, request: Request) -> Result<Response, 
             &board,
             season.as_deref(),
             &rows,
+            wants_ranks,
         )
         .await;
     }
@@ -257,7 +274,9 @@ pub(super) async fn submit(api: Arc<Api>, request: Request) -> Result<Response, 
     let scores = vec![sent.to_submission()];
     let action = Action::Submit { board: board.as_str(), season: season.as_deref(), scores };
     let decided = writing.propose(&api, action).await?;
-    let receipt = sent.receipt_or_problem(&decided, &board)?;
+    let state = if wants_ranks { Box::pin(writing.read_after(&api, &decided)).await } else { None };
+    let after = state.as_ref().and_then(|it| it.board(&board));
+    let receipt = sent.receipt_or_problem(&decided, &board)?.with_season_ranks(after);
     Ok(decided.respond(&Told::One(receipt)))
 }
 
@@ -267,7 +286,7 @@ async fn normalize_player_names(
     writing: &WriteOptions,
     mut rows: Vec<Result<ParsedScore, InvalidScore>>,
 ) -> Result<Vec<Result<ParsedScore, InvalidScore>>, Problem> {
-    if rows.iter().flatten().all(|sent| names::confusable_reason(sent.player.as_str()).is_none()) {
+    if rows.iter().flatten().all(|sent| confusable_reason(sent.player.as_str()).is_none()) {
         return Ok(rows); // As for most requests, without copying the names.
     }
     let players = rows.iter().flatten().map(|sent| sent.player.clone()).collect();
@@ -291,6 +310,7 @@ async fn submit_batch(
     board: &BoardId,
     season: Option<&str>,
     rows: &[Result<ParsedScore, InvalidScore>],
+    wants_ranks: bool,
 ) -> Result<Response, Problem> {
     let scores: Vec<_> = rows.iter().flatten().map(ParsedScore::to_submission).collect();
     if scores.is_empty() {
@@ -302,11 +322,13 @@ async fn submit_batch(
     }
     let decided =
         writing.propose(api, Action::Submit { board: board.as_str(), season, scores }).await?;
+    let state = if wants_ranks { Box::pin(writing.read_after(api, &decided)).await } else { None };
+    let after = state.as_ref().and_then(|it| it.board(board));
     let mut outcomes = decided.per_score(board)?.iter().copied();
     let results = rows.iter().map(|row| match row {
         Ok(sent) => {
             let outcome = outcomes.next().unwrap_or(Err(Refusal::Unreadable));
-            sent.to_batch_result(outcome, decided.position(), board)
+            sent.to_batch_result(outcome, decided.position(), board, after)
         }
         Err(unfit) => unfit.to_batch_result(),
     });
@@ -394,11 +416,14 @@ pub(super) fn add_to_openapi(document: &mut Document) {
     one["season"] = name.clone();
     one["all_time_only"] =
         json!({ "type": "boolean", "description": "Count in no season: for old data." });
+    one["season_ranks"] =
+        json!({ "type": "boolean", "description": "Add the ranks in the open seasons." });
     let items = object(&score, &["player", "score"][..]);
     let several = json!({
         "scores": { "type": "array", "items": items, "minItems": 1, "maxItems": SCORES_MAX },
         "season": name,
         "all_time_only": one["all_time_only"],
+        "season_ranks": one["season_ranks"],
     });
     let schema =
         json!({ "oneOf": [object(&one, &["player", "score"]), object(&several, &["scores"])] });

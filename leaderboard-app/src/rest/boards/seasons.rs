@@ -56,12 +56,7 @@ impl<'a> From<Season<'a>> for SeasonJson<'a> {
     fn from(season: Season<'a>) -> Self {
         Self {
             season: season.name(),
-            kind: match season.kind() {
-                SeasonKind::Calendar(Window::Day) => "day",
-                SeasonKind::Calendar(Window::Week) => "week",
-                SeasonKind::Calendar(Window::Month) => "month",
-                SeasonKind::Named => "named",
-            },
+            kind: kind_name(season),
             open: season.is_open(),
             from_ms: season.from().0,
             // The calendar's last season never ends.
@@ -72,6 +67,42 @@ impl<'a> From<Season<'a>> for SeasonJson<'a> {
                 .map(|seal| SealJson { index: seal.index.0, digest: seal.digest.to_string() }),
         }
     }
+}
+
+fn kind_name(season: Season<'_>) -> &'static str {
+    match season.kind() {
+        SeasonKind::Calendar(Window::Day) => "day",
+        SeasonKind::Calendar(Window::Week) => "week",
+        SeasonKind::Calendar(Window::Month) => "month",
+        SeasonKind::Named => "named",
+    }
+}
+
+/// A player's place in an open season.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct SeasonRank<'a> {
+    season: &'a str,
+    /// `day`, `week`, `month` or `named`.
+    kind: &'static str,
+    score: i64,
+    rank: u64,
+    of: u64,
+}
+
+/// The places for a receipt, which does not reveal that a row is hidden.
+pub(super) fn open_season_ranks<'a>(board: Board<'a>, player: &str) -> Vec<SeasonRank<'a>> {
+    let rank = |season: Season<'a>| {
+        let record = season.scores().record_of(player)?;
+        let of = season.scores().len() + u64::from(record.hidden_by.any());
+        Some(SeasonRank {
+            season: season.name(),
+            kind: kind_name(season),
+            score: record.place.score.get(),
+            rank: record.rank,
+            of,
+        })
+    };
+    board.seasons().take_while(|it| it.is_open()).filter_map(rank).collect()
 }
 
 /// The readable seasons of a board.
@@ -124,6 +155,9 @@ struct SeasonChanged<'a> {
     season: &'a str,
     #[serde(flatten)]
     effects: EffectsJson<'a>,
+    /// A warning after a seal: the banned players among the first 100. Missing if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    banned: Vec<&'a str>,
 }
 
 /// Each action with its suffix, its name and summary in the reference, and what it needs.
@@ -157,6 +191,7 @@ pub(super) async fn change_season(api: Arc<Api>, request: Request) -> Result<Res
     let suffixes = ACTIONS.map(|(_, suffix, ..)| suffix);
     let (season, at) = path::season_and_suffix(&request, &suffixes)?;
     let (action, .., needs) = ACTIONS[at];
+    let seals = action == SeasonAction::Seal;
     let (_, writing) = WriteOptions::parse(request, &[], api.request_timeout).await?;
     let action = Action::ChangeSeason { board: board.as_str(), season: &season, action };
     let decided = writing.propose(&api, action).await?;
@@ -167,7 +202,12 @@ pub(super) async fn change_season(api: Arc<Api>, request: Request) -> Result<Res
     }
     decided.applied(&board, Some)?;
     let effects = EffectsJson::from_write_result(&decided);
-    Ok(decided.respond(&SeasonChanged { board: board.as_str(), season: &season, effects }))
+    let state = if seals { writing.read_after(&api, &decided).await } else { None };
+    let banned = state
+        .as_ref()
+        .and_then(|it| Some(it.banned_winners(it.board(&board)?.season(&season)?.scores())))
+        .unwrap_or_default();
+    Ok(decided.respond(&SeasonChanged { board: board.as_str(), season: &season, effects, banned }))
 }
 
 pub(super) fn add_to_openapi(document: &mut Document) {
@@ -189,8 +229,12 @@ pub(super) fn add_to_openapi(document: &mut Document) {
             &Seasons { board: "race", seasons: vec![week] },
         )
         .finish();
-    let changed =
-        SeasonChanged { board: "race", season: "spring", effects: EffectsJson::default() };
+    let changed = SeasonChanged {
+        board: "race",
+        season: "spring",
+        effects: EffectsJson::default(),
+        banned: Vec::new(),
+    };
     for (_, suffix, id, summary, needs) in ACTIONS {
         document
             .operation(&routes::CHANGE_SEASON, id, summary)

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::{Operation, name_schema};
-use leaderboard_app_state::board::Board;
-use leaderboard_app_state::ranking::standings::{Row, Scores};
+use leaderboard_app_state::board::{Board, Season};
+use leaderboard_app_state::ranking::standings::{Record, Row, Scores};
 use leaderboard_app_state::types::BoardId;
 use raft_grpc::LogIndex;
 use schemars::JsonSchema;
@@ -41,6 +41,11 @@ impl RankingQuery {
     /// The same, for a request that continues a response which reflected `index`.
     pub(super) fn with_min_index(self, index: LogIndex) -> Self {
         Self { reading: self.reading.with_min_index(index), ..self }
+    }
+
+    /// See [`ReadOptions::with_body_in_etag`].
+    pub(super) fn with_body_in_etag(self) -> Self {
+        Self { reading: self.reading.with_body_in_etag(), ..self }
     }
 
     /// The parameter for links that should be answered in the same way.
@@ -81,10 +86,7 @@ impl<'a> RankingView<'a> {
         let Some(name) = season else {
             return Ok(Self { board, season: None, scores: board.all_time(), index });
         };
-        let season = board.season(name).ok_or_else(|| {
-            let detail = format!("The board {} has no such season now.", board.id());
-            Problem::client_error(Code::UnknownSeason, detail)
-        })?;
+        let season = find_season(board, name)?;
         Ok(Self { board, season: Some(season.name()), scores: season.scores(), index })
     }
 
@@ -93,6 +95,14 @@ impl<'a> RankingView<'a> {
         let Self { board, season, scores, .. } = self;
         Head { board: board.id().as_str(), season: season.unwrap_or(ALL), of: scores.len() }
     }
+}
+
+/// A season by its name or an alias.
+pub(super) fn find_season<'a>(board: Board<'a>, name: &str) -> Result<Season<'a>, Problem> {
+    board.season(name).ok_or_else(|| {
+        let detail = format!("The board {} has no such season now.", board.id());
+        Problem::client_error(Code::UnknownSeason, detail)
+    })
 }
 
 /// The ranking to which an answer belongs.
@@ -114,10 +124,16 @@ pub(super) struct RowJson<'a> {
     pub(super) rank: u64,
     /// `null` for a player who was erased from a sealed season.
     pub(super) player: Option<&'a str>,
+    /// The name to show, if the player has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) display_name: Option<&'a str>,
     pub(super) score: i64,
     /// The metadata that was submitted with the score, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) metadata: Option<&'a RawValue>,
+    /// When the player reached the score, in milliseconds since 1970, if that is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) time_ms: Option<u64>,
 }
 
 impl Head<'static> {
@@ -125,8 +141,14 @@ impl Head<'static> {
 }
 
 impl RowJson<'static> {
-    pub(super) const EXAMPLE: Self =
-        Self { rank: 1, player: Some("alice"), score: 10, metadata: None };
+    pub(super) const EXAMPLE: Self = Self {
+        rank: 1,
+        player: Some("alice"),
+        display_name: Some("Alice"),
+        score: 10,
+        metadata: None,
+        time_ms: Some(1_765_800_000_000),
+    };
 }
 
 /// Describes the parameter `season`.
@@ -139,11 +161,18 @@ pub(in crate::rest) fn with_season_param(operation: Operation<'_>) -> Operation<
     operation.query("season", description, &name).error_codes(&[Code::UnknownSeason])
 }
 
-impl<'a> From<Row<'a>> for RowJson<'a> {
-    fn from(row: Row<'a>) -> Self {
-        let Row { rank, place, metadata, .. } = row;
+impl<'a> From<Record<'a>> for RowJson<'a> {
+    fn from(row: Record<'a>) -> Self {
+        let Row { rank, place, metadata, .. } = *row;
         // Only JSON is accepted, but other versions write to the log too.
         let metadata = metadata.and_then(|metadata| serde_json::from_str(metadata).ok());
-        Self { rank, player: row.name(), score: place.score.get(), metadata }
+        Self {
+            rank,
+            player: row.name(),
+            display_name: row.display_name,
+            score: place.score.get(),
+            metadata,
+            time_ms: row.time.map(|it| it.0),
+        }
     }
 }

@@ -2,12 +2,21 @@
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
+use std::time::Duration;
 
 use http::HeaderMap;
+use leaderboard_app_http::body::Request;
 use leaderboard_app_http::headers::{IDEMPOTENCY_KEY, IMPORT_ID};
 use leaderboard_app_http::routes;
-use leaderboard_app_state::model::Provenance;
+use leaderboard_app_state::model::{Action, Command, Provenance};
+use leaderboard_app_tools::audit::LOG_TARGET;
 use xxhash_rust::xxh3::xxh3_64;
+
+use super::api::Api;
+use super::request::Deadline;
+
+/// How long the answer to a change waits for its note.
+const NOTE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An extension of the requests that are [audited](routes::Path::is_audited).
 #[derive(Clone, Debug, Default)]
@@ -31,6 +40,25 @@ impl Audit {
             _ => None,
         };
         Self { key_name, import: import.and_then(NonZeroU64::new) }
+    }
+
+    pub(crate) fn of(request: &Request) -> Self {
+        request.extensions().get().cloned().unwrap_or_default()
+    }
+
+    /// Records a change that is done, and was no command. If this node cannot reach the log, as when it
+    /// has removed itself, only its own lines have the change.
+    pub(crate) async fn note(&self, api: &Api, text: &str, deadline: Deadline) {
+        let mut command = Command::from(Action::Note { text });
+        command.provenance = self.provenance();
+        let (version, within) =
+            (api.command_version.at_least(), NOTE_TIMEOUT.min(deadline.remaining() / 2));
+        if version < command.action.version_needed()
+            || api.raft.propose_within(command.encode(version), within).await.is_err()
+        {
+            let index = api.raft.watch_applied().borrow().0;
+            tracing::info!(target: LOG_TARGET, key = self.key_name.as_deref(), index, "{text}");
+        }
     }
 
     pub(crate) fn provenance(&self) -> Provenance<'_> {

@@ -29,9 +29,10 @@ impl Validator {
     /// For a response about a board, or about the season of it that the request calls `season`.
     ///
     /// The number of changes alone is not enough: it would repeat after a restore from a backup,
-    /// with other scores. The digest covers it, and all rankings, but not what an alias means.
+    /// with other scores. The digest covers it, and all rankings, but neither display names nor what an alias means.
     pub(crate) fn for_board(board: Board<'_>, season: Option<&str>) -> Self {
-        let validator = Self { state: board.digest(), rest: None };
+        let names = Some(board.display_names_digest().get() as u64).filter(|it| *it != 0);
+        let validator = Self { state: board.digest(), rest: names };
         let meant = season.and_then(|season| board.season(season)).map(Season::name);
         match meant.filter(|_| meant != season) {
             Some(name) => validator.covering(name.as_bytes()),
@@ -55,6 +56,11 @@ impl Validator {
             Some(rest) => strong_etag(&format_args!("{FORM}{}-{rest:016x}", self.state)),
         }
     }
+}
+
+/// The tag of one score, for the `If-Match` of its correction.
+pub(crate) fn score_etag(digest: Digest) -> String {
+    format!("\"{FORM}{digest}\"")
 }
 
 /// The state in which the client wants a change, from the tags in `If-Match`. Weak tags, and those

@@ -222,6 +222,19 @@ impl ReadOptions {
         self.read_with_etag(api, look).await
     }
 
+    /// Responds with the result of `look` for the whole state. No digest covers that, so the tag has the body.
+    pub(crate) async fn read_all(
+        self,
+        api: &Api,
+        look: impl FnOnce(&Leaderboard) -> Result<Response, Problem>,
+    ) -> Result<Response, Problem> {
+        let this = self.with_body_in_etag();
+        this.read_with_etag(api, |state, _| {
+            this.render(api, Validator::for_all_boards(state), || look(state))
+        })
+        .await
+    }
+
     /// The response, from the cache if it is a page, and its tag.
     fn render(
         &self,

@@ -1,6 +1,6 @@
 //! Refusals of the state machine, as problems for clients.
 
-use leaderboard_app_state::model::{BANS_MAX, Refusal};
+use leaderboard_app_state::model::{BANS_MAX, HIDDEN_PLAYERS_MAX, Refusal};
 use leaderboard_app_state::types::BoardId;
 
 use super::problem::{Code, Problem};
@@ -25,12 +25,19 @@ pub(crate) fn refusal_to_problem(refusal: Refusal, board: &BoardId) -> Problem {
                  `seasons` lists it."
             ),
         ),
-        R::OutOfBounds { score, delta } => (
-            Code::ScoreOutOfBounds,
-            format!(
-                "{delta} would exceed `bounds` or `submission_bounds` of the board; the current \
-                 score is {score}."
-            ),
+        R::OutOfBounds { score, delta } => {
+            // The record has 0 also for a player without a score.
+            let kept = if score.get() == 0 { "" } else { &format!("; the score stays {score}") };
+            (
+                Code::ScoreOutOfBounds,
+                format!(
+                    "{delta} is too low or too high for `bounds` or `submission_bounds` of the board{kept}."
+                ),
+            )
+        }
+        R::TooManyHidden => (
+            Code::TooManyPlayers,
+            format!("{HIDDEN_PLAYERS_MAX} players are hidden; unhide or erase one first."),
         ),
         R::TooManyBans => {
             (Code::TooManyPlayers, format!("There are {BANS_MAX} bans; lift one first."))
@@ -83,10 +90,14 @@ const fn fixed_explanation(refusal: Refusal) -> Option<(Code, &'static str)> {
         ),
         R::NameTaken => (
             Code::PlayerExists,
-            "Another player has the new name, or it is banned; rename or remove that one.",
+            "Another player has the new name, or it is banned or hidden; rename or remove that one.",
         ),
         R::PlayerBanned => (Code::PlayerBanned, "The player is banned."),
         R::NotBanned => (Code::UnknownPlayer, "The player is not banned."),
+        R::NotHidden => (
+            Code::UnknownPlayer,
+            "Nothing is hidden in this way. A hidden player and a hidden score are unhidden separately.",
+        ),
         R::MetadataTooLong => (
             Code::MetadataTooLong,
             "`metadata` is longer than the `metadata_bytes_max` of the board.",

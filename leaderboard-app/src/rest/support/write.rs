@@ -12,7 +12,7 @@ use leaderboard_app_state::idempotency::IdempotencyKey;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::condition::Condition;
 use leaderboard_app_state::model::{
-    self, ALL_TIME_ONLY, Action, Applied, Command, Outcome, Outcomes, Provenance, Refusal, Since,
+    self, Action, Applied, Command, Outcome, Outcomes, Provenance, Refusal, Since, Version,
 };
 use leaderboard_app_state::types::{self, BoardId};
 use raft_grpc::{Consistency, LogIndex, LogPosition, ReadGuard};
@@ -26,7 +26,7 @@ use super::problem::{Code, Problem};
 use super::refusal::{not_understood, refusal_to_problem};
 use super::request::{Deadline, MediaType};
 use super::response::{json, mark_replayed, set_position_headers};
-use super::{etag, request};
+use super::{etag, request, spelling};
 
 /// XXH3 folds its seed into a shorter input, so that other inputs give the same hash with other seeds.
 const SEEDED_BYTES_MIN: usize = 17;
@@ -36,7 +36,7 @@ const SEEDED_BYTES_MIN: usize = 17;
 pub(crate) struct WriteOptions {
     pub(crate) key: Option<IdempotencyKey>,
     since: Option<Since>,
-    condition: Condition,
+    pub(crate) condition: Condition,
     pub(crate) deadline: Deadline,
     token: Option<Arc<PlayerToken>>,
     audit: Audit,
@@ -144,6 +144,22 @@ impl WriteOptions {
         state.map_err(Problem::from_read_before_write)
     }
 
+    /// A state that has this change, for more details in its answer. If there is none in time, the answer
+    /// lacks them: the change is made, so that must not look like a failure.
+    pub(crate) async fn read_after<'a>(
+        &self,
+        api: &'a Api,
+        change: &WriteResult,
+    ) -> Option<ReadGuard<'a, Leaderboard>> {
+        api.raft
+            .read_within(
+                Consistency::AtLeast(change.position().index),
+                self.deadline.remaining() / 2,
+            )
+            .await
+            .ok()
+    }
+
     /// Proposes the action, and waits until it is committed and applied.
     pub(crate) async fn propose(
         &self,
@@ -176,11 +192,14 @@ impl WriteOptions {
                 Some(api.memory.reserve_for_write(&api.raft, &action, key, self.deadline).await?)
             }
         };
+        let claimed_name =
+            self.token.as_ref().and_then(|it| spelling::display_name(it.display_name()?).ok());
         let mut command = Command::from(action);
         (command.key, command.since) = (self.key.as_ref().map(IdempotencyKey::as_str), self.since);
         (command.condition, command.veto) =
             (self.condition.clone(), veto.as_ref().map(|it| it.refusal));
         command.provenance = self.audit.provenance();
+        command.claimed_name = claimed_name.as_deref();
         let decided = self.commit(api, &command).await?;
         match veto.filter(|veto| decided.response.outcome() == Err(veto.refusal)) {
             Some(veto) => Err(decided.add_position_to_problem(veto.problem)),
@@ -189,22 +208,19 @@ impl WriteOptions {
     }
 
     async fn commit(&self, api: &Api, command: &Command<'_>) -> Result<WriteResult, Problem> {
-        let is_old_data = matches!(
-            command.action,
-            Action::Restore { .. } | Action::Submit { season: Some(ALL_TIME_ONLY), .. }
-        );
+        let needed = command.action.version_needed();
         // An older version would lose these, and nothing else.
         let version = match command.since.is_some()
-            || is_old_data
+            || command.claimed_name.is_some()
+            || needed > Version::BASE
             || command.provenance != Provenance::default()
         {
             true => api.command_version.current(self.deadline.remaining()).await,
             false => Ok(api.command_version.at_least()),
         };
         let version = version.map_err(Problem::from_read_before_write)?;
-        if is_old_data && !version.takes_old_data() {
-            let detail = "A member still runs release 0.1.1, which cannot do this. Finish the upgrade first.";
-            return Err(Problem::client_error(Code::NodesDiffer, detail));
+        if version < needed {
+            return Err(Problem::upgrade_first());
         }
         let bytes = command.encode(version);
         let has_key = self.key.is_some();

@@ -58,16 +58,20 @@ pub enum Role {
     Submit,
     /// Read, and take backups
     Backup,
+    /// Read rankings; find, correct, hide and ban players
+    Moderate,
     /// Everything, including changes of boards and members
     Admin,
 }
 
 impl Role {
-    pub(super) const fn scope(self) -> Scope {
+    /// A moderator has none: even `read` has metrics and exports.
+    pub(super) const fn scope(self) -> Option<Scope> {
         match self {
-            Self::Read | Self::Backup => Scope::Read,
-            Self::Submit => Scope::Submit,
-            Self::Admin => Scope::Admin,
+            Self::Moderate => None,
+            Self::Read | Self::Backup => Some(Scope::Read),
+            Self::Submit => Some(Scope::Submit),
+            Self::Admin => Some(Scope::Admin),
         }
     }
 }
@@ -143,7 +147,7 @@ impl Key {
         };
         let name = validate_name(name)?.into();
         let role = Role::from_str(scope, false);
-        let role = role.map_err(|_| "a scope is read, submit, backup or admin")?;
+        let role = role.map_err(|_| "a scope is read, submit, backup, moderate or admin")?;
         let hash = hash.strip_prefix(HASH_PREFIX).and_then(parse_hex_hash);
         let hash = hash.ok_or("a hash is `sha256:` and 64 hexadecimal digits")?;
         Ok(Self { name, role, hash })
@@ -205,8 +209,9 @@ mod tests {
                     sha256:2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b\n";
         let second = format_key_line("ops", Scope::Admin, "other");
         let ring = KeyRing::parse(format!("{file}{second}").as_bytes()).unwrap();
-        let found =
-            |secret: &str| ring.find(secret.as_bytes()).map(|key| (&*key.name, key.role.scope()));
+        let found = |secret: &str| {
+            ring.find(secret.as_bytes()).map(|key| (&*key.name, key.role.scope().unwrap()))
+        };
         assert_eq!(found("secret"), Some(("game", Scope::Submit)));
         assert_eq!(found("other"), Some(("ops", Scope::Admin)));
         for nothing in ["", "Secret", "secret ", "game"] {

@@ -4,8 +4,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::builder::ArgPredicate;
 use clap::{Args, Subcommand};
 use followed_files::Followed;
+use serde_json::json;
 
 use super::keys::{Role, format_key_line, validate_name};
 use super::tokens::SigningKeys;
@@ -45,8 +47,22 @@ enum KeyCommand {
         #[arg(long, value_name = "NAME")]
         player: String,
         /// A board that the token may use; can be repeated
-        #[arg(long = "board", value_name = "NAME", default_value = "default")]
+        #[arg(
+            long = "board",
+            value_name = "NAME",
+            default_value = "default",
+            default_value_if("board_prefixes", ArgPredicate::IsPresent, None)
+        )]
         boards: Vec<String>,
+        /// Allow all boards whose names begin like this; can be repeated
+        #[arg(long = "board-prefix", value_name = "PREFIX")]
+        board_prefixes: Vec<String>,
+        /// Allow no scores
+        #[arg(long)]
+        read_only: bool,
+        /// The name that rankings show once the player has submitted a score
+        #[arg(long, value_name = "NAME")]
+        display_name: Option<String>,
     },
 }
 
@@ -77,10 +93,24 @@ pub fn run(args: &KeyArgs) -> Result<(String, String), String> {
         KeyCommand::NewSecret { name } => {
             (String::new(), format!("{name} HS256 {}", random_secret(SECRET_PREFIX)?))
         }
-        KeyCommand::Sign { token_keys, player, boards } => {
+        KeyCommand::Sign {
+            token_keys,
+            player,
+            boards,
+            board_prefixes,
+            read_only,
+            display_name,
+        } => {
+            let optional = [
+                ("board_prefixes", (!board_prefixes.is_empty()).then(|| json!(board_prefixes))),
+                ("read_only", read_only.then_some(json!(true))),
+                ("display_name", display_name.as_ref().map(|name| json!(name))),
+            ];
+            let given = optional.into_iter().filter_map(|(name, value)| Some((name, value?)));
+            let claims = given.chain([("sub", json!(player)), ("boards", json!(boards))]).collect();
             let keys = Followed::open(vec![token_keys.clone()], SigningKeys::from_files);
             let keys = keys.map_err(|why| why.to_string())?.current();
-            (String::new(), keys.sign(player, boards, TOKEN_LIFETIME)?)
+            (String::new(), keys.sign(claims, TOKEN_LIFETIME)?)
         }
     };
     Ok((for_people, format!("{line}\n")))

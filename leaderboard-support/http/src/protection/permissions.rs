@@ -28,8 +28,13 @@ impl PlayerToken {
     /// Checks the route and the board of a request.
     pub(super) fn authorize_route(&self, required: Requirement<'_>) -> Result<(), Denial> {
         match required.board.map(|board| percent_decode_str(board).collect::<Vec<_>>()) {
+            Some(_) if self.is_read_only() && !required.reads_rankings => {
+                Err(Denial::TokenForbids("only reads: it has `read_only`"))
+            }
             Some(board) if self.has_board(&board) => Ok(()),
-            Some(_) => Err(Denial::TokenForbids("does not have this board in `boards`")),
+            Some(_) => Err(Denial::TokenForbids(
+                "does not have this board in `boards` or `board_prefixes`",
+            )),
             None => Err(Denial::TokenForbids(
                 "only submits scores and reads the rankings of its boards; this needs an API key",
             )),

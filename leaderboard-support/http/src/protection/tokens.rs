@@ -15,7 +15,7 @@ use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
 use ring::digest::{SHA256, digest};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::keys::validate_name;
 use crate::hex;
@@ -91,7 +91,15 @@ pub(super) struct SigningKeys(Vec<Arc<SigningKey>>);
 #[derive(Deserialize)]
 struct Claims {
     sub: String,
-    boards: Vec<String>,
+    #[serde(default, deserialize_with = "present")]
+    boards: Option<Vec<String>>,
+    /// A claim of its own, because a board may have `*` in its name.
+    #[serde(default, deserialize_with = "present")]
+    board_prefixes: Option<Vec<String>>,
+    #[serde(default)]
+    read_only: bool,
+    /// Of any type: an unusable name must not cost the player a score.
+    display_name: Option<Value>,
     /// Seconds since 1970, perhaps with a fraction.
     exp: f64,
     nbf: Option<f64>,
@@ -161,7 +169,8 @@ impl SigningKeys {
                 Err(ErrorKind::InvalidSignature | ErrorKind::InvalidAlgorithm) => {}
                 Err(_) => {
                     return Err("needs `sub` (a string), `boards` (an array of strings) and \
-                        `exp` (a number). If it has them, `nbf` must be a number, and `aud` a \
+                        `exp` (a number). If it has them, `read_only` must be true or false, \
+                        `board_prefixes` an array of strings, `nbf` must be a number, and `aud` a \
                         string or an array of strings");
                 }
             }
@@ -170,15 +179,9 @@ impl SigningKeys {
     }
 
     /// Signs a token with the last key of the file.
-    pub(super) fn sign(
-        &self,
-        player: &str,
-        boards: &[String],
-        lifetime: Duration,
-    ) -> Result<String, String> {
+    pub(super) fn sign(&self, mut claims: Value, lifetime: Duration) -> Result<String, String> {
         let key = self.0.last().ok_or("the file has no key: `key new-secret` makes one")?;
-        let expiry = unix_time().saturating_add(lifetime).as_secs();
-        let claims = json!({ "sub": player, "boards": boards, "exp": expiry });
+        claims["exp"] = unix_time().saturating_add(lifetime).as_secs().into();
         let secret = EncodingKey::from_secret(key.secret.as_bytes());
         jsonwebtoken::encode(&Header::new(key.algorithm), &claims, &secret)
             .map_err(|why| format!("cannot sign the token: {why}"))
@@ -205,6 +208,8 @@ impl PlayerToken {
         let now = unix_time().as_secs_f64();
         if !claims.aud.as_ref().is_none_or(is_own_audience) {
             Err("is for another service: its `aud` is not `leaderboard`")
+        } else if claims.boards.is_none() && claims.board_prefixes.is_none() {
+            Err("needs `boards` or `board_prefixes` (an array of strings)")
         } else if claims.exp <= now {
             Err("has expired: get a new one from the game's server")
         } else if claims.exp >= EXPIRY_MAX {
@@ -221,7 +226,18 @@ impl PlayerToken {
     }
 
     pub(super) fn has_board(&self, board: &[u8]) -> bool {
-        self.claims.boards.iter().any(|own| own.as_bytes() == board)
+        let Claims { boards, board_prefixes, .. } = &self.claims;
+        boards.iter().flatten().any(|own| own.as_bytes() == board)
+            || board_prefixes.iter().flatten().any(|prefix| board.starts_with(prefix.as_bytes()))
+    }
+
+    pub(super) const fn is_read_only(&self) -> bool {
+        self.claims.read_only
+    }
+
+    /// The claim `display_name`, which is not checked yet.
+    pub fn display_name(&self) -> Option<&str> {
+        self.claims.display_name.as_ref()?.as_str()
     }
 
     /// The idempotency key under which this player's `key` is recorded. No other player can choose a

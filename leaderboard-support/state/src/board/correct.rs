@@ -1,5 +1,7 @@
 //! Corrections by an administrator: each affects one ranking or one player, and nothing else.
 
+use std::num::NonZeroU64;
+
 use super::{ApplyContext, BoardState, SeasonState, Submission, apply_score, player_place};
 use crate::bans::Bans;
 use crate::outcome::{Applied, Outcome, Refusal};
@@ -21,7 +23,7 @@ impl BoardState {
         if metadata.is_some_and(|it| it.len() > usize::from(self.rules.metadata_bytes_max)) {
             return Err(Refusal::MetadataTooLong);
         }
-        let rules = Rules { operator: Operator::Latest, ..self.rules.basic.clone() };
+        let mut rules = Rules { operator: Operator::Latest, ..self.rules.basic.clone() };
         let (standings, is_open) = match season {
             None => (&mut self.all_time, true),
             Some(name) => {
@@ -30,12 +32,17 @@ impl BoardState {
                 (&mut season.standings, is_open)
             }
         };
+        if !is_open && by.cluster.has_moderation() {
+            // An ended season keeps the players that it has beyond the capacity, such as unhidden ones.
+            rules.capacity =
+                rules.capacity.and_then(|it| NonZeroU64::new(it.get().max(standings.len())));
+        }
         let mut found = names.look_up(player);
         if !rules.bounds.hold(score) {
             let before = player_place(standings, found.number).map(|place| place.score);
             return Err(Refusal::OutOfBounds { score: before.unwrap_or_default(), delta: score });
         }
-        let applied = apply_score(standings, &rules, names, submission, &mut found, by.index);
+        let applied = apply_score(standings, &rules, names, submission, &mut found, by);
         drop_history_if_ended(standings, is_open);
         Ok(applied)
     }
@@ -73,7 +80,7 @@ impl BoardState {
         }
     }
 
-    /// Removes a player from all rankings. In a sealed season the row stays, without name and
+    /// Removes a player from all rankings. In a sealed season a ranked row stays, without name and
     /// metadata. Returns false if the player was on none.
     pub(crate) fn erase_player(
         &mut self,
@@ -85,7 +92,7 @@ impl BoardState {
         for SeasonState { standings, seal, .. } in &mut self.ended {
             let Some(place) = standings.player_place(number) else { continue };
             was_there = true;
-            if seal.is_some() {
+            if seal.is_some() && !standings.is_hidden(number) {
                 let placeholder = erased_player_name(place);
                 standings.set_metadata(number, name, None);
                 standings.rename(
@@ -125,7 +132,7 @@ impl BoardState {
         rankings.fold(false, |was_there, it| it.remove(number, name, by.index) | was_there)
     }
 
-    fn unsealed_season_mut(&mut self, name: &str) -> Result<&mut SeasonState, Refusal> {
+    pub(crate) fn unsealed_season_mut(&mut self, name: &str) -> Result<&mut SeasonState, Refusal> {
         let mut seasons = self.open.iter_mut().chain(&mut self.ended);
         let season = seasons.find(|season| season.matches_name_or_alias(name));
         let season = season.ok_or(Refusal::UnknownSeason)?;
@@ -154,7 +161,7 @@ mod tests {
     const DAY: u64 = 86_400_000;
 
     fn apply_context(index: u64) -> ApplyContext {
-        ApplyContext { index: LogIndex(index), now: Timestamp(index * DAY) }
+        ApplyContext::new(LogIndex(index), Timestamp(index * DAY), crate::version::Version::NEWEST)
     }
 
     fn submission(player: &str, score: i64) -> Submission<'_> {

@@ -10,9 +10,9 @@ use raft_state_machine::{LogIndex, Timestamp};
 
 use super::set_time::merge_scores;
 use super::{ApplyContext, BoardState, SeasonEnd, SeasonKind, SeasonState};
-use crate::calendar::{Span, Window};
+use crate::board_rules::Rules;
+use crate::calendar::Window;
 use crate::discard::drop_in_background;
-use crate::extra_rules::ExtraRules;
 use crate::outcome::Refusal;
 use crate::ranking::names::Names;
 use crate::rules::SeasonName;
@@ -61,8 +61,11 @@ impl BoardState {
         self.open_missing_seasons(by);
         let rules = self.rules.extra;
         let is_due =
-            |season: &&mut SeasonState| auto_seal_time(season, &rules).is_some_and(|at| at <= now);
-        self.ended.iter_mut().filter(is_due).for_each(|season| season.seal(by.index));
+            |season: &&mut SeasonState| season.auto_seal_time(&rules).is_some_and(|at| at <= now);
+        for season in self.ended.iter_mut().filter(is_due) {
+            season.seal(by.index);
+            self.last_seal = by.index;
+        }
         self.next_end = self.compute_season_deadline();
     }
 
@@ -83,13 +86,13 @@ impl BoardState {
             SeasonEnd::Open | SeasonEnd::Ended(_) => None,
         });
         let rules = self.rules.extra;
-        let seals = self.ended.iter().filter_map(|season| auto_seal_time(season, &rules));
+        let seals = self.ended.iter().filter_map(|season| season.auto_seal_time(&rules));
         ends.chain(seals).min().unwrap_or(Timestamp(u64::MAX))
     }
 
     pub(super) fn end_seasons(&mut self, is_over: impl Fn(&SeasonState) -> bool, now: Timestamp) {
         for mut season in self.open.extract_if(.., |season| is_over(season)) {
-            if season.standings.len() > 0 || self.version.keeps_empty_seasons() {
+            if season.standings.has_records() || self.version.keeps_empty_seasons() {
                 season.end(now);
                 self.ended.push(season);
             }
@@ -102,10 +105,10 @@ impl BoardState {
     fn prune_ended_seasons(&mut self) {
         let (kept, lists_empty) =
             (usize::from(self.rules.seasons_kept), self.version.keeps_empty_seasons());
-        let is_empty = |season: &SeasonState| lists_empty && season.standings.len() == 0;
+        let is_empty = |season: &SeasonState| lists_empty && !season.standings.has_records();
         let rules = self.rules.extra;
         for kind in SeasonKind::ALL {
-            let counts = |it: &SeasonState| it.kind == kind && auto_seal_time(it, &rules).is_none();
+            let counts = |it: &SeasonState| it.kind == kind && it.auto_seal_time(&rules).is_none();
             let of_kind = self.ended.iter().filter(|season| counts(season));
             let mut later_with_players = of_kind.clone().filter(|it| !is_empty(it)).count();
             let mut later = of_kind.count();
@@ -119,12 +122,6 @@ impl BoardState {
             };
             self.ended.extract_if(.., goes).for_each(drop_in_background);
         }
-    }
-
-    /// The day, week or month of this moment.
-    pub(super) fn calendar_span_at(&self, window: Window, now: Timestamp) -> Span {
-        let rules = self.rules.extra;
-        window.local_span_at(now, rules.utc_offset_minutes, rules.week_start)
     }
 
     /// Begins the seasons that the rules ask for.
@@ -147,7 +144,7 @@ impl BoardState {
     }
 
     fn begin_calendar_season(&mut self, window: Window, by: ApplyContext) {
-        let span = self.calendar_span_at(window, by.now);
+        let span = self.rules.span_at(window, by.now);
         let until = SeasonEnd::Planned(span.until);
         // A season that was sealed before its time was over stays, and the rest gets a number.
         let mut name = span.label.clone();
@@ -176,28 +173,25 @@ impl BoardState {
 
     fn begin_season(&mut self, mut season: SeasonState, index: LogIndex) {
         season.standings.start_history_at(index);
-        self.has_reopened |= season.standings.len() > 0;
+        self.has_reopened |= season.standings.has_records();
         self.open.push(season);
     }
 
     /// Moves the open days, weeks and months to the new calendar. One that is ahead of it hands its
     /// scores to the season of the present, which opens again. If that is sealed or gone, the one
-    /// ahead keeps its end, unless nothing has happened yet.
+    /// ahead keeps its end, unless nothing has happened yet. Returns the seasons that were ahead, and are gone.
     pub(super) fn follow_calendar(
         &mut self,
-        before: &ExtraRules,
+        before: &Rules,
         names: &mut Names,
         by: ApplyContext,
-    ) {
-        let rules = self.rules.extra;
-        if (before.utc_offset_minutes, before.week_start)
-            == (rules.utc_offset_minutes, rules.week_start)
-        {
-            return;
+    ) -> Vec<Arc<str>> {
+        let mut merged = Vec::new();
+        if before.has_same_calendar(&self.rules) {
+            return merged;
         }
         for window in Window::ALL {
-            let (span, kind) =
-                (self.calendar_span_at(window, by.now), SeasonKind::Calendar(window));
+            let (span, kind) = (self.rules.span_at(window, by.now), SeasonKind::Calendar(window));
             let Some(at) = self.open.iter().position(|season| season.kind == kind) else {
                 continue;
             };
@@ -215,11 +209,14 @@ impl BoardState {
                 self.begin_season(season, by.index);
                 let season = self.open.last_mut().expect("it has just begun");
                 merge_scores(&mut season.standings, &ahead.standings, &self.rules, names, by);
+                merged.push(Arc::clone(&ahead.name));
                 drop_in_background(ahead);
-            } else if season.standings.len() == 0 && self.ended.iter().all(|it| it.kind != kind) {
-                self.open.remove(at);
+            } else if !season.standings.has_records() && self.ended.iter().all(|it| it.kind != kind)
+            {
+                merged.push(self.open.remove(at).name);
             }
         }
+        merged
     }
 
     fn set_named_season(&mut self, name: Option<SeasonName>) {
@@ -265,6 +262,7 @@ impl BoardState {
             (SeasonAction::Seal, Some(at)) => {
                 self.version = Version::V5;
                 self.ended[at].seal(by.index);
+                self.last_seal = by.index;
             }
             (SeasonAction::Reopen, Some(at)) if is_named(season) && season.seal.is_none() => {
                 let name = SeasonName::new(&season.name).map_err(|_| Refusal::SeasonState)?;
@@ -280,11 +278,12 @@ impl BoardState {
         Ok(())
     }
 
-    /// Makes a change, and records the seasons that it ends or discards.
+    /// Makes a change, and records the seasons that it ends or discards. `change` returns those
+    /// whose scores it has moved: nothing of them is discarded.
     pub(crate) fn track_season_changes(
         &mut self,
         by: ApplyContext,
-        change: impl FnOnce(&mut Self) -> Result<(), Refusal>,
+        change: impl FnOnce(&mut Self) -> Result<Vec<Arc<str>>, Refusal>,
     ) -> Result<(), Refusal> {
         self.roll_over_seasons(by);
         let names = |seasons: &[SeasonState]| -> BTreeSet<Arc<str>> {
@@ -292,10 +291,14 @@ impl BoardState {
         };
         let all = |board: &Self| &names(&board.open) | &names(&board.ended);
         let (were_open, were_there) = (names(&self.open), all(self));
-        change(self)?;
+        let merged = change(self)?;
         let effects = Effects {
             ended: were_open.difference(&names(&self.open)).cloned().collect(),
-            discarded: were_there.difference(&all(self)).cloned().collect(),
+            discarded: were_there
+                .difference(&all(self))
+                .filter(|it| !merged.contains(it))
+                .cloned()
+                .collect(),
         };
         if effects != Effects::default() {
             (self.version, self.effects) = (Version::V5, (by.index, Arc::new(effects)));
@@ -309,11 +312,4 @@ impl BoardState {
         (self.version.extends_boards() && self.created <= index && *last <= index)
             .then(|| if *last == index { Effects::clone(effects) } else { Effects::default() })
     }
-}
-
-/// When the rules seal a season that has ended, and has no seal.
-fn auto_seal_time(season: &SeasonState, rules: &ExtraRules) -> Option<Timestamp> {
-    let SeasonEnd::Ended(end) = season.until else { return None };
-    let grace = rules.seal_after_seconds.filter(|_| season.seal.is_none())?;
-    Some(Timestamp(end.0.saturating_add(u64::from(grace) * 1000)))
 }

@@ -6,6 +6,7 @@ use raft_state_machine::{LogIndex, Timestamp};
 
 use crate::calendar::Window;
 use crate::encoding::digest::Digest;
+use crate::extra_rules::ExtraRules;
 use crate::ranking::names::Names;
 use crate::ranking::standings::{Scope, Scores, Standings};
 use crate::rules::Rules;
@@ -107,7 +108,14 @@ impl SeasonState {
 
     /// Makes the ranks final, unless they are.
     pub(crate) fn seal(&mut self, index: LogIndex) {
-        self.seal.get_or_insert(Seal { index, digest: self.standings.digest() });
+        self.seal.get_or_insert(Seal { index, digest: self.standings.ranked_digest() });
+    }
+
+    /// When the rules seal a season that has ended, and has no seal.
+    pub(super) fn auto_seal_time(&self, rules: &ExtraRules) -> Option<Timestamp> {
+        let SeasonEnd::Ended(end) = self.until else { return None };
+        let grace = rules.seal_after_seconds.filter(|_| self.seal.is_none())?;
+        Some(Timestamp(end.0.saturating_add(u64::from(grace) * 1000)))
     }
 
     pub(crate) const fn has_ended(&self) -> bool {
@@ -132,7 +140,7 @@ impl SeasonState {
 /// A read-only view of a season.
 #[derive(Clone, Copy, Debug)]
 pub struct Season<'a> {
-    state: &'a SeasonState,
+    pub(super) state: &'a SeasonState,
     names: &'a Names,
 }
 

@@ -23,7 +23,7 @@ impl BoardState {
         if early.is_empty() {
             return self.roll_over_seasons(by);
         }
-        let labels = Window::ALL.map(|window| self.calendar_span_at(window, by.now).label);
+        let labels = Window::ALL.map(|window| self.rules.span_at(window, by.now).label);
         for season in self.ended.iter_mut().filter(|season| season.seal.is_none()) {
             if let SeasonKind::Calendar(window) = season.kind
                 && season.has_calendar_label(&labels[window as usize])
@@ -50,7 +50,7 @@ pub(super) fn merge_scores(
     by: ApplyContext,
 ) {
     let texts = names.name_store().clone();
-    let mut rows: Vec<_> = gathered.rows_after(&texts, 0).collect();
+    let mut rows: Vec<_> = gathered.all_records(&texts).collect();
     rows.sort_unstable_by_key(|row| row.place.seq);
     for row in rows {
         let mut player = names.look_up(row.player);
@@ -60,7 +60,16 @@ pub(super) fn merge_scores(
         let next = rules.next_score(previous, score).filter(|next| rules.bounds.hold(*next));
         if next.is_some() {
             let submission = Submission { player: row.player, score, metadata: row.metadata };
-            apply_score(into, rules, names, &submission, &mut player, by.index);
+            // Hidden at once, so that it evicts nobody.
+            let by =
+                ApplyContext { score_time: row.time, is_player_hidden: row.hidden_by.any(), ..by };
+            apply_score(into, rules, names, &submission, &mut player, by);
+            let Some(number) = player.number else { continue };
+            into.change_hiding((number, row.player), by.index, |it| {
+                it.player = row.hidden_by.player;
+                it.ban |= row.hidden_by.ban;
+                it.score = row.hidden_by.score.or(it.score.take());
+            });
         }
     }
 }
@@ -101,7 +110,7 @@ mod tests {
 
         fn next_apply_context(&mut self, now: u64) -> ApplyContext {
             self.index += 1;
-            ApplyContext { index: LogIndex(self.index), now: Timestamp(now) }
+            ApplyContext::new(LogIndex(self.index), Timestamp(now), crate::version::Version::NEWEST)
         }
 
         fn submit(&mut self, now: u64, player: &str, score: i64) {

@@ -21,7 +21,7 @@ fn submission(player: &str, points: i64) -> Submission<'_> {
 }
 
 fn apply_context(index: u64, now: u64) -> ApplyContext {
-    ApplyContext { index: LogIndex(index), now: Timestamp(now) }
+    ApplyContext::new(LogIndex(index), Timestamp(now), crate::version::Version::NEWEST)
 }
 
 fn new_board(rules: &Rules) -> (BoardState, Names) {
@@ -172,14 +172,18 @@ fn rejected_score_changes_no_ranking() {
     let (mut board, mut names) = new_board(&rules);
     let mut submit = |index: u64, day: u64, points, metadata| {
         let now = Timestamp(day * 24 * HOUR);
-        board.roll_over_seasons(ApplyContext { index: LogIndex(index), now });
+        board.roll_over_seasons(ApplyContext::new(
+            LogIndex(index),
+            now,
+            crate::version::Version::NEWEST,
+        ));
         let submission = Submission { metadata, ..submission("a", points) };
         let before = board.digest();
         let outcome = board.submit(
             &mut names,
             &submission,
             None,
-            ApplyContext { index: LogIndex(index), now },
+            ApplyContext::new(LogIndex(index), now, crate::version::Version::NEWEST),
         );
         (outcome, board.digest() != before)
     };
@@ -273,7 +277,7 @@ fn ranking_rules_are_immutable_on_non_empty_board() {
     );
     assert_eq!(
         board.change_rules(&mut names, &dense.clone().into(), Version::V1, apply_context(5, 0)),
-        Ok(())
+        Ok(Vec::new())
     );
     assert_eq!(board.digest(), digest);
     let mut of_votes = BoardState::default_board();
@@ -326,7 +330,7 @@ fn capacity_reduction_respects_eviction_limit() {
         board.change_rules(&mut names, &change.into(), version, apply_context(3, 0))
     };
     assert_eq!(keep(2, Version::V1), Err(Refusal::TooManyEvictions));
-    assert_eq!(keep(2, Version::V2), Ok(()));
+    assert_eq!(keep(2, Version::V2), Ok(Vec::new()));
     let left = scores_by_player(board.view(&names).all_time());
     assert_eq!(left.into_keys().collect::<Vec<_>>(), ["a", "b"]);
 }

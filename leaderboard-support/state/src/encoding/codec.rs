@@ -3,7 +3,7 @@
 
 use bytes::BufMut;
 
-use crate::types::Score;
+use crate::types::{Score, is_line};
 
 /// An error in the bytes to decode. It does not say where the error is, because nobody could act on
 /// that: such bytes come from a bug or from a newer version.
@@ -82,6 +82,24 @@ impl<'a> Reader<'a> {
     pub(crate) fn read_short_string(&mut self) -> Result<&'a str, DecodeError> {
         let len = usize::from(self.u8()?);
         self.read_utf8(len)
+    }
+
+    /// Reads a short string of 1 to `bytes_max` bytes without control characters.
+    pub(crate) fn read_line(&mut self, bytes_max: usize) -> Result<&'a str, DecodeError> {
+        let text = Some(self.read_short_string()?).filter(|text| is_line(text, bytes_max));
+        text.ok_or(DecodeError::Damaged("a text is empty, too long, or not one line"))
+    }
+
+    /// The same, with `None` for an empty string.
+    pub(crate) fn read_optional_line(
+        &mut self,
+        bytes_max: usize,
+    ) -> Result<Option<&'a str>, DecodeError> {
+        if self.0.first() == Some(&0) {
+            self.u8().map(|_| None)
+        } else {
+            self.read_line(bytes_max).map(Some)
+        }
     }
 
     /// Reads a text that [`put_varint_bytes`] wrote, if it has at most `bytes_max` bytes.

@@ -7,7 +7,7 @@
 use raft_state_machine::{LogPosition, Timestamp};
 
 use super::Leaderboard;
-use crate::board::{ApplyContext, BoardState};
+use crate::board::{ApplyContext, BoardState, Season};
 use crate::idempotency::{Asked, Decision, Known, derive_per_score_key};
 use crate::log::codec::Logged;
 use crate::log::condition::Condition;
@@ -100,18 +100,52 @@ impl Leaderboard {
             let now = if back { now } else { now.max(self.time.at_log_time(timestamp)) };
             self.time.set(now, timestamp);
         }
-        let by = ApplyContext { index: position.index, now: self.time.at_log_time(timestamp) };
-        match command.veto {
-            Some(veto) => Outcomes::Single(Err(veto)),
-            None if !self.condition_holds(command) => {
-                Outcomes::Single(Err(Refusal::ConditionFailed))
-            }
-            None => {
-                let outcomes = self.execute(&command.action, *version, by);
-                self.update_stagings(&command.action, &outcomes, by);
-                outcomes
-            }
+        let by = ApplyContext::new(position.index, self.time.at_log_time(timestamp), self.version);
+        if let Some(refusal) = command.veto.or_else(|| self.refusal(command, by)) {
+            return Outcomes::Single(Err(refusal));
         }
+        let mut outcomes = self.execute(&command.action, *version, by);
+        self.update_display_names(command, &mut outcomes, by);
+        self.update_stagings(&command.action, &outcomes, by);
+        self.audit_seals(command.action.board(), by.index);
+        outcomes
+    }
+
+    /// The refusals that need the whole state, which a board that is being restored does not have.
+    fn refusal(&self, command: &Command<'_>, by: ApplyContext) -> Option<Refusal> {
+        match command.action {
+            _ if !self.condition_holds(command) && !self.score_matches(command, by) => {
+                Some(Refusal::ConditionFailed)
+            }
+            Action::Vote { .. } | Action::Submit { .. } | Action::Restore { .. } => None,
+            // Snapshots of such a state have no place for it.
+            ref action if action.version_needed() > self.version => Some(Refusal::Unreadable),
+            Action::HidePlayer { player, .. } if !self.knows_player(player) => {
+                Some(Refusal::UnknownPlayer)
+            }
+            Action::UnhidePlayer { player } if !self.hidden.contains(player) => {
+                Some(Refusal::NotHidden)
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether the command is a correction whose condition names the score that it would replace.
+    fn score_matches(&self, command: &Command<'_>, by: ApplyContext) -> bool {
+        let Action::SetScore { board, season, score } = command.action else { return false };
+        let scores =
+            self.boards.get(board).map(|it| it.view(&self.names)).and_then(|board| match season {
+                None => Some(board.all_time()),
+                Some(name) => {
+                    // The alias of a season that is about to end would come to mean the next one.
+                    let stays = |it: &Season<'_>| {
+                        it.name() == name || it.until().is_none_or(|end| end > by.now)
+                    };
+                    board.season(name).filter(stays).map(Season::scores)
+                }
+            });
+        by.cluster.has_moderation()
+            && command.condition.matches_digest(scores.map(|it| it.score_digest(score.player)))
     }
 
     /// Whether the condition holds for the board that the action is about, or for all of them. What

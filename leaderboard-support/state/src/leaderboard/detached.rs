@@ -14,6 +14,7 @@ use raft_state_machine::{LogIndex, Timestamp};
 use super::Leaderboard;
 use crate::bans::Bans;
 use crate::board::{ApplyContext, Board, BoardState, SeasonAction};
+use crate::hiding::HiddenPlayers;
 use crate::log::batch::EntryId;
 use crate::log::codec::Logged;
 use crate::log::model::{ALL_TIME_ONLY, Action};
@@ -39,6 +40,8 @@ pub struct DetachedBoard {
     displaced: u64,
     /// The players whose last ban is undone.
     pardoned: BTreeSet<String>,
+    /// The players whose last hiding is undone.
+    unhidden: BTreeSet<String>,
 }
 
 impl DetachedBoard {
@@ -58,6 +61,7 @@ impl DetachedBoard {
             refused: 0,
             displaced: 0,
             pardoned: BTreeSet::new(),
+            unhidden: BTreeSet::new(),
         }
     }
 
@@ -71,9 +75,15 @@ impl DetachedBoard {
         self.state.board(&self.id).expect(STAYS)
     }
 
-    /// Notes a ban that the board does not follow, so that no later change applies it.
-    pub fn pardon(&mut self, player: &str) {
-        self.pardoned.insert(player.to_owned());
+    /// Notes a ban or a hiding that the board does not follow, so that no later change applies it.
+    /// Returns false for any other action.
+    pub fn pardon(&mut self, action: &Action<'_>) -> bool {
+        match *action {
+            Action::Ban { player } => self.pardoned.insert(player.to_owned()),
+            Action::HidePlayer { player, .. } => self.unhidden.insert(player.to_owned()),
+            _ => return false,
+        };
+        true
     }
 
     /// Follows an entry that `cluster` has just applied, with this response.
@@ -91,6 +101,7 @@ impl DetachedBoard {
             (context_of(cluster, entry), &logged.command.action, cluster.bans.clone());
         match action {
             Action::Ban { player } => self.pardoned.retain(|it| it != player),
+            Action::HidePlayer { player, .. } => self.unhidden.retain(|it| it != player),
             Action::RenamePlayer { .. } | Action::ChangeSeason { .. } => {
                 for player in &self.pardoned {
                     bans.remove(player);
@@ -98,8 +109,17 @@ impl DetachedBoard {
             }
             _ => {}
         }
-        for change in later_changes(&self.id, self.merges, &bans, action, &response.outcomes) {
-            self.redo(&change, logged.version, by);
+        for change in later_changes(
+            &self.id,
+            self.merges,
+            (&bans, &cluster.hidden),
+            action,
+            &response.outcomes,
+        ) {
+            if !matches!(change, Action::HidePlayer { player, .. } if self.unhidden.contains(player))
+            {
+                self.redo(&change, logged.version, by);
+            }
         }
     }
 
@@ -114,6 +134,9 @@ impl DetachedBoard {
     pub(super) fn redo(&mut self, action: &Action<'_>, version: Version, by: ApplyContext) {
         // Otherwise a season could end before the banned players have left it.
         let by = if self.merges { by } else { ApplyContext { now: Timestamp(0), ..by } };
+        if let Action::Unban { player } = action {
+            self.state.bans.insert(player);
+        }
         match (action, self.state.execute(action, version, by).as_slice()[0]) {
             // In the cluster, the name was free. From now on it means the renamed player.
             (&Action::RenamePlayer { to, .. }, Err(Refusal::NameTaken)) => {
@@ -121,7 +144,7 @@ impl DetachedBoard {
                 self.state.execute(&Action::RemovePlayer { board: None, player: to }, version, by);
                 self.state.execute(action, version, by);
             }
-            (_, Ok(_) | Err(Refusal::UnknownPlayer)) => {}
+            (_, Ok(_) | Err(Refusal::UnknownPlayer | Refusal::NotHidden)) => {}
             (_, Err(_)) => self.refused += 1,
         }
         if self.state.bans.len() > 0 {
@@ -129,7 +152,7 @@ impl DetachedBoard {
         }
     }
 
-    /// Applies the bans that `cluster` has after this entry. Returns the conflicts: what the board has
+    /// Applies the bans and hidings that `cluster` has after this entry. Returns the conflicts: what the board has
     /// lost that an operator would expect it to have.
     pub fn reconcile(&mut self, cluster: &Leaderboard, entry: EntryId) -> Vec<String> {
         self.reconcile_at(cluster, context_of(cluster, entry))
@@ -139,6 +162,12 @@ impl DetachedBoard {
         let board = self.state.boards.get_mut(&self.id).expect(STAYS);
         board.has_reopened = true;
         board.remove_banned(&self.state.names, &cluster.bans, by);
+        board.reconcile_hiding(
+            &self.state.names,
+            &cluster.hidden,
+            (!self.merges).then_some(&cluster.bans),
+            by,
+        );
         let counts = [
             ("the restored rules refuse later scores or changes", self.refused),
             ("players go because another player has got their name", self.displaced),
@@ -171,18 +200,19 @@ impl DetachedBoard {
     }
 }
 
-const fn context_of(cluster: &Leaderboard, entry: EntryId) -> ApplyContext {
-    ApplyContext {
-        index: LogIndex(entry.index),
-        now: cluster.time.at_log_time(Timestamp(entry.time_ms)),
-    }
+fn context_of(cluster: &Leaderboard, entry: EntryId) -> ApplyContext {
+    ApplyContext::new(
+        LogIndex(entry.index),
+        cluster.time.at_log_time(Timestamp(entry.time_ms)),
+        cluster.version,
+    )
 }
 
 /// The parts of an action with these outcomes that reach the board. Each has at most one score.
 pub(super) fn later_changes<'a>(
     board: &BoardId,
     merges: bool,
-    bans: &'a Bans,
+    (bans, hidden): (&'a Bans, &HiddenPlayers),
     action: &Action<'a>,
     outcomes: &Outcomes,
 ) -> Vec<Action<'a>> {
@@ -190,6 +220,15 @@ pub(super) fn later_changes<'a>(
         return Vec::new();
     }
     let (outcomes, first) = (outcomes.as_slice(), outcomes.as_slice()[0]);
+    // The board does not know who was hidden before it was detached.
+    let with_hiding = |score: Action<'a>| {
+        let player = score.scores()[0].player;
+        hidden
+            .contains(player)
+            .then_some(Action::HidePlayer { player, reason: "hidden" })
+            .into_iter()
+            .chain([score])
+    };
     let reaches = match action {
         Action::RemovePlayer { .. } => {
             matches!(first, Ok(_) | Err(Refusal::UnknownPlayer | Refusal::UnknownBoard))
@@ -205,8 +244,11 @@ pub(super) fn later_changes<'a>(
             let season = season.filter(|it| *it == ALL_TIME_ONLY);
             let counted = scores.iter().zip(outcomes).filter(|it| it.1.is_ok());
             return counted
-                .map(|it| Action::Submit { board, season, scores: vec![*it.0] })
+                .flat_map(|it| with_hiding(Action::Submit { board, season, scores: vec![*it.0] }))
                 .collect();
+        }
+        Action::Vote { .. } | Action::SetScore { .. } if first.is_ok() => {
+            return with_hiding(action.clone()).collect();
         }
         // The season has lost the players who were banned at that moment.
         &Action::ChangeSeason { board, season, action: SeasonAction::Reopen } if first.is_ok() => {
@@ -223,11 +265,18 @@ pub(super) fn later_changes<'a>(
         | Action::SetScore { .. }
         | Action::RemoveFromSeason { .. }
         | Action::Ban { .. }
+        | Action::Unban { .. }
+        | Action::HidePlayer { .. }
+        | Action::UnhidePlayer { .. }
+        | Action::HideScores { .. }
+        | Action::UnhideScores { .. }
+        | Action::RenewZone { .. }
         | Action::Turn
         | Action::SetTime { .. } => first.is_ok(),
         Action::DeleteBoard { .. }
         | Action::Restore { .. }
-        | Action::Unban { .. }
+        | Action::SetDisplayName { .. }
+        | Action::Note { .. }
         | Action::Compare { .. }
         | Action::TrimKeys { .. }
         | Action::RaiseVersion => false,

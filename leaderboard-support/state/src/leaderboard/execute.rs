@@ -8,19 +8,36 @@ use crate::board::{ApplyContext, BoardState, SeasonAction, Submission};
 use crate::board_rules::RulesChange;
 use crate::discard::drop_in_background;
 use crate::encoding::digest::Mark;
+use crate::hiding::HiddenPlayers;
 use crate::log::change::Presence;
 use crate::log::model::{ALL_TIME_ONLY, Action};
 use crate::log::response::Outcomes;
 use crate::outcome::{Applied, Outcome, Refusal};
-use crate::ranking::names::Names;
+use crate::ranking::names::{DisplayName, Names};
 use crate::ranking::standings::Standings;
 use crate::rules::Rules;
 use crate::types::BoardId;
 use crate::version::Version;
+use crate::zone::Zone;
 
 /// How many scores of a request are looked up together before they count. What they need must fit
 /// into the processor's cache.
 const READ_AHEAD: usize = 64;
+
+/// The players whose scores are refused, or count out of sight.
+#[derive(Clone, Copy)]
+pub(super) struct Sanctions<'a>(&'a Bans, &'a HiddenPlayers);
+
+impl Sanctions<'_> {
+    /// The context for a score of this player. Every score passes here.
+    fn admit(self, player: &str, by: ApplyContext) -> Result<ApplyContext, Refusal> {
+        let Self(bans, hidden) = self;
+        if bans.contains(player) {
+            return Err(Refusal::PlayerBanned);
+        }
+        Ok(ApplyContext { is_player_hidden: hidden.contains(player), ..by })
+    }
+}
 
 impl Leaderboard {
     /// Executes the action of a command of this version.
@@ -59,23 +76,30 @@ impl Leaderboard {
             Action::RenamePlayer { player, to } => self.rename_player(player, to, by),
             Action::Ban { player } => self.ban(player, by),
             Action::Unban { player } => self.unban(player, by),
-            Action::Turn => {
-                self.collector.request_collection();
-                self.move_seasons(by, |board, _| board.roll_over_seasons(by))
+            Action::HidePlayer { player, reason } => self.hide_player(player, Some(reason), by),
+            Action::UnhidePlayer { player } => self.hide_player(player, None, by),
+            Action::HideScores { board, season, player, reason } => {
+                self.hide_scores((board, season), player, Some(reason), by)
             }
+            Action::UnhideScores { board, season, player } => {
+                self.hide_scores((board, season), player, None, by)
+            }
+            Action::SetDisplayName { player, name } => {
+                let name = name.map(|text| DisplayName { text, is_claim: false });
+                Ok(Applied::DisplayNameSet(self.set_display_name(player, name, by)))
+            }
+            Action::Turn => self.turn(by),
             Action::SetTime { .. } => {
                 self.move_seasons(by, |board, names| board.set_time(names, by))
             }
-            Action::Compare { before } => {
-                let now = Mark { index: by.index, digest: self.digest() };
-                self.agreement.compare(before, now);
-                Ok(Applied::Done)
-            }
+            Action::RenewZone { ref zone } => self.renew_zone(zone, version, by),
+            Action::Compare { before } => self.compare(before, by),
             Action::TrimKeys { through, count } => {
                 self.keys.trim(through, count);
                 Ok(Applied::Done)
             }
             Action::RaiseVersion => self.raise_version(version, by),
+            Action::Note { .. } => Ok(Applied::Done),
             Action::Restore { board, step } => self.restore_board(board, step, by),
         };
         if let Ok(Applied::PlayerRemoved(_) | Applied::PlayerRenamed(_) | Applied::Banned(_)) =
@@ -87,22 +111,20 @@ impl Leaderboard {
         Outcomes::Single(outcome)
     }
 
-    /// The board, ready for the changes of this entry, the names of all players, and the bans.
-    fn board_for_write(
+    /// The board, ready for the changes of this entry, the names of all players, and their sanctions.
+    pub(super) fn board_for_write(
         &mut self,
         board: &str,
         by: ApplyContext,
-    ) -> Result<(&mut BoardState, &mut Names, &Bans), Refusal> {
+    ) -> Result<(&mut BoardState, &mut Names, Sanctions<'_>), Refusal> {
         let board = self.boards.get_mut(board).ok_or(Refusal::UnknownBoard)?;
         board.roll_seasons_and_attach_history(&self.recent, &self.names, &self.bans, by);
-        Ok((board, &mut self.names, &self.bans))
+        Ok((board, &mut self.names, Sanctions(&self.bans, &self.hidden)))
     }
 
     fn vote(&mut self, board: &str, vote: &Submission<'_>, by: ApplyContext) -> Outcome {
-        let (board, names, bans) = self.board_for_write(board, by)?;
-        if bans.contains(vote.player) {
-            return Err(Refusal::PlayerBanned);
-        }
+        let (board, names, sanctions) = self.board_for_write(board, by)?;
+        let by = sanctions.admit(vote.player, by)?;
         board.submit(names, vote, None, by).map(|applied| match applied {
             // A vote that lowers the score counts like any other.
             Applied::Improved(receipt) | Applied::NotImproved(receipt) => Applied::Voted(receipt),
@@ -118,26 +140,27 @@ impl Leaderboard {
         version: Version,
         by: ApplyContext,
     ) -> Result<Vec<Outcome>, Refusal> {
-        let (board, names, bans) = self.board_for_write(board, by)?;
+        let (board, names, sanctions) = self.board_for_write(board, by)?;
         if season == Some(ALL_TIME_ONLY) && version.takes_old_data() {
+            let by = ApplyContext { score_time: None, ..by }; // The scores are older than their import.
             let seasons = std::mem::take(&mut board.open);
-            let outcomes = Self::submit_each((board, names, bans), None, scores, by);
+            let outcomes = Self::submit_each((board, names, sanctions), None, scores, by);
             board.open = seasons;
             return Ok(outcomes);
         }
         let open = |name| board.find_open_season(name).ok_or(Refusal::SeasonNotOpen);
         let season = season.map(open).transpose()?;
-        Ok(Self::submit_each((board, names, bans), season, scores, by))
+        Ok(Self::submit_each((board, names, sanctions), season, scores, by))
     }
 
     fn submit_each(
-        (board, names, bans): (&mut BoardState, &mut Names, &Bans),
+        (board, names, sanctions): (&mut BoardState, &mut Names, Sanctions<'_>),
         season: Option<usize>,
         scores: &[Submission<'_>],
         by: ApplyContext,
     ) -> Vec<Outcome> {
         if let [score] = scores
-            && !bans.contains(score.player)
+            && let Ok(by) = sanctions.admit(score.player, by)
         {
             return vec![board.submit(names, score, season, by)];
         }
@@ -145,10 +168,10 @@ impl Leaderboard {
         for some in scores.chunks(READ_AHEAD) {
             let players = board.look_up_players(names, some);
             for (score, player) in some.iter().zip(players) {
-                outcomes.push(match bans.contains(score.player) {
-                    true => Err(Refusal::PlayerBanned),
-                    false => board.submit_with_lookup(names, score, player, season, by),
-                });
+                let by = sanctions.admit(score.player, by);
+                outcomes.push(
+                    by.and_then(|by| board.submit_with_lookup(names, score, player, season, by)),
+                );
             }
         }
         outcomes
@@ -173,7 +196,7 @@ impl Leaderboard {
                 |board: &mut BoardState| board.change_rules(&mut self.names, rules, version, by);
             let changed = match version.extends_boards() {
                 true => board.track_season_changes(by, change),
-                false => change(board),
+                false => change(board).map(drop),
             };
             board.remove_banned(&self.names, &self.bans, by);
             if players(board) < before {
@@ -210,11 +233,34 @@ impl Leaderboard {
         action: SeasonAction,
         by: ApplyContext,
     ) -> Outcome {
-        let (board, names, bans) = self.board_for_write(board, by)?;
-        board.track_season_changes(by, |board| board.change_season(season, action, by))?;
-        board.remove_banned(names, bans, by);
+        let (board, names, sanctions) = self.board_for_write(board, by)?;
+        board.track_season_changes(by, |board| {
+            board.change_season(season, action, by).map(|()| Vec::new())
+        })?;
+        board.remove_banned(names, sanctions.0, by);
         self.collector.request_collection();
         Ok(Applied::SeasonChanged)
+    }
+
+    fn turn(&mut self, by: ApplyContext) -> Outcome {
+        self.collector.request_collection();
+        self.move_seasons(by, |board, _| board.roll_over_seasons(by))
+    }
+
+    fn renew_zone(&mut self, zone: &Zone, version: Version, by: ApplyContext) -> Outcome {
+        let change = RulesChange { zone: Some(Some(zone.clone())), ..RulesChange::default() };
+        self.move_seasons(by, |board, names| {
+            if board.rules.zone.as_ref().is_some_and(|own| own.name() == zone.name()) {
+                // The other rules were valid before.
+                let _ = board.change_rules(names, &change, version, by);
+            }
+        })
+    }
+
+    fn compare(&mut self, before: Option<Mark>, by: ApplyContext) -> Outcome {
+        let now = Mark { index: by.index, digest: self.digest() };
+        self.agreement.compare(before, now);
+        Ok(Applied::Done)
     }
 
     /// Lets the seasons of all boards follow the time.
@@ -237,10 +283,8 @@ impl Leaderboard {
         score: &Submission<'_>,
         by: ApplyContext,
     ) -> Outcome {
-        let (board, names, bans) = self.board_for_write(board, by)?;
-        if bans.contains(score.player) {
-            return Err(Refusal::PlayerBanned);
-        }
+        let (board, names, sanctions) = self.board_for_write(board, by)?;
+        let by = sanctions.admit(score.player, by)?;
         board.set_score(names, season, score, by)
     }
 
@@ -249,6 +293,7 @@ impl Leaderboard {
             return Err(Refusal::UnknownBoard);
         }
         let number = self.names.number_of(player);
+        let was_hidden = board.is_none() && self.hidden.remove(player).is_some();
         let concerned = |name: &BoardId| board.is_none_or(|board| board == name.as_str());
         let boards = self.boards.iter_mut().filter(|(name, _)| concerned(name));
         let boards = boards.filter_map(|(_, board)| {
@@ -256,7 +301,7 @@ impl Leaderboard {
             number.filter(|number| board.erase_player(&mut self.names, (*number, player), by))
         });
         match boards.count() as u64 {
-            0 => Err(Refusal::UnknownPlayer),
+            0 if !was_hidden => Err(Refusal::UnknownPlayer),
             boards => Ok(Applied::PlayerRemoved(boards)),
         }
     }
@@ -273,9 +318,13 @@ impl Leaderboard {
         }
         let taken = self.names.number_of(to);
         if self.bans.contains(to)
+            || self.hidden.contains(to)
             || taken.is_some_and(|taken| self.boards.values().any(|board| has(board, taken)))
         {
             return Err(Refusal::NameTaken);
+        }
+        if let Some(hiding) = self.hidden.remove(player) {
+            self.hidden.insert(to, hiding);
         }
         let new = self.names.intern(to);
         for board in self.boards.values_mut() {
@@ -283,29 +332,6 @@ impl Leaderboard {
             board.rename_player((from, player), (new, to), by);
         }
         Ok(Applied::PlayerRenamed(boards))
-    }
-
-    fn ban(&mut self, player: &str, by: ApplyContext) -> Outcome {
-        if !self.bans.insert(player) {
-            return Err(Refusal::TooManyBans);
-        }
-        let number = self.names.number_of(player);
-        let mut boards = 0;
-        // Also for an unknown name: nodes differ in the unused names that they still have.
-        for board in self.boards.values_mut() {
-            board.roll_seasons_and_attach_history(&self.recent, &self.names, &self.bans, by);
-            boards +=
-                u64::from(number.is_some_and(|it| board.remove_from_open_rankings(it, player, by)));
-        }
-        Ok(Applied::Banned(boards))
-    }
-
-    fn unban(&mut self, player: &str, by: ApplyContext) -> Outcome {
-        if !self.bans.remove(player) {
-            return Err(Refusal::NotBanned);
-        }
-        self.last_removal = by.index;
-        Ok(Applied::Unbanned)
     }
 
     fn raise_version(&mut self, version: Version, by: ApplyContext) -> Outcome {

@@ -8,6 +8,7 @@ use super::tests::log_position;
 use super::*;
 use crate::board::Submission;
 use crate::model::{Action, Command, Refusal, Response, Since, TooLarge};
+use crate::types::Player;
 use crate::types::Score;
 
 const LIMITS: Limits =

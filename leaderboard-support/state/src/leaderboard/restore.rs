@@ -119,7 +119,9 @@ impl Leaderboard {
     ) {
         let mut ended = Vec::new();
         for (name, staging) in &mut self.stagings {
-            for change in later_changes(name, staging.merges, &self.bans, action, outcomes) {
+            for change in
+                later_changes(name, staging.merges, (&self.bans, &self.hidden), action, outcomes)
+            {
                 staging.defer(by, &Command::from(change).encode(Version::V6));
             }
             let is_deleted = outcomes.as_slice() == [Ok(Applied::BoardDeleted)]

@@ -68,7 +68,7 @@ impl AdminChange<'_> {
     ) -> Bytes {
         let action = match self.clone() {
             Self::SetBoard { board, presence, rules: basic, extra, replaces: resets_extra } => {
-                let rules = board_rules::RulesChange { basic, extra, resets_extra };
+                let rules = board_rules::RulesChange { basic, extra, resets_extra, zone: None };
                 Action::SetBoard { board, presence, rules }
             }
             Self::Season { board, season, action } => {
@@ -94,7 +94,7 @@ impl<'a> AdminCommand<'a> {
         let asked = logged.asked();
         let change = match logged.command.action {
             Action::SetBoard { board, presence, rules } => {
-                let board_rules::RulesChange { basic, extra, resets_extra } = rules;
+                let board_rules::RulesChange { basic, extra, resets_extra, .. } = rules;
                 AdminChange::SetBoard {
                     board,
                     presence,

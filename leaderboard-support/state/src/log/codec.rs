@@ -14,6 +14,7 @@
 //! | 1 | the number of the [refusal](reply::Refusal) that is the veto, or 0 | 3, and from 5 |
 //! | 1, number | 0; or 1 for at most one score, 2 for at most 20, 3 for more, and the index of [`Since`] | from 6 |
 //! | text, number | if 128 is added to the byte above, the [`Provenance`]: the name of the key or an empty text, the import or 0 | from 6 |
+//! | text | if 64 is added to it, the display name that a token claims | from 6 |
 //!
 //! | bytes | then, by the kind | in version 6, and in |
 //! |---|---|---|
@@ -22,6 +23,7 @@
 //! | text, 8, number and bytes | of each score: the player, the score, the length of its metadata, the metadata | |
 //! | text, 1, rules | 3, *set a board*: its name; 0 if it must exist, 1 if it may, 2 if it must not; its [rules](crate::rules) | 1 to 3, 5 |
 //! | 1, extra rules | and from version 5: 1 if missing [extra rules](crate::extra_rules) get their defaults, else 0; these rules | |
+//! | zone | and from version 6, only if it changes: the [time zone](crate::zone) | |
 //! | text | 4, *delete a board* | 1 to 3 |
 //! | text, text | 5, *remove a player*: the board, empty for all; the player | 1 to 3 |
 //! | | 6, *turn* | 1 to 3 |
@@ -37,32 +39,38 @@
 //! | text, 1 | 19, *restore*: the board; 0 to begin, 1 for a part, 2 to finish, 3 to cancel | |
 //! | 1, 1, 1 | *begin*: whether it replaces, merges, forces | |
 //! | number, number, number and bytes | the id; unless it cancels, the number of earlier parts; of a *part*, its length and its bytes | |
+//! | text, text | 20, *hide a player*: the player, the reason; 21, *unhide*: without a reason | |
+//! | text, text, text, text | 22, *hide scores*: the board, the season or an empty text, the player, the reason; 23, *unhide*: without a reason | |
+//! | text, text | 24, *set a display name*: the player, the name or an empty text | |
+//! | zone | 25, *renew a time zone* | |
+//! | text | 26, *note* | |
 //!
 //! No bytes follow. [`Version`] says how the versions differ in meaning.
 
 use std::num::NonZeroU64;
 
 use bytes::{BufMut as _, Bytes};
-use raft_state_machine::{LogIndex, Timestamp};
+use raft_state_machine::LogIndex;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::condition::Condition;
-use super::model::{Action, Command, Presence, Provenance, SCORES_MAX};
-use crate::board::{SeasonAction, Submission};
+use super::model::{Action, Command, Presence, Provenance};
 use crate::board_rules::RulesChange;
 use crate::encoding::codec::{self, DecodeError, Reader};
-use crate::encoding::digest::{Digest, Mark};
 use crate::extra_rules::ExtraRulesChange;
 use crate::idempotency::watermarks::{Room, Since};
 use crate::idempotency::{Asked, IdempotencyKey};
 use crate::outcome::to_stored;
-use crate::rules::{self, METADATA_BYTES_MAX};
+use crate::ranking::names::DISPLAY_NAME_BYTES_MAX;
+use crate::reply;
 use crate::version::Version;
-use crate::{reply, types};
+use crate::zone::Zone;
 
+mod action;
 mod restore;
 pub(super) mod vote;
 
+pub(super) use action::read_name;
 use vote::{VoteRef, vote_fingerprint};
 
 pub(super) mod kind {
@@ -84,6 +92,13 @@ pub(super) mod kind {
     pub(crate) const UNBAN: u8 = 17;
     pub(crate) const RAISE_VERSION: u8 = 18;
     pub(crate) const RESTORE: u8 = 19;
+    pub(crate) const HIDE_PLAYER: u8 = 20;
+    pub(crate) const UNHIDE_PLAYER: u8 = 21;
+    pub(crate) const HIDE_SCORES: u8 = 22;
+    pub(crate) const UNHIDE_SCORES: u8 = 23;
+    pub(crate) const SET_DISPLAY_NAME: u8 = 24;
+    pub(crate) const RENEW_ZONE: u8 = 25;
+    pub(crate) const NOTE: u8 = 26;
 }
 
 pub(super) const PRESENCES: [Presence; 3] = [Presence::Present, Presence::Either, Presence::Absent];
@@ -100,7 +115,7 @@ pub(super) const fn has_kind(version: u8, kind: u8) -> bool {
             | (1..=3, SUBMIT..=REMOVE_FROM_SEASON)
             | (4, TRIM_KEYS)
             | (5, SET_BOARD | END_SEASON..=UNBAN)
-            | (6, VOTE..=RESTORE)
+            | (6, VOTE..=NOTE)
     )
 }
 
@@ -121,6 +136,11 @@ pub(crate) const fn is_quick(command: &[u8]) -> bool {
         [_, kind::SUBMIT, ..] => command.len() <= QUICK_BYTES_MAX,
         _ => false,
     }
+}
+
+/// Whether the command submits scores.
+pub(crate) const fn is_submission(command: &[u8]) -> bool {
+    matches!(command, [_, kind::VOTE | kind::SUBMIT, ..])
 }
 
 /// The version that decides the form of the response to these bytes.
@@ -148,7 +168,7 @@ impl Command<'_> {
 
     /// Encodes the command in a version that has its kind, without the parts that this lacks.
     pub(super) fn encode_as(&self, version: Version) -> Bytes {
-        let Self { action, key, since, condition, veto, provenance } = self;
+        let Self { action, key, condition, veto, .. } = self;
         if let (Action::Vote { board, player, delta }, Version::V1) = (action, version) {
             return VoteRef::new(board, player, *delta, *key).encode();
         }
@@ -169,7 +189,7 @@ impl Command<'_> {
             }
         }
         if version >= Version::V6 {
-            put_origin(&mut bytes, *since, *provenance);
+            put_origin(&mut bytes, self);
         }
         action.encode_into(&mut bytes, version);
         bytes.into()
@@ -216,7 +236,7 @@ impl<'a> Logged<'a> {
             if has_head_from(Version::V2) { Condition::read(reader)? } else { Condition::Always };
         let veto = if has_head_from(Version::V3) { reader.u8()? } else { 0 };
         let veto = (veto != 0).then(|| reply::Refusal::from_code(veto)).transpose()?;
-        let (since, provenance) =
+        let (since, provenance, claimed_name) =
             if has_head_from(Version::V6) { read_origin(reader)? } else { Default::default() };
         let request = reader.0;
         let action = Action::read(kind, version, reader)?;
@@ -226,7 +246,7 @@ impl<'a> Logged<'a> {
         }
         let fingerprint = fingerprint(&action, version, request);
         let veto = veto.map(|code| action.refusal(code));
-        let command = Command { action, key, since, condition, veto, provenance };
+        let command = Command { action, key, since, condition, veto, provenance, claimed_name };
         Ok(Self { command, version, fingerprint })
     }
 
@@ -240,6 +260,10 @@ impl<'a> Logged<'a> {
 fn fingerprint(action: &Action<'_>, version: Version, request: &[u8]) -> u128 {
     let request = match action {
         Action::Vote { board, player, delta } => return vote_fingerprint(board, player, *delta),
+        // The offsets are not the client's, and another node may find others.
+        Action::SetBoard { rules: RulesChange { zone: Some(zone), .. }, .. } => {
+            &request[..request.len() - zone.as_ref().map_or(0, Zone::transition_bytes)]
+        }
         // A request that version 3 can carry may have been decided in that version. It lacks the
         // last two bytes.
         Action::SetBoard { rules, .. }
@@ -252,140 +276,6 @@ fn fingerprint(action: &Action<'_>, version: Version, request: &[u8]) -> u128 {
     xxh3_128(request) ^ u128::from(action.kind())
 }
 
-impl<'a> Action<'a> {
-    const fn kind(&self) -> u8 {
-        match self {
-            Self::Vote { .. } => kind::VOTE,
-            Self::Submit { .. } => kind::SUBMIT,
-            Self::SetBoard { .. } => kind::SET_BOARD,
-            Self::DeleteBoard { .. } => kind::DELETE_BOARD,
-            Self::RemovePlayer { .. } => kind::REMOVE_PLAYER,
-            Self::Turn => kind::TURN,
-            Self::Compare { .. } => kind::COMPARE,
-            Self::SetTime { .. } => kind::SET_TIME,
-            Self::SetScore { .. } => kind::SET_SCORE,
-            Self::RenamePlayer { .. } => kind::RENAME_PLAYER,
-            Self::RemoveFromSeason { .. } => kind::REMOVE_FROM_SEASON,
-            Self::TrimKeys { .. } => kind::TRIM_KEYS,
-            Self::ChangeSeason { action, .. } => kind::END_SEASON + *action as u8,
-            Self::Ban { .. } => kind::BAN,
-            Self::Unban { .. } => kind::UNBAN,
-            Self::RaiseVersion => kind::RAISE_VERSION,
-            Self::Restore { .. } => kind::RESTORE,
-        }
-    }
-
-    fn encode_into(&self, bytes: &mut Vec<u8>, version: Version) {
-        match *self {
-            Self::Vote { board, player, delta } => {
-                put_names(bytes, [board, player]);
-                bytes.put_i64_le(delta.get());
-            }
-            Self::Submit { board, season, ref scores } => {
-                put_names(bytes, [board, season.unwrap_or_default()]);
-                codec::put_varint(bytes, scores.len() as u64);
-                scores.iter().for_each(|score| put_submission(bytes, score));
-            }
-            Self::SetBoard { board, presence, ref rules } => {
-                put_names(bytes, [board]);
-                bytes.put_u8(presence as u8);
-                rules.basic.encode_into(bytes);
-                if version.extends_boards() {
-                    bytes.put_u8(rules.resets_extra.into());
-                    rules.extra.encode_into(bytes);
-                }
-            }
-            Self::DeleteBoard { board } => put_names(bytes, [board]),
-            Self::RemovePlayer { board, player } => {
-                put_names(bytes, [board.unwrap_or_default(), player]);
-            }
-            Self::Turn | Self::RaiseVersion => {}
-            Self::Compare { before: None } => bytes.put_u64_le(0),
-            Self::Compare { before: Some(Mark { index, digest }) } => {
-                bytes.put_u64_le(index.0);
-                bytes.put_u128_le(digest.get());
-            }
-            Self::SetTime { now, back } => {
-                bytes.put_u64_le(now.0);
-                bytes.put_u8(back.into());
-            }
-            Self::SetScore { board, season, ref score } => {
-                put_names(bytes, [board, season.unwrap_or_default()]);
-                put_submission(bytes, score);
-            }
-            Self::RenamePlayer { player, to } => put_names(bytes, [player, to]),
-            Self::RemoveFromSeason { board, season, player } => {
-                put_names(bytes, [board, season, player]);
-            }
-            Self::TrimKeys { through, count } => {
-                bytes.put_u64_le(through.0);
-                bytes.put_u64_le(count);
-            }
-            Self::ChangeSeason { board, season, .. } => put_names(bytes, [board, season]),
-            Self::Ban { player } | Self::Unban { player } => put_names(bytes, [player]),
-            Self::Restore { board, step } => {
-                put_names(bytes, [board]);
-                restore::put_step(bytes, step);
-            }
-        }
-    }
-
-    fn read(kind: u8, version: Version, reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
-        Ok(match kind {
-            kind::VOTE => Self::Vote {
-                board: read_name(reader)?,
-                player: read_name(reader)?,
-                delta: reader.score()?,
-            },
-            kind::SUBMIT => read_submit(reader)?,
-            kind::SET_BOARD => read_set_board(reader, version)?,
-            kind::DELETE_BOARD => Self::DeleteBoard { board: read_name(reader)? },
-            kind::REMOVE_PLAYER => Self::RemovePlayer {
-                board: read_optional_name(reader)?,
-                player: read_name(reader)?,
-            },
-            kind::TURN => Self::Turn,
-            kind::COMPARE => Self::Compare {
-                before: match LogIndex(reader.u64()?) {
-                    LogIndex(0) => None,
-                    index => Some(Mark { index, digest: Digest::of(reader.u128()?) }),
-                },
-            },
-            kind::SET_TIME => {
-                Self::SetTime { now: Timestamp(reader.u64()?), back: reader.read_bool()? }
-            }
-            kind::SET_SCORE => Self::SetScore {
-                board: read_name(reader)?,
-                season: read_optional_name(reader)?,
-                score: read_submission(reader)?,
-            },
-            kind::RENAME_PLAYER => {
-                Self::RenamePlayer { player: read_name(reader)?, to: read_name(reader)? }
-            }
-            kind::REMOVE_FROM_SEASON => Self::RemoveFromSeason {
-                board: read_name(reader)?,
-                season: read_name(reader)?,
-                player: read_name(reader)?,
-            },
-            kind::TRIM_KEYS => {
-                Self::TrimKeys { through: LogIndex(reader.u64()?), count: reader.u64()? }
-            }
-            kind::END_SEASON..=kind::REOPEN_SEASON => Self::ChangeSeason {
-                board: read_name(reader)?,
-                season: read_name(reader)?,
-                action: SeasonAction::ALL[usize::from(kind - kind::END_SEASON)],
-            },
-            kind::BAN => Self::Ban { player: read_name(reader)? },
-            kind::UNBAN => Self::Unban { player: read_name(reader)? },
-            kind::RAISE_VERSION => Self::RaiseVersion,
-            kind::RESTORE => {
-                Self::Restore { board: read_name(reader)?, step: restore::read_step(reader)? }
-            }
-            kind => return Err(DecodeError::UnknownKind(kind)),
-        })
-    }
-}
-
 /// The idempotency key, if there is one.
 pub(super) fn read_key<'a>(reader: &mut Reader<'a>) -> Result<Option<&'a str>, DecodeError> {
     let key = Some(reader.read_short_string()?).filter(|key| !key.is_empty());
@@ -395,24 +285,31 @@ pub(super) fn read_key<'a>(reader: &mut Reader<'a>) -> Result<Option<&'a str>, D
 }
 
 const HAS_PROVENANCE: u8 = 128;
+const HAS_CLAIM: u8 = 64;
 
-fn put_origin(bytes: &mut Vec<u8>, since: Option<Since>, provenance: Provenance<'_>) {
+fn put_origin(bytes: &mut Vec<u8>, &Command { since, provenance, claimed_name, .. }: &Command<'_>) {
     let flag = if provenance == Provenance::default() { 0 } else { HAS_PROVENANCE };
-    bytes.put_u8(flag | since.map_or(0, |since| 1 + since.room as u8));
+    bytes.put_u8(
+        flag | claimed_name.map_or(0, |_| HAS_CLAIM)
+            | since.map_or(0, |since| 1 + since.room as u8),
+    );
     if let Some(since) = since {
         codec::put_varint(bytes, since.index.0);
     }
     if flag != 0 {
-        put_names(bytes, [provenance.key_name.unwrap_or_default()]);
+        codec::put_short_string(bytes, provenance.key_name.unwrap_or_default());
         codec::put_varint(bytes, provenance.import.map_or(0, NonZeroU64::get));
+    }
+    if let Some(name) = claimed_name {
+        codec::put_short_string(bytes, name);
     }
 }
 
 fn read_origin<'a>(
     reader: &mut Reader<'a>,
-) -> Result<(Option<Since>, Provenance<'a>), DecodeError> {
+) -> Result<(Option<Since>, Provenance<'a>, Option<&'a str>), DecodeError> {
     let (first, mut since, mut provenance) = (reader.u8()?, None, Provenance::default());
-    if let Some(at) = (first & !HAS_PROVENANCE).checked_sub(1) {
+    if let Some(at) = (first & !(HAS_PROVENANCE | HAS_CLAIM)).checked_sub(1) {
         let room = Room::ALL.get(usize::from(at)).ok_or(DecodeError::Damaged("no such room"))?;
         since = Some(Since { index: LogIndex(reader.varint()?), room: *room });
     }
@@ -420,59 +317,6 @@ fn read_origin<'a>(
         provenance.key_name = Some(reader.read_short_string()?).filter(|it| !it.is_empty());
         provenance.import = NonZeroU64::new(reader.varint()?);
     }
-    Ok((since, provenance))
-}
-
-fn read_submit<'a>(reader: &mut Reader<'a>) -> Result<Action<'a>, DecodeError> {
-    let board = read_name(reader)?;
-    let season = read_optional_name(reader)?;
-    let count = usize::try_from(reader.varint()?).ok().filter(|n| (1..=SCORES_MAX).contains(n));
-    let count = count.ok_or(DecodeError::Damaged("too few scores, or too many"))?;
-    let scores = (0..count).map(|_| read_submission(reader)).collect::<Result<_, _>>()?;
-    Ok(Action::Submit { board, season, scores })
-}
-
-fn read_set_board<'a>(
-    reader: &mut Reader<'a>,
-    version: Version,
-) -> Result<Action<'a>, DecodeError> {
-    let board = read_name(reader)?;
-    let presence = PRESENCES.get(usize::from(reader.u8()?)).copied();
-    let presence = presence.ok_or(DecodeError::Damaged("no such presence"))?;
-    let mut rules = RulesChange::from(rules::RulesChange::read(reader)?);
-    if version.extends_boards() {
-        rules.resets_extra = reader.read_bool()?;
-        rules.extra = ExtraRulesChange::read(reader)?;
-    }
-    Ok(Action::SetBoard { board, presence, rules })
-}
-
-fn put_submission(bytes: &mut Vec<u8>, Submission { player, score, metadata }: &Submission<'_>) {
-    codec::put_short_string(bytes, player);
-    bytes.put_i64_le(score.get());
-    codec::put_varint_bytes(bytes, metadata.unwrap_or_default().as_bytes());
-}
-
-fn read_submission<'a>(reader: &mut Reader<'a>) -> Result<Submission<'a>, DecodeError> {
-    let (player, score) = (read_name(reader)?, reader.score()?);
-    let metadata = reader.read_varint_string(METADATA_BYTES_MAX.into())?;
-    let metadata = Some(metadata).filter(|metadata| !metadata.is_empty());
-    Ok(Submission { player, score, metadata })
-}
-
-fn put_names<const N: usize>(bytes: &mut Vec<u8>, names: [&str; N]) {
-    names.into_iter().for_each(|name| codec::put_short_string(bytes, name));
-}
-
-pub(super) fn read_name<'a>(reader: &mut Reader<'a>) -> Result<&'a str, DecodeError> {
-    types::checked(reader.read_short_string()?)
-        .map_err(|_| DecodeError::Damaged("a board, a season or a player has no valid name"))
-}
-
-fn read_optional_name<'a>(reader: &mut Reader<'a>) -> Result<Option<&'a str>, DecodeError> {
-    if reader.0.first() == Some(&0) {
-        reader.u8().map(|_| None)
-    } else {
-        read_name(reader).map(Some)
-    }
+    let claimed_name = (first & HAS_CLAIM != 0).then(|| reader.read_line(DISPLAY_NAME_BYTES_MAX));
+    Ok((since, provenance, claimed_name.transpose()?))
 }

@@ -13,6 +13,8 @@ use crate::encoding::digest::Mark;
 use crate::idempotency::watermarks::Since;
 use crate::outcome::Refusal;
 use crate::types::Score;
+use crate::version::Version;
+use crate::zone::Zone;
 
 /// The maximum number of scores in one command.
 pub const SCORES_MAX: usize = 1000;
@@ -38,6 +40,9 @@ pub struct Command<'a> {
     pub veto: Option<Refusal>,
     /// Versions before 6 lack this.
     pub provenance: Provenance<'a>,
+    /// The display name in the token that has submitted a score. It is no part of the request: a retry
+    /// may have a newer token. Versions before 6 lack this.
+    pub claimed_name: Option<&'a str>,
 }
 
 /// Where an administrator's change or an import comes from. It has no effect on the state.
@@ -52,7 +57,15 @@ pub struct Provenance<'a> {
 impl<'a> From<Action<'a>> for Command<'a> {
     fn from(action: Action<'a>) -> Self {
         let (condition, provenance) = (Condition::Always, Provenance::default());
-        Self { action, key: None, since: None, condition, veto: None, provenance }
+        Self {
+            action,
+            key: None,
+            since: None,
+            condition,
+            veto: None,
+            provenance,
+            claimed_name: None,
+        }
     }
 }
 
@@ -79,7 +92,8 @@ pub enum Action<'a> {
     RemoveFromSeason { board: &'a str, season: &'a str, player: &'a str },
     /// Gives a player another name on all boards.
     RenamePlayer { player: &'a str, to: &'a str },
-    /// Removes a player from all open rankings, and refuses the player's scores.
+    /// Removes a player from all open rankings, and refuses the player's scores. From version 6
+    /// on, it also hides the player in the seasons that wait for their automatic seal.
     Ban { player: &'a str },
     /// Lifts a ban.
     Unban { player: &'a str },
@@ -96,6 +110,20 @@ pub enum Action<'a> {
     RaiseVersion,
     /// A step of the restore of a board.
     Restore { board: &'a str, step: RestoreStep<'a> },
+    /// Hides a player in all rankings that are not sealed, also in future ones.
+    HidePlayer { player: &'a str, reason: &'a str },
+    /// Shows a hidden player again.
+    UnhidePlayer { player: &'a str },
+    /// Hides a player's row in a season, in [`ALL_TIME_ONLY`], or in all unsealed rankings of a board.
+    HideScores { board: &'a str, season: Option<&'a str>, player: &'a str, reason: &'a str },
+    /// Shows such rows again, also those that a ban has hidden.
+    UnhideScores { board: &'a str, season: Option<&'a str>, player: &'a str },
+    /// Sets or removes a player's display name.
+    SetDisplayName { player: &'a str, name: Option<&'a str> },
+    /// Gives these offsets to all boards that have a time zone of that name.
+    RenewZone { zone: Zone },
+    /// Changes nothing: it records a change of the members or of the leader, with its provenance.
+    Note { text: &'a str },
 }
 
 /// A step of the restore of a board. The `id` of a restore is the index of its first step.
@@ -137,16 +165,60 @@ impl<'a> Action<'a> {
             | Self::ChangeSeason { board, .. }
             | Self::Restore { board, .. }
             | Self::SetScore { board, .. }
+            | Self::HideScores { board, .. }
+            | Self::UnhideScores { board, .. }
             | Self::RemoveFromSeason { board, .. } => Some(board),
             Self::RemovePlayer { board, .. } => board,
             Self::RenamePlayer { .. }
             | Self::Ban { .. }
             | Self::Unban { .. }
+            | Self::HidePlayer { .. }
+            | Self::UnhidePlayer { .. }
+            | Self::SetDisplayName { .. }
+            | Self::RenewZone { .. }
+            | Self::Note { .. }
             | Self::Turn
             | Self::Compare { .. }
             | Self::SetTime { .. }
             | Self::TrimKeys { .. }
             | Self::RaiseVersion => None,
+        }
+    }
+
+    /// The player that an administrator's action is about.
+    #[must_use]
+    pub const fn player(&self) -> Option<&'a str> {
+        match *self {
+            Self::SetScore { score: Submission { player, .. }, .. }
+            | Self::RemovePlayer { player, .. }
+            | Self::RemoveFromSeason { player, .. }
+            | Self::RenamePlayer { player, .. }
+            | Self::Ban { player }
+            | Self::Unban { player }
+            | Self::HidePlayer { player, .. }
+            | Self::UnhidePlayer { player }
+            | Self::HideScores { player, .. }
+            | Self::UnhideScores { player, .. }
+            | Self::SetDisplayName { player, .. } => Some(player),
+            _ => None,
+        }
+    }
+
+    /// The oldest version of a cluster that can take the action.
+    #[must_use]
+    pub fn version_needed(&self) -> Version {
+        match self {
+            Self::Restore { .. }
+            | Self::Submit { season: Some(ALL_TIME_ONLY), .. }
+            | Self::SetBoard { rules: RulesChange { zone: Some(_), .. }, .. }
+            | Self::HidePlayer { .. }
+            | Self::UnhidePlayer { .. }
+            | Self::HideScores { .. }
+            | Self::UnhideScores { .. }
+            | Self::SetDisplayName { .. }
+            | Self::RenewZone { .. }
+            | Self::Note { .. } => Version::V6,
+            _ => Version::BASE,
         }
     }
 

@@ -131,7 +131,17 @@ impl Action<'_> {
             (Stored::BoardChanged, _) => Ok(Applied::Done),
             (Stored::BoardDeleted, _) => Ok(Applied::BoardDeleted),
             (Stored::PlayerRemoved { boards }, Self::Ban { .. }) => Ok(Applied::Banned(boards)),
+            (
+                Stored::PlayerRemoved { boards },
+                Self::HidePlayer { .. }
+                | Self::UnhidePlayer { .. }
+                | Self::HideScores { .. }
+                | Self::UnhideScores { .. },
+            ) => Ok(Applied::HidingChanged(boards)),
             (Stored::PlayerRemoved { boards }, _) => Ok(Applied::PlayerRemoved(boards)),
+            (Stored::PlayerRenamed { boards }, Self::SetDisplayName { .. }) => {
+                Ok(Applied::DisplayNameSet(boards > 0))
+            }
             (Stored::PlayerRenamed { boards }, _) => Ok(Applied::PlayerRenamed(boards)),
             (Stored::OutOfBounds { score, delta }, _) => Err(Refusal::OutOfBounds { score, delta }),
             (Stored::UnknownBoard, _) => Err(Refusal::UnknownBoard),
@@ -150,12 +160,17 @@ impl Action<'_> {
             (Code::InvalidRules, _) => Refusal::InvalidRules,
             (Code::BoardOfVotes, _) => Refusal::BoardOfVotes,
             (Code::BoardNotEmpty, _) => Refusal::BoardNotEmpty,
-            (Code::SeasonOver, Self::SetScore { .. } | Self::RemoveFromSeason { .. }) => {
-                Refusal::SeasonSealed
-            }
+            (
+                Code::SeasonOver,
+                Self::SetScore { .. }
+                | Self::RemoveFromSeason { .. }
+                | Self::HideScores { .. }
+                | Self::UnhideScores { .. },
+            ) => Refusal::SeasonSealed,
             (Code::SeasonOver, Self::ChangeSeason { .. }) => Refusal::SeasonState,
             (Code::SeasonOver, _) => Refusal::SeasonNotOpen,
             (Code::TooManyToDrop, Self::Ban { .. }) => Refusal::TooManyBans,
+            (Code::TooManyToDrop, Self::HidePlayer { .. }) => Refusal::TooManyHidden,
             (Code::TooManyToDrop, _) => Refusal::TooManyEvictions,
             (Code::TooManyBoards, _) => Refusal::TooManyBoards,
             (Code::BoardExists, _) => Refusal::BoardExists,
@@ -164,6 +179,9 @@ impl Action<'_> {
                 Self::Vote { .. } | Self::Submit { .. } | Self::SetScore { .. },
             ) => Refusal::PlayerBanned,
             (Code::UnknownPlayer, Self::Unban { .. }) => Refusal::NotBanned,
+            (Code::UnknownPlayer, Self::UnhidePlayer { .. } | Self::UnhideScores { .. }) => {
+                Refusal::NotHidden
+            }
             (Code::UnknownPlayer, _) => Refusal::UnknownPlayer,
             (Code::ConditionFailed, Self::Restore { .. }) => Refusal::RestoreEnded,
             (Code::ConditionFailed, _) => Refusal::ConditionFailed,

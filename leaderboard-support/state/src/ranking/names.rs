@@ -9,9 +9,17 @@ use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
+use super::ordered_index::OrderedIndex;
 use super::sparse_array::SparseArray;
+use crate::encoding::digest::Digest;
 use crate::hash_index::HashIndex;
 use crate::ranking::arc_allocation_size;
+
+mod display;
+
+pub(crate) use display::DisplayName;
+#[doc(hidden)]
+pub use display::{DISPLAY_NAME_BYTES_MAX, Matches};
 
 /// A name of up to 16 bytes, padded with zeros, which no name contains; or [`IS_LONG`] for a
 /// longer name. So most names are found with a single access to memory.
@@ -25,6 +33,7 @@ const IS_LONG: u8 = 0xff;
 pub(crate) struct NameStore {
     cells: SparseArray<InlineName>,
     long: LongNames,
+    display: LongNames,
 }
 
 impl NameStore {
@@ -94,7 +103,7 @@ impl LongNames {
             return;
         }
         let mut new = [ends, &texts[..old.start], name.as_bytes(), &texts[old.end..]].concat();
-        let moved = u16::try_from(name.len()).expect("names have at most 64 bytes");
+        let moved = u16::try_from(name.len()).expect("names are shorter than 256 bytes");
         let moved = moved.wrapping_sub(old.len() as u16);
         for end in new[2 * at..ENDS_BYTES].chunks_exact_mut(2) {
             let later = u16::from_le_bytes([end[0], end[1]]).wrapping_add(moved);
@@ -129,6 +138,9 @@ pub(crate) struct NameLookup {
 pub(crate) struct Names {
     texts: NameStore,
     numbers: HashIndex,
+    /// The players by their display names.
+    display_index: OrderedIndex,
+    display_digest: Digest,
     /// The hasher has its own secret, so that clients cannot choose names with equal hashes.
     hasher: RandomState,
     /// A bit for each number: whether it has a name.
@@ -235,10 +247,13 @@ impl Names {
 
     /// An estimate of the memory of the names.
     pub(crate) const fn memory_bytes(&self) -> usize {
-        let NameStore { cells, long } = &self.texts;
+        let NameStore { cells, long, display } = &self.texts;
         cells.memory_bytes()
             + long.pages.memory_bytes()
             + long.allocated
+            + display.pages.memory_bytes()
+            + display.allocated
+            + self.display_index.len() * OrderedIndex::KEY_BYTES
             + self.len * HashIndex::NUMBER_BYTES
     }
 
@@ -258,7 +273,14 @@ impl Names {
     /// the end of the collection.
     pub(crate) fn sweep(&mut self) -> Option<usize> {
         let mut unused = self.unmarked.pop()?;
-        let (word, count) = (self.unmarked.len(), unused.count_ones() as usize);
+        let word = self.unmarked.len();
+        if unused != 0 && !self.display_index.is_empty() {
+            // A display name keeps its player, who need not have a score.
+            let is_named =
+                |bit: &u32| self.texts.display_name(name_number_from_bitmap(word, *bit)).is_some();
+            (0..u64::BITS).filter(is_named).for_each(|bit| unused &= !(1 << bit));
+        }
+        let count = unused.count_ones() as usize;
         if count > 0 {
             self.taken[word] &= !unused;
             self.vacant.insert(word);

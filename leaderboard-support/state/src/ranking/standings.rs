@@ -1,30 +1,35 @@
 //! One ranking: the score and the place of each player.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use bytes::BufMut;
-use raft_state_machine::LogIndex;
+use raft_state_machine::{LogIndex, Timestamp};
 
 use super::sparse_array::SparseArray;
 use crate::discard::drop_in_background;
 use crate::encoding::codec;
 use crate::encoding::digest::Digest;
+use crate::hiding::{HIDING_BYTES, HiddenBy};
 use crate::ranking::arc_allocation_size;
 use crate::ranking::history::{Change, History, RecentChanges};
-use crate::ranking::names::{NameStore, Names};
+use crate::ranking::names::NameStore;
 use crate::ranking::ordered_index::{Key, OrderedIndex};
 pub use crate::ranking::place::Place;
-use crate::ranking::place::sort_key;
+use crate::ranking::place::{Slot, sort_key};
 use crate::rules::{Order, Ranking, Rules};
-use crate::types::{BoardId, Player, Score};
+use crate::types::{BoardId, Score};
 
 mod builder;
+mod hidden;
 mod row;
+mod view;
 pub(crate) use builder::StandingsBuilder;
-use row::ERASED;
+#[doc(hidden)]
+pub use row::Record;
 pub use row::Row;
 pub(crate) use row::erased_player_name;
+pub use view::{CapturedScores, Lines, Scores};
 
 /// With more players to remove than this, [`Standings::truncate_to_capacity`] builds a new index.
 const REMOVED_ONE_BY_ONE: u64 = 1000;
@@ -43,10 +48,10 @@ pub(crate) struct Scope {
 /// The state of a ranking. It identifies players by number; [`Names`] has their names. A clone
 /// takes O(1), and does not change with the original.
 ///
-/// Invariants: `index` has exactly the players of `places`, each at its place; every `seq` is
-/// unique and at most `self.seq`; `levels` has one key for each existing score if ranks are dense,
-/// and none otherwise; `records_digest` is that of places and metadata, and `own_digest` that of
-/// `scope` and `seq`.
+/// Invariants: `index` has exactly the players of `places` who are not in `hidden`, each at its place;
+/// every `seq` is unique and at most `self.seq`; `levels` has one key for each score in `index` if
+/// ranks are dense, and none otherwise; `records_digest` is that of the ranked records,
+/// `hidden_digest` that of the others, and `own_digest` that of `scope` and `seq`.
 #[derive(Clone, Debug)]
 pub(crate) struct Standings {
     scope: Scope,
@@ -55,13 +60,15 @@ pub(crate) struct Standings {
     /// The number of changes so far.
     seq: u64,
     /// The places, by player. A player without a place has the default value, or no value.
-    places: SparseArray<Place>,
+    places: SparseArray<Slot>,
     index: OrderedIndex,
     levels: OrderedIndex,
     metadata: SparseArray<Option<Arc<str>>>,
     /// The memory of the texts in `metadata`.
     metadata_bytes: usize,
     records_digest: Digest,
+    hidden: Arc<BTreeMap<u32, HiddenBy>>,
+    hidden_digest: Digest,
     own_digest: Digest,
     history: History,
 }
@@ -86,12 +93,19 @@ impl Standings {
             metadata: SparseArray::default(),
             metadata_bytes: 0,
             records_digest: Digest::default(),
+            hidden: Arc::default(),
+            hidden_digest: Digest::default(),
             history: History::default(),
         }
     }
 
     /// The digest of the records, and of the ranking itself.
     pub(crate) const fn digest(&self) -> Digest {
+        self.ranked_digest().and(self.hidden_digest)
+    }
+
+    /// The same without the hidden records.
+    pub(crate) const fn ranked_digest(&self) -> Digest {
         self.records_digest.and(self.own_digest)
     }
 
@@ -100,29 +114,34 @@ impl Standings {
         self.seq
     }
 
-    /// The number of players.
+    /// The number of ranked players.
     pub(crate) const fn len(&self) -> u64 {
         self.index.len() as u64
     }
 
     /// An estimate of the memory of the ranking, without names. O(1).
-    pub(crate) const fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         let indexes = self.index.memory_bytes() + self.levels.memory_bytes();
         size_of::<Self>()
             + indexes
             + self.places.memory_bytes()
             + self.metadata.memory_bytes()
             + self.metadata_bytes
+            + self.hidden.len() * HIDING_BYTES
     }
 
     /// The places of all players.
-    pub(crate) const fn player_places(&self) -> &SparseArray<Place> {
+    pub(crate) const fn player_places(&self) -> &SparseArray<Slot> {
         &self.places
     }
 
-    /// The place of a player, if there is one.
+    /// The place of a player, even a hidden one.
     pub(crate) fn player_place(&self, player: u32) -> Option<Place> {
-        self.places.get(player).copied().filter(|place| place.exists())
+        self.slot_of(player).map(Slot::place)
+    }
+
+    fn slot_of(&self, player: u32) -> Option<Slot> {
+        self.places.get(player).copied().filter(|slot| slot.exists())
     }
 
     /// How many players would stand before a new one with this score.
@@ -155,60 +174,91 @@ impl Standings {
     }
 
     /// Changes the score of a player, and returns the rank.
-    pub(crate) fn set_score(&mut self, player: u32, name: &str, score: Score, by: LogIndex) -> u64 {
-        let now = Place { score, seq: self.seq + 1 };
+    pub(crate) fn set_score(
+        &mut self,
+        player: u32,
+        name: &str,
+        score: Score,
+        time: Option<Timestamp>,
+        by: LogIndex,
+    ) -> u64 {
+        let now = Slot::new(Place { score, seq: self.seq + 1 }, time);
         let before = std::mem::replace(self.places.get_mut(player), now);
-        if before.exists() {
-            self.index.remove(before.index_key(self.order, player));
-            self.prune_dense_rank_score(before.score);
-            self.update_player_digest(Digest::remove, name, before);
-        }
-        let key = now.index_key(self.order, player);
-        let position = self.index.insert(key).expect("no change had this number before");
-        if self.ranking == Ranking::Dense {
-            self.levels.insert(Key::first_with(key.score));
-        }
-        self.update_player_digest(Digest::add, name, now);
+        let before =
+            if before.exists() { self.unlink(player, name, before) } else { Place::default() };
+        let position = self.link(player, name, now);
         self.record_change(Change { index: by, player, before });
         self.rank_at(position as u64, score)
     }
 
+    /// Adds a slot to its digest and, unless it is hidden, to the ranks. Returns its position.
+    fn link(&mut self, player: u32, name: &str, slot: Slot) -> usize {
+        let (key, is_hidden) = (slot.place().index_key(self.order, player), self.is_hidden(player));
+        self.update_player_digest(Digest::add, is_hidden, name, slot);
+        if is_hidden {
+            return self.index.count_before(key);
+        }
+        if self.ranking == Ranking::Dense {
+            self.levels.insert(Key::first_with(key.score));
+        }
+        self.index.insert(key).expect("no other place has this number")
+    }
+
+    /// The inverse of [`link`](Self::link). Returns the place in the ranks, the default if it had none.
+    fn unlink(&mut self, player: u32, name: &str, slot: Slot) -> Place {
+        let (place, is_hidden) = (slot.place(), self.is_hidden(player));
+        self.update_player_digest(Digest::remove, is_hidden, name, slot);
+        if is_hidden {
+            return Place::default();
+        }
+        self.index.remove(place.index_key(self.order, player));
+        self.prune_dense_rank_score(place.score);
+        place
+    }
+
     /// Removes a player. Returns false if there is none.
     pub(crate) fn remove(&mut self, player: u32, name: &str, by: LogIndex) -> bool {
-        let Some(before) = self.player_place(player) else { return false };
-        self.places.take(player);
-        self.index.remove(before.index_key(self.order, player));
-        self.prune_dense_rank_score(before.score);
-        self.update_player_digest(Digest::remove, name, before);
-        self.set_metadata(player, name, None);
+        let Some(before) = self.take(player, name) else { return false };
         self.record_change(Change { index: by, player, before });
         true
     }
 
-    /// Gives the place and the metadata of one player to another one, who has none.
+    /// Takes out all of a player's record, and returns as [`unlink`](Self::unlink) does.
+    fn take(&mut self, player: u32, name: &str) -> Option<Place> {
+        let before = self.unlink(player, name, self.slot_of(player)?);
+        self.places.take(player);
+        self.set_metadata(player, name, None);
+        self.set_causes(player, name, HiddenBy::default());
+        Some(before)
+    }
+
+    /// The inverse of [`take`](Self::take).
+    fn put(
+        &mut self,
+        (player, name): (u32, &str),
+        slot: Slot,
+        metadata: Option<&str>,
+        hidden_by: HiddenBy,
+    ) {
+        self.set_causes(player, name, hidden_by);
+        *self.places.get_mut(player) = slot;
+        self.link(player, name, slot);
+        self.set_metadata(player, name, metadata);
+    }
+
+    /// Gives the record of one player to another one, who has none.
     pub(crate) fn rename(&mut self, from: (u32, &str), to: (u32, &str), by: LogIndex) {
-        let Some(place) = self.player_place(from.0) else { return };
-        let metadata = self.metadata_of(from.0).map(str::to_owned);
+        let Some(slot) = self.slot_of(from.0) else { return };
+        let (metadata, hidden_by) =
+            (self.metadata_of(from.0).map(str::to_owned), self.hidden_by(from.0));
         self.remove(from.0, from.1, by);
-        self.insert_at(to, place, metadata.as_deref());
+        self.put(to, slot, metadata.as_deref(), hidden_by);
         self.record_change(Change { index: by, player: to.0, before: Place::default() });
     }
 
     /// Puts a player without a place at one whose `seq` no other has. That is no change of its own.
-    pub(crate) fn insert_at(
-        &mut self,
-        (player, name): (u32, &str),
-        place: Place,
-        metadata: Option<&str>,
-    ) {
-        *self.places.get_mut(player) = place;
-        let key = place.index_key(self.order, player);
-        self.index.insert(key).expect("the place is free");
-        if self.ranking == Ranking::Dense {
-            self.levels.insert(Key::first_with(key.score));
-        }
-        self.update_player_digest(Digest::add, name, place);
-        self.set_metadata(player, name, metadata);
+    pub(crate) fn insert(&mut self, player: u32, record: Record<'_>) {
+        self.put((player, record.player), record.slot(), record.metadata, record.hidden_by);
     }
 
     /// Removes all players after the best `capacity` ones.
@@ -237,8 +287,8 @@ impl Standings {
         let before = std::mem::replace(&mut self.index, index);
         for key in before.iter_from(capacity) {
             let name = texts.get(key.player);
-            let place = self.places.take(key.player);
-            self.update_player_digest(Digest::remove, name, place);
+            let slot = self.places.take(key.player);
+            self.update_player_digest(Digest::remove, false, name, slot);
             self.set_metadata(key.player, name, None);
         }
         self.add_to_change_count((before.len() - capacity) as u64);
@@ -313,10 +363,10 @@ impl Standings {
         };
         if let Some(before) = before {
             self.metadata_bytes -= arc_allocation_size(before.len());
-            self.update_metadata_digest(Digest::remove, name, &before);
+            self.update_metadata_digest(Digest::remove, self.is_hidden(player), name, &before);
         }
         if let Some(metadata) = metadata {
-            self.update_metadata_digest(Digest::add, name, metadata);
+            self.update_metadata_digest(Digest::add, self.is_hidden(player), name, metadata);
         }
     }
 
@@ -329,24 +379,53 @@ impl Standings {
         self.metadata.get(player)?.as_deref()
     }
 
-    /// All lines in order, without the first `position` ones.
+    /// The ranked rows in order, without the first `position` ones, each with the number of its player.
+    fn numbered_rows_after<'a>(
+        &'a self,
+        texts: &'a NameStore,
+        position: u64,
+    ) -> impl Iterator<Item = (u32, Row<'a>)> {
+        let start = usize::try_from(position).unwrap_or(usize::MAX);
+        let mut ranks = RankCounter { ranking: self.ranking, last: None };
+        self.index.iter_from(start).zip(position..).map(move |(key, position)| {
+            let place = Place::from_index_key(key, self.order);
+            let rank =
+                ranks.next_rank(position, place.score, || self.rank_at(position, place.score));
+            (key.player, self.row(texts, key.player, place, rank))
+        })
+    }
+
     pub(crate) fn rows_after<'a>(
         &'a self,
         texts: &'a NameStore,
         position: u64,
     ) -> impl Iterator<Item = Row<'a>> {
-        let start = usize::try_from(position).unwrap_or(usize::MAX);
-        let mut ranks = RankCounter { ranking: self.ranking, last: None };
-        self.index.iter_from(start).zip(position..).map(move |(key, position)| {
-            let place = Place::from_index_key(key, self.order);
-            Row {
-                rank: ranks
-                    .next_rank(position, place.score, || self.rank_at(position, place.score)),
-                player: texts.get(key.player),
-                place,
-                metadata: self.metadata_of(key.player),
-            }
-        })
+        self.numbered_rows_after(texts, position).map(|(_, row)| row)
+    }
+
+    fn records_after<'a>(
+        &'a self,
+        texts: &'a NameStore,
+        position: u64,
+    ) -> impl Iterator<Item = Record<'a>> {
+        self.numbered_rows_after(texts, position)
+            .map(|(player, row)| self.ranked_record(texts, player, row))
+    }
+
+    fn row<'a>(&'a self, texts: &'a NameStore, player: u32, place: Place, rank: u64) -> Row<'a> {
+        Row { rank, player: texts.get(player), place, metadata: self.metadata_of(player) }
+    }
+
+    fn ranked_record<'a>(&self, texts: &'a NameStore, player: u32, row: Row<'a>) -> Record<'a> {
+        let display_name = texts.display_name(player).map(|it| it.text);
+        Record { time: self.slot_of(player).and_then(Slot::time), display_name, ..row.into() }
+    }
+
+    /// The record of a player, even a hidden one.
+    fn record_of<'a>(&'a self, texts: &'a NameStore, player: u32) -> Option<Record<'a>> {
+        let place = self.player_place(player)?;
+        let row = self.row(texts, player, place, self.rank_of(player, place));
+        Some(Record { hidden_by: self.hidden_by(player), ..self.ranked_record(texts, player, row) })
     }
 
     /// The first places right after the entry at `index`; `None` if the history no longer reaches
@@ -374,30 +453,53 @@ impl Standings {
         Some(std::iter::from_fn(next).take(rows).collect())
     }
 
-    /// Hashes a player: `p`, board, player, score, seq. For a season: `q`, and the season after the
-    /// board.
-    fn update_player_digest(&mut self, hash: fn(&mut Digest, &[u8]), name: &str, place: Place) {
-        let put = |bytes: &mut &mut [u8]| {
-            self.scope.encode_into(bytes, b'p', b'q');
-            codec::put_short_string(bytes, name);
-            bytes.put_i64_le(place.score.get());
-            bytes.put_u64_le(place.seq);
-        };
-        codec::with_stack_buffer(put, |bytes| hash(&mut self.records_digest, bytes));
+    fn score_digest(&self, player: Option<u32>, name: &str) -> Digest {
+        let mut digest = Digest::default();
+        let slot = player.and_then(|player| self.slot_of(player)).unwrap_or_default();
+        self.scope.with_player_bytes(name, slot, |bytes| digest.add(bytes));
+        let metadata = player.and_then(|player| self.metadata_of(player));
+        digest.add(&self.scope.metadata_bytes(name, metadata.unwrap_or_default()));
+        digest
     }
 
-    /// Hashes the metadata of a score: `m`, board, player, metadata. For a season: `n`, and the
-    /// season after the board.
-    fn update_metadata_digest(&mut self, hash: fn(&mut Digest, &[u8]), name: &str, metadata: &str) {
-        let mut bytes = Vec::new();
-        self.scope.encode_into(&mut bytes, b'm', b'n');
-        codec::put_short_string(&mut bytes, name);
-        bytes.extend_from_slice(metadata.as_bytes());
-        hash(&mut self.records_digest, &bytes);
+    fn update_player_digest(&mut self, hash: Hash, is_hidden: bool, name: &str, slot: Slot) {
+        let digest = if is_hidden { &mut self.hidden_digest } else { &mut self.records_digest };
+        self.scope.with_player_bytes(name, slot, |bytes| hash(digest, bytes));
+    }
+
+    fn update_metadata_digest(&mut self, hash: Hash, is_hidden: bool, name: &str, metadata: &str) {
+        let digest = if is_hidden { &mut self.hidden_digest } else { &mut self.records_digest };
+        hash(digest, &self.scope.metadata_bytes(name, metadata));
     }
 }
 
+/// [`Digest::add`] or [`Digest::remove`].
+type Hash = fn(&mut Digest, &[u8]);
+
 impl Scope {
+    /// A player for a digest: `p`, board, player, score, seq, and the time if it is known. For a
+    /// season: `q`, and the season after the board.
+    fn with_player_bytes(&self, name: &str, slot: Slot, take: impl FnOnce(&[u8])) {
+        let put = |bytes: &mut &mut [u8]| {
+            self.encode_into(bytes, b'p', b'q');
+            codec::put_short_string(bytes, name);
+            bytes.put_i64_le(slot.place().score.get());
+            bytes.put_u64_le(slot.place().seq);
+            slot.time().iter().for_each(|time| bytes.put_u64_le(time.0));
+        };
+        codec::with_stack_buffer(put, take);
+    }
+
+    /// Metadata for a digest: `m`, board, player, metadata. For a season: `n`, and the season after
+    /// the board.
+    fn metadata_bytes(&self, name: &str, metadata: &str) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        self.encode_into(&mut bytes, b'm', b'n');
+        codec::put_short_string(&mut bytes, name);
+        bytes.extend_from_slice(metadata.as_bytes());
+        bytes
+    }
+
     /// Hashes a ranking: `b`, board, number of changes. For a season: `s`, board, season, number of
     /// changes.
     fn digest_with_change_count(&self, changes: u64) -> Digest {
@@ -440,179 +542,6 @@ impl RankCounter {
         };
         self.last = Some((score, rank));
         rank
-    }
-}
-
-/// A read-only view of a ranking, with the names of its players.
-#[derive(Clone, Copy, Debug)]
-pub struct Scores<'a> {
-    standings: &'a Standings,
-    names: &'a Names,
-}
-
-impl<'a> Scores<'a> {
-    pub(crate) const fn new(standings: &'a Standings, names: &'a Names) -> Self {
-        Self { standings, names }
-    }
-
-    /// The number of changes so far; the next change gets the next number as its `seq`.
-    #[must_use]
-    pub const fn changes(self) -> u64 {
-        self.standings.seq
-    }
-
-    /// The number of players.
-    #[must_use]
-    pub const fn len(self) -> u64 {
-        self.standings.len()
-    }
-
-    /// Whether there are no players.
-    #[must_use]
-    pub const fn is_empty(self) -> bool {
-        self.len() == 0
-    }
-
-    /// The line of a player, if there is one. O(log n).
-    #[must_use]
-    pub fn row_of(self, player: &Player) -> Option<Row<'a>> {
-        let number = self.names.number_of(player.as_str())?;
-        let place = self.standings.player_place(number)?;
-        Some(Row {
-            rank: self.standings.rank_of(number, place),
-            player: self.names.name_store().get(number),
-            place,
-            metadata: self.standings.metadata_of(number),
-        })
-    }
-
-    /// All lines in order, without the first `position` ones. O(log n) to start.
-    pub fn rows_at(self, position: u64) -> impl Iterator<Item = Row<'a>> {
-        self.standings.rows_after(self.names.name_store(), position)
-    }
-
-    /// All lines in order that stand strictly after a place, even if no player stands there now. A
-    /// cursor needs this, because the player may leave that place. O(log n) to start.
-    pub fn rows_after(self, place: Place) -> impl Iterator<Item = Row<'a>> {
-        self.rows_at(self.position_of(place).1)
-    }
-
-    /// How many players have a better rank than this one. O(log n).
-    #[must_use]
-    pub fn count_before_rank(self, rank: u64) -> u64 {
-        let Standings { index, levels, ranking, .. } = self.standings;
-        // The last key, or level, that is before the rank whatever the ties are.
-        let Some(last) = rank.checked_sub(2) else { return 0 };
-        let keys = if *ranking == Ranking::Dense { levels } else { index };
-        match usize::try_from(last).ok().and_then(|last| keys.at_rank(last)) {
-            None => self.len(),
-            Some(_) if *ranking == Ranking::Ordinal => last + 1,
-            Some(key) => index.count_before(Key::first_with(key.score + 1)) as u64,
-        }
-    }
-
-    /// How many players stand before a place, and how many stand before or at it. O(log n).
-    #[must_use]
-    pub fn position_of(self, place: Place) -> (u64, u64) {
-        let Standings { index, order, .. } = self.standings;
-        // No two players share a place, so the highest possible player number comes after the one
-        // that stands there.
-        let [before, after] =
-            [0, u32::MAX].map(|player| index.count_before(place.index_key(*order, player)));
-        (before as u64, after as u64)
-    }
-
-    /// How many players have a better score. O(log n). Sums of it over several boards give the rank
-    /// among all their players, which makes a sharded board possible.
-    #[must_use]
-    pub fn count_better_than(self, score: Score) -> u64 {
-        self.standings.count_better_than(score)
-    }
-
-    /// How many players have that score or a better one. O(log n).
-    #[must_use]
-    pub fn count_not_worse_than(self, score: Score) -> u64 {
-        self.standings.count_not_worse_than(score)
-    }
-
-    /// The first lines right after the entry at `index`: names and places in order. `None` if the
-    /// history no longer reaches back to it.
-    #[must_use]
-    pub fn top_at(self, index: LogIndex, rows: usize) -> Option<Vec<(&'a str, Place)>> {
-        let row = |key: Key| {
-            (
-                self.names.name_store().get(key.player),
-                Place::from_index_key(key, self.standings.order),
-            )
-        };
-        Some(self.standings.top_as_of_index(index, rows)?.into_iter().map(row).collect())
-    }
-
-    /// The digest of the ranking's records.
-    #[must_use]
-    pub const fn digest(self) -> Digest {
-        self.standings.digest()
-    }
-
-    /// The ranking as it is now, for a long read. O(1).
-    #[doc(hidden)]
-    #[must_use]
-    pub fn capture(self) -> CapturedScores {
-        let mut standings = self.standings.clone();
-        standings.drop_history();
-        CapturedScores { standings, names: self.names.name_store().clone() }
-    }
-}
-
-/// A ranking at one moment. It does not change with the leaderboard, and shares the unchanged parts
-/// with it.
-#[doc(hidden)]
-#[derive(Debug)]
-pub struct CapturedScores {
-    standings: Standings,
-    names: NameStore,
-}
-
-impl CapturedScores {
-    /// All lines in order.
-    pub fn rows(&self) -> impl Iterator<Item = Row<'_>> {
-        self.standings.rows_after(&self.names, 0)
-    }
-
-    /// The lines alone. O(n).
-    #[must_use]
-    pub fn into_lines(self) -> Lines {
-        let Standings { index, order, metadata, .. } = self.standings;
-        let mut lines = (Vec::with_capacity(index.len()), Vec::with_capacity(index.len()));
-        lines.extend(
-            index.iter_from(0).map(|key| (key.player, Place::from_index_key(key, order).score)),
-        );
-        Lines { players: lines.0, scores: lines.1, metadata, names: self.names }
-    }
-}
-
-/// The lines of a ranking at one moment, for a slow reader. They take 12 bytes each, where a
-/// [`CapturedScores`] comes to hold a whole ranking as scores change.
-#[doc(hidden)]
-#[derive(Debug)]
-pub struct Lines {
-    players: Vec<u32>,
-    scores: Vec<Score>,
-    metadata: SparseArray<Option<Arc<str>>>,
-    names: NameStore,
-}
-
-impl Lines {
-    /// Player, score and metadata, in order. An erased player has an empty name.
-    pub fn iter(&self) -> impl Iterator<Item = (&str, Score, Option<&str>)> {
-        self.players.iter().zip(&self.scores).map(|(player, score)| {
-            let name = Some(self.names.get(*player)).filter(|name| !name.starts_with(ERASED));
-            (
-                name.unwrap_or_default(),
-                *score,
-                self.metadata.get(*player).and_then(Option::as_deref),
-            )
-        })
     }
 }
 

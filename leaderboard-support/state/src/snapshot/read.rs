@@ -17,17 +17,19 @@ use crate::calendar::Window;
 use crate::encoding::codec::{DecodeError, Reader};
 use crate::encoding::digest::Digest;
 use crate::extra_rules::{ExtraRules, ExtraRulesChange};
+use crate::hiding::{HiddenPlayers, Hiding};
 use crate::idempotency::{
     Asked, Batch, Decision, IdempotencyKey, IdempotencyTable, Limits, Timeline, Watermark,
 };
 use crate::leaderboard::Leaderboard;
-use crate::ranking::names::Names;
-use crate::ranking::standings::{Row, Scope, Standings, StandingsBuilder};
+use crate::ranking::names::{DisplayName, Names};
+use crate::ranking::standings::{Record, Row, Scope, Standings, StandingsBuilder};
 use crate::reply::Outcome;
 use crate::rules::{Rules, RulesChange, SeasonName};
 use crate::staging::{Staging, Stagings};
 use crate::types::{self, BoardId};
 use crate::version::Version;
+use crate::zone::Zone;
 
 /// The contents of a snapshot that was only checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -159,12 +161,42 @@ impl<'a> Decoder<'a> {
             }
         }
         let commands = self.decode_key_history(&mut keys)?;
+        let hidden = self.decode_players()?;
         let stagings = self.decode_stagings()?;
         let names = std::mem::take(&mut self.names);
         let mut state =
             Leaderboard::from_parts(names, boards, keys, BoardTime { behind_ms }, bans, commands);
-        state.stagings = stagings;
+        (state.stagings, state.hidden) = (stagings, hidden);
         Ok(state)
+    }
+
+    /// Reads the hidden players, and the display names.
+    fn decode_players(&mut self) -> Result<HiddenPlayers, DecodeError> {
+        let (mut hidden, mut last) = (HiddenPlayers::default(), String::new());
+        if self.version < VERSION_6 {
+            return Ok(hidden);
+        }
+        for _ in 0..self.source.read_record(Reader::u64)? {
+            let (player, hiding) = self
+                .source
+                .read_record(|it| Ok((read_next_name(it, &mut last)?, Hiding::read(it)?)))?;
+            if !hidden.insert(player, hiding) {
+                return Err(DecodeError::Damaged("there are too many hidden players"));
+            }
+        }
+        last.clear();
+        for _ in 0..self.source.read_record(Reader::u64)? {
+            let (player, name) = self
+                .source
+                .read_record(|it| Ok((read_next_name(it, &mut last)?, DisplayName::read(it)?)))?;
+            if self.keeps {
+                self.names.set_display_name(player, Some(name));
+            } else {
+                self.names.add_to_display_digest(player, name);
+            }
+            self.check_memory(0)?;
+        }
+        Ok(hidden)
     }
 
     fn decode_stagings(&mut self) -> Result<Stagings, DecodeError> {
@@ -178,7 +210,8 @@ impl<'a> Decoder<'a> {
             staging.board = (staging.parts > 0).then(|| self.decode_board()).transpose()?;
             for _ in 0..self.source.read_record(Reader::u64)? {
                 self.source.read_record(|it| {
-                    let by = ApplyContext { index: LogIndex(it.u64()?), now: Timestamp(it.u64()?) };
+                    let by =
+                        ApplyContext::new(LogIndex(it.u64()?), Timestamp(it.u64()?), Version::V6);
                     it.read_varint_bytes().map(|command| staging.defer(by, command))
                 })?;
             }
@@ -240,13 +273,10 @@ impl<'a> Decoder<'a> {
 
     /// A number, and as many names in ascending order.
     fn decode_names(&mut self) -> Result<Vec<Arc<str>>, DecodeError> {
-        let mut names: Vec<Arc<str>> = Vec::new();
-        for _ in 0..self.source.read_record(Reader::u64)? {
-            let name = types::checked(self.source.read_record(Reader::read_short_string)?).ok();
-            let name = name.filter(|name| names.last().is_none_or(|last| **last < **name));
-            names.push(name.ok_or(DecodeError::Damaged("a list of names is not valid"))?.into());
-        }
-        Ok(names)
+        let (count, mut last) = (self.source.read_record(Reader::u64)?, String::new());
+        (0..count)
+            .map(|_| self.source.read_record(|it| read_next_name(it, &mut last)).map(Arc::from))
+            .collect()
     }
 
     fn decode_board_extension(&mut self) -> Result<Option<Extension>, DecodeError> {
@@ -313,7 +343,9 @@ impl<'a> Decoder<'a> {
             return Err(DecodeError::Damaged("a board cannot have these rules"));
         }
         let (extra, effects) = self.decode_board_extension()?.unzip();
-        let rules = board_rules::Rules { basic: rules, extra: extra.unwrap_or_default() };
+        let zone =
+            if self.version >= VERSION_6 { self.source.read_record(Zone::read)? } else { None };
+        let rules = board_rules::Rules { basic: rules, extra: extra.unwrap_or_default(), zone };
         let all_time = self.decode_all_time_ranking(scope, &rules)?;
         let counts = self.source.read_record(|reader| Ok([reader.u64()?, reader.u64()?]))?;
         let mut seasons: [Vec<SeasonState>; 2] = [Vec::new(), Vec::new()];
@@ -376,8 +408,9 @@ impl<'a> Decoder<'a> {
         let mut left = lines;
         while left > 0 {
             let Self { source, names, version, keeps, .. } = self;
-            let rows = source.read_buffered_records(left, |reader| {
-                Row::read(reader, *version > VERSION_1, is_sealed)
+            let rows = source.read_buffered_records(left, |reader| match *version {
+                VERSION_6.. => Record::read(reader, is_sealed),
+                version => Row::read(reader, version > VERSION_1, is_sealed).map(Record::from),
             })?;
             left -= rows.len() as u64;
             if *keeps {
@@ -394,6 +427,13 @@ impl<'a> Decoder<'a> {
         self.ranking_bytes += standings.memory_bytes();
         Ok((standings, lines))
     }
+}
+
+/// A name of an ascending list, which replaces the `last` one.
+fn read_next_name<'a>(reader: &mut Reader<'a>, last: &mut String) -> Result<&'a str, DecodeError> {
+    let name = types::checked(reader.read_short_string()?).ok().filter(|name| **last < **name);
+    name.inspect(|name| (*name).clone_into(last))
+        .ok_or(DecodeError::Damaged("a list of names is not valid"))
 }
 
 fn read_limits(reader: &mut Reader<'_>) -> Result<Limits, DecodeError> {

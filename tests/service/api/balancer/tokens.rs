@@ -20,6 +20,8 @@ use super::fake::{self};
 use super::harness::{TestBalancer, test_config};
 use super::mux::Transport;
 
+mod matrix;
+
 const OLD: &str = "0f1e2d3c4b5a69788796a5b4c3d2e1f0";
 const NEW: &str = "9a8b7c6d5e4f30211203f4e5d6c7b8a9";
 
@@ -141,7 +143,7 @@ impl Service {
         let directory = tempfile::tempdir().unwrap();
         let [keys, token_keys, data] =
             ["keys", "tokens", "data"].map(|it| directory.path().join(it));
-        std::fs::write(&keys, ADMIN_LINE).unwrap();
+        std::fs::write(&keys, [ADMIN_LINE, matrix::KEY_LINES].join("\n")).unwrap();
         std::fs::write(&token_keys, format!("old HS256 {OLD}")).unwrap();
         let (id, local) = (NodeId::new(1).unwrap(), SocketAddr::from(([127, 0, 0, 1], 0)));
         let peers = std::collections::BTreeMap::from([(id, "127.0.0.1:1".to_owned())]);

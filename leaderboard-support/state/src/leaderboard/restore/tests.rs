@@ -1,122 +1,8 @@
 use proptest::prelude::*;
-use raft_state_machine::{AppliedEntry, LogPosition, Term, Timestamp};
 
 use super::*;
-use crate::board::{Seal, SeasonAction, Submission};
-use crate::calendar::Window;
-use crate::log::model::{ALL_TIME_ONLY, Presence};
-use crate::rules::{Operator, Ranking, Rules, RulesChange, SeasonName};
-use crate::types::Score;
-
-const PLAYERS: [&str; 5] = ["ann", "bea", "cat", "dan", "eve"];
-const SEASONS: [&str; 3] = ["spring", "summer", "autumn"];
-
-#[derive(Clone)]
-struct Cluster {
-    state: Leaderboard,
-    index: u64,
-    now: u64,
-}
-
-type Listing = Vec<(String, Option<Seal>, Vec<String>)>;
-
-impl Cluster {
-    /// The board `b` has the sealed season spring and the open one summer, each with ties.
-    fn new() -> Self {
-        // The first day ends after a few entries more.
-        let mut this = Self { state: Leaderboard::default(), index: 0, now: 86_400_000 - 25_000 };
-        this.apply(Action::RaiseVersion).unwrap();
-        for season in &SEASONS[..2] {
-            this.apply(set_season(season)).unwrap();
-            for player in ["cat", "ann", "bea"] {
-                this.apply(submit(player, 5, None)).unwrap();
-            }
-        }
-        this.apply(change_season("spring", SeasonAction::Seal)).unwrap();
-        this
-    }
-
-    /// A node that has just restored a snapshot must agree.
-    fn apply(&mut self, action: Action<'_>) -> Outcome {
-        (self.index, self.now) = (self.index + 1, self.now + 1000);
-        let position = LogPosition::new(Term(1), LogIndex(self.index));
-        let command = Command::from(action).encode(Version::NEWEST);
-        let entry = AppliedEntry::new(position, Timestamp(self.now), command);
-        let snapshot = self.state.to_snapshot();
-        assert_eq!(crate::snapshot::check(&mut &*snapshot).unwrap().digest, self.state.digest());
-        let mut restored = Leaderboard::from_snapshot(&snapshot).unwrap();
-        let response = self.state.apply_entry(&entry);
-        assert_eq!(
-            (&restored.apply_entry(&entry), restored.digest()),
-            (&response, self.state.digest())
-        );
-        response.outcome()
-    }
-
-    fn parts(&self, name: &str) -> Vec<Vec<u8>> {
-        DetachedBoard::copy(&self.state, &id("b"), false).unwrap().parts(&id(name))
-    }
-
-    fn step(&mut self, board: &str, step: RestoreStep<'_>) -> Outcome {
-        self.apply(Action::Restore { board, step })
-    }
-
-    /// Returns the last step.
-    fn stage(
-        &mut self,
-        board: &str,
-        parts: &[Vec<u8>],
-        merges: bool,
-    ) -> Result<RestoreStep<'static>, Refusal> {
-        self.step(board, RestoreStep::Begin { replaces: merges, merges, forces: false })?;
-        let id = LogIndex(self.index);
-        for (number, bytes) in (0..).zip(parts) {
-            self.step(board, RestoreStep::Part { id, number, bytes })?;
-        }
-        Ok(RestoreStep::Finish { id, parts: parts.len() as u64 })
-    }
-
-    fn list(&self, board: &str) -> Option<Listing> {
-        let board = self.state.board(&id(board))?;
-        let seasons = board.seasons().map(|it| (it.name().to_owned(), it.seal(), it.scores()));
-        let all =
-            [(format!("{:?}", board.rules()), None, board.all_time())].into_iter().chain(seasons);
-        Some(
-            all.map(|(name, seal, it)| {
-                (name, seal, it.rows_at(0).map(|row| format!("{row:?}")).collect())
-            })
-            .collect(),
-        )
-    }
-}
-
-fn id(name: &str) -> BoardId {
-    BoardId::new(name).unwrap()
-}
-
-fn set_season(name: &str) -> Action<'static> {
-    let rules = Rules {
-        operator: Operator::Sum,
-        ranking: Ranking::Dense,
-        windows: [Window::Day].into_iter().collect(),
-        season: SeasonName::new(name).ok(),
-        ..Rules::default()
-    };
-    Action::SetBoard {
-        board: "b",
-        presence: Presence::Either,
-        rules: RulesChange::from(&rules).into(),
-    }
-}
-
-fn change_season(season: &str, action: SeasonAction) -> Action<'_> {
-    Action::ChangeSeason { board: "b", season, action }
-}
-
-fn submit<'a>(player: &'a str, score: i64, season: Option<&'a str>) -> Action<'a> {
-    let score = Submission { player, score: Score::new(score).unwrap(), metadata: Some("1") };
-    Action::Submit { board: "b", season, scores: vec![score] }
-}
+use crate::leaderboard::fixture::*;
+use crate::log::model::ALL_TIME_ONLY;
 
 #[test]
 fn restored_board_appears_at_last_step_with_seals_and_ties() {
@@ -201,28 +87,16 @@ fn score_for_all_time_only_leaves_seasons_alone() {
     assert!(after[0].2[0].contains("veteran") && after[1..] == before[1..]);
 }
 
-fn any_action() -> impl Strategy<Value = Action<'static>> {
-    (0..12, 0..PLAYERS.len(), 0..3_usize).prop_map(|(kind, player, other)| {
-        let (player, season) = (PLAYERS[player], SEASONS[other]);
-        match kind {
-            0 => Action::Ban { player },
-            1 => Action::Unban { player },
-            2 => Action::RemovePlayer { board: None, player },
-            3 => Action::RenamePlayer { player, to: PLAYERS[other + 2] },
-            4 => Action::RemoveFromSeason { board: "b", season, player },
-            5 => set_season(season),
-            6 => change_season("summer", SeasonAction::ALL[other]),
-            7 => submit(player, 1, Some(season)),
-            8 => submit(player, 1, Some(ALL_TIME_ONLY)),
-            _ => submit(player, other as i64, None),
-        }
-    })
-}
-
 proptest! {
     #[test]
-    fn board_merged_with_its_own_copy_stays_the_same(meanwhile in prop::collection::vec(any_action(), 0..25)) {
+    fn board_merged_with_its_own_copy_stays_the_same(
+        before in prop::collection::vec(any_action(), 0..10),
+        meanwhile in prop::collection::vec(any_action(), 0..25),
+    ) {
         let mut cluster = Cluster::new();
+        for action in before {
+            let _ = cluster.apply(action);
+        }
         let finish = cluster.stage("b", &cluster.parts("b"), true).unwrap();
         for action in meanwhile {
             let _ = cluster.apply(action);

@@ -1,6 +1,8 @@
 //! Restores a ranking from its lines, or only checks them.
 
-use super::{Place, Row, Scope, Standings};
+use std::sync::Arc;
+
+use super::{Record, Row, Scope, Standings};
 use crate::encoding::codec::DecodeError;
 use crate::encoding::digest::Digest;
 use crate::ranking::ordered_index::{Builder, Key, OrderedIndex};
@@ -32,8 +34,8 @@ impl StandingsBuilder {
     }
 
     /// Checks the next line, and adds it to the digest only. Ignores its rank.
-    pub(crate) fn check_row(&mut self, row: &Row<'_>) -> Result<(), DecodeError> {
-        let Row { player: name, place, metadata, .. } = *row;
+    pub(crate) fn check_row(&mut self, record: &Record<'_>) -> Result<(), DecodeError> {
+        let Row { player: name, place, metadata, .. } = record.row;
         if place.seq == 0 || place.seq > self.standings.seq {
             return Err(NOT_ONE_CHANGE);
         }
@@ -41,31 +43,39 @@ impl StandingsBuilder {
         if self.last.replace(key).is_some_and(|last| last >= key) {
             return Err(DecodeError::Damaged("the lines of a board are not in order"));
         }
-        self.standings.update_player_digest(Digest::add, name, place);
+        let is_hidden = record.hidden_by.any();
+        if is_hidden {
+            self.standings.update_causes_digest(Digest::add, name, &record.hidden_by);
+        }
+        self.standings.update_player_digest(Digest::add, is_hidden, name, record.slot());
         if let Some(metadata) = metadata {
-            self.standings.update_metadata_digest(Digest::add, name, metadata);
+            self.standings.update_metadata_digest(Digest::add, is_hidden, name, metadata);
         }
         Ok(())
     }
 
     /// Adds the next line, of the player with this number.
-    pub(crate) fn add_row(&mut self, row: &Row<'_>, player: u32) -> Result<(), DecodeError> {
-        self.check_row(row)?;
-        let known: &mut Place = self.standings.places.get_mut(player);
+    pub(crate) fn add_row(&mut self, record: &Record<'_>, player: u32) -> Result<(), DecodeError> {
+        self.check_row(record)?;
+        let known = self.standings.places.get_mut(player);
         if known.exists() {
             return Err(DecodeError::Damaged("a board has a player twice"));
         }
-        *known = row.place;
-        if let Some(metadata) = row.metadata {
+        *known = record.slot();
+        if let Some(metadata) = record.metadata {
             self.standings.replace_metadata(player, metadata);
         }
-        self.index.push(row.place.index_key(self.standings.order, player)).expect(ASCEND);
+        if record.hidden_by.any() {
+            Arc::make_mut(&mut self.standings.hidden).insert(player, record.hidden_by.clone());
+        } else {
+            self.index.push(record.place.index_key(self.standings.order, player)).expect(ASCEND);
+        }
         self.rows += 1;
         Ok(())
     }
 
     /// An estimate of the memory of the lines so far.
-    pub(crate) const fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         self.standings.memory_bytes() + self.rows * OrderedIndex::KEY_BYTES
     }
 
@@ -74,9 +84,10 @@ impl StandingsBuilder {
     /// # Errors
     /// If no log could have led to this ranking.
     pub(crate) fn finish(self) -> Result<Standings, DecodeError> {
-        let Self { mut standings, index, .. } = self;
+        let Self { mut standings, index, rows, .. } = self;
         let index = index.finish();
-        if !has_unique_sequence_numbers(&index, standings.seq) {
+        let keys = index.iter_from(0).chain(standings.hidden_keys());
+        if !has_unique_sequence_numbers(keys, rows, standings.seq) {
             return Err(NOT_ONE_CHANGE);
         }
         if standings.ranking == Ranking::Dense {
@@ -93,12 +104,16 @@ impl StandingsBuilder {
 const ASCEND: &str = "each line was compared with the one before";
 
 /// Whether each key comes from another one of `changes` changes.
-fn has_unique_sequence_numbers(keys: &OrderedIndex, changes: u64) -> bool {
+fn has_unique_sequence_numbers(
+    mut keys: impl Iterator<Item = Key>,
+    count: usize,
+    changes: u64,
+) -> bool {
     // A bit for each change is faster than sorting, but it must not take more memory than the keys.
     let words = usize::try_from(changes / 64).map_or(usize::MAX, |words| words + 1);
-    if words <= 1 + keys.len() {
+    if words <= 1 + count {
         let mut taken = vec![0_u64; words];
-        return keys.iter_from(0).all(|key| {
+        return keys.all(|key| {
             // It is at most `changes`.
             let (word, bit) = (&mut taken[(key.seq / 64) as usize], 1 << (key.seq % 64));
             let is_free = *word & bit == 0;
@@ -106,7 +121,7 @@ fn has_unique_sequence_numbers(keys: &OrderedIndex, changes: u64) -> bool {
             is_free
         });
     }
-    let mut changes: Vec<u64> = keys.iter_from(0).map(|key| key.seq).collect();
+    let mut changes: Vec<u64> = keys.map(|key| key.seq).collect();
     changes.sort_unstable();
     changes.windows(2).all(|pair| pair[0] != pair[1])
 }

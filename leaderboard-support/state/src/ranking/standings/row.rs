@@ -1,9 +1,13 @@
 //! One line of a ranking, and its bytes.
 
+use std::ops::Deref;
+
 use bytes::BufMut as _;
+use raft_state_machine::Timestamp;
 
 use crate::encoding::codec::{self, DecodeError, Reader};
-use crate::ranking::place::Place;
+use crate::hiding::HiddenBy;
+use crate::ranking::place::{Place, Slot};
 use crate::rules::METADATA_BYTES_MAX;
 use crate::types;
 
@@ -49,6 +53,58 @@ impl<'a> Row<'a> {
         let metadata =
             if has_metadata { reader.read_varint_string(METADATA_BYTES_MAX.into())? } else { "" };
         Ok(Self { rank: 0, player, place, metadata: Some(metadata).filter(|it| !it.is_empty()) })
+    }
+}
+
+/// A row with all that is known about it. Programs make a [`Row`] with struct literals, so that cannot grow.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Record<'a> {
+    /// A hidden row has the rank that it would get.
+    pub row: Row<'a>,
+    /// When the player reached the score, if that is known.
+    pub time: Option<Timestamp>,
+    /// It belongs to the player, and is no part of the record's bytes.
+    pub display_name: Option<&'a str>,
+    /// Why the row is hidden, if it is.
+    pub hidden_by: HiddenBy,
+}
+
+impl<'a> Deref for Record<'a> {
+    type Target = Row<'a>;
+
+    fn deref(&self) -> &Row<'a> {
+        &self.row
+    }
+}
+
+impl<'a> From<Row<'a>> for Record<'a> {
+    fn from(row: Row<'a>) -> Self {
+        Self { row, time: None, display_name: None, hidden_by: HiddenBy::default() }
+    }
+}
+
+impl<'a> Record<'a> {
+    pub(super) fn slot(&self) -> Slot {
+        Slot::new(self.place, self.time)
+    }
+
+    /// Appends the record as in a [snapshot](crate::snapshot) of version 6.
+    pub(crate) fn encode_into(&self, bytes: &mut Vec<u8>) {
+        self.row.encode_into(bytes);
+        codec::put_varint(bytes, self.time.unwrap_or_default().0);
+        self.hidden_by.encode_into(bytes);
+    }
+
+    pub(crate) fn read(reader: &mut Reader<'a>, is_sealed: bool) -> Result<Self, DecodeError> {
+        let row = Row::read(reader, true, is_sealed)?;
+        let time = Some(Timestamp(reader.varint()?)).filter(|time| time.0 > 0);
+        let record = Self { time, hidden_by: HiddenBy::read(reader)?, ..row.into() };
+        if record.slot().time() == time {
+            Ok(record)
+        } else {
+            Err(DecodeError::Damaged("a score has no valid time"))
+        }
     }
 }
 

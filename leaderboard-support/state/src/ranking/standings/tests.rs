@@ -4,7 +4,9 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::ranking::names::Names;
 use crate::rules::{ORDERS, RANKINGS};
+use crate::types::Player;
 
 #[derive(Clone, Default)]
 struct Model {
@@ -64,10 +66,10 @@ fn ranking_snapshot_ignores_later_writes() {
     let mut names = Names::default();
     let mut standings = Standings::new(all_time_scope(), &Rules::default());
     let numbers = ["a", "b"].map(|name| names.intern(name));
-    standings.set_score(numbers[0], "a", score(5), LogIndex(1));
+    standings.set_score(numbers[0], "a", score(5), None, LogIndex(1));
     let captured = Scores::new(&standings, &names).capture();
-    standings.set_score(numbers[1], "b", score(9), LogIndex(2));
-    standings.set_score(numbers[0], "a", score(7), LogIndex(3));
+    standings.set_score(numbers[1], "b", score(9), None, LogIndex(2));
+    standings.set_score(numbers[0], "a", score(7), None, LogIndex(3));
     assert!(captured.into_lines().iter().eq([("a", score(5), None)]));
 }
 
@@ -97,7 +99,7 @@ proptest! {
             let player = names.intern(name);
             match step {
                 Some(points) => {
-                    let rank = standings.set_score(player, name, score(*points), LogIndex(index));
+                    let rank = standings.set_score(player, name, score(*points), None, LogIndex(index));
                     twin.set_score(name, *points);
                     let ranked = twin.ranked_rows(&rules);
                     let line = ranked.iter().find(|line| line.0 == *name).unwrap();
@@ -152,7 +154,7 @@ proptest! {
             let player = names.intern(name);
             match step {
                 Some(points) => {
-                    standings.set_score(player, name, score(*points), LogIndex(1));
+                    standings.set_score(player, name, score(*points), None, LogIndex(1));
                     let metadata = (*points > 0).then(|| format!("{{\"level\":{points}}}"));
                     standings.set_metadata(player, name, metadata.as_deref());
                 }
@@ -162,15 +164,15 @@ proptest! {
         let mut other_names = Names::default();
         let mut again = StandingsBuilder::new(all_time_scope(), &rules, standings.change_count()).unwrap();
         for row in standings.rows_after(names.name_store(), 0) {
-            again.add_row(&row, other_names.intern(row.player)).unwrap();
+            again.add_row(&row.into(), other_names.intern(row.player)).unwrap();
         }
         let mut again = again.finish().unwrap();
         prop_assert_eq!(again.digest(), standings.digest());
         for (name, step) in &more {
             let (one, other) = (names.intern(name), other_names.intern(name));
             if let Some(points) = step {
-                let rank = standings.set_score(one, name, score(*points), LogIndex(2));
-                prop_assert_eq!(again.set_score(other, name, score(*points), LogIndex(2)), rank);
+                let rank = standings.set_score(one, name, score(*points), None, LogIndex(2));
+                prop_assert_eq!(again.set_score(other, name, score(*points), None, LogIndex(2)), rank);
             } else {
                 standings.remove(one, name, LogIndex(2));
                 again.remove(other, name, LogIndex(2));
@@ -199,7 +201,7 @@ fn ranking_history_keeps_only_latest_changes() {
         for standings in &mut both {
             let by = LogIndex(index.cast_unsigned());
             standings.attach_history(&recent, by);
-            standings.set_score(player, "a", score(index), by);
+            standings.set_score(player, "a", score(index), None, by);
         }
     }
     for standings in &mut both {
@@ -221,7 +223,7 @@ fn bulk_truncation_matches_single_removals() {
         for number in 0..5_000_i64 {
             let name = format!("player {number}");
             let player = names.intern(&name);
-            at_once.set_score(player, &name, score(number * 7_919 % 1_000), LogIndex(1));
+            at_once.set_score(player, &name, score(number * 7_919 % 1_000), None, LogIndex(1));
             at_once.set_metadata(player, &name, (number % 3 == 0).then_some("1"));
         }
         let mut step_by_step = at_once.clone();
@@ -232,7 +234,7 @@ fn bulk_truncation_matches_single_removals() {
         assert_eq!(at_once.digest(), step_by_step.digest());
         let next = names.intern("next");
         for standings in [&mut at_once, &mut step_by_step] {
-            standings.set_score(next, "next", score(950), LogIndex(3));
+            standings.set_score(next, "next", score(950), None, LogIndex(3));
         }
         assert_eq!(at_once.digest(), step_by_step.digest());
         assert_eq!(ranked_rows(&at_once, &names), ranked_rows(&step_by_step, &names));

@@ -9,20 +9,19 @@ use clap::Args;
 use leaderboard_app_state::board::{Board, Submission};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::model::{
-    ALL_TIME_ONLY, Action, Applied, EntryId, Logged, Outcome, Refusal, Response, SeasonAction,
+    ALL_TIME_ONLY, Action, Applied, EntryId, Logged, Outcome, Refusal, Response,
 };
-use leaderboard_app_state::types::{BoardId, Score};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use crate::archive::point::{Point, format_gap};
 use crate::archive::replay::{Observer, Replay};
 use crate::archive::source::Source;
+use crate::audit::changes::{Summary, board_of, describe, format_score, is_routine};
 use crate::exit::{FAILED, Failure};
 use crate::output::table::{format_table, format_timestamp, or_dash};
 use crate::output::text::{pluralize, quote_if_needed as quote};
 use crate::output::{Output, print_json, print_line, print_progress};
 use crate::scores::input::parse_name;
-use crate::scores::style::ScoreStyle;
 
 /// All lines are in memory, because a later part of an import changes its line.
 const LINES_MAX: usize = 1_000_000;
@@ -98,31 +97,6 @@ impl Line {
     }
 }
 
-/// A board before or after a change.
-struct Summary {
-    players: u64,
-    rules: Map<String, Value>,
-}
-
-impl Summary {
-    fn of(board: Board<'_>) -> Self {
-        let rules = [json!(board.rules()), json!(board.extra_rules())];
-        let rules = rules.iter().filter_map(Value::as_object).flat_map(Map::clone).collect();
-        Self { players: board.all_time().len(), rules }
-    }
-
-    fn changes_since(&self, before: &Self) -> Vec<String> {
-        let old = |name| before.rules.get(name).unwrap_or(&Value::Null);
-        let rules = self.rules.iter().filter(|(name, new)| old(*name) != *new);
-        let mut changes: Vec<_> = rules
-            .map(|(name, new)| format!("changed {name} from {} to {new}", old(name)))
-            .collect();
-        let removed = before.players.saturating_sub(self.players);
-        changes.extend((removed > 0).then(|| format!("removed {}", pluralize(removed, "player"))));
-        changes
-    }
-}
-
 struct History<'a> {
     args: &'a HistoryArgs,
     lines: Vec<Line>,
@@ -132,18 +106,9 @@ struct History<'a> {
     before: Option<Summary>,
 }
 
-fn board_of<'s>(state: &'s Leaderboard, action: &Action<'_>) -> Option<Board<'s>> {
-    state.board(&BoardId::new(action.board()?).ok()?)
-}
-
 impl Observer for History<'_> {
     fn before(&mut self, state: &Leaderboard, logged: &Logged<'_>) {
-        if let action @ (Action::SetBoard { .. }
-        | Action::DeleteBoard { .. }
-        | Action::Restore { .. }) = &logged.command.action
-        {
-            self.before = board_of(state, action).map(Summary::of);
-        }
+        self.before = Summary::before(state, &logged.command.action);
     }
 
     fn applied(
@@ -173,9 +138,9 @@ impl Observer for History<'_> {
         };
         let (outcomes, player) = (response.outcomes.as_slice(), self.args.player.as_deref());
         if !matches!(action, Action::Vote { .. } | Action::Submit { .. }) {
-            if player.is_none_or(|it| names_player(action, it)) {
+            if player.map_or(!is_routine(&logged.command), |it| names_player(action, it)) {
                 self.lines
-                    .extend(self.describe(board_of(state, action), action, response).map(line));
+                    .extend(describe(self.before.as_ref(), state, action, response).map(line));
             }
         } else if let Some(player) = player {
             let scores = action.scores();
@@ -211,98 +176,9 @@ impl Observer for History<'_> {
     }
 }
 
-impl History<'_> {
-    /// The change that an administrator's command made, if any. `board` is as it is afterwards.
-    fn describe(
-        &self,
-        board: Option<Board<'_>>,
-        action: &Action<'_>,
-        response: &Response,
-    ) -> Option<String> {
-        let had = self.before.as_ref().map(|it| pluralize(it.players, "player"));
-        let boards = |count| pluralize(count, "board");
-        let mut changes = match (action, response.outcome()) {
-            (Action::SetBoard { .. }, Ok(Applied::BoardChanged)) => {
-                Summary::of(board?).changes_since(self.before.as_ref()?)
-            }
-            (action, outcome) => vec![match (action, outcome) {
-                (Action::SetBoard { .. }, Ok(_)) => "created the board".to_owned(),
-                (Action::DeleteBoard { .. }, Ok(_)) => format!("deleted the board, with {}", had?),
-                (Action::Restore { .. }, Ok(Applied::BoardCreated)) => {
-                    let instead = had.map(|it| format!(" in place of {it}")).unwrap_or_default();
-                    format!(
-                        "restored the board, with {}{instead}",
-                        pluralize(board?.all_time().len(), "player")
-                    )
-                }
-                (Action::ChangeSeason { season, action, .. }, Ok(_)) => match action {
-                    SeasonAction::End => format!("ended the season {}", quote(season)),
-                    SeasonAction::Seal => format!("sealed the season {}", quote(season)),
-                    _ => format!("reopened the season {}", quote(season)),
-                },
-                (
-                    Action::SetScore { season, score, .. },
-                    Ok(Applied::Improved(it) | Applied::NotImproved(it)),
-                ) => {
-                    let from = it
-                        .previous
-                        .map(|it| format!(" from {}", format_score(board, it)))
-                        .unwrap_or_default();
-                    let season = season
-                        .map(|it| format!(" in the season {}", quote(it)))
-                        .unwrap_or_default();
-                    format!(
-                        "set the score of {}{from} to {}{season}",
-                        quote(score.player),
-                        format_score(board, it.score)
-                    )
-                }
-                (Action::RemoveFromSeason { season, player, .. }, Ok(_)) => {
-                    format!("removed {} from the season {}", quote(player), quote(season))
-                }
-                (Action::RemovePlayer { board: Some(_), player }, Ok(_)) => {
-                    format!("removed {}", quote(player))
-                }
-                (Action::RemovePlayer { player, .. }, Ok(Applied::PlayerRemoved(count))) => {
-                    format!("erased {} from {}", quote(player), boards(count))
-                }
-                (
-                    Action::RemovePlayer { player, .. },
-                    Err(Refusal::UnknownPlayer | Refusal::UnknownBoard),
-                ) => format!("erased {}, who had no score", quote(player)),
-                (Action::RenamePlayer { player, to }, Ok(_)) => {
-                    format!("renamed {} to {}", quote(player), quote(to))
-                }
-                (Action::Ban { player }, Ok(Applied::Banned(count))) => {
-                    format!("banned {}, who was on {}", quote(player), boards(count))
-                }
-                (Action::Unban { player }, Ok(_)) => format!("lifted the ban of {}", quote(player)),
-                (Action::SetTime { now, back: true }, Ok(_)) => {
-                    format!("set the time of the boards back to {}", format_timestamp(now.0))
-                }
-                _ => return None,
-            }],
-        };
-        let discarded = response.effects.iter().flat_map(|it| &it.discarded);
-        changes.extend(discarded.map(|it| format!("discarded the season {}", quote(it))));
-        (!changes.is_empty()).then(|| changes.join(", "))
-    }
-}
-
 fn names_player(action: &Action<'_>, name: &str) -> bool {
-    match *action {
-        Action::RenamePlayer { player, to } => player == name || to == name,
-        Action::SetScore { score: Submission { player, .. }, .. }
-        | Action::RemovePlayer { player, .. }
-        | Action::RemoveFromSeason { player, .. }
-        | Action::Ban { player }
-        | Action::Unban { player } => player == name,
-        _ => false,
-    }
-}
-
-fn format_score(board: Option<Board<'_>>, score: Score) -> String {
-    board.map(|it| ScoreStyle::of(it.extra_rules())).unwrap_or_default().format(score.get())
+    action.player() == Some(name)
+        || matches!(action, Action::RenamePlayer { to, .. } if *to == name)
 }
 
 fn describe_score(board: Option<Board<'_>>, sent: &Submission<'_>, outcome: Outcome) -> String {

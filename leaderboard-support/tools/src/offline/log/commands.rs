@@ -56,10 +56,8 @@ pub(super) enum CommandField {
         rules: Box<Rules>,
         #[serde(skip_serializing_if = "Option::is_none")]
         extra_rules: Option<ExtraRules>,
-        key: Option<String>,
-    },
-    DeleteBoard {
-        board: String,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        time_zone: Option<String>,
         key: Option<String>,
     },
     RemovePlayer {
@@ -117,6 +115,20 @@ pub(super) enum CommandField {
         player: String,
         key: Option<String>,
     },
+    /// A command whose fields are all texts.
+    #[serde(untagged)]
+    Plain {
+        kind: &'static str,
+        #[serde(flatten, serialize_with = "serialize_fields")]
+        fields: Fields,
+        key: Option<String>,
+    },
+}
+
+type Fields = Vec<(&'static str, Option<String>)>;
+
+fn serialize_fields<S: serde::Serializer>(fields: &Fields, to: S) -> Result<S::Ok, S::Error> {
+    to.collect_map(fields.iter().cloned())
 }
 
 #[derive(Serialize)]
@@ -146,7 +158,6 @@ impl CommandField {
             Action::SetBoard { board, presence, rules } => {
                 Self::set_board(board, presence, &rules, version, key)
             }
-            Action::DeleteBoard { board } => Self::DeleteBoard { board: board.into(), key },
             Action::ChangeSeason { board, season, action } => {
                 let action = match action {
                     SeasonAction::End => "end",
@@ -186,8 +197,36 @@ impl CommandField {
             Action::SetTime { now, back } => Self::SetTime { now_ms: now.0, back },
             Action::TrimKeys { through, count } => Self::TrimKeys { through: through.0, count },
             Action::RaiseVersion => Self::RaiseVersion { version: version.get() },
-            _ => return Err(DecodeError::UnknownKind(bytes[1])),
+            action => Self::plain(&action, key).ok_or(DecodeError::UnknownKind(bytes[1]))?,
         })
+    }
+
+    fn plain(action: &Action<'_>, key: Option<String>) -> Option<Self> {
+        let (board, player) = (("board", action.board()), ("player", action.player()));
+        let (kind, fields) = match *action {
+            Action::DeleteBoard { .. } => ("delete_board", vec![board]),
+            Action::HidePlayer { reason, .. } => {
+                ("hide_player", vec![player, ("reason", Some(reason))])
+            }
+            Action::UnhidePlayer { .. } => ("unhide_player", vec![player]),
+            Action::HideScores { season, reason, .. } => {
+                ("hide_scores", vec![board, ("season", season), player, ("reason", Some(reason))])
+            }
+            Action::UnhideScores { season, .. } => {
+                ("unhide_scores", vec![board, ("season", season), player])
+            }
+            Action::SetDisplayName { name, .. } => {
+                ("set_display_name", vec![player, ("display_name", name)])
+            }
+            Action::RenewZone { ref zone } => {
+                ("renew_zone", vec![("time_zone", Some(zone.name()))])
+            }
+            Action::Note { text } => ("note", vec![("text", Some(text))]),
+            _ => return None,
+        };
+        let fields =
+            fields.into_iter().map(|(name, text)| (name, text.map(str::to_owned))).collect();
+        Some(Self::Plain { kind, fields, key })
     }
 
     fn set_board(
@@ -200,8 +239,9 @@ impl CommandField {
         let exists = (presence != Presence::Either).then_some(presence == Presence::Present);
         let extra_rules =
             version.extends_boards().then(|| rules.extra.applied_to(&ExtraRules::default()));
+        let time_zone = rules.zone.clone().flatten().map(|zone| zone.name().to_owned());
         let rules = Box::new(rules.basic.applied_to(&Rules::default()));
-        Self::SetBoard { board: board.to_owned(), exists, rules, extra_rules, key }
+        Self::SetBoard { board: board.to_owned(), exists, rules, extra_rules, time_zone, key }
     }
 
     fn to_line(&self) -> String {
@@ -218,9 +258,7 @@ impl CommandField {
             Self::SetBoard { board, key, .. } => {
                 (format!("set_board {}", text::quote_if_needed(board)), key)
             }
-            Self::DeleteBoard { board, key } => {
-                (format!("delete_board {}", text::quote_if_needed(board)), key)
-            }
+            Self::Plain { kind, fields, key } => (format!("{kind} {}", format_fields(fields)), key),
             Self::RemovePlayer { board, player, key } => {
                 let board =
                     board.as_deref().map_or("(all boards)".to_owned(), text::quote_if_needed);
@@ -274,6 +312,11 @@ impl CommandField {
         let key = key.as_deref().map(|key| format!("  key={}", text::quote_if_needed(key)));
         format!("{what}{}", key.unwrap_or_default())
     }
+}
+
+fn format_fields(fields: &Fields) -> String {
+    let texts = fields.iter().filter_map(|(_, text)| text.as_deref());
+    texts.map(text::quote_if_needed).collect::<Vec<_>>().join(" ")
 }
 
 /// The first scores, and how many more there are.

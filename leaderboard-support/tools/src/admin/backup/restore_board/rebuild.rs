@@ -134,7 +134,7 @@ impl Rebuild {
 
     fn cannot_undo(&self, index: u64) -> Failure {
         failure(format!(
-            "entry {index} is neither a change of {} nor a ban: take the index from `leaderboard backup history`. \
+            "entry {index} is neither a change of {} nor a ban or hiding: take the index from `leaderboard backup history`. \
              An erasure or a new name cannot be undone",
             self.id
         ))
@@ -160,15 +160,11 @@ impl Observer for Rebuild {
         let is_own = action.board() == Some(self.id.as_str());
         let is_listed = matches!(&self.goal, Goal::Undo(entries) if entries.contains(&entry.index));
         if is_listed {
-            if !(is_own || matches!(action, Action::Ban { .. }))
-                || outcomes.iter().all(Result::is_err)
-            {
+            if !(is_own || self.board.pardon(action)) || outcomes.iter().all(Result::is_err) {
                 return Err(self.cannot_undo(entry.index));
             }
             self.check_extent(entry.index, import, outcomes.len());
-            if let Action::Ban { player } = action {
-                self.board.pardon(player);
-            }
+
             self.undone.insert(entry.index);
             self.undone_imports.extend(import);
         }

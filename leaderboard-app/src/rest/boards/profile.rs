@@ -1,0 +1,283 @@
+//! A moderator's views, with hidden rows: one player on all boards, and the top of one ranking.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use leaderboard_app_http::body::{Request, Response};
+use leaderboard_app_http::openapi::Document;
+use leaderboard_app_http::routes;
+use leaderboard_app_state::board::{Board, Season};
+use leaderboard_app_state::extra_rules::ScoreFormat;
+use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::model::{Record, Refusal};
+use leaderboard_app_state::ranking::standings::Scores;
+use percent_encoding::utf8_percent_encode;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::json;
+
+use super::hiding::HidingJson;
+use super::names;
+use super::ranges::PLAIN;
+use super::view::{ALL, Head, RowJson, find_season, with_season_param};
+use crate::rest::support::api::Api;
+use crate::rest::support::etag::score_etag;
+use crate::rest::support::params::Params;
+use crate::rest::support::path;
+use crate::rest::support::problem::{Code, Problem};
+use crate::rest::support::read::{PARAMETER, ReadOptions};
+use crate::rest::support::refusal::refusal_to_problem;
+use crate::rest::support::response::json;
+
+/// The most rows of a review. A page of a profile ends with the board at which it has so many.
+const ROWS_MAX: usize = 1000;
+
+/// The default number of rows of a review.
+const ROWS: i64 = 20;
+
+#[derive(Serialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+enum RankingState {
+    Open,
+    Ended,
+    Sealed,
+}
+
+/// A ranking, and how long it can be corrected.
+#[derive(Serialize, JsonSchema)]
+struct RankingJson<'a> {
+    #[serde(flatten)]
+    head: Head<'a>,
+    state: RankingState,
+    /// When the rules will seal the season, which has ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    seal_at_ms: Option<u64>,
+    format: ScoreFormat,
+    decimals: u8,
+}
+
+impl<'a> RankingJson<'a> {
+    fn new(board: Board<'a>, season: Option<Season<'a>>) -> Self {
+        let of = scores_of(board, season).len();
+        Self {
+            head: Head { board: board.id().as_str(), season: season.map_or(ALL, Season::name), of },
+            state: match season {
+                Some(season) if season.seal().is_some() => RankingState::Sealed,
+                Some(season) if !season.is_open() => RankingState::Ended,
+                _ => RankingState::Open,
+            },
+            seal_at_ms: season.and_then(|it| board.seal_time(it)).map(|it| it.0),
+            format: board.extra_rules().format,
+            decimals: board.extra_rules().decimals,
+        }
+    }
+}
+
+fn scores_of<'a>(board: Board<'a>, season: Option<Season<'a>>) -> Scores<'a> {
+    season.map_or(board.all_time(), Season::scores)
+}
+
+#[derive(Serialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+enum HiddenBy {
+    Player,
+    Score,
+    Ban,
+}
+
+/// A row as a moderator sees it. A hidden one has the rank that it would get.
+#[derive(Serialize, JsonSchema)]
+struct ModeratedRow<'a> {
+    #[serde(flatten)]
+    row: RowJson<'a>,
+    /// Empty if the row is ranked.
+    hidden_by: Vec<HiddenBy>,
+    /// Why the score is hidden. In a review, otherwise why its player is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hiding: Option<HidingJson>,
+    /// For the `If-Match` of a correction. It changes only with this score.
+    etag: String,
+}
+
+impl<'a> ModeratedRow<'a> {
+    fn new(scores: Scores<'_>, record: Record<'a>) -> Self {
+        let by = &record.hidden_by;
+        let causes = [
+            (by.player, HiddenBy::Player),
+            (by.score.is_some(), HiddenBy::Score),
+            (by.ban, HiddenBy::Ban),
+        ];
+        Self {
+            hidden_by: causes
+                .into_iter()
+                .filter_map(|(holds, cause)| holds.then_some(cause))
+                .collect(),
+            hiding: by.score.as_ref().map(HidingJson::from),
+            etag: score_etag(scores.score_digest(record.player)),
+            row: record.into(),
+        }
+    }
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ProfileScore<'a> {
+    #[serde(flatten)]
+    ranking: RankingJson<'a>,
+    #[serde(flatten)]
+    row: ModeratedRow<'a>,
+}
+
+/// A player on all boards.
+#[derive(Serialize, JsonSchema)]
+struct Profile<'a> {
+    player: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    display_name: Option<&'a str>,
+    banned: bool,
+    hidden: Option<HidingJson>,
+    /// By board: all time, the open seasons, then the ended ones, the most recent first.
+    scores: Vec<ProfileScore<'a>>,
+    /// The address of the next page, relative to that of this one; `null` on the last page.
+    next: Option<String>,
+}
+
+/// `GET /v1/players/{player}`
+pub(super) async fn get_profile(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
+    let player = path::player(&mut request)?;
+    let mut params = Params::from_query(request.uri().query(), &["cursor", PARAMETER])?;
+    let reading = ReadOptions::from_request(&request, &mut params, api.request_timeout)?;
+    let (from, in_link) =
+        (params.text("cursor")?.unwrap_or_default(), reading.consistency_query_param());
+    let look = |state: &Leaderboard| {
+        let known =
+            names::normalize_name_if_new(state, player).ok().filter(|it| state.has_player(it));
+        let player = known
+            .ok_or_else(|| Problem::client_error(Code::UnknownPlayer, "No player has this id."))?;
+        let (player, mut scores) = (player.as_str(), Vec::new());
+        let mut boards = state.boards().skip_while(|board| *board.id().as_str() < *from);
+        while scores.len() < ROWS_MAX
+            && let Some(board) = boards.next()
+        {
+            scores.extend([None].into_iter().chain(board.seasons().map(Some)).filter_map(
+                |season| {
+                    let scores = scores_of(board, season);
+                    let row = ModeratedRow::new(scores, scores.record_of(player)?);
+                    Some(ProfileScore { ranking: RankingJson::new(board, season), row })
+                },
+            ));
+        }
+        let next = boards.next().map(|board| {
+            let [player, board] =
+                [player, board.id().as_str()].map(|it| utf8_percent_encode(it, PLAIN));
+            format!("-?player={player}&cursor={board}{in_link}")
+        });
+        let (banned, hidden) =
+            (state.is_banned(player), state.hiding_of(player).map(HidingJson::from));
+        Ok(json(&Profile {
+            player,
+            display_name: state.display_name(player),
+            banned,
+            hidden,
+            scores,
+            next,
+        }))
+    };
+    reading.read_all(&api, look).await
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ReviewedRow<'a> {
+    #[serde(flatten)]
+    row: ModeratedRow<'a>,
+    banned: bool,
+}
+
+/// The top of a ranking as a seal would fix it, and the best rows that it would leave out.
+#[derive(Serialize, JsonSchema)]
+struct Review<'a> {
+    #[serde(flatten)]
+    ranking: RankingJson<'a>,
+    rows: Vec<ReviewedRow<'a>>,
+    hidden: Vec<ReviewedRow<'a>>,
+}
+
+/// `GET /v1/boards/{board}/review`
+pub(super) async fn review(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
+    let id = path::board(&request)?;
+    let mut params = Params::from_query(request.uri().query(), &["season", "n", PARAMETER])?;
+    let reading = ReadOptions::from_request(&request, &mut params, api.request_timeout)?;
+    let season = params.text("season")?.filter(|season| season != ALL);
+    let count = params.integer("n", 1..=ROWS_MAX as i64)?.unwrap_or(ROWS) as usize;
+    let look = |state: &Leaderboard| {
+        let board =
+            state.board(&id).ok_or_else(|| refusal_to_problem(Refusal::UnknownBoard, &id))?;
+        let season = season.map(|name| find_season(board, &name)).transpose()?;
+        let scores = scores_of(board, season);
+        let rows =
+            scores.records_at(0).take(count).map(|it| reviewed_row(state, scores, it)).collect();
+        let hidden =
+            scores.hidden_records().take(count).map(|it| reviewed_row(state, scores, it)).collect();
+        Ok(json(&Review { ranking: RankingJson::new(board, season), rows, hidden }))
+    };
+    reading.read_all(&api, look).await
+}
+
+fn reviewed_row<'a>(
+    state: &Leaderboard,
+    scores: Scores<'_>,
+    record: Record<'a>,
+) -> ReviewedRow<'a> {
+    let of_player = state.hiding_of(record.player).filter(|_| record.hidden_by.player);
+    let (banned, mut row) = (state.is_banned(record.player), ModeratedRow::new(scores, record));
+    row.hiding = row.hiding.or(of_player.map(HidingJson::from));
+    ReviewedRow { row, banned }
+}
+
+pub(super) fn add_to_openapi(document: &mut Document) {
+    let ranking = || RankingJson {
+        head: Head::EXAMPLE,
+        state: RankingState::Ended,
+        seal_at_ms: Some(1_766_365_200_000),
+        format: ScoreFormat::Number,
+        decimals: 0,
+    };
+    let row = || ModeratedRow {
+        row: RowJson::EXAMPLE,
+        hidden_by: Vec::new(),
+        hiding: None,
+        etag: score_etag(Default::default()),
+    };
+    let scores = vec![ProfileScore { ranking: ranking(), row: row() }];
+    let profile = Profile {
+        player: "alice",
+        display_name: Some("Alice"),
+        banned: false,
+        hidden: None,
+        scores,
+        next: None,
+    };
+    document
+        .operation(&routes::GET_PROFILE, "getProfile", "Get a player's scores on all boards")
+        .query("cursor", "From the previous page's `next`.", &json!({ "type": "string" }))
+        .board_read()
+        .json_response(StatusCode::OK, "The player", &profile)
+        .finish();
+    let review = Review {
+        ranking: ranking(),
+        rows: vec![ReviewedRow { row: row(), banned: false }],
+        hidden: Vec::new(),
+    };
+    with_season_param(document.operation(
+        &routes::REVIEW,
+        "review",
+        "Review the top before its seal",
+    ))
+    .query(
+        "n",
+        "Number of ranked rows, and of hidden ones; default 20.",
+        &json!({ "type": "integer", "minimum": 1, "maximum": ROWS_MAX }),
+    )
+    .board_read()
+    .json_response(StatusCode::OK, "The top", &review)
+    .finish();
+}

@@ -1,0 +1,78 @@
+//! Hides rows of a board, and shows them again. Sealed seasons are out of reach.
+
+use std::collections::BTreeSet;
+use std::num::NonZeroU64;
+
+use super::{ApplyContext, BoardState, SeasonState};
+use crate::bans::Bans;
+use crate::hiding::{HiddenBy, HiddenPlayers};
+use crate::ranking::names::Names;
+use crate::ranking::standings::Standings;
+
+/// Some of the unsealed rankings of a board.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rankings<'a> {
+    All,
+    AllTime,
+    Season(&'a str),
+    /// The seasons that have ended, and that the rules will seal.
+    AwaitingSeal,
+}
+
+impl BoardState {
+    /// Calls `change` with the causes that hide each of a player's rows in these rankings.
+    pub(crate) fn change_hiding(
+        &mut self,
+        names: &Names,
+        player: &str,
+        rankings: Rankings<'_>,
+        by: ApplyContext,
+        mut change: impl FnMut(&mut HiddenBy),
+    ) {
+        let Some(number) = names.number_of(player) else { return };
+        let Self { rules, all_time, open, ended, .. } = self;
+        let is_chosen = |season: &&mut SeasonState| match rankings {
+            _ if season.seal.is_some() => false,
+            Rankings::All => true,
+            Rankings::AllTime => false,
+            Rankings::Season(name) => season.matches_name_or_alias(name),
+            Rankings::AwaitingSeal => season.auto_seal_time(&rules.extra).is_some(),
+        };
+        let all_time = matches!(rankings, Rankings::All | Rankings::AllTime).then_some(all_time);
+        let capacity = rules.capacity.map_or(u64::MAX, NonZeroU64::get);
+        for standings in
+            open.iter_mut().filter(is_chosen).map(|it| &mut it.standings).chain(all_time)
+        {
+            let before = standings.len();
+            standings.change_hiding((number, player), by.index, &mut change);
+            standings.truncate_to_capacity(capacity.max(before), names.name_store(), by.index);
+        }
+        for season in ended.iter_mut().filter(is_chosen) {
+            season.standings.change_hiding((number, player), by.index, &mut change);
+            season.standings.drop_history();
+        }
+    }
+
+    /// Makes a restored board agree with the cluster's hidden players, and with its `bans` if it has
+    /// not followed them.
+    pub(crate) fn reconcile_hiding(
+        &mut self,
+        names: &Names,
+        hidden: &HiddenPlayers,
+        bans: Option<&Bans>,
+        by: ApplyContext,
+    ) {
+        let keys = self.all_rankings().flat_map(Standings::hidden_keys);
+        let were_hidden: BTreeSet<_> = keys.map(|key| names.name_store().get(key.player)).collect();
+        // Those who leave the ranks come first, so that those who return evict as few as possible.
+        for player in hidden.iter_after("").map(|it| it.0).chain(were_hidden) {
+            self.change_hiding(names, player, Rankings::All, by, |it| {
+                it.player = hidden.contains(player);
+                it.ban &= bans.is_none_or(|bans| bans.contains(player));
+            });
+        }
+        for player in bans.into_iter().flat_map(|bans| bans.iter_after("")) {
+            self.change_hiding(names, player, Rankings::AwaitingSeal, by, |it| it.ban = true);
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! The effect of bans, and of hiding players and scores.
+
+use super::Leaderboard;
+use crate::board::{ApplyContext, Rankings};
+use crate::hiding::{HiddenBy, Hiding};
+use crate::log::model::ALL_TIME_ONLY;
+use crate::outcome::{Applied, Outcome, Refusal};
+
+impl Leaderboard {
+    pub(super) fn ban(&mut self, player: &str, by: ApplyContext) -> Outcome {
+        if !self.bans.insert(player) {
+            return Err(Refusal::TooManyBans);
+        }
+        let number = self.names.number_of(player);
+        let mut boards = 0;
+        // Also for an unknown name: nodes differ in the unused names that they still have.
+        for board in self.boards.values_mut() {
+            board.roll_seasons_and_attach_history(&self.recent, &self.names, &self.bans, by);
+            boards +=
+                u64::from(number.is_some_and(|it| board.remove_from_open_rankings(it, player, by)));
+        }
+        if by.cluster.has_moderation() {
+            self.change_hiding(player, Rankings::AwaitingSeal, by, |it| it.ban = true);
+        }
+        Ok(Applied::Banned(boards))
+    }
+
+    pub(super) fn unban(&mut self, player: &str, by: ApplyContext) -> Outcome {
+        if !self.bans.remove(player) {
+            return Err(Refusal::NotBanned);
+        }
+        self.last_removal = by.index;
+        if by.cluster.has_moderation() {
+            self.change_hiding(player, Rankings::All, by, |it| it.ban = false);
+        }
+        Ok(Applied::Unbanned)
+    }
+
+    /// Hides a player or, without a reason, shows the player again.
+    pub(super) fn hide_player(
+        &mut self,
+        player: &str,
+        reason: Option<&str>,
+        by: ApplyContext,
+    ) -> Outcome {
+        match reason {
+            Some(reason)
+                if self.hidden.insert(player, Hiding { reason: reason.into(), time: by.now }) => {}
+            Some(_) => return Err(Refusal::TooManyHidden),
+            None => drop(self.hidden.remove(player)),
+        }
+        Ok(Applied::HidingChanged(
+            self.change_hiding(player, Rankings::All, by, |it| it.player = reason.is_some()),
+        ))
+    }
+
+    /// Hides rows of a player or, without a reason, shows them again.
+    pub(super) fn hide_scores(
+        &mut self,
+        (board, season): (&str, Option<&str>),
+        player: &str,
+        reason: Option<&str>,
+        by: ApplyContext,
+    ) -> Outcome {
+        let (board, names, _) = self.board_for_write(board, by)?;
+        let rankings = match season {
+            None => Rankings::All,
+            Some(ALL_TIME_ONLY) => Rankings::AllTime,
+            Some(season) => board.unsealed_season_mut(season).map(|_| Rankings::Season(season))?,
+        };
+        let (hiding, mut rows) = (reason.map(|it| Hiding { reason: it.into(), time: by.now }), 0);
+        board.change_hiding(names, player, rankings, by, |it| {
+            rows += u64::from(hiding.is_some() || it.score.is_some() || it.ban);
+            it.ban &= hiding.is_some();
+            it.score.clone_from(&hiding);
+        });
+        match (rows, reason) {
+            (0, Some(_)) => Err(Refusal::UnknownPlayer),
+            (0, None) => Err(Refusal::NotHidden),
+            _ => Ok(Applied::HidingChanged(rows)),
+        }
+    }
+
+    /// Changes a player's rows on all boards. Returns the number of boards that have any.
+    fn change_hiding(
+        &mut self,
+        player: &str,
+        rankings: Rankings<'_>,
+        by: ApplyContext,
+        change: impl Fn(&mut HiddenBy),
+    ) -> u64 {
+        let mut boards = 0;
+        for board in self.boards.values_mut() {
+            board.roll_seasons_and_attach_history(&self.recent, &self.names, &self.bans, by);
+            let mut has_row = false;
+            board.change_hiding(&self.names, player, rankings, by, |it| {
+                has_row = true;
+                change(it);
+            });
+            boards += u64::from(has_row);
+        }
+        boards
+    }
+}

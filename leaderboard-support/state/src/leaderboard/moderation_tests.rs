@@ -1,0 +1,293 @@
+use std::num::NonZeroU64;
+
+use proptest::prelude::*;
+use raft_state_machine::Timestamp;
+
+use super::fixture::*;
+use crate::board::{Board, Season, Submission};
+use crate::log::change::Presence;
+use crate::log::condition::Condition;
+use crate::model::{
+    ALL_TIME_ONLY, Action, Applied, Command, Refusal, RulesChange, SeasonAction, Zone,
+};
+use crate::ranking::standings::Scores;
+use crate::rules::Operator;
+use crate::types::Score;
+
+const HOUR: u64 = 3_600_000;
+
+impl Cluster {
+    fn board(&self) -> Board<'_> {
+        self.state.board(&id("b")).unwrap()
+    }
+
+    fn scores(&self, season: &str) -> Scores<'_> {
+        if season == "all" {
+            self.board().all_time()
+        } else {
+            self.board().season(season).unwrap().scores()
+        }
+    }
+
+    fn top(&self, season: &str) -> Vec<&str> {
+        self.scores(season).rows_at(0).map(|row| row.player).collect()
+    }
+}
+
+fn hide(player: &str) -> Action<'_> {
+    Action::HidePlayer { player, reason: "too fast" }
+}
+
+fn name<'a>(player: &'a str, name: &'a str) -> Action<'a> {
+    Action::SetDisplayName { player, name: Some(name) }
+}
+
+fn patch(change: impl FnOnce(&mut RulesChange)) -> Action<'static> {
+    let mut rules = RulesChange::default();
+    change(&mut rules);
+    Action::SetBoard { board: "b", presence: Presence::Present, rules }
+}
+
+fn correct<'a>(season: &'a str, player: &'a str) -> Action<'a> {
+    let score = Submission { player, score: Score::new(1).unwrap(), metadata: None };
+    Action::SetScore { board: "b", season: Some(season), score }
+}
+
+#[test]
+fn hidden_player_leaves_unsealed_seasons_and_is_not_sealed() {
+    let mut cluster = Cluster::new();
+    cluster.apply(set_season("autumn")).unwrap();
+    assert_eq!(cluster.apply(hide("nobody")), Err(Refusal::UnknownPlayer));
+    assert_eq!(cluster.apply(hide("ann")), Ok(Applied::HidingChanged(1)));
+    cluster.apply(submit("ann", 7, None)).unwrap();
+    assert_eq!(["spring", "summer", "autumn", "all"].map(|it| cluster.top(it).len()), [3, 2, 0, 2]);
+    cluster.apply(change_season("summer", SeasonAction::Seal)).unwrap();
+    cluster.apply(Action::UnhidePlayer { player: "ann" }).unwrap();
+    assert_eq!(
+        ["summer", "autumn", "all"].map(|it| cluster.top(it).join(" ")),
+        ["cat bea", "ann", "ann cat bea"]
+    );
+    let seal = cluster.board().season("summer").unwrap().seal().unwrap();
+    assert_eq!(seal.digest, cluster.scores("summer").digest());
+}
+
+#[test]
+fn hidden_score_stays_hidden_when_its_player_is_unhidden() {
+    let mut cluster = Cluster::new();
+    let hide_in = |season| Action::HideScores {
+        board: "b",
+        season: Some(season),
+        player: "ann",
+        reason: "x",
+    };
+    assert_eq!(cluster.apply(hide_in("spring")), Err(Refusal::SeasonSealed));
+    for action in [hide_in("summer"), hide("ann"), Action::UnhidePlayer { player: "ann" }] {
+        cluster.apply(action).unwrap();
+    }
+    assert_eq!(["summer", "all"].map(|it| cluster.top(it).join(" ")), ["cat bea", "cat ann bea"]);
+}
+
+#[test]
+fn board_with_only_hidden_rows_is_not_empty() {
+    let mut cluster = Cluster::new();
+    cluster.apply(patch(|it| it.basic.seasons_kept = Some(0))).unwrap();
+    for player in ["ann", "bea", "cat"] {
+        cluster.apply(hide(player)).unwrap();
+    }
+    assert_eq!(
+        cluster.apply(patch(|it| it.basic.operator = Some(Operator::Max))),
+        Err(Refusal::BoardNotEmpty)
+    );
+}
+
+#[test]
+fn unhiding_beyond_capacity_evicts_only_from_open_rankings() {
+    let mut cluster = Cluster::new();
+    let capacity = patch(|it| it.basic.capacity = Some(NonZeroU64::new(3)));
+    let end = change_season("summer", SeasonAction::End);
+    for action in [
+        capacity,
+        hide("ann"),
+        submit("dan", 2, None),
+        end,
+        Action::UnhidePlayer { player: "ann" },
+        correct("summer", "cat"),
+    ] {
+        cluster.apply(action).unwrap();
+    }
+    assert_eq!(
+        ["summer", "all"].map(|it| cluster.top(it).join(" ")),
+        ["ann bea dan cat", "cat ann bea"]
+    );
+}
+
+#[test]
+fn ban_hides_winner_only_where_the_seal_is_automatic() {
+    let mut cluster = Cluster::new();
+    cluster.apply(set_season("autumn")).unwrap();
+    cluster.apply(Action::Ban { player: "bea" }).unwrap();
+    assert_eq!(cluster.state.banned_winners(cluster.scores("summer")), ["bea"]);
+    cluster.apply(patch(|it| it.extra.seal_after_seconds = Some(Some(60)))).unwrap();
+    for action in [
+        Action::Ban { player: "cat" },
+        Action::Ban { player: "ann" },
+        Action::Unban { player: "ann" },
+    ] {
+        cluster.apply(action).unwrap();
+    }
+    cluster.now += HOUR;
+    cluster.apply(Action::Unban { player: "cat" }).unwrap(); // Too late.
+    assert_eq!(cluster.top("summer"), ["ann", "bea"]);
+}
+
+#[test]
+fn erasure_leaves_no_display_name_reason_or_hidden_row() {
+    let mut cluster = Cluster::new();
+    let seal = change_season("summer", SeasonAction::Seal);
+    for action in
+        [name("ann", "Secret"), name("eve", "Secret"), hide("ann"), set_season("autumn"), seal]
+    {
+        cluster.apply(action).unwrap();
+    }
+    for (player, boards) in [("ann", 1), ("eve", 0)] {
+        assert_eq!(
+            cluster.apply(Action::RemovePlayer { board: None, player }),
+            Ok(Applied::PlayerRemoved(boards))
+        );
+    }
+    let snapshot = String::from_utf8_lossy(&cluster.state.to_snapshot()).into_owned();
+    assert!(["Secret", "too fast", "ann", "eve"].iter().all(|it| !snapshot.contains(it)));
+}
+
+#[test]
+fn claim_replaces_claims_but_no_name_that_was_set() {
+    let mut cluster = Cluster::new();
+    let claim = |key, name| Command {
+        key: Some(key),
+        claimed_name: Some(name),
+        ..submit("ann", 1, None).into()
+    };
+    for (command, shown) in [
+        (claim("1", "Ann"), "Ann"),
+        (claim("1", "Retry"), "Ann"),
+        (claim("2", "Rude"), "Rude"),
+        (name("ann", "Kind").into(), "Kind"),
+        (claim("3", "Rude"), "Kind"),
+    ] {
+        cluster.apply(command).unwrap();
+        assert_eq!(cluster.scores("spring").record_of("ann").unwrap().display_name, Some(shown));
+    }
+}
+
+#[test]
+fn search_finds_id_then_equal_then_longer_names_in_any_case() {
+    let mut cluster = Cluster::new();
+    for (player, text) in [
+        ("bea", "Annika"),
+        ("cat", "ANN"),
+        ("dan", "Große Unbekannte 1"),
+        ("eve", "Große Unbekannte 12"),
+    ] {
+        cluster.apply(name(player, text)).unwrap();
+    }
+    cluster.apply(Action::Turn).unwrap(); // Collects unused names.
+    cluster.apply(hide("cat")).unwrap();
+    assert_eq!(cluster.state.find_players("ann").players, ["ann", "cat", "bea"]);
+    assert_eq!(cluster.scores("all").find_players("ann").players, ["ann", "bea"]);
+    assert_eq!(cluster.state.find_players("GROSSE unbekannte 1").players, ["dan", "eve"]);
+    assert_eq!(cluster.state.find_players("große unbekannte 12").players, ["eve"]);
+}
+
+#[test]
+fn conditional_correction_fails_only_if_its_own_score_has_changed() {
+    for (player, is_applied) in [("bea", true), ("ann", false)] {
+        let mut cluster = Cluster::new();
+        let condition = Condition::OneOf(vec![cluster.scores("summer").score_digest("ann")]);
+        for action in [submit(player, 1, None), submit(player, -1, None), name("ann", "Ann")] {
+            cluster.apply(action).unwrap();
+        }
+        assert_eq!(
+            cluster.apply(Command { condition, ..correct("summer", "ann").into() }).is_ok(),
+            is_applied
+        );
+    }
+}
+
+#[test]
+fn row_has_the_time_at_which_its_score_was_reached() {
+    let mut cluster = Cluster::new();
+    cluster.now += 999;
+    cluster.apply(submit("dan", Score::MIN.get(), None)).unwrap();
+    let reached = Some(Timestamp(cluster.now));
+    cluster.apply(submit("dan", 0, None)).unwrap();
+    cluster.apply(submit("eve", Score::MAX.get(), Some(ALL_TIME_ONLY))).unwrap();
+    let rows = ["dan", "eve"]
+        .map(|it| cluster.scores("all").record_of(it).map(|it| (it.place.score, it.time)).unwrap());
+    assert_eq!(rows, [(Score::MIN, reached), (Score::MAX, None)]);
+}
+
+#[test]
+fn renewed_zone_moves_scores_back_with_times_and_hidings_and_discards_nothing() {
+    let zone = |minutes| Zone::new("Somewhere", &[(Timestamp(0), minutes)]).unwrap();
+    let set = |minutes| Command {
+        key: Some("k"),
+        ..patch(|it| it.zone = Some(Some(zone(minutes)))).into()
+    };
+    for back in
+        [Action::RenewZone { zone: zone(0) }, patch(|it| it.extra.utc_offset_minutes = Some(0))]
+    {
+        let mut cluster = Cluster::new();
+        cluster.apply(set(60)).unwrap();
+        cluster.apply(set(-60)).expect("a retry at a node with other zone data");
+        assert_eq!(cluster.board().season("day").unwrap().name(), "1970-01-02");
+        cluster.apply(submit("dan", 99, None)).unwrap();
+        cluster.apply(hide("dan")).unwrap();
+        let dan = |cluster: &Cluster| {
+            cluster.scores("day").record_of("dan").map(|it| (it.time, it.hidden_by))
+        };
+        let before = dan(&cluster);
+        cluster.apply(back).unwrap();
+        assert_eq!((dan(&cluster), cluster.top("day")), (before, vec!["cat", "ann", "bea"]));
+        assert_eq!(cluster.state.boards["b"].effects.1.discarded, []);
+    }
+}
+
+proptest! {
+    #[test]
+    fn hiding_and_unhiding_around_any_scores_leaves_no_trace(
+        scores in prop::collection::vec((0..PLAYERS.len(), -2..3_i64), 0..30),
+    ) {
+        let hiding = [hide("ann"), Action::UnhidePlayer { player: "ann" }];
+        let [one, other] = [hiding, [Action::Turn, Action::Turn]].map(|[first, last]| {
+            let mut cluster = Cluster::new();
+            let scores = scores.iter().map(|&(player, score)| submit(PLAYERS[player], score, None));
+            for action in [first].into_iter().chain(scores).chain([last]) {
+                cluster.apply(action).unwrap();
+            }
+            (cluster.list("b"), cluster.state.digest())
+        });
+        prop_assert_eq!(one, other);
+    }
+
+    #[test]
+    fn unsealed_rows_agree_with_hidden_players_also_after_a_restore(
+        actions in prop::collection::vec(any_action(), 1..30),
+        copied: prop::sample::Index,
+    ) {
+        let (mut cluster, mut parts) = (Cluster::new(), Vec::new());
+        for action in actions {
+            let _ = cluster.apply(action);
+            parts.push(cluster.parts("copy"));
+        }
+        let finish = cluster.stage("copy", &parts[copied.index(parts.len())], false).unwrap();
+        cluster.step("copy", finish).unwrap();
+        for board in cluster.state.boards() {
+            let seasons = board.seasons().filter(|it| it.seal().is_none()).map(Season::scores);
+            for scores in seasons.chain([board.all_time()]) {
+                for row in scores.records_at(0).chain(scores.hidden_records()) {
+                    prop_assert_eq!(row.hidden_by.player, cluster.state.hidden.contains(row.player));
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! The facts about a player that belong to no board: display name and standing.
+
+use raft_state_machine::LogIndex;
+
+use super::Leaderboard;
+use crate::board::ApplyContext;
+use crate::encoding::digest::Digest;
+use crate::hiding::Hiding;
+use crate::log::model::{Action, Command};
+use crate::log::response::Outcomes;
+use crate::outcome::{Applied, Refusal};
+use crate::ranking::names::{DisplayName, Matches};
+use crate::ranking::standings::Scores;
+use crate::types::Player;
+
+/// How many rows of a ranking may expect a prize.
+const WINNERS: usize = 100;
+
+#[doc(hidden)]
+impl Leaderboard {
+    /// Whether this player has a row in any ranking, or a display name, or is banned or hidden.
+    pub fn has_player(&self, player: &Player) -> bool {
+        self.knows_player(player.as_str())
+    }
+
+    pub fn display_name(&self, player: &str) -> Option<&str> {
+        self.names.display_name(player).map(|it| it.text)
+    }
+
+    pub const fn display_names_digest(&self) -> Digest {
+        self.names.display_digest()
+    }
+
+    /// The last entry that changed a display name since this node has restored a snapshot.
+    pub const fn last_display_name_change(&self) -> LogIndex {
+        self.last_display_name
+    }
+
+    pub fn is_banned(&self, player: &str) -> bool {
+        self.bans.contains(player)
+    }
+
+    /// The banned players among the first hundred.
+    pub fn banned_winners<'a>(&self, scores: Scores<'a>) -> Vec<&'a str> {
+        scores
+            .rows_at(0)
+            .take(WINNERS)
+            .map(|row| row.player)
+            .filter(|it| self.is_banned(it))
+            .collect()
+    }
+
+    pub fn hiding_of(&self, player: &str) -> Option<&Hiding> {
+        self.hidden.get(player)
+    }
+
+    /// The hidden players in the order of their ids, after this one.
+    pub fn hidden_after(&self, player: &str) -> impl Iterator<Item = (&str, &Hiding)> + use<'_> {
+        self.hidden.iter_after(player)
+    }
+
+    /// The players with this id, or with a display name that begins so.
+    pub fn find_players<'a>(&'a self, text: &'a str) -> Matches<'a> {
+        // Whether an id is interned says nothing about its player.
+        let other = |player| Some(self.names.name_store().get(player)).filter(|id| *id != text);
+        let mut matches = self.names.search(text, other);
+        if self.knows_player(text) {
+            matches.players.insert(0, text);
+        }
+        matches
+    }
+}
+
+impl Leaderboard {
+    pub(super) fn knows_player(&self, player: &str) -> bool {
+        let is_used = |number| {
+            self.names.name_store().display_name(number).is_some()
+                || self.boards.values().any(|board| board.has_player(number))
+        };
+        self.bans.contains(player)
+            || self.hidden.contains(player)
+            || self.names.number_of(player).is_some_and(is_used)
+    }
+
+    /// Lets display names follow a command that was just executed. That is no part of executing it,
+    /// because a restore executes old commands again, with the names of today.
+    pub(super) fn update_display_names(
+        &mut self,
+        command: &Command<'_>,
+        outcomes: &mut Outcomes,
+        by: ApplyContext,
+    ) {
+        let is_ok = outcomes.as_slice()[0].is_ok();
+        match (&command.action, command.claimed_name) {
+            (Action::RemovePlayer { board: None, player }, _) => {
+                let had_name = self.set_display_name(player, None, by);
+                if had_name && outcomes.as_slice() == [Err(Refusal::UnknownPlayer)] {
+                    *outcomes = Outcomes::Single(Ok(Applied::PlayerRemoved(0)));
+                }
+            }
+            (Action::RenamePlayer { player, to }, _) if is_ok && player != to => {
+                let name = self.names.display_name(to).or(self.names.display_name(player));
+                let Some((text, is_claim)) = name.map(|it| (it.text.to_owned(), it.is_claim))
+                else {
+                    return;
+                };
+                self.set_display_name(to, Some(DisplayName { text: &text, is_claim }), by);
+                self.set_display_name(player, None, by);
+            }
+            (Action::Vote { .. } | Action::Submit { .. }, Some(text))
+                if is_ok && by.cluster.has_moderation() =>
+            {
+                let player = command.action.scores()[0].player;
+                // A player who does not get on a full board leaves nothing in the state.
+                let board = command.action.board().and_then(|board| self.boards.get(board));
+                let is_on_board = || {
+                    board
+                        .zip(self.names.number_of(player))
+                        .is_some_and(|(board, it)| board.has_player(it))
+                };
+                if self.names.display_name(player).map_or_else(is_on_board, |it| it.is_claim) {
+                    self.set_display_name(player, Some(DisplayName { text, is_claim: true }), by);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns whether that is a change.
+    pub(super) fn set_display_name(
+        &mut self,
+        player: &str,
+        name: Option<DisplayName<'_>>,
+        by: ApplyContext,
+    ) -> bool {
+        if !self.names.set_display_name(player, name) {
+            return false;
+        }
+        self.last_display_name = by.index;
+        if name.is_none() {
+            self.last_removal = by.index;
+            self.collector.on_player_removed();
+        }
+        true
+    }
+}

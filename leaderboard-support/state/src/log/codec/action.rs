@@ -1,0 +1,273 @@
+//! The bytes of an action, which follow the head of its command.
+
+use bytes::BufMut as _;
+use raft_state_machine::{LogIndex, Timestamp};
+
+use super::{PRESENCES, kind, restore};
+use crate::board::{SeasonAction, Submission};
+use crate::board_rules::RulesChange;
+use crate::encoding::codec::{self, DecodeError, Reader};
+use crate::encoding::digest::{Digest, Mark};
+use crate::extra_rules::ExtraRulesChange;
+use crate::hiding::REASON_BYTES_MAX;
+use crate::log::model::{Action, SCORES_MAX};
+use crate::ranking::names::DISPLAY_NAME_BYTES_MAX;
+use crate::rules::{self, METADATA_BYTES_MAX};
+use crate::types;
+use crate::version::Version;
+use crate::zone::Zone;
+
+impl<'a> Action<'a> {
+    pub(super) const fn kind(&self) -> u8 {
+        match self {
+            Self::Vote { .. } => kind::VOTE,
+            Self::Submit { .. } => kind::SUBMIT,
+            Self::SetBoard { .. } => kind::SET_BOARD,
+            Self::DeleteBoard { .. } => kind::DELETE_BOARD,
+            Self::RemovePlayer { .. } => kind::REMOVE_PLAYER,
+            Self::Turn => kind::TURN,
+            Self::Compare { .. } => kind::COMPARE,
+            Self::SetTime { .. } => kind::SET_TIME,
+            Self::SetScore { .. } => kind::SET_SCORE,
+            Self::RenamePlayer { .. } => kind::RENAME_PLAYER,
+            Self::RemoveFromSeason { .. } => kind::REMOVE_FROM_SEASON,
+            Self::TrimKeys { .. } => kind::TRIM_KEYS,
+            Self::ChangeSeason { action, .. } => kind::END_SEASON + *action as u8,
+            Self::Ban { .. } => kind::BAN,
+            Self::Unban { .. } => kind::UNBAN,
+            Self::RaiseVersion => kind::RAISE_VERSION,
+            Self::Restore { .. } => kind::RESTORE,
+            Self::HidePlayer { .. } => kind::HIDE_PLAYER,
+            Self::UnhidePlayer { .. } => kind::UNHIDE_PLAYER,
+            Self::HideScores { .. } => kind::HIDE_SCORES,
+            Self::UnhideScores { .. } => kind::UNHIDE_SCORES,
+            Self::SetDisplayName { .. } => kind::SET_DISPLAY_NAME,
+            Self::RenewZone { .. } => kind::RENEW_ZONE,
+            Self::Note { .. } => kind::NOTE,
+        }
+    }
+
+    pub(super) fn encode_into(&self, bytes: &mut Vec<u8>, version: Version) {
+        match *self {
+            Self::Vote { board, player, delta } => {
+                put_names(bytes, [board, player]);
+                bytes.put_i64_le(delta.get());
+            }
+            Self::Submit { board, season, ref scores } => {
+                put_names(bytes, [board, season.unwrap_or_default()]);
+                codec::put_varint(bytes, scores.len() as u64);
+                scores.iter().for_each(|score| put_submission(bytes, score));
+            }
+            Self::SetBoard { board, presence, ref rules } => {
+                put_names(bytes, [board]);
+                bytes.put_u8(presence as u8);
+                put_rules(bytes, rules, version);
+            }
+            Self::DeleteBoard { board } => put_names(bytes, [board]),
+            Self::RemovePlayer { board, player } => {
+                put_names(bytes, [board.unwrap_or_default(), player]);
+            }
+            Self::Turn | Self::RaiseVersion => {}
+            Self::Compare { before: None } => bytes.put_u64_le(0),
+            Self::Compare { before: Some(Mark { index, digest }) } => {
+                bytes.put_u64_le(index.0);
+                bytes.put_u128_le(digest.get());
+            }
+            Self::SetTime { now, back } => {
+                bytes.put_u64_le(now.0);
+                bytes.put_u8(back.into());
+            }
+            Self::SetScore { board, season, ref score } => {
+                put_names(bytes, [board, season.unwrap_or_default()]);
+                put_submission(bytes, score);
+            }
+            Self::RenamePlayer { player, to } => put_names(bytes, [player, to]),
+            Self::RemoveFromSeason { board, season, player } => {
+                put_names(bytes, [board, season, player]);
+            }
+            Self::TrimKeys { through, count } => {
+                bytes.put_u64_le(through.0);
+                bytes.put_u64_le(count);
+            }
+            Self::ChangeSeason { board, season, .. } => put_names(bytes, [board, season]),
+            Self::Ban { player } | Self::Unban { player } | Self::UnhidePlayer { player } => {
+                put_names(bytes, [player]);
+            }
+            Self::HidePlayer { player, reason } => put_names(bytes, [player, reason]),
+            Self::HideScores { board, season, player, reason } => {
+                put_names(bytes, [board, season.unwrap_or_default(), player, reason]);
+            }
+            Self::UnhideScores { board, season, player } => {
+                put_names(bytes, [board, season.unwrap_or_default(), player]);
+            }
+            Self::SetDisplayName { player, name } => {
+                put_names(bytes, [player, name.unwrap_or_default()]);
+            }
+            Self::RenewZone { ref zone } => Zone::encode_into(Some(zone), bytes),
+            Self::Note { text } => put_names(bytes, [text]),
+            Self::Restore { board, step } => {
+                put_names(bytes, [board]);
+                restore::put_step(bytes, step);
+            }
+        }
+    }
+
+    pub(super) fn read(
+        kind: u8,
+        version: Version,
+        reader: &mut Reader<'a>,
+    ) -> Result<Self, DecodeError> {
+        Ok(match kind {
+            kind::VOTE => Self::Vote {
+                board: read_name(reader)?,
+                player: read_name(reader)?,
+                delta: reader.score()?,
+            },
+            kind::SUBMIT => read_submit(reader)?,
+            kind::SET_BOARD => read_set_board(reader, version)?,
+            kind::DELETE_BOARD => Self::DeleteBoard { board: read_name(reader)? },
+            kind::REMOVE_PLAYER => Self::RemovePlayer {
+                board: read_optional_name(reader)?,
+                player: read_name(reader)?,
+            },
+            kind::TURN => Self::Turn,
+            kind::COMPARE => Self::Compare {
+                before: match LogIndex(reader.u64()?) {
+                    LogIndex(0) => None,
+                    index => Some(Mark { index, digest: Digest::of(reader.u128()?) }),
+                },
+            },
+            kind::SET_TIME => {
+                Self::SetTime { now: Timestamp(reader.u64()?), back: reader.read_bool()? }
+            }
+            kind::SET_SCORE => Self::SetScore {
+                board: read_name(reader)?,
+                season: read_optional_name(reader)?,
+                score: read_submission(reader)?,
+            },
+            kind::RENAME_PLAYER => {
+                Self::RenamePlayer { player: read_name(reader)?, to: read_name(reader)? }
+            }
+            kind::REMOVE_FROM_SEASON => Self::RemoveFromSeason {
+                board: read_name(reader)?,
+                season: read_name(reader)?,
+                player: read_name(reader)?,
+            },
+            kind::TRIM_KEYS => {
+                Self::TrimKeys { through: LogIndex(reader.u64()?), count: reader.u64()? }
+            }
+            kind::END_SEASON..=kind::REOPEN_SEASON => Self::ChangeSeason {
+                board: read_name(reader)?,
+                season: read_name(reader)?,
+                action: SeasonAction::ALL[usize::from(kind - kind::END_SEASON)],
+            },
+            kind::BAN => Self::Ban { player: read_name(reader)? },
+            kind::UNBAN => Self::Unban { player: read_name(reader)? },
+            kind => Self::read_of_version_6(kind, reader)?,
+        })
+    }
+
+    fn read_of_version_6(kind: u8, reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
+        Ok(match kind {
+            kind::RAISE_VERSION => Self::RaiseVersion,
+            kind::RESTORE => {
+                Self::Restore { board: read_name(reader)?, step: restore::read_step(reader)? }
+            }
+            kind::HIDE_PLAYER => Self::HidePlayer {
+                player: read_name(reader)?,
+                reason: reader.read_line(REASON_BYTES_MAX)?,
+            },
+            kind::UNHIDE_PLAYER => Self::UnhidePlayer { player: read_name(reader)? },
+            kind::HIDE_SCORES => Self::HideScores {
+                board: read_name(reader)?,
+                season: read_optional_name(reader)?,
+                player: read_name(reader)?,
+                reason: reader.read_line(REASON_BYTES_MAX)?,
+            },
+            kind::UNHIDE_SCORES => Self::UnhideScores {
+                board: read_name(reader)?,
+                season: read_optional_name(reader)?,
+                player: read_name(reader)?,
+            },
+            kind::SET_DISPLAY_NAME => Self::SetDisplayName {
+                player: read_name(reader)?,
+                name: reader.read_optional_line(DISPLAY_NAME_BYTES_MAX)?,
+            },
+            kind::RENEW_ZONE => Self::RenewZone {
+                zone: Zone::read(reader)?.ok_or(DecodeError::Damaged("a time zone has no name"))?,
+            },
+            kind::NOTE => Self::Note { text: reader.read_line(u8::MAX.into())? },
+            kind => return Err(DecodeError::UnknownKind(kind)),
+        })
+    }
+}
+
+fn read_submit<'a>(reader: &mut Reader<'a>) -> Result<Action<'a>, DecodeError> {
+    let board = read_name(reader)?;
+    let season = read_optional_name(reader)?;
+    let count = usize::try_from(reader.varint()?).ok().filter(|n| (1..=SCORES_MAX).contains(n));
+    let count = count.ok_or(DecodeError::Damaged("too few scores, or too many"))?;
+    let scores = (0..count).map(|_| read_submission(reader)).collect::<Result<_, _>>()?;
+    Ok(Action::Submit { board, season, scores })
+}
+
+fn put_rules(bytes: &mut Vec<u8>, rules: &RulesChange, version: Version) {
+    rules.basic.encode_into(bytes);
+    if version.extends_boards() {
+        bytes.put_u8(rules.resets_extra.into());
+        rules.extra.encode_into(bytes);
+    }
+    if let Some(zone) = &rules.zone
+        && version.has_moderation()
+    {
+        Zone::encode_into(zone.as_ref(), bytes);
+    }
+}
+
+fn read_set_board<'a>(
+    reader: &mut Reader<'a>,
+    version: Version,
+) -> Result<Action<'a>, DecodeError> {
+    let board = read_name(reader)?;
+    let presence = PRESENCES.get(usize::from(reader.u8()?)).copied();
+    let presence = presence.ok_or(DecodeError::Damaged("no such presence"))?;
+    let mut rules = RulesChange::from(rules::RulesChange::read(reader)?);
+    if version.extends_boards() {
+        rules.resets_extra = reader.read_bool()?;
+        rules.extra = ExtraRulesChange::read(reader)?;
+    }
+    if version.has_moderation() && !reader.0.is_empty() {
+        rules.zone = Some(Zone::read(reader)?);
+    }
+    Ok(Action::SetBoard { board, presence, rules })
+}
+
+fn put_submission(bytes: &mut Vec<u8>, Submission { player, score, metadata }: &Submission<'_>) {
+    codec::put_short_string(bytes, player);
+    bytes.put_i64_le(score.get());
+    codec::put_varint_bytes(bytes, metadata.unwrap_or_default().as_bytes());
+}
+
+fn read_submission<'a>(reader: &mut Reader<'a>) -> Result<Submission<'a>, DecodeError> {
+    let (player, score) = (read_name(reader)?, reader.score()?);
+    let metadata = reader.read_varint_string(METADATA_BYTES_MAX.into())?;
+    let metadata = Some(metadata).filter(|metadata| !metadata.is_empty());
+    Ok(Submission { player, score, metadata })
+}
+
+fn put_names<const N: usize>(bytes: &mut Vec<u8>, names: [&str; N]) {
+    names.into_iter().for_each(|name| codec::put_short_string(bytes, name));
+}
+
+pub(in crate::log) fn read_name<'a>(reader: &mut Reader<'a>) -> Result<&'a str, DecodeError> {
+    types::checked(reader.read_short_string()?)
+        .map_err(|_| DecodeError::Damaged("a board, a season or a player has no valid name"))
+}
+
+fn read_optional_name<'a>(reader: &mut Reader<'a>) -> Result<Option<&'a str>, DecodeError> {
+    if reader.0.first() == Some(&0) {
+        reader.u8().map(|_| None)
+    } else {
+        read_name(reader).map(Some)
+    }
+}

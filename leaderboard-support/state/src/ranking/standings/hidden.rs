@@ -1,0 +1,102 @@
+//! The hidden records of a ranking. They keep their places, and lack only their keys in the index,
+//! from which all ranks, pages, streams and exports come.
+
+use std::sync::Arc;
+
+use raft_state_machine::LogIndex;
+
+use super::{Hash, Record, Standings};
+use crate::encoding::codec;
+use crate::encoding::digest::Digest;
+use crate::hiding::HiddenBy;
+use crate::ranking::history::Change;
+use crate::ranking::names::NameStore;
+use crate::ranking::ordered_index::Key;
+
+impl Standings {
+    /// The number of records, ranked and hidden.
+    pub(crate) fn record_count(&self) -> u64 {
+        self.len() + self.hidden.len() as u64
+    }
+
+    pub(crate) fn has_records(&self) -> bool {
+        self.record_count() > 0
+    }
+
+    pub(crate) fn is_hidden(&self, player: u32) -> bool {
+        self.hidden.contains_key(&player)
+    }
+
+    pub(crate) fn hidden_by(&self, player: u32) -> HiddenBy {
+        self.hidden.get(&player).cloned().unwrap_or_default()
+    }
+
+    /// Changes the causes that hide a player's record, if there is one. That takes no `seq`, so the
+    /// opposite change restores even the digest.
+    pub(crate) fn change_hiding(
+        &mut self,
+        (player, name): (u32, &str),
+        by: LogIndex,
+        change: impl FnOnce(&mut HiddenBy),
+    ) {
+        let Some(slot) = self.slot_of(player) else { return };
+        let mut hidden_by = self.hidden_by(player);
+        change(&mut hidden_by);
+        if hidden_by != self.hidden_by(player) {
+            let metadata = self.metadata_of(player).map(str::to_owned);
+            let before = self.take(player, name).unwrap_or_default();
+            self.put((player, name), slot, metadata.as_deref(), hidden_by);
+            self.history.push(Change { index: by, player, before });
+        }
+    }
+
+    /// Only for a player who has no record at the moment.
+    pub(super) fn set_causes(&mut self, player: u32, name: &str, hidden_by: HiddenBy) {
+        if self.is_hidden(player) {
+            self.update_causes_digest(Digest::remove, name, &self.hidden_by(player));
+            Arc::make_mut(&mut self.hidden).remove(&player);
+        }
+        if hidden_by.any() {
+            self.update_causes_digest(Digest::add, name, &hidden_by);
+            Arc::make_mut(&mut self.hidden).insert(player, hidden_by);
+        }
+    }
+
+    /// Hashes `h`, board, player, causes. For a season: `i`, and the season after the board.
+    pub(super) fn update_causes_digest(&mut self, hash: Hash, name: &str, hidden_by: &HiddenBy) {
+        let mut bytes = Vec::new();
+        self.scope.encode_into(&mut bytes, b'h', b'i');
+        codec::put_short_string(&mut bytes, name);
+        hidden_by.encode_into(&mut bytes);
+        hash(&mut self.hidden_digest, &bytes);
+    }
+
+    /// The keys that the hidden records would have, in order.
+    pub(crate) fn hidden_keys(&self) -> Vec<Key> {
+        let key = |&player| Some(self.player_place(player)?.index_key(self.order, player));
+        let mut keys: Vec<Key> = self.hidden.keys().filter_map(key).collect();
+        keys.sort_unstable();
+        keys
+    }
+
+    pub(super) fn hidden_records<'a>(
+        &'a self,
+        texts: &'a NameStore,
+    ) -> impl Iterator<Item = Record<'a>> {
+        self.hidden_keys().into_iter().filter_map(|key| self.record_of(texts, key.player))
+    }
+
+    /// The ranked and the hidden records, in the order of their places.
+    pub(crate) fn all_records<'a>(
+        &'a self,
+        texts: &'a NameStore,
+    ) -> impl Iterator<Item = Record<'a>> {
+        let key = |record: &Record<'_>| record.place.index_key(self.order, 0);
+        let mut ranked = self.records_after(texts, 0).peekable();
+        let mut hidden = self.hidden_records(texts).peekable();
+        std::iter::from_fn(move || match hidden.peek() {
+            Some(next) => ranked.next_if(|it| key(it) < key(next)).or_else(|| hidden.next()),
+            None => ranked.next(),
+        })
+    }
+}

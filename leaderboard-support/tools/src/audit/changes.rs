@@ -1,0 +1,148 @@
+//! Administrative changes in words, for the nodes' logs and for the history of a backup.
+
+use leaderboard_app_state::board::Board;
+use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::model::{
+    ALL_TIME_ONLY, Action, Applied, Command, Outcome, Refusal, Response, SeasonAction, Zone,
+};
+use leaderboard_app_state::types::{BoardId, Score};
+use serde_json::{Map, Value, json};
+
+use crate::output::table::format_timestamp;
+use crate::output::text::{pluralize, quote_if_needed as quote};
+use crate::scores::style::ScoreStyle;
+
+/// A board before or after a change.
+pub(crate) struct Summary {
+    players: u64,
+    rules: Map<String, Value>,
+}
+
+impl Summary {
+    /// The board that an action is about to change as a whole.
+    pub(crate) fn before(state: &Leaderboard, action: &Action<'_>) -> Option<Self> {
+        matches!(
+            action,
+            Action::SetBoard { .. } | Action::DeleteBoard { .. } | Action::Restore { .. }
+        )
+        .then(|| board_of(state, action).map(Self::of))?
+    }
+
+    fn of(board: Board<'_>) -> Self {
+        let zone = json!({ "time_zone": board.zone().map(Zone::name) });
+        let rules = [json!(board.rules()), json!(board.extra_rules()), zone];
+        let rules = rules.iter().filter_map(Value::as_object).flat_map(Map::clone).collect();
+        Self { players: board.all_time().len(), rules }
+    }
+
+    fn changes_since(&self, before: &Self) -> Vec<String> {
+        let old = |name| before.rules.get(name).unwrap_or(&Value::Null);
+        let rules = self.rules.iter().filter(|(name, new)| old(*name) != *new);
+        let mut changes: Vec<_> = rules
+            .map(|(name, new)| format!("changed {name} from {} to {new}", old(name)))
+            .collect();
+        let removed = before.players.saturating_sub(self.players);
+        changes.extend((removed > 0).then(|| format!("removed {}", pluralize(removed, "player"))));
+        changes
+    }
+}
+
+pub(crate) fn board_of<'s>(state: &'s Leaderboard, action: &Action<'_>) -> Option<Board<'s>> {
+    state.board(&BoardId::new(action.board()?).ok()?)
+}
+
+pub(crate) fn format_score(board: Option<Board<'_>>, score: Score) -> String {
+    board.map(|it| ScoreStyle::of(it.extra_rules())).unwrap_or_default().format(score.get())
+}
+
+/// Whether the game, and not its staff, has named a player.
+pub(crate) const fn is_routine(command: &Command<'_>) -> bool {
+    matches!(command.action, Action::SetDisplayName { .. }) && command.provenance.key_name.is_none()
+}
+
+/// The change that an administrator's command made, if any. `state` is as it is afterwards.
+pub(crate) fn describe(
+    before: Option<&Summary>,
+    state: &Leaderboard,
+    action: &Action<'_>,
+    response: &Response,
+) -> Option<String> {
+    let (board, had) = (board_of(state, action), before.map(|it| pluralize(it.players, "player")));
+    let change = match (action, response.outcome()) {
+        (Action::SetBoard { .. }, Ok(Applied::BoardChanged)) => {
+            Summary::of(board?).changes_since(before?).join(", ")
+        }
+        (Action::SetBoard { .. }, Ok(_)) => "created the board".to_owned(),
+        (Action::DeleteBoard { .. }, Ok(_)) => format!("deleted the board, with {}", had?),
+        (Action::Restore { .. }, Ok(Applied::BoardCreated)) => {
+            let instead = had.map(|it| format!(" in place of {it}")).unwrap_or_default();
+            format!(
+                "restored the board, with {}{instead}",
+                pluralize(board?.all_time().len(), "player")
+            )
+        }
+        (Action::ChangeSeason { season, action, .. }, Ok(_)) => match action {
+            SeasonAction::End => format!("ended the season {}", quote(season)),
+            SeasonAction::Seal => format!("sealed the season {}", quote(season)),
+            _ => format!("reopened the season {}", quote(season)),
+        },
+        (Action::SetTime { now, back: true }, Ok(_)) => {
+            format!("set the time of the boards back to {}", format_timestamp(now.0))
+        }
+        (Action::Note { text }, Ok(_)) => (*text).to_owned(),
+        (action, outcome) => describe_moderation(board, action, outcome)?,
+    };
+    let discarded = response.effects.iter().flat_map(|it| &it.discarded);
+    let discarded = discarded.map(|it| format!("discarded the season {}", quote(it)));
+    let changes: Vec<_> =
+        [change].into_iter().filter(|it| !it.is_empty()).chain(discarded).collect();
+    (!changes.is_empty()).then(|| changes.join(", "))
+}
+
+fn describe_moderation(
+    board: Option<Board<'_>>,
+    action: &Action<'_>,
+    outcome: Outcome,
+) -> Option<String> {
+    let (player, boards) = (quote(action.player()?), |count| pluralize(count, "board"));
+    let within = |season: &Option<&str>| match *season {
+        None => String::new(),
+        Some(ALL_TIME_ONLY) => " in the ranking of all time".to_owned(),
+        Some(season) => format!(" in the season {}", quote(season)),
+    };
+    Some(match (action, outcome) {
+        (Action::SetScore { season, .. }, Ok(Applied::Improved(it) | Applied::NotImproved(it))) => {
+            let from = it.previous.map(|it| format!(" from {}", format_score(board, it)));
+            let (from, to) = (from.unwrap_or_default(), format_score(board, it.score));
+            format!("set the score of {player}{from} to {to}{}", within(season))
+        }
+        (Action::RemoveFromSeason { season, .. }, Ok(_)) => {
+            format!("removed {player} from the season {}", quote(season))
+        }
+        (Action::RemovePlayer { board: Some(_), .. }, Ok(_)) => format!("removed {player}"),
+        (Action::RemovePlayer { .. }, Ok(Applied::PlayerRemoved(count))) => {
+            format!("erased {player} from {}", boards(count))
+        }
+        (Action::RemovePlayer { .. }, Err(Refusal::UnknownPlayer | Refusal::UnknownBoard)) => {
+            format!("erased {player}, who had no score")
+        }
+        (Action::RenamePlayer { to, .. }, Ok(_)) => format!("renamed {player} to {}", quote(to)),
+        (Action::Ban { .. }, Ok(Applied::Banned(count))) => {
+            format!("banned {player}, who was on {}", boards(count))
+        }
+        (Action::Unban { .. }, Ok(_)) => format!("lifted the ban of {player}"),
+        (Action::HidePlayer { reason, .. }, Ok(_)) => format!("hid {player}: {reason:?}"),
+        (Action::UnhidePlayer { .. }, Ok(_)) => format!("unhid {player}"),
+        (Action::HideScores { season, reason, .. }, Ok(Applied::HidingChanged(count))) => {
+            format!("hid {} of {player}{}: {reason:?}", pluralize(count, "score"), within(season))
+        }
+        (Action::UnhideScores { season, .. }, Ok(Applied::HidingChanged(count))) => {
+            format!("unhid {} of {player}{}", pluralize(count, "score"), within(season))
+        }
+        (Action::SetDisplayName { name, .. }, Ok(Applied::DisplayNameSet(true))) => match name {
+            Some(name) => format!("set the display name of {player} to {name:?}"),
+            None => format!("removed the display name of {player}"),
+        },
+        _ => return None,
+    })
+}
