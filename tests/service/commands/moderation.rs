@@ -158,7 +158,8 @@ fn hidden_player_after_unhide_has_same_place() {
 fn conditional_correction_keeps_newer_score() {
     let desk = Desk::start();
     desk.admin("submit laps u2 1:10.000");
-    desk.refused("players set laps u2 1:15.000 --if-score 1:12.350");
+    let told = desk.refused("players set laps u2 1:15.000 --if-score 1:12.350");
+    assert_in_order(&told, &["--if-score does not match"]);
     let told = desk.moderator("players set laps u2 1:15.000 --if-score 1:10.000");
     assert_eq!(told, "u2 has 1:15.000, rank 3 of 3\n");
 }

@@ -109,6 +109,10 @@ fn advice_for_refusal(refusal: &Refusal) -> &'static str {
         }
         "unknown_season" => "`leaderboard seasons list BOARD` shows the seasons of a board.",
         "board_exists" => "`leaderboard boards set` changes its rules.",
+        "condition_failed" if refusal.detail.starts_with("The player") => {
+            "--if-score does not match, so nothing is changed. `leaderboard players show` has the \
+             scores as the boards show them."
+        }
         "last_voter" => "Add another node first, with `leaderboard members add`.",
         "not_a_voter" => "`leaderboard members promote` makes a learner a voter.",
         "would_lose_quorum" => {

@@ -151,7 +151,7 @@ pub(crate) async fn boards(args: &BoardsArgs) -> Result<(), Failure> {
             create(&client, board, &rules).await?;
         }
         BoardsCommand::Set { board, like, rules } => {
-            set(&client, board, like.as_deref(), rules).await?
+            set(&client, board, like.as_deref(), rules).await?;
         }
         BoardsCommand::Delete { board, yes } => {
             if !yes {

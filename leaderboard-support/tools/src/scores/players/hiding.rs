@@ -108,7 +108,7 @@ pub(super) async fn list(client: &Client, output: Output) -> Result<(), Failure>
         (Output::Json, _) => print_json(&to_json_line(&answer)),
         (Output::Text, []) => print_progress("no player is hidden"),
         (Output::Text, rows) => {
-            print_line(&format_table(&["SINCE", "PLAYER", "NAME", "REASON"], rows))
+            print_line(&format_table(&["SINCE", "PLAYER", "NAME", "REASON"], rows));
         }
     }
     Ok(())
