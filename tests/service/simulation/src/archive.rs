@@ -32,7 +32,10 @@ pub(crate) struct Archive<'a> {
 /// The invariants of the board `undo`, on which each player scores once.
 #[derive(Default)]
 struct Undo {
-    acknowledged: Vec<String>,
+    has_board: bool,
+    /// The players with an acknowledged score, and whether they are hidden. Those of whom that is
+    /// not known are left out.
+    acknowledged: BTreeMap<String, bool>,
     /// A deletion may have counted that no restore is known to have undone.
     may_be_deleted: bool,
     /// A restore has warned of a gap, or was interrupted before it could.
@@ -68,10 +71,17 @@ impl<'a> Archive<'a> {
         }));
     }
 
+    /// Under faults, few runs would get as far as a base and a board to undo a mistake on.
+    pub(crate) async fn prepare(&self) {
+        self.start(&self.balancers());
+        self.site.world.sleep(Duration::from_secs(1)).await;
+        let line = "boards create undo --operator sum --season one";
+        let created = self.try_command(&self.site.office, line).await;
+        self.undo.borrow_mut().has_board = created.is_some();
+    }
+
     pub(crate) async fn run_with_faults(&self, until: Duration) -> Result<(), Violation> {
         let (site, disk) = (self.site, self.machine.disk());
-        self.start(&self.balancers());
-        site.world.sleep(Duration::from_secs(1)).await;
         self.make_and_undo_mistake().await;
         while site.world.now() < until {
             match site.random_in(0..=3) {
@@ -105,18 +115,15 @@ impl<'a> Archive<'a> {
 
     async fn make_and_undo_mistake(&self) {
         let office = &self.site.office;
-        if self
-            .try_command(office, "boards create undo --operator sum --season one")
-            .await
-            .is_none()
-        {
+        if !self.undo.borrow().has_board {
             return;
         }
         let play = async {
-            for player in (0..).map(|number| format!("p{number}")) {
+            for player in (0..).map(|number| format!("{}{number}", self.cluster.name)) {
                 if self.try_command(office, &format!("submit undo {player} 1")).await.is_some() {
-                    self.undo.borrow_mut().acknowledged.push(player);
+                    self.undo.borrow_mut().acknowledged.insert(player, false);
                 }
+                self.toggle_hiding().await;
                 self.site.sleep_random(20..=320).await;
             }
         };
@@ -125,6 +132,25 @@ impl<'a> Archive<'a> {
             if self.site.one_in(3) { self.undo_deletion().await } else { self.undo_import().await }
         };
         select(Box::pin(play), Box::pin(operate)).await;
+    }
+
+    /// Hides a player or a score, or shows it again.
+    async fn toggle_hiding(&self) -> Option<()> {
+        // The same few, so that some return. The others show a lost score.
+        let player = format!("{}{}", self.cluster.name, self.site.random_in(0..=3));
+        let scope = if player.ends_with(['0', '2']) { "" } else { "/boards/undo" };
+        let path = format!("/v1{scope}/hidden/{player}");
+        let endpoint = self.site.pick(&self.cluster.balancers.borrow())?.http_ip_address();
+        let was_hidden = self.undo.borrow_mut().acknowledged.remove(&player)?;
+        let (method, body) =
+            if was_hidden { ("DELETE", "") } else { ("PUT", r#"{"reason":"odd"}"#) };
+        let history = self.cluster.history.clone();
+        let request =
+            async move { history.try_request(method, &endpoint, &path, body.to_owned()).await };
+        if self.site.office.spawn(request).await? {
+            self.undo.borrow_mut().acknowledged.insert(player, !was_hidden);
+        }
+        Some(())
     }
 
     async fn undo_deletion(&self) -> Option<()> {
@@ -227,7 +253,7 @@ impl<'a> Archive<'a> {
     async fn check_undo(&self) -> Result<bool, Violation> {
         let line = format!("export undo --endpoints {}", self.balancers());
         let export = self.site.run_command(&self.site.observer, &line).await;
-        let Undo { acknowledged, may_be_deleted, may_lack_scores, is_import_undone } =
+        let Undo { acknowledged, may_be_deleted, may_lack_scores, is_import_undone, .. } =
             &*self.undo.borrow();
         let is_absent = export.output.contains("There is no board");
         if export.exit_code != 0 && (!is_absent || *may_be_deleted || acknowledged.is_empty()) {
@@ -235,10 +261,19 @@ impl<'a> Archive<'a> {
         }
         let scores: BTreeMap<_, _> =
             export.output.lines().skip(1).filter_map(|it| it.split_once(',')).collect();
-        if let Some(lost) =
-            acknowledged.iter().find(|it| !may_lack_scores && !scores.contains_key(it.as_str()))
-        {
-            return Err(format!("undo: the acknowledged score of {lost} is lost"));
+        for (player, is_hidden) in acknowledged.iter().filter(|_| !may_lack_scores) {
+            match (is_hidden, scores.contains_key(player.as_str())) {
+                (false, false) => {
+                    return Err(format!("undo: the acknowledged score of {player} is lost"));
+                }
+                (true, true) => return Err(format!("undo: {player} is no longer hidden")),
+                (true, false)
+                    if *is_import_undone || self.site.has_happened(Kind::UndoDeletion) =>
+                {
+                    self.site.count_event(Kind::UndoKeepsHiding)
+                }
+                _ => {}
+            }
         }
         match scores.into_iter().find(|it| it.1 != "1" || *is_import_undone && it.0 == "wrong") {
             Some((player, score)) => Err(format!("undo: {player} has {score} which is too much")),

@@ -23,7 +23,8 @@ pub struct Campaign {
     pub kinds: BTreeMap<Kind, u64>,
     /// The operations of the clients, by kind and outcome.
     pub operations: BTreeMap<&'static str, u64>,
-    /// How often the product has reached each branch that it marks as rare.
+    /// How often the product has reached each branch that it marks as rare, and the clients each
+    /// of their rare cases. Only those cases are listed with 0.
     pub probes: BTreeMap<&'static str, u64>,
     /// For how long writes have waited in the drills of each kind.
     outages: BTreeMap<Kind, Vec<Duration>>,

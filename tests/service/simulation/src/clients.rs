@@ -1,17 +1,21 @@
 //! Clients of the HTTP API, and the oracle that checks their history. They know only what the
 //! documents promise, and share no code with the service.
 //!
-//! `workload` chooses and retries operations, `api` translates them to HTTP, and `connection` sends
-//! them. `check` compares the history with `model`, by the linearizability checker of `raft-sim`.
+//! `workload` retries the operations of `choices`, `api` and `answers` translate them to and from
+//! HTTP, and `connection` sends them. `check` compares the history with `model`, by the
+//! linearizability checker of `raft-sim`, and `stamps` checks the times of the rows in it.
 //! `reads` and `stream` add reads to that history. `tally` and `browse` have oracles of their own.
 
+mod answers;
 mod api;
 mod browse;
 mod check;
+mod choices;
 mod connection;
 mod inspect;
 mod model;
 mod reads;
+mod stamps;
 mod stream;
 mod tally;
 #[cfg(test)]
@@ -26,7 +30,10 @@ use std::rc::Rc;
 pub(crate) use browse::run_browser;
 use http::Request;
 use http::request::Builder;
+use jsonwebtoken::{EncodingKey, Header};
 use model::{Action, Answer, Operation};
+use serde_json::Value;
+use stamps::Stamp;
 pub(crate) use stream::run_follower;
 use tally::Tally;
 pub(crate) use tally::{MIDNIGHT, run_tally};
@@ -34,9 +41,12 @@ pub(crate) use workload::run_client;
 
 /// The API keys of a protected cluster, and the secret that signs its tokens.
 pub(crate) const ADMIN_KEY: &str = "lbk_admin";
+pub(crate) const MODERATOR_KEY: &str = "lbk_moderator";
 pub(crate) const SUBMITTER_KEY: &str = "lbk_submitter";
 pub(crate) const READER_KEY: &str = "lbk_reader";
 pub(crate) const TOKEN_SECRET: &str = "only-for-the-simulation-0123456789abcdef";
+
+const YEAR_SECONDS: u64 = 365 * 86_400;
 
 pub(crate) type AddressList = Rc<dyn Fn() -> Vec<String>>;
 
@@ -68,7 +78,7 @@ struct HistoryState {
     /// For each idempotency key, how many attempts were not answered with `not_applied`.
     open_attempts: BTreeMap<String, u32>,
     /// The last answer to each read that has had an entity tag.
-    cache: BTreeMap<(BoardId, Action), (String, Answer)>,
+    cache: BTreeMap<(BoardId, Action), Observation>,
     tally: Tally,
     records: Vec<Record>,
     /// The highest `Raft-Index` of all answers.
@@ -77,6 +87,8 @@ struct HistoryState {
     /// The first answer that is wrong in any order of the operations.
     violation: Option<String>,
     counts: BTreeMap<&'static str, u64>,
+    /// How often each case has happened that a campaign must reach.
+    rare_cases: BTreeMap<&'static str, u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -110,9 +122,10 @@ enum Outcome {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Observation {
     answer: Answer,
-    /// `None` if the answer comes from a restored cluster, which has another log.
+    /// `None` if the answer comes from a restored cluster, which has another log, or has no index.
     index: Option<u64>,
     tag: Option<String>,
+    stamps: Vec<Stamp>,
 }
 
 impl History {
@@ -192,7 +205,7 @@ impl History {
                 Outcome::Answered(_, Observation { answer: Answer::Refused(code), .. }) => code,
                 Outcome::Answered(..) if !is_linearizable => "weak_read",
                 Outcome::Answered(..) if operation.is_read() => "linearizable_read",
-                Outcome::Answered(..) if operation.if_match.is_some() => "condition_held",
+                Outcome::Answered(..) if operation.condition.is_some() => "condition_held",
                 Outcome::Answered(..) => "acknowledged",
             };
             let names = match (board, outcome) {
@@ -205,6 +218,18 @@ impl History {
             }
         }
         counts
+    }
+
+    pub(crate) fn rare_cases(&self) -> BTreeMap<&'static str, u64> {
+        self.shared.borrow().rare_cases.clone()
+    }
+
+    fn count_rare_case(&self, case: &'static str, is_met: bool) {
+        *self.shared.borrow_mut().rare_cases.entry(case).or_default() += u64::from(is_met);
+    }
+
+    fn is_protected(&self) -> bool {
+        self.shared.borrow().api_key.is_some()
     }
 
     fn board_name(&self, board: BoardId) -> String {
@@ -274,9 +299,18 @@ impl fmt::Display for Observation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.index {
             Some(index) => write!(f, "{} at index {index}", truncated_debug(&self.answer)),
-            None => write!(f, "{} from a backup", truncated_debug(&self.answer)),
+            None => write!(f, "{} without an index", truncated_debug(&self.answer)),
         }
     }
+}
+
+/// Unless the claims say otherwise, the token outlasts every wrong clock.
+fn sign_token(mut claims: Value, secret: &str) -> String {
+    if claims["exp"].is_null() {
+        claims["exp"] = (MIDNIGHT.as_secs() + YEAR_SECONDS).into();
+    }
+    let key = EncodingKey::from_secret(secret.as_bytes());
+    jsonwebtoken::encode(&Header::default(), &claims, &key).expect("the claims are JSON")
 }
 
 /// Formats a value, and cuts off what a large batch would add to a line.

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use ring::digest::{SHA256, digest};
 
-use crate::clients::{ADMIN_KEY, READER_KEY, SUBMITTER_KEY, TOKEN_SECRET};
+use crate::clients::{ADMIN_KEY, MODERATOR_KEY, READER_KEY, SUBMITTER_KEY, TOKEN_SECRET};
 
 /// A key with the scope `read` that a drill revokes.
 pub(crate) const VISITOR_KEY: &str = "lbk_visitor";
@@ -20,6 +20,7 @@ pub(crate) const OPTIONS: &str = "--api-keys $FILES/keys --token-keys $FILES/tok
 pub(crate) fn write_files(folder: &Path, visitors: &[&str]) {
     let keys = [
         (ADMIN_KEY, "admin"),
+        (MODERATOR_KEY, "moderate"),
         (SUBMITTER_KEY, "submit"),
         (READER_KEY, "read"),
         (BACKUP_KEY, "backup"),

@@ -197,6 +197,8 @@ kinds! {
         UndoDeletion,
         /// An import is undone while clients write to its board.
         UndoImport,
+        /// A row is still hidden after an undo.
+        UndoKeepsHiding,
         /// A cluster of one node has grown.
         GrowFromOne,
         /// The node that began alone loses its disk.

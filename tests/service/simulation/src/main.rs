@@ -111,6 +111,7 @@ fn passes_as_a_whole(campaign: &Campaign) -> bool {
         }
     };
     branches.retain(|name| !campaign.probes.contains_key(name.as_str()));
+    branches.extend(campaign.probes.iter().filter(|it| *it.1 == 0).map(|it| (*it.0).to_owned()));
     let kinds = campaign.uncovered_event_kinds();
     let has_all = kinds.is_empty() && branches.is_empty();
     if !has_all {

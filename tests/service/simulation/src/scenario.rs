@@ -46,7 +46,8 @@ pub struct Report {
     pub kinds: BTreeMap<Kind, u64>,
     /// The operations of the clients, by kind and outcome.
     pub operations: BTreeMap<&'static str, u64>,
-    /// How often the product has reached each branch that it marks as rare.
+    /// How often the product has reached each branch that it marks as rare, and the clients each
+    /// of their rare cases. Only those cases are listed with 0.
     pub probes: BTreeMap<&'static str, u64>,
     /// For how long writes have waited in each drill, scaled to the default election timeout.
     pub outages: Vec<(Kind, Duration)>,
@@ -73,7 +74,7 @@ pub fn run(seed: u64, is_verbose: bool) -> Report {
         Report {
             violation: panic.or(outcome).map(|violation| explain(&site, violation)),
             trace: site.without_paths(&world.trace()),
-            probes: world.probes(),
+            probes: world.probes().into_iter().chain(history.rare_cases()).collect(),
             outages: site.outages.take(),
             time: world.now(),
             kinds: site.counts.take(),
@@ -201,6 +202,8 @@ async fn run_faults(
     operator: &Operator,
     time: Duration,
 ) -> Result<(), Violation> {
+    let archive = site.one_in(2).then(|| Archive::new(site, cluster));
+    OptionFuture::from(archive.as_ref().map(Archive::prepare)).await;
     let until = site.world.now() + time;
     let faults = async {
         site.world.set_buggify(site.has_happened(Kind::Buggify));
@@ -221,7 +224,6 @@ async fn run_faults(
         Ok::<_, Violation>(())
     };
     let errands = operator.run_errands(cluster, until).map(Ok);
-    let archive = site.one_in(2).then(|| Archive::new(site, cluster));
     let backup = OptionFuture::from(archive.as_ref().map(|it| it.run_with_faults(until)))
         .map(Option::transpose);
     let all = try_join4(faults, operator.run_procedures(cluster, until), errands, backup);

@@ -7,27 +7,14 @@ use http::{Request, Response, StatusCode};
 use http_body_util::Full;
 use serde_json::{Value, json};
 
+use super::answers::{parse_answer, parse_export, parse_refusal, parse_row, parse_stamps};
 use super::connection::{Connection, Failure};
 use super::model::{
-    Action, Answer, BOUND, ERASED, OPERATORS, Operation, Player, Rules, Season, View,
+    Action, Answer, BOUND, Condition, Extent, Name, Operation, Player, Rules, Season, View,
 };
-use super::{BoardId, History, Observation};
-
-/// The codes of refusals that depend on the replicated state.
-const REFUSALS: [&str; 12] = [
-    "board_exists",
-    "board_not_empty",
-    "condition_failed",
-    "player_banned",
-    "player_exists",
-    "score_out_of_bounds",
-    "season_over",
-    "season_sealed",
-    "season_state",
-    "unknown_board",
-    "unknown_player",
-    "unknown_season",
-];
+use super::{
+    BoardId, History, MODERATOR_KEY, Observation, Record, TOKEN_SECRET, YEAR_SECONDS, sign_token,
+};
 
 /// An operation with everything that stays the same when it is sent again.
 #[derive(Clone)]
@@ -40,8 +27,9 @@ pub(super) struct Call {
     /// The bytes of metadata with each score, which make the log entry large.
     pub(super) padding: usize,
     pub(super) headers: Vec<(&'static str, String)>,
-    /// The tag for `If-None-Match`, and the answer that came with it.
-    pub(super) cached: Option<(String, Answer)>,
+    /// An earlier answer, whose tag goes into `If-None-Match`.
+    pub(super) cached: Option<Observation>,
+    pub(super) wants_season_ranks: bool,
 }
 
 /// The result of one attempt.
@@ -67,6 +55,7 @@ impl History {
             padding: 0,
             headers: Vec::new(),
             cached: None,
+            wants_season_ranks: false,
         }
     }
 
@@ -141,7 +130,52 @@ impl History {
             Attempt::Answered { seen, .. } => log(seen),
             _ => log(&format_args!("{} {}", body["code"], body["outcome"])),
         }
+        if let (Attempt::Answered { seen, .. }, Action::Submit(_, player, _)) =
+            (&attempt, &call.operation.action)
+        {
+            self.record_season_rank(number, *player, seen.index.unwrap_or(0), &body);
+        }
         attempt
+    }
+
+    /// The `seasons` of a receipt are a read of their own, after the write at `index`.
+    fn record_season_rank(&self, write: usize, player: Player, index: u64, receipt: &Value) {
+        let action = Action::ReadSeasonRank(player);
+        let Some(answer) = parse_answer(&action, receipt) else { return };
+        let Record { board, call, .. } = self.shared.borrow().records[write];
+        let number = self.record_call(board, &action.into(), true);
+        self.record_answer(
+            number,
+            Observation { answer, index: None, tag: None, stamps: Vec::new() },
+        );
+        let record = &mut self.shared.borrow_mut().records[number];
+        (record.call, record.floor) = (call, index);
+    }
+
+    /// A weaker credential than the administrator's, if the call has one.
+    fn bearer(&self, call: &Call, body: &Value) -> Option<String> {
+        use Action as A;
+        let board = self.board_name(call.board);
+        match call.operation.action {
+            A::Claim(.., name) => {
+                let (player, name) = (&body["player"], display_name(&board, Some(name)));
+                let claims = json!({ "sub": player, "board_prefixes": [*self.prefix], "display_name": name });
+                Some(sign_token(claims, TOKEN_SECRET))
+            }
+            _ if !self.is_protected() || call.board == BoardId::Own(0) => None,
+            A::Ban(_)
+            | A::Unban(_)
+            | A::Correct(..)
+            | A::SetName(..)
+            | A::Hide(..)
+            | A::Unhide(..)
+            | A::ReadProfile(_)
+            | A::Review(_)
+            | A::Search(_)
+            | A::SearchRanking(..)
+            | A::ReadSeasons => Some(MODERATOR_KEY.to_owned()),
+            _ => None,
+        }
     }
 
     fn build_request(
@@ -152,18 +186,23 @@ impl History {
     ) -> Request<Full<Bytes>> {
         let (method, path, body) =
             method_path_and_body(call, &self.board_name(call.board), &self.prefix);
-        let Operation { action, if_match } = &call.operation;
+        let Operation { action, condition } = &call.operation;
+        let if_match = match condition {
+            Some(Condition::Board(tag, _) | Condition::Row(tag, _)) => Some(tag.clone()),
+            Some(Condition::Score(_)) | None => None,
+        };
         let optional = [
             ("idempotency-key", call.key.clone()),
             ("idempotency-since", call.key.as_ref().and(call.since).map(|it| it.to_string())),
-            ("if-match", if_match.as_ref().map(|(tag, _)| tag.clone())),
+            ("if-match", if_match),
             ("if-none-match", matches!(action, Action::Create(_)).then(|| "*".to_owned())),
-            ("if-none-match", call.cached.as_ref().map(|(tag, _)| tag.clone())),
+            ("if-none-match", call.cached.as_ref().and_then(|it| it.tag.clone())),
             ("request-timeout", timeout.map(|it| format!("{}ms", it.as_millis().clamp(1, 60_000)))),
             ("content-type", (!body.is_null()).then(|| "application/json".to_owned())),
         ];
         let optional = optional.into_iter().filter_map(|(name, value)| Some((name, value?)));
-        let mut request = self.request(method, endpoint, &path, None);
+        let mut request =
+            self.request(method, endpoint, &path, self.bearer(call, &body).as_deref());
         for (name, value) in optional.chain(call.headers.iter().cloned()) {
             request = request.header(name, value);
         }
@@ -198,8 +237,12 @@ pub(super) fn method_path_and_body(
             if let Some(name) = season(it) {
                 body["season"] = name.into();
             }
+            if call.wants_season_ranks {
+                body["season_ranks"] = true.into();
+            }
             ("POST", scores, body)
         }
+        Action::Claim(number, value, _) => ("POST", scores, score(number, value)),
         Action::Batch(ref rows) => {
             let rows: Vec<_> = rows.iter().map(|&(number, value)| score(number, value)).collect();
             ("POST", scores, json!({ "scores": rows }))
@@ -212,7 +255,7 @@ pub(super) fn method_path_and_body(
         Action::Reopen(it) => ("POST", format!("{board}/seasons/s-{it}:reopen"), none),
         Action::Ban(it) => ("PUT", format!("/v1/bans/{}", player(it)), none),
         Action::Unban(it) => ("DELETE", format!("/v1/bans/{}", player(it)), none),
-        Action::Correct(it, number, value) => ("PUT", row(it, number), json!({ "score": value })),
+        Action::Correct(it, number, value) => ("PUT", row(it, number), correction(call, value)),
         Action::Remove(it, number) => ("DELETE", row(it, number), none),
         Action::RemoveEverywhere(it) => ("DELETE", format!("/v1/players/{}", player(it)), none),
         Action::Rename(from, to) => {
@@ -233,6 +276,52 @@ pub(super) fn method_path_and_body(
         }
         Action::ReadRules => ("GET", board, none),
         Action::ReadSeasons => ("GET", format!("{board}/seasons"), none),
+        ref action => support_request(action, name, player),
+    }
+}
+
+fn support_request(
+    action: &Action,
+    board: &str,
+    player: impl Fn(Player) -> String,
+) -> (&'static str, String, Value) {
+    let season = |it: Option<Season>| it.map_or_else(|| "all".to_owned(), |it| format!("s-{it}"));
+    let hidden = |extent, number| match extent {
+        Extent::Player => format!("/v1/hidden/{}", player(number)),
+        Extent::Board => format!("/v1/boards/{board}/hidden/-?player={}", player(number)),
+        Extent::Ranking(it) => {
+            format!("/v1/boards/{board}/hidden/{}?season={}", player(number), season(it))
+        }
+    };
+    let name_path = |number| format!("/v1/players/{}/name", player(number));
+    let search = |name| format!("players?name={}", display_name(board, name).to_uppercase());
+    let get = |path| ("GET", path, Value::Null);
+    match *action {
+        Action::SetName(it, None) => ("DELETE", name_path(it), Value::Null),
+        Action::SetName(it, name) => {
+            ("PUT", name_path(it), json!({ "display_name": display_name(board, name) }))
+        }
+        Action::Hide(extent, it) => ("PUT", hidden(extent, it), json!({ "reason": "too fast" })),
+        Action::Unhide(extent, it) => ("DELETE", hidden(extent, it), Value::Null),
+        Action::ReadProfile(it) => get(format!("/v1/players/{}", player(it))),
+        Action::Review(it) => get(format!("/v1/boards/{board}/review?season={}", season(it))),
+        Action::Search(name) => get(format!("/v1/{}", search(name))),
+        Action::SearchRanking(it, name) => {
+            get(format!("/v1/boards/{board}/{}&season={}", search(name), season(it)))
+        }
+        _ => unreachable!("{action:?} has no request here"),
+    }
+}
+
+/// Each board has names of its own, so a search concerns only one. `None` gives their prefix.
+fn display_name(board: &str, name: Option<Name>) -> String {
+    format!("Name-{board}-{}", name.map(|it| it.to_string()).unwrap_or_default())
+}
+
+fn correction(call: &Call, score: i64) -> Value {
+    match call.operation.condition {
+        Some(Condition::Score(before)) => json!({ "score": score, "if_score": before }),
+        _ => json!({ "score": score }),
     }
 }
 
@@ -242,10 +331,12 @@ fn rules_body(rules: Rules, board: BoardId) -> Value {
         "order": if rules.ascending { "asc" } else { "desc" },
         "bounds": rules.bounded.then(|| json!({ "min": -BOUND, "max": BOUND })),
         "metadata_bytes_max": 4096,
+        "capacity": rules.capacity,
     });
     if board != BoardId::Probe {
         // Needs version 5. With an older one, the board would forget its empty seasons.
         body["decimals"] = 0.into();
+        body["seal_after_seconds"] = rules.seals_later.then_some(YEAR_SECONDS).into();
     }
     body
 }
@@ -267,8 +358,11 @@ fn classify_response(call: &Call, response: &Response<Bytes>, body: &Value) -> O
     let header = |name| Some(response.headers().get(name)?.to_str().ok()?.to_owned());
     let (status, may_retry) = (response.status(), body["retry"] != "never");
     let action = &call.operation.action;
+    let mut stamps = parse_stamps(body);
     let (answer, is_final) = if status == StatusCode::NOT_MODIFIED {
-        (call.cached.clone()?.1, true)
+        let cached = call.cached.clone()?;
+        stamps = cached.stamps;
+        (cached.answer, true)
     } else if status.is_success() && matches!(action, Action::ReadView(_, View::Export)) {
         let rows = parse_export(response)?;
         let rows = rows.iter().map(parse_row).collect::<Option<_>>()?;
@@ -291,80 +385,8 @@ fn classify_response(call: &Call, response: &Response<Bytes>, body: &Value) -> O
             .then_some(Attempt::NotApplied { may_retry, key: header("idempotency-key") });
     };
     let index = Some(header("raft-index")?.parse().ok()?);
-    Some(Attempt::Answered { seen: Observation { answer, index, tag: header("etag") }, is_final })
-}
-
-/// The number of a player or a season.
-fn parse_number(name: &Value) -> Option<u8> {
-    name.as_str()?.rsplit_once('-')?.1.parse().ok()
-}
-
-pub(super) fn parse_player(name: &Value) -> Option<Player> {
-    // An export has an empty name.
-    if name.is_null() || name == "" { Some(ERASED) } else { parse_number(name) }
-}
-
-pub(super) fn parse_row(row: &Value) -> Option<(Player, i64)> {
-    Some((parse_player(&row["player"])?, row["score"].as_i64()?))
-}
-
-/// The rows of an export in JSON Lines; `None` unless they are as many as it has announced.
-pub(super) fn parse_export(response: &Response<Bytes>) -> Option<Vec<Value>> {
-    let lines = str::from_utf8(response.body()).ok()?.lines();
-    let rows: Vec<_> = lines.map(|line| serde_json::from_str(line).ok()).collect::<Option<_>>()?;
-    (*response.headers().get("export-rows")? == rows.len().to_string()).then_some(rows)
-}
-
-fn parse_refusal(problem: &Value) -> Option<Answer> {
-    REFUSALS.into_iter().find(|code| problem["code"] == *code).map(Answer::Refused)
-}
-
-fn parse_answer(action: &Action, body: &Value) -> Option<Answer> {
-    let size = |value: &Value| usize::try_from(value.as_u64()?).ok();
-    let place = |row: &Value| {
-        let (previous, score) = (row["previous"].as_i64(), row["score"].as_i64()?);
-        Some(Answer::Place { previous, score, rank: size(&row["rank"])?, of: size(&row["of"])? })
-    };
-    Some(match action {
-        Action::Vote(..) => {
-            Answer::Voted { score: body["score"].as_i64()?, rank: size(&body["rank"])? }
-        }
-        Action::Submit(..) | Action::Correct(..) | Action::ReadPlayer(..) => place(body)?,
-        Action::Batch(_) => {
-            let rows = body["results"].as_array()?.iter();
-            let rows = rows.map(|row| place(row).or_else(|| parse_refusal(&row["error"])));
-            Answer::Each(rows.collect::<Option<_>>()?)
-        }
-        Action::Create(_) | Action::Put(_) if body["created"] == true => Answer::Created,
-        Action::ReadTop(_) | Action::ReadView(..) => {
-            let rows = body.get("rows").unwrap_or(body).as_array()?;
-            let first = rows.first().map_or(Some(1), |row| size(&row["rank"]))?;
-            let rows = rows
-                .iter()
-                .zip(first..)
-                .map(|(row, rank)| parse_row(row).filter(|_| row["rank"] == rank));
-            let rows = rows.collect::<Option<_>>()?;
-            match action {
-                Action::ReadTop(_) => (first == 1).then_some(Answer::Top(rows))?,
-                _ => Answer::rows(first, rows),
-            }
-        }
-        Action::ReadRules => {
-            let operator = OPERATORS.into_iter().find(|it| body["operator"] == *it)?;
-            let (ascending, bounded) = (body["order"] == "asc", body["bounds"]["max"] == BOUND);
-            let rules = Rules { operator, ascending, bounded };
-            Answer::Rules(rules, parse_number(&body["season"]), size(&body["players"])?)
-        }
-        Action::ReadSeasons => {
-            let seasons = body["seasons"].as_array()?.iter();
-            let seasons = seasons.map(|it| {
-                Some((
-                    parse_number(&it["season"])?,
-                    (size(&it["players"])?, it["seal"].is_object()),
-                ))
-            });
-            Answer::Seasons(seasons.collect::<Option<_>>()?)
-        }
-        _ => Answer::Done,
+    Some(Attempt::Answered {
+        seen: Observation { answer, index, tag: header("etag"), stamps },
+        is_final,
     })
 }

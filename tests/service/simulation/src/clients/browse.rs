@@ -158,17 +158,27 @@ impl History {
     async fn write_odd_board(&self, endpoint: &str, rng: &mut Rng) {
         let (board, player) =
             (format!("/v1/boards/{}", self.odd_board()), format!("o{}", rng.u8(..20)));
-        let (method, path, body) = match rng.u8(..8) {
+        let hidden = format!("{}/hidden/o{}", if rng.bool() { &board } else { "/v1" }, rng.u8(..3));
+        let (method, path, body) = match rng.u8(..11) {
             0 | 1 => {
                 let ranking = rng.choice(["ordinal", "competition", "dense"]);
                 let capacity = rng.choice([None, Some(3), Some(40), Some(200)]).flatten();
-                let rules = json!({ "ranking": ranking, "capacity": capacity, "windows": ["day"] });
+                let zone = rng.choice([None, Some("Europe/Berlin"), Some("America/Santiago")]);
+                let rules = json!({
+                    "ranking": ranking, "capacity": capacity, "windows": ["day"], "time_zone": zone,
+                });
                 ("PUT", board, rules.to_string())
             }
             2 => ("DELETE", format!("{board}/players/{player}"), String::new()),
             3 => {
                 let name = json!({ "player": format!("o{}", rng.u8(..)) });
                 ("PATCH", format!("/v1/players/{player}"), name.to_string())
+            }
+            4 => ("PUT", hidden, json!({ "reason": format!("report {}", rng.u8(..)) }).to_string()),
+            5 => ("DELETE", hidden, String::new()),
+            6 => {
+                let name = json!({ "display_name": format!("Odd{}", rng.u8(..4)) });
+                ("PUT", format!("/v1/players/{player}/name"), name.to_string())
             }
             _ => {
                 let count = 1 << rng.u8(..8);
@@ -178,11 +188,7 @@ impl History {
                 ("POST", format!("{board}/scores"), scores.to_string())
             }
         };
-        let request =
-            self.request(method, endpoint, &path, None).header("content-type", "application/json");
-        let request = request.body(body.into()).expect("names need no escaping");
-        let answer = Connection::for_endpoint(endpoint).send(request, PATIENCE).await;
-        if answer.is_ok_and(|it| it.status().is_success()) {
+        if self.try_request(method, endpoint, &path, body).await {
             self.increment_stat("odd_board");
         }
     }
@@ -205,6 +211,8 @@ impl History {
             format!("ranks?from={n}&to=9&n=2"),
             format!("distribution?buckets={n}"),
             format!("export?format={}", ["csv", "json"][rng.usize(..2)]),
+            format!("review?n={n}"),
+            format!("players?name=odd&n={n}"),
             format!("players/-?player={player}"),
             format!("players/{player}/around?above={n}"),
         ];
@@ -216,6 +224,9 @@ impl History {
             format!("/v1/boards?n={n}"),
             format!("/top_n_scores?n={n}"),
             format!("/player_rankings?limit={n}"),
+            format!("/v1/players/{player}"),
+            format!("/v1/players?name=name&n={n}"),
+            "/v1/hidden".to_owned(),
             "/v1/bans".to_owned(),
             BACKUP.to_owned(),
         ]);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use raft_sim::linearizability::{OperationOf, SearchResult, search};
 
 use super::model::{Action, Answer, Board, BoardModel, Rules, State};
+use super::stamps::check_stamps;
 use super::{BoardId, History, Observation, Outcome, Record};
 
 /// The number of operations that an error shows on each side of the offending one.
@@ -32,6 +33,12 @@ impl Order {
                 (record.call, Some((*at, seen.answer.clone())))
             }
             (Self::Log, Outcome::Unknown) => (2 * (record.floor + 1), None),
+            // Its index is not told, but is at least that of its write.
+            (Self::Log, Outcome::Answered(_, seen))
+                if matches!(seen.answer, Answer::SeasonRank(_)) =>
+            {
+                (2 * record.floor + 1, Some((u64::MAX / 4, seen.answer.clone())))
+            }
             (Self::Log, Outcome::Answered(_, seen)) => {
                 // A read comes after the write with the same index.
                 let at = 2 * seen.index? + u64::from(record.operation.is_read());
@@ -57,13 +64,14 @@ impl History {
         let shared = self.shared.borrow();
         shared.violation.clone().map_or(Ok(()), Err)?;
         let (records, mut undecided) = (&shared.records[..], 0);
+        let mut rare_cases = BTreeMap::new();
         for order in [Order::RealTime, Order::Log] {
             for &board in self.boards {
                 let own = records.iter().enumerate().filter(|(_, record)| record.board == board);
                 let (numbers, operations): (Vec<_>, Vec<_>) =
                     own.filter_map(|(at, it)| Some((at, order.record_to_operation(it)?))).unzip();
                 let initial = (board == BoardId::Default).then(|| Board::new(Rules::SUM));
-                let model = BoardModel(State { board: initial, ..State::default() });
+                let model = BoardModel::new(State { board: initial, ..State::default() });
                 let budget = STEPS_MAX + STEPS_PER_OPERATION * operations.len() as u64;
                 match search(&model, &operations, budget) {
                     SearchResult { is_linearizable: None, .. } => undecided += 1,
@@ -73,11 +81,19 @@ impl History {
                     }
                     SearchResult { unexplained: None, .. } => {}
                 }
+                // In real time, the search tries too many orders that have not happened.
+                if matches!(order, Order::Log) {
+                    for (case, is_met) in model.rare_cases.take() {
+                        *rare_cases.entry(case).or_default() += u64::from(is_met);
+                    }
+                }
             }
         }
         let checked = check_probes(records).and_then(|()| check_indexes(records));
+        let checked = checked.and_then(|()| check_stamps(records));
         checked.map_err(|(number, why)| self.describe_violation(records, number, &why))?;
         drop(shared);
+        self.shared.borrow_mut().rare_cases.extend(rare_cases);
         self.shared.borrow_mut().counts.insert("undecided", undecided);
         if undecided > 0 {
             tracing::warn!(target: "client", "{undecided} searches are undecided");
@@ -130,7 +146,9 @@ fn check_indexes(records: &[Record]) -> Result<(), (usize, String)> {
             let same_index = *by_index.entry((read, index)).or_insert((number, seen));
             let same_tag = seen.tag.as_ref().map(|tag| by_tag.entry((read, tag)));
             let same_tag = same_tag.map(|entry| *entry.or_insert((number, seen)));
-            let rival = same_tag.filter(|(_, other)| other.answer != seen.answer);
+            let rival = same_tag.filter(|(_, other)| {
+                (&other.answer, &other.stamps) != (&seen.answer, &seen.stamps)
+            });
             rival.or((same_index.1 != seen).then_some(same_index)).map(|(other, _)| other)
         } else {
             writes.insert(index, number)

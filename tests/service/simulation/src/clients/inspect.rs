@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::api::{Attempt, Call};
 use super::connection::Connection;
-use super::model::{Action, Answer, Rules, SEASONS};
+use super::model::{Action, Answer, PLAYERS, Rules, SEASONS};
 use super::{BoardId, History, Observation, Outcome};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
@@ -25,6 +25,7 @@ impl History {
         let mut reads = vec![(BoardId::Probe, Action::ReadPlayer(None, 0))];
         for &board in self.boards {
             reads.extend([(board, Action::ReadRules), (board, Action::ReadTop(None))]);
+            reads.extend((0..PLAYERS).map(|player| (board, Action::ReadProfile(player))));
             if board != BoardId::Default {
                 reads.push((board, Action::ReadSeasons));
                 reads.extend((0..SEASONS).map(|season| (board, Action::ReadTop(Some(season)))));
@@ -82,6 +83,21 @@ impl History {
             }
         }
         Ok(lines.join("\n"))
+    }
+
+    /// Whether a request succeeds at the first attempt. It is not recorded.
+    pub(crate) async fn try_request(
+        &self,
+        method: &str,
+        endpoint: &str,
+        path: &str,
+        body: String,
+    ) -> bool {
+        let request =
+            self.request(method, endpoint, path, None).header("content-type", "application/json");
+        let request = request.body(body.into()).expect("names need no escaping");
+        let answer = Connection::for_endpoint(endpoint).send(request, Duration::from_secs(2)).await;
+        answer.is_ok_and(|it| it.status().is_success())
     }
 
     /// Whether a write is acknowledged in time, without a retry. The first probes also create their

@@ -1,34 +1,58 @@
 //! The sequential specification of one board. Each board has players of its own, so a rename
 //! concerns only one board, and boards can be checked separately.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod board;
+mod players;
+mod rare_cases;
+mod table;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::fmt;
 
+pub(super) use board::Board;
+use players::Players;
 use raft_sim::linearizability::Model;
+use rare_cases::rare_cases;
 
 pub(super) type Player = u8;
 pub(super) type Season = u8;
+/// A display name.
+pub(super) type Name = u8;
 
+pub(super) const PLAYERS: Player = 5;
 /// The player of a row without a name.
 pub(super) const ERASED: Player = Player::MAX;
 /// A board has fewer seasons than `seasons_kept`, so it forgets none.
 pub(super) const SEASONS: Season = 4;
 /// The magnitude of the `bounds` of a bounded board.
 pub(super) const BOUND: i64 = 60;
+/// The `capacity` of a capped board.
+pub(super) const CAPACITY: usize = 3;
 pub(super) const OPERATORS: [&str; 6] = ["sum", "best", "latest", "first", "min", "max"];
 
-/// Players with their scores, the best first.
-pub(super) type Ranking = Vec<(Player, i64)>;
+pub(super) type Row = (Player, i64, Option<Name>);
+/// The best row is the first.
+pub(super) type Ranking = Vec<Row>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Rules {
     pub(super) operator: &'static str,
     pub(super) ascending: bool,
     pub(super) bounded: bool,
+    pub(super) capacity: Option<usize>,
+    /// Ended seasons wait for an automatic seal, which no run lives to see.
+    pub(super) seals_later: bool,
 }
 
 impl Rules {
-    pub(super) const SUM: Self = Self { operator: "sum", ascending: false, bounded: false };
+    pub(super) const SUM: Self = Self {
+        operator: "sum",
+        ascending: false,
+        bounded: false,
+        capacity: None,
+        seals_later: false,
+    };
 
     fn combine_scores(self, previous: Option<i64>, score: i64) -> i64 {
         let Some(previous) = previous else { return score };
@@ -51,6 +75,8 @@ impl Rules {
 pub(super) enum Action {
     Vote(Player, i64),
     Submit(Option<Season>, Player, i64),
+    /// A score with a token that has a display name.
+    Claim(Player, i64, Name),
     Batch(Vec<(Player, i64)>),
     Create(Rules),
     Put(Rules),
@@ -65,11 +91,37 @@ pub(super) enum Action {
     Remove(Option<Season>, Player),
     RemoveEverywhere(Player),
     Rename(Player, Player),
+    SetName(Player, Option<Name>),
+    Hide(Extent, Player),
+    Unhide(Extent, Player),
     ReadTop(Option<Season>),
     ReadPlayer(Option<Season>, Player),
     ReadView(Option<Season>, View),
     ReadRules,
     ReadSeasons,
+    ReadProfile(Player),
+    /// The `seasons` of a receipt.
+    ReadSeasonRank(Player),
+    Review(Option<Season>),
+    /// Without a name, it asks for the prefix of all.
+    Search(Option<Name>),
+    SearchRanking(Option<Season>, Option<Name>),
+}
+
+/// The rows of a player that are hidden or shown again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Extent {
+    Player,
+    Board,
+    Ranking(Option<Season>),
+}
+
+/// Why a row is hidden.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct HiddenBy {
+    pub(super) player: bool,
+    pub(super) score: bool,
+    pub(super) ban: bool,
 }
 
 /// A part of a ranking.
@@ -91,7 +143,7 @@ impl View {
             Self::First(count) | Self::Stream(count) => (1, count),
             Self::Ranks(from, to) => (from, to),
             Self::Around(player, above, below) => {
-                let at = player_position(ranking, player).ok_or("unknown_player")?;
+                let at = ranking.iter().position(|row| row.0 == player).ok_or("unknown_player")?;
                 (at.saturating_sub(above) + 1, at + below + 1)
             }
             Self::Export => (1, ranking.len()),
@@ -114,6 +166,14 @@ impl Action {
             Self::Correct(..) => "correct",
             Self::Remove(..) | Self::RemoveEverywhere(_) => "remove_player",
             Self::Rename(..) => "rename",
+            Self::Claim(..) => "claim",
+            Self::SetName(..) => "set_name",
+            Self::Hide(..) => "hide",
+            Self::Unhide(..) => "unhide",
+            Self::ReadProfile(_) => "read_profile",
+            Self::ReadSeasonRank(_) => "season_rank",
+            Self::Review(_) => "review",
+            Self::Search(_) | Self::SearchRanking(..) => "search",
             Self::ReadTop(_) => "read_top",
             Self::ReadPlayer(..) => "read_player",
             Self::ReadView(_, View::Stream(_)) => "stream_event",
@@ -127,27 +187,48 @@ impl Action {
 #[derive(Clone, PartialEq)]
 pub(super) struct Operation {
     pub(super) action: Action,
-    /// An entity tag, and the ranking of all time that came with it.
-    pub(super) if_match: Option<(String, Ranking)>,
+    pub(super) condition: Option<Condition>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Condition {
+    /// The entity tag of a board, and the ranking of all time that came with it.
+    Board(String, Ranking),
+    /// The entity tag of the row that is corrected, and the score that came with it.
+    Row(String, i64),
+    /// `if_score`.
+    Score(i64),
 }
 
 impl Operation {
     pub(super) const fn is_read(&self) -> bool {
-        use Action::{ReadPlayer, ReadRules, ReadSeasons, ReadTop, ReadView};
-        matches!(self.action, ReadTop(_) | ReadPlayer(..) | ReadView(..) | ReadRules | ReadSeasons)
+        use Action as A;
+        matches!(
+            self.action,
+            A::ReadTop(_)
+                | A::ReadPlayer(..)
+                | A::ReadView(..)
+                | A::ReadRules
+                | A::ReadSeasons
+                | A::ReadProfile(_)
+                | A::ReadSeasonRank(_)
+                | A::Review(_)
+                | A::Search(_)
+                | A::SearchRanking(..)
+        )
     }
 }
 
 impl From<Action> for Operation {
     fn from(action: Action) -> Self {
-        Self { action, if_match: None }
+        Self { action, condition: None }
     }
 }
 
 impl fmt::Debug for Operation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some((_, ranking)) = &self.if_match {
-            write!(f, "if {ranking:?}: ")?;
+        if let Some(condition) = &self.condition {
+            write!(f, "if {condition:?}: ")?;
         }
         self.action.fmt(f)
     }
@@ -165,6 +246,7 @@ pub(super) enum Answer {
     Place {
         previous: Option<i64>,
         score: i64,
+        /// 0 if the score is too weak for a full ranking.
         rank: usize,
         of: usize,
     },
@@ -175,6 +257,26 @@ pub(super) enum Answer {
     Rules(Rules, Option<Season>, usize),
     /// The number of players in each season, and whether it is sealed.
     Seasons(BTreeMap<Season, (usize, bool)>),
+    /// The number of rows or boards that a hiding concerns.
+    Count(usize),
+    Profile(Standing, Places),
+    /// The open season, with the score and the rank there.
+    SeasonRank(Option<(Season, i64, usize)>),
+    /// The rows with their ranks, the hidden ones last, and whether the player is banned.
+    Review(Vec<(usize, Row, HiddenBy, bool)>),
+    Players(BTreeMap<Player, Standing>),
+    /// Rows by their rank.
+    Found(BTreeMap<usize, Row>),
+}
+
+/// The score and the rank of one player in each ranking.
+pub(super) type Places = BTreeMap<Option<Season>, (i64, usize, HiddenBy)>;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Standing {
+    pub(super) name: Option<Name>,
+    pub(super) is_banned: bool,
+    pub(super) is_hidden: bool,
 }
 
 impl Answer {
@@ -183,23 +285,25 @@ impl Answer {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Board {
-    rules: Rules,
-    open: Option<Season>,
-    rankings: BTreeMap<Option<Season>, Ranking>,
-    sealed: BTreeSet<Season>,
-}
-
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct State {
     /// `None` while the board does not exist.
     pub(super) board: Option<Board>,
-    pub(super) banned: BTreeSet<Player>,
+    pub(super) players: Players,
 }
 
-/// One board, which begins in this state.
-pub(super) struct BoardModel(pub(super) State);
+/// One board.
+pub(super) struct BoardModel {
+    initial: State,
+    /// Whether a search has met each of them.
+    pub(super) rare_cases: RefCell<BTreeMap<&'static str, bool>>,
+}
+
+impl BoardModel {
+    pub(super) fn new(initial: State) -> Self {
+        Self { initial, rare_cases: RefCell::default() }
+    }
+}
 
 impl Model for BoardModel {
     type State = State;
@@ -207,11 +311,17 @@ impl Model for BoardModel {
     type Output = Answer;
 
     fn initial(&self) -> State {
-        self.0.clone()
+        self.initial.clone()
     }
 
     fn step(&self, state: &State, operation: &Operation, answer: Option<&Answer>) -> Option<State> {
-        step(state, operation, answer)
+        let after = step(state, operation, answer)?;
+        if !matches!(answer, None | Some(Answer::Refused(_))) {
+            for (case, is_met) in rare_cases(state, operation, &after) {
+                *self.rare_cases.borrow_mut().entry(case).or_default() |= is_met;
+            }
+        }
+        Some(after)
     }
 
     fn changes_nothing(&self, operation: &Operation, answer: Option<&Answer>) -> bool {
@@ -222,231 +332,56 @@ impl Model for BoardModel {
 /// The state after an operation, or `None` if it cannot have this answer here.
 ///
 /// Entity tags are opaque, and change with more than the model knows. So `If-Match` must fail if
-/// the ranking differs from the one that came with the tag, and may fail otherwise.
+/// the scores differ from those that came with the tag, and may fail otherwise. For the condition
+/// on a row, `stamps` checks that a failure has a cause.
 pub(super) fn step(state: &State, operation: &Operation, answer: Option<&Answer>) -> Option<State> {
-    let mut after = state.clone();
-    let creates = matches!(operation.action, Action::Create(_) | Action::Put(_));
-    if let Some((_, expected)) = &operation.if_match
-        && (state.board.is_some() || creates)
-    {
-        if answer == Some(&Answer::Refused("condition_failed")) {
-            return Some(after);
+    let (mut after, action) = (state.clone(), &operation.action);
+    if let Some(condition) = &operation.condition {
+        let applies = state.board.is_some() || matches!(action, Action::Create(_) | Action::Put(_));
+        match (condition, answer) {
+            // The node may have refused it after a read, some entries earlier.
+            (Condition::Score(_), Some(Answer::Refused("condition_failed" | "unknown_season"))) => {
+                return Some(after);
+            }
+            _ if !applies => {}
+            (_, Some(Answer::Refused("condition_failed"))) => return Some(after),
+            _ => state.board.as_ref()?.meets(condition, action).then_some(())?,
         }
-        state.board.as_ref().filter(|board| board.rankings[&None] == *expected)?;
     }
-    let expected = apply(&mut after, &operation.action);
+    let expected = apply(&mut after, action);
     answer.is_none_or(|answer| *answer == expected).then_some(after)
 }
 
-pub(super) fn apply(State { board: state, banned }: &mut State, action: &Action) -> Answer {
-    match (state.as_mut(), action) {
-        (board, &Action::Ban(player)) => {
-            banned.insert(player);
-            if let Some(Board { rankings, open, .. }) = board {
-                let open = rankings.iter_mut().filter(|(it, _)| [None, *open].contains(it));
-                open.for_each(|(_, rows)| rows.retain(|row| row.0 != player));
-            }
-            Answer::Done
-        }
-        (_, Action::Unban(player)) if banned.remove(player) => Answer::Done,
-        (_, Action::Unban(_)) => Answer::Refused("unknown_player"),
-        (None, Action::Create(rules) | Action::Put(rules)) => {
-            *state = Some(Board::new(*rules));
-            Answer::Created
-        }
-        (None, Action::Rename(..) | Action::RemoveEverywhere(_)) => {
-            Answer::Refused("unknown_player")
-        }
-        (None, _) => Answer::Refused("unknown_board"),
-        (Some(_), Action::Delete) => {
-            *state = None;
-            Answer::Done
-        }
-        (Some(board), _) => board.apply(action, banned).unwrap_or_else(Answer::Refused),
-    }
+pub(super) fn apply(state: &mut State, action: &Action) -> Answer {
+    state.apply(action).unwrap_or_else(Answer::Refused)
 }
 
-impl Board {
-    pub(super) fn new(rules: Rules) -> Self {
-        Self {
-            rules,
-            open: None,
-            rankings: BTreeMap::from([(None, Vec::new())]),
-            sealed: BTreeSet::new(),
-        }
-    }
-
-    fn apply(
-        &mut self,
-        action: &Action,
-        banned: &BTreeSet<Player>,
-    ) -> Result<Answer, &'static str> {
-        Ok(match *action {
-            Action::Vote(player, score) => match self.submit(None, player, score, banned)? {
-                Answer::Place { score, rank, .. } => Answer::Voted { score, rank },
-                other => other,
-            },
-            Action::Submit(season, player, score) => self.submit(season, player, score, banned)?,
-            Action::Batch(ref scores) => {
-                let each =
-                    scores.iter().map(|&(player, score)| self.submit(None, player, score, banned));
-                Answer::Each(each.map(|result| result.unwrap_or_else(Answer::Refused)).collect())
+impl State {
+    fn apply(&mut self, action: &Action) -> Result<Answer, &'static str> {
+        match *action {
+            Action::Create(rules) | Action::Put(rules) if self.board.is_none() => {
+                self.board = Some(Board::new(rules));
+                return Ok(Answer::Created);
             }
-            Action::Create(_) => return Err("board_exists"),
-            Action::Put(rules) => self.replace_rules(rules)?,
-            Action::Delete | Action::Ban(_) | Action::Unban(_) => {
-                unreachable!("it needs the state")
+            Action::Delete => drop(self.board.take().ok_or("unknown_board")?),
+            Action::Ban(player) => self.ban(player),
+            Action::Unban(player) => self.unban(player)?,
+            Action::RemoveEverywhere(player) => self.erase(player)?,
+            Action::Rename(from, to) => self.rename(from, to)?,
+            Action::SetName(player, name) => self.players.set_name(player, name),
+            Action::Hide(Extent::Player, player) => return self.set_hidden(player, true),
+            Action::Unhide(Extent::Player, player) => return self.set_hidden(player, false),
+            Action::ReadProfile(player) => return self.profile(player),
+            Action::ReadSeasonRank(player) => return Ok(self.season_rank(player)),
+            Action::Search(name) => return Ok(self.players.search(name)),
+            _ => {
+                return self
+                    .board
+                    .as_mut()
+                    .ok_or("unknown_board")?
+                    .apply(action, &mut self.players);
             }
-            Action::End(season) | Action::Seal(season) | Action::Reopen(season) => {
-                self.change_season(action, season, banned)?
-            }
-            Action::StartSeason(season) => self.start_season(season)?,
-            Action::Correct(season, player, score) => {
-                (!banned.contains(&player)).then_some(()).ok_or("player_banned")?;
-                let (rules, ranking) = (self.rules, self.writable_ranking(season)?);
-                if !rules.allows_score(score) {
-                    return Err("score_out_of_bounds");
-                }
-                set_score(ranking, rules, player, score)
-            }
-            Action::Remove(None, player) | Action::RemoveEverywhere(player) => {
-                self.has_player(player).then_some(()).ok_or("unknown_player")?;
-                self.erase(player);
-                Answer::Done
-            }
-            Action::Remove(season, player) => {
-                let ranking = self.writable_ranking(season)?;
-                ranking.remove(player_position(ranking, player).ok_or("unknown_player")?);
-                Answer::Done
-            }
-            Action::Rename(from, to) => {
-                self.has_player(from).then_some(()).ok_or("unknown_player")?;
-                if from != to && (self.has_player(to) || banned.contains(&to)) {
-                    return Err("player_exists");
-                }
-                let rows = self.rankings.values_mut().flatten();
-                rows.filter(|row| row.0 == from).for_each(|row| row.0 = to);
-                Answer::Done
-            }
-            Action::ReadTop(season) => Answer::Top(self.ranking(season)?.clone()),
-            Action::ReadPlayer(season, player) => {
-                let ranking = self.ranking(season)?;
-                let at = player_position(ranking, player).ok_or("unknown_player")?;
-                let (score, of) = (ranking[at].1, ranking.len());
-                Answer::Place { previous: None, score, rank: at + 1, of }
-            }
-            Action::ReadView(season, view) => view.select(self.ranking(season)?)?,
-            Action::ReadRules => Answer::Rules(self.rules, self.open, self.rankings[&None].len()),
-            Action::ReadSeasons => {
-                let sizes = self.rankings.iter().filter_map(|(&it, rows)| {
-                    Some((it?, (rows.len(), self.sealed.contains(&it?))))
-                });
-                Answer::Seasons(sizes.collect())
-            }
-        })
-    }
-
-    fn ranking(&mut self, season: Option<Season>) -> Result<&mut Ranking, &'static str> {
-        self.rankings.get_mut(&season).ok_or("unknown_season")
-    }
-
-    fn writable_ranking(&mut self, season: Option<Season>) -> Result<&mut Ranking, &'static str> {
-        let is_sealed = season.is_some_and(|it| self.sealed.contains(&it));
-        if is_sealed { Err("season_sealed") } else { self.ranking(season) }
-    }
-
-    fn erase(&mut self, player: Player) {
-        for (season, rows) in &mut self.rankings {
-            if season.is_some_and(|it| self.sealed.contains(&it)) {
-                rows.iter_mut().filter(|row| row.0 == player).for_each(|row| row.0 = ERASED);
-            }
-            rows.retain(|row| row.0 != player);
-        }
-    }
-
-    fn change_season(
-        &mut self,
-        action: &Action,
-        season: Season,
-        banned: &BTreeSet<Player>,
-    ) -> Result<Answer, &'static str> {
-        self.ranking(Some(season))?;
-        let is_open = self.open == Some(season);
-        match action {
-            Action::End(_) => self.open = self.open.filter(|_| !is_open),
-            Action::Seal(_) if !is_open => drop(self.sealed.insert(season)),
-            Action::Reopen(_) if !self.sealed.contains(&season) => {
-                self.open = Some(season);
-                self.ranking(self.open)?.retain(|row| !banned.contains(&row.0));
-            }
-            _ => return Err("season_state"),
         }
         Ok(Answer::Done)
     }
-
-    fn has_player(&self, player: Player) -> bool {
-        self.rankings.values().any(|ranking| player_position(ranking, player).is_some())
-    }
-
-    /// Counts a score in all open rankings or in none. The answer is about `season`.
-    fn submit(
-        &mut self,
-        season: Option<Season>,
-        player: Player,
-        score: i64,
-        banned: &BTreeSet<Player>,
-    ) -> Result<Answer, &'static str> {
-        let (rules, mut scores) = (self.rules, Vec::new());
-        for open in [None].into_iter().chain(self.open.map(Some)) {
-            let ranking = &self.rankings[&open];
-            let previous = player_position(ranking, player).map(|at| ranking[at].1);
-            let next = rules.combine_scores(previous, score);
-            scores.push((open, next, previous == Some(next) || rules.allows_score(next)));
-        }
-        let told = scores.iter().position(|it| it.0 == season).ok_or("season_over")?;
-        (!banned.contains(&player)).then_some(()).ok_or("player_banned")?;
-        scores.iter().all(|it| it.2).then_some(()).ok_or("score_out_of_bounds")?;
-        let mut answers = Vec::new();
-        for (open, next, _) in scores {
-            answers.push(set_score(self.ranking(open)?, rules, player, next));
-        }
-        Ok(answers.swap_remove(told))
-    }
-
-    fn replace_rules(&mut self, rules: Rules) -> Result<Answer, &'static str> {
-        if (rules.operator, rules.ascending) != (self.rules.operator, self.rules.ascending) {
-            self.rankings.values().all(Vec::is_empty).then_some(()).ok_or("board_not_empty")?;
-            *self = Self::new(rules);
-        }
-        self.rules = rules;
-        self.start_season(None)
-    }
-
-    /// Ends the open season, and starts another one.
-    fn start_season(&mut self, season: Option<Season>) -> Result<Answer, &'static str> {
-        if season != self.open {
-            if season.is_some() && self.rankings.contains_key(&season) {
-                return Err("season_over");
-            }
-            self.open = season;
-            self.rankings.entry(season).or_default();
-        }
-        Ok(Answer::Done)
-    }
-}
-
-fn player_position(ranking: &Ranking, player: Player) -> Option<usize> {
-    ranking.iter().position(|row| row.0 == player)
-}
-
-/// Sets a score. The sort is stable: of equal scores, the one that was reached first is ahead.
-fn set_score(ranking: &mut Ranking, rules: Rules, player: Player, score: i64) -> Answer {
-    let previous = player_position(ranking, player).map(|at| ranking[at].1);
-    if previous != Some(score) {
-        ranking.retain(|row| row.0 != player);
-        ranking.push((player, score));
-        ranking.sort_by_key(|row| if rules.ascending { row.1 } else { -row.1 });
-    }
-    let rank = 1 + player_position(ranking, player).expect("the player has a score");
-    Answer::Place { previous, score, rank, of: ranking.len() }
 }

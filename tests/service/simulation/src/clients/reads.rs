@@ -60,9 +60,9 @@ impl History {
     }
 
     pub(super) fn finish_read(&self, Read { number, call, least }: &Read, seen: Observation) {
-        if let Some(tag) = seen.tag.clone() {
+        if seen.tag.is_some() {
             let read = (call.board, call.operation.action.clone());
-            self.shared.borrow_mut().cache.insert(read, (tag, seen.answer.clone()));
+            self.shared.borrow_mut().cache.insert(read, seen.clone());
         }
         let is_too_old = seen.index < Some(*least);
         self.record_answer(*number, seen);
@@ -125,7 +125,7 @@ impl History {
         let read = async |endpoint: String, mut rng: Rng| {
             sleep(Duration::from_millis(rng.u64(..3))).await;
             let mut connection = Connection::for_endpoint(&endpoint);
-            if self.shared.borrow().api_key.is_some() && rng.u8(..8) == 0 {
+            if self.is_protected() && rng.u8(..8) == 0 {
                 let call = self.new_call(board, action.clone().into());
                 let path = method_path_and_body(&call, &self.board_name(board), &self.prefix).1;
                 let request = self.request("GET", &endpoint, &path, Some(""));

@@ -11,9 +11,10 @@ use hyper::body::Incoming;
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::api::{method_path_and_body, parse_player, parse_row};
+use super::answers::{parse_list, parse_row, parse_stamps};
+use super::api::method_path_and_body;
 use super::connection::{Connection, OpenConnection};
-use super::model::{Action, Answer, Ranking, SEASONS, View};
+use super::model::{Action, Answer, SEASONS, View};
 use super::{BoardId, Endpoints, History, Observation};
 
 /// An idle stream has a bookmark at least every five seconds.
@@ -52,8 +53,8 @@ struct Follower<'a> {
     history: &'a History,
     board: BoardId,
     action: Action,
-    /// The index of the last event, and the list after it.
-    list: Option<(u64, Ranking)>,
+    /// The index of the last event, and the last snapshot with the deltas since.
+    list: Option<(u64, Value)>,
 }
 
 impl Follower<'_> {
@@ -66,17 +67,31 @@ impl Follower<'_> {
             return;
         };
         history.increment_stat(if resume.is_some() { "stream_resumed" } else { "stream_opened" });
-        let end = Instant::now() + time;
+        let (end, mut is_first) = (Instant::now() + time, true);
         while Instant::now() < end
             && !history.is_stopped()
             && let Some((name, data)) = events.next().await
         {
             tracing::info!(target: "client", "{endpoint}{path}: {name} {data}");
+            let case = if is_first {
+                "a stream resumes with a new name"
+            } else {
+                "a stream sends a new name"
+            };
+            history.count_rare_case(case, self.has_other_name(&data));
+            is_first = false;
             if self.apply(&name, &data).is_none() {
                 let list = self.list.take();
                 return history.fail(format!("{path}: {name} {data} does not follow {list:?}"));
             }
         }
+    }
+
+    /// Whether the event changes the display name of a player in the list.
+    fn has_other_name(&self, event: &Value) -> bool {
+        let rows = |it: &Value| parse_list::<_, Vec<_>>(&it["rows"], parse_row).unwrap_or_default();
+        let before = self.list.as_ref().map(|(_, it)| rows(it)).unwrap_or_default();
+        rows(event).iter().any(|new| before.iter().any(|old| old.0 == new.0 && old.2 != new.2))
     }
 
     /// `None` if the event cannot follow the list.
@@ -90,30 +105,31 @@ impl Follower<'_> {
             return None;
         }
         let list = match name {
-            "snapshot" => data["rows"].as_array()?.iter().map(parse_row).collect::<Option<_>>()?,
+            "snapshot" => data.clone(),
             "delta" => apply_delta(self.list.as_ref()?.1.clone(), data)?,
             "bookmark" => self.list.as_ref()?.1.clone(),
             _ => return None,
         };
         let number = self.history.record_call(self.board, &self.action.clone().into(), false);
-        let answer = Answer::rows(1, list.clone());
-        self.history.record_answer(number, Observation { answer, index: Some(index), tag: None });
+        let (answer, stamps) =
+            (Answer::rows(1, parse_list(&list["rows"], parse_row)?), parse_stamps(&list));
+        self.history
+            .record_answer(number, Observation { answer, index: Some(index), tag: None, stamps });
         self.list = Some((index, list));
         Some(())
     }
 }
 
-fn apply_delta(mut list: Ranking, delta: &Value) -> Option<Ranking> {
-    let rows = delta["rows"].as_array()?;
+fn apply_delta(mut snapshot: Value, delta: &Value) -> Option<Value> {
+    let (list, rows) = (snapshot["rows"].as_array_mut()?, delta["rows"].as_array()?);
     for name in delta["gone"].as_array()?.iter().chain(rows.iter().map(|row| &row["player"])) {
-        let player = parse_player(name)?;
-        list.retain(|row| row.0 != player);
+        list.retain(|row| row["player"] != *name);
     }
     for row in rows {
         let at = usize::try_from(row["at"].as_u64()?).ok().filter(|at| *at <= list.len())?;
-        list.insert(at, parse_row(row)?);
+        list.insert(at, row.clone());
     }
-    Some(list)
+    Some(snapshot)
 }
 
 /// Server-sent events.

@@ -2,6 +2,8 @@
 //! needs no search, and can judge what is not atomic: imports in parts, and the turn of a day.
 //! Its client also uses the weaker credentials, and tries what they must not allow.
 
+mod check;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -10,27 +12,20 @@ use bytes::Bytes;
 use fastrand::Rng;
 use http::Response;
 use http::request::Builder;
-use jsonwebtoken::{EncodingKey, Header};
 use raft_testkit::Machine;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::api::parse_export;
 use super::connection::{Connection, Failure};
-use super::{Endpoints, History, READER_KEY, SUBMITTER_KEY, TOKEN_SECRET};
+use super::{
+    Endpoints, History, MODERATOR_KEY, READER_KEY, SUBMITTER_KEY, TOKEN_SECRET, YEAR_SECONDS,
+    sign_token,
+};
 
 /// The midnight that falls into a run, since 1970: a day, a week and a month end.
 pub(crate) const MIDNIGHT: Duration = Duration::from_secs(1_780_272_000);
 
-/// The seasons of each window before and after it.
-const SEASONS: [[&str; 2]; 3] =
-    [["2026-05-31", "2026-06-01"], ["2026-W22", "2026-W23"], ["2026-05", "2026-06"]];
-
-/// How far the cluster's time may be from the true one, although all clocks are right.
-const CLOCK_SLACK: Duration = Duration::from_secs(3);
-
 const SEAL_AFTER_SECONDS_MAX: u64 = 40;
-const YEAR_SECONDS: u64 = 365 * 86_400;
 const ATTEMPTS_MAX: u32 = 8;
 const PATIENCE: Duration = Duration::from_secs(6);
 
@@ -87,12 +82,6 @@ fn score_file(players: &[String]) -> String {
     format!("player,score\n{},1\n", players.join(",1\n"))
 }
 
-fn sign_token(player: &str, board: &str, expires: u64, secret: &str) -> String {
-    let claims = json!({ "sub": player, "boards": [board], "exp": expires });
-    let key = EncodingKey::from_secret(secret.as_bytes());
-    jsonwebtoken::encode(&Header::default(), &claims, &key).expect("the claims are JSON")
-}
-
 struct Client<'a> {
     history: &'a History,
     rng: Rng,
@@ -114,10 +103,6 @@ struct Write {
 }
 
 impl Client<'_> {
-    fn is_protected(&self) -> bool {
-        self.history.shared.borrow().api_key.is_some()
-    }
-
     fn connect(&mut self) -> Connection {
         Connection::for_endpoint(&self.rng.choice((self.endpoints.usual)()).unwrap_or_default())
     }
@@ -125,6 +110,8 @@ impl Client<'_> {
     async fn create_board(&mut self) {
         let rules = json!({
             "operator": "sum", "windows": ["day", "week", "month"], "seal_after_seconds": self.seal_after,
+            // Only its summer time gives this zone the midnight of UTC.
+            "time_zone": self.seal_after.is_multiple_of(2).then_some("Atlantic/Azores"),
         });
         let fate = self.write("PUT", &self.history.tally_board(), None, rules.to_string()).await;
         self.history.shared.borrow_mut().tally.has_board = matches!(fate, Fate::Acknowledged(_));
@@ -132,12 +119,13 @@ impl Client<'_> {
 
     async fn submit(&mut self) {
         let players = self.history.new_players(1, Fate::Unknown);
-        let expires = MIDNIGHT.as_secs() + YEAR_SECONDS;
-        let token = sign_token(&players[0], &self.history.tally_board(), expires, TOKEN_SECRET);
+        let claims = json!({ "sub": players[0], "boards": [self.history.tally_board()] });
+        let token = sign_token(claims, TOKEN_SECRET);
         let bearer = Some(if self.rng.bool() { &token } else { SUBMITTER_KEY });
         let body = json!({ "player": players[0], "score": 1 }).to_string();
         let path = format!("{}/scores", self.history.tally_board());
-        let fate = self.write("POST", &path, bearer.filter(|_| self.is_protected()), body).await;
+        let fate =
+            self.write("POST", &path, bearer.filter(|_| self.history.is_protected()), body).await;
         self.history.settle(&players, fate, "tally_score");
     }
 
@@ -234,7 +222,7 @@ impl Client<'_> {
 
     /// Submits a score with credentials that do not allow it.
     async fn trespass(&mut self) {
-        if !self.is_protected() {
+        if !self.history.is_protected() {
             return;
         }
         if self.rng.u8(..3) == 0 {
@@ -242,16 +230,19 @@ impl Client<'_> {
         }
         let (player, board) =
             (&self.history.new_players(1, Fate::NotApplied)[0], &self.history.tally_board());
-        let (later, earlier) =
-            (MIDNIGHT.as_secs() + YEAR_SECONDS, MIDNIGHT.as_secs() - YEAR_SECONDS);
-        let bearer = match self.rng.u8(..7) {
+        let (sign, earlier) =
+            (|it| sign_token(it, TOKEN_SECRET), MIDNIGHT.as_secs() - YEAR_SECONDS);
+        let bearer = match self.rng.u8(..10) {
             0 => String::new(),
             1 => "lbk_unknown".to_owned(),
             2 => READER_KEY.to_owned(),
-            3 => sign_token("another", board, later, TOKEN_SECRET),
-            4 => sign_token(player, "another", later, TOKEN_SECRET),
-            5 => sign_token(player, board, earlier, TOKEN_SECRET),
-            _ => sign_token(player, board, later, "another secret"),
+            3 => MODERATOR_KEY.to_owned(),
+            4 => sign(json!({ "sub": "another", "boards": [board] })),
+            5 => sign(json!({ "sub": player, "boards": ["another"] })),
+            6 => sign(json!({ "sub": player, "board_prefixes": ["another"] })),
+            7 => sign(json!({ "sub": player, "boards": [board], "exp": earlier })),
+            8 => sign(json!({ "sub": player, "boards": [board], "read_only": true })),
+            _ => sign_token(json!({ "sub": player, "boards": [board] }), "another secret"),
         };
         let (mut connection, path) = (self.connect(), format!("/v1/boards/{board}/scores"));
         let request = self.history.request("POST", &connection.endpoint, &path, Some(&bearer));
@@ -263,7 +254,8 @@ impl Client<'_> {
     async fn read_with_expired_token(&mut self) {
         let (board, mut connection) = (self.history.tally_board(), self.connect());
         let expired = now().as_secs() - self.rng.u64(2..10);
-        let token = sign_token("late", &board, expired, TOKEN_SECRET);
+        let token =
+            sign_token(json!({ "sub": "late", "boards": [board], "exp": expired }), TOKEN_SECRET);
         let path = format!("/v1/boards/{board}/top");
         let request = self.history.request("GET", &connection.endpoint, &path, Some(&token));
         let response = send(&mut connection, request, String::new()).await;
@@ -379,127 +371,6 @@ impl History {
             sealed.insert(name);
         }
         sealed
-    }
-
-    /// Checks the points whose fate was known before this tick, and that no ranking has a player
-    /// whom that of all time lacks. Returns the players of all time.
-    ///
-    /// # Errors
-    /// The first player who is missing or should be.
-    pub(crate) async fn check_points(
-        &self,
-        endpoint: &str,
-        before: u64,
-    ) -> Result<BTreeSet<String>, String> {
-        let mut points = self.shared.borrow().tally.players.clone();
-        let has_players = points
-            .values()
-            .any(|it| matches!(it.fate, Fate::Acknowledged(_)) && it.settled < before);
-        if !has_players && before != u64::MAX {
-            return Ok(BTreeSet::new()); // The board may be missing.
-        }
-        let mut connection = Connection::for_endpoint(endpoint);
-        let seasons = parse_json(&self.get_tally(&mut connection, "seasons").await?);
-        let mut in_seasons = BTreeSet::new();
-        let seasons = seasons["seasons"].as_array().into_iter().flatten();
-        for name in seasons.filter_map(|it| it["season"].as_str()) {
-            in_seasons.extend(self.export_players(&mut connection, name).await?);
-        }
-        let all = self.export_players(&mut connection, "all").await?;
-        if let Some(player) = in_seasons
-            .difference(&all)
-            .chain(all.iter().filter(|it| !points.contains_key(*it)))
-            .next()
-        {
-            return Err(format!("{player} is only in a season, or was never sent"));
-        }
-        points.retain(|_, point| point.fate != Fate::Unknown && point.settled < before);
-        let is_wrong = |(player, point): &(&String, &Point)| {
-            all.contains(*player) == (point.fate == Fate::NotApplied)
-        };
-        match points.iter().find(is_wrong) {
-            Some((player, point)) => Err(format!("the board disagrees with {point:?} of {player}")),
-            None => Ok(all),
-        }
-    }
-
-    /// Checks the points, and if all clocks were right also their seasons. Returns whether it has
-    /// checked a day that is over.
-    ///
-    /// # Errors
-    /// The first player with a wrong score, or in a wrong season.
-    pub(crate) async fn check_tally(
-        &self,
-        endpoint: &str,
-        are_clocks_right: bool,
-    ) -> Result<bool, String> {
-        if !self.shared.borrow().tally.has_board {
-            return Ok(false);
-        }
-        let (mut connection, begin) = (Connection::for_endpoint(endpoint), now());
-        let seasons = parse_json(&self.get_tally(&mut connection, "seasons").await?);
-        let sealed = self.record_seals(&seasons);
-        let all = self.check_points(endpoint, u64::MAX).await?;
-        let points = self.shared.borrow().tally.players.clone();
-        if !are_clocks_right {
-            return Ok(false);
-        }
-        if self.shared.borrow().tally.has_accepted_expired_token {
-            return Err("a token is accepted seconds after it has expired".to_owned());
-        }
-        for (name, seals) in &self.shared.borrow().tally.seals {
-            if seals.len() > 1 || !sealed.contains(name) {
-                return Err(format!("the sealed season {name} has changed: {seals:?}"));
-            }
-        }
-        let exists = |name| {
-            seasons["seasons"].as_array().into_iter().flatten().any(|it| it["season"] == name)
-        };
-        for names @ [old, new] in SEASONS {
-            let mut days = [BTreeSet::new(), BTreeSet::new()];
-            for (name, players) in
-                names.into_iter().zip(&mut days).filter(|(name, _)| exists(*name))
-            {
-                *players = self.export_players(&mut connection, name).await?;
-            }
-            for player in &all {
-                let point @ Point { sent, fate, .. } =
-                    *points.get(player).ok_or("a player is invented")?;
-                let is_early =
-                    matches!(fate, Fate::Acknowledged(at) if at + CLOCK_SLACK < MIDNIGHT);
-                let is_right = match days.each_ref().map(|day| day.contains(player)) {
-                    [true, false] => sent < MIDNIGHT + CLOCK_SLACK,
-                    [false, true] => !is_early,
-                    _ => false,
-                };
-                if !is_right {
-                    return Err(format!(
-                        "{player} is not in the right one of {names:?}: {point:?}"
-                    ));
-                }
-            }
-            let is_due = begin > MIDNIGHT + Duration::from_secs(SEAL_AFTER_SECONDS_MAX + 10);
-            if sealed.contains(new) || is_due && !days[0].is_empty() && !sealed.contains(old) {
-                return Err(format!("only {old} should be sealed: {seasons}"));
-            }
-        }
-        Ok(!sealed.is_empty())
-    }
-
-    /// The players of a season, of whom each must have one point.
-    async fn export_players(
-        &self,
-        connection: &mut Connection,
-        season: &str,
-    ) -> Result<BTreeSet<String>, String> {
-        let export =
-            self.get_tally(connection, &format!("export?format=jsonl&season={season}")).await?;
-        let rows = parse_export(&export).ok_or("the export is cut off")?;
-        let player = |row: &Value| match row["score"] == 1 {
-            true => Ok(row["player"].as_str().unwrap_or_default().to_owned()),
-            false => Err(format!("the season {season} has {row}, but each player got one point")),
-        };
-        rows.iter().map(player).collect()
     }
 
     /// Adds so many large players to a board of their own, or deletes that board for 0. Returns

@@ -5,10 +5,13 @@ use todc_utils::linearizability::history::{self, Action as Moment};
 use todc_utils::specifications::Specification;
 
 use super::model::{self, Action, Answer, Board, BoardModel, Operation, Rules, State};
-use super::{BoardId, History, Observation, workload};
+use super::{BoardId, History, Observation, Stamp, choices};
 
 fn record_answer(history: &History, number: usize, answer: Answer, index: u64) {
-    history.record_answer(number, Observation { answer, index: Some(index), tag: None });
+    history.record_answer(
+        number,
+        Observation { answer, index: Some(index), tag: None, stamps: Vec::new() },
+    );
 }
 
 fn record_vote_call(history: &History) -> usize {
@@ -18,7 +21,7 @@ fn record_vote_call(history: &History) -> usize {
 fn record_read(history: &History, is_linearizable: bool, score: i64, index: u64) {
     let number =
         history.record_call(BoardId::Default, &Action::ReadTop(None).into(), is_linearizable);
-    record_answer(history, number, Answer::Top(vec![(0, score)]), index);
+    record_answer(history, number, Answer::Top(vec![(0, score, None)]), index);
 }
 
 /// Two acknowledged votes, at the indexes 1 and 2.
@@ -90,6 +93,24 @@ fn checker_bounds_counter_between_acked_and_sent_writes() {
     }
 }
 
+#[test]
+fn checker_allows_new_time_of_row_only_after_score() {
+    for has_vote in [false, true] {
+        let history = history_with_two_votes();
+        if has_vote {
+            record_vote_call(&history);
+        }
+        for index in [Some(2), Some(3)] {
+            let number = history.record_call(BoardId::Default, &Action::ReadTop(None).into(), true);
+            let stamps =
+                vec![Stamp { season: None, player: 0, score: 2, time_ms: index, tag: None }];
+            let answer = Answer::Top(vec![(0, 2, None)]);
+            history.record_answer(number, Observation { answer, index, tag: None, stamps });
+        }
+        assert_eq!(history.check().is_ok(), has_vote);
+    }
+}
+
 struct ReferenceSpec;
 
 impl Specification for ReferenceSpec {
@@ -113,8 +134,9 @@ fn search_matches_reference_checker_on_random_histories() {
         let (mut rng, mut state, mut operations) =
             (Rng::with_seed(seed), ReferenceSpec::init(), vec![]);
         for number in 0..10 {
-            let kind = rng.choice([0, 0, 0, 2, 5, 6, 8, 9, 10, 12, 15, 15, 16]).unwrap();
-            let action = workload::random_actions(&mut rng, kind, false).remove(0);
+            let kind =
+                rng.choice([0, 0, 0, 2, 5, 6, 8, 9, 10, 12, 15, 15, 16, 19, 20, 22]).unwrap();
+            let action = choices::random_actions(&mut rng, kind, false).remove(0);
             // Some effects are lost, and some operations take effect outside their interval.
             let mut after = state.clone();
             let answer = Some(model::apply(&mut after, &action)).filter(|_| rng.u8(..5) > 0);
@@ -135,7 +157,7 @@ fn search_matches_reference_checker_on_random_histories() {
         moments.sort_by_key(|moment| moment.0);
         let moments = history::History::from_actions(moments.into_iter().map(|it| it.1).collect());
         let expected = WGLChecker::<ReferenceSpec>::is_linearizable(moments);
-        let found = search(&BoardModel(ReferenceSpec::init()), &events, 1_000_000);
+        let found = search(&BoardModel::new(ReferenceSpec::init()), &events, 1_000_000);
         assert_eq!(found.is_linearizable, Some(expected), "seed {seed}");
         legal += u32::from(expected);
     }

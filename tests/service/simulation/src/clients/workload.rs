@@ -9,14 +9,11 @@ use futures_util::future::join;
 use tokio::time::sleep;
 
 use super::api::{Attempt, Call};
+use super::choices::{READS, WEIGHTS, random_actions, random_story};
 use super::connection::Connection;
-use super::model::{Action, Answer, OPERATORS, Operation, Ranking, Rules, SEASONS};
-use super::reads::random_view;
+use super::model::{Action, Answer, Condition, Operation, Player, Season};
 use super::{BoardId, Endpoints, History, Observation, Outcome, Record};
 
-const PLAYERS: u8 = 5;
-/// The highest weight of each arm of [`random_actions`].
-const WEIGHTS: [usize; 19] = [12, 12, 5, 2, 1, 1, 2, 1, 3, 3, 2, 1, 3, 3, 2, 8, 5, 8, 3];
 /// A board with this many writes of unknown outcome gets none without a key: each slows the search.
 const UNKNOWN_MAX: usize = 3;
 /// A write is abandoned after this many attempts that a retry is unlikely to improve on.
@@ -47,42 +44,11 @@ pub(crate) async fn run_client(history: History, seed: u64, endpoints: Endpoints
     }
 }
 
-/// A few operations of one kind. Those for the board `default` use the legacy routes.
-pub(super) fn random_actions(rng: &mut Rng, kind: usize, is_legacy: bool) -> Vec<Action> {
-    let row = |rng: &mut Rng| (rng.u8(..PLAYERS), rng.i64(-9..=20));
-    let batch =
-        |rng: &mut Rng, sizes| Action::Batch((0..rng.usize(sizes)).map(|_| row(rng)).collect());
-    let (player, score) = row(rng);
-    let season = (rng.u8(..4) == 0 && !is_legacy).then(|| rng.u8(..SEASONS));
-    // Sums show every lost or doubled write.
-    let operator = OPERATORS[if rng.bool() { 0 } else { rng.usize(..OPERATORS.len()) }];
-    let rules = Rules { operator, ascending: rng.bool(), bounded: rng.u8(..4) == 0 };
-    vec![match kind {
-        0..15 if is_legacy => Action::Vote(player, score),
-        0 | 1 => Action::Submit(season, player, score),
-        2 => batch(rng, 1..6),
-        3 => batch(rng, 14..80),
-        4 => return vec![Action::Delete, Action::Create(rules), batch(rng, 2..6)],
-        5 => Action::Delete,
-        6 => Action::Put(rules),
-        7 => Action::Create(rules),
-        8 => Action::StartSeason(rng.u8(..=SEASONS).checked_sub(1)),
-        9 => Action::Correct(season, player, score * 4),
-        10 => Action::Remove(season, player),
-        11 => Action::RemoveEverywhere(player),
-        12 => Action::Rename(player, rng.u8(..PLAYERS)),
-        13 => [Action::End, Action::Seal, Action::Seal, Action::Reopen][rng.usize(..4)](
-            rng.u8(..SEASONS),
-        ),
-        // Most bans are lifted, so that most scores count.
-        14 if rng.u8(..4) == 0 => Action::Ban(player),
-        14 => Action::Unban(player),
-        15 => Action::ReadTop(season),
-        16 => Action::ReadPlayer(season, player),
-        17 => Action::ReadView(season, random_view(rng, player)),
-        _ if rng.bool() => Action::ReadRules,
-        _ => Action::ReadSeasons,
-    }]
+/// Changes on all boards have another tag, and votes have none.
+const fn takes_board_tag(action: &Action) -> bool {
+    use Action::{Batch, Correct, Delete, End, Put, Remove, Reopen, Seal, StartSeason, Submit};
+    matches!(action, Submit(..) | Batch(_) | Put(_) | Delete | Correct(..) | Remove(..))
+        || matches!(action, StartSeason(_) | End(_) | Seal(_) | Reopen(_))
 }
 
 struct Client {
@@ -92,7 +58,7 @@ struct Client {
     connection: Connection,
     /// The highest index that this client has seen.
     index: u64,
-    tags: BTreeMap<BoardId, (String, Ranking)>,
+    tags: BTreeMap<BoardId, Condition>,
     replays: Vec<(usize, Call, Observation)>,
 }
 
@@ -106,21 +72,20 @@ impl Client {
             if self.history.is_stopped() {
                 return;
             }
+            if let Action::Correct(season, player, score) = action
+                && self.rng.bool()
+            {
+                return self.correct_if_unchanged(board, (season, player), score).await;
+            }
             let mut operation = Operation::from(action);
             if operation.is_read() {
-                return self.read(board, operation).await;
+                return drop(self.read(board, operation).await);
             }
-            // Changes on all boards have another tag, and votes have none.
-            use Action::{Ban, Create, RemoveEverywhere, Rename, Unban, Vote};
-            if !matches!(
-                operation.action,
-                Create(_) | RemoveEverywhere(_) | Rename(..) | Vote(..) | Ban(_) | Unban(_)
-            ) && self.rng.u8(..8) == 0
-            {
+            if takes_board_tag(&operation.action) && self.rng.u8(..8) == 0 {
                 if self.rng.bool() {
                     self.read(board, Action::ReadTop(None).into()).await;
                 }
-                operation.if_match = self.tags.get(&board).cloned();
+                operation.condition = self.tags.get(&board).cloned();
             }
             let answer = match self.rng.u8(..10) {
                 0 => self.write_before_spectators(board, operation).await,
@@ -133,38 +98,36 @@ impl Client {
         }
     }
 
-    /// Takes one player through the life of one season, with random changes of that player on the
-    /// way, and a look at the season after each. Independent draws seldom meet like that.
+    /// Corrects a row of a review, after a score of `rival`, whose row it may be.
+    async fn correct_if_unchanged(
+        &mut self,
+        board: BoardId,
+        (season, rival): (Option<Season>, Player),
+        score: i64,
+    ) {
+        let review = Operation::from(Action::Review(season));
+        let rows = self.read(board, review.clone()).await.map(|it| it.stamps);
+        let Some(row) = self.rng.choice(rows.unwrap_or_default()) else { return };
+        self.write(board, Action::Submit(None, rival, score / 4).into()).await;
+        let condition = Some(match row.tag.filter(|_| self.rng.bool()) {
+            Some(tag) => Condition::Row(tag, row.score),
+            None => Condition::Score(row.score),
+        });
+        let action = Action::Correct(season, row.player, score);
+        if !self.history.is_stopped() {
+            self.write(board, Operation { action, condition }).await;
+            self.read(board, review).await;
+        }
+    }
+
     async fn tell_story(&mut self) {
         let boards = self.history.boards.iter().filter(|it| **it != BoardId::Default);
         let Some(&board) = self.rng.choice(Vec::from_iter(boards)) else { return };
-        let (player, other, it) =
-            (self.rng.u8(..PLAYERS), self.rng.u8(..PLAYERS), self.rng.u8(..SEASONS));
-        let start = [Action::Unban(player), Action::StartSeason(Some(it))];
-        let mut actions = [random_actions(&mut self.rng, 4, false), start.into()].concat();
-        actions.push(Action::Submit(None, player, 1));
-        let last = if self.rng.u8(..3) == 0 { Action::Seal(it) } else { Action::Reopen(it) };
-        for step in [Action::End(it), last] {
-            let changes = [
-                Action::Ban(player),
-                Action::Ban(player),
-                Action::Unban(player),
-                Action::Rename(player, other),
-                Action::Rename(other, player),
-                Action::RemoveEverywhere(player),
-                Action::Remove(Some(it), player),
-                Action::Correct(Some(it), player, 7),
-                Action::Submit(None, player, 2),
-            ];
-            actions.extend([step, Action::ReadTop(Some(it))]);
-            actions.extend(self.rng.choice(changes));
-        }
-        actions.extend([Action::ReadTop(Some(it)), Action::Unban(player)]);
         self.history.increment_stat("story");
-        for operation in actions.into_iter().map(Operation::from) {
+        for operation in random_story(&mut self.rng).into_iter().map(Operation::from) {
             match operation.is_read() {
                 _ if self.history.is_stopped() => return,
-                true => self.read(board, operation).await,
+                true => drop(self.read(board, operation).await),
                 false => drop(self.write(board, operation).await),
             }
         }
@@ -176,7 +139,7 @@ impl Client {
         board: BoardId,
         operation: Operation,
     ) -> Option<Answer> {
-        let kind = self.rng.usize(15..WEIGHTS.len());
+        let kind = self.rng.usize(READS);
         let mut read = random_actions(&mut self.rng, kind, false).remove(0);
         if board == BoardId::Default || self.rng.bool() {
             read = Action::ReadTop(None);
@@ -198,23 +161,31 @@ impl Client {
         join(writer, before).await.0
     }
 
-    async fn read(&mut self, board: BoardId, operation: Operation) {
+    async fn read(&mut self, board: BoardId, operation: Operation) -> Option<Observation> {
         let read = self.history.begin_read(board, operation, self.index, &mut self.rng);
         let Attempt::Answered { seen, .. } = self.attempt(read.number, &read.call).await else {
-            return self.back_off().await;
+            self.back_off().await;
+            return None;
         };
         if let (Action::ReadTop(None), Answer::Top(ranking), Some(tag)) =
             (&read.call.operation.action, &seen.answer, &seen.tag)
         {
-            self.tags.insert(board, (tag.clone(), ranking.clone()));
+            self.tags.insert(board, Condition::Board(tag.clone(), ranking.clone()));
         }
-        self.history.finish_read(&read, seen);
+        self.history.finish_read(&read, seen.clone());
+        Some(seen)
     }
 
     /// Sends a write until its outcome is certain. After an attempt with an unknown outcome, only a
     /// success or a recorded refusal settles it (`docs/errors.md`).
-    async fn write(&mut self, board: BoardId, operation: Operation) -> Option<Answer> {
+    async fn write(&mut self, board: BoardId, mut operation: Operation) -> Option<Answer> {
+        if let Action::Claim(player, score, _) = operation.action
+            && !self.history.is_protected()
+        {
+            operation.action = Action::Submit(None, player, score);
+        }
         let mut call = self.history.new_call(board, operation);
+        call.wants_season_ranks = self.rng.u8(..3) == 0;
         if matches!(&call.operation.action, Action::Batch(scores) if scores.len() > 10) {
             call.padding = 200;
             self.history.increment_stat("large_batch");
