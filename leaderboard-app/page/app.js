@@ -2,9 +2,10 @@
 //
 // No framework and no build step: these modules are served as they are. This one decides the state
 // of the page and wires the others: boards.js (which ranking), live.js (its rows as they change),
-// ranking.js (draws them), scores.js (the form and its receipts), me.js (one player); and what both
-// pages have: cluster.js (what the nodes say), service.js (requests), status.js, key.js (the API
-// key), words.js. The operators' page begins in operators.js.
+// ranking.js (draws them), scores.js (the form and its receipts), me.js (one player), lookup.js
+// (whom a name means), access.js (what the visitor may do); and what other pages have too:
+// cluster.js (what the nodes say), service.js (requests), status.js, key.js (the API key), words.js.
+// The operators' page begins in operators.js, the support page in support.js.
 //
 // Names that tests and scripts may rely on (all else may change):
 //
@@ -27,6 +28,9 @@
 //                                  the top again
 //   #find-player, #found           the search and its answer, with data-player, and data-rank when
 //                                  there is one; #neighbours > [data-me]
+//   #match-list > [data-player]    the players to choose from, if several match
+//   body[data-may]                 what is offered besides the ranking: any of submit, inspect;
+//                                  #sign shows #key-form, or drops the key
 //   #export, #import, #import-file the ranking as a file, and scores from one; #file-told says what
 //                                  became of it, with a [data-option] for each answer to a question;
 //                                  #import-offer is hidden with #add
@@ -35,8 +39,9 @@
 //
 // Everything that comes from the service is shown as text, never as markup.
 
+import * as access from "./access.js";
 import * as boards from "./boards.js";
-import { cluster, pollCluster, summary } from "./cluster.js";
+import { cluster, summary } from "./cluster.js";
 import * as key from "./key.js";
 import { follow } from "./live.js";
 import * as me from "./me.js";
@@ -127,6 +132,7 @@ function draw() {
   if (drawing !== 0) return;
   drawing = setTimeout(() => {
     drawing = 0;
+    if (boards.isChoosing() && length() === 0) return;
     drawn = Date.now();
     const over = boards.ending().over;
     const waiting = over ? new Map() : scores.waiting(shownIndex());
@@ -169,7 +175,9 @@ function go() {
 }
 
 const wakeNodes = poller(async () => {
-  await pollCluster();
+  const inspects = await access.poll(boards.pathOf(boards.view.board));
+  boards.draw();
+  if (!inspects) return;
   const leads = cluster.view.leader !== null;
   if (!leads) page.leaderless ||= Date.now();
   // A new leader is the moment to go on: do not sit out the back-off.
@@ -197,15 +205,17 @@ const wakeBoards = boards.start(() => {
   go();
 });
 key.start(() => {
+  access.reset();
   wake();
   wakeBoards();
 });
+access.start();
 me.start((player) => {
   draw();
   reveal(player);
 });
-scores.start(draw, (player, board) => {
-  if (board === boards.view.board) me.become(player);
+scores.start(draw, ({ player, name, board }) => {
+  if (board === boards.view.board) me.become(player, name);
 });
 go();
 me.look();

@@ -1,6 +1,7 @@
 // Which ranking is looked at: a board, one of its seasons, and from which rank on. That stands in
 // the address of the page, so that it can be kept, passed on and gone back to.
 
+import { may } from "./access.js";
 import { ask, poller, Problem } from "./service.js";
 import { $, duration, setData, setText, visible } from "./words.js";
 
@@ -18,6 +19,8 @@ let listed = 0; // when
 let own = null; // the rules of the board that is looked at
 let seasons = []; // of that board
 let shown = {}; // which season the rows are of: `{ season, ended, sealed }`
+// Where the address names no ranking, the page may choose a better one than an empty board of votes.
+let choosing = !["board", "season", "from"].some((it) => new URLSearchParams(location.search).has(it));
 let wake = () => {};
 let arrive = () => {};
 
@@ -41,10 +44,30 @@ export const pathOf = (board) => `/v1/boards/${encodeURIComponent(board)}`;
 export function address(change) {
   const { board, season, from } = { ...view, from: 1, ...change };
   const asked = new URLSearchParams();
-  if (board !== DEFAULT) asked.set("board", board);
+  if (board !== DEFAULT || firstBoard() !== DEFAULT) asked.set("board", board);
   if (season !== "all") asked.set("season", season);
   if (from > 1) asked.set("from", from);
   return asked.size > 0 ? `./?${asked}` : "./";
+}
+
+/** The board to begin with: that of votes, unless it is empty and there are others. */
+function firstBoard() {
+  const votes = [own, ...boards].find((it) => it?.board === DEFAULT);
+  const others = boards.filter(({ board }) => board !== DEFAULT);
+  if (votes?.players > 0 || others.length === 0) return DEFAULT;
+  return (others.find((it) => it.players > 0) ?? others[0]).board;
+}
+
+/** Whether another board may still take the place of this one. */
+export const isChoosing = () => choosing;
+
+function choose() {
+  // Behind a lock, the choice waits for the key.
+  if (!choosing || (listed === 0 && !$("key-form").hidden)) return;
+  choosing = false;
+  if (firstBoard() === view.board) return;
+  history.replaceState(null, "", address({ board: firstBoard() }));
+  arrive();
 }
 
 /** The rules of the board; until they are known, those of votes. */
@@ -106,6 +129,7 @@ export function start(changed) {
     arrive();
   };
   arrive = () => {
+    choosing = false;
     const before = view.board;
     Object.assign(view, seen());
     if (view.board !== before) [own, seasons] = [null, []];
@@ -139,7 +163,7 @@ export function start(changed) {
 
 async function look() {
   const looks = [lookAtRules(), lookAtSeasons(), lookAtBoards()];
-  await Promise.all(looks.map(unlessRefused)).finally(draw);
+  await Promise.all(looks.map(unlessRefused)).finally(choose).finally(draw);
 }
 
 /** The ranking itself tells that there is no such board. */
@@ -162,16 +186,18 @@ async function lookAtSeasons() {
 
 async function lookAtBoards() {
   if (Date.now() - listed < LIST_EVERY_MS) return;
-  ({ boards } = (await ask(`/v1/boards?n=${BOARDS_MAX}`)).body);
+  ({ boards } = (await ask(`/v1/boards?n=${BOARDS_MAX}`, { quiet: true })).body);
   listed = Date.now();
 }
 
-function draw() {
+export function draw() {
   const isDefault = view.board === DEFAULT;
   setText($("ranking-title"), isDefault ? "Ranking" : visible(view.board));
   document.title = isDefault ? "Leaderboard" : `${visible(view.board)} · Leaderboard`;
-  // The board of votes first: there is always one.
+  // There is always a board of votes. Unused, it comes last, and only for those who could vote.
   const names = new Set([DEFAULT, ...boards.map(({ board }) => board), own?.board ?? DEFAULT]);
+  if (firstBoard() !== DEFAULT) names.delete(DEFAULT);
+  if (isDefault || may.submit) names.add(DEFAULT);
   drawTabs($("boards"), [...names].map((board) => ({
     label: board === DEFAULT ? "Votes" : visible(board),
     to: address({ board, season: "all" }),

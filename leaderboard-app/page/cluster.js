@@ -10,10 +10,10 @@ let behindBalancer = true;
 /** The last picture of the cluster, or `null`; `current` is false when it could not be renewed. */
 export const cluster = { view: null, current: false, problem: null };
 
-/** Asks for the cluster, or throws a `Problem`. */
-export async function pollCluster() {
+/** Asks for the cluster, with the `options` of `ask`, or throws a `Problem`. */
+export async function pollCluster(options) {
   try {
-    cluster.view = picture(await askCluster());
+    cluster.view = picture(await askCluster(options));
     cluster.current = true;
   } catch (problem) {
     Object.assign(cluster, { current: false, problem });
@@ -58,16 +58,16 @@ export function summary() {
 }
 
 /** Every node's own view through the balancer; without one, the view of the node that serves us. */
-async function askCluster() {
+async function askCluster(options) {
   if (behindBalancer) {
     try {
-      return (await ask("/lb/cluster")).body;
+      return (await ask("/lb/cluster", options)).body;
     } catch (problem) {
       if (problem.status !== 404) throw problem;
       behindBalancer = false;
     }
   }
-  const { body } = await ask("/v1/cluster");
+  const { body } = await ask("/v1/cluster", options);
   return { nodes: [{ address: location.host, reachable: true, cluster: body }] };
 }
 

@@ -26,6 +26,16 @@ export function missed(code) {
   if (code === "key_required" || code === "scope_required") $("key-form").hidden = false;
 }
 
+/** Drops the key, and with a reload all that was read with it. */
+export function signOut() {
+  try {
+    sessionStorage.removeItem(STORED);
+  } catch {
+    // Then it was never stored.
+  }
+  location.reload();
+}
+
 /** Calls `used` when somebody has given a key. */
 export function start(used) {
   $("key-form").addEventListener("submit", (event) => {

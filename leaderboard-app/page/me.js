@@ -2,7 +2,7 @@
 // here or was looked for.
 
 import { hasRules, pathOf, rules, view } from "./boards.js";
-import { playerCalled } from "./ranking.js";
+import { matches } from "./lookup.js";
 import { ask, Problem } from "./service.js";
 import {
   $, fromTemplate, nameOf, number, plural, points, scoreText, setData, setText, typed, visible,
@@ -19,6 +19,7 @@ let of = 0; // how many players the ranking has
 let due = 0;
 let looked = 0; // when
 let looks = 0; // an answer that a later look has overtaken is dropped
+let searches = 0; // likewise
 
 /** Who it is; `""` if nobody is known. */
 export const me = () => player;
@@ -35,11 +36,12 @@ function recalled() {
   }
 }
 
-/** From now on it is this one. */
-export function become(name) {
+/** From now on it is this one, whom people know as `called`. */
+export function become(name, called = name) {
   player = name;
+  $("matches").hidden = true;
   // Only now, or it would be written over what somebody is about to look for.
-  if ($("find-player") !== document.activeElement) $("find-player").value = name;
+  if ($("find-player") !== document.activeElement) $("find-player").value = called;
   try {
     localStorage.setItem(STORE, name);
   } catch {
@@ -60,6 +62,8 @@ export function changed(rest = REST_MS) {
 /** Another ranking is looked at. */
 export function moved() {
   of = 0;
+  searches += 1;
+  $("matches").hidden = true;
   $("spread").hidden = true;
   setData($("found"), { player: null });
   look();
@@ -205,15 +209,43 @@ function better({ rank }, all) {
   return top > 50 ? "" : `top ${top}%`;
 }
 
+/** Lets the visitor choose, because display names are not unique. */
+function drawMatches(words, rows, choose) {
+  setText($("matches-words"), words);
+  setText($("announce"), words);
+  $("match-list").replaceChildren(...rows.map((row) => {
+    const item = fromTemplate("match-template");
+    setText(item.querySelector(".rank"), number(row.rank));
+    setText(item.querySelector(".name"), nameOf(row));
+    setText(item.querySelector(".score"), written(row.score));
+    setData(item, { player: row.player });
+    item.querySelector("button").addEventListener("click", () => {
+      $("me").focus();
+      choose(row);
+    });
+    return item;
+  }));
+  $("matches").hidden = false;
+}
+
 /** Answers the search form. */
 export function start(found) {
   $("find-player").value = player;
-  $("find").addEventListener("submit", async (event) => {
-    event.preventDefault();
-    await become(playerCalled(typed($("find-player"))));
+  const choose = async (row) => {
+    await become(row.player, nameOf(row));
     // Only the answer to a question is read aloud, not each change of it.
     setText($("announce"), $("found").hidden ? "" : $("found-words").textContent);
     found(player);
+  };
+  $("find").addEventListener("submit", async (event) => {
+    event.preventDefault();
+    const turn = (searches += 1);
+    const name = typed($("find-player"));
+    const result = await matches(name);
+    if (turn !== searches) return;
+    if (result instanceof Problem) drawMatches(result.words, [], choose);
+    else if (result.rows.length < 2) await choose(result.rows[0] ?? { player: name });
+    else drawMatches(`Which one?${result.more ? " More names begin so." : ""}`, result.rows, choose);
   });
   $("forget").addEventListener("click", async () => {
     $("find-player").value = "";

@@ -26,12 +26,8 @@ export function setRanking(list) {
 /** Rows without a name never move: their season is sealed. */
 const keyOf = ({ player }, at) => player ?? at;
 
-/** The player whom somebody means by a name, which may be one that the rows show. */
-export function playerCalled(name) {
-  const named = ranking?.rows.filter(({ player }) => player !== null) ?? [];
-  if (named.some(({ player }) => player === name)) return name;
-  return named.find((entry) => nameOf(entry) === name)?.player ?? name;
-}
+/** The rows on the page, without those of erased players. */
+export const shownRows = () => ranking?.rows.filter(({ player }) => player !== null) ?? [];
 
 /** The log index that the rows reflect. */
 export const shownIndex = () => ranking?.index ?? 0;

@@ -2,21 +2,20 @@
 // again never counts it twice; and it is drawn as waiting until an answer settles it.
 
 import { address, ending, hasRules, pathOf, rules, seasonName, view } from "./boards.js";
+import { recipients } from "./lookup.js";
 import { TOP } from "./ranking.js";
-import { askWithKey, download, Problem } from "./service.js";
+import { askWithKey, download, expired, makeKey, Problem, untilSettled } from "./service.js";
 import { drawId } from "./status.js";
 import {
-  $, duration, fromTemplate, known, node, number, parseScore, plural, points, scoreText, setData,
-  setText, signed, typed, visible,
+  $, duration, fromTemplate, howToWrite, known, node, number, parseScore, plural, points, scoreText,
+  setData, setText, signed, typed, visible,
 } from "./words.js";
 
 const TRY_MS_MAX = 8000; // one try
-const PATIENCE_MS = 120_000; // all tries, then a person decides
-const KEY_LIFE_MS = 9 * 60_000; // the service remembers a key for ten minutes: never ask later
 const WAITING_MAX = 8;
 const RECEIPTS_MAX = 3;
 const DOUBLE_CLICK_MS = 400;
-const NAME_BYTES_MAX = 64;
+const ID_BYTES_MAX = 64;
 const SHOWN_WITHIN_MS = 5000; // a score that counts is in the ranking by then
 const IMPORT_MS_MAX = 60_000;
 const REFUSED_SHOWN = 3; // rows of a file
@@ -27,9 +26,10 @@ let scores = []; // sent from this page, newest first; the settled ones are kept
 let onChange = () => {};
 let onCounted = () => {};
 let unanswered = null; // the file whose import has no definite answer, and its key
+let warned = {}; // which id was last said to be new to the board, and when
 let formKind = "votes"; // as the page comes
 
-/** Starts the form; `changed` runs whenever what waits changes, `counted` with who has a score. */
+/** Starts the form; `changed` runs whenever what waits changes, `counted` with each that counts. */
 export function start(changed, counted) {
   onChange = changed;
   onCounted = counted;
@@ -42,6 +42,7 @@ export function start(changed, counted) {
 export function drawForm() {
   const { over, sealed } = ending();
   $("add").hidden = over;
+  $("to-add").hidden = over;
   $("import-offer").hidden = over;
   setData($("empty"), { over: over ? "true" : null });
   $("closed").hidden = !over;
@@ -132,7 +133,6 @@ async function tellOf(task) {
 }
 
 const open = () => scores.filter((s) => s.state === "pending");
-const expired = (s) => Date.now() - s.at > KEY_LIFE_MS;
 
 /**
  * What waits on the board that is looked at, by player, as it is written. A score that counts waits
@@ -162,35 +162,55 @@ async function submit(event) {
   }
   drawForm();
   if (ending().over) return;
-  const player = typed($("player"));
+  const name = typed($("player"));
   const score = parseScore($("score").value, rules());
-  const [field, wrong] = mistake(player, score);
-  for (const id of ["player", "score"]) $(id).setAttribute("aria-invalid", String(id === field));
-  setText($("form-error"), wrong);
-  if (field !== "") {
-    $(field).focus();
-    return;
-  }
-  const last = scores[0];
+  if (complain(...mistake(name, score))) return;
   const { board } = view;
-  const same = last?.player === player && last.score === score && last.board === board;
-  if (same && Date.now() - last.at < DOUBLE_CLICK_MS) return; // a double click is one wish
   const { operator, order, format, decimals } = rules();
   const [adds, style] = [operator === "sum", { order, format, decimals }];
   // With the season, the receipt is about the ranking on the page, and no other season gets it.
-  const sent = { key: makeKey(), board, season: seasonName(), player, score };
-  begin({ ...sent, adds, style, at: Date.now(), triesInDoubt: 0 });
+  const sent = { key: makeKey(), board, season: seasonName(), name, score, at: Date.now() };
   $("player").select();
+  const found = await recipients(name);
+  if (complain(...doubt(found, sent.at))) return;
+  const [{ player, metadata }] = found;
+  const last = scores[0];
+  const same = last?.player === player && last.score === score && last.board === board;
+  if (same && Math.abs(sent.at - last.at) < DOUBLE_CLICK_MS) return; // a double click is one wish
+  // A new score replaces the metadata, and would take a name in it away.
+  const kept = typeof metadata?.name === "string" ? { name: metadata.name } : undefined;
+  begin({ ...sent, player, metadata: kept, adds, style, triesInDoubt: 0 });
+}
+
+/** Shows what is wrong with a field, and tells whether anything is. */
+function complain(field, wrong) {
+  for (const id of ["player", "score"]) $(id).setAttribute("aria-invalid", String(id === field));
+  setText($("form-error"), wrong);
+  if (field !== "") $(field).focus();
+  return field !== "";
+}
+
+/** Like `mistake`, for the players whom the name may mean, which was entered `at` some time. */
+function doubt(found, at) {
+  if (found instanceof Problem) {
+    return ["player", `Not sent: the name could not be looked up. ${found.words}`];
+  }
+  const ids = found.map(({ player }) => visible(player)).join(", ");
+  if (found.length > 1) return ["player", `Several players have that name. Write the id: ${ids}.`];
+  const [{ player, unsure }] = found;
+  const bytes = new TextEncoder().encode(player).length;
+  if (bytes > ID_BYTES_MAX) {
+    return ["player", `That name takes ${bytes} bytes; at most ${ID_BYTES_MAX} fit.`];
+  }
+  if (!unsure || (warned.player === player && at - warned.at > DOUBLE_CLICK_MS)) return ["", ""];
+  warned = { player, at };
+  return ["player", "Nobody on this board has that name. If it is the player’s id, add it again."];
 }
 
 /** The field that is wrong, and why: the rules of the service, said before asking it. */
-function mistake(player, score) {
-  const bytes = new TextEncoder().encode(player).length;
-  if (player === "") return ["player", "Say who the points are for."];
-  if (/\p{Cc}/u.test(player)) return ["player", "A name cannot hold control characters."];
-  if (bytes > NAME_BYTES_MAX) {
-    return ["player", `That name takes ${bytes} bytes; at most ${NAME_BYTES_MAX} fit.`];
-  }
+function mistake(name, score) {
+  if (name === "") return ["player", "Say who the points are for."];
+  if (/\p{Cc}/u.test(name)) return ["player", "A name cannot hold control characters."];
   if (!Number.isSafeInteger(score)) return ["score", howToWrite(rules())];
   if (open().length >= WAITING_MAX) {
     return ["player", `${WAITING_MAX} scores are still waiting. Add more when they are in.`];
@@ -198,27 +218,11 @@ function mistake(player, score) {
   return ["", ""];
 }
 
-function howToWrite({ format, decimals = 0 }) {
-  const most = scoreText(Number.MAX_SAFE_INTEGER, { decimals });
-  if (format !== "time" && decimals === 0) return `Write a whole number from −${most} to ${most}.`;
-  const example = scoreText(Math.trunc(71.255 * 10 ** decimals + 0.01), { format, decimals });
-  const limit = decimals === 0 ? "no decimals" : `at most ${plural(decimals, "decimal", "decimals")}`;
-  return `Write a ${format === "time" ? "time" : "number"} like ${example}, with ${limit}.`;
-}
-
-function makeKey() {
-  // Not `randomUUID`: that needs a secure context, and this page may be opened over plain HTTP.
-  const random = crypto.getRandomValues(new Uint8Array(16));
-  return `page-${[...random].map((b) => b.toString(16).padStart(2, "0")).join("")}`;
-}
-
 function begin(score) {
-  const s = {
-    style: {}, ...score, state: "pending", tries: 0, problem: null, patienceFrom: Date.now(),
-  };
+  const s = { style: {}, name: score.player, ...score, state: "pending", tries: 0, problem: null };
   s.item = fromTemplate("receipt-template");
   s.item.querySelector(".again").addEventListener("click", () => {
-    Object.assign(s, { state: "pending", patienceFrom: Date.now() });
+    s.state = "pending";
     deliver(s);
   });
   scores[0]?.item.removeAttribute("id");
@@ -233,50 +237,21 @@ function begin(score) {
   deliver(s);
 }
 
-/** Asks until an answer settles it, or patience or the key runs out. */
-async function deliver(s) {
-  for (let round = 0; !expired(s); round += 1) {
-    s.tries += 1;
-    draw(s);
-    try {
-      s.answer = await send(s);
-      settle(s, "committed");
-      return;
-    } catch (problem) {
-      if (!(problem instanceof Problem)) throw problem;
-      s.problem = problem;
-      // Once a try may have counted, a later "not applied" only speaks for itself; only a refusal
-      // that is recorded under the key also tells that no earlier try got through.
-      if (problem.retry === "never") {
-        settle(s, s.triesInDoubt > 0 && !problem.recorded ? "unknown" : "refused");
-        return;
-      }
-      if (Date.now() - s.patienceFrom > PATIENCE_MS) break;
-      draw(s);
-      await rest(round, problem);
-    }
-  }
-  settle(s, s.triesInDoubt > 0 ? "unknown" : "refused");
-}
+const deliver = async (s) => settle(s, await untilSettled(s, send, draw));
 
 const send = (s) => askWithKey(s, `${pathOf(s.board)}/scores`, {
   method: "POST",
   headers: { "Content-Type": "application/json" },
-  body: JSON.stringify({ player: s.player, score: s.score, season: s.season }),
+  body: JSON.stringify({ player: s.player, score: s.score, season: s.season, metadata: s.metadata }),
   timeout: TRY_MS_MAX,
 }, remember);
-
-function rest(round, problem) {
-  const backoff = Math.min(300 * 1.7 ** round, 5000) * (0.8 + Math.random() * 0.4);
-  return new Promise((done) => setTimeout(done, Math.max(backoff, problem.restMs)));
-}
 
 function settle(s, state) {
   Object.assign(s, { state, settled: Date.now() });
   draw(s);
   const line = s.item.querySelector(".receipt-line").textContent;
-  setText($("announce"), `${visible(s.player)} ${written(s)}: ${line}`);
-  if (state === "committed") onCounted(s.player, s.board);
+  setText($("announce"), `${visible(s.name)} ${written(s)}: ${line}`);
+  if (state === "committed") onCounted(s);
 }
 
 const written = ({ score, adds, style }) => (adds ? signed : scoreText)(score, style);
@@ -287,7 +262,7 @@ function draw(s) {
   const part = (name) => s.item.querySelector(`.${name}`);
   const { line, proof } = words(s);
   setData(s.item, { state: s.state, player: s.player });
-  setText(part("name"), visible(s.player));
+  setText(part("name"), visible(s.name));
   setText(part("delta"), written(s));
   setText(part("receipt-line"), line);
   setText(part("receipt-proof"), proof);
@@ -343,8 +318,8 @@ function receipt({ item, score, adds, style, answer: { body, headers } }) {
 function remember() {
   const kept = scores
     .filter((s) => s.state === "pending" || s.state === "unknown")
-    .map(({ key, since, board, season, player, score, adds, style, at }) =>
-      ({ key, since, board, season, player, score, adds, style, at }));
+    .map(({ key, since, board, season, player, name, metadata, score, adds, style, at }) =>
+      ({ key, since, board, season, player, name, metadata, score, adds, style, at }));
   try {
     sessionStorage.setItem(STORE, JSON.stringify(kept));
   } catch {

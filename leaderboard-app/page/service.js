@@ -2,6 +2,7 @@
 
 import { credentials, missed } from "./key.js";
 
+/** @type {number} */
 const POLL_MS = 1000;
 const POLL_MS_MAX = 8000; // after repeated failures
 const REQUEST_MS_MAX = 3000;
@@ -9,8 +10,11 @@ const REQUEST_MS_MAX = 3000;
 const GRACE_MS = 2000;
 const DOWNLOAD_MS_MAX = 10 * 60_000;
 const PATIENCE_MS_MAX = 60_000; // whatever `Retry-After` says
+const ALL_TRIES_MS = 120_000; // then a person decides
+const KEY_LIFE_MS = 9 * 60_000; // the service remembers a key for ten minutes: never ask later
 const RENEWALS_MAX = 3; // one is enough, unless the cluster drops keys within a round trip
 
+const sentWith = new WeakMap(); // response -> the API key at the time of its request
 let latestIndex = null; // the highest log index of all answers
 
 /** An answer that is not a success, or no answer at all (`status` 0), in the words of RFC 9457. */
@@ -57,17 +61,17 @@ function sentence(text) {
 }
 
 /**
- * Sends one request, which the service has `timeout` milliseconds for: `{ body, headers }` of a
- * success, or throws a `Problem`.
+ * Sends one request, which the service has `timeout` milliseconds for: `{ body, text, headers }`
+ * of a success, or throws a `Problem`. The refusal of a `quiet` one does not ask for an API key.
  */
-export async function ask(path, { timeout = REQUEST_MS_MAX, headers, ...init } = {}) {
+export async function ask(path, { timeout = REQUEST_MS_MAX, quiet = false, headers, ...init } = {}) {
   const signal = AbortSignal.timeout(timeout + GRACE_MS);
   const within = { ...headers, "Request-Timeout": `${timeout}ms` };
   const response = await reach(path, { signal, headers: within, ...init });
   const text = await response.text().catch(() => { throw unreached(signal); });
   const body = parsed(text);
-  if (response.ok && body !== null) return { body, headers: response.headers };
-  throw refusal(response, body);
+  if (response.ok && body !== null) return { body, text, headers: response.headers };
+  throw refusal(response, body, quiet);
 }
 
 /**
@@ -90,6 +94,47 @@ export async function askWithKey(write, path, { headers, ...init }, sending = ()
       if (!renews) throw problem;
     }
   }
+}
+
+/** A new idempotency key. */
+export function makeKey() {
+  // Not `randomUUID`: that needs a secure context, and this page may be opened over plain HTTP.
+  const random = crypto.getRandomValues(new Uint8Array(16));
+  return `page-${[...random].map((b) => b.toString(16).padStart(2, "0")).join("")}`;
+}
+
+/** Whether the service may have dropped the key of a write that was made `at` some time. */
+export const expired = ({ at }) => Date.now() - at > KEY_LIFE_MS;
+
+/**
+ * Repeats `send`, one try of the write, until an answer settles it, or patience or the key runs
+ * out: "committed", "refused" or "unknown". Sets the write's `tries`, and its `answer` or `problem`.
+ */
+export async function untilSettled(write, send, progressed, patienceMs = ALL_TRIES_MS) {
+  const began = Date.now();
+  for (let round = 0; !expired(write); round += 1) {
+    write.tries += 1;
+    progressed(write);
+    try {
+      write.answer = await send(write);
+      return "committed";
+    } catch (problem) {
+      if (!(problem instanceof Problem)) throw problem;
+      write.problem = problem;
+      // Once a try may have counted, a later "not applied" only speaks for itself; only a refusal
+      // that is recorded under the key also tells that no earlier try got through.
+      if (problem.retry === "never" && problem.recorded) return "refused";
+      if (problem.retry === "never" || Date.now() - began > patienceMs) break;
+      progressed(write);
+      await backOff(round, problem);
+    }
+  }
+  return write.triesInDoubt > 0 ? "unknown" : "refused";
+}
+
+function backOff(round, problem) {
+  const backoff = Math.min(300 * 1.7 ** round, 5000) * (0.8 + Math.random() * 0.4);
+  return new Promise((done) => setTimeout(done, Math.max(backoff, problem.restMs)));
 }
 
 /** Takes note of a log index that came in the answer with these headers. */
@@ -130,9 +175,11 @@ export async function download(path) {
 /** A response whose head is there, or a `Problem`. A proxy may have the service below any path. */
 export async function reach(path, { headers, ...init }) {
   try {
+    const { Authorization } = credentials();
     const response = await fetch(`.${path}`, {
-      cache: "no-store", headers: { ...headers, ...credentials() }, ...init,
+      cache: "no-store", headers: { ...credentials(), ...headers }, ...init,
     });
+    sentWith.set(response, Authorization);
     recordAnswer(response);
     return response;
   } catch {
@@ -145,9 +192,10 @@ const unreached = (signal) => new Problem(0, signal.aborted
   : { title: "The service does not answer", detail: "Is it running, and are you online?" });
 
 /** What a response says that is not what was asked for. */
-export function refusal(response, body) {
+export function refusal(response, body, quiet = false) {
   const told = body !== null && typeof body === "object" ? body : {};
-  missed(told.code);
+  // A late refusal of the previous key says nothing about this one.
+  if (!quiet && sentWith.get(response) === credentials().Authorization) missed(told.code);
   const title = response.ok ? "The answer could not be understood" : `Error ${response.status}`;
   const wait = Number.parseFloat(response.headers.get("Retry-After") ?? "0") * 1000;
   const retryAfterMs = Number.isFinite(wait) ? Math.min(Math.max(0, wait), PATIENCE_MS_MAX) : 0;

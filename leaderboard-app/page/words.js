@@ -42,6 +42,15 @@ export function parseScore(text, { format, decimals = 0 }) {
   return sign === "" || sign === "+" ? size : -size;
 }
 
+/** What to tell somebody whose text `parseScore` has refused. */
+export function howToWrite({ format, decimals = 0 }) {
+  const most = scoreText(Number.MAX_SAFE_INTEGER, { decimals });
+  if (format !== "time" && decimals === 0) return `Write a whole number from −${most} to ${most}.`;
+  const example = scoreText(Math.trunc(71.255 * 10 ** decimals + 0.01), { format, decimals });
+  const limit = decimals === 0 ? "no decimals" : `at most ${plural(decimals, "decimal", "decimals")}`;
+  return `Write a ${format === "time" ? "time" : "number"} like ${example}, with ${limit}.`;
+}
+
 export const signed = (n, rules) => `${n < 0 ? "" : "+"}${scoreText(n, rules)}`;
 
 /** A score in a sentence. Where less is better, it is strokes or moves rather than points. */
@@ -68,9 +77,10 @@ export function visible(name) {
   return [...name].map((c) => `U+${hex(c)}`).join(" ");
 }
 
-/** What a row is called: `metadata.name` if that is a text, else the player. */
-export function nameOf({ player, metadata }) {
+/** What a row is called: its display name, else `metadata.name` if that is a text, else the player. */
+export function nameOf({ player, display_name: name, metadata }) {
   if (player === null) return "(erased)";
+  if (typeof name === "string") return visible(name);
   const given = typeof metadata?.name === "string" ? metadata.name : "";
   const line = given.replace(/[\p{Cc}\p{Zl}\p{Zp}]/gu, " ").trim();
   return visible([...line].slice(0, NAME_LENGTH_MAX).join("") || player);

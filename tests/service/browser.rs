@@ -21,12 +21,15 @@ use crate::{TestFuture, must_not_skip};
 use chrome::{Chrome, ChromePaths};
 use launcher::Launcher;
 use page::Page;
+use studio::Studio;
 use web_driver::ENTER;
 
 mod axe;
 mod chrome;
 pub(crate) mod launcher;
 mod page;
+mod studio;
+mod support;
 mod web_driver;
 
 pub(crate) fn trials() -> Vec<Trial> {
@@ -46,8 +49,8 @@ pub(crate) fn trials() -> Vec<Trial> {
         })
         .with_ignored_flag(skipped)
     };
-    let trial = |name, test| any_trial(name, Test::OfCluster(test));
-    vec![
+    let trial = |name, test| any_trial(name, Test::Cluster(test));
+    let mut trials = vec![
         trial("score_survives_leader_kill", |page, cluster| {
             Box::pin(score_survives_leader_kill(page, cluster))
         }),
@@ -74,37 +77,46 @@ pub(crate) fn trials() -> Vec<Trial> {
         }),
         any_trial(
             "faults_injected_from_ui_lose_no_scores",
-            Test::OfLauncher(|page, url| {
-                Box::pin(faults_injected_from_ui_lose_no_scores(page, url))
-            }),
+            Test::Launcher(|page, url| Box::pin(faults_injected_from_ui_lose_no_scores(page, url))),
         ),
-    ]
+    ];
+    trials.extend(support::TESTS.iter().map(|&(name, test)| any_trial(name, test)));
+    trials
 }
 
 /// The environment of a test, besides the browser.
 #[derive(Clone, Copy)]
 enum Test {
     /// Nodes that the test itself starts and kills.
-    OfCluster(for<'a> fn(&'a Page, &'a mut Cluster) -> TestFuture<'a>),
+    Cluster(for<'a> fn(&'a Page, &'a mut Cluster) -> TestFuture<'a>),
     /// `leaderboard cluster`, whose page is at this address.
-    OfLauncher(for<'a> fn(&'a Page, &'a str) -> TestFuture<'a>),
+    Launcher(for<'a> fn(&'a Page, &'a str) -> TestFuture<'a>),
+    /// A game on a cluster with API keys.
+    Studio(for<'a> fn(&'a Page, &'a Studio) -> TestFuture<'a>),
 }
 
 async fn run_in_chrome(keep: &Path, programs: &ChromePaths, test: Test) -> Result<()> {
     match test {
-        Test::OfCluster(test) => {
+        Test::Cluster(test) => {
             let mut cluster = Cluster::start(keep).await?;
             let chrome = Chrome::start(programs, keep).await?;
             let page = Page::new(chrome.session(), keep);
             let done = test(&page, &mut cluster).await;
             tear_down(&page, chrome, done).await
         }
-        Test::OfLauncher(test) => {
-            let visit = Launcher::start(keep).await?;
+        Test::Launcher(test) => {
+            let visit = Launcher::start(keep, &[]).await?;
             let chrome = Chrome::start(programs, keep).await?;
             let page = Page::new(chrome.session(), keep);
             let done = test(&page, &visit.url()).await;
             tear_down(&page, chrome, done).await.and(visit.stop().await)
+        }
+        Test::Studio(test) => {
+            let studio = Studio::start(keep).await?;
+            let chrome = Chrome::start(programs, keep).await?;
+            let page = Page::new(chrome.session(), keep);
+            let done = test(&page, &studio).await;
+            tear_down(&page, chrome, done).await.and(studio.launcher.stop().await)
         }
     }
 }
@@ -364,6 +376,7 @@ async fn file_import_adds_scores_and_reports_bad_rows(
 /// operator.
 async fn pages_work_with_keyboard_only(page: &Page, cluster: &mut Cluster) -> Result<()> {
     page.open(&cluster.url()).await?;
+    page.wait_for("body[data-may~=submit]").await?;
     page.tab_to("#player").await?;
     page.press_keys("alice").await?;
     page.tab_to("#score").await?;

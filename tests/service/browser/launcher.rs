@@ -4,6 +4,7 @@ use std::fs::File;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Stdio;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -21,7 +22,10 @@ const POLL: Duration = Duration::from_millis(50);
 const STARTS_MAX: u32 = 20;
 const PORT_TAKEN: &str = "is in use";
 
-/// A launcher with three nodes and a balancer, which end with it.
+/// Counts the starts, so that tests which run at the same time try different ports.
+static STARTS: AtomicU32 = AtomicU32::new(0);
+
+/// A launcher with its nodes and a balancer, which end with it.
 pub(crate) struct Launcher {
     launcher: Child,
     address: SocketAddr,
@@ -31,14 +35,15 @@ pub(crate) struct Launcher {
 impl Launcher {
     /// Starts the launcher and waits until the balancer answers. The launcher's output is written
     /// to `keep`.
-    pub(crate) async fn start(keep: &Path) -> Result<Self> {
+    pub(crate) async fn start(keep: &Path, options: &[&str]) -> Result<Self> {
         let log = keep.join("launcher.log");
-        for start in 0..STARTS_MAX {
+        for _ in 0..STARTS_MAX {
+            let start = STARTS.fetch_add(1, Ordering::Relaxed);
             // Use ports below those that the system assigns.
             let port = 10_000 + (std::process::id() * 50 + start * 970) % 20_000;
             let address = SocketAddr::from(([127, 0, 0, 1], u16::try_from(port)?));
             let data = tempfile::tempdir()?;
-            let launcher = spawn(address, data.path(), &log)?;
+            let launcher = spawn(address, data.path(), &log, options)?;
             let mut visit = Self { launcher, address, _data: data };
             if visit.wait_until_serving().await? {
                 return Ok(visit);
@@ -52,7 +57,7 @@ impl Launcher {
 
     async fn wait_until_serving(&mut self) -> Result<bool> {
         let (client, deadline) = (Client::new(), Instant::now() + LAUNCHER_TIMEOUT);
-        while client.get(self.address, "/lb/status").await.is_err() {
+        while client.get(self.address, "/readyz").await.is_err() {
             if self.launcher.try_wait()?.is_some() {
                 return Ok(false);
             }
@@ -63,6 +68,10 @@ impl Launcher {
         }
         // Another program may have answered, after the launcher ended because the port was taken.
         Ok(self.launcher.try_wait()?.is_none())
+    }
+
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.address
     }
 
     pub(crate) fn url(&self) -> String {
@@ -79,11 +88,11 @@ impl Launcher {
     }
 }
 
-fn spawn(address: SocketAddr, data: &Path, log: &Path) -> Result<Child> {
+fn spawn(address: SocketAddr, data: &Path, log: &Path, options: &[&str]) -> Result<Child> {
     let log = File::create(log)?;
     let mut command = Command::from(command_under(&[]));
     command.args(["cluster", "--data-dir"]).arg(data);
-    command.args(["--base-port", &address.port().to_string()]);
+    command.args(["--base-port", &address.port().to_string()]).args(options);
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).kill_on_drop(true);
     Ok(command.spawn()?)
 }

@@ -149,6 +149,26 @@ impl Page {
         Ok(())
     }
 
+    /// The next `PUT` reaches the service, but its answer does not reach the page.
+    pub(crate) async fn lose_next_write_response(&self) -> Result<()> {
+        let lose = "const send = window.fetch; \
+                    window.fetch = async (path, how) => { \
+                      const answer = await send(path, how); \
+                      if (how?.method !== 'PUT') return answer; \
+                      window.fetch = send; \
+                      throw new TypeError('lost'); \
+                    }";
+        self.session.execute_script(lose, json!([])).await.map(drop)
+    }
+
+    /// Fails if any element that matches the selector is shown.
+    pub(crate) async fn expect_invisible(&self, css: &str) -> Result<()> {
+        let look = "return [...document.querySelectorAll(arguments[0])]\
+                    .filter((it) => it.checkVisibility()).map((it) => it.outerHTML)";
+        let shown = self.session.execute_script(look, json!([css])).await?;
+        if shown == json!([]) { Ok(()) } else { Err(format!("the page shows {shown}").into()) }
+    }
+
     /// Fails if, since [`Page::watch_rows`], the ranking has shown a player twice or not at all, a
     /// wrong rank, an earlier score, or points as pending that were not. Scores must only have
     /// grown.
@@ -165,7 +185,7 @@ impl Page {
 
     /// Fills in the form for a score and submits it.
     pub(crate) async fn add_score(&self, player: &str, points: &str) -> Result<()> {
-        self.fill("#player", player).await?;
+        self.fill("body[data-may~=submit] #player", player).await?;
         self.fill("#score", points).await?;
         self.click("#submit").await
     }
@@ -247,7 +267,8 @@ impl Page {
         }
     }
 
-    async fn fill(&self, css: &str, text: &str) -> Result<()> {
+    /// Waits for a field and replaces its text.
+    pub(crate) async fn fill(&self, css: &str, text: &str) -> Result<()> {
         let field = self.element(css).await?;
         field.clear().await?;
         field.send_keys(text).await

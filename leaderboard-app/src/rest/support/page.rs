@@ -38,6 +38,7 @@ pub(crate) fn add_to_openapi(document: &mut Document) {
     for (path, media_type, id, summary) in [
         ("/", HTML, "page", "Page for players"),
         ("/cluster", HTML, "clusterPage", "Page for operators"),
+        ("/support", HTML, "supportPage", "Page for support staff"),
         ("/docs", HTML, "reference", "This reference, for people"),
         ("/openapi.json", "application/json", "openapi", "This reference, as OpenAPI"),
         ("/docs/errors.md", MARKDOWN, "docsErrors", "Errors"),

@@ -1,0 +1,73 @@
+// The views that list players: the results of a search, the hidden, and the banned.
+
+import { element, phrase } from "./dom.js";
+import { cursorOf, read } from "./support-api.js";
+import { unban } from "./support-bans.js";
+import { playerButton, unhidePlayer } from "./support-changes.js";
+import { address, badge, isolated, note, playerLink, reasonWords, title } from "./support-parts.js";
+
+/** @import { Child } from "./dom.js" */
+/** @import { Hiding, Person } from "./support-api.js" */
+
+/** @param {string} name */
+export async function searchView(name) {
+  /** @type {{ players: (Person & { hidden: boolean, banned: boolean })[], more: boolean }} */
+  const data = await read(["players"], { name, n: "100" });
+  const draw = () => [
+    title(phrase`Players for “${isolated(name)}”`),
+    list(data.players.map((it) => row(it, null, it.hidden && badge("Hidden"), it.banned && badge("Banned"))),
+      "Nobody has this id, or a display name that begins so."),
+    data.more && note("There are more. Write more of the name, or the id."),
+  ];
+  return { data, draw };
+}
+
+/** @param {string} [cursor] */
+export async function hiddenView(cursor) {
+  /** @type {{ players: (Person & Hiding)[], next: string | null }} */
+  const data = await read(["hidden"], { cursor });
+  const draw = () => [
+    title("Hidden players"),
+    note("Their scores count out of sight. Single hidden scores are listed with their season."),
+    list(data.players.map((it) => row(it, note(reasonWords(it)), playerButton("unhide", "Unhide", it, unhidePlayer))),
+      "Nobody is hidden."),
+    nextLink("hidden", data.next),
+  ];
+  return { data, draw };
+}
+
+/** @param {string} [cursor] */
+export async function bannedView(cursor) {
+  /** @type {{ players: string[], display_names?: Record<string, string>, next: string | null }} */
+  const data = await read(["bans"], { cursor });
+  const names = new Map(Object.entries(data.display_names ?? {}));
+  const players = data.players.map((player) => ({ player, display_name: names.get(player) }));
+  const draw = () => [
+    title("Banned players"),
+    note("Their new scores are refused."),
+    list(players.map((it) => row(it, null, playerButton("unban", "Lift ban", it, unban))), "Nobody is banned."),
+    nextLink("banned", data.next),
+  ];
+  return { data, draw };
+}
+
+/**
+ * @param {Child[]} rows
+ * @param {string} none
+ */
+const list = (rows, none) => (rows.length === 0 ? element("p", { id: "nobody", class: "panel" }, none)
+  : element("ul", { id: "players", class: "panel" }, ...rows));
+
+/**
+ * @param {Person} person
+ * @param {Child} below
+ * @param {Child[]} beside
+ */
+const row = (person, below, ...beside) => element("li", { "data-player": person.player },
+  element("div", {}, playerLink(person), below), element("div", { class: "actions" }, ...beside));
+
+/**
+ * @param {string} view
+ * @param {string | null} next
+ */
+const nextLink = (view, next) => next && element("a", { href: address({ view, cursor: cursorOf(next) }) }, "Next page");

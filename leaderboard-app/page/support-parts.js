@@ -1,0 +1,110 @@
+// How the support page writes players, rankings, times and standings.
+
+import { element, phrase } from "./dom.js";
+import { query } from "./support-api.js";
+import { duration, number, scoreText, setText, visible } from "./words.js";
+
+/** @import { Child } from "./dom.js" */
+/** @import { Hiding, Params, Person, Ranking, Score } from "./support-api.js" */
+
+const calendar = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "short" });
+
+/** @param {Params} params The address of a view. */
+export const address = (params) => `#${query(params)}`;
+
+/** @param {string} text From a stranger: its direction marks must not reorder our words. */
+export const isolated = (text) => element("bdi", {}, visible(text));
+
+/** @param {Person} person */
+export const who = (person) => isolated(person.display_name ?? person.player);
+
+/** @param {Person} person Display names are not unique, so a question also has the id. */
+export function whoExactly(person) {
+  const id = element("span", { class: "id" }, "(", isolated(person.player), ")");
+  return person.display_name === undefined ? who(person) : phrase`${who(person)} ${id}`;
+}
+
+/** @param {Person} person */
+export function playerLink(person) {
+  const { player } = person;
+  return element("span", { class: "person" },
+    element("a", { href: address({ player }), "data-focus": `player ${player}` }, who(person)), " ",
+    person.display_name !== undefined && element("code", {}, isolated(player)));
+}
+
+/** @param {string} season */
+export const seasonLabel = (season) => (season === "all" ? "All time" : season);
+
+/** @param {{ board: string, season: string }} ranking */
+export const where = ({ board, season }) => phrase`${isolated(board)} · ${isolated(seasonLabel(season))}`;
+
+/** @param {Child} words */
+export const title = (words) => element("h2", { id: "view-title" }, words);
+
+/** @param {Child[]} words */
+export const note = (...words) => element("p", { class: "sub" }, ...words);
+
+/** @param {"Hidden" | "Banned"} standing */
+export const badge = (standing) => element("span", { class: `badge ${standing.toLowerCase()}` }, standing);
+
+/** @param {number | undefined} ms Shown in the reader's time zone. */
+export function moment(ms) {
+  const date = new Date(ms ?? NaN);
+  if (Number.isNaN(date.getTime())) return "";
+  return element("time", { datetime: date.toISOString(), title: date.toString() }, calendar.format(date));
+}
+
+/** @param {number} ms */
+const timeLeft = (ms) => (ms > Date.now() ? `in ${duration(ms - Date.now())}` : "any moment now");
+
+/** @param {number} ms */
+export const countdown = (ms) => element("span", { "data-until": ms }, timeLeft(ms));
+
+export function updateCountdowns() {
+  for (const it of document.querySelectorAll("[data-until]")) {
+    setText(it, timeLeft(Number(it.getAttribute("data-until"))));
+  }
+}
+
+/** @param {Ranking} ranking */
+export function stateWords({ state, seal_at_ms: sealAt }) {
+  if (state !== "ended") return state === "open" ? "Open" : "Sealed";
+  return sealAt === undefined ? "Ended, not sealed" : phrase`Ended, seals ${countdown(sealAt)}`;
+}
+
+/** @param {Hiding} hiding */
+export const reasonWords = ({ reason, time_ms: at }) =>
+  phrase`${element("q", {}, isolated(reason))} ${moment(at)}`;
+
+/** @param {Score} score */
+export const isHidden = (score) => score.hidden_by.length > 0;
+
+/** @param {Score} score */
+export const isUnsealed = (score) => score.state !== "sealed";
+
+/** @param {Score} score Whether it would stay hidden if its player were not. */
+export const isHiddenItself = (score) => score.hidden_by.some((cause) => cause !== "player");
+
+/** @param {Score} score */
+export function hiddenNote(score) {
+  const causes = { player: "with the player", score: "this score", ban: "by the ban" };
+  const why = isUnsealed(score) ? score.hidden_by.map((it) => causes[it]).join(", ") : "for good";
+  return isHidden(score) && element("p", { class: "why sub" },
+    badge("Hidden"), ` ${why}`, score.hiding && phrase`: ${reasonWords(score.hiding)}`);
+}
+
+/**
+ * The scores on which a change has one effect; nothing if there are none.
+ * @template {Score} Row
+ * @param {string} name
+ * @param {string} heading
+ * @param {Row[]} scores
+ * @param {(score: Row) => Child} label
+ */
+export function effect(name, heading, scores, label = where) {
+  return scores.length > 0 && element("div", { "data-effect": name },
+    element("h3", {}, heading),
+    element("ul", {}, ...scores.map((it) => element("li", {},
+      element("span", {}, label(it)),
+      element("span", {}, `${scoreText(it.score, it)}, rank ${number(it.rank)}`)))));
+}
