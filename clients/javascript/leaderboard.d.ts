@@ -113,7 +113,15 @@ export type Row = {
      * `null` for an erased player of a sealed season.
      */
     player: string | null;
+    /**
+     * Missing if the player has none.
+     */
+    display_name?: string | undefined;
     score: number;
+    /**
+     * When the score was reached, in milliseconds since 1970, if that is known.
+     */
+    time_ms?: number | undefined;
     /**
      * Integers beyond ±(2^53 − 1) arrive as strings.
      */

@@ -9,7 +9,9 @@
  * @typedef {object} Row
  * @property {number} rank
  * @property {string | null} player `null` for an erased player of a sealed season.
+ * @property {string} [display_name] Missing if the player has none.
  * @property {number} score
+ * @property {number} [time_ms] When the score was reached, in milliseconds since 1970, if that is known.
  * @property {any} [metadata] Integers beyond ±(2^53 − 1) arrive as strings.
  */
 /** @typedef {{ player: string, score: number | bigint, metadata?: unknown, season?: string }} Score */

@@ -256,6 +256,16 @@ test("follow_deltas_give_the_ranks_of_each_ranking", async (t) => {
   }
 });
 
+test("follow_new_display_name_arrives_and_keeps_the_time", async (t) => {
+  await cluster.createBoard("named");
+  await admin.submit("named", "u1", 1);
+  const { time_ms } = await admin.player("named", "u1");
+  const watched = watch(t, admin, "named", {});
+  await until(() => watched.last);
+  await admin.request("PUT", "/v1/players/{player}/name", { params: { player: "u1" }, body: { display_name: "Kenji" } });
+  await until(() => isDeepStrictEqual(watched.last.rows, [{ rank: 1, player: "u1", display_name: "Kenji", score: 1, time_ms }]));
+});
+
 test("follow_silent_connection_resumes_then_deleted_board_throws", async (t) => {
   await cluster.createBoard("quiet");
   const { url, seen } = await proxy(t, balancer, freezeAfterSnapshot, pass);

@@ -42,12 +42,18 @@ _T = TypeVar("_T")
 _Params = Mapping[str, str | int | bool | None]
 
 
-class _Metadata(TypedDict, total=False):
+class _OptionalFields(TypedDict, total=False):
+    display_name: str
+    time_ms: int
     metadata: Any
 
 
-class Row(_Metadata):
-    """A player's place. `player` is None for an erased player of a sealed season."""
+class Row(_OptionalFields):
+    """A player's place. `player` is None for an erased player of a sealed season.
+
+    `time_ms` is when the score was reached, in milliseconds since 1970.
+    Like `display_name`, it may be missing.
+    """
 
     rank: int
     player: str | None

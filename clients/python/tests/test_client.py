@@ -249,6 +249,15 @@ class ClientTest(unittest.TestCase):
                 await_rows(lists, lambda board=ranking: ADMIN.top(board, n=4)["rows"])
             lists.close()
 
+    def test_follow_new_display_name_arrives_and_keeps_the_time(self) -> None:
+        CLUSTER.create_board("named")
+        ADMIN.submit("named", "u1", 1)
+        row: Row = {"rank": 1, "player": "u1", "score": 1, "time_ms": ADMIN.player("named", "u1")["time_ms"]}
+        with closing(ADMIN.follow("named")) as lists:
+            next(lists)
+            ADMIN.request("PUT", "/v1/players/{player}/name", {"player": "u1"}, {"display_name": "Kenji"})
+            await_rows(lists, lambda: [{**row, "display_name": "Kenji"}])
+
     def test_follow_silent_connection_resumes_then_deleted_board_raises(self) -> None:
         CLUSTER.create_board("quiet")
         proxy = self.proxy(Exchange.freeze_after_snapshot, Exchange.relay)
@@ -256,7 +265,7 @@ class ClientTest(unittest.TestCase):
             index = next(lists)["index"]
             ADMIN.submit("quiet", "alice", 1)
             self.assertFalse(next(lists)["live"])
-            await_rows(lists, lambda: [{"rank": 1, "player": "alice", "score": 1}])
+            await_rows(lists, lambda: ADMIN.top("quiet")["rows"])
             self.assertEqual(proxy.seen[1]["Last-Event-ID"], str(index))
             ADMIN.request("DELETE", "/v1/boards/quiet")
             self.fails(lambda: list(lists), code="unknown_board")
