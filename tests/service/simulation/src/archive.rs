@@ -270,7 +270,7 @@ impl<'a> Archive<'a> {
                 (true, false)
                     if *is_import_undone || self.site.has_happened(Kind::UndoDeletion) =>
                 {
-                    self.site.count_event(Kind::UndoKeepsHiding)
+                    self.site.count_event(Kind::UndoKeepsHiding);
                 }
                 _ => {}
             }
