@@ -473,8 +473,13 @@ mod tests {
     #[test]
     fn mutating_routes_require_submit_or_admin_scope() {
         for route in ROUTES {
-            let submits = ["/add_vote", "/v1/boards/{board}/scores", "/v1/boards/{board}/import"]
-                .contains(&route.pattern);
+            let submits = [
+                "/add_vote",
+                "/v1/boards/{board}/scores",
+                "/v1/boards/{board}/import",
+                "/v1/players/{player}/name",
+            ]
+            .contains(&route.pattern);
             let least = match route.kind {
                 Kind::Read | Kind::Stream => None,
                 Kind::Write | Kind::Upload if submits => Some(Submit),

@@ -332,10 +332,10 @@ impl StateMachine for Leaderboard {
 #[cfg(test)]
 mod admin_tests;
 #[cfg(test)]
-mod fixture;
-#[cfg(test)]
 mod late_copy_tests;
 #[cfg(test)]
 mod moderation_tests;
+#[cfg(test)]
+mod test_cluster;
 #[cfg(test)]
 pub(crate) mod tests;

@@ -29,6 +29,11 @@ impl TestResponse {
         str::from_utf8(&self.body).unwrap()
     }
 
+    /// The same response without the times of its rows.
+    pub fn without_times(self) -> Self {
+        Self { body: without_times(self.text()).into(), ..self }
+    }
+
     /// The index that the answer reflects.
     pub fn raft_index(&self) -> u64 {
         self.header("raft-index").unwrap().parse().unwrap()
@@ -53,4 +58,11 @@ impl TestResponse {
         assert_eq!(problem["status"], status);
         assert!(!problem["detail"].as_str().unwrap().is_empty());
     }
+}
+
+/// JSON without the times of its rows, which differ in every run.
+pub fn without_times(json: &str) -> String {
+    json.split(r#","time_ms":"#)
+        .map(|part| part.trim_start_matches(|it: char| it.is_ascii_digit()))
+        .collect()
 }

@@ -162,9 +162,12 @@ pub(crate) async fn transfer_leadership(
     let (mut params, deadline) = read_params(api.request_timeout, request, &["to"]).await?;
     refuse_if_stopping(&api)?;
     let to = node_id_param(&mut params, "to")?;
+    let before = api.raft.leader();
     let leader = api.raft.transfer_leadership(to, deadline.remaining()).await;
     let leader = leader.map_err(|error| admin_error_to_problem(&error))?;
-    audit.note(&api, &format!("made node {} the leader", leader.get()), deadline).await;
+    if before != Some(leader) {
+        audit.note(&api, &format!("made node {} the leader", leader.get()), deadline).await;
+    }
     Ok(json(&Leads { leader: leader.get() }))
 }
 

@@ -253,6 +253,7 @@ mod tests {
         let mut rules = json!(Rules::default());
         let Value::Object(extra) = json!(ExtraRules::default()) else { panic!("it is a struct") };
         rules.as_object_mut().unwrap().extend(extra);
+        rules["time_zone"] = Value::Null;
         let mut names: Vec<_> = NAMES.to_vec();
         names.sort_unstable();
         for object in [&rules, &schema()["properties"]] {

@@ -3,7 +3,7 @@ use std::num::NonZeroU64;
 use proptest::prelude::*;
 use raft_state_machine::Timestamp;
 
-use super::fixture::*;
+use super::test_cluster::*;
 use crate::board::{Board, Season, Submission};
 use crate::log::change::Presence;
 use crate::log::condition::Condition;

@@ -113,7 +113,7 @@ async fn score_submission_follows_board_rules() {
     assert_eq!((&no_room["rank"], &no_room["of"]), (&json!(null), &json!(2)));
     let top = client.get("/v1/boards/b/top").await;
     let expected = r#"{"board":"b","season":"all","of":2,"rows":[{"rank":1,"player":"b","score":7},{"rank":2,"player":"a","score":5,"metadata":{"car":[1.50,"x y"]}}],"next":null}"#;
-    assert_eq!(top.body, expected, "metadata digit for digit");
+    assert_eq!(top.without_times().body, expected, "metadata digit for digit");
     let beyond = client.post_json("/v1/boards/b/scores", r#"{"player":"a","score":101}"#).await;
     assert_rejected(&beyond, 422, "score_out_of_bounds");
     let long = json!({ "player": "a", "score": 9, "metadata": "x".repeat(255) }).to_string();
@@ -293,15 +293,12 @@ const REFUSED_CHANGES: [(WriteRequest, &str, &[WriteRequest]); 9] = [
     (
         ("PATCH", "/v1/players/a", r#"{"player":"z"}"#),
         "player_exists",
-        &[
-            ("PATCH", "/v1/players/z", r#"{"player":"x"}"#),
-            ("PATCH", "/v1/boards/b", r#"{"capacity":1}"#),
-        ],
+        &[("PATCH", "/v1/players/z", r#"{"player":"x"}"#)],
     ),
     (
-        ("PUT", "/v1/boards/b/players/a?season=s", ONE),
-        "too_many_players",
-        &[("PATCH", "/v1/boards/b", r#"{"capacity":null}"#)],
+        ("PUT", "/v1/boards/b/players/a?season=s", r#"{"score":3,"if_score":2}"#),
+        "condition_failed",
+        &[("PUT", "/v1/boards/b/players/a?season=s", r#"{"score":2}"#)],
     ),
     (
         ("PATCH", "/v1/boards/b", r#"{"order":"asc"}"#),
@@ -484,7 +481,7 @@ async fn seasons_have_separate_rankings() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn score_edit_in_over_capacity_ended_season_is_rejected() {
+async fn score_edit_in_over_capacity_ended_season_evicts_nobody() {
     let server = Server::start().await;
     let client = server.client;
     let patch = |change: Value| async move {
@@ -499,9 +496,6 @@ async fn score_edit_in_over_capacity_ended_season_is_rejected() {
     patch(json!({ "capacity": 1 })).await;
     let score = json!({ "score": 9 });
     let correct = || client.put("/v1/boards/b/players/c?season=spring", &score);
-    assert_rejected(&correct().await, 409, "too_many_players");
-    assert_eq!(client.get("/v1/boards/b/top?season=spring").await.json()["of"], 3);
-    patch(json!({ "capacity": 3 })).await;
     assert_eq!(correct().await.json()["rank"], 1);
     assert_eq!(client.get("/v1/boards/b/top?season=spring").await.json()["of"], 3);
     server.stop().await;

@@ -90,7 +90,7 @@ async fn player_and_batch_lookup_report_ranks() {
     let one = client.get("/v1/boards/b/players/c").await;
     let expected =
         r#"{"board":"b","season":"all","of":4,"rank":2,"player":"c","score":7,"percentile":75.0}"#;
-    assert_eq!(one.body, expected);
+    assert_eq!(one.without_times().body, expected);
     let asked = json!({ "players": ["d", "nobody", "c", "b"] }).to_string();
     let group = client.post_json("/v1/boards/b/players:batchGet", &asked).await;
     let expected = json!({
@@ -101,9 +101,12 @@ async fn player_and_batch_lookup_report_ranks() {
             { "rank": 3, "player": "d", "score": 1, "rank_among": 2 },
         ],
     });
-    assert_eq!(group.json(), expected);
+    assert_eq!(group.without_times().json(), expected);
     let twice = json!({ "players": ["d", "nobody", "c", "b", "d", "nobody"] }).to_string();
-    assert_eq!(client.post_json("/v1/boards/b/players:batchGet", &twice).await.json(), expected);
+    assert_eq!(
+        client.post_json("/v1/boards/b/players:batchGet", &twice).await.without_times().json(),
+        expected
+    );
     let none = client.post_json("/v1/boards/b/players:batchGet", r#"{"players":[]}"#).await;
     assert_eq!(none.json()["players"], json!([]));
 

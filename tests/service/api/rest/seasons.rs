@@ -27,7 +27,7 @@ async fn submit_lap_time(client: Endpoint, player: &str, ms: i64) -> Value {
 async fn fetch_all_rows(client: Endpoint, query: &str) -> Vec<Value> {
     let (mut target, mut rows) = (format!("{BOARD}/ranks?{query}"), Vec::new());
     loop {
-        let page = client.get(&target).await.json();
+        let page = client.get(&target).await.without_times().json();
         rows.extend(page["rows"].as_array().unwrap().clone());
         let Some(next) = page["next"].as_str() else { return rows };
         target = resolve_relative(&target, next);

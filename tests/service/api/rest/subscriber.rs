@@ -9,6 +9,7 @@ use hyper::body::Incoming;
 use serde_json::Value;
 use service_tests::client::Client;
 use service_tests::polling::TEST_TIMEOUT;
+use service_tests::response::without_times;
 use tokio::time::timeout;
 
 /// One event. An event that only sets the retry delay has no name and no data.
@@ -17,6 +18,7 @@ pub(crate) struct Event {
     pub(crate) name: String,
     pub(crate) id: Option<u64>,
     pub(crate) data: Value,
+    pub(crate) data_with_times: Value,
     pub(crate) retry: Option<u64>,
 }
 
@@ -114,7 +116,10 @@ fn parse_event(message: &str) -> Event {
         match field {
             "event" => event.name = value.to_owned(),
             "id" => event.id = Some(value.parse().unwrap()),
-            "data" => event.data = serde_json::from_str(value).unwrap(),
+            "data" => {
+                event.data = serde_json::from_str(&without_times(value)).unwrap();
+                event.data_with_times = serde_json::from_str(value).unwrap();
+            }
             "retry" => event.retry = Some(value.parse().unwrap()),
             other => panic!("{other} is no field"),
         }

@@ -98,7 +98,7 @@ async fn display_name_reaches_cached_pages_and_resumed_streams() {
     assert_eq!(client.get(top).await.json()["rows"], before);
     let mut resumed = Subscriber::start(client.0, stream, Some(named.raft_index())).await.unwrap();
     let row = json!({ "at": 0, "player": "u9", "score": 999, "time_ms": before[0]["time_ms"].as_u64().unwrap() });
-    assert_eq!(resumed.next_event().await.unwrap().data["rows"], json!([row]));
+    assert_eq!(resumed.next_event().await.unwrap().data_with_times["rows"], json!([row]));
     drop(resumed);
     server.stop().await;
 }

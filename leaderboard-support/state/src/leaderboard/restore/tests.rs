@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::leaderboard::fixture::*;
+use crate::leaderboard::test_cluster::*;
 use crate::log::model::ALL_TIME_ONLY;
 
 #[test]
