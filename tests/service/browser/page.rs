@@ -237,8 +237,17 @@ impl Page {
         self.wait_for(css).await?;
         // With smooth scrolling the click would go to the element's old place.
         let scroll = "document.querySelector(arguments[0]).scrollIntoView({ behavior: 'instant', block: 'center' })";
-        self.session.execute_script(scroll, json!([css])).await?;
-        self.element(css).await?.click().await
+        let deadline = Instant::now() + SEE_TIMEOUT;
+        loop {
+            self.session.execute_script(scroll, json!([css])).await?;
+            match self.element(css).await?.click().await {
+                // The page's own scrolling may go on. An intercepted click has had no effect.
+                Err(error)
+                    if error.to_string().contains("click intercepted")
+                        && Instant::now() < deadline => {}
+                result => return result,
+            }
+        }
     }
 
     /// Presses the browser's back button.
