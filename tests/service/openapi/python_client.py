@@ -76,7 +76,8 @@ class GeneratedClient(unittest.TestCase):
             "format": "time",
             "decimals": 3,
         }
-        self.assertEqual(rules.keys(), described_rules().keys())
+        # A zone excludes a fixed offset.
+        self.assertEqual(rules.keys(), described_rules().keys() - {"time_zone"})
         self.create("py/rules", models.SetBoardBody.from_dict(rules))
         board = expect(models.Board, get_board.sync("py/rules", client=CLIENT))
         self.assertEqual({name: board.to_dict()[name] for name in rules}, rules)
@@ -88,7 +89,8 @@ class GeneratedClient(unittest.TestCase):
         no_bounds = {"min": -(2**53 - 1), "max": 2**53 - 1}
         for name, schema in described_rules().items():
             default = json.loads(schema["description"].split("Default: ")[1].strip("`."))
-            self.assertEqual(None if board[name] == no_bounds else board[name], default, name)
+            value = board.get(name) if name == "time_zone" else board[name]
+            self.assertEqual(None if value == no_bounds else value, default, name)
 
     def test_change_of_one_rule_keeps_the_others(self) -> None:
         self.create("py-change", models.SetBoardBody(capacity=5))

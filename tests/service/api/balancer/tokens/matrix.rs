@@ -105,7 +105,7 @@ fn callers_by_route() -> BTreeMap<&'static str, &'static str> {
 async fn each_route_admits_exactly_its_callers() {
     let private = Service::start().await;
     let public = Service::start_with(|node, balancer| {
-        (node.public_rankings, balancer.public_rankings) = (true, true)
+        (node.public_rankings, balancer.public_rankings) = (true, true);
     })
     .await;
     let with_prefixes = |prefixes: &[&str]| {
