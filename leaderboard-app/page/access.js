@@ -1,4 +1,4 @@
-// What the visitor of the players' page may do besides reading rankings. No route tells the scope of
+// The rights of a visitor of the players' page, besides reading rankings. No route tells the scope of
 // a key, so it is learnt from refusals. The style sheet hides each `[data-needs]` that would fail.
 
 import { pollCluster } from "./cluster.js";
@@ -9,7 +9,7 @@ import { ask, Problem } from "./service.js";
 /** `inspect` stands for the scope `read`: nodes and exports. */
 export const may = { submit: false, inspect: false };
 
-/** @type {{ inspect?: boolean, submit?: boolean, board?: string }} What is known of this key. */
+/** @type {{ inspect?: boolean, submit?: boolean, board?: string }} The known rights of this key. */
 let learnt = {};
 
 /** Forgets what the previous key allowed. */

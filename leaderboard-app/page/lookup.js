@@ -1,4 +1,4 @@
-// Whom a typed name means on the players' page: an id, a display name, or a name in the metadata of
+// The meaning of a typed name on the players' page: an id, a display name, or a name in the metadata of
 // a row on the page. The service cannot search for the last kind.
 
 import { pathOf, view } from "./boards.js";

@@ -53,7 +53,7 @@ export function ban(profile) {
         pose(ban(fresh));
         throw new Failure("Not banned: the player’s rankings have changed meanwhile. Read the list again.");
       }
-      // What can be undone comes first, in case the rest fails.
+      // Reversible steps come first, in case the rest fails.
       for (const it of body ? staying : []) await write({ method: "PUT", path: hidingPath(profile, it), body });
       const { still_ranked_in: left } = await write({ method: "PUT", path: route(["bans", "-"], { player }) });
       return phrase`${who(profile)} is banned${

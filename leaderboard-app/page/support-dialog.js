@@ -64,7 +64,7 @@ export function pose(question) {
   setText(byId("go"), question.verb);
   byId("go").toggleAttribute("data-grave", question.grave === true);
   dialog.showModal();
-  // What cannot be undone is read from its top, and no stray Enter confirms it.
+  // An irreversible change is read from its top, and no stray Enter confirms it.
   const field = question.grave ? null : dialog.querySelector("input");
   (field ?? byId("confirm-title")).focus();
   field?.select();

@@ -42,7 +42,7 @@ export function parseScore(text, { format, decimals = 0 }) {
   return sign === "" || sign === "+" ? size : -size;
 }
 
-/** What to tell somebody whose text `parseScore` has refused. */
+/** The advice for a text that `parseScore` has refused. */
 export function howToWrite({ format, decimals = 0 }) {
   const most = scoreText(Number.MAX_SAFE_INTEGER, { decimals });
   if (format !== "time" && decimals === 0) return `Write a whole number from −${most} to ${most}.`;
@@ -77,7 +77,7 @@ export function visible(name) {
   return [...name].map((c) => `U+${hex(c)}`).join(" ");
 }
 
-/** What a row is called: its display name, else `metadata.name` if that is a text, else the player. */
+/** The label of a row: its display name, else `metadata.name` if that is a text, else the player. */
 export function nameOf({ player, display_name: name, metadata }) {
   if (player === null) return "(erased)";
   if (typeof name === "string") return visible(name);

@@ -22,9 +22,8 @@ const YEARS_AHEAD: usize = 3;
 
 /// The zone with this IANA name. Its offsets cover whole years, so they change once a year.
 pub(crate) fn look_up(name: &str, now: Timestamp) -> Option<Zone> {
-    let zone = jiff::tz::db().get(name).or_else(|_| TimeZoneDatabase::bundled().get(name)).ok()?;
-    // A system also has files such as `localtime`, which mean something else on the next one.
-    let name = zone.iana_name().filter(|name| name.starts_with(char::is_uppercase))?;
+    let zone = TimeZoneDatabase::bundled().get(name).ok()?;
+    let name = zone.iana_name()?;
     let year = i64::try_from(now.0 / 1000).ok()? / YEAR_SECONDS;
     let start = jiff::Timestamp::from_second((year - 1).max(0) * YEAR_SECONDS).ok()?;
     let end = (year + 1 + sim::knob("years of a time zone", YEARS_AHEAD, 1) as i64) * YEAR_SECONDS;

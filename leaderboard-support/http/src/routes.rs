@@ -134,28 +134,11 @@ static PAGES: &[&Route] = &[&TOP_N_SCORES, &TOP, &RANKS, &DISTRIBUTION];
 /// The routes that the role [`Role::Backup`] adds to its scope.
 static BACKUPS: &[&Route] = &[&TAKE_BACKUP, &READ_LOG];
 
-/// The routes of the role [`Role::Moderate`], besides [`RANKINGS`].
-static MODERATION: &[&Route] = &[
-    &SET_SCORE,
-    &LIST_BANS,
-    &BAN,
-    &UNBAN,
-    &FIND_PLAYERS,
-    &GET_PROFILE,
-    &SET_DISPLAY_NAME,
-    &REMOVE_DISPLAY_NAME,
-    &LIST_HIDDEN,
-    &HIDE_PLAYER,
-    &UNHIDE_PLAYER,
-    &HIDE_SCORES,
-    &UNHIDE_SCORES,
-    &REVIEW,
-];
+/// The routes of the role [`Role::Moderate`], besides [`RANKINGS`] and [`SUPPORT`].
+static MODERATION: &[&Route] = &[&SET_SCORE, &LIST_BANS, &BAN, &UNBAN];
 
-/// The routes that nodes of the previous release lack.
-static NEW: &[&Route] = &[
-    &RESTORE_BOARD,
-    &FIND_ROWS,
+/// The routes for profiles, display names and hiding.
+static SUPPORT: &[&Route] = &[
     &FIND_PLAYERS,
     &GET_PROFILE,
     &SET_DISPLAY_NAME,
@@ -351,14 +334,16 @@ impl Path {
     pub fn is_granted_to(&self, method: &Method, role: Role) -> bool {
         match role {
             Role::Backup => self.is_among(method, BACKUPS),
-            Role::Moderate => self.is_among(method, RANKINGS) || self.is_among(method, MODERATION),
+            Role::Moderate => {
+                [RANKINGS, MODERATION, SUPPORT].iter().any(|it| self.is_among(method, it))
+            }
             Role::Read | Role::Submit | Role::Admin => false,
         }
     }
 
     /// Whether nodes of the previous release lack this route.
     pub fn is_new(&self, method: &Method) -> bool {
-        self.is_among(method, NEW)
+        self.is_among(method, SUPPORT) || self.is_among(method, &[&RESTORE_BOARD, &FIND_ROWS])
     }
 
     /// Whether the log records the name of the key: for a change by staff, and for an import. The display

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | an erasure | always, even if it has found nobody: the player may be on this board only |
 //! | a new name | always, so that an erasure finds the player |
+//! | the hiding or unhiding of a score | always, so that no hidden score is sealed |
 //! | any other that has counted, unless it creates, deletes or restores the board | if the board *merges* |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +14,7 @@ use raft_state_machine::{LogIndex, Timestamp};
 
 use super::Leaderboard;
 use crate::bans::Bans;
-use crate::board::{ApplyContext, Board, BoardState, SeasonAction};
+use crate::board::{ApplyContext, Board, BoardState, Season, SeasonAction};
 use crate::hiding::HiddenPlayers;
 use crate::log::batch::EntryId;
 use crate::log::codec::Logged;
@@ -21,6 +22,7 @@ use crate::log::model::{ALL_TIME_ONLY, Action};
 use crate::log::response::{Outcomes, Response};
 use crate::outcome::{Applied, Refusal};
 use crate::ranking::names::Names;
+use crate::ranking::standings::Scores;
 use crate::staging;
 use crate::types::BoardId;
 use crate::version::Version;
@@ -145,7 +147,14 @@ impl DetachedBoard {
                 self.state.execute(action, version, by);
             }
             (_, Ok(_) | Err(Refusal::UnknownPlayer | Refusal::NotHidden)) => {}
+            (
+                Action::HideScores { .. } | Action::UnhideScores { .. },
+                Err(Refusal::UnknownSeason),
+            ) if !self.merges => {}
             (_, Err(_)) => self.refused += 1,
+        }
+        if let Action::RenamePlayer { player, .. } = action {
+            self.state.hidden.remove(player); // The id is free, even if this board did not have it.
         }
         if self.state.bans.len() > 0 {
             self.state.bans = Bans::default(); // The cluster has decided whose scores count.
@@ -193,6 +202,13 @@ impl DetachedBoard {
         conflicts
     }
 
+    /// Whether the board would show a player whom it hides, because `cluster` does not hide that player.
+    pub(super) fn would_unhide(&self, cluster: &Leaderboard) -> bool {
+        let seasons = self.board().seasons().filter(|it| it.seal().is_none()).map(Season::scores);
+        let mut hidden = seasons.chain([self.board().all_time()]).flat_map(Scores::hidden_records);
+        hidden.any(|it| it.hidden_by.player && !cluster.hidden.contains(it.player))
+    }
+
     /// The parts that restore the board under this name.
     #[must_use]
     pub fn parts(&self, name: &BoardId) -> Vec<Vec<u8>> {
@@ -237,7 +253,9 @@ pub(super) fn later_changes<'a>(
         &Action::RenamePlayer { player, .. } if first.is_ok() && bans.contains(player) => {
             return vec![Action::Ban { player }, action.clone()];
         }
-        Action::RenamePlayer { .. } => first.is_ok(),
+        Action::RenamePlayer { .. } | Action::HideScores { .. } | Action::UnhideScores { .. } => {
+            first.is_ok()
+        }
         _ if !merges => false,
         Action::Submit { board, season, scores } => {
             // The score has counted, even if its season never began on this board.
@@ -268,8 +286,6 @@ pub(super) fn later_changes<'a>(
         | Action::Unban { .. }
         | Action::HidePlayer { .. }
         | Action::UnhidePlayer { .. }
-        | Action::HideScores { .. }
-        | Action::UnhideScores { .. }
         | Action::RenewZone { .. }
         | Action::Turn
         | Action::SetTime { .. } => first.is_ok(),

@@ -68,7 +68,8 @@ impl Leaderboard {
             Some(ALL_TIME_ONLY) => Rankings::AllTime,
             Some(season) => board.unsealed_season_mut(season).map(|_| Rankings::Season(season))?,
         };
-        let (hiding, mut rows) = (reason.map(|it| Hiding { reason: it.into(), time: by.now }), 0);
+        let time = by.score_time.unwrap_or(by.now); // `now` stands still for a board from the past.
+        let (hiding, mut rows) = (reason.map(|it| Hiding { reason: it.into(), time }), 0);
         board.change_hiding(names, player, rankings, by, |it| {
             rows += u64::from(hiding.is_some() || it.score.is_some() || it.ban);
             it.ban &= hiding.is_some();

@@ -1,14 +1,14 @@
 use std::num::NonZeroU64;
 
 use proptest::prelude::*;
-use raft_state_machine::Timestamp;
+use raft_state_machine::{LogIndex, Timestamp};
 
 use super::test_cluster::*;
 use crate::board::{Board, Season, Submission};
 use crate::log::change::Presence;
 use crate::log::condition::Condition;
 use crate::model::{
-    ALL_TIME_ONLY, Action, Applied, Command, Refusal, RulesChange, SeasonAction, Zone,
+    ALL_TIME_ONLY, Action, Applied, Command, Refusal, RestoreStep, RulesChange, SeasonAction, Zone,
 };
 use crate::ranking::standings::Scores;
 use crate::rules::Operator;
@@ -252,6 +252,60 @@ fn renewed_zone_moves_scores_back_with_times_and_hidings_and_discards_nothing() 
     }
 }
 
+#[test]
+fn restore_to_before_a_hiding_keeps_the_score_hidden() {
+    let mut cluster = Cluster::new();
+    let parts = cluster.parts("b");
+    cluster.step("b", RestoreStep::Begin { replaces: true, merges: false, forces: false }).unwrap();
+    let id = LogIndex(cluster.index);
+    for (number, bytes) in (0..).zip(&parts) {
+        cluster.step("b", RestoreStep::Part { id, number, bytes }).unwrap();
+    }
+    let hide_in = |season| Action::HideScores {
+        board: "b",
+        season: Some(season),
+        player: "cat",
+        reason: "x",
+    };
+    for action in
+        [set_season("autumn"), submit("cat", 1, None), hide_in("summer"), hide_in("autumn")]
+    {
+        cluster.apply(action).unwrap();
+    }
+    let hidden_by = cluster.scores("summer").record_of("cat").unwrap().hidden_by;
+    cluster.step("b", RestoreStep::Finish { id, parts: parts.len() as u64 }).unwrap();
+    assert_eq!(cluster.scores("summer").record_of("cat").unwrap().hidden_by, hidden_by);
+}
+
+#[test]
+fn restore_into_another_cluster_unhides_nobody() {
+    let (mut source, mut target) = (Cluster::new(), Cluster::new());
+    source.apply(hide("cat")).unwrap();
+    for outcome in [Err(Refusal::RestoreEnded), Ok(Applied::BoardCreated)] {
+        let finish = target.stage("copy", &source.parts("copy"), false).unwrap();
+        assert_eq!(target.step("copy", finish), outcome);
+        target.apply(hide("cat")).unwrap();
+    }
+}
+
+#[test]
+fn restore_does_not_hide_next_owner_of_a_renamed_id() {
+    let mut cluster = Cluster::new();
+    let finish = cluster.stage("b", &cluster.parts("b"), true).unwrap();
+    let elsewhere = Action::Vote { board: "default", player: "dan", delta: Score::MAX };
+    let (rename, seal) = (
+        Action::RenamePlayer { player: "dan", to: "eve" },
+        change_season("summer", SeasonAction::Seal),
+    );
+    for action in
+        [elsewhere, hide("dan"), rename, submit("dan", 9, None), set_season("autumn"), seal]
+    {
+        cluster.apply(action).unwrap();
+    }
+    cluster.step("b", finish).unwrap();
+    assert_eq!(cluster.top("summer")[0], "dan");
+}
+
 proptest! {
     #[test]
     fn hiding_and_unhiding_around_any_scores_leaves_no_trace(
@@ -280,6 +334,7 @@ proptest! {
             parts.push(cluster.parts("copy"));
         }
         let finish = cluster.stage("copy", &parts[copied.index(parts.len())], false).unwrap();
+        cluster.state.stagings.get_mut("copy").unwrap().forces = true;
         cluster.step("copy", finish).unwrap();
         for board in cluster.state.boards() {
             let seasons = board.seasons().filter(|it| it.seal().is_none()).map(Season::scores);

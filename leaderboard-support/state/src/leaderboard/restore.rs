@@ -86,7 +86,8 @@ impl Leaderboard {
                 board.redo(&logged.command.action, logged.version, *then);
             }
         }
-        let fits = board.reconcile_at(self, by).is_empty() || staging.forces;
+        let would_unhide = board.would_unhide(self);
+        let fits = board.reconcile_at(self, by).is_empty() && !would_unhide || staging.forces;
         let (mut board, names) = board.into_inner();
         self.names = names;
         if !fits {

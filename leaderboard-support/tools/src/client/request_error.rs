@@ -129,11 +129,9 @@ fn advice_for_refusal(refusal: &Refusal) -> &'static str {
             "Use https://HOST:PORT in --endpoints, and name the certificate authority with --ca."
         }
         "key_required" => "Set a valid API key in LEADERBOARD_API_KEY, or use --api-key.",
-        "scope_required" if refusal.detail.contains("`moderate`") => {
-            "Create one with `leaderboard key new --scope moderate`."
-        }
         "scope_required" => {
-            "Create one with `leaderboard key new --scope admin`, or `--scope submit` for scores."
+            "Create one with `leaderboard key new --scope admin`, or `--scope submit` for scores. \
+             To find, correct, hide or ban players, `--scope moderate` is enough."
         }
         "no_node_reachable" => {
             "The balancer runs, but reaches no node. Start the nodes, or check its --nodes."

@@ -1,4 +1,4 @@
-//! What the user types: names and metadata as arguments, and the confirmation of a deletion.
+//! User input: names and metadata as arguments, and the confirmation of a deletion.
 
 use std::io;
 

@@ -155,6 +155,8 @@ enum PlayersCommand {
         /// season's name
         #[arg(long, value_name = "SEASON", value_parser = parse_name, requires = "board")]
         season: Option<String>,
+        #[command(flatten)]
+        id: NewIdArgs,
     },
     /// Take a player or single scores out of the ranks, and delete nothing
     #[command(after_help = HIDE_HELP)]
@@ -218,7 +220,7 @@ pub(crate) async fn players(args: &PlayersArgs) -> Result<(), Failure> {
             report(output, &answer, &format!("{player} is {to} now"));
             Ok(())
         }
-        PlayersCommand::Remove { player, board, season } => {
+        PlayersCommand::Remove { player, board, season, .. } => {
             let path = match board {
                 Some(board) => row_path(board, "players", player, season.as_deref()),
                 None => player_path(player),
@@ -242,14 +244,14 @@ impl PlayersCommand {
         let (player, advice) = match self {
             Self::Set { new: ScoreArgs { player, .. }, id, .. }
             | Self::Name { player, id, .. }
+            | Self::Remove { player, id, .. }
             | Self::Ban { player, id, .. } => match id.exact_id {
                 true => return Ok(()),
                 false => (player, " If you mean a new id, add --exact-id."),
             },
-            Self::Show { player }
-            | Self::Rename { player, .. }
-            | Self::Remove { player, .. }
-            | Self::Unban { player } => (player, ""),
+            Self::Show { player } | Self::Rename { player, .. } | Self::Unban { player } => {
+                (player, "")
+            }
             Self::Hide { target, .. } | Self::Unhide(target) => (&target.player, ""),
             Self::Find { .. } | Self::Hidden | Self::Bans => return Ok(()),
         };

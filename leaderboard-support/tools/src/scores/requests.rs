@@ -1,4 +1,4 @@
-//! What the commands' requests share: paths, idempotency keys, pages, and the checks of an answer.
+//! The common parts of requests: paths, idempotency keys, pages, and the checks of an answer.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What all changes of a player share: the request, the check of its answer, and the report.
+//! The common steps of a change of a player: the request, the check of its answer, and the report.
 
 use http::Method;
 use serde_json::Value;

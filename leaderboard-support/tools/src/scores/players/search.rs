@@ -45,7 +45,7 @@ pub(super) async fn find(
         players => print_line(&matches_table(players)),
     }
     if more {
-        print_progress("more players match: type more of the name, or raise -n");
+        print_progress("more players match: type the whole name, or raise -n");
     }
     Ok(())
 }

@@ -115,7 +115,7 @@ impl Rebuild {
         let mut summary =
             format!("{} is restored {what}: {players}, {seasons}", sanitize(name.as_str()));
         if !self.undone_imports.is_empty() {
-            summary += "\nTo count the same file after all, delete FILE.import if it exists, and import with --again.";
+            summary += "\nTo count the same file after all, check that none of its scores is left, delete FILE.import if it exists, and import with --again.";
         }
         Ok((self.board.parts(name), summary))
     }
@@ -127,7 +127,8 @@ impl Rebuild {
         }
         if let Some(first) = import.and_then(|it| self.kept_imports.first.get(&it)) {
             self.conflicts.push(format!(
-                "the import of entry {index} began earlier, and its first scores would stay: use --undo {first}"
+                "the import of entry {index} began earlier, and its first scores would stay: use --undo {first}. \
+                 But if the same file was imported twice, that takes both imports away: keep --undo {index} for the second"
             ));
         }
     }

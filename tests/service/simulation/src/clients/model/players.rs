@@ -1,4 +1,4 @@
-//! What outlasts a board: bans, hidden players and display names.
+//! The state that outlasts a board: bans, hidden players and display names.
 
 use std::collections::{BTreeMap, BTreeSet};
 
