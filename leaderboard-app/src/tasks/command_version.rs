@@ -52,6 +52,25 @@ impl CommandVersion {
         self.read(Consistency::Linearizable, within).await
     }
 
+    /// The same, but waits for a raise that no member is known to prevent, as in a new cluster.
+    pub(crate) async fn after_pending_raise(&self, within: Duration) -> Result<Version, ReadError> {
+        let is_outdated = |note: &str| {
+            member_metadata::command_version(note).is_some_and(|it| it < Version::NEWEST)
+        };
+        let wait = async {
+            loop {
+                let version = self.current(within).await?;
+                if version == Version::NEWEST
+                    || self.raft.addresses().values().any(|it| is_outdated(&it.1))
+                {
+                    return Ok(version);
+                }
+                tokio::time::sleep(INTERVAL).await;
+            }
+        };
+        timeout(within, wait).await.unwrap_or(Err(ReadError::Timeout))
+    }
+
     async fn read(&self, consistency: Consistency, within: Duration) -> Result<Version, ReadError> {
         if self.at_least() < Version::NEWEST {
             let version = self.raft.read_within(consistency, within).await?.command_version();

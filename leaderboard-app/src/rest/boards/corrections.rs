@@ -45,6 +45,9 @@ pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Res
             "Give `if_score` or a condition in a header, not both.",
         ));
     }
+    if if_score.is_some() {
+        writing.require_newest_version(&api).await?;
+    }
     let is_conditional = only_new || if_score.is_some();
     if is_conditional || season.is_some() {
         // A change just before this must count, also on a node that lags.
@@ -62,7 +65,7 @@ pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Res
             Some(Ok(digest)) if is_upgraded && writing.condition == Condition::Always => {
                 writing.condition = Condition::OneOf(vec![digest]);
             }
-            Some(Ok(_)) if if_score.is_some() => return Err(Problem::upgrade_first()),
+
             _ => {}
         }
     }

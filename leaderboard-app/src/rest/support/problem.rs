@@ -47,12 +47,6 @@ impl Problem {
         }
     }
 
-    pub(crate) fn upgrade_first() -> Self {
-        let detail =
-            "A member still runs release 0.1.1, which cannot do this. Finish the upgrade first.";
-        Self::client_error(Code::NodesDiffer, detail)
-    }
-
     pub(crate) fn unknown_path() -> Self {
         Self::client_error(Code::UnknownPath, "This path does not exist.")
     }

@@ -144,6 +144,16 @@ impl WriteOptions {
         state.map_err(Problem::from_read_before_write)
     }
 
+    /// Refuses the request while a member runs the previous release.
+    pub(crate) async fn require_newest_version(&self, api: &Api) -> Result<(), Problem> {
+        let version = api.command_version.after_pending_raise(self.deadline.remaining()).await;
+        if version.map_err(Problem::from_read_before_write)? < Version::NEWEST {
+            let detail = "A member still runs release 0.1.1, which cannot do this. Finish the upgrade first.";
+            return Err(Problem::client_error(Code::NodesDiffer, detail));
+        }
+        Ok(())
+    }
+
     /// A state that has this change, for more details in its answer. If there is none in time, the answer
     /// lacks them: the change is made, so that must not look like a failure.
     pub(crate) async fn read_after<'a>(
@@ -184,7 +194,7 @@ impl WriteOptions {
                 .map_err(Problem::denied)?;
         }
         let _reservation = match (&veto, self.key.as_ref()) {
-            (Some(veto), None) => return Err(veto.problem.clone()),
+            (Some(_), None) => None,
             (Some(_), Some(key)) => {
                 api.memory.check_room_for_key(&api.raft, key, self.deadline).await.map(|()| None)?
             }
@@ -208,20 +218,18 @@ impl WriteOptions {
     }
 
     async fn commit(&self, api: &Api, command: &Command<'_>) -> Result<WriteResult, Problem> {
-        let needed = command.action.version_needed();
+        if command.action.version_needed() > Version::BASE {
+            Box::pin(self.require_newest_version(api)).await?;
+        }
         // An older version would lose these, and nothing else.
         let version = match command.since.is_some()
             || command.claimed_name.is_some()
-            || needed > Version::BASE
             || command.provenance != Provenance::default()
         {
             true => api.command_version.current(self.deadline.remaining()).await,
             false => Ok(api.command_version.at_least()),
         };
         let version = version.map_err(Problem::from_read_before_write)?;
-        if version < needed {
-            return Err(Problem::upgrade_first());
-        }
         let bytes = command.encode(version);
         let has_key = self.key.is_some();
         let applied = api.raft.propose_within(bytes.clone(), self.deadline.remaining()).await;
