@@ -57,6 +57,9 @@ pub const API_KEY_NAME: HeaderName = HeaderName::from_static("api-key-name");
 /// Any text that all requests of one import share, so that the history lists them as one.
 pub const IMPORT_ID: HeaderName = HeaderName::from_static("import-id");
 
+/// With [`IMPORT_ID`]: how many scores of the import have counted in earlier requests.
+pub const IMPORT_OFFSET: HeaderName = HeaderName::from_static("import-offset");
+
 /// In the answer to a probe: the node lets a balancer coalesce reads of pages that agree in these
 /// request headers. A node that has a rate limit must see every request, and does not send it.
 pub const COALESCE_BY: HeaderName = HeaderName::from_static("coalesce-by");

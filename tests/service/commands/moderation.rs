@@ -10,7 +10,7 @@ use service_tests::program::{
 
 /// A node with keys. In the season `spring` of `laps`, u1 (Kenji) leads, and u2 and u3 are tied.
 struct Desk {
-    _node: ChildProcess,
+    node: ChildProcess,
     _data: tempfile::TempDir,
     at: String,
     admin_key: String,
@@ -34,7 +34,7 @@ impl Desk {
         let mut node = ChildProcess::start(command);
         let at = node.http_address();
         wait_until_ready(&at);
-        let desk = Self { _node: node, _data: data, at, admin_key, moderator_key };
+        let desk = Self { node, _data: data, at, admin_key, moderator_key };
         desk.admin("boards create laps --order asc --format time --decimals 3 --season spring");
         for row in ["u1 0:09.000", "u2 1:12.350", "u3 1:12.350"] {
             desk.admin(&format!("submit laps {row}"));
@@ -327,4 +327,12 @@ fn names_and_reasons_of_all_pages_are_escaped() {
         }
     }
     assert_eq!(run_cli("players show a", &at).1.matches("hidden (score)").count(), 2);
+}
+
+#[test]
+fn moderators_change_is_logged_with_key_and_index() {
+    let mut desk = Desk::start();
+    desk.moderator("players hide u1 --reason speedhack");
+    let line = desk.node.wait_for_log("speedhack");
+    assert!(["INFO", "u1", "moderate", "index"].iter().all(|it| line.contains(it)), "{line}");
 }

@@ -89,6 +89,15 @@ impl Studio {
         }
     }
 
+    fn import_part(&self, offset: u64, score: i64) {
+        let mut curl = std::process::Command::new("curl");
+        curl.args(["-fs", "-H", "Import-Id: one", "-H", &format!("Import-Offset: {offset}")]);
+        curl.args(["-H", "Content-Type: application/json", "--oauth2-bearer", &self.keys[0]]);
+        curl.args(["-d", &format!(r#"{{"player":"ann","score":{score}}}"#)]);
+        let output = curl.arg(format!("{}/v1/boards/b/scores", self.at)).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+
     fn contents(&self, board: &str) -> String {
         self.ok(&format!("export {board}; export {board} --season spring; export {board} --season summer; seasons list {board}"))
     }
@@ -241,17 +250,45 @@ fn board_deleted_twice_after_archive_ends_comes_back_as_it_was_last() {
 }
 
 #[test]
-fn undo_from_middle_of_import_names_its_first_entry() {
+fn undo_from_middle_of_import_needs_force() {
     let studio = Studio::open();
     studio.ok("import b wrong.csv");
-    let first = &studio.change("imported 2501 scores")["index"];
+    studio.change("imported 2501 scores");
     let index_of = |player: &str| {
         let lines = studio.ok(&format!("backup history archive --player {player} -o json"));
         serde_json::from_str::<Value>(&lines).unwrap()[0]["index"].as_u64().unwrap()
     };
     let later = index_of("p0").max(index_of("p2499"));
     let undo = format!("backup restore-board archive b --undo {later} --replace");
-    studio.fails(&undo, 0, 1, &format!("use --undo {first}"));
+    studio.fails(&undo, 0, 1, "2000 scores of it would stay");
+}
+
+#[test]
+fn undo_of_import_that_began_before_archive_needs_force() {
+    let mut studio = Studio::open();
+    studio.import_part(0, 100);
+    studio.backup = None;
+    fs::remove_dir_all(studio.dir.path().join("archive")).unwrap();
+    let backup = ChildProcess::start(studio.command("backup follow archive", 1));
+    studio.backup.insert(backup).wait_for_log("took a base backup");
+    studio.import_part(1, 1000);
+    let index = &studio.change("imported 1 score")["index"];
+    let undo = format!("backup restore-board archive b --undo {index} --replace");
+    studio.fails(&undo, 0, 1, "1 score of it would stay");
+    assert!(!studio.ok(&format!("{undo} --force")).contains("--again"));
+    assert!(studio.ok("rank b ann").contains("has 106,"));
+}
+
+#[test]
+fn undone_import_keeps_later_import_with_same_id() {
+    let studio = Studio::open();
+    for (offset, score) in [(0, 10), (1, 10), (0, 100), (1, 100), (2, 100)] {
+        studio.import_part(offset, score);
+    }
+    studio.change("imported 3 scores");
+    let index = &studio.change("imported 2 scores")["index"];
+    studio.ok(&format!("backup restore-board archive b --undo {index} --replace"));
+    assert!(studio.ok("rank b ann").contains("has 306,"));
 }
 
 #[test]

@@ -66,7 +66,13 @@ pub(crate) async fn add_member(api: Arc<Api>, request: Request) -> Result<Respon
     audit.note(&api, &format!("added node {}", id.get()), deadline).await;
     if let Err(problem) = check_newcomer(&api, id, !stays_learner, deadline).await {
         let is_too_old = problem.code_and_detail().0 == Code::NodesDiffer;
-        if is_too_old && (was_member || take_back(&api, id, deadline).await) {
+        if is_too_old && was_member {
+            return Err(problem);
+        }
+        if is_too_old && take_back(&api, id, deadline).await {
+            audit
+                .note(&api, &format!("removed node {}, which is too old", id.get()), deadline)
+                .await;
             return Err(problem);
         }
         // A learner that is too old only stops, so only a vote must wait for the answer.

@@ -111,7 +111,7 @@ struct RefusedRows {
 pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     let board = path::board(&request)?;
     let (head, body) = request.into_parts();
-    let writing = WriteOptions::from_head(&head, api.request_timeout)?.for_batch(SCORES_MAX);
+    let mut writing = WriteOptions::from_head(&head, api.request_timeout)?.for_batch(SCORES_MAX);
     let mut params = Params::from_query(head.uri.query(), PARAMETERS)?;
     let mut hints = hints(&mut params, parse_upload_charset(&head.headers)?)?;
     let (is_dry_run, is_strict) = (params.flag("dry_run")?, params.flag("strict")?);
@@ -162,6 +162,7 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
                 }
             }
         }
+        writing.audit.advance_import(outcomes.iter().flatten().count());
         indexes.push(decided.position().index);
         last = Some(decided);
     }

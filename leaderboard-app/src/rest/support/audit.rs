@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use http::HeaderMap;
 use leaderboard_app_http::body::Request;
-use leaderboard_app_http::headers::{IDEMPOTENCY_KEY, IMPORT_ID};
+use leaderboard_app_http::headers::{IDEMPOTENCY_KEY, IMPORT_ID, IMPORT_OFFSET};
 use leaderboard_app_http::routes;
 use leaderboard_app_state::model::{Action, Command, Provenance};
 use leaderboard_app_tools::audit::LOG_TARGET;
@@ -23,6 +23,7 @@ const NOTE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct Audit {
     key_name: Option<Arc<str>>,
     import: Option<NonZeroU64>,
+    import_offset: Option<u64>,
 }
 
 impl Audit {
@@ -39,7 +40,16 @@ impl Audit {
             ),
             _ => None,
         };
-        Self { key_name, import: import.and_then(NonZeroU64::new) }
+        let import_offset = import.and_then(|_| match headers.contains_key(IMPORT_ID) {
+            true => headers.get(IMPORT_OFFSET)?.to_str().ok()?.parse().ok(),
+            false => Some(0),
+        });
+        Self { key_name, import: import.and_then(NonZeroU64::new), import_offset }
+    }
+
+    /// Notes that more scores of the request's import have counted.
+    pub(crate) fn advance_import(&mut self, scores: usize) {
+        self.import_offset = self.import_offset.map(|it| it.saturating_add(scores as u64));
     }
 
     pub(crate) fn of(request: &Request) -> Self {
@@ -62,6 +72,10 @@ impl Audit {
     }
 
     pub(crate) fn provenance(&self) -> Provenance<'_> {
-        Provenance { key_name: self.key_name.as_deref(), import: self.import }
+        Provenance {
+            key_name: self.key_name.as_deref(),
+            import: self.import,
+            import_offset: self.import_offset,
+        }
     }
 }

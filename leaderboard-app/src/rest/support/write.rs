@@ -39,7 +39,7 @@ pub(crate) struct WriteOptions {
     pub(crate) condition: Condition,
     pub(crate) deadline: Deadline,
     token: Option<Arc<PlayerToken>>,
-    audit: Audit,
+    pub(crate) audit: Audit,
 }
 
 impl WriteOptions {

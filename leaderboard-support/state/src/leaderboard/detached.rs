@@ -115,6 +115,7 @@ impl DetachedBoard {
             &self.id,
             self.merges,
             (&bans, &cluster.hidden),
+            cluster.boards.get(&self.id),
             action,
             &response.outcomes,
         ) {
@@ -229,6 +230,7 @@ pub(super) fn later_changes<'a>(
     board: &BoardId,
     merges: bool,
     (bans, hidden): (&'a Bans, &HiddenPlayers),
+    live: Option<&'a BoardState>,
     action: &Action<'a>,
     outcomes: &Outcomes,
 ) -> Vec<Action<'a>> {
@@ -297,5 +299,16 @@ pub(super) fn later_changes<'a>(
         | Action::TrimKeys { .. }
         | Action::RaiseVersion => false,
     };
-    Vec::from_iter(reaches.then(|| action.clone()))
+    let mut action = reaches.then(|| action.clone());
+    // On a board from the past, an alias such as `week` would mean another season.
+    if let Some(
+        Action::HideScores { season: Some(season), .. }
+        | Action::UnhideScores { season: Some(season), .. },
+    ) = &mut action
+        && let Some(live) = live.filter(|_| !merges)
+        && let Some(meant) = live.open.iter().find(|it| it.matches_name_or_alias(season))
+    {
+        *season = &meant.name;
+    }
+    Vec::from_iter(action)
 }

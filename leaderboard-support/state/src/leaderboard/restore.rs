@@ -120,9 +120,14 @@ impl Leaderboard {
     ) {
         let mut ended = Vec::new();
         for (name, staging) in &mut self.stagings {
-            for change in
-                later_changes(name, staging.merges, (&self.bans, &self.hidden), action, outcomes)
-            {
+            for change in later_changes(
+                name,
+                staging.merges,
+                (&self.bans, &self.hidden),
+                self.boards.get(name),
+                action,
+                outcomes,
+            ) {
                 staging.defer(by, &Command::from(change).encode(Version::V6));
             }
             let is_deleted = outcomes.as_slice() == [Ok(Applied::BoardDeleted)]

@@ -13,7 +13,7 @@
 //! | condition | the [state](super::condition) in which the action is wanted | 2, 3, and from 5 |
 //! | 1 | the number of the [refusal](reply::Refusal) that is the veto, or 0 | 3, and from 5 |
 //! | 1, number | 0; or 1 for at most one score, 2 for at most 20, 3 for more, and the index of [`Since`] | from 6 |
-//! | text, number | if 128 is added to the byte above, the [`Provenance`]: the name of the key or an empty text, the import or 0 | from 6 |
+//! | text, number, number | if 128 is added to the byte above, the [`Provenance`]: the name of the key or an empty text, the import or 0, its offset plus 1 or 0 | from 6 |
 //! | text | if 64 is added to it, the display name that a token claims | from 6 |
 //!
 //! | bytes | then, by the kind | in version 6, and in |
@@ -299,6 +299,7 @@ fn put_origin(bytes: &mut Vec<u8>, &Command { since, provenance, claimed_name, .
     if flag != 0 {
         codec::put_short_string(bytes, provenance.key_name.unwrap_or_default());
         codec::put_varint(bytes, provenance.import.map_or(0, NonZeroU64::get));
+        codec::put_varint(bytes, provenance.import_offset.map_or(0, |it| it.saturating_add(1)));
     }
     if let Some(name) = claimed_name {
         codec::put_short_string(bytes, name);
@@ -316,6 +317,7 @@ fn read_origin<'a>(
     if first & HAS_PROVENANCE != 0 {
         provenance.key_name = Some(reader.read_short_string()?).filter(|it| !it.is_empty());
         provenance.import = NonZeroU64::new(reader.varint()?);
+        provenance.import_offset = reader.varint()?.checked_sub(1);
     }
     let claimed_name = (first & HAS_CLAIM != 0).then(|| reader.read_line(DISPLAY_NAME_BYTES_MAX));
     Ok((since, provenance, claimed_name.transpose()?))

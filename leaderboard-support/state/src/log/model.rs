@@ -52,6 +52,9 @@ pub struct Provenance<'a> {
     pub key_name: Option<&'a str>,
     /// The same number in all commands of one import.
     pub import: Option<NonZeroU64>,
+    /// How many scores of that import have counted before this command, if its sender says so. With 0,
+    /// a new import begins, even under a number that an earlier one had.
+    pub import_offset: Option<u64>,
 }
 
 impl<'a> From<Action<'a>> for Command<'a> {

@@ -7,7 +7,7 @@ use http::HeaderMap;
 use http::header::HeaderName;
 use http::request::Builder;
 use leaderboard_app_http::headers::{
-    IDEMPOTENCY_KEY, IDEMPOTENCY_SINCE, IMPORT_ID, RAFT_CLUSTER, RAFT_INDEX,
+    IDEMPOTENCY_KEY, IDEMPOTENCY_SINCE, IMPORT_ID, IMPORT_OFFSET, RAFT_CLUSTER, RAFT_INDEX,
 };
 
 /// The highest log index in the answers of a cluster; 0 before any is known.
@@ -31,7 +31,7 @@ impl LatestIndex {
 #[derive(Debug)]
 pub(crate) struct KeyedWrite<'a> {
     key: &'a str,
-    import: Option<&'a str>,
+    import: Option<(&'a str, u64)>,
     /// 0 for none.
     since: AtomicU64,
     /// An attempt may have counted, and a later `since` would hide that.
@@ -43,9 +43,9 @@ impl<'a> KeyedWrite<'a> {
         Self { key, import: None, since: AtomicU64::new(0), is_in_doubt: AtomicBool::new(false) }
     }
 
-    /// The same write, as a part of this import.
-    pub(crate) fn of_import(self, id: &'a str) -> Self {
-        Self { import: Some(id), ..self }
+    /// The same write, as the part of this import that follows `offset` counted scores.
+    pub(crate) fn of_import(self, id: &'a str, offset: u64) -> Self {
+        Self { import: Some((id, offset)), ..self }
     }
 
     pub(super) fn is_in_doubt(&self) -> bool {
@@ -62,8 +62,8 @@ impl<'a> KeyedWrite<'a> {
             self.since.store(latest.0.load(Relaxed), Relaxed);
         }
         let mut request = request.header(IDEMPOTENCY_KEY, self.key);
-        if let Some(id) = self.import {
-            request = request.header(IMPORT_ID, id);
+        if let Some((id, offset)) = self.import {
+            request = request.header(IMPORT_ID, id).header(IMPORT_OFFSET, offset);
         }
         match self.since.load(Relaxed) {
             0 => request,

@@ -474,7 +474,7 @@ impl Import<'_> {
     async fn send_with_retries(&self, request: Bytes, key: &str) -> Result<Bytes, RequestError> {
         let policy = RetryPolicy::UntilAnswered;
         let begin = Instant::now();
-        let write = KeyedWrite::new(key).of_import(&self.done.target);
+        let write = KeyedWrite::new(key).of_import(&self.done.target, self.done.counted);
         let mut is_waiting = false;
         loop {
             let sent = self.client.try_endpoints(policy, |endpoint, limit| {

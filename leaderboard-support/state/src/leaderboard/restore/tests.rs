@@ -118,3 +118,26 @@ proptest! {
         prop_assert!(cluster.state.stagings.is_empty());
     }
 }
+
+#[test]
+fn hiding_by_alias_spares_earlier_season_of_restored_board() {
+    let mut cluster = Cluster::new();
+    let (before, parts) = (cluster.list("b"), cluster.parts("b"));
+    cluster.step("b", RestoreStep::Begin { replaces: true, merges: false, forces: false }).unwrap();
+    let id = LogIndex(cluster.index);
+    for (number, bytes) in (0..).zip(&parts) {
+        cluster.step("b", RestoreStep::Part { id, number, bytes }).unwrap();
+    }
+    cluster.apply(set_season("autumn")).unwrap();
+    cluster.apply(submit("ann", 1, None)).unwrap();
+    cluster
+        .apply(Action::HideScores {
+            board: "b",
+            season: Some("current"),
+            player: "ann",
+            reason: "why",
+        })
+        .unwrap();
+    cluster.step("b", RestoreStep::Finish { id, parts: parts.len() as u64 }).unwrap();
+    assert_eq!(cluster.list("b"), before);
+}

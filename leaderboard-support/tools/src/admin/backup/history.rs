@@ -151,6 +151,9 @@ impl Observer for History<'_> {
         } else if let Some(import) = provenance.import
             && outcomes.iter().any(Result::is_ok)
         {
+            if provenance.import_offset == Some(0) {
+                self.imports.remove(&(import, board()));
+            }
             let (at, scores) = self.imports.entry((import, board())).or_insert_with(|| {
                 self.lines.push(line(String::new()));
                 (self.lines.len() - 1, 0)

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
 
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{Action, Applied, DetachedBoard, EntryId, Logged, Response};
+use leaderboard_app_state::model::{
+    Action, Applied, DetachedBoard, EntryId, Logged, Provenance, Response,
+};
 use leaderboard_app_state::types::BoardId;
 
 use crate::archive::point::{Point, format_gap, format_moment};
@@ -34,8 +36,8 @@ pub(super) struct Rebuild {
     /// The end of the last gap that it has reported.
     seen: u64,
     undone: BTreeSet<u64>,
-    undone_imports: BTreeSet<NonZeroU64>,
-    kept_imports: Imports,
+    /// The imports whose further parts are undone too, each with the offset that comes next.
+    undone_imports: BTreeMap<NonZeroU64, u64>,
     undone_scores: u64,
     conflicts: Vec<String>,
     deleted_at: Option<EntryId>,
@@ -52,12 +54,11 @@ impl Rebuild {
         goal: Goal,
         is_lossless: bool,
     ) -> Result<(Self, Replay), Failure> {
-        let mut kept_imports = Imports { board: id.clone(), first: BTreeMap::new() };
         let replay = match &goal {
             Goal::Last => last_state_with(source, id)?,
             Goal::At(point) => Replay::at(source, source.resolve(Some(*point))?)?,
             Goal::Undo(entries) => {
-                kept_imports.replay(source, entries.first().map_or(0, |it| it.saturating_sub(1)))?
+                Replay::at(source, entries.first().map_or(0, |it| it.saturating_sub(1)))?
             }
         };
         let board = DetachedBoard::copy(&replay.state, id, !matches!(goal, Goal::At(_)));
@@ -72,8 +73,7 @@ impl Rebuild {
             copied_at: replay.last,
             seen: replay.last.index,
             undone: BTreeSet::new(),
-            undone_imports: BTreeSet::new(),
-            kept_imports,
+            undone_imports: BTreeMap::new(),
             undone_scores: 0,
             conflicts: Vec::new(),
             deleted_at: None,
@@ -114,23 +114,31 @@ impl Rebuild {
         );
         let mut summary =
             format!("{} is restored {what}: {players}, {seasons}", sanitize(name.as_str()));
-        if !self.undone_imports.is_empty() {
-            summary += "\nTo count the same file after all, check that none of its scores is left, delete FILE.import if it exists, and import with --again.";
+        if !self.undone_imports.is_empty() && self.conflicts.is_empty() {
+            summary += "\nTo count the same file after all, delete FILE.import if it exists, and import with --again.";
         }
         Ok((self.board.parts(name), summary))
     }
 
-    /// Notes a conflict if undoing this entry takes away more or less than one change or import.
-    fn check_extent(&mut self, index: u64, import: Option<NonZeroU64>, scores: usize) {
-        if import.is_none() && scores > 1 {
-            self.conflicts.push(format!("entry {index} has {scores} scores, and all of them go"));
-        }
-        if let Some(first) = import.and_then(|it| self.kept_imports.first.get(&it)) {
+    /// Whether an entry with `counted` scores is a part of an import that is undone. An import goes
+    /// whole, or there is a conflict: the offsets show missing parts even if the source lacks them.
+    fn undoes_import(&mut self, index: u64, provenance: Provenance<'_>, counted: u64) -> bool {
+        let Some(import) = provenance.import.filter(|_| counted > 0) else { return false };
+        let undone =
+            self.undone_imports.remove(&import).filter(|_| provenance.import_offset != Some(0));
+        let Some(undone) = undone.or(self.undone.contains(&index).then_some(0)) else {
+            return false;
+        };
+        let offset = provenance.import_offset.unwrap_or(undone);
+        if offset > undone {
             self.conflicts.push(format!(
-                "the import of entry {index} began earlier, and its first scores would stay: use --undo {first}. \
-                 But if the same file was imported twice, that takes both imports away: keep --undo {index} for the second"
-            ));
+                "the import of entry {index} began earlier, and {} of it would stay: \
+                 `leaderboard backup history` has its first index, if the archive reaches back that far",
+ pluralize(offset - undone, "score")
+ ));
         }
+        self.undone_imports.insert(import, offset.max(undone).saturating_add(counted));
+        true
     }
 
     fn cannot_undo(&self, index: u64) -> Failure {
@@ -153,28 +161,25 @@ impl Observer for Rebuild {
         if response.replayed {
             return Ok(());
         }
-        let (action, import, outcomes) = (
-            &logged.command.action,
-            logged.command.provenance.import,
-            response.outcomes.as_slice(),
-        );
+        let (action, provenance, outcomes) =
+            (&logged.command.action, logged.command.provenance, response.outcomes.as_slice());
         let is_own = action.board() == Some(self.id.as_str());
         let is_listed = matches!(&self.goal, Goal::Undo(entries) if entries.contains(&entry.index));
         if is_listed {
             if !(is_own || self.board.pardon(action)) || outcomes.iter().all(Result::is_err) {
                 return Err(self.cannot_undo(entry.index));
             }
-            self.check_extent(entry.index, import, outcomes.len());
-
+            if let (None, scores @ 2..) = (provenance.import, outcomes.len()) {
+                self.conflicts
+                    .push(format!("entry {} has {scores} scores, and all of them go", entry.index));
+            }
             self.undone.insert(entry.index);
-            self.undone_imports.extend(import);
         }
-        if is_listed || is_own && import.is_some_and(|it| self.undone_imports.contains(&it)) {
-            self.undone_scores +=
-                outcomes.iter().flatten().count().min(action.scores().len()) as u64;
+        let counted = outcomes.iter().flatten().count().min(action.scores().len()) as u64;
+        if is_own && self.undoes_import(entry.index, provenance, counted) || is_listed {
+            self.undone_scores += counted;
             return Ok(());
         }
-        self.kept_imports.applied(state, entry, logged, response)?;
         match (&self.goal, action, response.outcome()) {
             (Goal::At(_), ..) => {}
             // The last board of that name is wanted, as if the source had reached this far.
@@ -228,51 +233,6 @@ impl Observer for Rebuild {
 
     fn undecided(&mut self, entry: EntryId, logged: &Logged<'_>) {
         self.board.follow_undecided(entry, logged);
-    }
-}
-
-/// The first entry that counted of each import into a board.
-struct Imports {
-    board: BoardId,
-    first: BTreeMap<NonZeroU64, u64>,
-}
-
-impl Imports {
-    /// Replays up to an index from the last base but one: an import may be under way at the last.
-    fn replay(&mut self, source: &Source, index: u64) -> Result<Replay, Failure> {
-        let Some(span) = source.manifest.span_with(index) else { return Replay::at(source, index) };
-        let bases = source.manifest.bases.iter().rev().map(|it| it.index);
-        let mut bases = bases.filter(|it| (span.start.index..=index).contains(it));
-        let last = bases.next().unwrap_or(index);
-        let mut run_from = |base| {
-            let mut replay = Replay::at(source, base)?;
-            replay.run(source, span, index, Some(self)).map(|()| replay)
-        };
-        // Damage in log that the restore does not need must not prevent it.
-        bases.next().and_then(|it| run_from(it).ok()).map_or_else(|| run_from(last), Ok)
-    }
-}
-
-impl Observer for Imports {
-    fn applied(
-        &mut self,
-        _: &Leaderboard,
-        entry: EntryId,
-        logged: &Logged<'_>,
-        response: &Response,
-    ) -> Result<(), Failure> {
-        if let Some(import) = logged.command.provenance.import
-            && logged.command.action.board() == Some(self.board.as_str())
-            && !response.replayed
-            && response.outcomes.as_slice().iter().any(Result::is_ok)
-        {
-            self.first.entry(import).or_insert(entry.index);
-        }
-        Ok(())
-    }
-
-    fn gap(&mut self, _: EntryId, _: EntryId) -> Result<(), Failure> {
-        Ok(())
     }
 }
 
