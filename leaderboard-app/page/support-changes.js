@@ -12,6 +12,9 @@ import { howToWrite, number, parseScore, plural, scoreText } from "./words.js";
 /** @import { Question } from "./support-dialog.js" */
 
 const NAME_BYTES_MAX = 128;
+const SEALED_MAX = 3;
+const CORRECTING = "A correction gives the score a new time and a new place among ties, so hide it instead if "
+  + "you may want it back.";
 const HIDING = "Nothing is deleted, and new scores count out of sight. You can undo this, except in a "
   + "season that is sealed meanwhile.";
 const UNHIDING = "If an open ranking is full, its last player drops out.";
@@ -89,11 +92,14 @@ function correct(profile, score, text = scoreText(score.score, score)) {
     body: [
       paragraph`This changes only ${where(score)}.${metadata && " The score keeps its metadata."}${
         isHidden(score) && " It stays hidden."}`,
-      field.node, preview, effect("stays", "The same score stays in", same),
+      field.node, preview, note(CORRECTING), effect("stays", "The same score stays in", same),
     ],
     verb: "Correct the score",
     async run(write) {
-      if (!Number.isSafeInteger(value())) throw field.invalid(howToWrite(score));
+      if (!Number.isSafeInteger(value())) {
+        preview.value = ""; // The error says the same.
+        throw field.invalid(howToWrite(score));
+      }
       if (value() === score.score) throw field.invalid("That is the present score.");
       const path = route(["boards", board, "players", "-"], { player, season });
       const body = `{"score":${value()},"metadata":${metadata ?? null}}`;
@@ -195,7 +201,8 @@ export function hidePlayer(profile) {
     verb: "Hide the player",
     async run(write) {
       await write({ method: "PUT", path: route(["hidden", "-"], { player }), body: reason.body() });
-      return phrase`${who(profile)} is hidden.`;
+      const sealed = await sealedWords(player, "Still ranked in sealed seasons", (it) => !isHidden(it));
+      return phrase`${who(profile)} is hidden.${sealed}`;
     },
   };
 }
@@ -218,9 +225,28 @@ export function unhidePlayer(profile) {
     verb: "Unhide the player",
     async run(write) {
       await write({ method: "DELETE", path: route(["hidden", "-"], { player }) });
-      return phrase`${who(profile)} is no longer hidden.`;
+      const sealed = await sealedWords(player, "Scores that were hidden at their seal stay hidden", isHidden);
+      return phrase`${who(profile)} is no longer hidden.${sealed}`;
     },
   };
+}
+
+/**
+ * The newest sealed scores that a change has not reached. A seal may have come while the question
+ * was open, so this reads again. The change has been made even if that fails.
+ * @param {string} player
+ * @param {string} heading
+ * @param {(score: Score) => boolean} stays
+ */
+async function sealedWords(player, heading, stays) {
+  const profile = await readProfile(player).catch(() => undefined);
+  if (profile === undefined) return " Sealed seasons do not change.";
+  const scores = profile.scores.filter((it) => !isUnsealed(it) && stays(it));
+  scores.sort((one, other) => (other.time_ms ?? 0) - (one.time_ms ?? 0));
+  const newest = scores.slice(0, SEALED_MAX).map((it, at) =>
+    phrase`${at > 0 && ", "}${where(it)}${!isHidden(it) && ` (rank ${number(it.rank)})`}`);
+  return scores.length > 0 && element("strong", {}, ` ${heading}: `, ...newest,
+    scores.length > SEALED_MAX && `, and ${number(scores.length - SEALED_MAX)} more`, ".");
 }
 
 /**

@@ -129,7 +129,10 @@ export function start(refresh) {
  */
 export function textField(id, label, value = "") {
   const input = element("input", { id, value, type: "text", autocomplete: "off", dir: "auto" });
-  input.addEventListener("input", () => input.removeAttribute("aria-invalid"));
+  input.addEventListener("input", () => {
+    if (input.ariaInvalid) setText(byId("confirm-error"), "");
+    input.removeAttribute("aria-invalid");
+  });
   /** @param {string} why */
   const invalid = (why) => {
     input.ariaInvalid = "true";

@@ -8,6 +8,7 @@ import { duration, number, scoreText, setText, visible } from "./words.js";
 /** @import { Hiding, Params, Person, Ranking, Score } from "./support-api.js" */
 
 const calendar = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "short" });
+const zonedCalendar = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "long" });
 
 /** @param {Params} params The address of a view. */
 export const address = (params) => `#${query(params)}`;
@@ -48,11 +49,14 @@ export const note = (...words) => element("p", { class: "sub" }, ...words);
 export const badge = (standing) => element("span", { class: `badge ${standing.toLowerCase()}` }, standing);
 
 /** @param {number | undefined} ms Shown in the reader's time zone. */
-export function moment(ms) {
+export function moment(ms, format = calendar) {
   const date = new Date(ms ?? NaN);
   if (Number.isNaN(date.getTime())) return "";
-  return element("time", { datetime: date.toISOString(), title: date.toString() }, calendar.format(date));
+  return element("time", { datetime: date.toISOString(), title: date.toString() }, format.format(date));
 }
+
+/** @param {number} ms Names the time zone, because staff pass a deadline on to others. */
+export const deadline = (ms) => moment(ms, zonedCalendar);
 
 /** @param {number} ms */
 const timeLeft = (ms) => (ms > Date.now() ? `in ${duration(ms - Date.now())}` : "any moment now");

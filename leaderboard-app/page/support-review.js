@@ -6,7 +6,7 @@ import { Failure, read, route } from "./support-api.js";
 import { scoreButtons } from "./support-changes.js";
 import { actionButton, pose, textField } from "./support-dialog.js";
 import {
-  address, badge, effect, hiddenNote, isHidden, moment, note, playerLink, seasonLabel, stateWords,
+  address, badge, deadline, effect, hiddenNote, isHidden, moment, note, playerLink, seasonLabel, stateWords,
   title, where, whoExactly,
 } from "./support-parts.js";
 import { number, plural, scoreText } from "./words.js";
@@ -127,7 +127,7 @@ function head(review) {
       title(where(review)),
       element("p", { class: "state" }, stateWords(review)),
       note(plural(of, "ranked player", "ranked players"), review.hidden.length > 0 && ", hidden ones below"),
-      state !== "sealed" && sealAt !== undefined && note("Final on ", moment(sealAt))),
+      state !== "sealed" && sealAt !== undefined && note("Final on ", deadline(sealAt))),
     state === "ended" && element("div", { class: "actions" },
       actionButton("seal", "Seal now", season, question), given() && note("Needs an admin’s key")));
 }

@@ -55,14 +55,14 @@ pub mod model {
     pub use crate::board_rules::RulesChange;
     pub use crate::hiding::{HIDDEN_PLAYERS_MAX, HiddenBy, Hiding, REASON_BYTES_MAX};
     pub use crate::idempotency::watermarks::Since;
-    pub use crate::leaderboard::audit::Auditor;
+    pub use crate::leaderboard::audit::{Auditor, NewSeal};
     pub use crate::leaderboard::detached::DetachedBoard;
     pub use crate::log::batch::{EntryId, LogBatch};
     pub use crate::log::codec::Logged;
     pub use crate::log::model::{ALL_TIME_ONLY, Action, Command, Provenance, RestoreStep};
     pub use crate::log::response::{Outcomes, Response};
     pub use crate::outcome::{Applied, Outcome, Refusal};
-    pub use crate::ranking::names::{DISPLAY_NAME_BYTES_MAX, Matches};
+    pub use crate::ranking::names::{DISPLAY_NAME_BYTES_MAX, Matches, fold_name};
     pub use crate::ranking::standings::Record;
     pub use crate::snapshot::read::TooLarge;
     pub use crate::staging::part_metadata;

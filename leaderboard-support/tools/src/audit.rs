@@ -2,16 +2,16 @@
 
 use std::time::UNIX_EPOCH;
 
-use leaderboard_app_state::board::{Board, Season};
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{Action, Auditor, Logged, Response};
-use raft_grpc::{AppliedEntry, LogIndex};
+use leaderboard_app_state::model::{Action, Auditor, Logged, NewSeal, Response};
+use raft_grpc::{AppliedEntry, LogIndex, Timestamp};
 
 use crate::output::table::format_timestamp;
 
 pub(crate) mod changes;
 
-use changes::{Summary, describe, is_routine};
+pub use changes::format_score;
+use changes::{Summary, describe, describe_automatic_seal, is_routine};
 
 /// Log filters depend on this name.
 pub const LOG_TARGET: &str = "leaderboard_app::audit";
@@ -34,6 +34,11 @@ impl AuditLog {
                 .as_millis(),
         }
     }
+
+    /// A starting node cannot know which entries it has logged before, and must lose no line.
+    fn replay_of(&self, time: Timestamp) -> Option<String> {
+        (u128::from(time.0) < self.started_ms).then(|| format_timestamp(time.0))
+    }
 }
 
 impl Auditor for AuditLog {
@@ -50,9 +55,7 @@ impl Auditor for AuditLog {
             && !is_routine(&command)
             && let Some(change) = describe(before.as_ref(), state, &command.action, &response)
         {
-            // A starting node cannot know which entries it has logged before, and must lose no line.
-            let time = entry.timestamp.0;
-            let replay_of = (u128::from(time) < self.started_ms).then(|| format_timestamp(time));
+            let replay_of = self.replay_of(entry.timestamp);
             let (key, board) = (command.provenance.key_name, command.action.board());
             let index = entry.position.index.0;
             tracing::info!(target: LOG_TARGET, key, board, index, replay_of, "{change}");
@@ -60,14 +63,16 @@ impl Auditor for AuditLog {
         response
     }
 
-    fn sealed_with_banned(
-        &self,
-        index: LogIndex,
-        board: Board<'_>,
-        season: Season<'_>,
-        players: &[&str],
-    ) {
-        let (board, season, index) = (board.id().as_str(), season.name(), index.0);
+    fn sealed(&self, state: &Leaderboard, seal: NewSeal<'_>, index: LogIndex, time: Timestamp) {
+        let (board, season, index) = (seal.board.id().as_str(), seal.season.name(), index.0);
+        if seal.is_automatic {
+            let (change, replay_of) = (describe_automatic_seal(season), self.replay_of(time));
+            tracing::info!(target: LOG_TARGET, board, index, replay_of, "{change}");
+        }
+        let players = state.banned_winners(seal.season.scores());
+        if players.is_empty() {
+            return;
+        }
         tracing::warn!(
             target: LOG_TARGET, board, season, index, ?players,
             "a season is sealed with banned players near its top: check before you pay prizes"

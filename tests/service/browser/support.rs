@@ -18,6 +18,7 @@ macro_rules! tests {
 
 pub(super) const TESTS: &[(&str, Test)] = tests![
     Studio cheater_hidden_in_grace_period_is_not_sealed,
+    Studio hiding_just_after_seal_names_rank_that_stays,
     Studio wrongly_hidden_player_gets_same_rank_back,
     Studio correction_that_meets_newer_score_asks_again,
     Studio ban_names_its_effects_before_it_has_them,
@@ -59,7 +60,21 @@ async fn cheater_hidden_in_grace_period_is_not_sealed(page: &Page, studio: &Stud
     confirm(page).await?;
     page.wait_for("#view:not(:has([data-action])) #review[data-state=sealed]").await?;
     assert_eq!(studio.winners("monza").await?, ["u2", "u3", "u4"]);
-    Ok(())
+    page.click("#views [href$=hidden]").await?;
+    page.click("[data-action=unhide]").await?;
+    confirm(page).await?;
+    page.wait_for_text("#outcome", "Kenji is no longer hidden. Scores that were hidden").await
+}
+
+async fn hiding_just_after_seal_names_rank_that_stays(page: &Page, studio: &Studio) -> Result<()> {
+    studio.end_spring("monza").await?;
+    open_desk(page, studio, "player=u1").await?;
+    page.click("[data-action=hide]").await?;
+    page.fill("#reason", "Cut the chicane").await?;
+    studio.send("POST", "boards/monza/seasons/Spring:seal", &json!({})).await?;
+    confirm(page).await?;
+    let told = "Kenji is hidden. Still ranked in sealed seasons: monza · Spring (rank 1).";
+    page.wait_for_text("#outcome", told).await
 }
 
 async fn wrongly_hidden_player_gets_same_rank_back(page: &Page, studio: &Studio) -> Result<()> {
@@ -89,6 +104,9 @@ async fn correction_that_meets_newer_score_asks_again(page: &Page, studio: &Stud
     page.click("[data-season=all] [data-action=correct]").await?;
     page.fill("#new-score", "1:72").await?;
     page.wait_for_text("#preview", "Write a time like").await?;
+    page.click("#go").await?;
+    page.wait_for_text("#confirm-error", "Write a time like").await?;
+    page.wait_for("#confirm:has(#preview:empty)").await?;
     page.fill("#new-score", "1:12.350").await?;
     page.wait_for_text("#preview", "1:20.000 → 1:12.350").await?;
     // JavaScript's numbers cannot hold this id.

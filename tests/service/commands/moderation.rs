@@ -160,6 +160,7 @@ fn conditional_correction_keeps_newer_score() {
     desk.admin("submit laps u2 1:10.000");
     let told = desk.refused("players set laps u2 1:15.000 --if-score 1:12.350");
     assert_in_order(&told, &["--if-score does not match"]);
+    assert_in_order(&told, &["a score of 1:10.000 (stored as 70000)"]);
     let told = desk.moderator("players set laps u2 1:15.000 --if-score 1:10.000");
     assert_eq!(told, "u2 has 1:15.000, rank 3 of 3\n");
 }
@@ -211,7 +212,9 @@ fn seal_with_banned_winner_warns_with_and_without_terminal() {
     assert_in_order(&desk.moderator("seasons review laps spring"), &["banned, ranked", warning]);
     let screen = desk.on_terminal("seasons seal laps spring", "\n", 1);
     assert_in_order(&screen, &[warning, "players hide", "Type its name"]);
-    assert_in_order(&desk.admin("seasons seal laps spring"), &[warning, "banned players: u1"]);
+    let told = desk.admin("seasons seal laps spring");
+    assert_in_order(&told, &[warning, "banned players: u1"]);
+    assert!(!told.contains("players hide"), "{told}");
 }
 
 #[test]
@@ -335,4 +338,40 @@ fn moderators_change_is_logged_with_key_and_index() {
     desk.moderator("players hide u1 --reason speedhack");
     let line = desk.node.wait_for_log("speedhack");
     assert!(["INFO", "u1", "moderate", "index"].iter().all(|it| line.contains(it)), "{line}");
+}
+
+#[test]
+fn hiding_and_unhiding_after_seals_list_newest_rows_that_stay() {
+    let desk = Desk::start();
+    desk.moderator("players hide u2 --reason odd");
+    for season in 1..=6 {
+        desk.admin(&format!("boards set laps --season s{season} --seal-after 0s"));
+        desk.admin("submit laps u1 0:09.000");
+    }
+    let told = desk.moderator("players hide u1 --reason odd");
+    assert_in_order(&told, &["u1 is hidden", "ranks stay", "s5", "1 of 1", "s1", "and 1 more"]);
+    assert!(!told.contains("s6") && !told.contains("spring"), "{told}");
+    assert_eq!(desk.moderator("players unhide u1"), "u1 is unhidden on 1 board\n");
+    assert_in_order(&desk.moderator("players unhide u2"), &["hidden at their seal", "spring"]);
+}
+
+#[test]
+fn display_name_with_odd_spaces_or_turkish_i_is_found() {
+    let desk = Desk::start();
+    for (name, typed) in
+        [("Big  Bob", "big bob"), ("Big\u{a0}Bob", "big  bob"), ("İpek", "ipek"), ("Işık", "İşik")]
+    {
+        desk.on_terminal(&format!("players name u2 '{name}'"), "", 0);
+        assert_in_order(&desk.on_terminal(&format!("players find '{typed}'"), "", 0), &["u2"]);
+        let told = desk.on_terminal(&format!("players ban --yes '{typed}'"), "", 1);
+        assert_in_order(&told, &["display name of", "u2"]);
+    }
+}
+
+#[test]
+fn key_sign_with_empty_board_prefix_is_refused() {
+    let words = ["key", "sign", "--token-keys", "keys", "--player", "a", "--board-prefix", ""];
+    let done = leaderboard_command(&words).output().unwrap();
+    assert_eq!(done.status.code(), Some(2));
+    assert_in_order(&String::from_utf8_lossy(&done.stderr), &["would match every board"]);
 }

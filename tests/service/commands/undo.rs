@@ -304,3 +304,18 @@ fn restore_through_empty_node_is_refused() {
     let restore = format!("backup restore-board archive b --endpoints {endpoints}");
     studio.fails(&restore, 0, 1, "does not know its cluster");
 }
+
+#[test]
+fn seal_by_rule_is_in_log_and_history() {
+    let mut studio = Studio::open();
+    studio.ok("boards set b --season autumn --seal-after 1s");
+    let logged = studio.node.wait_for_log("automatically");
+    let line = studio.change("sealed the season summer automatically");
+    assert!(line["board"] == "b" && line["key"].is_null(), "{line}");
+    let parts = ["summer", r#"board="b""#, &format!("index={}", line["index"])];
+    assert!(parts.iter().all(|it| logged.contains(it)), "{logged}");
+    for (filter, seals) in [("--board b", 2), ("--board default", 0), ("--player ann", 0)] {
+        let history = studio.ok(&format!("backup history archive {filter}"));
+        assert_eq!(history.matches("sealed").count(), seals, "{history}");
+    }
+}

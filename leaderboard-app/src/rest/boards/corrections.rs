@@ -13,6 +13,7 @@ use leaderboard_app_state::encoding::digest::Digest;
 use leaderboard_app_state::log::condition::Condition;
 use leaderboard_app_state::model::{Action, Applied, Refusal};
 use leaderboard_app_state::types::{BoardId, Player, Score};
+use leaderboard_app_tools::audit::format_score;
 use raft_grpc::Consistency;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -88,7 +89,10 @@ fn expect_score(
     let scores = season.map_or(board.all_time(), Season::scores);
     let detail = match scores.record_of(player.as_str()).map(|it| it.place.score) {
         score if score == expected => return Ok(scores.score_digest(player.as_str())),
-        Some(score) => format!("The player has a score of {score}."),
+        Some(score) => match format_score(Some(board), score) {
+            shown if shown == score.to_string() => format!("The player has a score of {score}."),
+            shown => format!("The player has a score of {shown} (stored as {score})."),
+        },
         None => "The player has no score.".to_owned(),
     };
     Err(Veto {

@@ -55,7 +55,7 @@ enum KeyCommand {
         )]
         boards: Vec<String>,
         /// Allow all boards whose names begin like this; can be repeated
-        #[arg(long = "board-prefix", value_name = "PREFIX")]
+        #[arg(long = "board-prefix", value_name = "PREFIX", value_parser = parse_prefix)]
         board_prefixes: Vec<String>,
         /// Allow no scores
         #[arg(long)]
@@ -124,4 +124,11 @@ fn random_secret(prefix: &str) -> Result<String, String> {
 
 fn parse_name(text: &str) -> Result<String, String> {
     validate_name(text).map(str::to_owned).map_err(str::to_owned)
+}
+
+fn parse_prefix(prefix: &str) -> Result<String, &'static str> {
+    match prefix {
+        "" => Err("an empty prefix would match every board"),
+        _ => Ok(prefix.to_owned()),
+    }
 }

@@ -216,6 +216,8 @@ impl PlayerToken {
             Err("needs its `exp` in seconds, not milliseconds")
         } else if claims.nbf.is_some_and(|begin| begin > now + CLOCK_SKEW) {
             Err("is not valid yet (`nbf`)")
+        } else if claims.board_prefixes.iter().flatten().any(String::is_empty) {
+            Err("has an empty string in `board_prefixes`, which would match every board")
         } else {
             Ok(Self { claims, key })
         }

@@ -6,11 +6,12 @@ use std::ops::Bound;
 use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
-use raft_state_machine::{AppliedEntry, LogIndex};
+use raft_state_machine::{AppliedEntry, LogIndex, Timestamp};
 
 use super::Leaderboard;
-use crate::board::{Board, Season};
+use crate::board::{Board, Season, SeasonAction};
 use crate::log::codec;
+use crate::log::model::Action;
 use crate::log::response::Response;
 
 /// An observer of all entries but submissions, and of seals.
@@ -18,14 +19,20 @@ pub trait Auditor: Debug + Send + Sync + RefUnwindSafe {
     /// Calls [`Leaderboard::apply_entry`] once, and changes nothing else.
     fn apply(&self, state: &mut Leaderboard, entry: &AppliedEntry) -> Response;
 
-    /// The entry has sealed a season that has these banned players near its top.
-    fn sealed_with_banned(
-        &self,
-        index: LogIndex,
-        board: Board<'_>,
-        season: Season<'_>,
-        players: &[&str],
-    );
+    /// The entry with this index and time has sealed a season.
+    fn sealed(&self, state: &Leaderboard, seal: NewSeal<'_>, index: LogIndex, time: Timestamp);
+}
+
+/// A season that has just been sealed.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct NewSeal<'a> {
+    /// Its board.
+    pub board: Board<'a>,
+    /// The season.
+    pub season: Season<'a>,
+    /// Whether the board's rules sealed it, and no request. Any entry can bring that time.
+    pub is_automatic: bool,
 }
 
 impl Leaderboard {
@@ -45,22 +52,33 @@ impl Leaderboard {
         }
     }
 
-    /// Reports the seals of an entry that concerns this board, or all of them.
-    pub(super) fn audit_seals(&self, board: Option<&str>, index: LogIndex) {
-        let Some(auditor) = self.auditor.as_ref().filter(|_| self.bans.len() > 0) else { return };
-        let bound = board.map_or(Bound::Unbounded, Bound::Included);
-        for (_, board) in
-            self.boards.range::<str, _>((bound, bound)).filter(|it| it.1.last_seal == index)
-        {
-            let board = board.view(&self.names);
-            for season in
-                board.seasons().filter(|it| it.seal().is_some_and(|seal| seal.index == index))
-            {
-                let players = self.banned_winners(season.scores());
-                if !players.is_empty() {
-                    auditor.sealed_with_banned(index, board, season, &players);
-                }
-            }
+    pub(super) fn audit_seals(&self, action: &Action<'_>, index: LogIndex, time: Timestamp) {
+        if let Some(auditor) = &self.auditor {
+            self.new_seals(action, index).for_each(|seal| auditor.sealed(self, seal, index, time));
         }
+    }
+
+    /// The seals of the entry that was applied last, which has this action and index.
+    #[doc(hidden)]
+    pub fn new_seals<'a>(
+        &'a self,
+        action: &'a Action<'_>,
+        index: LogIndex,
+    ) -> impl Iterator<Item = NewSeal<'a>> {
+        let requested = match *action {
+            Action::ChangeSeason { season, action: SeasonAction::Seal, .. } => Some(season),
+            _ => None,
+        };
+        let bound = action.board().map_or(Bound::Unbounded, Bound::Included);
+        let boards = self.boards.range::<str, _>((bound, bound));
+        boards.filter(move |it| it.1.last_seal == index).flat_map(move |(_, board)| {
+            let board = board.view(&self.names);
+            let is_new = move |it: &Season<'_>| it.seal().is_some_and(|seal| seal.index == index);
+            board.seasons().filter(is_new).map(move |season| NewSeal {
+                board,
+                season,
+                is_automatic: requested != Some(season.name()),
+            })
+        })
     }
 }

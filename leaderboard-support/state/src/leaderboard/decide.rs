@@ -107,7 +107,7 @@ impl Leaderboard {
         let mut outcomes = self.execute(&command.action, *version, by);
         self.update_display_names(command, &mut outcomes, by);
         self.update_stagings(&command.action, &outcomes, by);
-        self.audit_seals(command.action.board(), by.index);
+        self.audit_seals(&command.action, by.index, timestamp);
         outcomes
     }
 

@@ -19,7 +19,7 @@ mod display;
 
 pub(crate) use display::DisplayName;
 #[doc(hidden)]
-pub use display::{DISPLAY_NAME_BYTES_MAX, Matches};
+pub use display::{DISPLAY_NAME_BYTES_MAX, Matches, fold_name};
 
 /// A name of up to 16 bytes, padded with zeros, which no name contains; or [`IS_LONG`] for a
 /// longer name. So most names are found with a single access to memory.

@@ -51,7 +51,9 @@ pub(crate) fn board_of<'s>(state: &'s Leaderboard, action: &Action<'_>) -> Optio
     state.board(&BoardId::new(action.board()?).ok()?)
 }
 
-pub(crate) fn format_score(board: Option<Board<'_>>, score: Score) -> String {
+/// The score as the board shows it.
+#[must_use]
+pub fn format_score(board: Option<Board<'_>>, score: Score) -> String {
     board.map(|it| ScoreStyle::of(it.extra_rules())).unwrap_or_default().format(score.get())
 }
 
@@ -97,6 +99,10 @@ pub(crate) fn describe(
     let changes: Vec<_> =
         [change].into_iter().filter(|it| !it.is_empty()).chain(discarded).collect();
     (!changes.is_empty()).then(|| changes.join(", "))
+}
+
+pub(crate) fn describe_automatic_seal(season: &str) -> String {
+    format!("sealed the season {} automatically", quote(season))
 }
 
 fn describe_moderation(

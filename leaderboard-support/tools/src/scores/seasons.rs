@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use http::Method;
 use serde::Deserialize;
 
-use super::input::{confirm, parse_name};
+use super::input::{confirm, is_interactive, parse_name};
 use super::requests::{board_path, from_json, new_idempotency_key, percent_encode, resolve_season};
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
@@ -139,8 +139,8 @@ pub(crate) async fn seasons(args: &SeasonsArgs) -> Result<(), Failure> {
         SeasonsCommand::Reopen(which) => (which, "reopen", "is open"),
     };
     let season = &resolve_season(&client, board, season).await?;
-    if matches!(args.what, SeasonsCommand::Seal { .. }) {
-        review::warn_before_seal(&client, board, season).await?;
+    if let SeasonsCommand::Seal { yes, .. } = args.what {
+        review::warn_before_seal(&client, board, season, !yes && is_interactive()).await?;
     }
     if matches!(args.what, SeasonsCommand::Seal { yes: false, .. }) {
         confirm(season, &format!("This seals {season}: nobody can ever correct or reopen it."))?;

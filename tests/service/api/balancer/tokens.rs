@@ -271,6 +271,7 @@ async fn expired_unsigned_or_foreign_token_is_rejected() {
         (token_with("exp", Value::Null), "needs"),
         (token_with("sub", Value::Null), "needs"),
         (token_with("boards", Value::Null), "needs"),
+        (token_with("board_prefixes", json!(["cu", ""])), "would match every board"),
         (token_with("more", json!("x".repeat(8 << 10))), "8 KiB"),
         (unsigned, "not a signed JWT"),
         ("..".to_owned(), "not a signed JWT"),

@@ -100,12 +100,12 @@ impl Names {
         let number = self.intern(player);
         if let Some(old) = self.texts.display_name(number) {
             old.hash(player, |bytes| self.display_digest.remove(bytes));
-            self.display_index.remove(search_key(&fold_case(old.text), number));
+            self.display_index.remove(search_key(&fold_name(old.text), number));
         }
         let mut stored = String::new();
         if let Some(name) = name {
             self.add_to_display_digest(player, name);
-            self.display_index.insert(search_key(&fold_case(name.text), number));
+            self.display_index.insert(search_key(&fold_name(name.text), number));
             stored = [if name.is_claim { "c" } else { "s" }, name.text].concat();
         }
         self.texts.display.replace(number, &stored);
@@ -122,7 +122,7 @@ impl Names {
         text: &str,
         order: impl Fn(u32) -> Option<T>,
     ) -> Matches<'_> {
-        let (wanted, by_id) = (fold_case(text), self.number_of(text));
+        let (wanted, by_id) = (fold_name(text), self.number_of(text));
         let mut found = Vec::from_iter(by_id.and_then(|player| Some((0, order(player)?, player))));
         let equal = [search_key(&wanted, 0), search_key(&wanted, u32::MAX)];
         let longer = [padded_key(&wanted, 0), padded_key(&wanted, u8::MAX)];
@@ -135,7 +135,7 @@ impl Names {
             found.extend(candidates.filter(|key| Some(key.player) != by_id).filter_map(
                 |Key { player, .. }| {
                     let (order, name) =
-                        (order(player)?, fold_case(self.texts.display_name(player)?.text));
+                        (order(player)?, fold_name(self.texts.display_name(player)?.text));
                     (name.strip_prefix(&wanted)?.is_empty() == (class == 1))
                         .then_some((class, order, player))
                 },
@@ -146,9 +146,22 @@ impl Names {
     }
 }
 
-/// By way of capitals, so that `ß` finds `SS`, and `σ` finds `ς`.
-fn fold_case(name: &str) -> String {
-    name.chars().flat_map(char::to_uppercase).flat_map(char::to_lowercase).collect()
+/// A name as searches compare it. Only the index holds this, and no digest or snapshot does.
+#[must_use]
+pub fn fold_name(name: &str) -> String {
+    let mut folded = String::with_capacity(name.len());
+    // By way of capitals, so that `ß` finds `SS`, `σ` finds `ς`, and `i` finds `ı`.
+    for letter in name.chars().flat_map(char::to_uppercase).flat_map(char::to_lowercase) {
+        let letter = if letter.is_whitespace() { ' ' } else { letter };
+        // The lower case of `İ` is `i` and a combining dot.
+        if !matches!(
+            (folded.chars().next_back(), letter),
+            (Some(' '), ' ') | (Some('i'), '\u{307}')
+        ) {
+            folded.push(letter);
+        }
+    }
+    folded
 }
 
 /// A key that sorts as the first bytes of the name do, followed by `padding`.

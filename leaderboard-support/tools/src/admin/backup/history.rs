@@ -11,12 +11,15 @@ use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::model::{
     ALL_TIME_ONLY, Action, Applied, EntryId, Logged, Outcome, Refusal, Response,
 };
+use raft_grpc::LogIndex;
 use serde_json::{Value, json};
 
 use crate::archive::point::{Point, format_gap};
 use crate::archive::replay::{Observer, Replay};
 use crate::archive::source::Source;
-use crate::audit::changes::{Summary, board_of, describe, format_score, is_routine};
+use crate::audit::changes::{
+    Summary, board_of, describe, describe_automatic_seal, format_score, is_routine,
+};
 use crate::exit::{FAILED, Failure};
 use crate::output::table::{format_table, format_timestamp, or_dash};
 use crate::output::text::{pluralize, quote_if_needed as quote};
@@ -166,6 +169,9 @@ impl Observer for History<'_> {
             };
             self.lines[*at].change = format!("imported {}{only}", pluralize(*scores, "score"));
         }
+        if player.is_none() {
+            self.add_automatic_seals(state, entry, action);
+        }
         if self.lines.len() > LINES_MAX {
             let message = format!("there is more: go on with --since {}", entry.index + 1);
             return Err(Failure { exit_code: FAILED, message });
@@ -176,6 +182,18 @@ impl Observer for History<'_> {
     fn gap(&mut self, from: EntryId, to: EntryId) -> Result<(), Failure> {
         print_progress(&format_gap(from, to));
         Ok(())
+    }
+}
+
+impl History<'_> {
+    fn add_automatic_seals(&mut self, state: &Leaderboard, entry: EntryId, action: &Action<'_>) {
+        for seal in state.new_seals(action, LogIndex(entry.index)).filter(|it| it.is_automatic) {
+            let board = seal.board.id().as_str();
+            if self.args.board.as_deref().is_none_or(|wanted| wanted == board) {
+                let change = describe_automatic_seal(seal.season.name());
+                self.lines.push(Line { entry, key: None, board: Some(board.to_owned()), change });
+            }
+        }
     }
 }
 

@@ -1,12 +1,14 @@
 //! `leaderboard players hide`, `unhide` and `hidden`: moderation that can be undone.
 
+use std::cmp::Reverse;
+
 use clap::Args;
 use http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::change::{report, row_path, send};
-use super::profile::{Profile, player_path, scores_table};
+use super::profile::{Profile, ProfileScore, player_path, scores_table};
 use crate::client::Client;
 use crate::exit::Failure;
 use crate::output::table::{format_table, format_timestamp, or_dash};
@@ -14,8 +16,11 @@ use crate::output::text::pluralize;
 use crate::output::{Output, print_json, print_line, print_progress};
 use crate::scores::input::parse_name;
 use crate::scores::requests::{
-    fetch_all_pages, fetch_optional, from_raw_json, player_query, resolve_season, to_json_line,
+    fetch_all_pages, from_raw_json, player_query, resolve_season, to_json_line,
 };
+
+/// How many sealed rows a message lists.
+const SEALED_MAX: usize = 5;
 
 /// A player, or some of the player's rows.
 #[derive(Clone, Debug, Args)]
@@ -55,6 +60,9 @@ impl TargetArgs {
         let (path, body) = (self.path(client).await?, json!({ "reason": reason }));
         let answer = send(client, Method::PUT, &path, Some(body), &self.player).await?;
         report(output, &answer, &format!("{} is hidden {}", self.player, self.extent(&answer)));
+        let mut ranked = self.fetch_scores(client).await;
+        ranked.retain(|it| it.is_sealed() && !it.is_hidden());
+        self.warn_of_sealed("these ranks stay, because their seasons are sealed", ranked);
         Ok(())
     }
 
@@ -62,12 +70,10 @@ impl TargetArgs {
         let path = self.path(client).await?;
         let answer = send(client, Method::DELETE, &path, None, &self.player).await?;
         report(output, &answer, &format!("{} is unhidden {}", self.player, self.extent(&answer)));
+        let hidden = self.fetch_scores(client).await.into_iter().filter(ProfileScore::is_hidden);
+        let (sealed, scores): (Vec<_>, Vec<_>) = hidden.partition(ProfileScore::is_sealed);
+        self.warn_of_sealed("these scores were hidden at their seal, and stay hidden", sealed);
         // A row can be hidden for several causes, and this has lifted only one.
-        let profile = fetch_optional(client, &player_path(&self.player)).await;
-        let Ok(Some(Profile { mut scores, .. })) = profile else { return Ok(()) };
-        scores.retain(|it| {
-            it.can_be_unhidden() && self.board.as_ref().is_none_or(|board| it.is_on(board))
-        });
         if !scores.is_empty() {
             print_progress(&format!(
                 "These scores stay hidden. `players unhide` lifts (player) without --board, and \
@@ -76,6 +82,31 @@ impl TargetArgs {
             ));
         }
         Ok(())
+    }
+
+    /// The rows after the change, since a seal may have come just before it. The change has been
+    /// made, so a failed read does not fail the command.
+    async fn fetch_scores(&self, client: &Client) -> Vec<ProfileScore> {
+        let answer = fetch_all_pages(client, &player_path(&self.player), "scores").await;
+        let Ok(Profile { mut scores, .. }) = answer.and_then(|it| from_raw_json(&it)) else {
+            print_progress("sealed seasons do not change: check them with `players show`");
+            return Vec::new();
+        };
+        scores.retain(|it| self.board.as_ref().is_none_or(|board| it.is_on(board)));
+        scores
+    }
+
+    fn warn_of_sealed(&self, warning: &str, mut scores: Vec<ProfileScore>) {
+        // A change of one season is refused if that is sealed, and promises nothing about others.
+        if scores.is_empty() || self.season.is_some() {
+            return;
+        }
+        scores.sort_by_key(|it| Reverse(it.time_ms));
+        let (newest, older) = scores.split_at(scores.len().min(SEALED_MAX));
+        print_progress(&format!("warning: {warning}:\n{}", scores_table(newest)));
+        if !older.is_empty() {
+            print_progress(&format!("and {} more: `players show` lists all", older.len()));
+        }
     }
 
     async fn path(&self, client: &Client) -> Result<String, Failure> {

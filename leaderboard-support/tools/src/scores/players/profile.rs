@@ -33,7 +33,7 @@ pub(super) struct ProfileScore {
     score: i64,
     rank: u64,
     of: u64,
-    time_ms: Option<u64>,
+    pub(super) time_ms: Option<u64>,
     hidden_by: Vec<String>,
     hiding: Option<Hiding>,
 }
@@ -85,9 +85,12 @@ pub(super) fn scores_table(scores: &[ProfileScore]) -> String {
 }
 
 impl ProfileScore {
-    /// Whether the row is hidden and can still be shown.
-    pub(super) fn can_be_unhidden(&self) -> bool {
-        !self.hidden_by.is_empty() && self.state != "sealed"
+    pub(super) const fn is_hidden(&self) -> bool {
+        !self.hidden_by.is_empty()
+    }
+
+    pub(super) fn is_sealed(&self) -> bool {
+        self.state == "sealed"
     }
 
     pub(super) fn is_on(&self, board: &str) -> bool {

@@ -1,6 +1,7 @@
 //! Finds players by display name, and catches a display name that is given in place of an id.
 
 use http::Method;
+use leaderboard_app_state::model::fold_name;
 use serde::Deserialize;
 use unicode_normalization::UnicodeNormalization as _;
 
@@ -57,7 +58,7 @@ pub(super) async fn check_id(client: &Client, given: &str, advice: &str) -> Resu
     let Some(Matches { players, .. }) = found else { return Ok(()) };
     let (same_id, mut namesakes): (Vec<_>, Vec<_>) =
         players.into_iter().partition(|it| it.player.nfc().eq(given.nfc()));
-    let fold = |name: &str| name.to_uppercase().to_lowercase().nfc().collect::<String>();
+    let fold = |name: &str| fold_name(name).nfc().collect::<String>();
     namesakes.retain(|it| it.display_name.as_deref().is_some_and(|name| fold(name) == fold(given)));
     if namesakes.is_empty() {
         return Ok(());

@@ -66,7 +66,7 @@ pub(super) async fn review(
     if !review.rows.is_empty() || !review.hidden.is_empty() {
         print_line(&review.table(ScoreStyle::fetch(client, board).await));
     }
-    review.warn_of_bans();
+    review.warn_of_bans(true);
     Ok(())
 }
 
@@ -75,10 +75,11 @@ pub(super) async fn warn_before_seal(
     client: &Client,
     board: &str,
     season: &str,
+    can_decline: bool,
 ) -> Result<(), Failure> {
     let path = review_path(board, season, WINNERS);
     if let Some(review) = fetch_optional::<Review>(client, &path).await? {
-        review.warn_of_bans();
+        review.warn_of_bans(can_decline);
     }
     Ok(())
 }
@@ -108,14 +109,18 @@ impl Review {
         format_table(&head, &rows.collect::<Vec<_>>())
     }
 
-    fn warn_of_bans(&self) {
+    fn warn_of_bans(&self, can_still_hide: bool) {
         for row in self.rows.iter().filter(|row| row.banned && self.state != "sealed") {
             let Some(player) = &row.player else { continue };
+            let advice = can_still_hide.then(|| {
+                let command = hide_command(player, &self.board, &self.season);
+                format!(". To hide that score before the seal:\n  {command}")
+            });
             print_progress(&format!(
-                "warning: {} is banned, and has rank {}. To hide that score before the seal:\n  {}",
+                "warning: {} is banned, and has rank {}{}",
                 player_label(player, row.display_name.as_deref()),
                 row.rank,
-                hide_command(player, &self.board, &self.season)
+                advice.unwrap_or_default()
             ));
         }
     }

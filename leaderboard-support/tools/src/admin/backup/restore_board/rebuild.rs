@@ -134,8 +134,8 @@ impl Rebuild {
             self.conflicts.push(format!(
                 "the import of entry {index} began earlier, and {} of it would stay: \
                  `leaderboard backup history` has its first index, if the archive reaches back that far",
- pluralize(offset - undone, "score")
- ));
+                pluralize(offset - undone, "score")
+            ));
         }
         self.undone_imports.insert(import, offset.max(undone).saturating_add(counted));
         true
