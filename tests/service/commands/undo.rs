@@ -319,3 +319,28 @@ fn seal_by_rule_is_in_log_and_history() {
         assert_eq!(history.matches("sealed").count(), seals, "{history}");
     }
 }
+
+#[test]
+fn restore_to_before_correction_of_hidden_score_needs_force() {
+    let studio = Studio::open();
+    studio.ok(
+        "submit b ann 9000; players hide ann --board b --reason why; boards set b --capacity 9",
+    );
+    let index = &studio.change("changed capacity from null to 9")["index"];
+    studio.ok("players set b ann 6; players unhide ann --board b");
+    studio.fails(
+        &format!("backup restore-board archive b --at {index} --replace"),
+        0,
+        1,
+        "uncorrected: 1",
+    );
+}
+
+#[test]
+fn hidden_player_in_copy_to_other_cluster_needs_force() {
+    let mut studio = Studio::open();
+    studio.ok("players hide ann --reason why; backup save b.backup");
+    studio.backup = None;
+    (studio.node, studio.at) = start_single_node(&studio.dir.path().join("other"));
+    studio.fails("backup restore-board b.backup b --as moved", 0, 1, "hidden players");
+}

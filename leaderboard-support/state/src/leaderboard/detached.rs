@@ -44,6 +44,10 @@ pub struct DetachedBoard {
     pardoned: BTreeSet<String>,
     /// The players whose last hiding is undone.
     unhidden: BTreeSet<String>,
+    /// The players with a later correction that the board lacks.
+    uncorrected: BTreeSet<String>,
+    /// How often a score of one of them was unhidden afterwards.
+    exposed: u64,
 }
 
 impl DetachedBoard {
@@ -64,6 +68,8 @@ impl DetachedBoard {
             displaced: 0,
             pardoned: BTreeSet::new(),
             unhidden: BTreeSet::new(),
+            uncorrected: BTreeSet::new(),
+            exposed: 0,
         }
     }
 
@@ -101,6 +107,17 @@ impl DetachedBoard {
         }
         let (by, action, mut bans) =
             (context_of(cluster, entry), &logged.command.action, cluster.bans.clone());
+        if !self.merges && action.board() == Some(self.id.as_str()) && response.outcome().is_ok() {
+            match action {
+                Action::SetScore { score, .. } => {
+                    drop(self.uncorrected.insert(score.player.to_owned()))
+                }
+                Action::UnhideScores { player, .. } => {
+                    self.exposed += u64::from(self.uncorrected.contains(*player))
+                }
+                _ => {}
+            }
+        }
         match action {
             Action::Ban { player } => self.pardoned.retain(|it| it != player),
             Action::HidePlayer { player, .. } => self.unhidden.retain(|it| it != player),
@@ -181,6 +198,7 @@ impl DetachedBoard {
         let counts = [
             ("the restored rules refuse later scores or changes", self.refused),
             ("players go because another player has got their name", self.displaced),
+            ("scores that were corrected and then unhidden come back uncorrected", self.exposed),
         ];
         let mut conflicts: Vec<_> = counts
             .iter()
@@ -299,16 +317,17 @@ pub(super) fn later_changes<'a>(
         | Action::TrimKeys { .. }
         | Action::RaiseVersion => false,
     };
-    let mut action = reaches.then(|| action.clone());
-    // On a board from the past, an alias such as `week` would mean another season.
-    if let Some(
-        Action::HideScores { season: Some(season), .. }
-        | Action::UnhideScores { season: Some(season), .. },
-    ) = &mut action
-        && let Some(live) = live.filter(|_| !merges)
-        && let Some(meant) = live.open.iter().find(|it| it.matches_name_or_alias(season))
+    Vec::from_iter(reaches.then(|| resolve_alias(action.clone(), live.filter(|_| !merges))))
+}
+
+/// On a board from the past, an alias such as `week` would mean another season than on the `live` one.
+fn resolve_alias<'a>(mut action: Action<'a>, live: Option<&'a BoardState>) -> Action<'a> {
+    if let Action::HideScores { season: Some(season), .. }
+    | Action::UnhideScores { season: Some(season), .. } = &mut action
+        && let Some(meant) =
+            live.and_then(|it| it.open.iter().find(|it| it.matches_name_or_alias(season)))
     {
         *season = &meant.name;
     }
-    Vec::from_iter(action)
+    action
 }

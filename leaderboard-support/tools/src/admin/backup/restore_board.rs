@@ -126,8 +126,10 @@ pub(super) async fn run(args: &RestoreBoardArgs) -> Result<(), Failure> {
         );
     }
     let forces = args.force || *target.name != args.board; // A copy takes nothing away.
+    // In another cluster, even a copy may show players who are hidden in its own.
+    let force = args.force || forces && own.is_some();
     let id = target
-        .step(json!({ "step": "begin", "replace": replaces, "merge": merges, "force": forces }))
+        .step(json!({ "step": "begin", "replace": replaces, "merge": merges, "force": force }))
         .await?;
     let staged = async {
         if let Some(cluster) = own {

@@ -115,7 +115,7 @@ impl Rebuild {
         let mut summary =
             format!("{} is restored {what}: {players}, {seasons}", sanitize(name.as_str()));
         if !self.undone_imports.is_empty() && self.conflicts.is_empty() {
-            summary += "\nTo count the same file after all, delete FILE.import if it exists, and import with --again.";
+            summary += "\nTo count the same file after all, check that none of its scores is left, delete FILE.import if it exists, and import with --again.";
         }
         Ok((self.board.parts(name), summary))
     }
@@ -131,11 +131,17 @@ impl Rebuild {
         };
         let offset = provenance.import_offset.unwrap_or(undone);
         if offset > undone {
+            let missed = pluralize(offset - undone, "score");
             self.conflicts.push(format!(
-                "the import of entry {index} began earlier, and {} of it would stay: \
-                 `leaderboard backup history` has its first index, if the archive reaches back that far",
-                pluralize(offset - undone, "score")
+                "the import of entry {index} began earlier, and {missed} of it would stay: \
+                 `leaderboard backup history` has its first index, if the archive reaches back that far"
             ));
+        } else if offset < undone {
+            self.conflicts
+                .push(format!("entry {index} is of another run of the import, and goes too"));
+        } else if undone == 0 && provenance.import_offset.is_none() {
+            self.conflicts
+                .push(format!("entry {index} has no Import-Offset: earlier parts may stay"));
         }
         self.undone_imports.insert(import, offset.max(undone).saturating_add(counted));
         true
