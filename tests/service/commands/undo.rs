@@ -343,4 +343,20 @@ fn hidden_player_in_copy_to_other_cluster_needs_force() {
     studio.backup = None;
     (studio.node, studio.at) = start_single_node(&studio.dir.path().join("other"));
     studio.fails("backup restore-board b.backup b --as moved", 0, 1, "hidden players");
+    studio.ok("players name ann Ann; players hide ann --reason why; backup restore-board b.backup b --as moved");
+    assert!(!studio.ok("export moved").contains("ann"));
+}
+
+#[test]
+fn restore_to_before_correction_of_hidden_and_renamed_player_needs_force() {
+    let studio = Studio::open();
+    studio.ok("submit b ann 9000; players hide ann --reason why; boards set b --capacity 9");
+    let index = &studio.change("changed capacity from null to 9")["index"];
+    studio.ok("players unhide ann; players rename ann anna; players set b anna 6");
+    studio.fails(
+        &format!("backup restore-board archive b --at {index} --replace"),
+        0,
+        1,
+        "uncorrected: 1",
+    );
 }

@@ -2,7 +2,6 @@
 //! request may never learn its outcome.
 
 use std::fmt::Debug;
-use std::ops::Bound;
 use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
@@ -69,9 +68,14 @@ impl Leaderboard {
             Action::ChangeSeason { season, action: SeasonAction::Seal, .. } => Some(season),
             _ => None,
         };
-        let bound = action.board().map_or(Bound::Unbounded, Bound::Included);
-        let boards = self.boards.range::<str, _>((bound, bound));
-        boards.filter(move |it| it.1.last_seal == index).flat_map(move |(_, board)| {
+        let (one, all) = match (action, action.board()) {
+            (_, Some(board)) => (self.boards.get(board), None),
+            // A game may send this at every login, and it touches no board.
+            (Action::SetDisplayName { .. }, None) => (None, None),
+            (_, None) => (None, Some(self.boards.values())),
+        };
+        let boards = one.into_iter().chain(all.into_iter().flatten());
+        boards.filter(move |it| it.last_seal == index).flat_map(move |board| {
             let board = board.view(&self.names);
             let is_new = move |it: &Season<'_>| it.seal().is_some_and(|seal| seal.index == index);
             board.seasons().filter(is_new).map(move |season| NewSeal {

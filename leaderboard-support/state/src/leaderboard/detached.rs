@@ -14,7 +14,7 @@ use raft_state_machine::{LogIndex, Timestamp};
 
 use super::Leaderboard;
 use crate::bans::Bans;
-use crate::board::{ApplyContext, Board, BoardState, Season, SeasonAction};
+use crate::board::{ApplyContext, Board, BoardState, Season, SeasonAction, Submission};
 use crate::hiding::HiddenPlayers;
 use crate::log::batch::EntryId;
 use crate::log::codec::Logged;
@@ -46,8 +46,8 @@ pub struct DetachedBoard {
     unhidden: BTreeSet<String>,
     /// The players with a later correction that the board lacks.
     uncorrected: BTreeSet<String>,
-    /// How often a score of one of them was unhidden afterwards.
-    exposed: u64,
+    /// The players who were unhidden later, or a score of whom was.
+    shown_again: BTreeSet<String>,
 }
 
 impl DetachedBoard {
@@ -69,7 +69,7 @@ impl DetachedBoard {
             pardoned: BTreeSet::new(),
             unhidden: BTreeSet::new(),
             uncorrected: BTreeSet::new(),
-            exposed: 0,
+            shown_again: BTreeSet::new(),
         }
     }
 
@@ -107,16 +107,11 @@ impl DetachedBoard {
         }
         let (by, action, mut bans) =
             (context_of(cluster, entry), &logged.command.action, cluster.bans.clone());
-        if !self.merges && action.board() == Some(self.id.as_str()) && response.outcome().is_ok() {
-            match action {
-                Action::SetScore { score, .. } => {
-                    drop(self.uncorrected.insert(score.player.to_owned()))
-                }
-                Action::UnhideScores { player, .. } => {
-                    self.exposed += u64::from(self.uncorrected.contains(*player))
-                }
-                _ => {}
-            }
+        if !self.merges
+            && action.board().is_none_or(|it| it == self.id.as_str())
+            && response.outcome().is_ok()
+        {
+            self.note_moderation(action);
         }
         match action {
             Action::Ban { player } => self.pardoned.retain(|it| it != player),
@@ -140,6 +135,27 @@ impl DetachedBoard {
             {
                 self.redo(&change, logged.version, by);
             }
+        }
+    }
+
+    /// A board that does not merge follows an unhiding, but not the correction that made it safe.
+    fn note_moderation(&mut self, action: &Action<'_>) {
+        match *action {
+            Action::SetScore { score: Submission { player, .. }, .. }
+            | Action::RemoveFromSeason { player, .. } => {
+                self.uncorrected.insert(player.to_owned());
+            }
+            Action::UnhideScores { player, .. } | Action::UnhidePlayer { player } => {
+                self.shown_again.insert(player.to_owned());
+            }
+            Action::RenamePlayer { player, to } => {
+                for players in [&mut self.uncorrected, &mut self.shown_again] {
+                    if players.remove(player) {
+                        players.insert(to.to_owned());
+                    }
+                }
+            }
+            _ => {}
         }
     }
 
@@ -198,7 +214,10 @@ impl DetachedBoard {
         let counts = [
             ("the restored rules refuse later scores or changes", self.refused),
             ("players go because another player has got their name", self.displaced),
-            ("scores that were corrected and then unhidden come back uncorrected", self.exposed),
+            (
+                "scores that were corrected and unhidden may come back uncorrected",
+                self.uncorrected.intersection(&self.shown_again).count() as u64,
+            ),
         ];
         let mut conflicts: Vec<_> = counts
             .iter()

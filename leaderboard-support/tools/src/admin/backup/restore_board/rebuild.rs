@@ -8,6 +8,7 @@ use leaderboard_app_state::model::{
     Action, Applied, DetachedBoard, EntryId, Logged, Provenance, Response,
 };
 use leaderboard_app_state::types::BoardId;
+use raft_grpc::LogIndex;
 
 use crate::archive::point::{Point, format_gap, format_moment};
 use crate::archive::replay::{Observer, Replay};
@@ -143,7 +144,7 @@ impl Rebuild {
             self.conflicts
                 .push(format!("entry {index} has no Import-Offset: earlier parts may stay"));
         }
-        self.undone_imports.insert(import, offset.max(undone).saturating_add(counted));
+        self.undone_imports.insert(import, offset.saturating_add(counted));
         true
     }
 
@@ -175,9 +176,8 @@ impl Observer for Rebuild {
             if !(is_own || self.board.pardon(action)) || outcomes.iter().all(Result::is_err) {
                 return Err(self.cannot_undo(entry.index));
             }
-            if let (None, scores @ 2..) = (provenance.import, outcomes.len()) {
-                self.conflicts
-                    .push(format!("entry {} has {scores} scores, and all of them go", entry.index));
+            if provenance.import.is_none() {
+                self.conflicts.extend(unexpected_scores(state, action, entry.index));
             }
             self.undone.insert(entry.index);
         }
@@ -239,6 +239,17 @@ impl Observer for Rebuild {
 
     fn undecided(&mut self, entry: EntryId, logged: &Logged<'_>) {
         self.board.follow_undecided(entry, logged);
+    }
+}
+
+/// The conflict if an entry, which is no part of an import, has scores that its line in the history does not show.
+fn unexpected_scores(state: &Leaderboard, action: &Action<'_>, index: u64) -> Option<String> {
+    match action.scores().len() {
+        0 => None,
+        1 => state.new_seals(action, LogIndex(index)).next().map(|_| {
+            format!("entry {index} is a player's score, which goes; its automatic seal stays")
+        }),
+        scores => Some(format!("entry {index} has {scores} scores, and all of them go")),
     }
 }
 
