@@ -151,10 +151,16 @@ async fn compare_speed(options: &Options) -> Result<(), Failure> {
     report::print_head();
     let time = Duration::from_secs(options.seconds);
     for row in rows {
-        let able: Vec<&Side> = sides.iter().filter(|side| side.supports(row.work)).collect();
+        let is_lone_writer =
+            |side: &&Side| side.name == side::VALKEY && (row.work, row.clients) == (Work::Write, 1);
+        let (unable, able): (Vec<_>, Vec<_>) =
+            sides.iter().filter(|side| side.supports(row.work)).partition(is_lone_writer);
         let measure = async |at: usize| Pass::measure(able[at], row, time).await;
         let passes = in_turn(options.passes, able.len(), measure).await?;
         report::print(&row.name(), &able.into_iter().zip(passes).collect::<Vec<_>>());
+        for side in unable {
+            println!("{}  {}: {}", row.name(), side.name, valkey::LONE_WRITER);
+        }
     }
     Ok(())
 }

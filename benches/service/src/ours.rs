@@ -25,6 +25,8 @@ pub struct Setup {
     /// The link from the balancer to nodes 1 and 2.
     pub to_far_nodes: Option<Link>,
     pub node_options: Vec<String>,
+    /// A command and its options, under which each process runs.
+    pub wrapper: Vec<String>,
 }
 
 /// Starts the nodes and the balancer.
@@ -50,6 +52,10 @@ pub async fn start(
         members.collect::<Vec<_>>().join(",")
     };
     let mut servers = Servers::none();
+    let mut launch = |name: &str, arguments: &[String]| {
+        let words = [&setup.wrapper[..], &[program.display().to_string()], arguments].concat();
+        servers.start(name, Path::new(&words[0]), &words[1..], dir)
+    };
     for at in 0..3 {
         let data = dir.join(format!("node-{}", at + 1));
         let arguments = [
@@ -62,11 +68,11 @@ pub async fn start(
             format!("--http-peers={}", list(&http_peers)),
         ];
         let arguments = [&arguments[..], &setup.node_options].concat();
-        servers.start(&format!("node-{}", at + 1), program, &arguments, dir)?;
+        launch(&format!("node-{}", at + 1), &arguments)?;
     }
     let nodes = http_peers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     let arguments = ["balancer".into(), format!("--listen={listen}"), format!("--nodes={nodes}")];
-    servers.start("balancer", program, &arguments, dir)?;
+    launch("balancer", &arguments)?;
     listens(listen).await?;
     Ok((servers, Endpoints { balancer: listen, nodes: http.to_vec(), _relays: relays }))
 }
@@ -117,6 +123,14 @@ impl Connection {
             return Err(format!("{path} is answered with {status}").into());
         }
         Ok(String::from_utf8_lossy(&self.answer).into_owned())
+    }
+
+    /// Adds to the score of a player.
+    pub async fn vote(&mut self, name: &str, score: u64) -> Result<(), Failure> {
+        match self.exchange(vote(name, score).as_bytes()).await? {
+            200 => Ok(()),
+            status => Err(format!("a vote is answered with {status}").into()),
+        }
     }
 
     /// Asks for a transfer of leadership to this node, which may fail.
@@ -177,6 +191,10 @@ fn post(path: &str, json: &str) -> String {
     )
 }
 
+fn vote(name: &str, score: u64) -> String {
+    post("/add_vote", &format!("{{\"player\":\"{name}\",\"score\":{score}}}"))
+}
+
 fn batch() -> String {
     let score = |_| {
         let (player, score) = (fastrand::u64(..BATCH_PLAYERS), fastrand::u32(1..100));
@@ -188,8 +206,8 @@ fn batch() -> String {
 impl Client for Connection {
     async fn run_load(&mut self, work: Work, name: &str) -> Result<(), Failure> {
         let request = match work {
-            Work::Write => post("/add_vote", &format!("{{\"player\":\"{name}\",\"score\":1}}")),
-            Work::Lift => post("/add_vote", &format!("{{\"player\":\"{name}\",\"score\":{LIFT}}}")),
+            Work::Write => vote(name, 1),
+            Work::Lift => vote(name, LIFT),
             Work::Top => {
                 format!("GET /v1/boards/default/top?n={TOP_ROWS} HTTP/1.1\r\nhost: bench\r\n\r\n")
             }

@@ -52,10 +52,14 @@ impl Servers {
         self.logs.iter().map(|log| Ok(fs::read_to_string(log)?.matches(text).count())).sum()
     }
 
+    /// The process ids, in the order of their starts.
+    pub fn ids(&self) -> Vec<u32> {
+        self.children.iter().filter_map(|(_, child)| child.id()).collect()
+    }
+
     /// The processor time of each process, in the order of their starts.
     pub fn processor_times(&self) -> Vec<Duration> {
-        let ids = self.children.iter().filter_map(|(_, child)| child.id());
-        ids.map(|id| processor_time(id).unwrap_or_default()).collect()
+        self.ids().into_iter().map(|id| processor_time(id).unwrap_or_default()).collect()
     }
 
     /// The resident memory of each process in MiB, now and at its peak. It falls with each snapshot.

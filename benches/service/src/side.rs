@@ -109,8 +109,9 @@ impl Side {
                 Endpoint::Balancer(to) => {
                     clients.push(Connection::Ours(ours::Connection::open(*to).await?))
                 }
-                Endpoint::Valkey(to) => clients
-                    .push(Connection::Valkey(valkey::Connection::open(*to, count > 1).await?)),
+                Endpoint::Valkey(to) => {
+                    clients.push(Connection::Valkey(valkey::Connection::open(*to).await?))
+                }
                 Endpoint::Etcd(members) => clients
                     .extend(etcd::clients(members, count).await?.into_iter().map(Connection::Etcd)),
             }

@@ -11,6 +11,10 @@ use crate::load::{Client, Failure, LIFT, TOP_ROWS, Work};
 use crate::ours::connect;
 use crate::servers::{Servers, free_addresses, listens};
 
+/// Why a single writer would measure a timer, and not Valkey.
+pub const LONE_WRITER: &str = "not measured: a replica often answers WAITAOF before its sync, and reports \
+    the sync only for another client's WAITAOF, or after a second";
+
 /// Starts Valkey, and waits for both replicas. Returns the address of the primary.
 pub async fn start(program: &Path, dir: &Path) -> Result<(Servers, SocketAddr), Failure> {
     let addresses = free_addresses(3)?;
@@ -34,8 +38,7 @@ pub async fn start(program: &Path, dir: &Path) -> Result<(Servers, SocketAddr), 
         listens(address).await?;
     }
     let request = command(&["SET", "ready", "1"]) + &command(&["WAITAOF", "1", "2", "30000"]);
-    if Connection::open(primary, false).await?.exchange(&request, 2).await? != b"*2\r\n:1\r\n:2\r\n"
-    {
+    if Connection::open(primary).await?.exchange(&request, 2).await? != b"*2\r\n:1\r\n:2\r\n" {
         return Err("the replicas of Valkey do not follow".into());
     }
     Ok((servers, primary))
@@ -45,14 +48,11 @@ pub async fn start(program: &Path, dir: &Path) -> Result<(Servers, SocketAddr), 
 pub struct Connection {
     stream: TcpStream,
     answer: Vec<u8>,
-    /// Sends a write and its `WAITAOF` together. The replicas then answer before they have synced,
-    /// and again for another client's `WAITAOF`, or else after a second: a lone client must not.
-    pipelines: bool,
 }
 
 impl Connection {
-    pub async fn open(to: SocketAddr, pipelines: bool) -> Result<Self, Failure> {
-        Ok(Self { stream: connect(to).await?, answer: Vec::new(), pipelines })
+    pub async fn open(to: SocketAddr) -> Result<Self, Failure> {
+        Ok(Self { stream: connect(to).await?, answer: Vec::new() })
     }
 
     /// Sends `count` commands at once and reads all their replies. Returns the last one.
@@ -115,12 +115,7 @@ impl Client for Connection {
                 let write = command(&["ZINCRBY", "board", &points, name]);
                 // The primary and at least one replica have synced.
                 let wait = command(&["WAITAOF", "1", "1", "0"]);
-                let synced = if self.pipelines {
-                    self.exchange(&(write + &wait), 2).await?
-                } else {
-                    self.exchange(&write, 1).await?;
-                    self.exchange(&wait, 1).await?
-                };
+                let synced = self.exchange(&(write + &wait), 2).await?;
                 matches!(synced, b"*2\r\n:1\r\n:1\r\n" | b"*2\r\n:1\r\n:2\r\n")
             }
             Work::Read => {

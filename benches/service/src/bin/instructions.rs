@@ -1,0 +1,178 @@
+//! Counts the instructions in user space that a request costs each process, with callgrind, and fails
+//! if they exceed the record in `instructions.txt`.
+//!
+//! The count depends on the size of batches, and so on timing. To fix that size, the clients send in
+//! waves: the balancer is stopped until all requests of a wave are in its sockets.
+
+use std::fmt::Write as _;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use clap::Parser;
+use futures_util::future::{join, join_all};
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
+use service_bench::load::{self, Client as _, Failure, Work};
+use service_bench::ours::{self, Connection, Setup};
+
+const RECORD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/instructions.txt");
+
+/// By how much a count may exceed its record, because runs differ.
+const TOLERANCE: f64 = 0.02;
+
+/// Few enough that no request counts as slow under callgrind, which would make the balancer poll.
+/// A multiple of three, so that each node gets the same number of reads.
+const CLIENTS: usize = 24;
+const WAVES: usize = 50;
+
+/// Each count is the median of so many.
+const PASSES: usize = 5;
+
+const WORKS: [(&str, Work); 3] =
+    [("write", Work::Write), ("rank", Work::Read), ("top-100", Work::Top)];
+const PROCESSES: [&str; 4] = ["balancer", "leader", "follower-1", "follower-2"];
+
+/// Instructions for each request and process. Needs valgrind, and an idle machine.
+#[derive(Parser)]
+struct Options {
+    /// The program, built with `--profile dist`
+    #[arg(default_value = "../../target/dist/leaderboard")]
+    leaderboard: PathBuf,
+    /// Make the counts the new record
+    #[arg(long)]
+    record: bool,
+    /// Where the profiles go, for `callgrind_annotate`
+    #[arg(long, default_value = "../target/callgrind")]
+    profiles: PathBuf,
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<(), Failure> {
+    let options = Options::parse();
+    let table = measure(&options).await?;
+    if options.record {
+        return Ok(fs::write(RECORD, table)?);
+    }
+    let record = fs::read_to_string(RECORD)?;
+    let mut is_within = true;
+    for (name, _) in WORKS {
+        let ratio = total(&table, name)? / total(&record, name)?;
+        println!("{name}: {ratio:.3} of the record");
+        is_within &= ratio <= 1.0 + TOLERANCE;
+    }
+    let advice = "above the record: see the profiles, or accept the cost with --record";
+    if is_within { Ok(()) } else { Err(advice.into()) }
+}
+
+fn total(table: &str, name: &str) -> Result<f64, Failure> {
+    let last = table.lines().find_map(|line| line.strip_prefix(name)?.split(' ').next_back());
+    Ok(last.ok_or(format!("there is no count for {name}"))?.parse()?)
+}
+
+/// Prints the table line by line, and returns it.
+async fn measure(options: &Options) -> Result<String, Failure> {
+    fs::metadata(&options.leaderboard)
+        .map_err(|why| format!("{}: {why}", options.leaderboard.display()))?;
+    fs::create_dir_all(&options.profiles)?;
+    let dir = tempfile::tempdir_in(&options.profiles)?;
+    let output = format!("--callgrind-out-file={}/%p", dir.path().display());
+    let setup = Setup {
+        wrapper: ["env", "LEADERBOARD_THREADS=1", "valgrind", "--tool=callgrind", &output]
+            .map(String::from)
+            .into(),
+        // Heartbeats cost by the second, not by the request.
+        node_options: ["--election-timeout=4s", "--heartbeat-interval=1s"].map(String::from).into(),
+        ..Setup::default()
+    };
+    let (servers, endpoints) = ours::start(&options.leaderboard, dir.path(), &setup).await?;
+    let leader = ours::leader(endpoints.nodes[0]).await?;
+    let ids = [3, leader - 1, leader % 3, (leader + 1) % 3].map(|at| servers.ids()[at]);
+    let clients = join_all((0..CLIENTS).map(|_| Connection::open(endpoints.balancer))).await;
+    let clients = clients.into_iter().collect::<Result<_, _>>()?;
+    let mut cluster =
+        Cluster { ids, clients, dice: fastrand::Rng::with_seed(0), dumps: 0, dir: dir.path() };
+    // Creates the players, and outlasts the slow start of the nodes.
+    cluster.send_waves(Work::Write, 5 * WAVES).await?;
+
+    let mut table = print_row("", PROCESSES.into_iter().chain(["all"]));
+    for (name, work) in WORKS {
+        cluster.send_waves(work, 5).await?;
+        let mut passes = Vec::new();
+        for _ in 0..PASSES {
+            passes.push(cluster.count(work).await?);
+        }
+        passes.sort_by_key(|pass| pass.iter().map(|it| it.0).sum::<usize>());
+        let median = &passes[PASSES / 2];
+        for (process, (_, profile)) in PROCESSES.iter().zip(median) {
+            fs::rename(profile, options.profiles.join(format!("{name}.{process}")))?;
+        }
+        let counts = median.iter().map(|it| it.0);
+        table += &print_row(name, counts.clone().chain([counts.sum()]));
+    }
+    Ok(table)
+}
+
+fn print_row(name: &str, cells: impl Iterator<Item = impl std::fmt::Display>) -> String {
+    let mut row = format!("{name:8}");
+    for cell in cells {
+        let _ = write!(row, "{cell:>12}");
+    }
+    println!("{row}");
+    row + "\n"
+}
+
+struct Cluster<'a> {
+    /// In the order of [`PROCESSES`].
+    ids: [u32; 4],
+    clients: Vec<Connection>,
+    dice: fastrand::Rng,
+    dumps: usize,
+    dir: &'a Path,
+}
+
+impl Cluster<'_> {
+    async fn send_waves(&mut self, work: Work, waves: usize) -> Result<(), Failure> {
+        let balancer = Pid::from_raw(self.ids[0].try_into()?).ok_or("no process id")?;
+        for _ in 0..waves {
+            kill_process(balancer, Signal::STOP)?;
+            waitpid(Some(balancer), WaitOptions::UNTRACED)?;
+            let requests = self.clients.iter_mut().map(|client| {
+                let name = load::name(work, &mut self.dice);
+                async move { client.run_load(work, &name).await }
+            });
+            let (answers, resumed) =
+                join(join_all(requests), async { kill_process(balancer, Signal::CONT) }).await;
+            resumed?;
+            answers.into_iter().collect::<Result<(), _>>()?;
+        }
+        Ok(())
+    }
+
+    /// For each process, the instructions of one request, and the file with their profile.
+    async fn count(&mut self, work: Work) -> Result<Vec<(usize, PathBuf)>, Failure> {
+        self.tell_callgrind("zero")?;
+        self.send_waves(work, WAVES).await?;
+        self.tell_callgrind("dump")?;
+        self.dumps += 1;
+        let read = |id| -> Result<_, Failure> {
+            let file = self.dir.join(format!("{id}.{}", self.dumps));
+            let profile = fs::read_to_string(&file)?;
+            let total = profile.lines().rev().find_map(|line| line.strip_prefix("totals: "));
+            let total: usize = total.ok_or("a profile has no total")?.parse()?;
+            Ok((total / (WAVES * CLIENTS), file))
+        };
+        self.ids.iter().map(read).collect()
+    }
+
+    fn tell_callgrind(&self, order: &str) -> Result<(), Failure> {
+        for id in self.ids {
+            let output = Command::new("vgdb")
+                .args([&format!("--pid={id}"), "--max-invoke-ms=10", order])
+                .output()?;
+            if !output.status.success() {
+                return Err(String::from_utf8_lossy(&output.stderr).into());
+            }
+        }
+        Ok(())
+    }
+}
