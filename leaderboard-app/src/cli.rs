@@ -196,8 +196,7 @@ fn run(args: &[OsString], launcher: Option<PathBuf>) -> ExitCode {
     }
     match &mut cli.command {
         Command::Node(node) => open_files::fit_connection_limit(&mut node.args.connections_max, 1),
-        // A client that follows a stream needs a connection to a node too.
-        Command::Balancer(it) => open_files::fit_connection_limit(&mut it.args.connections_max, 2),
+        Command::Balancer(it) => open_files::fit_balancer_limit(&mut it.args.connections_max),
         Command::Client(command) if command.opens_many_files() => open_files::raise_limit(),
         _ => {}
     }

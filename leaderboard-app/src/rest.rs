@@ -9,17 +9,19 @@ use std::sync::Arc;
 
 use ::metrics::Counter;
 use http::header::{ALLOW, AUTHORIZATION, CACHE_CONTROL, X_CONTENT_TYPE_OPTIONS};
-use http::{HeaderName, HeaderValue, Method, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
+use hyper::body::Body as _;
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::headers::{
-    COALESCE_BY, COALESCE_BY_VALUE, IDEMPOTENCY_REPLAYED, RAFT_ADDRESS, RAFT_CLUSTER, RAFT_LEADER,
-    RAFT_NODE, REQUEST_ID,
+    COALESCE_BY, COALESCE_BY_VALUE, IDEMPOTENCY_REPLAYED, JOIN, RAFT_ADDRESS, RAFT_CLUSTER,
+    RAFT_LEADER, RAFT_NODE, REQUEST_ID, SHARED_STREAM,
 };
 use leaderboard_app_http::protection::{
-    Caller, Guard, PlayerToken, Requirement, Scope, preflight_response,
+    Caller, Guard, PlayerToken, Requirement, Reservation, Scope, Usage, preflight_response,
 };
 use leaderboard_app_http::{request_id, routes};
+use raft_grpc::NodeId;
 use tokio::time::Instant;
 use tracing::{Instrument as _, debug, debug_span};
 
@@ -48,6 +50,8 @@ const ACCEPT_PATCH: HeaderName = HeaderName::from_static("accept-patch");
 /// The routes, and what all responses have in common.
 pub(crate) struct Rest {
     api: Arc<Api>,
+    /// This node's number.
+    node: HeaderValue,
     routes: Routes,
     meters: RequestMetrics,
     guard: Arc<Guard>,
@@ -81,7 +85,13 @@ impl Rest {
         // Registers both metrics, so that they are exported before the first event.
         idempotent_replay_counter().increment(0);
         events::subscriber_gauge().increment(0.0);
-        Self { api, routes: routes(), meters: RequestMetrics::new(), guard }
+        Self {
+            node: api.node.get().into(),
+            api,
+            routes: routes(),
+            meters: RequestMetrics::new(),
+            guard,
+        }
     }
 
     /// Returns a refusal if this client may not open a multiplexed connection.
@@ -101,7 +111,7 @@ impl Rest {
     }
 
     /// Answers one request from `peer`.
-    pub(crate) async fn handle(&self, mut request: Request, peer: IpAddr) -> Response {
+    pub(crate) async fn handle(self: Arc<Self>, mut request: Request, peer: IpAddr) -> Response {
         let begin = Instant::now();
         let id = request_id::get_or_assign(request.headers_mut());
         let observed_key = support::facts::report_request(request.headers());
@@ -114,12 +124,15 @@ impl Rest {
         let (key, scope) = (request.headers().get(AUTHORIZATION).cloned(), route.scope(method));
         let admitted = self.admit(&mut request, route, peer);
         let token = admitted.as_ref().ok().cloned().flatten();
-        let admitted = admitted.and_then(|_| self.check_origin(&request, scope));
-        let response = match admitted {
+        let mut reservation = None;
+        let answering = admitted.and_then(|_| {
+            self.check_origin(&request, scope)?;
+            reservation = self.reserve(&request, route, peer, token.as_deref())?;
+            self.routes.dispatch(&self.api, route, request)
+        });
+        let response = match answering {
             _ if visit.is_preflight() => Ok(preflight_response()),
-            Ok(()) => {
-                self.routes.dispatch(&self.api, route, request).instrument(span.clone()).await
-            }
+            Ok(answering) => answering.instrument(span.clone()).await,
             Err(problem) => Err(problem),
         };
         let leader = self.api.raft.leader();
@@ -128,24 +141,12 @@ impl Rest {
             response =
                 events::end_stream_when(response, self.guard.wait_revoked(token, key, scope));
         }
+        if let Some(reservation) = reservation {
+            response.extensions_mut().insert(reservation);
+        }
         let status = response.status();
         let headers = response.headers_mut();
-        headers.insert(RAFT_NODE, self.api.node.get().into());
-        if let Some(leader) = leader {
-            headers.insert(RAFT_LEADER, leader.get().into());
-        }
-        if (status == StatusCode::MISDIRECTED_REQUEST || route.pattern == routes::READYZ.pattern)
-            && let Some(id) = self.api.cluster_id()
-        {
-            headers.insert(RAFT_CLUSTER, id.clone());
-            headers.extend(self.api.http_address.clone().map(|own| (RAFT_ADDRESS, own)));
-            if !self.guard.has_rate_limit() {
-                headers.insert(COALESCE_BY, COALESCE_BY_VALUE.clone());
-            }
-        }
-        if status == StatusCode::METHOD_NOT_ALLOWED {
-            headers.insert(ALLOW, self.routes.allow_header(route));
-        }
+        self.set_node_headers(headers, route, status, leader);
         if is_patch && status == StatusCode::UNSUPPORTED_MEDIA_TYPE {
             headers.insert(ACCEPT_PATCH, HeaderValue::from_static("application/json"));
         }
@@ -160,6 +161,51 @@ impl Rest {
         debug!(parent: &span, status = response.status().as_u16(), "answered");
         self.meters.record(route, response.status(), begin.elapsed());
         response
+    }
+
+    fn set_node_headers(
+        &self,
+        headers: &mut HeaderMap,
+        route: &routes::Path,
+        status: StatusCode,
+        leader: Option<NodeId>,
+    ) {
+        headers.insert(RAFT_NODE, self.node.clone());
+        if let Some(leader) = leader {
+            headers.insert(
+                RAFT_LEADER,
+                if leader == self.api.node { self.node.clone() } else { leader.get().into() },
+            );
+        }
+        if (status == StatusCode::MISDIRECTED_REQUEST || route.pattern == routes::READYZ.pattern)
+            && let Some(id) = self.api.cluster_id()
+        {
+            headers.insert(RAFT_CLUSTER, id.clone());
+            headers.extend(self.api.http_address.clone().map(|own| (RAFT_ADDRESS, own)));
+            if !self.guard.has_rate_limit() {
+                headers.insert(COALESCE_BY, COALESCE_BY_VALUE.clone());
+            }
+        }
+        if status == StatusCode::METHOD_NOT_ALLOWED {
+            headers.insert(ALLOW, self.routes.allow_header(route));
+        }
+    }
+
+    fn reserve(
+        &self,
+        request: &Request,
+        route: &routes::Path,
+        peer: IpAddr,
+        token: Option<&PlayerToken>,
+    ) -> Result<Option<Reservation>, Problem> {
+        let is_stream = route.is_followed(request.method())
+            && request.headers().get(SHARED_STREAM) != Some(&JOIN);
+        let usage = if is_stream {
+            Usage::Stream
+        } else {
+            Usage::Request(request.body().size_hint().upper())
+        };
+        self.guard.reserve(peer, token, usage).map_err(|why| Problem::over_quota(&why))
     }
 
     /// Checks the cluster and the credentials of a request, and adds its client for the handler.

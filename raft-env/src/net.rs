@@ -4,11 +4,15 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use tokio::net::TcpListener;
+use tokio::net::TcpSocket;
 
 use crate::environment::current;
 use crate::network::system_lookup;
 pub use crate::network::{Accept, Listener, Network, Pending, Stream, connect_any};
+
+/// Connections that wait to be accepted. After a restart, thousands of clients return at once, and
+/// each that finds no room loses a second.
+const BACKLOG: u32 = 4096;
 
 /// The network of the simulation. `None` on a real machine.
 #[must_use]
@@ -33,7 +37,13 @@ impl Listener {
     pub async fn bind(address: SocketAddr) -> io::Result<Self> {
         match network() {
             Some(network) => network.listen(address),
-            None => TcpListener::bind(address).await?.try_into(),
+            None => {
+                let socket =
+                    if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+                socket.set_reuseaddr(cfg!(unix))?;
+                socket.bind(address)?;
+                socket.listen(BACKLOG)?.try_into()
+            }
         }
     }
 }

@@ -45,10 +45,7 @@ impl Service {
     ) {
         let rest = Arc::new(rest);
         let for_mux = Arc::clone(&rest);
-        let answer = move |request, peer| {
-            let rest = Arc::clone(&for_mux);
-            async move { rest.handle(request, peer).await }
-        };
+        let answer = move |request, peer| Arc::clone(&for_mux).handle(request, peer);
         let opened = self.started.set((rest, MuxServer::new(answer, head_timeout, drain)));
         debug_assert!(opened.is_ok(), "a node starts once");
     }
@@ -92,7 +89,9 @@ impl Handler for ClientHandler {
             (None, refusal) => {
                 starting::respond_during_startup(*node, guard, &mut request, refusal)
             }
-            (Some((rest, _)), None) => rest.handle(request.map(Body::new), self.peer).await,
+            (Some((rest, _)), None) => {
+                Arc::clone(rest).handle(request.map(Body::new), self.peer).await
+            }
             (Some((rest, _)), Some(refusal)) => rest.framing_error_response(refusal),
         }
     }

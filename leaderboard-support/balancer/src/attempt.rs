@@ -1,12 +1,9 @@
 //! The result of one attempt: what a node's answer means for the request, and for the node.
 
-use std::error::Error;
-
-use bytes::Bytes;
 use http::header::CONTENT_TYPE;
-use http::{HeaderMap, Method, Response, StatusCode, Version, response};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::Body;
+use http::{HeaderMap, Method, Response, StatusCode, Version};
+use http_body_util::{BodyExt, Limited};
+use leaderboard_app_http::body::Body;
 use leaderboard_app_http::headers::{COALESCE_BY, IDEMPOTENCY_RECORDED, RAFT_ADDRESS, RAFT_NODE};
 use serde::Deserialize;
 
@@ -28,7 +25,7 @@ pub(crate) enum AttemptResult {
     /// With an answer for the client.
     Answered(Response<ReplyBody>),
     /// With a refusal. Another node may accept the request.
-    Refused(Rejection),
+    Refused(Box<Rejection>),
     /// With the node's word that the request names another cluster than its own. It has not acted.
     Misdirected(ClusterClaim),
     /// Without a connection: the node has not seen the request.
@@ -132,28 +129,31 @@ pub(crate) fn is_final_for_all_attempts<B>(answer: &Response<B>) -> bool {
 }
 
 /// Separates answers for the client from refusals after which another node may accept the request.
-pub(crate) async fn classify_response<B>(
-    answer: Response<B>,
+pub(crate) async fn classify_response(
+    mut answer: Response<Body>,
     request: &ClientRequest,
-) -> AttemptResult
-where
-    B: Body<Data = Bytes, Error: Error + Send + Sync + 'static> + Into<ReplyBody>,
-{
-    let (mut head, body) = answer.into_parts();
-    if head.status.is_informational() {
-        return AttemptResult::Broken(format!("the node answered with status {}", head.status));
+) -> AttemptResult {
+    let status = answer.status();
+    if status.is_informational() {
+        return AttemptResult::Broken(format!("the node answered with status {status}"));
     }
-    if head.status == StatusCode::MISDIRECTED_REQUEST {
-        return AttemptResult::Misdirected(ClusterClaim::from_headers(&head.headers));
+    if status == StatusCode::MISDIRECTED_REQUEST {
+        return AttemptResult::Misdirected(ClusterClaim::from_headers(answer.headers()));
     }
-    remove_hop_by_hop(&mut head.headers);
-    head.headers.remove(RAFT_ADDRESS);
-    head.headers.remove(COALESCE_BY);
-    head.version = Version::HTTP_11;
-    if !may_be_retryable_rejection(&head) {
-        return AttemptResult::Answered(Response::from_parts(head, body.into()));
+    let headers = answer.headers_mut();
+    remove_hop_by_hop(headers);
+    headers.remove(RAFT_ADDRESS);
+    headers.remove(COALESCE_BY);
+    *answer.version_mut() = Version::HTTP_11;
+    match may_be_retryable_rejection(&answer) {
+        true => Box::pin(classify_problem(answer, request)).await,
+        false => AttemptResult::Answered(answer.map(ReplyBody::from)),
     }
-    let body = match Limited::new(body, REFUSAL_BYTES_MAX).collect().await {
+}
+
+async fn classify_problem(answer: Response<Body>, request: &ClientRequest) -> AttemptResult {
+    let (head, body) = answer.into_parts();
+    let body = match Body::new(Limited::new(body, REFUSAL_BYTES_MAX)).collect().await {
         Ok(body) => body.to_bytes(),
         Err(error) => return AttemptResult::Broken(format!("an answer broke off: {error}")),
     };
@@ -169,7 +169,7 @@ where
         let why = "it uses TLS: name it with https:// in --nodes";
         return AttemptResult::Unreachable(why.to_owned());
     }
-    let response = Response::from_parts(head, ReplyBody::from(Full::new(body)));
+    let response = Response::from_parts(head, ReplyBody::from(body));
     let repairable = |retry| match retry {
         Retry::Safe => true,
         Retry::SameKeyOnly => request.is_idempotent(),
@@ -177,17 +177,16 @@ where
     };
     match verdict {
         Some(RetryAdvice { code, outcome, retry }) if repairable(retry) => {
-            AttemptResult::Refused(Rejection { response, outcome, code })
+            AttemptResult::Refused(Box::new(Rejection { response, outcome, code }))
         }
         _ => AttemptResult::Answered(response),
     }
 }
 
-fn may_be_retryable_rejection(head: &response::Parts) -> bool {
-    let status = head.status;
+fn may_be_retryable_rejection(answer: &Response<Body>) -> bool {
     let may_be =
         [StatusCode::SERVICE_UNAVAILABLE, StatusCode::GATEWAY_TIMEOUT, StatusCode::BAD_REQUEST];
-    is_problem_json(&head.headers) && may_be.contains(&status)
+    may_be.contains(&answer.status()) && is_problem_json(answer.headers())
 }
 
 fn is_problem_json(headers: &HeaderMap) -> bool {

@@ -140,8 +140,12 @@ impl CircuitBreaker {
 
     /// The node's share of the requests, if it is in. It grows for `slow_start` after a return.
     pub(crate) fn traffic_share(&self, now: Instant, slow_start: Duration) -> u32 {
-        let back_for = now.saturating_duration_since(self.since);
-        if self.ejections == 0 || back_for >= slow_start {
+        let back_for = if self.ejections == 0 {
+            slow_start
+        } else {
+            now.saturating_duration_since(self.since)
+        };
+        if back_for >= slow_start {
             return WHOLE;
         }
         let grown = back_for.as_secs_f64() / slow_start.as_secs_f64() * f64::from(WHOLE);

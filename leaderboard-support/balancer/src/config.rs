@@ -109,12 +109,12 @@ pub struct BalancerArgs {
     )]
     pub idle_timeout: Duration,
     /// Maximum number of client connections. When it is reached, the connection that has been idle longest
-    /// is closed
+    /// is closed. Lowered to what the limits of open files and memory allow
     #[arg(
         long,
         env = "LEADERBOARD_CONNECTIONS_MAX",
         value_name = "COUNT",
-        default_value_t = 4096,
+        default_value_t = 60_000,
         value_parser = clap::value_parser!(u32).range(1..=1_000_000)
     )]
     pub connections_max: u32,
@@ -220,6 +220,7 @@ impl BalancerConfig {
             drain_timeout: Duration::from_secs(10),
             probe_interval: Duration::from_secs(1),
             probe_timeout: Duration::from_millis(500),
+            // Lower than the option, which the command fits to the machine.
             connections_max: 4096,
             body_bytes_max: 1 << 20,
             bodies_bytes_max: 64 << 20,

@@ -41,6 +41,7 @@ use bytes::Bytes;
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Body as _;
+use leaderboard_app_http::body::Body;
 use leaderboard_app_http::headers::{
     IDEMPOTENCY_KEY, IDEMPOTENCY_SINCE, RAFT_CLUSTER, REQUEST_TIMEOUT,
 };
@@ -450,35 +451,30 @@ impl Forwarder {
         led_by: u64,
         stays: bool,
     ) -> Result<AttemptResult, Elapsed> {
-        let answer = async {
-            let mut sending = pin!(self.send(node, request, limit));
-            if let Ok(tried) = timeout(limit.min(SLOW), &mut sending).await {
-                return Ok(tried);
-            }
-            let may_move = request.is_idempotent() && !request.is_upload();
-            let slow = async {
-                let successor = self.failover.wait_for_new_leader(node, led_by, !stays);
-                tokio::select! {
-                    biased;
-                    tried = sending => tried,
-                    successor = successor, if may_move => AttemptResult::LeaderChanged(successor),
-                }
-            };
-            // Boxed, so that the future of a quick request stays small.
-            Box::pin(timeout(limit.saturating_sub(SLOW), slow)).await
-        };
-        tokio::select! {
-            biased;
-            tried = answer => tried,
-            // A process that hangs still accepts connections. Only its silence reveals it, and a
-            // probe notices that sooner than this request would.
-            () = node.wait_unresponsive(), if !stays => Ok(AttemptResult::Stalled),
+        // A process that hangs still accepts connections. Only its silence reveals it, and a
+        // probe notices that sooner than this request would.
+        let stall = node.wait_unresponsive();
+        let mut sending = pin!(self.send(node, request, limit));
+        if let Ok(tried) = timeout(limit.min(SLOW), &mut sending).await {
+            return Ok(tried);
         }
+        let may_move = request.is_idempotent() && !request.is_upload();
+        let slow = async {
+            let successor = self.failover.wait_for_new_leader(node, led_by, !stays);
+            tokio::select! {
+                biased;
+                tried = sending => tried,
+                successor = successor, if may_move => AttemptResult::LeaderChanged(successor),
+                () = stall, if !stays => AttemptResult::Stalled,
+            }
+        };
+        // Boxed, so that the future of a quick request stays small.
+        Box::pin(timeout(limit.saturating_sub(SLOW), slow)).await
     }
 
     async fn send(&self, node: &Node, request: &ClientRequest, limit: Duration) -> AttemptResult {
         let tried = match send_multiplexed(node, request, limit).await {
-            Ok(answer) => classify_response(answer.map(Full::new), request).await,
+            Ok(answer) => classify_response(answer.map(Body::Full), request).await,
             Err(MuxError::Broken(error)) => AttemptResult::Broken(error),
             // Boxed, so that the future of a multiplexed request stays small.
             Err(MuxError::UseSeparate) => Box::pin(self.send_pooled(node, request, limit)).await,
@@ -503,7 +499,7 @@ impl Forwarder {
         let message = upstream_request(request, limit);
         let sent = self.client.send(node.address(), request.target.clone(), message).await;
         match sent {
-            Ok(answer) => classify_response(answer, request).await,
+            Ok(answer) => classify_response(answer.map(Body::new), request).await,
             Err(error) if error.is_connect() => AttemptResult::Unreachable(error_chain(&error)),
             Err(error) => AttemptResult::Broken(error_chain(&error)),
         }
@@ -512,7 +508,7 @@ impl Forwarder {
 
 /// Whether this is the refusal `idempotency_key_expired`, of a copy that has had no effect.
 fn is_expired<B>(answer: &Response<B>) -> bool {
-    answer.headers().contains_key(IDEMPOTENCY_SINCE)
+    !answer.status().is_success() && answer.headers().contains_key(IDEMPOTENCY_SINCE)
 }
 
 /// Whether a read takes the answer to another: a failure only if it has no time to try for itself.
@@ -556,7 +552,9 @@ fn timeout_header(request: &ClientRequest, limit: Duration) -> Option<HeaderValu
     request.announces_timeout.then(|| {
         // A little less than the balancer waits, so that the node's response to a timeout arrives.
         let margin = (limit / 10).min(Duration::from_millis(100));
-        let value = format!("{}ms", (limit - margin).as_millis().max(1));
-        HeaderValue::from_maybe_shared(Bytes::from(value)).expect("digits and a unit")
+        let (mut digits, milliseconds) =
+            (itoa::Buffer::new(), (limit - margin).as_millis().max(1) as u64);
+        HeaderValue::try_from([digits.format(milliseconds), "ms"].concat())
+            .expect("digits and a unit")
     })
 }

@@ -29,7 +29,7 @@ pub fn admitted_count() -> u64 {
 }
 
 /// Admits a request as the server does.
-pub async fn handle_request(request: Request<Incoming>) -> Response {
+pub async fn handle_request(mut request: Request<Incoming>) -> Response {
     let client = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
     let config = BalancerConfig {
         request_timeout: Duration::from_millis(50),
@@ -37,8 +37,10 @@ pub async fn handle_request(request: Request<Incoming>) -> Response {
         ..BalancerConfig::new(client, Vec::new())
     };
     let origin = Origin::new(client, "http", &Proxies::default());
+    let route = routes::find(request.uri().path());
     match request::validate_and_buffer(
-        request,
+        &mut request,
+        route,
         &origin,
         &config,
         &BodyBudget::new(BODY_BYTES_MAX),
@@ -66,7 +68,10 @@ fn assert_forwardable(request: &ClientRequest) {
     }
     let kind = routes::find(request.target.path()).kind(&request.method);
     let once = kind == Kind::AdminRequest;
-    assert_eq!(request.is_idempotent(), !once, "a write without a key: {request:?}");
+    assert!(
+        once || !request.is_write() || request.headers.contains_key(IDEMPOTENCY_KEY),
+        "a write without a key: {request:?}"
+    );
     if let Some(key) = &request.given_key {
         let sent = request.headers.get(IDEMPOTENCY_KEY);
         assert!(matches!(kind, Kind::Write | Kind::Upload) && sent == Some(key), "{request:?}");

@@ -18,6 +18,7 @@
 //!    (`mux_slot`, `leaderboard_app_http::mux`) or a separate one (`client`). `attempt` classifies
 //!    each answer; `retry_state` decides on another round; `budget` limits retries; `failover` ends
 //!    attempts that wait for a replaced leader; `reply` streams the answer to the client.
+//!    `coalesce` and `streams` let many clients share one request to a node.
 //! 5. `nodes`, `node` and `health` track which nodes answer, from requests and from probes;
 //!    `circuit_breaker` ejects a node that fails; `rotation` picks the next node; `cluster` keeps
 //!    nodes of other clusters out; `members` notices nodes that join or leave the cluster.
@@ -25,7 +26,7 @@
 //!    `launcher` connects to `leaderboard cluster`, if that has started the balancer.
 //! 7. `problem`: refusals that come from the balancer itself (RFC 9457).
 //!
-//! Deliberately not supported: HTTP/2, sticky sessions, and caching.
+//! Deliberately not supported: sticky sessions and caching.
 
 mod attempt;
 mod budget;
@@ -56,6 +57,7 @@ mod rotation;
 mod server;
 mod session;
 mod status;
+mod streams;
 
 use std::future::Future;
 use std::net::SocketAddr;

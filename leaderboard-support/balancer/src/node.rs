@@ -259,15 +259,17 @@ impl Node {
         self.silent.send_if_modified(|silent| std::mem::replace(silent, false));
     }
 
-    /// Resolves when the node stops answering probes.
-    pub(crate) async fn wait_unresponsive(&self) {
+    /// Resolves when the node has stopped answering probes after this call.
+    pub(crate) fn wait_unresponsive(&self) -> impl Future<Output = ()> + use<> {
         let mut silent = self.silent.subscribe();
-        while silent.changed().await.is_ok() {
-            if *silent.borrow_and_update() {
-                return;
+        async move {
+            while silent.changed().await.is_ok() {
+                if *silent.borrow_and_update() {
+                    return;
+                }
             }
+            std::future::pending::<()>().await;
         }
-        std::future::pending::<()>().await;
     }
 
     /// Resolves when the node is marked down, at once if that happened since the last call.

@@ -193,6 +193,9 @@ impl Nodes {
             node.is_healthy() && !node.has_no_leader() && !node.is_half_open_and_busy()
         };
         let all = self.all();
+        if !all.iter().any(|node| proximity::is_far(round_trip(node), Some(Duration::ZERO))) {
+            return None; // As in one region.
+        }
         let nearest = all.iter().filter(|node| serves(node)).filter_map(round_trip).min();
         let is_far = |node: &Arc<Node>| proximity::is_far(round_trip(node), nearest);
         if !all.iter().any(is_far) {
@@ -243,6 +246,16 @@ impl Nodes {
     fn attempt_order_at(&self, now: Instant) -> VecDeque<Arc<Node>> {
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         let all = self.all();
+        let is_well = |node: &Arc<Node>| {
+            node.availability_and_weight(now, self.slow_start)
+                == (Availability::In, rotation::WHOLE)
+                && !node.has_no_leader()
+                && !node.is_half_open_and_busy()
+        };
+        if all.iter().all(is_well) {
+            let (before, from) = all.split_at(turn % all.len().max(1));
+            return from.iter().chain(before).cloned().collect();
+        }
         let seen: Vec<_> =
             all.iter().map(|node| node.availability_and_weight(now, self.slow_start)).collect();
         let are_in = seen.iter().filter(|(place, _)| *place == Availability::In).count();

@@ -1,6 +1,8 @@
 //! Headers that report the origin of a request to the nodes.
 
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
 use http::header::{FORWARDED, HeaderMap, HeaderName, HeaderValue, VIA};
@@ -11,6 +13,8 @@ use leaderboard_app_http::protection::Proxies;
 #[derive(Clone, Debug)]
 pub(crate) struct Origin {
     pub(crate) peer: SocketAddr,
+    /// For the [session](crate::session) of a browser.
+    pub(crate) highest_index: Arc<AtomicU64>,
     /// The peer is a trusted proxy, which may report the client's address and protocol.
     is_trusted: bool,
     address: HeaderValue,
@@ -29,6 +33,7 @@ impl Origin {
         };
         Self {
             peer,
+            highest_index: Arc::default(),
             is_trusted: proxies.is_trusted(address),
             scheme: HeaderValue::from_static(scheme),
             address: shared_header_value(address.to_string()),

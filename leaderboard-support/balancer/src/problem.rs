@@ -5,7 +5,7 @@ use http::header::{ALLOW, CONNECTION};
 use http::{HeaderValue, Method, Response, StatusCode};
 use leaderboard_app_http::headers::{RAFT_CLUSTER, RAFT_INDEX};
 pub(crate) use leaderboard_app_http::problem::{Code, Outcome, Retry};
-use leaderboard_app_http::protection::Denial;
+use leaderboard_app_http::protection::{Denial, QuotaExceeded};
 use leaderboard_app_http::{problem, routes};
 
 /// The refusal of a request that the guard denied.
@@ -13,6 +13,12 @@ pub(crate) fn denied_response(why: Denial) -> Response<Bytes> {
     let mut response = Problem::new(why.code(), why.detail()).response();
     let (name, value) = why.header();
     response.headers_mut().insert(name, value);
+    response
+}
+
+pub(crate) fn over_quota(why: &QuotaExceeded) -> Response<Bytes> {
+    let mut response = Problem::new(Code::TooManyRequests, why.to_string()).response();
+    response.headers_mut().extend([Denial::RateLimited(1).header()]);
     response
 }
 

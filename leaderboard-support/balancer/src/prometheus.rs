@@ -94,5 +94,10 @@ fn describe_metrics() {
         );
         describe_gauge!("balancer_requests_in_flight", "Requests in progress");
         describe_gauge!("balancer_connections", "Connected clients");
+        describe_gauge!("balancer_viewers", "Clients that follow a shared stream");
+        describe_gauge!("balancer_shared_streams", "Different lists that they follow");
+        // So that they are there before the first viewer.
+        gauge!("balancer_viewers").increment(0);
+        gauge!("balancer_shared_streams").increment(0);
     });
 }

@@ -8,17 +8,21 @@ const MARGIN: Duration = Duration::from_millis(5);
 
 /// The round trips of the last probes. The shortest has the least queueing in it.
 #[derive(Debug, Default)]
-pub(crate) struct RoundTrips([Option<Duration>; 8]);
+pub(crate) struct RoundTrips {
+    last: [Option<Duration>; 8],
+    shortest: Option<Duration>,
+}
 
 impl RoundTrips {
     pub(crate) fn record(&mut self, round_trip: Duration) {
-        self.0.rotate_right(1);
-        self.0[0] = Some(round_trip);
+        self.last.rotate_right(1);
+        self.last[0] = Some(round_trip);
+        self.shortest = self.last[2].and(self.last.into_iter().flatten().min());
     }
 
     /// `None` until there are three: the first probe also opens a connection.
     pub(crate) fn shortest(&self) -> Option<Duration> {
-        self.0[2].and(self.0.into_iter().flatten().min())
+        self.shortest
     }
 }
 

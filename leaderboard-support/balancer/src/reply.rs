@@ -5,15 +5,16 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use http_body_util::{Either, Full};
-use hyper::body::{Body, Frame, Incoming, SizeHint};
+use http_body_util::BodyExt as _;
+use hyper::body::{Body, Frame, SizeHint};
+use leaderboard_app_http::body::Body as Content;
 
 use super::client::error_chain;
 use super::node::Attempt;
 
 /// The body of a reply: complete, or streamed from a node.
 pub(crate) struct ReplyBody {
-    content: Either<Full<Bytes>, Incoming>,
+    content: Content,
     /// Ends a stream that would go on for ever.
     until: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
     /// Keeps the attempt counted while its answer streams.
@@ -24,6 +25,15 @@ impl ReplyBody {
     /// The same, as the answer to this attempt.
     pub(crate) fn with_attempt(self, attempt: Attempt) -> Self {
         Self { attempt: Some(attempt), ..self }
+    }
+
+    /// The same, which keeps `held` until it is dropped.
+    pub(crate) fn holding(self, held: impl Send + 'static) -> Self {
+        let content = self.content.map_err(move |error| {
+            let _ = &held;
+            error
+        });
+        Self { content: Content::new(content), ..self }
     }
 
     /// The same, but a streamed body ends when `end` resolves, or its node stops answering or leaves.
@@ -45,19 +55,13 @@ impl ReplyBody {
 
 impl From<Bytes> for ReplyBody {
     fn from(bytes: Bytes) -> Self {
-        Full::new(bytes).into()
+        Content::Full(bytes).into()
     }
 }
 
-impl From<Full<Bytes>> for ReplyBody {
-    fn from(body: Full<Bytes>) -> Self {
-        Self { content: Either::Left(body), until: None, attempt: None }
-    }
-}
-
-impl From<Incoming> for ReplyBody {
-    fn from(body: Incoming) -> Self {
-        Self { content: Either::Right(body), until: None, attempt: None }
+impl From<Content> for ReplyBody {
+    fn from(content: Content) -> Self {
+        Self { content, until: None, attempt: None }
     }
 }
 
@@ -70,7 +74,7 @@ impl Body for ReplyBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let body = self.get_mut();
-        if let (Either::Right(_), Some(end)) = (&body.content, &mut body.until)
+        if let (Content::Streamed(_), Some(end)) = (&body.content, &mut body.until)
             && end.as_mut().poll(cx).is_ready()
         {
             return Poll::Ready(None);

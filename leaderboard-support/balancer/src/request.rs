@@ -11,19 +11,20 @@ use http::header::{
     HeaderValue,
 };
 use http::uri::PathAndQuery;
-use http::{Method, Request, Version, request};
+use http::{Method, Request, Version};
 use http_body_util::BodyExt;
 use hyper::body::Body;
 use leaderboard_app_http::connection::framing::{HEADERS_MAX, NODE_HEAD_BYTES_MAX};
 use leaderboard_app_http::duration::parse_request_timeout;
 use leaderboard_app_http::headers::{
-    CONSISTENCY, IDEMPOTENCY_KEY, IDEMPOTENCY_SINCE, PAGE_VARY, PLAYER_TOKEN_REQUIRED,
-    RAFT_CLUSTER, RAFT_MIN_INDEX, REQUEST_TIMEOUT, UNCONFIRMED_SUFFIX, UNKNOWN_CLUSTER,
+    CONSISTENCY, IDEMPOTENCY_KEY, IDEMPOTENCY_SINCE, JOIN, PAGE_VARY, PLAYER_TOKEN_REQUIRED,
+    RAFT_CLUSTER, RAFT_MIN_INDEX, REQUEST_TIMEOUT, SHARED_STREAM, UNCONFIRMED_SUFFIX,
+    UNKNOWN_CLUSTER,
 };
 use leaderboard_app_http::keyed_hash::KeyedHash;
 use leaderboard_app_http::protection::is_player_token;
-use leaderboard_app_http::routes;
 use leaderboard_app_http::routes::Kind;
+use leaderboard_app_http::{hex, routes};
 use tokio::time::{Instant, timeout_at};
 
 use super::cluster::{NO_CLUSTER, ServedCluster};
@@ -39,6 +40,9 @@ const ALLOWED_METHODS: &str = "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS";
 const LATER_HEADERS: usize = 6;
 const LATER_HEAD_BYTES: usize = 512;
 
+/// The longest body of a score with its metadata, with room to spare.
+const SMALL_BODY_BYTES: usize = 8 << 10;
+
 /// A client's request, ready to be sent to any node any number of times.
 #[derive(Debug)]
 pub(crate) struct ClientRequest {
@@ -53,7 +57,7 @@ pub(crate) struct ClientRequest {
     /// The idempotency key that the balancer added to a write without one.
     pub(crate) given_key: Option<HeaderValue>,
     /// The state that the sending browser has seen.
-    pub(crate) session: Option<Session>,
+    pub(crate) session: Option<Box<Session>>,
     /// Whether the balancer sends nodes its time limit. If the client's own limit is malformed, it
     /// forwards that instead, and the nodes refuse it in the API's format.
     pub(crate) announces_timeout: bool,
@@ -61,11 +65,33 @@ pub(crate) struct ClientRequest {
     pub(crate) names_cluster: bool,
     /// The request is a write with a key, and the client has set no `Idempotency-Since`.
     pub(crate) needs_since: bool,
+    is_unconfirmed: bool,
     nodes_key: Option<HeaderValue>,
-    _lease: BodyLease,
+    _lease: Option<BodyLease>,
 }
 
 impl ClientRequest {
+    /// The balancer's own request for a stream, which must begin within `limit`.
+    pub(crate) fn for_stream(target: PathAndQuery, headers: HeaderMap, limit: Duration) -> Self {
+        Self {
+            method: Method::GET,
+            kind: Kind::Stream,
+            is_page: false,
+            target,
+            names_cluster: headers.contains_key(RAFT_CLUSTER),
+            headers,
+            body: Bytes::new(),
+            deadline: Instant::now() + limit,
+            given_key: None,
+            session: None,
+            announces_timeout: true,
+            needs_since: false,
+            is_unconfirmed: false,
+            nodes_key: None,
+            _lease: None,
+        }
+    }
+
     /// Whether the request may change something, so that sending it twice needs an idempotency key.
     pub(crate) fn is_write(&self) -> bool {
         matches!(self.kind, Kind::Write | Kind::Upload | Kind::AdminRequest)
@@ -130,12 +156,13 @@ impl ClientRequest {
                     .unwrap_or(NO_CLUSTER)
             }
         };
+        self.is_unconfirmed = cluster.as_bytes().ends_with(UNCONFIRMED_SUFFIX);
         self.headers.insert(RAFT_CLUSTER, cluster);
     }
 
     /// Whether it was last aimed at a cluster that may be a stranger.
     pub(crate) fn targets_unconfirmed_cluster(&self) -> bool {
-        self.headers.get(RAFT_CLUSTER).is_some_and(|it| it.as_bytes().ends_with(UNCONFIRMED_SUFFIX))
+        self.is_unconfirmed
     }
 
     /// The API key that may open a multiplexed connection: the client's, or else the balancer's.
@@ -152,9 +179,12 @@ impl ClientRequest {
 
     /// Whether the answer may go on for as long as the client listens.
     pub(crate) fn wants_stream(&self) -> bool {
-        let accepted = self.headers.get(ACCEPT).map(HeaderValue::as_bytes);
-        self.kind == Kind::Stream
-            || accepted.is_some_and(|accepted| accepted.starts_with(b"text/event-stream"))
+        let is_events =
+            |accepted: &HeaderValue| accepted.as_bytes().starts_with(b"text/event-stream");
+        match self.kind {
+            Kind::Stream => self.headers.get(SHARED_STREAM) != Some(&JOIN),
+            _ => self.headers.get(ACCEPT).is_some_and(is_events),
+        }
     }
 
     /// Whether the request imports a file, which takes longer than other writes.
@@ -164,11 +194,7 @@ impl ClientRequest {
 
     /// Whether sending it twice is harmless.
     pub(crate) fn is_idempotent(&self) -> bool {
-        match self.kind {
-            Kind::Read | Kind::Stream => true,
-            Kind::Write | Kind::Upload => self.headers.contains_key(IDEMPOTENCY_KEY),
-            Kind::AdminRequest => false,
-        }
+        self.kind != Kind::AdminRequest // All other writes have an idempotency key.
     }
 }
 
@@ -177,7 +203,8 @@ impl ClientRequest {
 /// # Errors
 /// The refusal, when the request may not be forwarded; no node has seen it.
 pub(crate) async fn validate_and_buffer<B>(
-    request: Request<B>,
+    request: &mut Request<B>,
+    route: &routes::Path,
     origin: &Origin,
     config: &BalancerConfig,
     bodies: &Arc<BodyBudget>,
@@ -186,42 +213,43 @@ pub(crate) async fn validate_and_buffer<B>(
 where
     B: Body<Data = Bytes, Error: Display> + Unpin,
 {
-    let (parts, body) = request.into_parts();
-    let (target, host) = check_head(&parts)?;
-    let asked = parse_timeout_header(&parts.headers);
+    let (target, host) = check_head(request)?;
+    let asked = parse_timeout_header(request.headers());
     let limit = match asked {
         TimeoutHeader::Valid(limit) => limit.min(config.request_timeout),
         TimeoutHeader::Missing | TimeoutHeader::Invalid => config.request_timeout,
     };
     let deadline = Instant::now() + limit;
 
-    let mut lease = BodyLease::new(Arc::clone(bodies));
-    let reading = read_body(body, config.body_bytes_max, &mut lease);
-    let body = match timeout_at(deadline, reading).await {
-        Ok(body) => body?,
-        Err(_) => {
-            let detail = format!("the body did not arrive within {limit:?}");
-            return Err(Problem::new(Code::SlowRequest, detail));
-        }
-    };
-
-    let mut headers = parts.headers;
+    let (mut lease, mut body) = (None, Bytes::new());
+    if !request.body().is_end_stream() {
+        let lease = lease.insert(BodyLease::new(Arc::clone(bodies)));
+        let late = |_| {
+            Problem::new(Code::SlowRequest, format!("the body did not arrive within {limit:?}"))
+        };
+        body = timeout_at(deadline, read_body(request.body_mut(), config.body_bytes_max, lease))
+            .await
+            .map_err(late)??;
+    }
+    let (method, mut headers) = (request.method().clone(), std::mem::take(request.headers_mut()));
     remove_hop_by_hop(&mut headers);
     for name in [CONTENT_LENGTH, EXPECT, HOST] {
         headers.remove(name);
     }
-    origin.set_forwarded_headers(&mut headers, host);
-    let path = routes::find(target.path());
-    let (kind, is_page) = (path.kind(&parts.method), path.is_page(&parts.method));
+    let (kind, is_page) = (route.kind(&method), route.is_page(&method));
     let needs_key = matches!(kind, Kind::Write | Kind::Upload);
-    let given_key = match needs_key && !headers.contains_key(IDEMPOTENCY_KEY) {
-        true => Some(keys.next()),
-        false => None,
-    };
+    // Before the balancer's own headers are added, there are few to compare.
+    let has = |name: HeaderName| headers.keys().any(|it| it == name);
+    let (needs_since, names_cluster) = (needs_key && !has(IDEMPOTENCY_SINCE), has(RAFT_CLUSTER));
+    let given_key = (needs_key && !has(IDEMPOTENCY_KEY)).then(|| keys.next());
+    let session = Session::from_request(&headers, origin.peer).map(|it| match request.version() {
+        Version::HTTP_2 => Box::new(it.multiplexed(&origin.highest_index)),
+        _ => Box::new(it),
+    });
+    origin.set_forwarded_headers(&mut headers, host);
     if let Some(key) = &given_key {
         headers.insert(IDEMPOTENCY_KEY, key.clone());
     }
-    let session = Session::from_request(&headers, origin.peer);
     if let Some(session) = &session
         && matches!(kind, Kind::Read | Kind::Stream)
     {
@@ -229,12 +257,14 @@ where
     }
     check_head_fits_node(&target, &headers)?;
     Ok(ClientRequest {
-        method: parts.method,
+        method,
         kind,
         is_page,
         target,
-        needs_since: needs_key && !headers.contains_key(IDEMPOTENCY_SINCE),
-        names_cluster: headers.contains_key(RAFT_CLUSTER),
+        needs_since,
+        names_cluster,
+        is_unconfirmed: names_cluster
+            && headers[RAFT_CLUSTER].as_bytes().ends_with(UNCONFIRMED_SUFFIX),
         headers,
         body,
         deadline,
@@ -262,24 +292,24 @@ fn check_head_fits_node(target: &PathAndQuery, headers: &HeaderMap) -> Result<()
 
 /// Rejects requests that the parser accepts but a gateway must not forward, because they have no
 /// path or not exactly one host.
-fn check_head(parts: &request::Parts) -> Result<(PathAndQuery, Option<HeaderValue>), Problem> {
-    if parts.method == Method::CONNECT || parts.method == Method::TRACE {
-        let detail = format!("{} is not forwarded", parts.method);
+fn check_head<B>(request: &Request<B>) -> Result<(PathAndQuery, Option<HeaderValue>), Problem> {
+    if request.method() == Method::CONNECT || request.method() == Method::TRACE {
+        let detail = format!("{} is not forwarded", request.method());
         return Err(Problem::method_not_allowed(ALLOWED_METHODS, detail).with_connection_close());
     }
     let malformed = |detail| Problem::new(Code::MalformedRequest, detail).with_connection_close();
-    let mut hosts = parts.headers.get_all(HOST).iter();
+    let mut hosts = request.headers().get_all(HOST).iter();
     let host = hosts.next();
-    if hosts.next().is_some() || (host.is_none() && parts.version == Version::HTTP_11) {
+    if hosts.next().is_some() || (host.is_none() && request.version() == Version::HTTP_11) {
         return Err(malformed("a request has exactly one Host header"));
     }
     // In a target like `http://host/path` the host overrides the header (RFC 9112 §3.2.2).
-    let target_host = parts.uri.authority().map(|host| HeaderValue::from_str(host.as_str()));
+    let target_host = request.uri().authority().map(|host| HeaderValue::from_str(host.as_str()));
     let host = match target_host {
         Some(host) => Some(host.map_err(|_| malformed("the target's host is malformed"))?),
         None => host.cloned(),
     };
-    match parts.uri.path_and_query() {
+    match request.uri().path_and_query() {
         Some(target) if target.as_str().starts_with('/') => Ok((target.clone(), host)),
         _ => Err(malformed("the target of a request is a path, as in /top_n_scores?n=10")),
     }
@@ -387,10 +417,7 @@ impl KeyGenerator {
         let number = self.given.fetch_add(1, Ordering::Relaxed);
         let [high, low] = self.secrets.each_ref().map(|secret| secret.hash_one(number));
         let mut key = *b"lb-00000000000000000000000000000000";
-        let bits = u128::from(high) << 64 | u128::from(low);
-        for (at, digit) in key[3..].iter_mut().enumerate() {
-            *digit = b"0123456789abcdef"[(bits >> (4 * at)) as usize & 0xf];
-        }
+        key[3..].copy_from_slice(&hex::encode_u128(u128::from(high) << 64 | u128::from(low)));
         HeaderValue::from_bytes(&key).expect("hexadecimal digits")
     }
 }
@@ -423,7 +450,10 @@ impl BodyLease {
 
     fn try_grow(&mut self, bytes: usize) -> bool {
         self.bytes += bytes;
-        self.bodies.held.fetch_add(bytes, Ordering::Relaxed) + bytes <= self.bodies.bytes_max
+        let BodyBudget { held, bytes_max } = &*self.bodies;
+        // Uploads cannot take the room of ordinary writes.
+        let reserve = if self.bytes > SMALL_BODY_BYTES { bytes_max / 4 } else { 0 };
+        held.fetch_add(bytes, Ordering::Relaxed) + bytes <= bytes_max - reserve
     }
 }
 

@@ -46,7 +46,7 @@ pub(crate) struct RetryState {
     pub(crate) is_unconfirmed: bool,
     /// An idempotency key does not keep nodes from applying the request twice.
     pub(crate) no_key_helps: bool,
-    pub(crate) last_refusal: Option<Rejection>,
+    pub(crate) last_refusal: Option<Box<Rejection>>,
     pub(crate) last_error: Option<String>,
 }
 

@@ -2,18 +2,19 @@
 
 use std::future::Future;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::header::AUTHORIZATION;
 use http::{HeaderValue, Request, Response};
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use leaderboard_app_http::connection::exchange::TrackedBody;
 use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::connector::Connector;
 use leaderboard_app_http::headers::{API_KEY_NAME, PLAYER_TOKEN_REQUIRED, REQUEST_ID};
 use leaderboard_app_http::protection::{
-    Authorities, Caller, Denial, Guard, Requirement, Scope, preflight_response,
+    Authorities, Caller, Denial, Guard, Requirement, Scope, Usage, preflight_response,
 };
 use leaderboard_app_http::routes::BalancerPath;
 use leaderboard_app_http::server::{Handler, Limits};
@@ -36,18 +37,19 @@ use super::problem::{self, Problem};
 use super::reply::ReplyBody;
 use super::request::{self, BodyBudget, KeyGenerator};
 use super::status::StatusHandler;
+use super::streams::{self, Streams};
 
 /// Log filters depend on this name.
 const LOG_TARGET: &str = "leaderboard_app::balancer::server";
 
 /// The number of headers that the balancer adds to a write.
-const ADDED_HEADERS: usize = 7;
+const ADDED_HEADERS: usize = 9;
 
 /// The state that all connections share.
-#[derive(Debug)]
 struct Shared {
     config: BalancerConfig,
     forwarder: Arc<Forwarder>,
+    streams: Arc<Streams>,
     status: StatusHandler,
     guard: Arc<Guard>,
     bodies: Arc<BodyBudget>,
@@ -90,8 +92,10 @@ pub(crate) async fn serve(
         head_bytes_max: config.head_bytes_max,
         drain_timeout: config.drain_timeout,
     };
+    let forwarder = Arc::new(Forwarder::new(nodes, client, &config));
     let shared = Arc::new(Shared {
-        forwarder: Arc::new(Forwarder::new(nodes, client, &config)),
+        streams: Streams::new(Arc::clone(&forwarder), limits.connections_max),
+        forwarder,
         status: StatusHandler::new(&config),
         guard: Arc::clone(&guard),
         bodies: BodyBudget::new(config.bodies_bytes_max),
@@ -148,7 +152,10 @@ impl Handler for ClientHandler {
         let visit = shared.guard.cors_context(&request);
         let mut response = match visit.is_preflight() {
             true => preflight_response(),
-            false => handle_request(shared, request, origin, refusal).instrument(span).await,
+            // Pinned first, or `instrument` would move it.
+            false => {
+                pin!(handle_request(shared, &mut request, origin, refusal)).instrument(span).await
+            }
         };
         response.headers_mut().insert(REQUEST_ID, id);
         visit.set_headers(response.headers_mut());
@@ -161,11 +168,11 @@ impl Handler for ClientHandler {
 fn authorize<B>(
     shared: &Shared,
     request: &Request<B>,
+    route: &routes::Path,
     origin: &Origin,
     own: Option<BalancerPath<'_>>,
 ) -> Result<(Caller, Option<Scope>), Denial> {
     let (method, path, headers) = (request.method(), request.uri().path(), request.headers());
-    let route = routes::find(path);
     if route.is_probe(method) {
         return Ok(Default::default());
     }
@@ -182,7 +189,7 @@ fn authorize<B>(
 
 async fn handle_request(
     shared: &Shared,
-    request: Request<TrackedBody<Incoming>>,
+    request: &mut Request<TrackedBody<Incoming>>,
     origin: &Origin,
     refusal: Option<FramingError>,
 ) -> Response<ReplyBody> {
@@ -194,8 +201,8 @@ async fn handle_request(
             .response()
             .map(ReplyBody::from);
     }
-    let own = BalancerPath::find(path);
-    let (Caller { token, key_name, .. }, scope) = match authorize(shared, &request, origin, own) {
+    let (own, route) = (BalancerPath::find(path), routes::find(path));
+    let (caller, scope) = match authorize(shared, request, route, origin, own) {
         Ok(allowed) => allowed,
         Err(denied) => return problem::denied_response(denied).map(ReplyBody::from),
     };
@@ -204,53 +211,70 @@ async fn handle_request(
         && let Some(BalancerPath::Launcher(order)) = own
     {
         let is_open = !shared.guard.has_keys();
-        let answer = launcher::forward_command(socket, order, &request, origin.peer.ip(), is_open);
+        let answer = launcher::forward_command(socket, order, request, origin.peer.ip(), is_open);
         return Box::pin(answer).await.map(ReplyBody::from);
     }
     if let Some(own) = own {
-        let answer = shared.status.handle(own, &request, &shared.forwarder);
+        let answer = shared.status.handle(own, request, &shared.forwarder);
         return Box::pin(answer).await.map(ReplyBody::from);
     }
     counters.requests.fetch_add(1, Ordering::Relaxed);
     let _counted = GaugeGuard::new(&counters.in_flight);
-    let key = request.headers().get(AUTHORIZATION).cloned();
-    match request::validate_and_buffer(
-        request,
-        origin,
-        &shared.config,
-        &shared.bodies,
-        &shared.keys,
-    )
-    .await
-    {
-        Ok(mut request) => {
-            request.headers.remove(API_KEY_NAME);
-            request.headers.extend(key_name.and_then(|it| Some((API_KEY_NAME, it.parse().ok()?))));
-            if token.is_some() {
-                request.headers.insert(PLAYER_TOKEN_REQUIRED, HeaderValue::from_static("true"));
-            }
-            let answer = shared.forwarder.forward(&mut request).await;
-            if let Some(problem) =
-                problem::of_older_node(&request.method, request.target.path(), &answer)
-            {
-                return problem.response().map(ReplyBody::from);
-            }
-            let kind = answer.headers().get(CONTENT_TYPE).map(HeaderValue::as_bytes);
-            if kind.is_none_or(|kind| !kind.starts_with(b"text/event-stream")) {
-                return answer;
-            }
-            // Event streams end at shutdown, and when their key is revoked. Clients then reconnect,
-            // maybe to another balancer.
-            let mut stopping = shared.stopping.clone();
-            let taken_back = shared.guard.wait_revoked(token, key, scope);
-            let end = async move {
-                tokio::select! {
-                    _ = stopping.wait_for(|stopping| *stopping) => {}
-                    () = taken_back => {}
-                }
-            };
-            answer.map(|body| body.take_until(end))
-        }
-        Err(problem) => problem.response().map(ReplyBody::from),
+    let usage = match route.is_followed(request.method()) {
+        true => Usage::Stream,
+        false => Usage::Request(request.body().size_hint().upper()),
+    };
+    let reservation = match shared.guard.reserve(origin.peer.ip(), caller.token.as_deref(), usage) {
+        Ok(reservation) => reservation,
+        Err(why) => return problem::over_quota(&why).map(ReplyBody::from),
+    };
+    let answer = forward(shared, request, route, origin, caller, scope).await;
+    let mut answer = answer.unwrap_or_else(|problem| problem.response().map(ReplyBody::from));
+    if let Some(reservation) = reservation {
+        answer.extensions_mut().insert(reservation);
     }
+    answer
+}
+
+/// Gets the answer to an allowed request from the nodes.
+async fn forward(
+    shared: &Shared,
+    request: &mut Request<TrackedBody<Incoming>>,
+    route: &routes::Path,
+    origin: &Origin,
+    Caller { token, key_name, .. }: Caller,
+    scope: Option<Scope>,
+) -> Result<Response<ReplyBody>, Problem> {
+    let Shared { config, bodies, keys, .. } = shared;
+    let mut request =
+        request::validate_and_buffer(request, route, origin, config, bodies, keys).await?;
+    request.headers.remove(API_KEY_NAME);
+    if let Some(name) = key_name.and_then(|it| it.parse().ok()) {
+        request.headers.insert(API_KEY_NAME, name);
+    }
+    if token.is_some() {
+        request.headers.insert(PLAYER_TOKEN_REQUIRED, HeaderValue::from_static("true"));
+    }
+    let answer = match route.is_followed(&request.method) {
+        true => Box::pin(shared.streams.follow(&mut request, token.is_some())).await?,
+        false => shared.forwarder.forward(&mut request).await,
+    };
+    if let Some(problem) = problem::of_older_node(&request.method, request.target.path(), &answer) {
+        return Err(problem);
+    }
+    if !streams::is_event_stream(&answer) {
+        return Ok(answer);
+    }
+    // Event streams end at shutdown, and when their key is revoked. Clients then reconnect,
+    // maybe to another balancer.
+    let mut stopping = shared.stopping.clone();
+    let key = request.headers.get(AUTHORIZATION).and_then(streams::copy);
+    let revoked = shared.guard.wait_revoked(token, key, scope);
+    let end = async move {
+        tokio::select! {
+            _ = stopping.wait_for(|stopping| *stopping) => {}
+            () = revoked => {}
+        }
+    };
+    Ok(answer.map(|body| body.take_until(end)))
 }

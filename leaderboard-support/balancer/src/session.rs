@@ -7,9 +7,12 @@
 //!
 //! A browser has several requests in progress, and a cookie keeps the last value, not the highest.
 //! So there are several cookies, each for some of the browser's connections: answers on one
-//! connection do not overtake each other.
+//! connection do not overtake each other. With HTTP/2 they do, so there a cookie gets the highest index
+//! that the connection has carried.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
 use http::header::{CACHE_CONTROL, COOKIE, SET_COOKIE, USER_AGENT};
@@ -36,13 +39,18 @@ pub(crate) struct Session {
     seen: [u64; COOKIES as usize],
     /// The cookie for this connection.
     own: usize,
+    /// With HTTP/2, the highest index in the answers on this connection.
+    highest: Option<Arc<AtomicU64>>,
 }
 
 impl Session {
     /// The session of the browser that sent this request; `None` if the client is not a browser.
     pub(crate) fn from_request(headers: &HeaderMap, client: SocketAddr) -> Option<Self> {
-        let mut session =
-            Self { seen: [0; COOKIES as usize], own: usize::from(client.port() % COOKIES) };
+        let mut session = Self {
+            seen: [0; COOKIES as usize],
+            own: usize::from(client.port() % COOKIES),
+            highest: None,
+        };
         let cookies = headers.get_all(COOKIE).iter();
         for cookie in cookies.flat_map(|cookies| cookies.as_bytes().split(|&byte| byte == b';')) {
             if let Some((cookie, index)) = parse_cookie(cookie.trim_ascii()) {
@@ -55,6 +63,11 @@ impl Session {
                 || headers.contains_key(SEC_FETCH_SITE)
         };
         (session.newest_index() > 0 || is_browser()).then_some(session)
+    }
+
+    /// The same on a connection with HTTP/2.
+    pub(crate) fn multiplexed(self, highest: &Arc<AtomicU64>) -> Self {
+        Self { highest: Some(Arc::clone(highest)), ..self }
     }
 
     fn newest_index(&self) -> u64 {
@@ -78,8 +91,20 @@ impl Session {
         // backup, or is a different one. Writes do not show this, because receipts can be old.
         let is_strict = answer.get(CONSISTENCY).is_some_and(|level| level == "linearizable");
         let begins_anew = !is_write && is_strict && index < newest;
+        let (index, own) = match &self.highest {
+            None => (index, self.own),
+            Some(highest) if begins_anew => {
+                highest.store(index, Relaxed);
+                (index, self.own)
+            }
+            Some(highest) => {
+                // Answers that are ready at the same moment may still be sent in either order.
+                let index = index.max(highest.fetch_max(index, Relaxed));
+                (index, (index % u64::from(COOKIES)) as usize)
+            }
+        };
         for (cookie, &seen) in self.seen.iter().enumerate() {
-            if (begins_anew && seen > index) || (index > newest && cookie == self.own) {
+            if (begins_anew && seen > index) || (index > newest && cookie == own) {
                 let name = str::from_utf8(COOKIE_NAME).expect("it is ASCII");
                 let text = format!("{name}{cookie}={index}; Path=/; HttpOnly; SameSite=Lax");
                 answer.append(SET_COOKIE, header_value(text));
@@ -138,6 +163,17 @@ mod tests {
         let cookies: Vec<_> = answer.get_all(SET_COOKIE).iter().filter_map(text).collect();
         assert_eq!(answer.contains_key(CACHE_CONTROL), !cookies.is_empty());
         cookies
+    }
+
+    #[test]
+    fn overtaken_answer_on_http2_does_not_lower_cookie() {
+        let (browser, highest) = (headers(&[("user-agent", "Mozilla/5.0")]), Arc::default());
+        for index in ["16", "9"] {
+            let session = Session::from_request(&browser, ([127, 0, 0, 1], 1).into()).unwrap();
+            let mut answer = headers(&[("raft-index", index)]);
+            session.multiplexed(&highest).set_cookies(false, &mut answer);
+            assert!(answer[SET_COOKIE].as_bytes().starts_with(b"lb-seen-2=16;"));
+        }
     }
 
     #[test]

@@ -31,23 +31,6 @@ pub const UNKNOWN_CLUSTER: HeaderValue = HeaderValue::from_static("unknown");
 /// The end of the [`RAFT_CLUSTER`] of a balancer that is not sure of the id before it.
 pub const UNCONFIRMED_SUFFIX: &[u8] = b";unconfirmed";
 
-/// The names in most multiplexed messages. Reading one of these needs no allocation.
-pub(crate) static USUAL: [HeaderName; 13] = [
-    CONSISTENCY,
-    FORWARDED_FOR,
-    FORWARDED_HOST,
-    FORWARDED_PROTO,
-    IDEMPOTENCY_KEY,
-    IDEMPOTENCY_SINCE,
-    RAFT_CLUSTER,
-    RAFT_INDEX,
-    RAFT_LEADER,
-    RAFT_NODE,
-    RAFT_TERM,
-    REQUEST_ID,
-    REQUEST_TIMEOUT,
-];
-
 /// From the balancer: it has admitted this request for a player token, so the node must check that too.
 pub const PLAYER_TOKEN_REQUIRED: HeaderName = HeaderName::from_static("player-token-required");
 
@@ -59,6 +42,11 @@ pub const IMPORT_ID: HeaderName = HeaderName::from_static("import-id");
 
 /// With [`IMPORT_ID`]: how many scores of the import have counted in earlier requests.
 pub const IMPORT_OFFSET: HeaderName = HeaderName::from_static("import-offset");
+
+/// From a balancer that shares the stream of a ranking; a node that supports this repeats it. With
+/// [`JOIN`], the answer ends after a `snapshot` and the events that a resuming client needs first.
+pub const SHARED_STREAM: HeaderName = HeaderName::from_static("shared-stream");
+pub const JOIN: HeaderValue = HeaderValue::from_static("join");
 
 /// In the answer to a probe: the node lets a balancer coalesce reads of pages that agree in these
 /// request headers. A node that has a rate limit must see every request, and does not send it.

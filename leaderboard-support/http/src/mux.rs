@@ -28,6 +28,7 @@
 //! or has not answered in time.
 
 mod client;
+mod header_cache;
 mod message;
 mod outbox;
 mod server;

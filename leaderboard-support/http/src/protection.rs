@@ -1,6 +1,6 @@
 //! Protection of nodes and the balancer: API keys and their scopes (`keys`), player tokens (`tokens`,
 //! `permissions`), rate limits per client
-//! (`rate`, and `proxies` to identify the client), connection limits (`client_limit`), sites whose pages
+//! (`rate`, and `proxies` to identify the client), limits on what it holds (`client_limit`, `quota`), sites whose pages
 //! may send requests (`cors`, and `csrf` for operators' requests), and encryption (`tls`).
 //!
 //! A `Guard` checks each request once, before anything else is done for it. It costs nothing if
@@ -28,6 +28,7 @@ mod keys;
 mod new_key;
 mod permissions;
 mod proxies;
+mod quota;
 mod rate;
 mod tls;
 mod tokens;
@@ -48,10 +49,13 @@ pub use keys::{Role, Scope, bearer_header};
 pub use new_key::{KeyArgs, run as run_key_command};
 pub use permissions::Requirement;
 pub use proxies::{Network, NetworkError, Proxies};
+use quota::Quotas;
+pub use quota::{QuotaExceeded, Reservation, Usage};
 use rate::{ClientId, RateLimiter};
 pub use rate::{RateLimit, RateLimitError};
+pub(crate) use tls::Stream;
+use tls::Tls;
 pub use tls::{CertificateFiles, read_validity};
-use tls::{Stream, Tls};
 pub use tokens::PlayerToken;
 use tokens::{SigningKeys, is_jwt};
 
@@ -72,6 +76,9 @@ pub struct Protection {
     /// Maximum request rate of one player with a token, instead of `rate_limit`; 10 a second if
     /// `None`.
     pub token_rate_limit: Option<RateLimit>,
+    /// Maximum number of connections, and of requests in progress, of one player with a token; 64 if
+    /// `None`. A player may have half as many streams.
+    pub token_connections_max: Option<u32>,
     /// Whether reading rankings needs neither an API key nor a token.
     pub public_rankings: bool,
     /// Maximum number of connections per address, except for trusted proxies. No limit unless set.
@@ -124,6 +131,7 @@ pub struct Guard {
     tokens: Option<(Arc<Followed<SigningKeys>>, RateLimiter)>,
     public_rankings: bool,
     client_limit: Option<Arc<ClientLimit>>,
+    quotas: Quotas,
     proxies: Proxies,
     cors: Option<Cors>,
     tls: Option<Tls>,
@@ -199,6 +207,10 @@ impl Guard {
             tokens,
             public_rankings,
             client_limit,
+            quotas: Quotas::new(
+                protection.token_connections_max,
+                protection.connections_per_client,
+            ),
             proxies,
             cors,
             tls,
@@ -229,9 +241,25 @@ impl Guard {
     /// Reserves one more connection for `peer`, unless it has too many.
     pub(crate) fn try_connection_permit(&self, peer: IpAddr) -> Option<ClientPermit> {
         match &self.client_limit {
-            Some(client_limit) if !self.proxies.is_trusted(peer) => client_limit.try_acquire(peer),
+            Some(client_limit) if !self.proxies.is_trusted(peer) => {
+                client_limit.try_acquire(peer.into(), 1)
+            }
             _ => Some(ClientPermit::uncounted()),
         }
+    }
+
+    /// Counts an allowed request for the quotas of its client, if that has any.
+    pub fn reserve(
+        &self,
+        peer: IpAddr,
+        token: Option<&PlayerToken>,
+        usage: Usage,
+    ) -> Result<Option<Reservation>, QuotaExceeded> {
+        if token.is_none() && (self.client_limit.is_none() || !matches!(usage, Usage::Stream)) {
+            return Ok(None);
+        }
+        let address = Some(peer).filter(|it| !self.proxies.is_trusted(*it));
+        self.quotas.reserve(address, token, usage).map(Some)
     }
 
     /// Accepts a connection, with TLS if configured, within `timeout`. `None` if that fails.
@@ -241,7 +269,19 @@ impl Guard {
         timeout: Duration,
         stopping: &mut watch::Receiver<bool>,
     ) -> Option<Stream> {
-        tls::accept_stream(self.tls.as_ref(), stream, timeout, stopping).await
+        tls::accept_stream(self.tls.as_ref(), stream, timeout, stopping, false).await
+    }
+
+    /// The same, but the client may choose HTTP/2. Returns whether it has.
+    pub(crate) async fn negotiate(
+        &self,
+        stream: net::Stream,
+        timeout: Duration,
+        stopping: &mut watch::Receiver<bool>,
+    ) -> Option<(Stream, bool)> {
+        let stream = tls::accept_stream(self.tls.as_ref(), stream, timeout, stopping, true).await?;
+        let is_http2 = tls::is_http2(&stream);
+        Some((stream, is_http2))
     }
 
     /// The scheme that clients use.

@@ -373,6 +373,11 @@ impl Path {
         method == Method::GET && self.routes.iter().any(is_it)
     }
 
+    /// Whether this asks for the stream of a ranking.
+    pub fn is_followed(&self, method: &Method) -> bool {
+        method == Method::GET && self.pattern == FOLLOW_BOARD.pattern
+    }
+
     /// Whether this is a health check, which no rate limit counts: a refusal would make a healthy
     /// node look dead.
     pub fn is_probe(&self, method: &Method) -> bool {

@@ -1,43 +1,33 @@
 //! The HTTP server of nodes and the balancer. It accepts connections up to a limit, serves them
 //! with hyper, bounds everything that a client could use up, and drains connections at shutdown.
 
-use std::convert::Infallible;
-use std::error::Error;
-use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use http::{Request, Response, StatusCode};
-use hyper::body::{Body, Incoming};
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
 use raft_env::net::{Listener, Stream};
-use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
-use super::connection::exchange::TrackedBody;
-use super::connection::framing::FramingError;
-use super::connection::slots::{BusyGuard, ConnectionLimit, Slot};
+use super::connection::slots::{ConnectionLimit, Slot};
 use super::connection::stream::ClientStream;
 use super::protection::Guard;
+
+mod busy_body;
+mod handler;
+mod http1;
+mod http2;
+pub use handler::{Handler, Limits};
 
 /// The pause after a failed accept (no free file descriptors, say), instead of a busy loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// How long data may stay unconfirmed before the other side counts as vanished.
 pub(crate) const VANISHED_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The smallest buffer that hyper accepts.
-const BUFFER_BYTES_MIN: usize = 8 << 10;
 
 /// Logs under the target of the balancer or of a node, by which operators filter. A target must be
 /// a constant that depends on no type.
@@ -51,50 +41,6 @@ macro_rules! log {
     };
 }
 
-/// Limits for one client, and for all of them together.
-#[derive(Clone, Copy, Debug)]
-pub struct Limits {
-    /// Maximum number of connections. One more waits for a slot, the others in the system's queue.
-    pub connections_max: usize,
-    /// How long a client may take to send the head of a request, including the idle time before it,
-    /// and to read the next part of an answer.
-    pub head_timeout: Duration,
-    /// Maximum bytes in the head of a request; a longer one is answered with 431.
-    pub head_bytes_max: usize,
-    /// How long requests under way may take at shutdown.
-    pub drain_timeout: Duration,
-}
-
-/// Answers the requests of one client. Dropped when the connection has ended.
-pub trait Handler: Clone + Send + Sync + 'static {
-    /// Selects the target of log lines.
-    const IS_BALANCER: bool = false;
-
-    /// The body of an answer.
-    type Body: Body<Data = Bytes, Error: Into<Box<dyn Error + Send + Sync>>>
-        + Send
-        + Unpin
-        + 'static;
-
-    /// Switches to another protocol, if the request asks for a known one. The connection counts as
-    /// busy as long as `busy` is kept.
-    fn upgrade(
-        &self,
-        request: &mut Request<Incoming>,
-        busy: impl FnOnce() -> BusyGuard,
-    ) -> Option<Response<Self::Body>> {
-        let _ = (request, busy);
-        None
-    }
-
-    /// Answers a request. With a `refusal`, it replaces one that was refused for this reason.
-    fn answer(
-        &self,
-        request: Request<TrackedBody<Incoming>>,
-        refusal: Option<FramingError>,
-    ) -> impl Future<Output = Response<Self::Body>> + Send;
-}
-
 /// Serves until `shutdown` resolves. Then sets `stop` to true, accepts no more connections, and
 /// lets requests in progress finish.
 pub async fn serve<H: Handler>(
@@ -106,7 +52,8 @@ pub async fn serve<H: Handler>(
     shutdown: impl Future<Output = ()>,
 ) {
     let mut connections = JoinSet::new();
-    let server = Server { guard, limits, stopping: stop.subscribe() };
+    let requests = Arc::new(Semaphore::new(limits.connections_max.min(Semaphore::MAX_PERMITS)));
+    let server = Server { guard, limits, requests, stopping: stop.subscribe() };
     tokio::select! {
         () = server.accept_loop(&listener, &handler, &mut connections) => {}
         () = shutdown => {}
@@ -139,6 +86,8 @@ fn set_tcp_user_timeout(stream: &TcpStream, pause_max: Duration) -> io::Result<(
 struct Server {
     guard: Arc<Guard>,
     limits: Limits,
+    /// For the requests of connections with HTTP/2, beyond a few for each.
+    requests: Arc<Semaphore>,
     stopping: watch::Receiver<bool>,
 }
 
@@ -163,7 +112,8 @@ impl Server {
                     let slot = limit.acquire(client_permit).await;
                     let serving =
                         self.clone().serve_connection(stream, handler(client), Arc::clone(&slot));
-                    connections.spawn(slot.serve(serving));
+                    // Boxed, or the task would have room for it twice.
+                    connections.spawn(slot.serve(Box::pin(serving)));
                 }
                 Err(error) => {
                     log!(H, warn, %error, "cannot accept an HTTP connection");
@@ -185,66 +135,20 @@ impl Server {
                 log!(H, debug, %error, "cannot set TCP_USER_TIMEOUT");
             }
         }
-        let received = self.guard.accept(stream, head_timeout, &mut self.stopping).await;
-        let Some(stream) = received else { return };
-        let exchange = slot.exchange().clone();
-        let stream = ClientStream::new(stream, head_bytes_max, exchange.clone())
+        let accepted = self.guard.negotiate(stream, head_timeout, &mut self.stopping).await;
+        let Some((stream, is_http2)) = accepted else { return };
+        let stream = ClientStream::new(stream, head_bytes_max, slot.exchange().clone())
             .with_write_timeout(head_timeout, Arc::clone(&slot));
-        let service = service_fn(|mut request: Request<Incoming>| {
-            let (busy, refusal) = (slot.mark_busy(), exchange.framing_error(&request));
-            let upgraded = handler.upgrade(&mut request, || slot.mark_busy());
-            if upgraded.as_ref().is_some_and(|it| it.status() == StatusCode::SWITCHING_PROTOCOLS) {
-                exchange.mark_upgraded();
+        let Self { limits, requests, stopping, .. } = &mut self;
+        let ended = match is_http2 {
+            true => {
+                Box::pin(http2::serve(stream, handler, slot, *limits, requests, stopping)).await
             }
-            let (handler, exchange) = (handler.clone(), exchange.clone());
-            async move {
-                let response = match upgraded {
-                    Some(response) => response,
-                    None => {
-                        let mut response = handler.answer(exchange.track(request), refusal).await;
-                        exchange.close_if_request_unread(response.headers_mut());
-                        response
-                    }
-                };
-                Ok::<_, Infallible>(response.map(|body| busy.attach_to_body(body)))
-            }
-        });
-        let connection = http1::Builder::new()
-            .timer(TokioTimer::new())
-            .auto_date_header(!raft_env::is_simulated()) // It reads the system's clock.
-            .header_read_timeout(head_timeout)
-            // A client may close its half when it has sent its request, and still wants the answer.
-            .half_close(true)
-            .max_buf_size(head_bytes_max.max(BUFFER_BYTES_MIN))
-            .serve_connection(TokioIo::new(stream), service)
-            .with_upgrades();
-        let ended = {
-            // Dropped at the end of this block, to end the wait for an upgrade that does not come.
-            let mut connection = pin!(connection);
-            let ended = tokio::select! {
-                biased; // A request that has arrived is answered, even if the server stops now.
-                ended = connection.as_mut() => Some(ended),
-                _ = self.stopping.wait_for(|stopping| *stopping) => None,
-            };
-            match ended {
-                Some(ended) => ended,
-                None => {
-                    connection.as_mut().graceful_shutdown();
-                    connection.await
-                }
-            }
+            false => http1::serve(stream, &handler, &slot, *limits, stopping).await,
         };
         if let Err(error) = ended {
             // Clients come and go as they like: nothing here is the operator's concern.
             log!(H, debug, %error, "an HTTP connection failed");
-        }
-        // Hyper does not close a connection on which a request has asked for another protocol, even
-        // if the server has not accepted it.
-        if let Some(upgrade) = exchange.take_declined_upgrade()
-            && let Ok(connection) = upgrade.await
-        {
-            // An error only means that the client has left.
-            let _ = TokioIo::new(connection).shutdown().await;
         }
     }
 }

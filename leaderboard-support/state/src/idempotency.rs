@@ -39,6 +39,7 @@ use crate::encoding::codec;
 use crate::encoding::digest::Digest;
 use crate::hash_index::HashIndex;
 use crate::reply::Outcome;
+use crate::types::is_printable_ascii;
 
 mod batches;
 mod packed_key;
@@ -89,7 +90,7 @@ impl IdempotencyKey {
 
     /// Checks whether the text can be a key.
     pub(crate) fn validate(key: &str) -> Result<(), KeyError> {
-        if key.bytes().any(|byte| !matches!(byte, b' '..=b'~')) {
+        if !is_printable_ascii(key) {
             return Err(KeyError::Character);
         }
         match key.len() {

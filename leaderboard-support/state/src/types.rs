@@ -48,13 +48,18 @@ pub fn checked(name: &str) -> Result<&str, NameError> {
     if name.len() > NAME_BYTES_MAX {
         return Err(NameError::TooLong { bytes: name.len() });
     }
-    if name.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+    if is_printable_ascii(name) {
         return Ok(name); // Most names, in a fraction of the time.
     }
     match name.char_indices().find(|(_, character)| character.is_control()) {
         Some((at, _)) => Err(NameError::ControlCharacter { at }),
         None => Ok(name),
     }
+}
+
+/// Without an early exit, the compiler checks many bytes at once.
+pub(crate) fn is_printable_ascii(text: &str) -> bool {
+    text.bytes().fold(true, |all, byte| all & matches!(byte, b' '..=b'~'))
 }
 
 /// Whether a text has 1 to `bytes_max` bytes, and no control character.

@@ -15,6 +15,7 @@ use tokio::task::JoinHandle;
 use crate::server::Server;
 
 mod early_response;
+mod http2;
 
 /// The kind of server that clients connect to.
 #[derive(Clone, Copy)]

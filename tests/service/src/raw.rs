@@ -42,7 +42,7 @@ impl RawClient {
     }
 
     /// Reads until `expected` has arrived.
-    pub async fn read_until(&mut self, expected: &str) {
+    pub async fn read_until(&mut self, expected: &str) -> String {
         let mut received = Vec::new();
         let reading = async {
             while !String::from_utf8_lossy(&received).contains(expected) {
@@ -50,6 +50,7 @@ impl RawClient {
             }
         };
         with_timeout("a raw reply", reading).await;
+        String::from_utf8_lossy(&received).into_owned()
     }
 
     /// Reads until the server closes the connection, which must not be a reset.

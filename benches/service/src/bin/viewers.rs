@@ -143,7 +143,7 @@ async fn open_stream(balancer: SocketAddr) -> Result<Option<BufReader<TcpStream>
 async fn follow(mut stream: BufReader<TcpStream>, scores: Rc<Scores>) {
     let (mut line, mut seen) = (String::new(), 0);
     while let Ok(1..) = stream.read_line(&mut line).await {
-        let best = line.split_once("\"player-").and_then(|(_, rest)| rest.get(..9)?.parse().ok());
+        let best = line.split_once(":\"player-").and_then(|(_, rest)| rest.get(..9)?.parse().ok());
         if let Some(best) = best.filter(|best| *best > seen) {
             let now = Instant::now();
             let sent = &scores.sent.borrow()[seen..best];

@@ -141,7 +141,8 @@ pub(crate) fn channel_body(mut messages: mpsc::Receiver<Bytes>) -> Body {
 
 /// Whether this response continues for as long as the client listens.
 pub(crate) fn is_event_stream(response: &Response) -> bool {
-    response.headers().get(CONTENT_TYPE).is_some_and(|kind| kind == EVENTS)
+    matches!(response.body(), Body::Streamed(_))
+        && response.headers().get(CONTENT_TYPE).is_some_and(|kind| kind == EVENTS)
 }
 
 /// The same answer, but it ends with `end`.

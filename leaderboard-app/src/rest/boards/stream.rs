@@ -8,7 +8,7 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::consistency::Level;
-use leaderboard_app_http::headers::{RAFT_INDEX, RAFT_TERM};
+use leaderboard_app_http::headers::{JOIN, RAFT_INDEX, RAFT_TERM, SHARED_STREAM};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::leaderboard::Leaderboard;
@@ -18,7 +18,7 @@ use serde_json::json;
 use tokio::time::timeout;
 
 use super::with_season_param;
-use crate::feeds::feed::ResumePoint;
+use crate::feeds::feed::{Feed, ResumePoint};
 use crate::feeds::list::{NotFound, Subscription};
 use crate::rest::admin::events::{EVENTS, SubscriberGuard};
 use crate::rest::support::api::Api;
@@ -69,35 +69,42 @@ pub(crate) async fn stream_ranking(api: Arc<Api>, request: Request) -> Result<Re
         let detail = "This node is stopping; use another one.";
         return Err(Problem::retryable(Code::ShuttingDown, detail));
     }
-    let streams = &api.streams;
-    let Some(place) = streams.try_subscriber_permit() else {
+    let (streams, sharing) = (&api.streams, request.headers().get(SHARED_STREAM).cloned());
+    let full = || {
         let max = streams.places_max;
         let detail = format!("{max} clients already follow boards at this node; use another one.");
-        return Err(Problem::retryable(Code::Overloaded, detail));
+        Problem::retryable(Code::Overloaded, detail)
     };
+    let place = (sharing != Some(JOIN))
+        .then(|| streams.try_subscriber_permit().ok_or_else(full))
+        .transpose()?;
     let (position, level, had) = wait_for_applied(&api.raft, seen, least, deadline).await?;
     let missing = |missing| not_found(&wanted, missing).with_read_position(position, level);
-    let (feed, steps) = {
-        let state = api.raft.read_within(Consistency::Stale, deadline.remaining()).await;
-        streams
-            .subscribe(wanted.clone(), &state.map_err(Problem::from_read_error)?)
-            .map_err(missing)?
+    let state = async {
+        api.raft
+            .read_within(Consistency::Stale, deadline.remaining())
+            .await
+            .map_err(Problem::from_read_error)
     };
-    if had == ResumePoint::Nothing {
-        // After this time, the rest arrives as a change.
-        let _ = timeout(
-            deadline.remaining().min(CATCH_UP_TIMEOUT),
-            feed.wait_for_index(position.index),
-        )
-        .await;
-    }
-    let subscriber = Subscriber::new(feed, steps, had, SubscriberGuard::new(place));
-    let mut response = Response::new(subscriber.into_body());
+    let body = if let Some(place) = place {
+        let (feed, steps) = streams.subscribe(wanted.clone(), &state.await?).map_err(missing)?;
+        if had == ResumePoint::Nothing {
+            // After this time, the rest arrives as a change.
+            let limit = deadline.remaining().min(CATCH_UP_TIMEOUT);
+            let _ = timeout(limit, feed.wait_for_index(position.index)).await;
+        }
+        Subscriber::new(feed, steps, had, SubscriberGuard::new(place)).into_body()
+    } else {
+        let feed = Feed::new(wanted.clone(), api.raft.clone(), &state.await?).map_err(missing)?;
+        subscriber::join_body(&feed, had).await
+    };
+    let mut response = Response::new(body);
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, EVENTS);
     headers.insert(X_ACCEL_BUFFERING, HeaderValue::from_static("no"));
     headers.insert(RAFT_INDEX, position.index.0.into());
     headers.insert(RAFT_TERM, position.term.0.into());
+    headers.extend(sharing.map(|it| (SHARED_STREAM, it)));
     Ok(response)
 }
 

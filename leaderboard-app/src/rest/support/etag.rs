@@ -2,7 +2,7 @@
 
 use http::header::IF_MATCH;
 use http::{HeaderMap, HeaderValue};
-use leaderboard_app_http::etag::strong_etag;
+use leaderboard_app_http::hex;
 use leaderboard_app_state::board::{Board, Season};
 use leaderboard_app_state::encoding::digest::Digest;
 use leaderboard_app_state::leaderboard::Leaderboard;
@@ -51,10 +51,16 @@ impl Validator {
     }
 
     pub(crate) fn to_etag(self) -> HeaderValue {
-        match self.rest {
-            None => strong_etag(&format_args!("{FORM}{}", self.state)),
-            Some(rest) => strong_etag(&format_args!("{FORM}{}-{rest:016x}", self.state)),
+        let mut tag = Vec::with_capacity(64);
+        tag.push(b'"');
+        tag.extend_from_slice(FORM.as_bytes());
+        tag.extend_from_slice(&hex::encode_u128(self.state.get()));
+        if let Some(rest) = self.rest {
+            tag.push(b'-');
+            tag.extend_from_slice(&hex::encode_u128(rest.into())[16..]);
         }
+        tag.push(b'"');
+        HeaderValue::from_bytes(&tag).expect("letters and digits make a header")
     }
 }
 

@@ -263,7 +263,7 @@ impl Params {
 
     /// The name of a parameter in errors.
     pub(crate) fn qualified_name(&self, name: &str) -> String {
-        format!("{}{name}", self.within)
+        [&self.within, name].concat()
     }
 
     /// The error for a required parameter that is missing.
@@ -309,6 +309,9 @@ fn truncate_for_error(text: &str) -> Cow<'_, str> {
 /// Decodes `+` and `%xx`, and refuses invalid UTF-8: replacement characters could make two players
 /// one.
 fn percent_decode<'a>(text: &'a str, place: &str) -> Result<Cow<'a, str>, Problem> {
+    if !text.bytes().any(|byte| matches!(byte, b'%' | b'+')) {
+        return Ok(text.into());
+    }
     let malformed = |what: &str| {
         Problem::client_error(
             Code::MalformedParameters,
@@ -322,15 +325,16 @@ fn percent_decode<'a>(text: &'a str, place: &str) -> Result<Cow<'a, str>, Proble
     if text.match_indices('%').map(|(at, _)| (at, &text[at..])).any(stray) {
         return Err(malformed("a % that is not followed by two hexadecimal digits"));
     }
-    if !text.contains(['%', '+']) {
-        return Ok(text.into());
-    }
     let spaced = text.replace('+', " ");
     let decoded = percent_decode_str(&spaced).decode_utf8();
     decoded
         .map(|text| text.into_owned().into())
         .map_err(|_| malformed("something that is not UTF-8"))
 }
+
+/// The name of a member. A plain `Cow` would always be copied.
+#[derive(serde::Deserialize)]
+struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
 
 /// Reads a JSON object member by member into [`Params`].
 struct ObjectVisitor<'a> {
@@ -355,7 +359,7 @@ impl<'de> Visitor<'de> for ObjectVisitor<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        while let Some(name) = map.next_key::<Cow<'de, str>>()? {
+        while let Some(Name(name)) = map.next_key()? {
             let raw: &RawValue = map.next_value()?;
             // Invalid escapes are found only here.
             let value = Value::from_json(raw.get())

@@ -6,7 +6,7 @@ use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::consistency::Level;
 use leaderboard_app_http::headers::{CONSISTENCY, IDEMPOTENCY_RECORDED, IDEMPOTENCY_SINCE};
 pub(crate) use leaderboard_app_http::problem::{Code, ErrorCode, Outcome, Retry};
-use leaderboard_app_http::protection::Denial;
+use leaderboard_app_http::protection::{Denial, QuotaExceeded};
 use raft_grpc::{LogPosition, NodeId, NotApplied, ProposeError, ReadError};
 
 /// An error response for a client.
@@ -63,6 +63,10 @@ impl Problem {
             _ => Self::client_error(why.code(), why.detail()),
         };
         Self { denied: Some(why), ..problem }
+    }
+
+    pub(crate) fn over_quota(why: &QuotaExceeded) -> Self {
+        Self { detail: why.to_string(), ..Self::denied(Denial::RateLimited(1)) }
     }
 
     /// Nothing happened, and the same request may succeed another time.

@@ -5,6 +5,7 @@ use std::future::ready;
 use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
+use futures_util::TryFutureExt as _;
 use futures_util::future::BoxFuture;
 use http::header::CONTENT_LENGTH;
 use http::{HeaderValue, Method, StatusCode};
@@ -16,8 +17,8 @@ use metrics::{Histogram, Unit};
 use super::api::Api;
 use super::problem::{Code, Problem};
 
-type Handler =
-    Box<dyn Fn(Arc<Api>, Request) -> BoxFuture<'static, Result<Response, Problem>> + Send + Sync>;
+type Answering = BoxFuture<'static, Result<Response, Problem>>;
+type Handler = Box<dyn Fn(Arc<Api>, Request) -> Answering + Send + Sync>;
 
 /// The router: the handlers of each of the [paths](routes::paths), by method.
 pub(crate) struct Routes(Vec<Vec<(Method, Handler)>>);
@@ -55,12 +56,12 @@ impl Routes {
     }
 
     /// Calls the handler of a request for `path`. That of `GET` also answers `HEAD`.
-    pub(crate) async fn dispatch(
+    pub(crate) fn dispatch(
         &self,
         api: &Arc<Api>,
         path: &Path,
         request: Request,
-    ) -> Result<Response, Problem> {
+    ) -> Result<Answering, Problem> {
         let (handlers, is_head) = (&self.0[path.number], request.method() == Method::HEAD);
         let method = if is_head { &Method::GET } else { request.method() };
         let Some((_, handler)) = handlers.iter().find(|(known, _)| known == method) else {
@@ -76,15 +77,8 @@ impl Routes {
                 ETag in If-Match.";
             return Err(Problem::client_error(Code::ConditionFailed, detail));
         }
-        let mut response = handler(Arc::clone(api), request).await?;
-        // The length in a 304 would have to be that of the full answer (RFC 9110 §8.6).
-        if is_head
-            && response.status() != StatusCode::NOT_MODIFIED
-            && let Body::Full(body) = std::mem::take(response.body_mut())
-        {
-            response.headers_mut().insert(CONTENT_LENGTH, body.len().into());
-        }
-        Ok(response)
+        let answering = handler(Arc::clone(api), request);
+        Ok(if is_head { Box::pin(answering.map_ok(without_body)) } else { answering })
     }
 
     /// The methods of a path, for the header `Allow`.
@@ -93,6 +87,16 @@ impl Routes {
         let methods = methods.collect::<Vec<_>>().join(",").replace("GET", "GET,HEAD");
         HeaderValue::try_from(methods).expect("letters and commas make a header")
     }
+}
+
+fn without_body(mut response: Response) -> Response {
+    // The length in a 304 would have to be that of the full answer (RFC 9110 §8.6).
+    if response.status() != StatusCode::NOT_MODIFIED
+        && let Body::Full(body) = std::mem::take(response.body_mut())
+    {
+        response.headers_mut().insert(CONTENT_LENGTH, body.len().into());
+    }
+    response
 }
 
 /// Durations of requests by path and status.

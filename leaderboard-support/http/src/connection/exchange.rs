@@ -32,6 +32,8 @@ struct Flags {
     upgraded: AtomicBool,
     /// An upgrade that the client has asked for, and the server has not accepted.
     declined: Mutex<Option<OnUpgrade>>,
+    /// With HTTP/2, each request that was not read to its end has a clone.
+    unfinished_streams: Arc<()>,
 }
 
 impl Exchange {
@@ -55,7 +57,18 @@ impl Exchange {
         if self.framing_error(&request).is_some() {
             self.mark_head_rejected();
         }
-        request.map(|body| TrackedBody { body, exchange: self.clone() })
+        request.map(|body| TrackedBody { body, exchange: self.clone(), unfinished: None })
+    }
+
+    /// The same for one of the requests that share a connection with HTTP/2.
+    pub(crate) fn track_stream<B: Body>(&self, request: Request<B>) -> Request<TrackedBody<B>> {
+        let unfinished =
+            (!request.body().is_end_stream()).then(|| Arc::clone(&self.0.unfinished_streams));
+        request.map(|body| TrackedBody { body, exchange: self.clone(), unfinished })
+    }
+
+    pub(crate) fn unfinished_streams(&self) -> usize {
+        Arc::strong_count(&self.0.unfinished_streams) - 1
     }
 
     /// If the request was not read to its end, makes this the last answer on the connection, with
@@ -117,6 +130,7 @@ impl Exchange {
 pub struct TrackedBody<B> {
     body: B,
     exchange: Exchange,
+    unfinished: Option<Arc<()>>,
 }
 
 impl<B: Body + Unpin> Body for TrackedBody<B> {
@@ -130,8 +144,14 @@ impl<B: Body + Unpin> Body for TrackedBody<B> {
         // The body is wanted, so the parser sends `100 Continue` to a client that waits for it.
         self.exchange.0.withheld.store(false, Ordering::Relaxed);
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        // Hyper takes a reset with NO_ERROR for the end of the body. A part must never count as the
+        // whole, so its reader waits for the rest until its deadline.
+        if frame.is_none() && self.unfinished.is_some() && !self.body.is_end_stream() {
+            return Poll::Pending;
+        }
         if frame.is_none() || self.body.is_end_stream() {
             self.exchange.on_body_end();
+            self.unfinished = None;
         }
         Poll::Ready(frame)
     }

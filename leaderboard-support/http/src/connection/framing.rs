@@ -342,7 +342,15 @@ impl FramingHeaders {
 }
 
 /// Whether this is a host with an optional port, or nothing (RFC 9112 §3.2).
-fn is_valid_host(value: &[u8]) -> bool {
+pub(crate) fn is_valid_host(value: &[u8]) -> bool {
+    let (host, port) =
+        value.split_at(value.iter().position(|&it| it == b':').unwrap_or(value.len()));
+    if !host.is_empty()
+        && host.iter().all(|it| matches!(it, b'a'..=b'z' | b'0'..=b'9' | b'.' | b'-'))
+        && port.iter().skip(1).all(u8::is_ascii_digit)
+    {
+        return true; // Most hosts, without a copy.
+    }
     let Ok(authority) = Authority::try_from(value) else { return value.is_empty() };
     let port = authority.as_str().strip_prefix(authority.host());
     port.is_some_and(|port| {

@@ -7,13 +7,10 @@
 use std::any::Any;
 use std::collections::HashMap;
 use std::future::Future;
-use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
-use http_body::{Body, Frame, SizeHint};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
@@ -55,6 +52,8 @@ pub struct Slot {
     limit: Arc<ConnectionLimit>,
     _free: OwnedSemaphorePermit,
     _held: Box<dyn Any + Send + Sync>,
+    /// Counts the connection for the last player who has used it.
+    player: Mutex<Option<Box<dyn Any + Send>>>,
 }
 
 impl ConnectionLimit {
@@ -99,6 +98,7 @@ impl ConnectionLimit {
             limit: Arc::clone(self),
             _free: free,
             _held: Box::new(held),
+            player: Mutex::default(),
         })
     }
 
@@ -129,7 +129,8 @@ impl ConnectionLimit {
 
 impl Connection {
     fn is_idle(&self) -> bool {
-        self.busy.load(Ordering::Relaxed) == 0 || self.exchange.has_unread_request()
+        self.busy.load(Ordering::Relaxed) <= self.exchange.unfinished_streams()
+            || self.exchange.has_unread_request()
     }
 }
 
@@ -158,6 +159,17 @@ impl Slot {
         }
     }
 
+    /// For how long no request has been in progress.
+    pub(crate) fn idle_time(&self) -> Duration {
+        let Connection { busy, idle_since, .. } = &*self.connection;
+        match busy.load(Ordering::Relaxed) {
+            0 => Duration::from_millis(
+                self.limit.elapsed_ms().saturating_sub(idle_since.load(Ordering::Relaxed)),
+            ),
+            _ => Duration::ZERO,
+        }
+    }
+
     /// The connection is busy until the returned value is dropped.
     pub fn mark_busy(self: &Arc<Self>) -> BusyGuard {
         self.connection.idle_since.store(self.limit.elapsed_ms(), Ordering::Relaxed);
@@ -177,9 +189,15 @@ impl Drop for Slot {
 pub struct BusyGuard(Arc<Slot>);
 
 impl BusyGuard {
-    /// The body of the answer, which keeps the connection busy until it is sent.
-    pub(crate) fn attach_to_body<B>(self, body: B) -> BusyBody<B> {
-        BusyBody { body, _busy: self }
+    /// Counts the connection by this permit from now on. False if there is none.
+    pub(crate) fn replace_permit<P: Any + Send>(
+        &self,
+        acquire: impl FnOnce() -> Option<P>,
+    ) -> bool {
+        let mut permit = raft_env::sync::lock(&self.0.player);
+        *permit = None; // First, or the connection would count twice.
+        *permit = acquire().map(|it| Box::new(it) as _);
+        permit.is_some()
     }
 }
 
@@ -188,33 +206,6 @@ impl Drop for BusyGuard {
         let Slot { connection, limit, .. } = &*self.0;
         connection.idle_since.store(limit.elapsed_ms(), Ordering::Relaxed);
         connection.busy.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-/// A body that keeps its connection busy.
-#[derive(Debug)]
-pub(crate) struct BusyBody<B> {
-    body: B,
-    _busy: BusyGuard,
-}
-
-impl<B: Body + Unpin> Body for BusyBody<B> {
-    type Data = B::Data;
-    type Error = B::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
-        Pin::new(&mut self.body).poll_frame(cx)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
     }
 }
 

@@ -13,6 +13,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
+use super::header_cache::HeaderCache;
 use super::message::{RequestHead, parse_response, put_request};
 use super::outbox::Outbox;
 use super::{FrameReader, GOAWAY, PATH, PROTOCOL, READ_BYTES};
@@ -181,6 +182,7 @@ impl Dispatcher {
         &self,
         mut frames: FrameReader<impl AsyncRead + Unpin>,
     ) -> io::Result<()> {
+        let mut known = HeaderCache::default();
         while let Some((number, message)) = frames.next().await? {
             if number == GOAWAY {
                 self.stop_sending();
@@ -191,7 +193,7 @@ impl Dispatcher {
             if message.is_empty() {
                 continue; // There is no answer: dropping the waiter reports that.
             }
-            let Some(answer) = parse_response(&message) else {
+            let Some(answer) = parse_response(&message, &mut known) else {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, "no response in a frame"));
             };
             if let Some(waiter) = waiter {
@@ -243,7 +245,8 @@ async fn upgrade(
         }
         if let Some(end) = bytes.windows(4).position(|four| four == b"\r\n\r\n") {
             let welcome = bytes.split_to(end + 4).freeze();
-            let welcome = parse_response(&welcome).ok_or_else(|| malformed("no HTTP response"))?;
+            let welcome = parse_response(&welcome, &mut HeaderCache::default())
+                .ok_or_else(|| malformed("no HTTP response"))?;
             if [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&welcome.status()) {
                 return Err(io::Error::new(io::ErrorKind::PermissionDenied, "it needs a key"));
             }

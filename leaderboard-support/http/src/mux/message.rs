@@ -1,17 +1,12 @@
-//! HTTP/1.1 messages in the frames of a multiplexed connection (RFC 9112 §2.1), read by the parser
-//! of hyper.
-
-use std::mem::MaybeUninit;
+//! HTTP/1.1 messages in the frames of a multiplexed connection (RFC 9112 §2.1).
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use http::header::HOST;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
+use memchr::memchr;
 
-use crate::headers::USUAL;
-
-/// Maximum number of headers: the hundred that hyper reads, and those that a balancer adds.
-const HEADERS_MAX: usize = 128;
+use super::header_cache::HeaderCache;
 
 /// The part of a request before its body.
 #[derive(Debug)]
@@ -34,10 +29,10 @@ pub(super) fn put_request(
     let RequestHead { method, target, headers, instead } = head;
     let target = target.as_str();
     out.reserve(128 + target.len() + 64 * headers.len() + body.len());
-    out.put_slice(method.as_str().as_bytes());
+    out.extend_from_slice(method.as_str().as_bytes());
     out.put_u8(b' ');
-    out.put_slice(target.as_bytes());
-    out.put_slice(b" HTTP/1.1\r\n");
+    out.extend_from_slice(target.as_bytes());
+    out.extend_from_slice(b" HTTP/1.1\r\n");
     put_header(out, &HOST, host);
     for (name, value) in *headers {
         if instead.as_ref().is_none_or(|(replaced, _)| replaced != name) {
@@ -47,8 +42,8 @@ pub(super) fn put_request(
     if let Some((name, value)) = instead {
         put_header(out, name, value);
     }
-    out.put_slice(b"\r\n");
-    out.put_slice(body);
+    out.extend_from_slice(b"\r\n");
+    out.extend_from_slice(body);
 }
 
 /// Appends a response.
@@ -59,63 +54,48 @@ pub(super) fn put_response(
     body: &[u8],
 ) {
     out.reserve(64 + 64 * headers.len() + body.len());
-    out.put_slice(b"HTTP/1.1 ");
-    out.put_slice(status.as_str().as_bytes());
-    out.put_slice(b" \r\n");
+    out.extend_from_slice(b"HTTP/1.1 ");
+    out.extend_from_slice(status.as_str().as_bytes());
+    out.extend_from_slice(b" \r\n");
     for (name, value) in headers {
         put_header(out, name, value);
     }
-    out.put_slice(b"\r\n");
-    out.put_slice(body);
+    out.extend_from_slice(b"\r\n");
+    out.extend_from_slice(body);
 }
 
 fn put_header(out: &mut BytesMut, name: &HeaderName, value: &HeaderValue) {
-    out.put_slice(name.as_str().as_bytes());
-    out.put_slice(b": ");
-    out.put_slice(value.as_bytes());
-    out.put_slice(b"\r\n");
+    out.extend_from_slice(name.as_str().as_bytes());
+    out.extend_from_slice(b": ");
+    out.extend_from_slice(value.as_bytes());
+    out.extend_from_slice(b"\r\n");
 }
 
 /// Parses a request; `None` if it is malformed.
-pub(super) fn parse_request(message: &Bytes) -> Option<Request<Bytes>> {
-    let mut headers = [const { MaybeUninit::uninit() }; HEADERS_MAX];
-    let mut parsed = httparse::Request::new(&mut []);
-    let status = parsed.parse_with_uninit_headers(message, &mut headers);
-    let httparse::Status::Complete(head) = status.ok()? else { return None };
-    let mut request = Request::new(message.slice(head..));
-    *request.method_mut() = Method::from_bytes(parsed.method?.as_bytes()).ok()?;
-    let target = message.slice_ref(parsed.path?.as_bytes());
-    *request.uri_mut() = Uri::from_maybe_shared(target).ok()?;
-    *request.headers_mut() = to_header_map(message, parsed.headers)?;
+pub(super) fn parse_request(message: &Bytes, known: &mut HeaderCache) -> Option<Request<Bytes>> {
+    let (line, headers, body) = split(message, known)?;
+    let line = line.strip_suffix(b" HTTP/1.1\r")?;
+    let (method, target) = line.split_at(memchr(b' ', line)?);
+    let mut request = Request::new(body);
+    *request.method_mut() = Method::from_bytes(method).ok()?;
+    *request.uri_mut() = Uri::from_maybe_shared(message.slice_ref(&target[1..])).ok()?;
+    *request.headers_mut() = headers;
     Some(request)
 }
 
 /// Parses a response; `None` if it is malformed.
-pub(super) fn parse_response(message: &Bytes) -> Option<Response<Bytes>> {
-    let mut headers = [const { MaybeUninit::uninit() }; HEADERS_MAX];
-    let mut parsed = httparse::Response::new(&mut []);
-    let status = httparse::ParserConfig::default().parse_response_with_uninit_headers(
-        &mut parsed,
-        message,
-        &mut headers,
-    );
-    let httparse::Status::Complete(head) = status.ok()? else { return None };
-    let mut response = Response::new(message.slice(head..));
-    *response.status_mut() = StatusCode::from_u16(parsed.code?).ok()?;
-    *response.headers_mut() = to_header_map(message, parsed.headers)?;
+pub(super) fn parse_response(message: &Bytes, known: &mut HeaderCache) -> Option<Response<Bytes>> {
+    let (line, headers, body) = split(message, known)?;
+    let status = line.strip_prefix(b"HTTP/1.")?.split(u8::is_ascii_whitespace).nth(1)?;
+    let mut response = Response::new(body);
+    *response.status_mut() = StatusCode::from_bytes(status).ok()?;
+    *response.headers_mut() = headers;
     Some(response)
 }
 
-/// Converts headers, whose values share the memory of the message.
-fn to_header_map(message: &Bytes, parsed: &[httparse::Header<'_>]) -> Option<HeaderMap> {
-    let mut headers = HeaderMap::with_capacity(parsed.len());
-    for header in parsed {
-        let name = match USUAL.iter().find(|usual| usual.as_str() == header.name) {
-            Some(usual) => usual.clone(),
-            None => HeaderName::from_bytes(header.name.as_bytes()).ok()?,
-        };
-        let value = HeaderValue::from_maybe_shared(message.slice_ref(header.value)).ok()?;
-        headers.append(name, value);
-    }
-    Some(headers)
+/// The first line, the headers and the body.
+fn split<'a>(message: &'a Bytes, known: &mut HeaderCache) -> Option<(&'a [u8], HeaderMap, Bytes)> {
+    let line_end = memchr(b'\n', message)?;
+    let (headers, head_end) = known.parse(message, line_end + 1)?;
+    Some((&message[..line_end], headers, message.slice(head_end..)))
 }

@@ -18,6 +18,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use super::header_cache::HeaderCache;
 use super::message::{parse_request, put_response};
 use super::outbox::Outbox;
 use super::{FrameReader, GOAWAY, PATH, PROTOCOL};
@@ -156,7 +157,7 @@ impl MuxServer {
         outbox: &Arc<Outbox>,
         tasks: &mut JoinSet<()>,
     ) -> io::Result<()> {
-        let mut said_farewell = false;
+        let (mut said_farewell, mut known) = (false, HeaderCache::default());
         loop {
             outbox.wait_for_capacity().await;
             let idle_timeout = if said_farewell { GOAWAY_GRACE } else { self.idle_max };
@@ -178,7 +179,7 @@ impl MuxServer {
                 continue;
             };
             let Some((number, message)) = frame? else { return Ok(()) };
-            let request = parse_request(&message);
+            let request = parse_request(&message, &mut known);
             let share = match &request {
                 Some(request) => self.reserve_memory(request, message.len()).await,
                 None => None,
@@ -190,7 +191,8 @@ impl MuxServer {
             };
             let unanswered =
                 ResponseGuard { outbox: Arc::clone(outbox), number, share: Some(share) };
-            tasks.spawn(send_response(self.handle_request(request, peer), unanswered));
+            let is_safe = request.method().is_safe();
+            tasks.spawn(unanswered.send((self.answer)(request.map(Body::from), peer), is_safe));
             while tasks.try_join_next().is_some() {}
         }
     }
@@ -206,51 +208,11 @@ impl MuxServer {
         let answer = if is_safe { READ_KIB } else { WRITE_KIB };
         let weight = u32::try_from(answer + bytes / 1024).expect("messages have a limit");
         let budget = Arc::clone(&self.budget);
-        if is_safe {
-            return budget.try_acquire_many_owned(weight).ok();
+        let share = Arc::clone(&budget).try_acquire_many_owned(weight).ok();
+        if is_safe || share.is_some() {
+            return share;
         }
         Some(budget.acquire_many_owned(weight).await.expect("the semaphore is never closed"))
-    }
-
-    fn handle_request(
-        &self,
-        request: Request<Bytes>,
-        peer: IpAddr,
-    ) -> impl Future<Output = Option<BufferedResponse>> + use<> {
-        let is_safe = request.method().is_safe();
-        let answering = (self.answer)(request.map(Body::from), peer);
-        async move {
-            let (head, body) = answering.await.into_parts();
-            // A response that goes on for long, or for ever, needs a separate connection.
-            if is_safe && body.size_hint().exact().is_none() {
-                return Some(BufferedResponse::misdirected());
-            }
-            let body = match body {
-                Body::Full(bytes) => bytes,
-                Body::Streamed(body) => body.collect().await.ok()?.to_bytes(),
-            };
-            // Only requests that may be sent again are multiplexed, so also those that are not
-            // safe.
-            if body.len() > ANSWER_BYTES_MAX {
-                return Some(BufferedResponse::misdirected());
-            }
-            Some(BufferedResponse { status: head.status, headers: head.headers, body })
-        }
-    }
-}
-
-/// A complete answer.
-struct BufferedResponse {
-    status: StatusCode,
-    headers: HeaderMap,
-    body: Bytes,
-}
-
-impl BufferedResponse {
-    /// The balancer should use another connection.
-    fn misdirected() -> Self {
-        let (headers, body) = (HeaderMap::new(), Bytes::new());
-        Self { status: StatusCode::MISDIRECTED_REQUEST, headers, body }
     }
 }
 
@@ -269,14 +231,24 @@ impl Drop for ResponseGuard {
     }
 }
 
-async fn send_response(
-    answering: impl Future<Output = Option<BufferedResponse>>,
-    mut to: ResponseGuard,
-) {
-    if let Some(BufferedResponse { status, headers, body }) = answering.await {
+impl ResponseGuard {
+    async fn send(mut self, answering: ResponseFuture, is_safe: bool) {
+        let mut response = answering.await;
+        let body = match std::mem::take(response.body_mut()) {
+            Body::Full(bytes) => Some(bytes),
+            // A response that goes on for long, or for ever, needs a separate connection.
+            Body::Streamed(body) if is_safe && body.size_hint().exact().is_none() => None,
+            Body::Streamed(body) => match Box::pin(body.collect()).await {
+                Ok(body) => Some(body.to_bytes()),
+                Err(_) => return,
+            },
+        };
+        // Only requests that may be sent again are multiplexed, so also those that are not safe.
+        let body = body.filter(|it| it.len() <= ANSWER_BYTES_MAX);
         // Fails when the connection is broken, so that nobody can get the answer.
-        let share = to.share.take();
-        to.outbox
-            .push_with_permit(share, to.number, |out| put_response(out, status, &headers, &body));
+        self.outbox.push_with_permit(self.share.take(), self.number, |out| match body {
+            Some(body) => put_response(out, response.status(), response.headers(), &body),
+            None => put_response(out, StatusCode::MISDIRECTED_REQUEST, &HeaderMap::new(), b""),
+        });
     }
 }

@@ -328,7 +328,7 @@ proptest! {
             RequestHead { method: &Method::PUT, target: &target, headers: &headers, instead: None };
         let mut bytes = BytesMut::new();
         put_request(&mut bytes, &head, &host, &body);
-        let request = parse_request(&bytes.split().freeze()).unwrap();
+        let request = parse_request(&bytes.split().freeze(), &mut Default::default()).unwrap();
         prop_assert_eq!(request.method(), Method::PUT);
         prop_assert_eq!(request.uri().path_and_query(), Some(&target));
         prop_assert_eq!(&request.body()[..], &body[..]);
@@ -338,7 +338,7 @@ proptest! {
 
         let status = StatusCode::from_u16(status).unwrap();
         put_response(&mut bytes, status, &headers, &body);
-        let response = parse_response(&bytes.freeze()).unwrap();
+        let response = parse_response(&bytes.freeze(), &mut Default::default()).unwrap();
         prop_assert_eq!(response.status(), status);
         prop_assert_eq!(response.headers(), &headers);
         prop_assert_eq!(&response.body()[..], &body[..]);
@@ -347,6 +347,6 @@ proptest! {
     #[test]
     fn message_parsers_never_panic_on_arbitrary_bytes(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
         let bytes = Bytes::from(bytes);
-        let _ = (parse_request(&bytes), parse_response(&bytes));
+        let _ = (parse_request(&bytes, &mut Default::default()), parse_response(&bytes, &mut Default::default()));
     }
 }

@@ -108,6 +108,15 @@ pub struct PlayerArgs {
     /// Maximum rate of requests per player with a token, instead of --rate-limit [default: 10/s]
     #[arg(long, env = "LEADERBOARD_TOKEN_RATE_LIMIT", value_name = "COUNT/s")]
     pub token_rate_limit: Option<RateLimit>,
+    /// Maximum number of connections, and of requests in progress, per player with a token. A player may
+    /// follow half as many streams [default: 64]
+    #[arg(
+        long,
+        env = "LEADERBOARD_TOKEN_CONNECTIONS_MAX",
+        value_name = "COUNT",
+        value_parser = clap::value_parser!(u32).range(2..=1_000_000)
+    )]
+    pub token_connections_max: Option<u32>,
     /// Let everyone read rankings, without an API key or a token
     #[arg(long, env = "LEADERBOARD_PUBLIC_RANKINGS")]
     pub public_rankings: bool,
@@ -126,6 +135,7 @@ impl PlayerArgs {
         }
         protection.token_keys = self.token_keys;
         protection.token_rate_limit = self.token_rate_limit;
+        protection.token_connections_max = self.token_connections_max;
         protection.public_rankings = self.public_rankings;
         Ok(())
     }

@@ -45,6 +45,7 @@ const HANDSHAKE: u8 = 22;
 
 /// The protocol inside TLS.
 pub(super) const ALPN: &[u8] = b"http/1.1";
+const ALPN_HTTP2: &[u8] = b"h2";
 
 /// A client's connection, in plaintext or TLS.
 pub(crate) type Stream = Either<net::Stream, Box<TlsStream<net::Stream>>>;
@@ -58,7 +59,9 @@ pub(super) struct Tls(Arc<Followed<ServerCertificate>>);
 
 /// The parsed files.
 pub(super) struct ServerCertificate {
-    config: Arc<ServerConfig>,
+    http1: Arc<ServerConfig>,
+    /// Offers both versions.
+    http2: Arc<ServerConfig>,
     certificate: PathBuf,
     /// `None` if the certificate's validity cannot be parsed.
     validity: Option<Validity>,
@@ -97,14 +100,15 @@ impl Tls {
     }
 
     /// Accepts a connection, after checking that the client uses TLS.
-    async fn accept(&self, stream: net::Stream) -> io::Result<Stream> {
+    async fn accept(&self, stream: net::Stream, offers_http2: bool) -> io::Result<Stream> {
         let (first, stream) = peek_first_byte(stream).await?;
         if first.is_some_and(|first| first != HANDSHAKE) {
             reject_plaintext(stream).await?;
             return Err(io::Error::other("it is plaintext, and this port requires TLS"));
         }
-        let accepted =
-            TlsAcceptor::from(Arc::clone(&self.0.current().config)).accept(stream).await?;
+        let current = self.0.current();
+        let config = if offers_http2 { &current.http2 } else { &current.http1 };
+        let accepted = TlsAcceptor::from(Arc::clone(config)).accept(stream).await?;
         Ok(Either::Right(Box::new(accepted)))
     }
 }
@@ -116,13 +120,18 @@ pub(super) async fn accept_stream(
     stream: net::Stream,
     handshake_timeout: Duration,
     stopping: &mut watch::Receiver<bool>,
+    offers_http2: bool,
 ) -> Option<Stream> {
     let Some(tls) = tls else { return Some(Either::Left(stream)) };
     let accepted = tokio::select! {
-        accepted = timeout(handshake_timeout, tls.accept(stream)) => accepted.ok()?,
+        accepted = timeout(handshake_timeout, Box::pin(tls.accept(stream, offers_http2))) => accepted.ok()?,
         _ = stopping.wait_for(|stopping| *stopping) => return None,
     };
     accepted.inspect_err(|why| tracing::debug!(target: "leaderboard_app::protection::tls", %why, "no TLS with a client")).ok()
+}
+
+pub(super) fn is_http2(stream: &Stream) -> bool {
+    matches!(stream, Either::Right(tls) if tls.get_ref().1.alpn_protocol() == Some(ALPN_HTTP2))
 }
 
 /// The first byte, if there is one, and the stream, which still begins with it.
@@ -225,8 +234,11 @@ fn parse_certificate(contents: &[Content]) -> Result<ServerCertificate, FileErro
         FileError::new(&key.path, format_args!("not with the certificate {certificate}: {why}"))
     })?;
     config.alpn_protocols = vec![ALPN.to_vec()];
+    let http1 = Arc::new(config.clone());
+    config.alpn_protocols.insert(0, ALPN_HTTP2.to_vec());
     Ok(ServerCertificate {
-        config: Arc::new(config),
+        http1,
+        http2: Arc::new(config),
         certificate: certificate.path.clone(),
         validity,
     })

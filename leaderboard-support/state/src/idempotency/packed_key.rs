@@ -23,9 +23,9 @@ impl<'a> PackedKey<'a> {
     pub(super) fn with_packed<T>(text: &str, take: impl FnOnce(PackedKey<'_>) -> T) -> T {
         debug_assert!(text.len() <= KEY_CHARACTERS_MAX, "keys are checked before they come here");
         let put = |bytes: &mut &mut [u8]| {
-            let packed = (HAS_FORM..).zip(FORMS).find_map(|(form, digits)| {
-                Some((form, parse_hex_digits(digits, text.as_bytes())?))
-            });
+            let packed = parse_hex_digits::<0>(text.as_bytes())
+                .map(|it| (HAS_FORM, it))
+                .or_else(|| Some((HAS_FORM + 1, parse_hex_digits::<1>(text.as_bytes())?)));
             match packed {
                 Some((form, number)) => {
                     bytes.put_u8(form);
@@ -79,22 +79,29 @@ impl<'a> PackedKey<'a> {
 }
 
 /// The number that the digits make, if the text has this form.
-fn parse_hex_digits(form: &[u8], text: &[u8]) -> Option<u128> {
+fn parse_hex_digits<const FORM: usize>(text: &[u8]) -> Option<u128> {
+    let form = FORMS[FORM];
     if text.len() != form.len() {
         return None;
     }
     // No branch depends on a digit: digits are random, so the processor would guess half of them wrong.
-    let (mut number, mut fits) = (0, true);
+    let (mut characters, mut count, mut fits) = ([0; 32], 0, true);
     for (&form, &character) in form.iter().zip(text) {
         if form == b'x' {
-            let digit = ((character & 0xf) + 9 * (character >> 6)) & 0xf;
-            fits &= DIGITS[usize::from(digit)] == character;
-            number = number << 4 | u128::from(digit);
+            characters[count] = character;
+            count += 1;
         } else {
             fits &= form == character;
         }
     }
-    fits.then_some(number)
+    // In this shape, the compiler converts many digits at once.
+    let fits = characters
+        .iter()
+        .fold(fits, |all, it| all & (it.is_ascii_digit() | (b'a'..=b'f').contains(it)));
+    let digits = characters.map(|it| ((it & 0xf) + 9 * (it >> 6)) & 0xf);
+    fits.then(|| {
+        u128::from_be_bytes(std::array::from_fn(|at| digits[2 * at] << 4 | digits[2 * at + 1]))
+    })
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ use super::harness::{TestBalancer, test_config};
 use super::mux::Transport;
 
 mod matrix;
+mod quotas;
 
 const OLD: &str = "0f1e2d3c4b5a69788796a5b4c3d2e1f0";
 const NEW: &str = "9a8b7c6d5e4f30211203f4e5d6c7b8a9";

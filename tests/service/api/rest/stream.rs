@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
 use std::time::Instant;
 
-use leaderboard_app::balancer::{Balancer, BalancerConfig};
 use leaderboard_app::board::Submission;
 use leaderboard_app::change::{Change, Presence};
 use leaderboard_app::leaderboard::Leaderboard;
@@ -19,6 +18,8 @@ use tokio::sync::oneshot;
 
 use super::subscriber::{PAUSE, Subscriber};
 use crate::server::Server;
+
+mod shared;
 
 const DEFAULT: &str = "/v1/boards/default/stream";
 
@@ -269,36 +270,6 @@ async fn subscriber_resumes_on_any_node_under_load() {
     let log = changing.await.unwrap();
     assert!(had.len() > 30 && log.len() > 100, "{} lists, {} changes", had.len(), log.len());
     assert_lists_match_log(&log, &had);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn stream_resumes_through_balancer_after_node_stops() {
-    let mut cluster = TestCluster::start().await;
-    let nodes = (0..3).map(|at| cluster.address(at).into()).collect();
-    let config = BalancerConfig::new(SocketAddr::from(([127, 0, 0, 1], 0)), nodes);
-    let (_stop, stopped) = oneshot::channel::<()>();
-    let balancer = Balancer::bind(config).await.unwrap();
-    let (front, serving) = balancer.serve(async { drop(stopped.await) });
-    tokio::spawn(serving);
-    let client = Endpoint(front);
-    let index =
-        |answer: service_tests::response::TestResponse| answer.json()["index"].as_u64().unwrap();
-
-    let mut follower = subscribe(client, DEFAULT).await;
-    follower.read_until_index(index(client.vote("a", 1).await)).await;
-    let node: usize = follower.headers["raft-node"].to_str().unwrap().parse().unwrap();
-    let stopping = tokio::spawn(cluster.nodes[node - 1].take().unwrap().stop());
-    while follower.next_event().await.is_some() {}
-    let missed = index(client.vote("b", 2).await);
-
-    let Subscriber { list, seen, .. } = follower;
-    let mut again = Subscriber::start(front, DEFAULT, seen).await.unwrap();
-    assert_ne!(again.headers["raft-node"], node.to_string());
-    again.list = list;
-    assert_eq!(again.next_event().await.unwrap().name, "delta");
-    again.read_until_index(missed).await;
-    assert_eq!(again.list, [("b".to_owned(), 2), ("a".to_owned(), 1)]);
-    stopping.await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -84,7 +84,7 @@ impl<'a> Drill<'a> {
     async fn run(&self, kind: Kind) -> Result<(), Violation> {
         self.expect_write(LIVENESS_BOUND).await?;
         match Kind::OUTAGE_DRILLS.contains(&kind) {
-            true => self.fail_leader(kind).await,
+            true => self.fail_leader_under_viewers(kind).await,
             false => self.hold_condition(kind).await,
         }
     }

@@ -40,10 +40,8 @@ impl Subscriber {
     /// The body of a response: the delay for reconnecting, and then all messages. It creates a
     /// message only when the one before is on its way.
     pub(super) fn into_body(self) -> Body {
-        // Jitter, so that clients do not return all at once.
-        let spread = raft_env::random() % RETRY_SPREAD_MS;
-        let greeting = messages::encode_retry_delay(RETRY_MS + spread);
-        let messages = stream::iter([greeting]).chain(stream::unfold(self, Self::next_message));
+        let messages =
+            stream::iter([retry_delay()]).chain(stream::unfold(self, Self::next_message));
         Body::from_stream(messages.map(Ok::<_, Infallible>))
     }
 
@@ -66,4 +64,21 @@ impl Subscriber {
         }
         None
     }
+}
+
+/// The whole answer for a viewer whose later events come from a balancer: the list, which the
+/// balancer needs, and the message that brings a resuming viewer there.
+pub(super) async fn join_body(feed: &Feed, had: ResumePoint) -> Body {
+    let step = feed.latest_step();
+    let mut messages = vec![retry_delay()];
+    messages.extend(feed.message_for_subscriber(ResumePoint::Nothing, &step).await);
+    if had != ResumePoint::Nothing {
+        messages.extend(feed.message_for_subscriber(had, &step).await);
+    }
+    messages.concat().into()
+}
+
+/// With jitter, so that clients do not return all at once.
+fn retry_delay() -> Bytes {
+    messages::encode_retry_delay(RETRY_MS + raft_env::random() % RETRY_SPREAD_MS)
 }

@@ -33,11 +33,11 @@ pub(crate) async fn run_follower(history: History, seed: u64, endpoints: Endpoin
             {
                 let (twin, twins) = (follower.clone(), rng.u32(..4));
                 let time = Duration::from_millis(rng.u64(100..8000));
-                // Others resume from the same event, later.
+                // Others resume from the same event, later. At a balancer, they share the stream.
                 let late = (1..=twins).map(async |turn| {
                     sleep(time * turn / 4).await;
                     if (endpoints.all)().contains(&endpoint) {
-                        twin.clone().follow(&endpoint, Duration::from_millis(1)).await;
+                        twin.clone().follow(&endpoint, time / 8).await;
                     }
                 });
                 join(follower.follow(&endpoint, time), join_all(late)).await;
@@ -180,6 +180,31 @@ impl History {
             unread: Vec::new(),
             _connection: open,
         })
+    }
+
+    /// Follows the first rows of a ranking over one connection, until `is_over` and the stream looks
+    /// live. Sets `is_open` at its first event. False if the stream ends, or goes back in time.
+    pub(crate) async fn follow_through_outage(
+        &self,
+        endpoint: &str,
+        rows: usize,
+        [is_open, is_over]: &[Cell<bool>; 2],
+    ) -> bool {
+        let path = format!("/v1/boards/default/stream?n={rows}");
+        let Some(mut events) = self.open_stream(endpoint, &path, None, None).await else {
+            return false;
+        };
+        let mut index = None;
+        while let Some((name, data)) = events.next().await
+            && data["index"].as_u64() >= index
+        {
+            index = data["index"].as_u64();
+            is_open.set(true);
+            if is_over.get() && !(name == "bookmark" && data["leader"].is_null()) {
+                return true;
+            }
+        }
+        false
     }
 
     /// Returns when a stream is refused, ends, or says that its node has no leader. Sets `is_open`

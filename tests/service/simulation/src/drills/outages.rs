@@ -1,12 +1,13 @@
 //! Drills in which the leader fails, or is replaced.
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::join;
 use raft_testkit::Link;
 
-use super::{Drill, FOR_EVER, OUTAGE_MAX, SETTLING_TIME};
+use super::{Drill, FOR_EVER, OUTAGE_MAX, SETTLING_TIME, STREAM_TIME, usual_outage_max};
 use crate::kinds::Kind;
 use crate::oracles::{LIVENESS_BOUND, can_write_within};
 use crate::replicas::Moment;
@@ -16,7 +17,36 @@ use crate::site::Violation;
 const DEFAULT_ELECTION_TIMEOUT: Duration = Duration::from_millis(300);
 
 impl Drill<'_> {
-    pub(super) async fn fail_leader(&self, kind: Kind) -> Result<(), Violation> {
+    /// Viewers at the balancer must stay connected, whichever node their stream comes from.
+    pub(super) async fn fail_leader_under_viewers(&self, kind: Kind) -> Result<(), Violation> {
+        if usual_outage_max(kind) == OUTAGE_MAX {
+            return self.fail_leader(kind).await;
+        }
+        let viewers = [1, 2, 3, 1, 2, 3].map(|rows| {
+            let (history, endpoint) =
+                (self.cluster.history.clone(), self.balancer.http_ip_address());
+            let flags = Rc::<[Cell<bool>; 2]>::default();
+            let own = Rc::clone(&flags);
+            (
+                self.site.observer.spawn(async move {
+                    history.follow_through_outage(&endpoint, rows, &own).await
+                }),
+                flags,
+            )
+        });
+        self.site.world.sleep(Duration::from_millis(500)).await;
+        let were_open = viewers.each_ref().map(|(_, flags)| flags[0].get());
+        self.fail_leader(kind).await?;
+        viewers.iter().for_each(|(_, flags)| flags[1].set(true));
+        for ((viewer, _), was_open) in viewers.into_iter().zip(were_open) {
+            if was_open && self.site.world.timeout(STREAM_TIME, viewer).await != Some(Some(true)) {
+                return Err("liveness: a viewer at the balancer has lost its stream".to_owned());
+            }
+        }
+        Ok(())
+    }
+
+    async fn fail_leader(&self, kind: Kind) -> Result<(), Violation> {
         let Self { site, leader, followers, .. } = self;
         let (world, old) = (&site.world, leader.id);
         let mut stream = None;
