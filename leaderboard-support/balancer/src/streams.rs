@@ -23,7 +23,7 @@ use raft_env::sim;
 use raft_env::sync::lock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
-use tokio::time::timeout_at;
+use tokio::time::{timeout, timeout_at};
 
 use crate::forward::Forwarder;
 use crate::node::header_u64;
@@ -142,7 +142,9 @@ impl Streams {
     ) -> Result<Response<ReplyBody>, Problem> {
         let permit = self.try_permit()?;
         let busy = |_| Problem::new(Code::Overloaded, "too many viewers are connecting; try again");
-        let _joining = timeout_at(request.deadline, self.joins.acquire()).await.map_err(busy)?;
+        // Half, or in a long queue each viewer would get its turn with no time left.
+        let _joining =
+            timeout(request.time_left() / 2, self.joins.acquire()).await.map_err(busy)?;
         // The client is a balancer, which shares the stream itself.
         if request.headers.contains_key(SHARED_STREAM) {
             return self.pass_on(self.forwarder.forward(request).await, permit);

@@ -105,7 +105,7 @@ impl Upstream {
             () = relaying => None,
         };
         match opened {
-            Some(Err(OpenError::Unavailable)) => Ok(old),
+            Some(Err(OpenError::Unavailable)) => Ok(Source { viewer: None, ..old }),
             Some(opened) => opened,
             None => {
                 sim::probe("a shared stream loses its node");
@@ -119,7 +119,10 @@ impl Upstream {
         let (deadline, mut refusals) = (Instant::now() + OUTAGE_MAX, 1);
         loop {
             match self.open().await {
-                Err(OpenError::Refused) if refusals < REFUSALS_MAX => refusals += 1,
+                Err(OpenError::Refused) if refusals < REFUSALS_MAX => {
+                    refusals += 1;
+                    sleep(PAUSE).await;
+                }
                 Err(OpenError::Unavailable) if Instant::now() < deadline => sleep(BACKOFF).await,
                 opened => return opened,
             }

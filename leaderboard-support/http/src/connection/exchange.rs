@@ -11,6 +11,7 @@ use http::header::{CONNECTION, EXPECT};
 use http::{HeaderMap, HeaderValue, Request};
 use hyper::body::{Body, Frame, SizeHint};
 use hyper::upgrade::OnUpgrade;
+use tokio::sync::Notify;
 
 use super::framing::{FramingError, REFUSED_TARGET};
 
@@ -57,14 +58,28 @@ impl Exchange {
         if self.framing_error(&request).is_some() {
             self.mark_head_rejected();
         }
-        request.map(|body| TrackedBody { body, exchange: self.clone(), unfinished: None })
+        request.map(|body| TrackedBody {
+            body: Some(body),
+            exchange: self.clone(),
+            unfinished: None,
+        })
     }
 
-    /// The same for one of the requests that share a connection with HTTP/2.
-    pub(crate) fn track_stream<B: Body>(&self, request: Request<B>) -> Request<TrackedBody<B>> {
-        let unfinished =
-            (!request.body().is_end_stream()).then(|| Arc::clone(&self.0.unfinished_streams));
-        request.map(|body| TrackedBody { body, exchange: self.clone(), unfinished })
+    /// The same for one of the requests that share a connection with HTTP/2. If its client resets
+    /// it in the middle of the body, `cut` is notified, and the body never ends. `discard` gets a body
+    /// that is dropped before its end.
+    pub(crate) fn track_stream<B: Body>(
+        &self,
+        request: Request<B>,
+        cut: Arc<Notify>,
+        discard: fn(B),
+    ) -> Request<TrackedBody<B>> {
+        let unfinished = (!request.body().is_end_stream()).then(|| UnfinishedStream {
+            _counted: Arc::clone(&self.0.unfinished_streams),
+            cut,
+            discard,
+        });
+        request.map(|body| TrackedBody { body: Some(body), exchange: self.clone(), unfinished })
     }
 
     pub(crate) fn unfinished_streams(&self) -> usize {
@@ -128,9 +143,25 @@ impl Exchange {
 /// A request's body that tracks how much of it is read.
 #[derive(Debug)]
 pub struct TrackedBody<B> {
-    body: B,
+    /// `None` only while this is dropped.
+    body: Option<B>,
     exchange: Exchange,
-    unfinished: Option<Arc<()>>,
+    unfinished: Option<UnfinishedStream<B>>,
+}
+
+#[derive(Debug)]
+struct UnfinishedStream<B> {
+    _counted: Arc<()>,
+    cut: Arc<Notify>,
+    discard: fn(B),
+}
+
+impl<B> Drop for TrackedBody<B> {
+    fn drop(&mut self) {
+        if let Some((stream, body)) = self.unfinished.take().zip(self.body.take()) {
+            (stream.discard)(body);
+        }
+    }
 }
 
 impl<B: Body + Unpin> Body for TrackedBody<B> {
@@ -143,13 +174,17 @@ impl<B: Body + Unpin> Body for TrackedBody<B> {
     ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
         // The body is wanted, so the parser sends `100 Continue` to a client that waits for it.
         self.exchange.0.withheld.store(false, Ordering::Relaxed);
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        let Some(body) = &mut self.body else { return Poll::Ready(None) };
+        let frame = ready!(Pin::new(body).poll_frame(cx));
         // Hyper takes a reset with NO_ERROR for the end of the body. A part must never count as the
-        // whole, so its reader waits for the rest until its deadline.
-        if frame.is_none() && self.unfinished.is_some() && !self.body.is_end_stream() {
+        // whole.
+        if let (None, Some(UnfinishedStream { cut, .. })) = (&frame, &self.unfinished)
+            && !self.is_end_stream()
+        {
+            cut.notify_one();
             return Poll::Pending;
         }
-        if frame.is_none() || self.body.is_end_stream() {
+        if frame.is_none() || self.is_end_stream() {
             self.exchange.on_body_end();
             self.unfinished = None;
         }
@@ -157,10 +192,10 @@ impl<B: Body + Unpin> Body for TrackedBody<B> {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        self.body.as_ref().is_none_or(Body::is_end_stream)
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
+        self.body.as_ref().map(Body::size_hint).unwrap_or_default()
     }
 }

@@ -24,9 +24,9 @@ use super::framing::FramingFilter;
 use super::slots::{BusyGuard, Slot};
 
 /// Maximum bytes that are discarded after the last answer.
-const DISCARDED_BYTES_MAX: usize = 8 << 20;
+pub(crate) const DISCARDED_BYTES_MAX: usize = 8 << 20;
 /// How long the server waits for these bytes.
-const DISCARD_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const DISCARD_TIMEOUT: Duration = Duration::from_secs(3);
 /// Bytes read at once.
 const READ_BYTES: usize = 8 << 10;
 

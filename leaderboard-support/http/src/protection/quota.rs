@@ -12,7 +12,10 @@ const TOKEN_CONNECTIONS_MAX: u32 = 64;
 /// An upload counts as one request for so many bytes.
 const UPLOAD_UNIT_BYTES: u64 = 64 << 10;
 
-/// A body of unknown length may be as long as any.
+/// For a body of unknown length. Some clients never tell it, even for a single score.
+const ASSUMED_BYTES: u64 = 256 << 10;
+
+/// A longer body is refused anyway.
 const BODY_BYTES_MAX: u64 = 1 << 20;
 
 /// The resource that a request holds.
@@ -71,7 +74,7 @@ impl Quotas {
             }
             Usage::Request(bytes) => {
                 let units =
-                    bytes.unwrap_or(u64::MAX).min(BODY_BYTES_MAX).div_ceil(UPLOAD_UNIT_BYTES);
+                    bytes.unwrap_or(ASSUMED_BYTES).min(BODY_BYTES_MAX).div_ceil(UPLOAD_UNIT_BYTES);
                 let advice = "requests in progress, and each 64 KiB of a body count as one; wait for an answer";
                 (&self.requests, units as u32, None, advice)
             }

@@ -8,18 +8,19 @@ use std::time::Duration;
 use h2::Reason;
 use http::header::{CONNECTION, COOKIE, HOST};
 use http::{HeaderValue, Method, Request, Response, Uri};
+use http_body_util::{BodyExt as _, Limited};
 use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::sync::{Notify, Semaphore, watch};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::busy_body::{BusyBody, hold_until_sent};
 use super::handler::{Handler, Limits};
 use crate::connection::framing::{FramingError, HEADERS_MAX, is_valid_host};
 use crate::connection::slots::{BusyGuard, Slot};
-use crate::connection::stream::ClientStream;
+use crate::connection::stream::{ClientStream, DISCARD_TIMEOUT, DISCARDED_BYTES_MAX};
 use crate::protection::Stream;
 
 mod write_timeout;
@@ -45,6 +46,8 @@ struct Connection<H> {
     handler: H,
     slot: Arc<Slot>,
     head_bytes_max: usize,
+    /// Hyper no longer counts a request that was reset, although it may still run.
+    running: Arc<Semaphore>,
     /// A few requests can always run. More need a permit that all connections share.
     own_permits: Arc<Semaphore>,
     shared_permits: Arc<Semaphore>,
@@ -66,6 +69,7 @@ pub(super) async fn serve<H: Handler>(
         handler,
         slot,
         head_bytes_max,
+        running: Arc::new(Semaphore::new(STREAMS_MAX as usize)),
         own_permits: Arc::new(Semaphore::new(OWN_PERMITS)),
         shared_permits: Arc::clone(shared_permits),
         close: Notify::new(),
@@ -116,7 +120,10 @@ impl<H: Handler> Connection<H> {
     ) -> Result<Response<TimedBody<BusyBody<H::Body>>>, h2::Error> {
         let refusal = normalize_head(&mut request, self.head_bytes_max).err();
         let has_body = request.method() != Method::HEAD;
-        let request = self.slot.exchange().track_stream(request);
+        let cut = Arc::new(Notify::new());
+        let request = self.slot.exchange().track_stream(request, Arc::clone(&cut), discard);
+        let running =
+            Arc::clone(&self.running).try_acquire_owned().map_err(|_| Reason::REFUSED_STREAM)?;
         let permit = tokio::select! {
             biased;
             permit = Arc::clone(&self.own_permits).acquire_owned() => permit,
@@ -125,7 +132,13 @@ impl<H: Handler> Connection<H> {
         };
         // A task of its own: resetting the stream neither stops a change halfway, nor frees its permits.
         let answering = tokio::spawn(async move {
-            let mut response = hold_until_sent(self.handler.answer(request, refusal).await, busy);
+            let response = tokio::select! {
+                biased;
+                response = self.handler.answer(request, refusal) => response,
+                () = cut.notified() => return None, // Nothing acts before it has the whole body.
+            };
+            drop(running);
+            let mut response = hold_until_sent(response, busy);
             if response.headers_mut().remove(CONNECTION).is_some() {
                 self.close.notify_one();
             }
@@ -133,10 +146,19 @@ impl<H: Handler> Connection<H> {
             let permit = permit
                 .ok()
                 .filter(|_| response.body().size_hint().exact() > Some(FRAME_BYTES as u64));
-            response.map(|body| TimedBody::new(has_body.then_some(body), permit))
+            Some(response.map(|body| TimedBody::new(has_body.then_some(body), permit)))
         });
-        answering.await.map_err(|_| Reason::INTERNAL_ERROR.into())
+        answering.await.ok().flatten().ok_or_else(|| Reason::INTERNAL_ERROR.into())
     }
+}
+
+/// Reads on after an early refusal. Otherwise the stream is reset, and curl then drops the answer.
+fn discard(body: Incoming) {
+    let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
+    let mut rest = Limited::new(body, DISCARDED_BYTES_MAX);
+    runtime.spawn(async move {
+        timeout(DISCARD_TIMEOUT, async { while let Some(Ok(_)) = rest.frame().await {} }).await
+    });
 }
 
 /// Gives a request one `Host`, one `Cookie` and a path as its target (RFC 9113 §8.2.3, §8.3.1), and checks its size.

@@ -148,6 +148,9 @@ impl DetachedBoard {
             Action::UnhideScores { player, .. } | Action::UnhidePlayer { player } => {
                 self.shown_again.insert(player.to_owned());
             }
+            Action::RemovePlayer { player, .. } => {
+                self.uncorrected.remove(player);
+            }
             Action::RenamePlayer { player, to } => {
                 for players in [&mut self.uncorrected, &mut self.shown_again] {
                     if players.remove(player) {
