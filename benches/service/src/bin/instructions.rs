@@ -2,12 +2,14 @@
 //! if they exceed the record in `instructions.txt`.
 //!
 //! The count depends on the size of batches, and so on timing. To fix that size, the clients send in
-//! waves: the balancer is stopped until all requests of a wave are in its sockets.
+//! waves: the balancer is stopped until all requests of a wave are in its sockets. Timers cost by the
+//! second, so the instructions of an idle cluster in the same time are subtracted.
 
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use clap::Parser;
 use futures_util::future::{join, join_all};
@@ -24,6 +26,8 @@ const TOLERANCE: f64 = 0.02;
 /// A multiple of three, so that each node gets the same number of reads.
 const CLIENTS: usize = 24;
 const WAVES: usize = 50;
+
+const IDLE_TIME: Duration = Duration::from_secs(5);
 
 /// Each count is the median of so many.
 const PASSES: usize = 5;
@@ -93,13 +97,23 @@ async fn measure(options: &Options) -> Result<String, Failure> {
         Cluster { ids, clients, dice: fastrand::Rng::with_seed(0), dumps: 0, dir: dir.path() };
     // Creates the players, and outlasts the slow start of the nodes.
     cluster.send_waves(Work::Write, 5 * WAVES).await?;
+    tokio::time::sleep(IDLE_TIME).await; // Until their metrics are summed up.
 
+    let idle = cluster
+        .profile(async |_| {
+            tokio::time::sleep(IDLE_TIME).await;
+            Ok(())
+        })
+        .await?;
     let mut table = print_row("", PROCESSES.into_iter().chain(["all"]));
     for (name, work) in WORKS {
         cluster.send_waves(work, 5).await?;
         let mut passes = Vec::new();
         for _ in 0..PASSES {
-            passes.push(cluster.count(work).await?);
+            let busy = cluster.profile(async |it| it.send_waves(work, WAVES).await).await?;
+            passes.push(Vec::from_iter(
+                busy.into_iter().zip(&idle).map(|(it, idle)| (it.per_request(idle), it.file)),
+            ));
         }
         passes.sort_by_key(|pass| pass.iter().map(|it| it.0).sum::<usize>());
         let median = &passes[PASSES / 2];
@@ -148,31 +162,52 @@ impl Cluster<'_> {
         Ok(())
     }
 
-    /// For each process, the instructions of one request, and the file with their profile.
-    async fn count(&mut self, work: Work) -> Result<Vec<(usize, PathBuf)>, Failure> {
-        self.tell_callgrind("zero")?;
-        self.send_waves(work, WAVES).await?;
-        self.tell_callgrind("dump")?;
+    /// The profile of each process during this activity.
+    async fn profile(
+        &mut self,
+        activity: impl AsyncFnOnce(&mut Self) -> Result<(), Failure>,
+    ) -> Result<Vec<Profile>, Failure> {
+        let starts = self.ids.map(|id| tell_callgrind(id, "zero"));
+        activity(self).await?;
+        let ends = self.ids.map(|id| tell_callgrind(id, "dump"));
         self.dumps += 1;
-        let read = |id| -> Result<_, Failure> {
-            let file = self.dir.join(format!("{id}.{}", self.dumps));
-            let profile = fs::read_to_string(&file)?;
-            let total = profile.lines().rev().find_map(|line| line.strip_prefix("totals: "));
-            let total: usize = total.ok_or("a profile has no total")?.parse()?;
-            Ok((total / (WAVES * CLIENTS), file))
-        };
-        self.ids.iter().map(read).collect()
-    }
-
-    fn tell_callgrind(&self, order: &str) -> Result<(), Failure> {
-        for id in self.ids {
-            let output = Command::new("vgdb")
-                .args([&format!("--pid={id}"), "--max-invoke-ms=10", order])
-                .output()?;
-            if !output.status.success() {
-                return Err(String::from_utf8_lossy(&output.stderr).into());
-            }
+        let mut profiles = Vec::new();
+        for ((id, start), end) in self.ids.into_iter().zip(starts).zip(ends) {
+            let (time, file) = (end? - start?, self.dir.join(format!("{id}.{}", self.dumps)));
+            let text = fs::read_to_string(&file)?;
+            let total = text.lines().rev().find_map(|line| line.strip_prefix("totals: "));
+            profiles.push(Profile {
+                instructions: total.ok_or("a profile has no total")?.parse()?,
+                time,
+                file,
+            });
         }
-        Ok(())
+        Ok(profiles)
+    }
+}
+
+struct Profile {
+    instructions: f64,
+    time: Duration,
+    file: PathBuf,
+}
+
+impl Profile {
+    fn per_request(&self, idle: &Self) -> usize {
+        let of_timers = idle.instructions * self.time.div_duration_f64(idle.time);
+        (self.instructions - of_timers) as usize / (WAVES * CLIENTS)
+    }
+}
+
+/// Returns when the order was given.
+fn tell_callgrind(id: u32, order: &str) -> Result<Instant, Failure> {
+    let now = Instant::now();
+    let output = Command::new("vgdb")
+        .args([&format!("--pid={id}"), "--max-invoke-ms=10", order])
+        .output()?;
+    if output.status.success() {
+        Ok(now)
+    } else {
+        Err(String::from_utf8_lossy(&output.stderr).into())
     }
 }
