@@ -375,3 +375,17 @@ fn key_sign_with_empty_board_prefix_is_refused() {
     assert_eq!(done.status.code(), Some(2));
     assert_in_order(&String::from_utf8_lossy(&done.stderr), &["would match every board"]);
 }
+
+#[test]
+fn key_sign_with_decomposed_player_warns() {
+    let secret = leaderboard_command(&["key", "new-secret", "--name", "a"]).output().unwrap();
+    let mut keys = tempfile::NamedTempFile::new().unwrap();
+    keys.write_all(&secret.stdout).unwrap();
+    let keys = keys.path().to_str().unwrap();
+    for (player, warns) in [("zoe\u{308}", true), ("zo\u{eb}", false)] {
+        let words = ["key", "sign", "--token-keys", keys, "--player", player];
+        let done = leaderboard_command(&words).output().unwrap();
+        assert!(done.status.success() && done.stdout.starts_with(b"ey"), "{done:?}");
+        assert_eq!(String::from_utf8_lossy(&done.stderr).contains("NFC"), warns, "{done:?}");
+    }
+}

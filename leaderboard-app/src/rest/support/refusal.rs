@@ -104,7 +104,8 @@ const fn fixed_explanation(refusal: Refusal) -> Option<(Code, &'static str)> {
         ),
         R::ConditionFailed => (
             Code::ConditionFailed,
-            "The state has changed since the one with this entity tag; read it again.",
+            "The state has changed since the one with this entity tag; read it again. A weak tag \
+             (W/) never matches: a proxy that compresses answers makes tags weak.",
         ),
         R::RestoreEnded => (
             Code::ConditionFailed,

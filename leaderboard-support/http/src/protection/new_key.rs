@@ -8,6 +8,7 @@ use clap::builder::ArgPredicate;
 use clap::{Args, Subcommand};
 use followed_files::Followed;
 use serde_json::json;
+use unicode_normalization::is_nfc;
 
 use super::keys::{Role, format_key_line, validate_name};
 use super::tokens::SigningKeys;
@@ -74,6 +75,11 @@ key, remove its line.
 The line goes to standard output and the key to standard error, so this works:
   leaderboard key new --name game --scope submit >> keys";
 
+/// No error, and no silent change: a ranking may have a player with exactly this spelling.
+const NOT_NFC_WARNING: &str = "\
+warning: --player is not in Unicode NFC, so the token cannot submit for a new player. \
+Give the name in its composed spelling.\n";
+
 /// The prefix of keys, for tools that search for leaked secrets.
 const PREFIX: &str = "lbk_";
 
@@ -110,7 +116,8 @@ pub fn run(args: &KeyArgs) -> Result<(String, String), String> {
             let claims = given.chain([("sub", json!(player)), ("boards", json!(boards))]).collect();
             let keys = Followed::open(vec![token_keys.clone()], SigningKeys::from_files);
             let keys = keys.map_err(|why| why.to_string())?.current();
-            (String::new(), keys.sign(claims, TOKEN_LIFETIME)?)
+            let warning = if is_nfc(player) { "" } else { NOT_NFC_WARNING };
+            (warning.to_owned(), keys.sign(claims, TOKEN_LIFETIME)?)
         }
     };
     Ok((for_people, format!("{line}\n")))

@@ -224,14 +224,22 @@ async fn spool_to_stdout(mut download: Download) -> Result<(), RequestError> {
             message: format!("cannot write the output: {error}"),
         })
     };
+    let spool_failed = |error: io::Error| {
+        let message = format!(
+            "cannot keep the export in the temporary directory {}: {error}\n\
+             Set TMPDIR to a writable directory with enough space, or export to a file.",
+            std::env::temp_dir().display()
+        );
+        RequestError::Failed(Failure { exit_code: FAILED, message })
+    };
     let mut spool = tempfile::spooled_tempfile(16 << 20);
     while let Some(piece) = download.next_piece().await? {
-        spool.write_all(&piece).map_err(failed)?;
+        spool.write_all(&piece).map_err(spool_failed)?;
     }
-    spool.rewind().map_err(failed)?;
+    spool.rewind().map_err(spool_failed)?;
     let mut piece = vec![0; 64 << 10];
     loop {
-        let written = match spool.read(&mut piece).map_err(failed)? {
+        let written = match spool.read(&mut piece).map_err(spool_failed)? {
             0 => return io::stdout().flush().map_err(failed),
             read => console::write(io::stdout(), &piece[..read]),
         };
