@@ -14,7 +14,7 @@ export class LeaderboardError extends Error {
         cause?: unknown;
     });
     /** A code of `docs/errors.md`, or `no_answer`, `unexpected_response`, `no_token` or `aborted`. */
-    code: string;
+    code: ErrorCode;
     /** Covers all attempts. After `unknown`, repeat the write with `key` and `since`. */
     outcome: "not_applied" | "unknown";
     retry: "never" | "safe" | "same_key_only";
@@ -34,65 +34,61 @@ export class Leaderboard {
      * @param {number} [options.timeoutMs] The limit of a call with all its retries; default 30 s.
      * @param {number} [options.attemptMs] The limit of one attempt; default 6 s.
      * @param {number} [options.silenceMs] After this silence, a stream reconnects; default 8 s.
+     * @param {number} [options.streamsMax] How many lists of all tabs of a browser get a stream; default 2.
+     *   The others poll. Raise it only with HTTP/2.
      */
-    constructor(endpoints: string | string[], { token, timeoutMs, attemptMs, silenceMs }?: {
+    constructor(endpoints: string | string[], { token, timeoutMs, attemptMs, silenceMs, streamsMax }?: {
         token?: string | (() => string | Promise<string>) | undefined;
         timeoutMs?: number | undefined;
         attemptMs?: number | undefined;
         silenceMs?: number | undefined;
+        streamsMax?: number | undefined;
     });
     /**
      * Submits a score, which counts at most once.
      * @param {string} board
      * @param {string} player
      * @param {number | bigint} score
-     * @param {WriteOptions & { metadata?: unknown, season?: string }} [options]
+     * @param {WriteOptions & Condition & { metadata?: unknown, season?: string, seasonRanks?: boolean }} [options]
+     *   With `seasonRanks`, the receipt also has the ranks in the open seasons.
      * @returns {Promise<Receipt>}
      */
-    submit(board: string, player: string, score: number | bigint, { metadata, season, key, since, signal }?: WriteOptions & {
+    submit(board: string, player: string, score: number | bigint, { metadata, season, seasonRanks, ifMatch, key, since, signal }?: WriteOptions & Condition & {
         metadata?: unknown;
         season?: string;
+        seasonRanks?: boolean;
     }): Promise<Receipt>;
     /**
      * Submits up to 1,000 scores. Each has its own result, in the same order.
      * @param {string} board
      * @param {Score[]} scores
-     * @param {WriteOptions} [options]
+     * @param {WriteOptions & Condition & { season?: string, seasonRanks?: boolean }} [options]
      * @returns {Promise<(Receipt | Refusal)[]>}
      */
-    submitMany(board: string, scores: Score[], { key, since, signal }?: WriteOptions): Promise<(Receipt | Refusal)[]>;
+    submitMany(board: string, scores: Score[], { season, seasonRanks, ifMatch, key, since, signal }?: WriteOptions & Condition & {
+        season?: string;
+        seasonRanks?: boolean;
+    }): Promise<(Receipt | Refusal)[]>;
     /**
-     * Reads the first `n` rows.
+     * Yields a whole ranking, in pages of `n` rows.
      * @param {string} board
-     * @param {ReadOptions & { n?: number }} [options]
-     * @returns {Promise<Ranking & { rows: Row[] }>}
+     * @param {QueryOptions & { season?: string, n?: number }} [options]
+     * @returns {AsyncGenerator<RankingPage, void, void>}
      */
-    top(board: string, { signal, ...query }?: ReadOptions & {
+    pages(board: string, options?: QueryOptions & {
+        season?: string;
         n?: number;
-    }): Promise<Ranking & {
-        rows: Row[];
-    }>;
-    /**
-     * Reads a player's score and rank. Fails with `unknown_player` if there is none.
-     * @param {string} board
-     * @param {string} player
-     * @param {ReadOptions} [options]
-     * @returns {Promise<Ranking & Row & { percentile: number }>}
-     */
-    player(board: string, player: string, { signal, ...query }?: ReadOptions): Promise<Ranking & Row & {
-        percentile: number;
-    }>;
+    }): AsyncGenerator<RankingPage, void, void>;
     /**
      * Calls any route that takes and returns JSON.
      * @param {string} method
      * @param {string} route As in `docs/interface.md`, such as `/v1/bans/{player}`.
-     * @param {WriteOptions & { params?: Params, body?: unknown }} [options] `params` fill the route;
-     *   the others go into the query.
-     * @returns {Promise<any>}
+     * @param {RequestOptions & { params?: Params }} [options] `params` fill the route;
+     *   the others go into the query. `withEtag` adds the field `etag` to the answer.
+     * @returns {Promise<any>} `null` if a read still has the tag in `ifNoneMatch`.
      */
-    request(method: string, route: string, { params, body, key, since, signal }?: WriteOptions & {
+    request(method: string, route: string, { params, body, key, since, signal, consistency, minIndex, ifMatch, ifNoneMatch, withEtag }?: RequestOptions & {
         params?: Params;
-        body?: unknown;
     }): Promise<any>;
     /**
      * Yields the first `n` rows whenever they change, until `signal` aborts or the loop is left.
@@ -105,51 +101,309 @@ export class Leaderboard {
         n?: number;
         metadata?: boolean;
     }): AsyncGenerator<List, void, void>;
+    /**
+     * Reads the first `n` rows. With a page's `next` as `cursor`, reads on.
+     * @param {string} board
+     * @param {QueryOptions & { season?: string, n?: number, cursor?: string }} [options]
+     * @returns {Promise<RankingPage>}
+     */
+    top(board: string, options?: QueryOptions & {
+        season?: string;
+        n?: number;
+        cursor?: string;
+    }): Promise<RankingPage>;
+    /**
+     * Reads a range of ranks, with all tied players.
+     * @param {string} board
+     * @param {QueryOptions & { season?: string, from?: number, to?: number, by?: "rank" | "position", n?: number, cursor?: string
+     *   }} [options]
+     * @returns {Promise<RankingPage>}
+     */
+    ranks(board: string, options?: QueryOptions & {
+        season?: string;
+        from?: number;
+        to?: number;
+        by?: "rank" | "position";
+        n?: number;
+        cursor?: string;
+    }): Promise<RankingPage>;
+    /**
+     * Reads a player's score and rank, or fails with `unknown_player`.
+     * @param {string} board
+     * @param {string} player
+     * @param {QueryOptions & { season?: string }} [options]
+     * @returns {Promise<Standing>}
+     */
+    player(board: string, player: string, options?: QueryOptions & {
+        season?: string;
+    }): Promise<Standing>;
+    /**
+     * Reads a player's row, and the rows `above` and `below` it.
+     * @param {string} board
+     * @param {string} player
+     * @param {QueryOptions & { season?: string, above?: number, below?: number }} [options]
+     * @returns {Promise<Around>}
+     */
+    around(board: string, player: string, options?: QueryOptions & {
+        season?: string;
+        above?: number;
+        below?: number;
+    }): Promise<Around>;
+    /**
+     * Ranks up to 1,000 players among each other.
+     * @param {string} board
+     * @param {Array<string>} players
+     * @param {QueryOptions & { season?: string }} [options]
+     * @returns {Promise<Group>}
+     */
+    friends(board: string, players: Array<string>, options?: QueryOptions & {
+        season?: string;
+    }): Promise<Group>;
+    /**
+     * Finds rows by an id, or by the beginning of a display name.
+     * @param {string} board
+     * @param {string} name
+     * @param {QueryOptions & { n?: number, season?: string }} [options]
+     * @returns {Promise<FoundRows>}
+     */
+    search(board: string, name: string, options?: QueryOptions & {
+        n?: number;
+        season?: string;
+    }): Promise<FoundRows>;
+    /**
+     * Reads a histogram of the scores.
+     * @param {string} board
+     * @param {QueryOptions & { season?: string, buckets?: number }} [options]
+     * @returns {Promise<Distribution>}
+     */
+    distribution(board: string, options?: QueryOptions & {
+        season?: string;
+        buckets?: number;
+    }): Promise<Distribution>;
+    /**
+     * Lists the boards.
+     * @param {QueryOptions & { n?: number, cursor?: string }} [options]
+     * @returns {Promise<Boards>}
+     */
+    boards(options?: QueryOptions & {
+        n?: number;
+        cursor?: string;
+    }): Promise<Boards>;
+    /**
+     * Reads a board's rules, and its `etag` for conditional writes.
+     * @param {string} board
+     * @param {QueryOptions} [options]
+     * @returns {Promise<TaggedBoard>}
+     */
+    board(board: string, options?: QueryOptions): Promise<TaggedBoard>;
+    /**
+     * Creates a board, or fails with `board_exists`.
+     * @param {string} board
+     * @param {Rules} rules
+     * @param {WriteOptions} [options]
+     * @returns {Promise<BoardSet>}
+     */
+    createBoard(board: string, rules: Rules, options?: WriteOptions): Promise<BoardSet>;
+    /**
+     * Changes the given rules, and keeps the others.
+     * @param {string} board
+     * @param {Rules} rules
+     * @param {WriteOptions & Condition} [options]
+     * @returns {Promise<BoardSet>}
+     */
+    updateBoard(board: string, rules: Rules, options?: WriteOptions & Condition): Promise<BoardSet>;
+    /**
+     * Deletes a board and its scores.
+     * @param {string} board
+     * @param {WriteOptions & Condition} [options]
+     * @returns {Promise<BoardDeleted>}
+     */
+    deleteBoard(board: string, options?: WriteOptions & Condition): Promise<BoardDeleted>;
+    /**
+     * Lists a board's seasons.
+     * @param {string} board
+     * @param {QueryOptions} [options]
+     * @returns {Promise<Seasons>}
+     */
+    seasons(board: string, options?: QueryOptions): Promise<Seasons>;
+    /**
+     * Ends a named season.
+     * @param {string} board
+     * @param {string} season
+     * @param {WriteOptions & Condition} [options]
+     * @returns {Promise<SeasonChanged>}
+     */
+    endSeason(board: string, season: string, options?: WriteOptions & Condition): Promise<SeasonChanged>;
+    /**
+     * Reopens a named season that is not sealed.
+     * @param {string} board
+     * @param {string} season
+     * @param {WriteOptions & Condition} [options]
+     * @returns {Promise<SeasonChanged>}
+     */
+    reopenSeason(board: string, season: string, options?: WriteOptions & Condition): Promise<SeasonChanged>;
+    /**
+     * Makes the ranks of an ended season final.
+     * @param {string} board
+     * @param {string} season
+     * @param {WriteOptions & Condition} [options]
+     * @returns {Promise<SeasonChanged>}
+     */
+    sealSeason(board: string, season: string, options?: WriteOptions & Condition): Promise<SeasonChanged>;
+    /**
+     * Reads the top of a season, with bans and hidden rows.
+     * @param {string} board
+     * @param {QueryOptions & { season?: string, n?: number }} [options]
+     * @returns {Promise<Review>}
+     */
+    review(board: string, options?: QueryOptions & {
+        season?: string;
+        n?: number;
+    }): Promise<Review>;
+    /**
+     * Sets the name that all rankings show.
+     * @param {string} player
+     * @param {string} displayName
+     * @param {WriteOptions & Condition} [options]
+     * @returns {Promise<NamedPlayer>}
+     */
+    setDisplayName(player: string, displayName: string, options?: WriteOptions & Condition): Promise<NamedPlayer>;
+    /**
+     * Removes a player's display name.
+     * @param {string} player
+     * @param {WriteOptions & Condition} [options]
+     * @returns {Promise<NamedPlayer>}
+     */
+    removeDisplayName(player: string, options?: WriteOptions & Condition): Promise<NamedPlayer>;
+    /**
+     * Finds players of all boards by id or display name.
+     * @param {string} name
+     * @param {QueryOptions & { n?: number }} [options]
+     * @returns {Promise<FoundPlayers>}
+     */
+    findPlayers(name: string, options?: QueryOptions & {
+        n?: number;
+    }): Promise<FoundPlayers>;
+    /**
+     * Reads a player's standing, and scores on all boards.
+     * @param {string} player
+     * @param {QueryOptions & { cursor?: string }} [options]
+     * @returns {Promise<Profile>}
+     */
+    profile(player: string, options?: QueryOptions & {
+        cursor?: string;
+    }): Promise<Profile>;
+    /**
+     * Corrects a score in one ranking.
+     * @param {string} board
+     * @param {string} player
+     * @param {number} score
+     * @param {WriteOptions & Condition & { season?: string, ifScore?: number, metadata?: any }} [options]
+     * @returns {Promise<Receipt>}
+     */
+    setScore(board: string, player: string, score: number, { ifScore, metadata, ...options }?: WriteOptions & Condition & {
+        season?: string;
+        ifScore?: number;
+        metadata?: any;
+    }): Promise<Receipt>;
+    /**
+     * Removes a player from a board, or from one season.
+     * @param {string} board
+     * @param {string} player
+     * @param {WriteOptions & Condition & { season?: string }} [options]
+     * @returns {Promise<RemovedPlayer>}
+     */
+    removeScore(board: string, player: string, options?: WriteOptions & Condition & {
+        season?: string;
+    }): Promise<RemovedPlayer>;
+    /**
+     * Hides a player's rows on a board, or in one season.
+     * @param {string} board
+     * @param {string} player
+     * @param {string} reason
+     * @param {WriteOptions & Condition & { season?: string }} [options]
+     * @returns {Promise<ScoresHidden>}
+     */
+    hideScore(board: string, player: string, reason: string, options?: WriteOptions & Condition & {
+        season?: string;
+    }): Promise<ScoresHidden>;
+    /**
+     * Shows hidden rows again.
+     * @param {string} board
+     * @param {string} player
+     * @param {WriteOptions & Condition & { season?: string }} [options]
+     * @returns {Promise<ScoresHidden>}
+     */
+    unhideScore(board: string, player: string, options?: WriteOptions & Condition & {
+        season?: string;
+    }): Promise<ScoresHidden>;
+    /**
+     * Hides a player on all boards.
+     * @param {string} player
+     * @param {string} reason
+     * @param {WriteOptions & Condition} [options]
+     * @returns {Promise<PlayerHidden>}
+     */
+    hidePlayer(player: string, reason: string, options?: WriteOptions & Condition): Promise<PlayerHidden>;
+    /**
+     * Shows a hidden player again.
+     * @param {string} player
+     * @param {WriteOptions & Condition} [options]
+     * @returns {Promise<PlayerHidden>}
+     */
+    unhidePlayer(player: string, options?: WriteOptions & Condition): Promise<PlayerHidden>;
+    /**
+     * Lists the hidden players.
+     * @param {QueryOptions & { cursor?: string }} [options]
+     * @returns {Promise<HiddenPlayers>}
+     */
+    hiddenPlayers(options?: QueryOptions & {
+        cursor?: string;
+    }): Promise<HiddenPlayers>;
+    /**
+     * Deletes a player's scores in open rankings, and refuses new scores.
+     * @param {string} player
+     * @param {WriteOptions & Condition} [options]
+     * @returns {Promise<Banned>}
+     */
+    ban(player: string, options?: WriteOptions & Condition): Promise<Banned>;
+    /**
+     * Lifts a ban.
+     * @param {string} player
+     * @param {WriteOptions & Condition} [options]
+     * @returns {Promise<Unbanned>}
+     */
+    unban(player: string, options?: WriteOptions & Condition): Promise<Unbanned>;
+    /**
+     * Lists the banned players.
+     * @param {QueryOptions & { cursor?: string }} [options]
+     * @returns {Promise<Bans>}
+     */
+    bans(options?: QueryOptions & {
+        cursor?: string;
+    }): Promise<Bans>;
+    /**
+     * Gives a player another id on all boards.
+     * @param {string} player
+     * @param {string} newPlayer
+     * @param {WriteOptions & Condition} [options]
+     * @returns {Promise<RenamedPlayer>}
+     */
+    renamePlayer(player: string, newPlayer: string, options?: WriteOptions & Condition): Promise<RenamedPlayer>;
+    /**
+     * Removes a player from all boards and seasons.
+     * @param {string} player
+     * @param {WriteOptions & Condition} [options]
+     * @returns {Promise<RemovedPlayer>}
+     */
+    erasePlayer(player: string, options?: WriteOptions & Condition): Promise<RemovedPlayer>;
     #private;
 }
-export type Row = {
-    rank: number;
-    /**
-     * `null` for an erased player of a sealed season.
-     */
-    player: string | null;
-    /**
-     * Missing if the player has none.
-     */
-    display_name?: string | undefined;
-    score: number;
-    /**
-     * When the score was reached, in milliseconds since 1970, if that is known.
-     */
-    time_ms?: number | undefined;
-    /**
-     * Integers beyond ±(2^53 − 1) arrive as strings.
-     */
-    metadata?: any;
-};
 export type Score = {
     player: string;
     score: number | bigint;
     metadata?: unknown;
     season?: string;
-};
-export type Receipt = {
-    index: number;
-    term: number;
-    player: string;
-    previous: number | null;
-    score: number;
-    improved: boolean;
-    rank: number | null;
-    of: number;
-};
-export type Refusal = {
-    player: string | null;
-    error: {
-        code: string;
-        title: string;
-        detail: string;
-    };
 };
 export type Ranking = {
     board: string;
@@ -189,4 +443,375 @@ export type WriteOptions = {
     since?: number | undefined;
     signal?: AbortSignal | undefined;
 };
+export type QueryOptions = {
+    /**
+     * With `session`, the answer reflects all that this client has written or read.
+     */
+    consistency?: Consistency | undefined;
+    /**
+     * The answer also reflects this `index`, for example of another client's receipt.
+     */
+    minIndex?: number | undefined;
+    signal?: AbortSignal | undefined;
+};
+/**
+ * An `etag`. If it is out of date, the write fails with `condition_failed`.
+ */
+export type Condition = {
+    ifMatch?: string;
+};
+export type RequestOptions = WriteOptions & QueryOptions & Condition & {
+    body?: unknown;
+    ifNoneMatch?: string;
+    withEtag?: boolean;
+};
 export type Params = Record<string, string | number | boolean | undefined>;
+/**
+ * The private state of one call of `follow`.
+ */
+export type Follower = {
+    /**
+     * The stream.
+     */
+    target: string;
+    /**
+     * A small read that has the ranking's `ETag`.
+     */
+    probe: string;
+    signal?: AbortSignal | undefined;
+    streamsMax: number;
+    list?: List | undefined;
+    /**
+     * The list is at least as new as this tag.
+     */
+    etag?: string | null | undefined;
+    /**
+     * Whether the next stream continues from the list.
+     */
+    resumes: boolean;
+    failures: number;
+    onBudgetChange?: (() => void) | undefined;
+};
+export type ErrorCode = "aborted" | "board_exists" | "board_not_empty" | "board_of_votes" | "body_too_large" | "change_in_progress" | "clocks_apart" | "condition_failed" | "conflicting_parameters" | "cross_origin" | "deadline_passed" | "disk_full" | "duplicate_parameter" | "head_too_large" | "idempotency_key_expired" | "idempotency_key_reused" | "incomplete_body" | "internal" | "interrupted" | "invalid_address" | "invalid_cursor" | "invalid_header" | "invalid_name" | "invalid_rules" | "key_required" | "last_voter" | "leader_changed" | "loading" | "log_missing" | "lost_directory" | "malformed_json" | "malformed_parameters" | "malformed_request" | "memory_full" | "metadata_too_long" | "method_not_allowed" | "missing_parameter" | "no_answer" | "no_leader" | "no_node_reachable" | "no_snapshot" | "no_successor" | "no_token" | "nodes_differ" | "not_a_member" | "not_a_voter" | "not_caught_up" | "not_the_leader" | "out_of_range" | "overloaded" | "player_banned" | "player_exists" | "scope_required" | "score_out_of_bounds" | "season_over" | "season_sealed" | "season_state" | "shutting_down" | "slow_request" | "stalled" | "tls_required" | "too_many_boards" | "too_many_players" | "too_many_requests" | "unclear_file" | "unexpected_response" | "unknown_board" | "unknown_member" | "unknown_parameter" | "unknown_path" | "unknown_player" | "unknown_season" | "unsupported_media_type" | "would_lose_quorum" | "wrong_cluster" | "wrong_type";
+export type Consistency = "linearizable" | "leader" | "session" | "stale";
+export type SeasonRank = {
+    season: string;
+    kind: string;
+    score: number;
+    rank: number;
+    of: number;
+};
+export type Receipt = {
+    index: number;
+    term: number;
+    player: string;
+    previous: number | null;
+    score: number;
+    improved: boolean;
+    rank: number | null;
+    of: number;
+    seasons?: Array<SeasonRank>;
+};
+export type Reason = {
+    code: ErrorCode;
+    title: string;
+    detail: string;
+};
+export type Refusal = {
+    player: string | null;
+    error: Reason;
+};
+export type Row = {
+    rank: number;
+    player: string | null;
+    score: number;
+    display_name?: string;
+    metadata?: any;
+    time_ms?: number;
+};
+export type RankingPage = {
+    board: string;
+    season: string;
+    of: number;
+    rows: Array<Row>;
+    next: string | null;
+};
+export type Standing = {
+    board: string;
+    season: string;
+    of: number;
+    rank: number;
+    player: string | null;
+    score: number;
+    percentile: number;
+    display_name?: string;
+    metadata?: any;
+    time_ms?: number;
+};
+export type Around = {
+    board: string;
+    season: string;
+    of: number;
+    rows: Array<Row>;
+};
+export type Among = {
+    rank: number;
+    player: string | null;
+    score: number;
+    rank_among: number;
+    display_name?: string;
+    metadata?: any;
+    time_ms?: number;
+};
+export type Group = {
+    board: string;
+    season: string;
+    of: number;
+    players: Array<Among>;
+    unknown: Array<string>;
+};
+export type FoundRows = {
+    board: string;
+    season: string;
+    of: number;
+    rows: Array<Row>;
+    more: boolean;
+};
+export type Bucket = {
+    from: number;
+    to: number;
+    players: number;
+};
+export type Percentile = {
+    percentile: number;
+    score: number;
+};
+export type Distribution = {
+    board: string;
+    season: string;
+    of: number;
+    buckets: Array<Bucket>;
+    percentiles: Array<Percentile>;
+};
+export type Bounds = {
+    min: number;
+    max: number;
+};
+export type Board = {
+    board: string;
+    operator: "best" | "latest" | "sum" | "min" | "max" | "first";
+    order: "desc" | "asc";
+    ranking: "ordinal" | "competition" | "dense";
+    capacity: number | null;
+    bounds: Bounds;
+    metadata_bytes_max: number;
+    windows: Array<"day" | "week" | "month">;
+    season: string | null;
+    seasons_kept: number;
+    utc_offset_minutes: number;
+    week_start: "monday" | "sunday" | "saturday" | "friday" | "thursday" | "wednesday" | "tuesday";
+    season_until_ms: number | null;
+    seal_after_seconds: number | null;
+    submission_bounds: Bounds;
+    format: "number" | "time";
+    decimals: number;
+    players: number;
+    created_index: number;
+    time_zone?: string;
+};
+export type Boards = {
+    boards: Array<Board>;
+    next?: string;
+};
+export type TaggedBoard = {
+    board: string;
+    operator: "best" | "latest" | "sum" | "min" | "max" | "first";
+    order: "desc" | "asc";
+    ranking: "ordinal" | "competition" | "dense";
+    capacity: number | null;
+    bounds: Bounds;
+    metadata_bytes_max: number;
+    windows: Array<"day" | "week" | "month">;
+    season: string | null;
+    seasons_kept: number;
+    utc_offset_minutes: number;
+    week_start: "monday" | "sunday" | "saturday" | "friday" | "thursday" | "wednesday" | "tuesday";
+    season_until_ms: number | null;
+    seal_after_seconds: number | null;
+    submission_bounds: Bounds;
+    format: "number" | "time";
+    decimals: number;
+    players: number;
+    created_index: number;
+    etag: string;
+    time_zone?: string;
+};
+export type Limits = {
+    max?: number;
+    min?: number;
+};
+export type Rules = {
+    bounds?: Limits;
+    capacity?: number | null;
+    decimals?: number;
+    format?: "number" | "time";
+    metadata_bytes_max?: number;
+    operator?: "best" | "latest" | "sum" | "min" | "max" | "first";
+    order?: "desc" | "asc";
+    ranking?: "ordinal" | "competition" | "dense";
+    seal_after_seconds?: number | null;
+    season?: string | null;
+    season_until_ms?: number | null;
+    seasons_kept?: number;
+    submission_bounds?: Limits;
+    time_zone?: string | null;
+    utc_offset_minutes?: number;
+    week_start?: "monday" | "sunday" | "saturday" | "friday" | "thursday" | "wednesday" | "tuesday";
+    windows?: Array<"day" | "week" | "month">;
+};
+export type BoardSet = {
+    board: string;
+    created: boolean;
+    discarded?: Array<string>;
+    ended?: Array<string>;
+};
+export type BoardDeleted = {
+    board: string;
+    deleted: boolean;
+};
+export type Seal = {
+    index: number;
+    digest: string;
+};
+export type Season = {
+    season: string;
+    kind: string;
+    open: boolean;
+    from_ms: number;
+    until_ms: number | null;
+    players: number;
+    seal: Seal | null;
+};
+export type Seasons = {
+    board: string;
+    seasons: Array<Season>;
+};
+export type SeasonChanged = {
+    board: string;
+    season: string;
+    banned?: Array<string>;
+    discarded?: Array<string>;
+    ended?: Array<string>;
+};
+export type Hiding = {
+    reason: string;
+    time_ms: number;
+};
+export type ReviewedRow = {
+    rank: number;
+    player: string | null;
+    score: number;
+    hidden_by: Array<"player" | "score" | "ban">;
+    etag: string;
+    banned: boolean;
+    display_name?: string;
+    hiding?: Hiding;
+    metadata?: any;
+    time_ms?: number;
+};
+export type Review = {
+    board: string;
+    season: string;
+    of: number;
+    state: "open" | "ended" | "sealed";
+    format: "number" | "time";
+    decimals: number;
+    rows: Array<ReviewedRow>;
+    hidden: Array<ReviewedRow>;
+    seal_at_ms?: number;
+};
+export type NamedPlayer = {
+    player: string;
+    display_name: string | null;
+};
+export type FoundPlayer = {
+    player: string;
+    banned: boolean;
+    hidden: boolean;
+    display_name?: string;
+};
+export type FoundPlayers = {
+    players: Array<FoundPlayer>;
+    more: boolean;
+};
+export type ProfileScore = {
+    board: string;
+    season: string;
+    of: number;
+    state: "open" | "ended" | "sealed";
+    format: "number" | "time";
+    decimals: number;
+    rank: number;
+    player: string | null;
+    score: number;
+    hidden_by: Array<"player" | "score" | "ban">;
+    etag: string;
+    display_name?: string;
+    hiding?: Hiding;
+    metadata?: any;
+    seal_at_ms?: number;
+    time_ms?: number;
+};
+export type Profile = {
+    player: string;
+    banned: boolean;
+    hidden: Hiding | null;
+    scores: Array<ProfileScore>;
+    next: string | null;
+    display_name?: string;
+};
+export type RemovedPlayer = {
+    player: string;
+    boards: number;
+};
+export type ScoresHidden = {
+    player: string;
+    scores: number;
+};
+export type PlayerHidden = {
+    player: string;
+    boards: number;
+};
+export type HiddenPlayer = {
+    player: string;
+    reason: string;
+    time_ms: number;
+    display_name?: string;
+};
+export type HiddenPlayers = {
+    players: Array<HiddenPlayer>;
+    next: string | null;
+};
+export type EndedRank = {
+    board: string;
+    season: string;
+    rank: number;
+};
+export type Banned = {
+    player: string;
+    boards: number;
+    hidden_in?: Array<EndedRank>;
+    still_ranked_in?: Array<EndedRank>;
+};
+export type Unbanned = {
+    player: string;
+};
+export type Bans = {
+    players: Array<string>;
+    next: string | null;
+    display_names?: Record<string, any>;
+};
+export type RenamedPlayer = {
+    player: string;
+    boards: number;
+};

@@ -5,21 +5,7 @@
 // carry one `Idempotency-Since`, so that none counts after the key is dropped. `Leaderboard.#retry`
 // enforces both.
 
-/**
- * @typedef {object} Row
- * @property {number} rank
- * @property {string | null} player `null` for an erased player of a sealed season.
- * @property {string} [display_name] Missing if the player has none.
- * @property {number} score
- * @property {number} [time_ms] When the score was reached, in milliseconds since 1970, if that is known.
- * @property {any} [metadata] Integers beyond ±(2^53 − 1) arrive as strings.
- */
 /** @typedef {{ player: string, score: number | bigint, metadata?: unknown, season?: string }} Score */
-/**
- * @typedef {{ index: number, term: number, player: string, previous: number | null, score: number,
- *   improved: boolean, rank: number | null, of: number }} Receipt
- */
-/** @typedef {{ player: string | null, error: { code: string, title: string, detail: string } }} Refusal */
 /** @typedef {{ board: string, season: string, of: number }} Ranking */
 /**
  * @typedef {object} List The first rows of a ranking.
@@ -38,6 +24,14 @@
  * @property {number} [since] The `since` of the error that has this `key`.
  * @property {AbortSignal} [signal]
  */
+/**
+ * @typedef {object} QueryOptions
+ * @property {Consistency} [consistency] With `session`, the answer reflects all that this client has written or read.
+ * @property {number} [minIndex] The answer also reflects this `index`, for example of another client's receipt.
+ * @property {AbortSignal} [signal]
+ */
+/** @typedef {{ ifMatch?: string }} Condition An `etag`. If it is out of date, the write fails with `condition_failed`. */
+/** @typedef {WriteOptions & QueryOptions & Condition & { body?: unknown, ifNoneMatch?: string, withEtag?: boolean }} RequestOptions */
 /** @typedef {Record<string, string | number | boolean | undefined>} Params */
 
 const BACKOFF_FIRST_MS = 100;
@@ -55,10 +49,19 @@ const INDEX_REFRESH_MS = 1000;
 const RENEWALS_MAX = 3;
 /** The limit of `setTimeout`. */
 const DELAY_MAX_MS = 2 ** 31 - 1;
-/** Browsers silently send a request again if a reused connection breaks. */
-const MAY_RESEND = "location" in globalThis;
+/** Browsers enforce CORS, have few connections, and silently send a request again if a reused connection breaks. */
+const IS_BROWSER = "location" in globalThis;
 /** Statuses that refuse the content of a request, and so a copy that the browser has sent before. */
 const INVALID_CONTENT = [400, 413, 422];
+/** A proxy's error page looks like a refusal by CORS, so the refusal must last this long. */
+const CORS_PATIENCE_MS = 2000;
+/** Four requests a second: a token may send ten, and have 32 streams, of which closed ones count for 6 s. */
+const TURN_MS = 250;
+const POLL_VISIBLE_MS = 1000;
+const POLL_HIDDEN_MS = 5000;
+const HEARTBEAT_MS = 20_000;
+/** Longer than the minute for which browsers delay the timers of hidden tabs. */
+const TAB_SILENCE_MAX_MS = 90_000;
 
 /** A request that was refused, or did not succeed in time. */
 export class LeaderboardError extends Error {
@@ -72,7 +75,7 @@ export class LeaderboardError extends Error {
     super(`${code}: ${detail}`, cause === undefined ? {} : { cause });
     this.name = "LeaderboardError";
     /** A code of `docs/errors.md`, or `no_answer`, `unexpected_response`, `no_token` or `aborted`. */
-    this.code = code;
+    this.code = /** @type {ErrorCode} */ (code);
     /** Covers all attempts. After `unknown`, repeat the write with `key` and `since`. */
     this.outcome = outcome;
     this.retry = retry;
@@ -91,11 +94,18 @@ export class Leaderboard {
   /** @type {number | undefined} The highest log index of all answers. */
   #index;
   #indexSeenAt = 0;
+  /** What a read of the level `session` must reflect. Unlike `#index`, it never falls. */
+  #sessionIndex = 0;
+  /** Whether an answer has been readable, which rules out CORS as the cause of later failures. */
+  #corsPasses = !IS_BROWSER;
+  /** @type {Set<string>} Endpoints at which the last attempt looked like a refusal by CORS. */
+  #corsSuspects = new Set();
+  #streamsMax;
   /**
    * Whether CORS lets `Idempotency-Since` pass, which that of release 0.1.1 does not. Until that is known, it is sent.
    * @type {boolean | undefined}
    */
-  #sincePasses = MAY_RESEND ? undefined : true;
+  #sincePasses = IS_BROWSER ? undefined : true;
   #token;
   /** @type {Promise<string> | undefined} */
   #cachedToken;
@@ -111,11 +121,15 @@ export class Leaderboard {
    * @param {number} [options.timeoutMs] The limit of a call with all its retries; default 30 s.
    * @param {number} [options.attemptMs] The limit of one attempt; default 6 s.
    * @param {number} [options.silenceMs] After this silence, a stream reconnects; default 8 s.
+   * @param {number} [options.streamsMax] How many lists of all tabs of a browser get a stream; default 2.
+   *   The others poll. Raise it only with HTTP/2.
    */
-  constructor(endpoints, { token, timeoutMs = 30_000, attemptMs = 6000, silenceMs = 8000 } = {}) {
+  constructor(endpoints, { token, timeoutMs = 30_000, attemptMs = 6000, silenceMs = 8000, streamsMax = 2 } = {}) {
     this.#endpoints = [endpoints].flat().map(parseEndpoint);
     if (this.#endpoints.length === 0) throw new TypeError("Give at least one endpoint.");
     if (!(timeoutMs > 0 && attemptMs > 0 && silenceMs > 0)) throw new RangeError("Time limits must be positive.");
+    if (!(streamsMax >= 0)) throw new RangeError("`streamsMax` must be 0 or more.");
+    this.#streamsMax = streamsMax;
     this.#token = typeof token === "string" ? checkToken(token) : token;
     this.#timeoutMs = timeoutMs;
     this.#attemptMs = attemptMs;
@@ -127,58 +141,62 @@ export class Leaderboard {
    * @param {string} board
    * @param {string} player
    * @param {number | bigint} score
-   * @param {WriteOptions & { metadata?: unknown, season?: string }} [options]
+   * @param {WriteOptions & Condition & { metadata?: unknown, season?: string, seasonRanks?: boolean }} [options]
+   *   With `seasonRanks`, the receipt also has the ranks in the open seasons.
    * @returns {Promise<Receipt>}
    */
-  async submit(board, player, score, { metadata, season, key, since, signal } = {}) {
-    const body = { player, score: exactScore(score), metadata, season };
-    return this.request("POST", "/v1/boards/{board}/scores", { params: { board }, body, key, since, signal });
+  async submit(board, player, score, { metadata, season, seasonRanks, ifMatch, key, since, signal } = {}) {
+    const body = { player, score: exactScore(score), metadata, season, season_ranks: seasonRanks };
+    return this.request("POST", "/v1/boards/{board}/scores", { params: { board }, body, ifMatch, key, since, signal });
   }
 
   /**
    * Submits up to 1,000 scores. Each has its own result, in the same order.
    * @param {string} board
    * @param {Score[]} scores
-   * @param {WriteOptions} [options]
+   * @param {WriteOptions & Condition & { season?: string, seasonRanks?: boolean }} [options]
    * @returns {Promise<(Receipt | Refusal)[]>}
    */
-  async submitMany(board, scores, { key, since, signal } = {}) {
-    const body = { scores: scores.map((row) => ({ ...row, score: exactScore(row.score) })) };
-    return (await this.request("POST", "/v1/boards/{board}/scores", { params: { board }, body, key, since, signal })).results;
+  async submitMany(board, scores, { season, seasonRanks, ifMatch, key, since, signal } = {}) {
+    const body = { scores: scores.map((row) => ({ ...row, score: exactScore(row.score) })), season, season_ranks: seasonRanks };
+    return (await this.request("POST", "/v1/boards/{board}/scores", { params: { board }, body, ifMatch, key, since, signal })).results;
   }
 
   /**
-   * Reads the first `n` rows.
+   * Yields a whole ranking, in pages of `n` rows.
    * @param {string} board
-   * @param {ReadOptions & { n?: number }} [options]
-   * @returns {Promise<Ranking & { rows: Row[] }>}
+   * @param {QueryOptions & { season?: string, n?: number }} [options]
+   * @returns {AsyncGenerator<RankingPage, void, void>}
    */
-  top(board, { signal, ...query } = {}) {
-    return this.request("GET", "/v1/boards/{board}/top", { params: { ...query, board }, signal });
+  async *pages(board, options = {}) {
+    let page = await this.top(board, options);
+    yield page;
+    // By the season's name, because an alias may move on.
+    while (page.next) yield (page = await this.top(board, { ...options, season: page.season, cursor: page.next }));
   }
 
   /**
-   * Reads a player's score and rank. Fails with `unknown_player` if there is none.
-   * @param {string} board
-   * @param {string} player
-   * @param {ReadOptions} [options]
-   * @returns {Promise<Ranking & Row & { percentile: number }>}
+   * Like `request`, with the parameters among the options.
+   * @param {string} method
+   * @param {string} route
+   * @param {RequestOptions & Record<string, any>} options
    */
-  player(board, player, { signal, ...query } = {}) {
-    return this.request("GET", "/v1/boards/{board}/players/{player}", { params: { ...query, board, player }, signal });
+  #call(method, route, { body, key, since, signal, consistency, minIndex, ifMatch, ifNoneMatch, withEtag, ...params }) {
+    return this.request(method, route, { params, body, key, since, signal, consistency, minIndex, ifMatch, ifNoneMatch, withEtag });
   }
 
   /**
    * Calls any route that takes and returns JSON.
    * @param {string} method
    * @param {string} route As in `docs/interface.md`, such as `/v1/bans/{player}`.
-   * @param {WriteOptions & { params?: Params, body?: unknown }} [options] `params` fill the route;
-   *   the others go into the query.
-   * @returns {Promise<any>}
+   * @param {RequestOptions & { params?: Params }} [options] `params` fill the route;
+   *   the others go into the query. `withEtag` adds the field `etag` to the answer.
+   * @returns {Promise<any>} `null` if a read still has the tag in `ifNoneMatch`.
    */
-  async request(method, route, { params = {}, body, key, since, signal } = {}) {
+  async request(method, route, { params = {}, body, key, since, signal, consistency, minIndex, ifMatch, ifNoneMatch, withEtag } = {}) {
     method = method.toUpperCase();
-    const target = expandRoute(route, params);
+    const target = expandRoute(route, { consistency, ...params });
+    if (consistency === "session") minIndex = Math.max(minIndex ?? 0, this.#sessionIndex);
     if (method === "GET" && body !== undefined) throw new TypeError("GET takes `params`, not a body.");
     const isWrite = method !== "GET" && !route.endsWith(":batchGet");
     if (key !== undefined && !(typeof key === "string" && /^[ -~]{1,128}$/.test(key))) {
@@ -194,11 +212,15 @@ export class Leaderboard {
     const headers = {
       ...(isWrite && { "Idempotency-Key": write.key }),
       ...(body !== undefined && { "Content-Type": "application/json" }),
+      ...(minIndex !== undefined && { "Raft-Min-Index": `${minIndex};seen` }),
+      ...(ifMatch !== undefined && { "If-Match": checkEtag(ifMatch) }),
+      ...(ifNoneMatch !== undefined && { "If-None-Match": checkEtag(ifNoneMatch) }),
     };
     const init = { method, headers, body: JSON.stringify(body) };
     const deadline = performance.now() + this.#timeoutMs;
     if (write.mayMoveSince) await this.#refreshOldIndex(signal);
     return this.#retry(target, init, { write: isWrite ? write : undefined, signal, deadline }, async (response) => {
+      if (response.status === 304) return null;
       const text = await response.text();
       const answer = parseJson(text);
       if (answer === undefined) throw unexpected(response);
@@ -209,7 +231,7 @@ export class Leaderboard {
       if (isWrite && write.isInDoubt && response.headers.get("Idempotency-Recorded") === "false") {
         throw new LeaderboardError("unexpected_response", `All scores were refused this time: ${text}`, { retry: "never" });
       }
-      return answer;
+      return withEtag ? { ...answer, etag: response.headers.get("ETag") } : answer;
     });
   }
 
@@ -222,40 +244,99 @@ export class Leaderboard {
    */
   async *follow(board, { signal, ...query } = {}) {
     const target = expandRoute("/v1/boards/{board}/stream", { ...query, board });
-    /** @type {List | undefined} */
-    let list;
-    let resumes = false;
-    let deadline = performance.now() + this.#timeoutMs;
-    for (let failures = 0; !signal?.aborted; failures++) {
-      const init = { headers: { ...(list && resumes && { "Last-Event-ID": String(list.index) }) } };
-      const stream = await this.#retry(target, init, { signal, deadline }, async (response) => {
-        const { body, headers } = response;
-        if (body && headers.get("Content-Type")?.startsWith("text/event-stream")) return { body, headers };
-        throw unexpected(response);
-      }).catch((error) => {
-        if (!signal?.aborted) throw error;
-      });
-      if (!stream) return;
-      const endpoint = this.#current;
-      // An idle node may have no event for a resumed stream, but it always has a snapshot for a new one.
-      resumes = false;
-      for await (const [event, data] of readEvents(stream.body, this.#silenceMs, signal)) {
-        // A node without a leader may be cut off from the others, which go on.
-        if (event === "bookmark" && data.leader === null) break;
-        const next = applyEvent(list, event, data);
-        if (!next) continue;
-        this.#recordIndex(next.index, stream.headers);
-        const isNews = event !== "bookmark" || !list?.live;
-        [list, resumes, deadline, failures] = [next, true, Infinity, 0];
-        // A copy, because later deltas need the rows as they are.
-        if (isNews) yield structuredClone(list);
+    const probe = expandRoute("/v1/boards/{board}/top", { board, season: query.season, n: 1 });
+    /** @type {Follower} */
+    const follower = { target, probe, signal, streamsMax: this.#streamsMax, resumes: false, failures: 0 };
+    const leave = () => budget?.leave(follower);
+    budget?.join(follower);
+    signal?.addEventListener("abort", leave);
+    try {
+      await budget?.turn(signal);
+      const deadline = performance.now() + this.#timeoutMs;
+      while (!signal?.aborted) {
+        const isHealthy = yield* this.#update(follower, deadline);
+        if (signal?.aborted) return;
+        if (!isHealthy && follower.list?.live) yield structuredClone((follower.list = { ...follower.list, live: false }));
+        if (!follower.list && performance.now() > deadline) throw new LeaderboardError("no_answer", "The stream brought no list.");
+        await (isHealthy ? budget?.rest(follower) : sleep(backoff(++follower.failures), signal));
+        await budget?.turn(signal);
       }
-      if (signal?.aborted) return;
-      if (list?.live) yield structuredClone((list = { ...list, live: false }));
-      if (performance.now() > deadline) throw new LeaderboardError("no_answer", "The stream brought no list.");
-      this.#failOver(endpoint);
-      await sleep(backoff(failures + 1), signal);
+    } catch (error) {
+      if (!signal?.aborted) throw error;
+    } finally {
+      signal?.removeEventListener("abort", leave);
+      leave();
     }
+  }
+
+  /**
+   * Streams for as long as the budget allows that. Otherwise polls once: if the ranking has a new `ETag`, takes a snapshot.
+   * @param {Follower} follower
+   * @param {number} deadline For the first list.
+   * @returns {AsyncGenerator<List, boolean, void>} Returns false if the list may be old.
+   */
+  async *#update(follower, deadline) {
+    const { list, signal } = follower;
+    if (!list) return yield* this.#stream(follower, {}, deadline);
+    // A list that counts as live must learn of an outage soon.
+    deadline = list.live ? performance.now() + this.#attemptMs : Infinity;
+    try {
+      if (!budget || budget.mayStream(follower)) {
+        return yield* this.#stream(follower, follower.resumes ? { "Last-Event-ID": String(list.index) } : {}, deadline);
+      }
+      // This read is linearizable, so a node that is cut off cannot confirm an old list.
+      const { headers } = await this.#retry(follower.probe, { headers: {} }, { signal, deadline, budget }, async (it) => (await it.text(), it));
+      const [etag, index] = [headers.get("ETag"), headers.get("Raft-Index")];
+      if (list.live && etag && etag === follower.etag) return true;
+      budget.charge();
+      const isHealthy = yield* this.#stream(follower, index ? { "Raft-Min-Index": index } : {}, deadline);
+      if (follower.list !== list) follower.etag = etag;
+      return isHealthy;
+    } catch (error) {
+      if (list.live && error instanceof LeaderboardError) return false;
+      throw error;
+    }
+  }
+
+  /**
+   * Yields the lists of one connection.
+   * @param {Follower} follower
+   * @param {Record<string, string>} headers
+   * @param {number} deadline
+   * @returns {AsyncGenerator<List, boolean, void>} Returns true if the budget has ended the stream, and false after a fault.
+   */
+  async *#stream(follower, headers, deadline) {
+    const { target, signal } = follower;
+    const stream = await this.#retry(target, { headers }, { signal, deadline, budget }, async (response) => {
+      const { body, headers } = response;
+      if (body && headers.get("Content-Type")?.startsWith("text/event-stream")) return { reader: body.getReader(), headers };
+      throw unexpected(response);
+    });
+    const endpoint = this.#current;
+    let isReleased = false;
+    const enforceBudget = () => {
+      if (!budget || budget.mayStream(follower)) return;
+      isReleased = true;
+      stream.reader.cancel().catch(() => {});
+    };
+    // An idle node may have no event for a resumed stream, but it always has a snapshot for a new one.
+    follower.resumes = false;
+    if ("Last-Event-ID" in headers) (follower.onBudgetChange = enforceBudget)();
+    for await (const [event, data] of readEvents(stream.reader, this.#silenceMs, signal)) {
+      // A node without a leader may be cut off from the others, which go on.
+      if (event === "bookmark" && data.leader === null) break;
+      const list = applyEvent(follower.list, event, data);
+      if (!list) continue;
+      this.#recordIndex(list.index, stream.headers);
+      const isNews = event === "delta" || JSON.stringify({ ...follower.list, index: list.index }) !== JSON.stringify(list);
+      Object.assign(follower, { list, resumes: true, failures: 0, onBudgetChange: enforceBudget });
+      // Before the caller gets control, which it may keep for long.
+      enforceBudget();
+      // A copy, because later deltas need the rows as they are.
+      if (isNews) yield structuredClone(list);
+    }
+    if (!isReleased && !signal?.aborted) this.#failOver(endpoint);
+    return isReleased;
   }
 
   /**
@@ -264,11 +345,12 @@ export class Leaderboard {
    * @param {string} target
    * @param {{ method?: string, headers: Record<string, string>, body?: string }} init
    * @param {{ write?: { key: string, isInDoubt: boolean, isKeyed: boolean, since?: number, mayMoveSince: boolean },
-   *   signal?: AbortSignal, deadline: number }} call
+   *   signal?: AbortSignal, deadline: number, budget?: FollowBudget }} call With a `budget`, each retry waits for its turn.
    * @param {(response: Response) => Promise<T>} read Reads a successful response.
    * @returns {Promise<T>}
    */
-  async #retry(target, init, { write, signal, deadline }, read) {
+  async #retry(target, init, { write, signal, deadline, budget }, read) {
+    const startedAt = performance.now();
     let mayRefresh = typeof this.#token === "function";
     // By the wall clock, which also runs while the device sleeps.
     let doubtSince = Date.now();
@@ -280,7 +362,7 @@ export class Leaderboard {
       const endpoint = this.#current;
       const limitMs = Math.min(this.#attemptMs, deadline - performance.now());
       try {
-        return await this.#attempt(this.#endpoints[endpoint] + target, { ...init, headers }, limitMs, signal, read);
+        return await this.#attempt(this.#endpoints[endpoint], target, { ...init, headers }, limitMs, signal, read);
       } catch (error) {
         if (!(error instanceof LeaderboardError)) throw error;
         if (signal?.aborted) {
@@ -293,7 +375,7 @@ export class Leaderboard {
           const isRenewable = error.headers?.has("Idempotency-Since") && Date.now() - sentAt <= DOUBT_MAX_MS;
           const hasTime = performance.now() + ATTEMPT_MIN_MS <= deadline;
           if (write.mayMoveSince && isRenewable && hasTime && renewals++ < RENEWALS_MAX) continue;
-          const mayBeResent = MAY_RESEND && error.status !== undefined && !INVALID_CONTENT.includes(error.status);
+          const mayBeResent = IS_BROWSER && error.status !== undefined && !INVALID_CONTENT.includes(error.status);
           // A later index would hide that this copy has counted.
           if (error.outcome === "unknown" || mayBeResent) [write.isInDoubt, write.mayMoveSince] = [true, false];
           // Only a recorded refusal also settles the earlier attempts.
@@ -306,10 +388,14 @@ export class Leaderboard {
         mayRefresh = typeof this.#token === "function" && error.status !== 401;
         const waitMs = 1000 * (Number(error.headers?.get("Retry-After")) || 0) + backoff(failures);
         const isLate = performance.now() + waitMs + ATTEMPT_MIN_MS > deadline;
+        const isForbidden = this.#endpoints.every((it) => this.#corsSuspects.has(it));
+        if (isForbidden && performance.now() + waitMs - startedAt > CORS_PATIENCE_MS) throw error;
         if (signal?.aborted || isLate || (error.retry === "never" && !refreshes)) throw error;
         // Each endpoint has its own rate limit, which a client should not evade.
         if (!refreshes && error.status !== 429) this.#failOver(endpoint);
         await sleep(waitMs, signal);
+        await budget?.turn(signal);
+        if (budget && performance.now() + ATTEMPT_MIN_MS > deadline) throw error;
         if (write?.isInDoubt && Date.now() - doubtSince > DOUBT_MAX_MS) throw error;
       }
     }
@@ -318,14 +404,15 @@ export class Leaderboard {
   /**
    * Sends a request once. The outcome of its error is that of this attempt alone.
    * @template T
-   * @param {string} url
+   * @param {string} endpoint
+   * @param {string} target
    * @param {{ method?: string, headers: Record<string, string>, body?: string }} init
    * @param {number} limitMs
    * @param {AbortSignal | undefined} signal
    * @param {(response: Response) => Promise<T>} read
    * @returns {Promise<T>}
    */
-  async #attempt(url, init, limitMs, signal, read) {
+  async #attempt(endpoint, target, init, limitMs, signal, read) {
     if (signal?.aborted) throw new LeaderboardError("aborted", "Nothing was sent.");
     const attempt = new AbortController();
     const cancel = watchdog(limitMs, signal, () => attempt.abort(new Error("the time is over")));
@@ -341,21 +428,25 @@ export class Leaderboard {
         headers.set("Authorization", `Bearer ${bearer}`);
       }
       // The service never redirects, and the token must not go anywhere else.
-      const response = await fetch(url, { ...init, headers, redirect: "manual", signal: attempt.signal });
+      const response = await fetch(endpoint + target, { ...init, headers, redirect: "manual", signal: attempt.signal });
       this.#recordAnswer(response.headers);
-      if (response.ok) return await read(response);
+      if (response.ok || (response.status === 304 && headers.has("If-None-Match"))) return await read(response);
       if (response.status === 401) this.#forgetToken(token);
       const { code, detail, outcome, retry } = parseJson(await response.text()) ?? {};
       if (!code || !outcome || !retry) throw unexpected(response);
       throw new LeaderboardError(code, detail, { outcome, retry, status: response.status, headers: response.headers });
     } catch (cause) {
+      const mayBeCors = !this.#corsPasses && cause instanceof TypeError && (await isUnreadable(endpoint, attempt.signal));
+      this.#corsSuspects[mayBeCors ? "add" : "delete"](endpoint);
       attempt.abort();
       if (cause instanceof LeaderboardError) throw cause;
       // Node.js tells why; browsers don't, not even if CORS forbids the request.
       const reason = /** @type {{ cause?: { code?: string } }} */ (cause).cause?.code;
       const outcome = reason === "ECONNREFUSED" || reason === "ENOTFOUND" ? "not_applied" : "unknown";
-      const hint = MAY_RESEND ? " Does the service run, and does its --cors-origin allow this page?" : "";
-      throw new LeaderboardError("no_answer", `${new URL(url).origin} did not answer (${reason ?? cause}).${hint}`, { outcome, cause });
+      const what = mayBeCors
+        ? `answers, but CORS forbids this page to read it. Start the service with --cors-origin ${globalThis.location.origin}, or check its proxy`
+        : `did not answer (${reason ?? cause})`;
+      throw new LeaderboardError("no_answer", `${new URL(endpoint).origin} ${what}.`, { outcome, cause });
     } finally {
       cancel();
     }
@@ -363,6 +454,8 @@ export class Leaderboard {
 
   /** @param {Headers} headers */
   #recordAnswer(headers) {
+    this.#corsPasses = true;
+    this.#corsSuspects.clear();
     const [offered, index] = ["Idempotency-Since", "Raft-Index"].map((name) => parseIndex(headers.get(name)));
     // An offer replaces a higher index too: that would be of another log.
     if (offered !== undefined) [this.#index, this.#indexSeenAt] = [offered, Date.now()];
@@ -375,6 +468,7 @@ export class Leaderboard {
    */
   #recordIndex(index, headers) {
     if (headers.get("Raft-Cluster") === "unconfirmed") return;
+    this.#sessionIndex = Math.max(index, this.#sessionIndex);
     [this.#index, this.#indexSeenAt] = [Math.max(index, this.#index ?? 0), Date.now()];
   }
 
@@ -400,7 +494,7 @@ export class Leaderboard {
     const since = { "Idempotency-Since": "0" };
     const passes = () => ask(since).then(() => true, () => false);
     try {
-      if (!MAY_RESEND) return await ask(since);
+      if (!IS_BROWSER) return await ask(since);
       // A browser does not tell a refusal by CORS from an outage. Only the first lets a request without
       // the header through, between two that fail with it.
       const isAllowed = (await passes()) || (this.#sincePasses !== false && (await ask({}).then(passes)));
@@ -417,7 +511,7 @@ export class Leaderboard {
 
   /** Makes the next write ask again. A known refusal stands until the header passes. */
   #doubtThatSincePasses() {
-    if (MAY_RESEND && this.#sincePasses) this.#sincePasses = undefined;
+    if (IS_BROWSER && this.#sincePasses) this.#sincePasses = undefined;
   }
 
   /** Simultaneous requests share one call of the token function. */
@@ -436,6 +530,512 @@ export class Leaderboard {
   #failOver(failed) {
     if (this.#current === failed) this.#current = (failed + 1) % this.#endpoints.length;
   }
+
+  // #region Generated by `clients/generate.py`: methods
+  /**
+   * Reads the first `n` rows. With a page's `next` as `cursor`, reads on.
+   * @param {string} board
+   * @param {QueryOptions & { season?: string, n?: number, cursor?: string }} [options]
+   * @returns {Promise<RankingPage>}
+   */
+  async top(board, options = {}) {
+    return this.#call("GET", "/v1/boards/{board}/top", { ...options, board });
+  }
+
+  /**
+   * Reads a range of ranks, with all tied players.
+   * @param {string} board
+   * @param {QueryOptions & { season?: string, from?: number, to?: number, by?: "rank" | "position", n?: number, cursor?: string
+   *   }} [options]
+   * @returns {Promise<RankingPage>}
+   */
+  async ranks(board, options = {}) {
+    return this.#call("GET", "/v1/boards/{board}/ranks", { ...options, board });
+  }
+
+  /**
+   * Reads a player's score and rank, or fails with `unknown_player`.
+   * @param {string} board
+   * @param {string} player
+   * @param {QueryOptions & { season?: string }} [options]
+   * @returns {Promise<Standing>}
+   */
+  async player(board, player, options = {}) {
+    return this.#call("GET", "/v1/boards/{board}/players/{player}", { ...options, board, player });
+  }
+
+  /**
+   * Reads a player's row, and the rows `above` and `below` it.
+   * @param {string} board
+   * @param {string} player
+   * @param {QueryOptions & { season?: string, above?: number, below?: number }} [options]
+   * @returns {Promise<Around>}
+   */
+  async around(board, player, options = {}) {
+    return this.#call("GET", "/v1/boards/{board}/players/{player}/around", { ...options, board, player });
+  }
+
+  /**
+   * Ranks up to 1,000 players among each other.
+   * @param {string} board
+   * @param {Array<string>} players
+   * @param {QueryOptions & { season?: string }} [options]
+   * @returns {Promise<Group>}
+   */
+  async friends(board, players, options = {}) {
+    return this.#call("POST", "/v1/boards/{board}/players:batchGet", { ...options, board, body: { players } });
+  }
+
+  /**
+   * Finds rows by an id, or by the beginning of a display name.
+   * @param {string} board
+   * @param {string} name
+   * @param {QueryOptions & { n?: number, season?: string }} [options]
+   * @returns {Promise<FoundRows>}
+   */
+  async search(board, name, options = {}) {
+    return this.#call("GET", "/v1/boards/{board}/players", { ...options, board, name });
+  }
+
+  /**
+   * Reads a histogram of the scores.
+   * @param {string} board
+   * @param {QueryOptions & { season?: string, buckets?: number }} [options]
+   * @returns {Promise<Distribution>}
+   */
+  async distribution(board, options = {}) {
+    return this.#call("GET", "/v1/boards/{board}/distribution", { ...options, board });
+  }
+
+  /**
+   * Lists the boards.
+   * @param {QueryOptions & { n?: number, cursor?: string }} [options]
+   * @returns {Promise<Boards>}
+   */
+  async boards(options = {}) {
+    return this.#call("GET", "/v1/boards", { ...options });
+  }
+
+  /**
+   * Reads a board's rules, and its `etag` for conditional writes.
+   * @param {string} board
+   * @param {QueryOptions} [options]
+   * @returns {Promise<TaggedBoard>}
+   */
+  async board(board, options = {}) {
+    return this.#call("GET", "/v1/boards/{board}", { ...options, board, withEtag: true });
+  }
+
+  /**
+   * Creates a board, or fails with `board_exists`.
+   * @param {string} board
+   * @param {Rules} rules
+   * @param {WriteOptions} [options]
+   * @returns {Promise<BoardSet>}
+   */
+  async createBoard(board, rules, options = {}) {
+    return this.#call("PUT", "/v1/boards/{board}", { ...options, board, body: rules, ifNoneMatch: "*" });
+  }
+
+  /**
+   * Changes the given rules, and keeps the others.
+   * @param {string} board
+   * @param {Rules} rules
+   * @param {WriteOptions & Condition} [options]
+   * @returns {Promise<BoardSet>}
+   */
+  async updateBoard(board, rules, options = {}) {
+    return this.#call("PATCH", "/v1/boards/{board}", { ...options, board, body: rules });
+  }
+
+  /**
+   * Deletes a board and its scores.
+   * @param {string} board
+   * @param {WriteOptions & Condition} [options]
+   * @returns {Promise<BoardDeleted>}
+   */
+  async deleteBoard(board, options = {}) {
+    return this.#call("DELETE", "/v1/boards/{board}", { ...options, board });
+  }
+
+  /**
+   * Lists a board's seasons.
+   * @param {string} board
+   * @param {QueryOptions} [options]
+   * @returns {Promise<Seasons>}
+   */
+  async seasons(board, options = {}) {
+    return this.#call("GET", "/v1/boards/{board}/seasons", { ...options, board });
+  }
+
+  /**
+   * Ends a named season.
+   * @param {string} board
+   * @param {string} season
+   * @param {WriteOptions & Condition} [options]
+   * @returns {Promise<SeasonChanged>}
+   */
+  async endSeason(board, season, options = {}) {
+    return this.#call("POST", "/v1/boards/{board}/seasons/{season}:end", { ...options, board, season });
+  }
+
+  /**
+   * Reopens a named season that is not sealed.
+   * @param {string} board
+   * @param {string} season
+   * @param {WriteOptions & Condition} [options]
+   * @returns {Promise<SeasonChanged>}
+   */
+  async reopenSeason(board, season, options = {}) {
+    return this.#call("POST", "/v1/boards/{board}/seasons/{season}:reopen", { ...options, board, season });
+  }
+
+  /**
+   * Makes the ranks of an ended season final.
+   * @param {string} board
+   * @param {string} season
+   * @param {WriteOptions & Condition} [options]
+   * @returns {Promise<SeasonChanged>}
+   */
+  async sealSeason(board, season, options = {}) {
+    return this.#call("POST", "/v1/boards/{board}/seasons/{season}:seal", { ...options, board, season });
+  }
+
+  /**
+   * Reads the top of a season, with bans and hidden rows.
+   * @param {string} board
+   * @param {QueryOptions & { season?: string, n?: number }} [options]
+   * @returns {Promise<Review>}
+   */
+  async review(board, options = {}) {
+    return this.#call("GET", "/v1/boards/{board}/review", { ...options, board });
+  }
+
+  /**
+   * Sets the name that all rankings show.
+   * @param {string} player
+   * @param {string} displayName
+   * @param {WriteOptions & Condition} [options]
+   * @returns {Promise<NamedPlayer>}
+   */
+  async setDisplayName(player, displayName, options = {}) {
+    return this.#call("PUT", "/v1/players/{player}/name", { ...options, player, body: { display_name: displayName } });
+  }
+
+  /**
+   * Removes a player's display name.
+   * @param {string} player
+   * @param {WriteOptions & Condition} [options]
+   * @returns {Promise<NamedPlayer>}
+   */
+  async removeDisplayName(player, options = {}) {
+    return this.#call("DELETE", "/v1/players/{player}/name", { ...options, player });
+  }
+
+  /**
+   * Finds players of all boards by id or display name.
+   * @param {string} name
+   * @param {QueryOptions & { n?: number }} [options]
+   * @returns {Promise<FoundPlayers>}
+   */
+  async findPlayers(name, options = {}) {
+    return this.#call("GET", "/v1/players", { ...options, name });
+  }
+
+  /**
+   * Reads a player's standing, and scores on all boards.
+   * @param {string} player
+   * @param {QueryOptions & { cursor?: string }} [options]
+   * @returns {Promise<Profile>}
+   */
+  async profile(player, options = {}) {
+    return this.#call("GET", "/v1/players/{player}", { ...options, player });
+  }
+
+  /**
+   * Corrects a score in one ranking.
+   * @param {string} board
+   * @param {string} player
+   * @param {number} score
+   * @param {WriteOptions & Condition & { season?: string, ifScore?: number, metadata?: any }} [options]
+   * @returns {Promise<Receipt>}
+   */
+  async setScore(board, player, score, { ifScore, metadata, ...options } = {}) {
+    return this.#call("PUT", "/v1/boards/{board}/players/{player}", { ...options, board, player, body: { if_score: ifScore, metadata, score: exactScore(score) } });
+  }
+
+  /**
+   * Removes a player from a board, or from one season.
+   * @param {string} board
+   * @param {string} player
+   * @param {WriteOptions & Condition & { season?: string }} [options]
+   * @returns {Promise<RemovedPlayer>}
+   */
+  async removeScore(board, player, options = {}) {
+    return this.#call("DELETE", "/v1/boards/{board}/players/{player}", { ...options, board, player });
+  }
+
+  /**
+   * Hides a player's rows on a board, or in one season.
+   * @param {string} board
+   * @param {string} player
+   * @param {string} reason
+   * @param {WriteOptions & Condition & { season?: string }} [options]
+   * @returns {Promise<ScoresHidden>}
+   */
+  async hideScore(board, player, reason, options = {}) {
+    return this.#call("PUT", "/v1/boards/{board}/hidden/{player}", { ...options, board, player, body: { reason } });
+  }
+
+  /**
+   * Shows hidden rows again.
+   * @param {string} board
+   * @param {string} player
+   * @param {WriteOptions & Condition & { season?: string }} [options]
+   * @returns {Promise<ScoresHidden>}
+   */
+  async unhideScore(board, player, options = {}) {
+    return this.#call("DELETE", "/v1/boards/{board}/hidden/{player}", { ...options, board, player });
+  }
+
+  /**
+   * Hides a player on all boards.
+   * @param {string} player
+   * @param {string} reason
+   * @param {WriteOptions & Condition} [options]
+   * @returns {Promise<PlayerHidden>}
+   */
+  async hidePlayer(player, reason, options = {}) {
+    return this.#call("PUT", "/v1/hidden/{player}", { ...options, player, body: { reason } });
+  }
+
+  /**
+   * Shows a hidden player again.
+   * @param {string} player
+   * @param {WriteOptions & Condition} [options]
+   * @returns {Promise<PlayerHidden>}
+   */
+  async unhidePlayer(player, options = {}) {
+    return this.#call("DELETE", "/v1/hidden/{player}", { ...options, player });
+  }
+
+  /**
+   * Lists the hidden players.
+   * @param {QueryOptions & { cursor?: string }} [options]
+   * @returns {Promise<HiddenPlayers>}
+   */
+  async hiddenPlayers(options = {}) {
+    return this.#call("GET", "/v1/hidden", { ...options });
+  }
+
+  /**
+   * Deletes a player's scores in open rankings, and refuses new scores.
+   * @param {string} player
+   * @param {WriteOptions & Condition} [options]
+   * @returns {Promise<Banned>}
+   */
+  async ban(player, options = {}) {
+    return this.#call("PUT", "/v1/bans/{player}", { ...options, player });
+  }
+
+  /**
+   * Lifts a ban.
+   * @param {string} player
+   * @param {WriteOptions & Condition} [options]
+   * @returns {Promise<Unbanned>}
+   */
+  async unban(player, options = {}) {
+    return this.#call("DELETE", "/v1/bans/{player}", { ...options, player });
+  }
+
+  /**
+   * Lists the banned players.
+   * @param {QueryOptions & { cursor?: string }} [options]
+   * @returns {Promise<Bans>}
+   */
+  async bans(options = {}) {
+    return this.#call("GET", "/v1/bans", { ...options });
+  }
+
+  /**
+   * Gives a player another id on all boards.
+   * @param {string} player
+   * @param {string} newPlayer
+   * @param {WriteOptions & Condition} [options]
+   * @returns {Promise<RenamedPlayer>}
+   */
+  async renamePlayer(player, newPlayer, options = {}) {
+    return this.#call("PATCH", "/v1/players/{player}", { ...options, player, body: { player: newPlayer } });
+  }
+
+  /**
+   * Removes a player from all boards and seasons.
+   * @param {string} player
+   * @param {WriteOptions & Condition} [options]
+   * @returns {Promise<RemovedPlayer>}
+   */
+  async erasePlayer(player, options = {}) {
+    return this.#call("DELETE", "/v1/players/{player}", { ...options, player });
+  }
+  // #endregion
+}
+
+/**
+ * @typedef {object} Follower The private state of one call of `follow`.
+ * @property {string} target The stream.
+ * @property {string} probe A small read that has the ranking's `ETag`.
+ * @property {AbortSignal} [signal]
+ * @property {number} streamsMax
+ * @property {List} [list]
+ * @property {string | null} [etag] The list is at least as new as this tag.
+ * @property {boolean} resumes Whether the next stream continues from the list.
+ * @property {number} failures
+ * @property {() => void} [onBudgetChange]
+ */
+
+/**
+ * Keeps lists from using up what a score needs: the browser's six HTTP/1.1 connections to a host, and the token's rate.
+ *
+ * Invariant: all tabs of an origin together hold `streamsMax` streams, and their lists average one request in `TURN_MS`.
+ * Tabs only tell each other what they want, so none waits for another. Web Locks would need a secure context.
+ */
+class FollowBudget {
+  /** Older tabs sort first, and get the streams. */
+  #id = "";
+  /** @type {Follower[]} */
+  #followers = [];
+  /** @type {Map<string, { streams: number, heardAt: number }>} The other tabs that follow lists. */
+  #tabs = new Map();
+  /** @type {BroadcastChannel | undefined} */
+  #channel;
+  #disconnect = () => {};
+  #queue = Promise.resolve();
+  #lastTurnAt = -Infinity;
+  /** The requests since the last turn began. */
+  #spent = 0;
+
+  /** @param {Follower} follower */
+  join(follower) {
+    if (this.#followers.push(follower) === 1) this.#connect();
+    this.#announce();
+  }
+
+  /** @param {Follower} follower */
+  leave(follower) {
+    this.#followers = this.#followers.filter((it) => it !== follower);
+    follower.onBudgetChange?.();
+    this.#announce();
+    if (this.#followers.length === 0) this.#disconnect();
+  }
+
+  /** @param {Follower} follower */
+  mayStream(follower) {
+    const place = this.#followers.indexOf(follower);
+    const taken = [...this.#tabs].reduce((sum, [id, { streams }]) => sum + (id < this.#id ? streams : 0), 0);
+    // A hidden tab may be frozen, and could then not give its stream back.
+    return !isHidden() && place >= 0 && taken + place < follower.streamsMax;
+  }
+
+  /**
+   * Waits until this tab may send a request.
+   * @param {AbortSignal} [signal]
+   * @returns {Promise<void>}
+   */
+  turn(signal) {
+    return new Promise((resolve) => {
+      const cancel = watchdog(Infinity, signal, resolve);
+      this.#queue = this.#queue.then(async () => {
+        // With jitter, so that tabs that were opened together do not send in bursts.
+        const gapMs = TURN_MS * (0.5 + Math.random());
+        const waitMs = () => this.#lastTurnAt + gapMs * this.#spent * (this.#tabs.size + 1) - performance.now();
+        while (!signal?.aborted && waitMs() > 0) await sleep(waitMs(), signal);
+        if (!signal?.aborted) [this.#lastTurnAt, this.#spent] = [performance.now(), 1];
+        cancel();
+        resolve();
+      });
+    });
+  }
+
+  /** Counts a second request of a turn, which delays the next turn. */
+  charge() {
+    this.#spent += 1;
+  }
+
+  /**
+   * Waits between two polls, or until the tab is shown.
+   * @param {Follower} follower
+   * @returns {Promise<void>}
+   */
+  rest(follower) {
+    const wasHidden = isHidden();
+    return new Promise((resolve) => {
+      const cancel = watchdog(wasHidden ? POLL_HIDDEN_MS : POLL_VISIBLE_MS, follower.signal, resolve);
+      follower.onBudgetChange = () => wasHidden && !isHidden() && (cancel(), resolve());
+    });
+  }
+
+  #connect() {
+    this.#id = `${Date.now()} ${randomKey()}`;
+    this.#channel = globalThis.BroadcastChannel && new BroadcastChannel("raft-leaderboard-follow");
+    this.#channel?.addEventListener("message", ({ data: { id, streams, isGone } }) => {
+      const isNew = !this.#tabs.has(id);
+      if (isGone) this.#tabs.delete(id);
+      else this.#tabs.set(id, { streams, heardAt: performance.now() });
+      if (isNew && !isGone) this.#announce();
+      else this.#enforce();
+    });
+    const listeners = new AbortController();
+    const { signal } = listeners;
+    let isGone = false;
+    for (const type of ["visibilitychange", "pagehide", "pageshow"]) {
+      globalThis.addEventListener?.(type, () => {
+        if (type !== "visibilitychange") isGone = type === "pagehide";
+        this.#announce(isGone);
+      }, { signal });
+    }
+    const heartbeat = setInterval(() => this.#announce(), HEARTBEAT_MS);
+    this.#disconnect = () => {
+      clearInterval(heartbeat);
+      listeners.abort();
+      this.#channel?.close();
+      this.#channel = undefined;
+      this.#tabs.clear();
+    };
+  }
+
+  #announce(isGone = this.#followers.length === 0) {
+    this.#channel?.postMessage({ id: this.#id, streams: isHidden() ? 0 : this.#followers.length, isGone });
+    this.#enforce();
+  }
+
+  #enforce() {
+    for (const [id, { heardAt }] of this.#tabs) if (performance.now() - heardAt > TAB_SILENCE_MAX_MS) this.#tabs.delete(id);
+    for (const follower of this.#followers) follower.onBudgetChange?.();
+  }
+}
+
+const budget = IS_BROWSER ? new FollowBudget() : undefined;
+
+function isHidden() {
+  return globalThis.document?.visibilityState === "hidden";
+}
+
+/**
+ * Whether an endpoint answers, but not so that this page may read the answer.
+ * @param {string} endpoint
+ * @param {AbortSignal} signal
+ */
+async function isUnreadable(endpoint, signal) {
+  if (new URL(endpoint).origin === globalThis.location?.origin) return false;
+  /** @param {"cors" | "no-cors"} mode */
+  const answers = (mode) => fetch(`${endpoint}/livez`, { mode, signal, cache: "no-store" }).then(() => true, () => false);
+  return (await answers("no-cors")) && !(await answers("cors")) && !signal.aborted;
+}
+
+/** @param {unknown} etag */
+function checkEtag(etag) {
+  if (typeof etag === "string" && /^[ -~]+$/.test(etag)) return etag;
+  throw new TypeError("A condition is the `etag` of an answer.");
 }
 
 /** @param {string} endpoint */
@@ -469,6 +1069,8 @@ function randomKey() {
 function expandRoute(route, params) {
   if (!route.startsWith("/")) throw new TypeError("A route begins with a slash.");
   const query = { ...params };
+  // The `next` of a page is a URL. Only its cursor is used, so that no answer chooses the route.
+  if (typeof query.cursor === "string") query.cursor = new URLSearchParams(query.cursor.split("?")[1]).get("cursor") ?? query.cursor;
   const path = route.replace(/\{(\w+)\}/g, (_, name) => {
     const value = String(params[name] ?? "");
     if (value === "") throw new TypeError(`The ${name} cannot be empty.`);
@@ -532,13 +1134,12 @@ function unexpected({ ok, status, headers }) {
 
 /**
  * Yields server-sent events, until the connection ends, breaks or stays silent.
- * @param {ReadableStream<Uint8Array>} body
+ * @param {ReadableStreamDefaultReader<Uint8Array>} reader
  * @param {number} silenceMs
  * @param {AbortSignal} [signal]
  * @returns {AsyncGenerator<[string, any]>}
  */
-async function* readEvents(body, silenceMs, signal) {
-  const reader = body.getReader();
+async function* readEvents(reader, silenceMs, signal) {
   const close = () => void reader.cancel().catch(() => {});
   const decoder = new TextDecoder();
   let rest = "";
@@ -618,3 +1219,121 @@ function sleep(ms, signal) {
 function rejectOnAbort(signal) {
   return new Promise((_, reject) => signal.addEventListener("abort", () => reject(signal.reason)));
 }
+
+// #region Generated by `clients/generate.py`: types
+/**
+ * @typedef {"aborted" | "board_exists" | "board_not_empty" | "board_of_votes" | "body_too_large" | "change_in_progress" |
+ *   "clocks_apart" | "condition_failed" | "conflicting_parameters" | "cross_origin" | "deadline_passed" | "disk_full" |
+ *   "duplicate_parameter" | "head_too_large" | "idempotency_key_expired" | "idempotency_key_reused" | "incomplete_body" |
+ *   "internal" | "interrupted" | "invalid_address" | "invalid_cursor" | "invalid_header" | "invalid_name" | "invalid_rules" |
+ *   "key_required" | "last_voter" | "leader_changed" | "loading" | "log_missing" | "lost_directory" | "malformed_json" |
+ *   "malformed_parameters" | "malformed_request" | "memory_full" | "metadata_too_long" | "method_not_allowed" |
+ *   "missing_parameter" | "no_answer" | "no_leader" | "no_node_reachable" | "no_snapshot" | "no_successor" | "no_token" |
+ *   "nodes_differ" | "not_a_member" | "not_a_voter" | "not_caught_up" | "not_the_leader" | "out_of_range" | "overloaded" |
+ *   "player_banned" | "player_exists" | "scope_required" | "score_out_of_bounds" | "season_over" | "season_sealed" |
+ *   "season_state" | "shutting_down" | "slow_request" | "stalled" | "tls_required" | "too_many_boards" | "too_many_players" |
+ *   "too_many_requests" | "unclear_file" | "unexpected_response" | "unknown_board" | "unknown_member" | "unknown_parameter" |
+ *   "unknown_path" | "unknown_player" | "unknown_season" | "unsupported_media_type" | "would_lose_quorum" | "wrong_cluster" |
+ *   "wrong_type"} ErrorCode
+ */
+/** @typedef {"linearizable" | "leader" | "session" | "stale"} Consistency */
+/** @typedef {{ season: string, kind: string, score: number, rank: number, of: number }} SeasonRank */
+/**
+ * @typedef {{ index: number, term: number, player: string, previous: number | null, score: number, improved: boolean, rank:
+ *   number | null, of: number, seasons?: Array<SeasonRank> }} Receipt
+ */
+/** @typedef {{ code: ErrorCode, title: string, detail: string }} Reason */
+/** @typedef {{ player: string | null, error: Reason }} Refusal */
+/**
+ * @typedef {{ rank: number, player: string | null, score: number, display_name?: string, metadata?: any, time_ms?: number }}
+ *   Row
+ */
+/** @typedef {{ board: string, season: string, of: number, rows: Array<Row>, next: string | null }} RankingPage */
+/**
+ * @typedef {{ board: string, season: string, of: number, rank: number, player: string | null, score: number, percentile:
+ *   number, display_name?: string, metadata?: any, time_ms?: number }} Standing
+ */
+/** @typedef {{ board: string, season: string, of: number, rows: Array<Row> }} Around */
+/**
+ * @typedef {{ rank: number, player: string | null, score: number, rank_among: number, display_name?: string, metadata?: any,
+ *   time_ms?: number }} Among
+ */
+/** @typedef {{ board: string, season: string, of: number, players: Array<Among>, unknown: Array<string> }} Group */
+/** @typedef {{ board: string, season: string, of: number, rows: Array<Row>, more: boolean }} FoundRows */
+/** @typedef {{ from: number, to: number, players: number }} Bucket */
+/** @typedef {{ percentile: number, score: number }} Percentile */
+/**
+ * @typedef {{ board: string, season: string, of: number, buckets: Array<Bucket>, percentiles: Array<Percentile> }}
+ *   Distribution
+ */
+/** @typedef {{ min: number, max: number }} Bounds */
+/**
+ * @typedef {{ board: string, operator: "best" | "latest" | "sum" | "min" | "max" | "first", order: "desc" | "asc", ranking:
+ *   "ordinal" | "competition" | "dense", capacity: number | null, bounds: Bounds, metadata_bytes_max: number, windows:
+ *   Array<"day" | "week" | "month">, season: string | null, seasons_kept: number, utc_offset_minutes: number, week_start:
+ *   "monday" | "sunday" | "saturday" | "friday" | "thursday" | "wednesday" | "tuesday", season_until_ms: number | null,
+ *   seal_after_seconds: number | null, submission_bounds: Bounds, format: "number" | "time", decimals: number, players:
+ *   number, created_index: number, time_zone?: string }} Board
+ */
+/** @typedef {{ boards: Array<Board>, next?: string }} Boards */
+/**
+ * @typedef {{ board: string, operator: "best" | "latest" | "sum" | "min" | "max" | "first", order: "desc" | "asc", ranking:
+ *   "ordinal" | "competition" | "dense", capacity: number | null, bounds: Bounds, metadata_bytes_max: number, windows:
+ *   Array<"day" | "week" | "month">, season: string | null, seasons_kept: number, utc_offset_minutes: number, week_start:
+ *   "monday" | "sunday" | "saturday" | "friday" | "thursday" | "wednesday" | "tuesday", season_until_ms: number | null,
+ *   seal_after_seconds: number | null, submission_bounds: Bounds, format: "number" | "time", decimals: number, players:
+ *   number, created_index: number, etag: string, time_zone?: string }} TaggedBoard
+ */
+/** @typedef {{ max?: number, min?: number }} Limits */
+/**
+ * @typedef {{ bounds?: Limits, capacity?: number | null, decimals?: number, format?: "number" | "time", metadata_bytes_max?:
+ *   number, operator?: "best" | "latest" | "sum" | "min" | "max" | "first", order?: "desc" | "asc", ranking?: "ordinal" |
+ *   "competition" | "dense", seal_after_seconds?: number | null, season?: string | null, season_until_ms?: number | null,
+ *   seasons_kept?: number, submission_bounds?: Limits, time_zone?: string | null, utc_offset_minutes?: number, week_start?:
+ *   "monday" | "sunday" | "saturday" | "friday" | "thursday" | "wednesday" | "tuesday", windows?: Array<"day" | "week" |
+ *   "month"> }} Rules
+ */
+/** @typedef {{ board: string, created: boolean, discarded?: Array<string>, ended?: Array<string> }} BoardSet */
+/** @typedef {{ board: string, deleted: boolean }} BoardDeleted */
+/** @typedef {{ index: number, digest: string }} Seal */
+/**
+ * @typedef {{ season: string, kind: string, open: boolean, from_ms: number, until_ms: number | null, players: number, seal:
+ *   Seal | null }} Season
+ */
+/** @typedef {{ board: string, seasons: Array<Season> }} Seasons */
+/**
+ * @typedef {{ board: string, season: string, banned?: Array<string>, discarded?: Array<string>, ended?: Array<string> }}
+ *   SeasonChanged
+ */
+/** @typedef {{ reason: string, time_ms: number }} Hiding */
+/**
+ * @typedef {{ rank: number, player: string | null, score: number, hidden_by: Array<"player" | "score" | "ban">, etag: string,
+ *   banned: boolean, display_name?: string, hiding?: Hiding, metadata?: any, time_ms?: number }} ReviewedRow
+ */
+/**
+ * @typedef {{ board: string, season: string, of: number, state: "open" | "ended" | "sealed", format: "number" | "time",
+ *   decimals: number, rows: Array<ReviewedRow>, hidden: Array<ReviewedRow>, seal_at_ms?: number }} Review
+ */
+/** @typedef {{ player: string, display_name: string | null }} NamedPlayer */
+/** @typedef {{ player: string, banned: boolean, hidden: boolean, display_name?: string }} FoundPlayer */
+/** @typedef {{ players: Array<FoundPlayer>, more: boolean }} FoundPlayers */
+/**
+ * @typedef {{ board: string, season: string, of: number, state: "open" | "ended" | "sealed", format: "number" | "time",
+ *   decimals: number, rank: number, player: string | null, score: number, hidden_by: Array<"player" | "score" | "ban">, etag:
+ *   string, display_name?: string, hiding?: Hiding, metadata?: any, seal_at_ms?: number, time_ms?: number }} ProfileScore
+ */
+/**
+ * @typedef {{ player: string, banned: boolean, hidden: Hiding | null, scores: Array<ProfileScore>, next: string | null,
+ *   display_name?: string }} Profile
+ */
+/** @typedef {{ player: string, boards: number }} RemovedPlayer */
+/** @typedef {{ player: string, scores: number }} ScoresHidden */
+/** @typedef {{ player: string, boards: number }} PlayerHidden */
+/** @typedef {{ player: string, reason: string, time_ms: number, display_name?: string }} HiddenPlayer */
+/** @typedef {{ players: Array<HiddenPlayer>, next: string | null }} HiddenPlayers */
+/** @typedef {{ board: string, season: string, rank: number }} EndedRank */
+/** @typedef {{ player: string, boards: number, hidden_in?: Array<EndedRank>, still_ranked_in?: Array<EndedRank> }} Banned */
+/** @typedef {{ player: string }} Unbanned */
+/** @typedef {{ players: Array<string>, next: string | null, display_names?: Record<string, any> }} Bans */
+/** @typedef {{ player: string, boards: number }} RenamedPlayer */
+// #endregion

@@ -1,15 +1,56 @@
-// A game with a live top 10. `docs/clients.md` says how to start it.
-import { Leaderboard } from "./leaderboard.js";
+// A game with a login, a live top 10 of the week, and the ranks around the player. `docs/clients.md` says how to start it.
+import { Leaderboard, LeaderboardError } from "./leaderboard.js";
 
-// A local cluster without keys. In public, let your server sign a player token, and never put an API key here:
-// new Leaderboard(url, { token: () => fetch("/token").then((answer) => answer.text()) })
-const client = new Leaderboard("http://localhost:8080");
-const BOARD = "default";
 const ROUND_MS = 10_000;
+const AROUND_REFRESH_MS = 15_000;
 
 /** @type {(selector: string) => any} */
 const $ = (selector) => document.querySelector(selector);
 let catches = 0;
+$("input").value = localStorage.getItem("name") ?? "";
+let session = await logIn($("input").value).catch((error) => {
+  $("#connection").textContent = `${error.message} Reload the page.`;
+  throw error;
+});
+
+/**
+ * Gets a player token from `server.py`. Never put an API key into a page.
+ * @param {string} name
+ * @returns {Promise<{ client: Leaderboard, board: string, season: string, player: string }>}
+ */
+async function logIn(name) {
+  const ask = () => fetch(`login?${new URLSearchParams({ name })}`, { method: "POST" });
+  const answer = await ask();
+  // A server of static files has no login. The game then uses a local cluster without keys.
+  if ([404, 405, 501].includes(answer.status)) {
+    return { client: new Leaderboard("http://localhost:8080"), board: "default", season: "all", player: name };
+  }
+  if (!answer.ok) throw new Error(`The login failed with status ${answer.status}.`);
+  const { service, board, player, token } = await answer.json();
+  const unused = [token];
+  // The client calls this function again when the token has expired.
+  const client = new Leaderboard(service, { token: async () => unused.pop() ?? (await (await ask()).json()).token });
+  return { client, board, season: "week", player };
+}
+
+async function play() {
+  const name = $("input").value.trim();
+  session = await logIn(name);
+  localStorage.setItem("name", name);
+  showAround();
+  catches = 0;
+  moveDot();
+  $("#dot").hidden = false;
+  $("#time").animate({ scale: ["1 1", "0 1"] }, ROUND_MS);
+  await new Promise((resolve) => setTimeout(resolve, ROUND_MS));
+  $("#dot").hidden = true;
+  $("#message").textContent = "Saving…";
+  const receipt = await session.client.submit(session.board, session.player, catches, { seasonRanks: true });
+  const week = receipt.seasons?.find((it) => it.kind === session.season);
+  const { score, rank, of } = week ?? receipt;
+  $("#message").textContent = `You caught ${catches}. ${week ? "This week" : "Total"}: ${score}, rank ${rank} of ${of}.`;
+  showAround();
+}
 
 function moveDot() {
   $("#dot").style.left = `${Math.random() * 100}%`;
@@ -17,42 +58,54 @@ function moveDot() {
   $("#message").textContent = `Catches: ${catches}`;
 }
 
-async function play() {
-  const player = $("input").value.trim();
-  catches = 0;
-  moveDot();
-  $("#play").disabled = true;
-  $("#dot").hidden = false;
-  await new Promise((resolve) => setTimeout(resolve, ROUND_MS));
-  $("#dot").hidden = true;
-  $("#message").textContent = "Saving…";
+async function showAround() {
+  const { client, board, season, player } = session;
+  if (!player) return;
   try {
-    const { score, rank, of } = await client.submit(BOARD, player, catches);
-    $("#message").textContent = `You caught ${catches}. Total: ${score}, rank ${rank} of ${of}.`;
-  } catch (/** @type {any} */ error) {
-    $("#message").textContent = `${error.outcome === "unknown" ? "Perhaps not" : "Not"} saved. ${error.message}`;
+    showRows($("#around"), (await client.around(board, player, { season, above: 2, below: 2 })).rows);
+    $("#standing").textContent = "";
+  } catch (error) {
+    if (!(error instanceof LeaderboardError)) throw error;
+    showRows($("#around"), []);
+    $("#standing").textContent = error.code === "unknown_player" ? "Play a round to get a rank." : error.message;
   }
-  $("#play").disabled = false;
+}
+
+/**
+ * @param {HTMLTableElement} table
+ * @param {import("./leaderboard.js").Row[]} rows
+ */
+function showRows(table, rows) {
+  table.replaceChildren();
+  for (const { rank, player, display_name, score } of rows) {
+    const line = table.insertRow();
+    line.classList.toggle("me", player === session.player);
+    // As text, never as HTML: players choose their names.
+    for (const value of [rank, display_name ?? player, score]) line.insertCell().textContent = String(value);
+  }
 }
 
 $("#dot").addEventListener("click", () => {
   catches += 1;
   moveDot();
 });
-$("form").addEventListener("submit", (/** @type {Event} */ event) => {
+$("form").addEventListener("submit", async (/** @type {Event} */ event) => {
   event.preventDefault();
-  play();
+  $("#play").disabled = true;
+  await play().catch((error) => {
+    $("#message").textContent = `${error.outcome === "unknown" ? "Perhaps not" : "Not"} saved. ${error.message}`;
+  });
+  $("#play").disabled = false;
 });
+$("#play").disabled = false;
+if (session.season === "week") $("#title").textContent = "Top 10 this week";
+showAround();
+setInterval(() => document.hidden || showAround(), AROUND_REFRESH_MS);
 
 try {
-  for await (const { rows, live } of client.follow(BOARD, { n: 10 })) {
+  for await (const { rows, live } of session.client.follow(session.board, { n: 10, season: session.season })) {
     $("#connection").textContent = live ? (rows.length > 0 ? "Live" : "No scores yet") : "Reconnecting…";
-    $("table").replaceChildren();
-    for (const { rank, player, score } of rows) {
-      const line = $("table").insertRow();
-      // As text, never as HTML: players choose their names.
-      for (const value of [rank, player, score]) line.insertCell().textContent = value;
-    }
+    showRows($("#top"), rows);
   }
 } catch (/** @type {any} */ error) {
   $("#connection").textContent = error.message;

@@ -322,3 +322,54 @@ test("leader_and_balancer_killed_sums_are_exact_and_stream_equals_ranking", asyn
   assert.deepEqual(Object.fromEntries(rows.map((row) => [row.player, row.score])), sums);
   await until(() => watched.last.live && isDeepStrictEqual(watched.last.rows, rows.slice(0, 5)));
 });
+
+test("typed_methods_through_a_season_reach_their_routes", async () => {
+  const players = ({ rows }) => rows.map((it) => it.player).join("");
+  await admin.createBoard("cup", { season: "spring" });
+  await assert.rejects(admin.createBoard("cup", {}), { code: "board_exists" });
+  const { etag } = await admin.board("cup");
+  assert.equal(await admin.request("GET", "/v1/boards/cup", { ifNoneMatch: etag }), null);
+  await admin.updateBoard("cup", { capacity: 9 }, { ifMatch: etag });
+  await assert.rejects(admin.submit("cup", "x", 1, { ifMatch: etag }), { code: "condition_failed" });
+  await admin.submitMany("cup", [{ player: "x", score: 3 }, { player: "y", score: 2 }], { season: "spring" });
+  assert.equal((await admin.submit("cup", "z", 1, { seasonRanks: true })).seasons[0].rank, 3);
+  const pages = [];
+  for await (const page of admin.pages("cup", { n: 2, season: "current" })) pages.push(players(page));
+  assert.deepEqual(pages, ["xy", "z"]);
+  const range = { from: 2, to: 3, n: 1 };
+  assert.equal(players(await admin.ranks("cup", { ...range, cursor: (await admin.ranks("cup", range)).next })), "z");
+  assert.equal(players(await admin.around("cup", "y", { above: 0 })), "yz");
+  assert.deepEqual((await admin.friends("cup", ["z", "w"])).unknown, ["w"]);
+  assert.equal((await admin.distribution("cup")).of, 3);
+  await admin.setDisplayName("x", "Xenia");
+  assert.equal(players(await admin.search("cup", "xen")), "x");
+  assert.equal((await admin.findPlayers("xen")).players[0].player, "x");
+  await admin.removeDisplayName("x");
+  await assert.rejects(admin.setScore("cup", "x", 5, { ifScore: 0 }), { code: "condition_failed" });
+  await admin.setScore("cup", "x", 5, { ifMatch: (await admin.profile("x")).scores[0].etag });
+  await admin.hidePlayer("x", "too fast");
+  await admin.hideScore("cup", "y", "too fast");
+  assert.equal((await admin.hiddenPlayers()).players[0].reason, "too fast");
+  assert.equal(players(await admin.review("cup", { season: "spring" })), "z");
+  await admin.unhidePlayer("x");
+  await admin.unhideScore("cup", "y");
+  await admin.ban("z");
+  assert.ok((await admin.bans()).players.includes("z"));
+  await admin.unban("z");
+  for (const step of ["endSeason", "reopenSeason", "endSeason", "sealSeason"]) await admin[step]("cup", "spring");
+  assert.ok((await admin.seasons("cup")).seasons.some((it) => it.seal));
+  await admin.renamePlayer("x", "w");
+  await admin.removeScore("cup", "y");
+  assert.equal(players(await admin.top("cup")), "w");
+  await admin.erasePlayer("w");
+  await admin.deleteBoard("cup");
+  assert.ok((await admin.boards()).boards.every((it) => it.board !== "cup"));
+});
+
+test("session_read_after_write_asks_for_its_index", async (t) => {
+  const { url, seen } = await proxy(t, balancer, pass);
+  const client = connect(url);
+  const { index } = await client.submit("default", "session", 1);
+  assert.equal((await client.player("default", "session", { consistency: "session" })).score, 1);
+  assert.equal(seen.at(-1)["raft-min-index"], `${index};seen`);
+});

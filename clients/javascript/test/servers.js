@@ -25,6 +25,7 @@ export async function until(condition) {
 /** Nodes and a balancer, each known by its URL. */
 export class Cluster {
   #dir = mkdtempSync(join(tmpdir(), "leaderboard-"));
+  secrets = `${this.#dir}/secrets`;
   #commands = new Map();
   #processes = new Map();
 
@@ -34,8 +35,8 @@ export class Cluster {
       const made = spawnSync(PROGRAM, ["key", "new", "--name", "test", "--scope", "admin"], { encoding: "utf8" });
       this.adminKey = /lbk_\w+/.exec(made.stderr)[0];
       writeFileSync(`${this.#dir}/keys`, made.stdout);
-      writeFileSync(`${this.#dir}/secrets`, run("key", "new-secret", "--name", "test"), { mode: 0o600 });
-      options.push("--api-keys", `${this.#dir}/keys`, "--token-keys", `${this.#dir}/secrets`);
+      writeFileSync(this.secrets, run("key", "new-secret", "--name", "test"), { mode: 0o600 });
+      options.push("--api-keys", `${this.#dir}/keys`, "--token-keys", this.secrets);
     }
     const nodes = Array.from({ length: size }, (_, at) => ({ id: `${at + 1}`, http: address(), raft: address() }));
     const peers = nodes.map(({ id, raft }) => `${id}=${raft}`).join();
@@ -82,7 +83,7 @@ export class Cluster {
   }
 
   sign(player, board) {
-    return run("key", "sign", "--token-keys", `${this.#dir}/secrets`, "--player", player, "--board", board);
+    return run("key", "sign", "--token-keys", this.secrets, "--player", player, "--board", board);
   }
 }
 
@@ -97,13 +98,13 @@ export async function serve(test, handler) {
   return `http://127.0.0.1:${server.address().port}`;
 }
 
-/** Treats each request by the next of `steps`, and repeats the last. Passes on preflights. `seen` has the headers. */
+/** Treats each request by the next of `steps`, and repeats the last. Passes on preflights and probes for CORS. `seen` has the headers. */
 export async function proxy(test, upstream, ...steps) {
   const seen = [];
   const url = await serve(test, (incoming, outgoing) => {
     const { method, headers } = incoming;
     const forward = (then) => incoming.pipe(request(upstream + incoming.url, { method, headers, agent: false }, then).on("error", () => outgoing.destroy()));
-    if (method === "OPTIONS") return pass(outgoing, forward);
+    if (method === "OPTIONS" || incoming.url === "/livez") return pass(outgoing, forward);
     steps[Math.min(seen.push(headers), steps.length) - 1](outgoing, forward);
   });
   return { url, seen };

@@ -10,3 +10,18 @@ export const repeat = ({ key, since }: LeaderboardError) => client.submit("race"
 for await (const list of client.follow("race")) list.live satisfies boolean;
 // @ts-expect-error A score is no string.
 await client.submit("race", "alice", "1");
+
+const { etag } = await client.board("race");
+await client.updateBoard("race", { windows: ["week"], bounds: { min: 0 } }, { ifMatch: etag });
+for await (const page of client.pages("race", { consistency: "session" })) page.next satisfies string | null;
+export const isUnranked = (error: LeaderboardError) => error.code === "unknown_player";
+// @ts-expect-error A misspelt error code.
+export const isMisspelt = (error: LeaderboardError) => error.code === "unknown_plyer";
+// @ts-expect-error A misspelt field of a result.
+(await client.friends("race", ["alice"])).players[0].rank_amng;
+// @ts-expect-error A misspelt option.
+await client.around("race", "alice", { abov: 1 });
+// @ts-expect-error A misspelt rule.
+await client.createBoard("race", { window: ["week"] });
+// @ts-expect-error A misspelt value.
+await client.createBoard("race", { windows: ["weak"] });

@@ -4,6 +4,7 @@ import itertools
 import json
 import os
 import re
+import socket
 import subprocess
 import tempfile
 import threading
@@ -103,6 +104,7 @@ class Exchange(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         self._body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         seen, steps = self.server.seen, self.server.steps
+        self.server.connections.add(self.connection)
         seen.append(dict(self.headers))
         # The client may have left, or the cluster have stopped.
         with suppress(OSError, HTTPException):
@@ -134,6 +136,9 @@ class Exchange(BaseHTTPRequestHandler):
                 self.wfile.write(data)
                 if last and last in data:
                     return
+
+    def keep_alive(self) -> None:
+        self.answer(200, [("Connection", "keep-alive"), ("Content-Length", "2")], b"{}")
 
     def lose_answer(self) -> None:
         self._forward().close()
@@ -173,6 +178,7 @@ class Proxy(ThreadingHTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.upstream, self.steps = upstream, steps
         self.seen: list[dict[str, str]] = []
+        self.connections: set[socket.socket] = set()
         threading.Thread(target=self.serve_forever, args=[0.02], daemon=True).start()
 
     def stop(self) -> None:

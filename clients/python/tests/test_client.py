@@ -1,5 +1,7 @@
+import asyncio
 import itertools
 import pickle
+import socket
 import threading
 import time
 import unittest
@@ -10,7 +12,7 @@ from contextlib import closing
 from typing import Any
 from unittest import mock
 
-from leaderboard_client import Leaderboard, LeaderboardError, LiveList, Row
+from leaderboard_client import AsyncLeaderboard, Leaderboard, LeaderboardError, LiveList, Row
 from servers import Cluster, Exchange, Proxy, Step, address, expire, refuse, succeed, until
 
 CLUSTER = Cluster()
@@ -333,3 +335,87 @@ class ClientTest(unittest.TestCase):
         until(lambda: latest[0]["live"] and latest[0]["rows"] == rows[:5])
         ADMIN.request("DELETE", "/v1/boards/sums")
         until(lambda: not watcher.is_alive())
+
+    def test_typed_methods_with_conditions_and_pages_reach_their_routes(self) -> None:
+        ADMIN.create_board("cup", {"season": "spring", "capacity": 9})
+        self.fails(lambda: ADMIN.create_board("cup", {}), code="board_exists")
+        etag = ADMIN.board("cup")["etag"]
+        self.assertIsNone(ADMIN.request("GET", "/v1/boards/cup", if_none_match=etag))
+        ADMIN.update_board("cup", {"capacity": None}, if_match=etag)
+        self.fails(lambda: ADMIN.submit("cup", "x", 1, if_match=etag), code="condition_failed")
+        ADMIN.submit_many("cup", [{"player": it, "score": 2} for it in "xy"], season="spring")
+        self.assertEqual(ADMIN.submit("cup", "z", 1, season_ranks=True)["seasons"][0]["rank"], 3)
+        self.assertEqual([len(it["rows"]) for it in ADMIN.pages("cup", n=2, season="current")], [2, 1])
+        self.assertEqual(ADMIN.ranks("cup", from_=2, to=3)["rows"], ADMIN.around("cup", "y", above=0)["rows"])
+        self.fails(lambda: ADMIN.set_score("cup", "x", 5, if_score=0), code="condition_failed")
+        ADMIN.rename_player("x", "w")
+        ADMIN.hide_player("y", "too fast")
+        self.assertEqual(ADMIN.friends("cup", ["w", "x", "y"])["unknown"], ["x", "y"])
+        self.assertEqual(ADMIN.end_season("cup", "spring")["ended"], ["spring"])
+
+    def test_session_read_after_write_asks_for_its_index(self) -> None:
+        proxy = self.proxy(Exchange.relay)
+        client = connect(proxy.url)
+        index = client.submit("default", "session", 1)["index"]
+        self.assertEqual(client.player("default", "session", consistency="session")["score"], 1)
+        self.assertEqual(proxy.seen[-1]["Raft-Min-Index"], f"{index};seen")
+
+    def test_connection_is_kept_unless_old_or_forked_or_request_is_unrepeatable(self) -> None:
+        proxy = self.proxy(Exchange.keep_alive)
+        with connect(proxy.url) as client:
+            client.top("default")
+            client.submit("default", "a", 1)
+            self.assertEqual(len(proxy.connections), 1)
+            with mock.patch("time.time", return_value=time.time() + 25):
+                client.top("default")
+            with mock.patch("os.getpid", return_value=0):
+                client.top("default")
+                client.request("POST", "/v1/snapshots")
+            self.assertEqual(len(proxy.connections), 4)
+
+    def test_kept_connection_closed_while_idle_leaves_no_doubt(self) -> None:
+        proxy = self.proxy(Exchange.keep_alive, Exchange.relay)
+        client = connect(proxy.url)
+        client.top("default")
+        proxy.connections.pop().shutdown(socket.SHUT_RDWR)
+        self.fails(lambda: client.submit("default", "", 1), code="invalid_name", outcome="not_applied")
+
+    def test_kept_connection_broken_after_write_counts_once(self) -> None:
+        proxy = self.proxy(Exchange.keep_alive, Exchange.lose_answer, Exchange.relay)
+        client = connect(proxy.url)
+        client.top("default")
+        self.assertEqual(client.submit("default", "kept", 5)["score"], 5)
+
+    def test_asyncio_many_lists_and_writes_get_their_own_answers(self) -> None:
+        async def token() -> str:
+            return CLUSTER.admin_key
+
+        async def watch(client: AsyncLeaderboard) -> None:
+            async for top in client.follow("tasks"):
+                if len(top["rows"]) == 50:
+                    return
+
+        async def main() -> None:
+            async with AsyncLeaderboard(CLUSTER.balancer, token=token) as client:
+                await client.create_board("tasks", {"operator": "sum"})
+                lists = asyncio.gather(*(watch(client) for _ in range(40)))
+                receipts = await asyncio.gather(*(client.submit("tasks", f"p{it}", it) for it in range(50)))
+                self.assertEqual([it["score"] for it in receipts], list(range(50)))
+                await asyncio.wait_for(lists, 60)
+                with self.assertRaises(LeaderboardError):
+                    await client.top("missing")
+
+        asyncio.run(main())
+
+    def test_asyncio_cancelled_call_stops_retrying(self) -> None:
+        proxy = self.proxy(refuse(503, "no_leader", "safe", ("Retry-After", "600")))
+        threads = set(threading.enumerate())
+
+        async def main() -> None:
+            call = asyncio.create_task(AsyncLeaderboard(proxy.url, timeout=3600).submit("default", "a", 1))
+            await asyncio.to_thread(until, lambda: proxy.seen)
+            call.cancel()
+
+        asyncio.run(main())
+        until(lambda: set(threading.enumerate()) <= threads)
+        self.assertEqual(len(proxy.seen), 1)

@@ -1,0 +1,121 @@
+"""The client for asyncio. It runs the blocking client in threads, so the rules for retries exist once."""
+
+import asyncio
+import contextvars
+import inspect
+import ssl
+import threading
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Generator, Iterable
+from concurrent.futures import Future
+from contextlib import suppress
+from functools import wraps
+from typing import Any, Concatenate, ParamSpec, TypeVar
+
+from ._cancellation import cancelled
+from ._client import Leaderboard
+from ._methods import AsyncMethods
+from ._pool import CONNECTIONS_MAX
+
+_P = ParamSpec("_P")
+_T = TypeVar("_T")
+_loop: contextvars.ContextVar[asyncio.AbstractEventLoop] = contextvars.ContextVar("loop")
+
+
+def _coroutine(
+    method: Callable[Concatenate[Leaderboard, _P], _T],
+) -> Callable[Concatenate["AsyncLeaderboard", _P], Coroutine[Any, Any, _T]]:
+    @wraps(method)
+    async def call(self: "AsyncLeaderboard", /, *args: _P.args, **kwargs: _P.kwargs) -> _T:
+        await self._calls.acquire()
+        return await _in_thread(lambda: method(self._client, *args, **kwargs), self._calls.release)
+
+    return call
+
+
+def _generator(
+    method: Callable[Concatenate[Leaderboard, _P], Generator[_T, None, None]],
+) -> Callable[Concatenate["AsyncLeaderboard", _P], AsyncGenerator[_T, None]]:
+    @wraps(method)
+    async def call(
+        self: "AsyncLeaderboard", /, *args: _P.args, **kwargs: _P.kwargs
+    ) -> AsyncGenerator[_T, None]:
+        items = method(self._client, *args, **kwargs)
+        try:
+            while (item := await _in_thread(lambda: next(items, None))) is not None:
+                yield item
+        finally:
+            # A generator that still runs was cancelled, and ends at its next event.
+            with suppress(ValueError):
+                items.close()
+
+    return call
+
+
+class AsyncLeaderboard(AsyncMethods):
+    """`Leaderboard` for one event loop. `token` may also be a coroutine function.
+
+    Up to 32 calls run at once, besides any number of lists. A cancelled write may still count.
+    """
+
+    def __init__(
+        self,
+        endpoints: str | Iterable[str],
+        *,
+        token: str | Callable[[], str | Awaitable[str]] | None = None,
+        timeout: float = 30,
+        attempt_timeout: float = 6,
+        silence_timeout: float = 8,
+        ssl_context: ssl.SSLContext | None = None,
+    ) -> None:
+        self._calls = asyncio.Semaphore(CONNECTIONS_MAX)
+        self._client = Leaderboard(
+            endpoints,
+            token=(lambda: _resolve(token(), attempt_timeout)) if callable(token) else token,
+            timeout=timeout,
+            attempt_timeout=attempt_timeout,
+            silence_timeout=silence_timeout,
+            ssl_context=ssl_context,
+        )
+
+    async def __aenter__(self) -> "AsyncLeaderboard":
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    close = _coroutine(Leaderboard.close)
+    submit = _coroutine(Leaderboard.submit)
+    submit_many = _coroutine(Leaderboard.submit_many)
+    request = _coroutine(Leaderboard.request)
+    pages = _generator(Leaderboard.pages)
+    follow = _generator(Leaderboard.follow)
+
+
+async def _in_thread(work: Callable[[], _T], on_exit: Callable[[], None] = lambda: None) -> _T:
+    """Not in the loop's executor: waiting lists would use up its threads, and delay the program's exit."""
+    loop, stop = asyncio.get_running_loop(), threading.Event()
+    result: Future[_T] = Future()
+    result.set_running_or_notify_cancel()
+
+    def run() -> None:
+        cancelled.set(stop)
+        _loop.set(loop)
+        try:
+            result.set_result(work())
+        except BaseException as error:
+            result.set_exception(error)
+        # The loop may be closed by now.
+        with suppress(RuntimeError):
+            loop.call_soon_threadsafe(on_exit)
+
+    threading.Thread(target=contextvars.copy_context().run, args=[run], daemon=True).start()
+    try:
+        return await asyncio.wrap_future(result)
+    finally:
+        stop.set()
+
+
+def _resolve(token: str | Awaitable[str], timeout: float) -> str:
+    if inspect.isawaitable(token):
+        return asyncio.run_coroutine_threadsafe(asyncio.wait_for(token, timeout), _loop.get()).result()
+    return token

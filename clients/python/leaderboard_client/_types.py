@@ -1,0 +1,61 @@
+"""The types that are the client's own."""
+
+from dataclasses import dataclass
+from http.client import HTTPMessage
+from typing import Literal, TypedDict
+
+from ._schema import ErrorCode, Row
+
+
+class _Score(TypedDict, total=False):
+    metadata: object
+
+
+class Score(_Score):
+    """A score for `submit_many`."""
+
+    player: str
+    score: int
+
+
+class Page(TypedDict):
+    """Rows of a ranking: what the results of `top`, `ranks`, `around` and `search` have in common."""
+
+    board: str
+    season: str
+    of: int
+    rows: list[Row]
+
+
+class LiveList(TypedDict):
+    """The first rows of a ranking. `live` is false while the stream reconnects: they may be old."""
+
+    rows: list[Row]
+    live: bool
+    index: int
+    season: str
+    ended: bool
+    sealed: bool
+    ranking: Literal["ordinal", "competition", "dense"]
+
+
+@dataclass(eq=False)
+class LeaderboardError(Exception):
+    """A request that was refused, or did not succeed in time.
+
+    `code` is one of `docs/errors.md`, or `no_answer`, `unexpected_response` or `no_token`.
+    `outcome` covers all attempts. After `unknown`, repeat the write with `key` and `since`.
+    """
+
+    code: ErrorCode
+    detail: str
+    outcome: Literal["not_applied", "unknown"] = "not_applied"
+    retry: Literal["never", "safe", "same_key_only"] = "safe"
+    status: int | None = None
+    headers: HTTPMessage | None = None
+    key: str | None = None
+    since: int | None = None
+
+    def __str__(self) -> str:
+        doubt = f" The outcome is unknown; the key is {self.key}." if self.outcome == "unknown" else ""
+        return f"{self.code}: {self.detail}{doubt}"
