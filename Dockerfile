@@ -17,8 +17,9 @@ COPY --from=build /source/target/dist/leaderboard /usr/local/bin/
 USER 10001:10001
 VOLUME ["/var/lib/leaderboard"]
 EXPOSE 7081 8080 8081
-HEALTHCHECK --interval=5s --timeout=3s --start-period=10m \
-    CMD ["curl", "--fail", "--silent", "--noproxy", "*", "http://127.0.0.1:8081/readyz"]
+# Passes with and without TLS for clients. It sends no secret, and the certificate need not name this address.
+HEALTHCHECK --interval=5s --timeout=5s --start-period=10m \
+    CMD ["sh", "-c", "for s in http https; do curl -fsSk -m 2 --noproxy '*' $s://$0 && exit; done; exit 1", "127.0.0.1:8081/readyz"]
 ENTRYPOINT ["leaderboard"]
 # The data is below the mount point, so that it can be set aside for a restore.
 CMD ["node", "--data-dir=/var/lib/leaderboard/data", "--http=0.0.0.0:8081"]

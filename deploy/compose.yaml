@@ -6,6 +6,8 @@ x-container: &container
   pull_policy: never
   restart: unless-stopped
   read_only: true
+  # An import writes its refused rows there.
+  working_dir: /tmp
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   stop_grace_period: 30s
@@ -37,18 +39,22 @@ services:
     volumes:
       - data-0:/var/lib/leaderboard
       - ./secrets/mounted:/run/secrets/leaderboard:ro
+      # For imports and exports with `docker compose exec`. A tmpfs would count against the node's memory.
+      - /tmp
   leaderboard-1:
     <<: *node
     hostname: leaderboard-1
     volumes:
       - data-1:/var/lib/leaderboard
       - ./secrets/mounted:/run/secrets/leaderboard:ro
+      - /tmp
   leaderboard-2:
     <<: *node
     hostname: leaderboard-2
     volumes:
       - data-2:/var/lib/leaderboard
       - ./secrets/mounted:/run/secrets/leaderboard:ro
+      - /tmp
   balancer:
     <<: *container
     command:
@@ -58,10 +64,17 @@ services:
       - --api-keys=/run/secrets/leaderboard/keys
     env_file: secrets/balancer.env
     volumes:
-      - ./secrets/mounted/keys:/run/secrets/leaderboard/keys:ro
+      - balancer-secrets:/run/secrets/leaderboard:ro
+    depends_on:
+      balancer-secrets: {condition: service_healthy}
     ports: ["127.0.0.1:8080:8080"]
     healthcheck:
-      test: [CMD, curl, --fail, --silent, --noproxy, "*", "http://127.0.0.1:8080/readyz"]
+      test:
+        - CMD
+        - sh
+        - -c
+        - for s in http https; do curl -fsSk -m 2 --noproxy '*' $$s://$$0 && exit; done; exit 1
+        - 127.0.0.1:8080/readyz
     mem_limit: 512m
   backup:
     <<: *container
@@ -74,14 +87,45 @@ services:
       LEADERBOARD_ENDPOINTS: leaderboard-0:8081,leaderboard-1:8081,leaderboard-2:8081
     volumes:
       - backup:/var/lib/leaderboard
+      - /tmp
     # It has no port: `leaderboard status` reports a backup that has stopped.
     healthcheck:
       disable: true
     # As for a node, because `history` and `restore-board` load the boards.
     mem_limit: 1g
+  # Keeps a copy of the balancer's files up to date. A mount of their directory would give it the nodes' private keys,
+  # and a mount of a single file keeps the old content when an editor replaces the file.
+  balancer-secrets:
+    <<: *container
+    entrypoint: [sh, -c]
+    command:
+      - |
+        trap 'exit 0' TERM
+        cd /var/lib/leaderboard || exit
+        while true; do
+          # The health check waits for the last one.
+          for name in ca.pem http.pem http.key token-keys keys; do
+            original=/run/secrets/leaderboard/$$name
+            if [ -e "$$original" ]; then
+              cmp -s "$$original" "$$name" || { install -m 644 "$$original" .new && mv .new "$$name"; }
+            elif [ -e "$$name" ]; then
+              rm "$$name"
+            fi
+          done
+          # The balancer takes a content that lasts for a second, so it skips a copy of a half-written file.
+          sleep 0.5
+        done
+    network_mode: none
+    volumes:
+      - balancer-secrets:/var/lib/leaderboard
+      - ./secrets/mounted:/run/secrets/leaderboard:ro
+    healthcheck:
+      test: [CMD, cmp, /run/secrets/leaderboard/keys, /var/lib/leaderboard/keys]
+    mem_limit: 32m
 
 volumes:
   data-0:
   data-1:
   data-2:
   backup:
+  balancer-secrets:

@@ -66,7 +66,8 @@ spec:
             - --tls-cert=/run/secrets/leaderboard/n{id}.pem
             - --tls-key=/run/secrets/leaderboard/n{id}.key
             - --log-format=json
-          # For `kubectl exec`.
+          # For `kubectl exec`. An import writes its refused rows to the working directory.
+          workingDir: /tmp
           env:
             - name: LEADERBOARD_ENDPOINTS
               value: "leaderboard-0.leaderboard-nodes:8081,\
@@ -78,19 +79,31 @@ spec:
           ports:
             - {name: raft, containerPort: 7081}
             - {name: http, containerPort: 8081}
+          # Unlike httpGet, the probes pass with and without TLS for clients.
           startupProbe:
-            httpGet: {path: /livez, port: http}
+            exec: &livez
+              command:
+                - sh
+                - -c
+                - for s in http https; do curl -fsSk -m 4 --noproxy '*' $s://$0 && exit; done; exit 1
+                - 127.0.0.1:8081/livez
+            timeoutSeconds: 10
             periodSeconds: 2
             failureThreshold: 150
           livenessProbe:
-            httpGet: {path: /livez, port: http}
-            timeoutSeconds: 5
+            exec: *livez
+            timeoutSeconds: 10
             failureThreshold: 6
           # Passes only at a member that has applied all that is committed.
           readinessProbe:
-            httpGet: {path: /readyz, port: http}
+            exec:
+              command:
+                - sh
+                - -c
+                - for s in http https; do curl -fsSk -m 2 --noproxy '*' $s://$0 && exit; done; exit 1
+                - 127.0.0.1:8081/readyz
             periodSeconds: 2
-            timeoutSeconds: 2
+            timeoutSeconds: 5
           # The pod that was updated before has a new address, and DNS may cache its old one for 30 s.
           lifecycle:
             preStop:
@@ -106,7 +119,11 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/leaderboard}
             - {name: secrets, mountPath: /run/secrets/leaderboard, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
       volumes:
+        # For imports and exports with `kubectl exec`. On disk, because memory would count against the node's limit.
+        - name: tmp
+          emptyDir: {}
         - name: secrets
           secret: {secretName: leaderboard, defaultMode: 288}  # 0440
   volumeClaimTemplates:
@@ -176,9 +193,14 @@ spec:
             tcpSocket: {port: http}
           # Without a majority of the nodes, it still serves stale reads.
           readinessProbe:
-            httpGet: {path: "/readyz?level=stale", port: http}
+            exec:
+              command:
+                - sh
+                - -c
+                - for s in http https; do curl -fsSk -m 2 --noproxy '*' $s://$0 && exit; done; exit 1
+                - 127.0.0.1:8080/readyz?level=stale
             periodSeconds: 2
-            timeoutSeconds: 2
+            timeoutSeconds: 5
           # Connections keep arriving until the Service has dropped the pod.
           lifecycle:
             preStop:
@@ -196,8 +218,14 @@ spec:
         - name: secrets
           secret:
             secretName: leaderboard
+            # Skips the items that the Secret lacks. Without `keys`, the balancer refuses to start.
+            optional: true
             items:
               - {key: keys, path: keys}
+              - {key: token-keys, path: token-keys}
+              - {key: ca.pem, path: ca.pem}
+              - {key: http.pem, path: http.pem}
+              - {key: http.key, path: http.key}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

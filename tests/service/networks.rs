@@ -49,6 +49,12 @@ pub(crate) fn trials() -> Vec<Trial> {
         namespaced("compose_lost_volume_keeps_exact_sums", |keep| {
             Box::pin(containers::compose_lost_volume_keeps_exact_sums(keep))
         }),
+        namespaced("compose_with_tls_follows_replaced_keys", |keep| {
+            Box::pin(containers::compose_with_tls_follows_replaced_keys(keep))
+        }),
+        namespaced("statefulset_with_tls_passes_probes_and_imports", |keep| {
+            Box::pin(containers::statefulset_with_tls_passes_probes_and_imports(keep))
+        }),
     ];
     let no_containers = missing.is_some()
         || !netns::is_in_namespace() && {

@@ -11,8 +11,8 @@ use http_body_util::Full;
 use serde_json::{Value, json};
 
 pub(super) use engine::skip_reason;
-use engine::{Engine, HOST, prepare_host};
-use files::Manifests;
+use engine::{Engine, on_host, prepare_host};
+use files::{HOST, Manifests, Spec};
 use service_tests::Result;
 use service_tests::client::Client;
 use service_tests::polling::Polling;
@@ -22,6 +22,10 @@ mod files;
 
 /// The position of the balancer, after five nodes.
 const BALANCER_POD: usize = 5;
+/// Positions in the Compose file, after three nodes.
+const BALANCER: usize = 3;
+const BACKUP: usize = 4;
+const BALANCER_SECRETS: usize = 5;
 /// Between two votes of a player, so that other tests get the processors too.
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -70,23 +74,126 @@ pub(super) async fn compose_lost_volume_keeps_exact_sums(keep: &Path) -> Result<
     lone.env.push(("LEADERBOARD_NO_API_KEYS".to_owned(), "1".to_owned()));
     specs.push(lone);
     let mut containers = Engine::new(specs, keep)?;
-    start_all(&mut containers, &[0, 1, 2, 3, 4, 5]).await?;
-    let load = Load::new((containers.ip(3), 8080).into())?;
+    start_all(&mut containers, &[BALANCER_SECRETS]).await?;
+    start_all(&mut containers, &[0, 1, 2, BALANCER, BACKUP, BALANCER_SECRETS + 1]).await?;
+    let load = Load::new((containers.ip(BALANCER), 8080).into())?;
     load.during(async {
         load.wait_for_progress().await?;
         replace_volume(&mut containers, 2, 3, &load).await?;
-        undo_deletion(&containers, 4).await
+        undo_deletion(&containers, BACKUP).await
     })
     .await
 }
 
-/// Deletes a board, and brings it back in the backup's container, with the operators' key.
-async fn undo_deletion(engine: &Engine, backup: usize) -> Result<()> {
-    let (archive, polling) = ("/var/lib/leaderboard/archive", Polling::start());
-    let verify = format!("leaderboard backup verify {archive}");
-    while let Err(why) = engine.exec(backup, &verify).await {
+pub(super) async fn compose_with_tls_follows_replaced_keys(keep: &Path) -> Result<()> {
+    prepare_host().await?;
+    add_http_certificate("balancer,leaderboard-0,leaderboard-1,leaderboard-2").await?;
+    let specs = files::compose_services(Path::new(HOST))?;
+    let mut containers = Engine::new(specs.into_iter().map(with_tls).collect(), keep)?;
+    start_all(&mut containers, &[BALANCER_SECRETS]).await?;
+    start_all(&mut containers, &[0, 1, 2, BALANCER]).await?;
+    assert_has_only_balancer_files(&containers, BALANCER).await?;
+
+    let expect = async |key: &str, path: &str, status: u16| {
+        let curl = format!(
+            "curl -s -o /dev/null -w '%{{http_code}}' --cacert $LEADERBOARD_CA \
+             -H 'Authorization: Bearer {key}' https://balancer:8080{path}"
+        );
+        wait_for_success(&containers, 0, &format!("test $({curl}) = {status}")).await
+    };
+    let old = on_host("cat secrets/game-key").await?;
+    expect(&old, "/lb/status", 200).await?;
+    // `sed -i` replaces the file.
+    let replace = "sed -i '/^game /d' secrets/mounted/keys
+        leaderboard key new --name game-2 --scope submit 2>&1 >>secrets/mounted/keys | grep lbk_";
+    expect(on_host(replace).await?.trim(), "/add_vote -d player=ada", 200).await?;
+    expect(&old, "/lb/status", 401).await?;
+
+    import_and_export(&containers).await?;
+    containers.stop(BALANCER_SECRETS).await
+}
+
+pub(super) async fn statefulset_with_tls_passes_probes_and_imports(keep: &Path) -> Result<()> {
+    prepare_host().await?;
+    let hosts = [0, 1, 2].map(|ordinal| format!("leaderboard-{ordinal}.leaderboard-nodes"));
+    add_http_certificate(&hosts.join(",")).await?;
+    let manifests = Manifests::read(Path::new(HOST).join("secrets/mounted"))?;
+    let specs = (0..3).map(|ordinal| manifests.node(ordinal)).chain([manifests.balancer()]);
+    let mut pods = Engine::new(specs.map(|it| it.map(with_tls)).collect::<Result<_>>()?, keep)?;
+    pods.start(0)?;
+    pods.wait_until_alive(0).await?;
+    assert!(pods.check_ready(0).await.is_err(), "a lone pod is ready");
+    start_all(&mut pods, &[1, 2, 3]).await?;
+    assert_has_only_balancer_files(&pods, 3).await?;
+    import_and_export(&pods).await?;
+    export_beyond_memory_buffer(&mut pods).await
+}
+
+async fn add_http_certificate(hosts: &str) -> Result<()> {
+    on_host(&format!("leaderboard certs --out secrets/authority --http {hosts}")).await?;
+    on_host("install -m 644 secrets/authority/http.* secrets/mounted/").await.map(drop)
+}
+
+/// Turns on TLS for clients as the manual says, which changes no probe.
+fn with_tls(mut spec: Spec) -> Spec {
+    let nodes = spec.command.iter_mut().filter(|it| it.starts_with("--nodes="));
+    let endpoints = spec.env.iter_mut().filter(|(name, _)| name == "LEADERBOARD_ENDPOINTS");
+    for list in nodes.chain(endpoints.map(|(_, value)| value)) {
+        *list = list.replacen("leaderboard", "https://leaderboard", 1).replace(',', ",https://");
+    }
+    let files = [
+        ("HTTP_TLS_CERT", "http.pem"),
+        ("HTTP_TLS_KEY", "http.key"),
+        ("NODES_CA", "ca.pem"),
+        ("CA", "ca.pem"),
+    ];
+    for (name, file) in files {
+        spec.env.push((format!("LEADERBOARD_{name}"), format!("/run/secrets/leaderboard/{file}")));
+    }
+    spec
+}
+
+async fn assert_has_only_balancer_files(engine: &Engine, at: usize) -> Result<()> {
+    let files = engine.exec(at, "ls /run/secrets/leaderboard").await?;
+    assert_eq!(files, "ca.pem\nhttp.key\nhttp.pem\nkeys\n");
+    Ok(())
+}
+
+async fn import_and_export(engine: &Engine) -> Result<()> {
+    let import = r"printf 'player,score\nalice,10\n,5\n' | leaderboard import default -";
+    let refused = engine.exec(0, &format!("{import} >&2 || true; cat import.refused.csv")).await?;
+    assert!(refused.contains(",5"), "{refused}");
+    let rows = engine.exec(0, "leaderboard export default -").await?;
+    assert!(rows.contains("alice,10"), "{rows}");
+    Ok(())
+}
+
+/// An export of more than 16 MiB needs the temporary directory, and says so if it is read-only.
+async fn export_beyond_memory_buffer(engine: &mut Engine) -> Result<()> {
+    let fill = r#"leaderboard boards set big --rules '{"metadata_bytes_max":4096}'
+        seq -f '{"player":"p%g","score":1,"metadata":"'$(printf %04000d 0)'"}' 4400 |
+        leaderboard import big -"#;
+    engine.exec(0, fill).await?;
+    let export = "leaderboard export big -";
+    assert_eq!(engine.exec(0, export).await?.lines().count(), 4401);
+    engine.specs[0].has_tmp = false;
+    let error = engine.exec(0, export).await.err().ok_or("/tmp was not needed")?.to_string();
+    assert!(error.contains("Set TMPDIR"), "{error}");
+    Ok(())
+}
+
+async fn wait_for_success(engine: &Engine, at: usize, line: &str) -> Result<()> {
+    let polling = Polling::start();
+    while let Err(why) = engine.exec(at, line).await {
         polling.sleep_or_fail(why.to_string()).await?;
     }
+    Ok(())
+}
+
+/// Deletes a board, and brings it back in the backup's container, with the operators' key.
+async fn undo_deletion(engine: &Engine, backup: usize) -> Result<()> {
+    let archive = "/var/lib/leaderboard/archive";
+    wait_for_success(engine, backup, &format!("leaderboard backup verify {archive}")).await?;
     for line in ["boards set monza", "submit monza ann 10", "boards delete monza --yes"] {
         engine.exec(0, &format!("leaderboard {line}")).await?;
     }

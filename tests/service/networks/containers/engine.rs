@@ -9,18 +9,15 @@ use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, kill_process};
 use service_tests::Result;
-use service_tests::client::Client;
 use service_tests::cluster::Network;
 use service_tests::polling::Polling;
 use service_tests::program::PROGRAM;
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 
-use super::files::{Probe, Spec, repository_file};
+use super::files::{HOST, Probe, Spec, repository_file};
 use crate::networks::netns::{Bridge, run_command_line};
 
-/// The directory of volumes and secrets, in a file system that only this test sees.
-pub(super) const HOST: &str = "/run/host";
 const PATH: &str = "/run/host/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// Containers, by their positions in the list that [`Engine::new`] got.
@@ -57,6 +54,12 @@ pub(super) async fn prepare_host() -> Result<()> {
     Ok(())
 }
 
+/// Runs an operator's shell commands in [`HOST`]. Returns the output.
+pub(super) async fn on_host(script: &str) -> Result<String> {
+    let mut shell = Command::new("sh");
+    output_of(shell.args(["-ec", script]).current_dir(HOST).env_clear().env("PATH", PATH)).await
+}
+
 async fn output_of(command: &mut Command) -> Result<String> {
     let output = command.output().await?;
     let [said, errors] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
@@ -88,15 +91,16 @@ impl Engine {
 
     /// A command in the surroundings of a container.
     fn command(&self, at: usize, line: &[impl AsRef<str>]) -> Result<Command> {
-        let Spec { names, user, env, volume, files, .. } = &self.specs[at];
+        let Spec { names, user, env, volume, working_dir, has_tmp, files, .. } = &self.specs[at];
         let (uid, gid) = user.split_once(':').ok_or("no group")?;
         assert_ne!(uid, "0", "a container runs as root");
         let mut script = format!("umask 022; hostname {}\n", names[0]);
         // No mount point is created on this machine's disk.
         script += "mount -t tmpfs -o mode=755 tmpfs /var/lib; mount -o remount,bind,ro /\n";
         script += "mkdir -p /run/secrets; mount -t tmpfs -o mode=755 tmpfs /run/secrets\n";
-        if let Some(target) = volume {
-            let source = format!("{HOST}/volume-{at}");
+        writeln!(script, "mount -t tmpfs -o {} tmpfs /tmp", if *has_tmp { "rw" } else { "ro" })?;
+        if let Some((source, target)) = volume {
+            let source = source.display();
             writeln!(script, "install -d -o {uid} -g {gid} {source}; mkdir -p {target}")?;
             writeln!(script, "mount --bind {source} {target}")?;
         }
@@ -108,10 +112,10 @@ impl Engine {
                 source.display()
             )?;
         }
-        write!(
-            script,
-            "exec setpriv --reuid {uid} --regid {gid} --clear-groups --no-new-privs \"$@\""
-        )?;
+        writeln!(script, "cd {}", working_dir.as_deref().unwrap_or("/"))?;
+        write!(script, "exec setpriv --reuid {uid} --regid {gid} --clear-groups --no-new-privs")?;
+        // It must not outlive a test that is killed.
+        script += " --pdeathsig KILL \"$@\"";
         let under = &self.networks[at].under;
         let mut command = Command::new(&under[0]);
         command.args(&under[1..]).args(["unshare", "--uts", "--mount", "sh", "-ec", &script, "sh"]);
@@ -123,17 +127,14 @@ impl Engine {
     pub(super) fn start(&mut self, at: usize) -> Result<()> {
         let log = self.logs.join(format!("{}.log", self.specs[at].names[0]));
         let mut command = self.command(at, &self.specs[at].command)?;
-        // It must not outlive a test that is killed.
-        command.env("LEADERBOARD_EXIT_WITH_STDIN", "1").stdin(Stdio::piped());
         let log = File::options().create(true).append(true).open(log)?;
-        self.running[at] = Some(command.stderr(log).spawn()?);
+        self.running[at] = Some(command.stdin(Stdio::null()).stderr(log).spawn()?);
         Ok(())
     }
 
     /// Stops a container with SIGTERM, and keeps its volume.
     pub(super) async fn stop(&mut self, at: usize) -> Result<()> {
         let mut child = self.running[at].take().ok_or("it does not run")?;
-        let _open = child.stdin.take();
         let pid = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
         kill_process(pid.ok_or("it has ended")?, Signal::TERM)?;
         let status = child.wait().await?;
@@ -143,14 +144,13 @@ impl Engine {
     /// Kills a container, and starts it on an empty volume.
     pub(super) async fn lose_volume(&mut self, at: usize) -> Result<()> {
         self.running[at].take().ok_or("it does not run")?.kill().await?;
-        fs::remove_dir_all(format!("{HOST}/volume-{at}"))?;
+        fs::remove_dir_all(&self.specs[at].volume.as_ref().ok_or("no volume")?.0)?;
         self.start(at)
     }
 
-    /// Like `kubectl exec`. Returns the output.
+    /// Like `kubectl exec` with a shell. Returns the output.
     pub(super) async fn exec(&self, at: usize, line: &str) -> Result<String> {
-        let words: Vec<_> = line.split(' ').collect();
-        let output = output_of(&mut self.command(at, &words)?).await;
+        let output = output_of(&mut self.command(at, &["sh", "-ec", line])?).await;
         output.map_err(|error| format!("`{line}`: {error}").into())
     }
 
@@ -162,7 +162,6 @@ impl Engine {
         let address = |port: &u16| SocketAddr::from((self.ip(at), *port));
         for probe in probes {
             match probe {
-                Probe::Http(port, path) => drop(Client::new().get(address(port), path).await?),
                 Probe::Tcp(port) => drop(TcpStream::connect(address(port)).await?),
                 Probe::Exec(line) => drop(output_of(&mut self.command(at, line)?).await?),
             }

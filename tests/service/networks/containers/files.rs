@@ -5,6 +5,9 @@ use std::path::{Path, PathBuf};
 use service_tests::Result;
 use yaml_rust2::{Yaml, YamlLoader};
 
+/// The directory of volumes and secrets, in a file system that only this test sees.
+pub(super) const HOST: &str = "/run/host";
+
 /// The specification of one container.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Spec {
@@ -13,8 +16,11 @@ pub(super) struct Spec {
     pub(super) user: String,
     pub(super) command: Vec<String>,
     pub(super) env: Vec<(String, String)>,
-    /// The mount point of its own volume, if it has one.
-    pub(super) volume: Option<String>,
+    /// The directory and the mount point of its own volume, if it has one.
+    pub(super) volume: Option<(PathBuf, String)>,
+    pub(super) working_dir: Option<String>,
+    /// Whether it can write to `/tmp`.
+    pub(super) has_tmp: bool,
     /// Files of the host, and where the container sees them.
     pub(super) files: Vec<(PathBuf, String)>,
     /// Probes whose failure would restart it.
@@ -24,13 +30,16 @@ pub(super) struct Spec {
 
 #[derive(Clone, Debug)]
 pub(super) enum Probe {
-    Http(u16, String),
     Tcp(u16),
     Exec(Vec<String>),
 }
 
 pub(super) fn repository_file(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(path)
+}
+
+fn volume_dir(name: &str) -> PathBuf {
+    Path::new(HOST).join(format!("volume-{name}"))
 }
 
 fn documents(path: &str) -> Result<Vec<Yaml>> {
@@ -67,7 +76,7 @@ pub(super) fn image(hostname: &str, arguments: Option<&Yaml>) -> Result<Spec> {
         names: vec![hostname.to_owned()],
         user: instruction("USER")?,
         command: [instruction_array("ENTRYPOINT")?, arguments].concat(),
-        volume: instruction_array("VOLUME")?.pop(),
+        volume: instruction_array("VOLUME")?.pop().map(|target| (volume_dir(hostname), target)),
         readiness: vec![Probe::Exec(instruction_array("HEALTHCHECK")?)],
         ..Spec::default()
     })
@@ -86,10 +95,18 @@ fn compose_service(dir: &Path, name: &str, service: &Yaml) -> Result<Spec> {
         let layers = [service, &service["<<"], &service["<<"]["<<"]];
         layers.into_iter().map(|it| &it[key]).find(|it| !it.is_badvalue()).unwrap_or(&Yaml::Null)
     };
-    let mut spec = image(field("hostname").as_str().unwrap_or("random"), Some(field("command")))?;
+    let unescape = |word: &Yaml| text(word).replace("$$", "$");
+    let hostname = field("hostname").as_str().map_or(format!("random-{name}"), str::to_owned);
+    let mut spec = image(&hostname, Some(field("command")))?;
+    if field("entrypoint").is_array() {
+        spec.command =
+            list(field("entrypoint")).chain(list(field("command"))).map(unescape).collect();
+    }
     spec.names.push(name.to_owned());
+    spec.working_dir = field("working_dir").as_str().map(str::to_owned);
     let env_file = list(field("env_file")).next().map_or(field("env_file"), |it| &it["path"]);
-    for line in std::fs::read_to_string(dir.join(text(env_file)))?.lines() {
+    let lines = env_file.as_str().map(|file| std::fs::read_to_string(dir.join(file)));
+    for line in lines.transpose()?.unwrap_or_default().lines() {
         let (name, value) = line.split_once('=').ok_or("no variable")?;
         spec.env.push((name.to_owned(), value.to_owned()));
     }
@@ -97,8 +114,12 @@ fn compose_service(dir: &Path, name: &str, service: &Yaml) -> Result<Spec> {
     spec.env.extend(variables.map(|(name, value)| (text(name), text(value))));
     for volume in list(field("volumes")).map(text) {
         match volume.split(':').collect::<Vec<_>>()[..] {
-            [source, target, "ro"] => spec.files.push((dir.join(source), target.to_owned())),
-            [_, target] => spec.volume = Some(target.to_owned()),
+            ["/tmp"] => spec.has_tmp = true,
+            [path, target, "ro"] if path.starts_with('.') => {
+                spec.files.push((dir.join(path), target.to_owned()))
+            }
+            [name, target, "ro"] => spec.files.push((volume_dir(name), target.to_owned())),
+            [name, target] => spec.volume = Some((volume_dir(name), target.to_owned())),
             _ => return Err(format!("unknown volume {volume}").into()),
         }
     }
@@ -106,7 +127,7 @@ fn compose_service(dir: &Path, name: &str, service: &Yaml) -> Result<Spec> {
         spec.readiness.clear();
     }
     if let Some(test) = field("healthcheck")["test"].as_vec() {
-        spec.readiness = vec![Probe::Exec(test[1..].iter().map(text).collect())];
+        spec.readiness = vec![Probe::Exec(test[1..].iter().map(unescape).collect())];
     }
     Ok(spec)
 }
@@ -161,22 +182,32 @@ impl Manifests {
             };
             spec.env.push((text(&variable["name"]), value));
         }
+        spec.working_dir = container["workingDir"].as_str().map(str::to_owned);
         spec.volume = None;
         for mount in list(&container["volumeMounts"]) {
             let target = text(&mount["mountPath"]);
             let volume = list(&pod["volumes"]).find(|it| it["name"] == mount["name"]);
-            match volume.map(|it| it["secret"]["items"].as_vec()) {
-                None => spec.volume = Some(target),
-                Some(None) => spec.files.push((self.secret.clone(), target)),
-                Some(Some(items)) => spec.files.extend(items.iter().map(|it| {
-                    (self.secret.join(text(&it["key"])), format!("{target}/{}", text(&it["path"])))
-                })),
+            match volume {
+                None => spec.volume = Some((volume_dir(hostname), target)),
+                Some(volume) if volume["emptyDir"].is_hash() => spec.has_tmp |= target == "/tmp",
+                Some(volume) => spec.files.extend(self.secret_files(&volume["secret"], target)),
             }
         }
         let probes = |keys: &[&str]| keys.iter().filter_map(|key| probe(container, key)).collect();
         spec.liveness = probes(&["startupProbe", "livenessProbe"]);
         spec.readiness = probes(&["readinessProbe"]);
         Ok(spec)
+    }
+
+    fn secret_files(&self, secret: &Yaml, target: String) -> Vec<(PathBuf, String)> {
+        let Some(items) = secret["items"].as_vec() else {
+            return vec![(self.secret.clone(), target)];
+        };
+        let is_required = secret["optional"].as_bool() != Some(true);
+        let files = items.iter().map(|it| {
+            (self.secret.join(text(&it["key"])), format!("{target}/{}", text(&it["path"])))
+        });
+        files.filter(|(source, _)| is_required || source.exists()).collect()
     }
 }
 
@@ -187,8 +218,8 @@ fn probe(container: &Yaml, key: &str) -> Option<Probe> {
         number.expect("a port of the container")
     };
     let probe = Some(&container[key]).filter(|it| !it.is_badvalue())?;
-    Some(match probe["httpGet"]["path"].as_str() {
-        Some(path) => Probe::Http(port(&probe["httpGet"]), path.to_owned()),
+    Some(match probe["exec"]["command"].as_vec() {
+        Some(words) => Probe::Exec(words.iter().map(text).collect()),
         None => Probe::Tcp(port(&probe["tcpSocket"])),
     })
 }
