@@ -116,7 +116,7 @@ fn compose_service(dir: &Path, name: &str, service: &Yaml) -> Result<Spec> {
         match volume.split(':').collect::<Vec<_>>()[..] {
             ["/tmp"] => spec.has_tmp = true,
             [path, target, "ro"] if path.starts_with('.') => {
-                spec.files.push((dir.join(path), target.to_owned()))
+                spec.files.push((dir.join(path), target.to_owned()));
             }
             [name, target, "ro"] => spec.files.push((volume_dir(name), target.to_owned())),
             [name, target] => spec.volume = Some((volume_dir(name), target.to_owned())),
