@@ -224,15 +224,16 @@ async fn spool_to_stdout(mut download: Download) -> Result<(), RequestError> {
             message: format!("cannot write the output: {error}"),
         })
     };
+    let directory = temporary_directory();
     let spool_failed = |error: io::Error| {
         let message = format!(
             "cannot keep the export in the temporary directory {}: {error}\n\
              Set TMPDIR to a writable directory with enough space, or export to a file.",
-            std::env::temp_dir().display()
+            directory.display()
         );
         RequestError::Failed(Failure { exit_code: FAILED, message })
     };
-    let mut spool = tempfile::spooled_tempfile(16 << 20);
+    let mut spool = tempfile::spooled_tempfile_in(16 << 20, &directory);
     while let Some(piece) = download.next_piece().await? {
         spool.write_all(&piece).map_err(spool_failed)?;
     }
@@ -248,6 +249,12 @@ async fn spool_to_stdout(mut download: Download) -> Result<(), RequestError> {
             written => written.map_err(failed)?,
         }
     }
+}
+
+/// The directory for temporary files. A container with a read-only root still has shared memory.
+pub(crate) fn temporary_directory() -> PathBuf {
+    let mut candidates = [std::env::temp_dir(), PathBuf::from("/dev/shm")].into_iter();
+    candidates.find(|it| tempfile::tempfile_in(it).is_ok()).unwrap_or_else(std::env::temp_dir)
 }
 
 /// A piece of text that cannot control a terminal. A character that it cuts waits in `rest`.
