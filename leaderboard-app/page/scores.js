@@ -19,7 +19,8 @@ const ID_BYTES_MAX = 64;
 const SHOWN_WITHIN_MS = 5000; // a score that counts is in the ranking by then
 const IMPORT_MS_MAX = 60_000;
 const REFUSED_SHOWN = 3; // rows of a file
-const OPTION = /\b(scale=\d+|decimal_mark=[.,]|separator=\w+|(list|\w+_column)="[^"\\]*")/g;
+const OPTION =
+  /\b((scale|header_lines|\w+_column)=[\d+]+|decimal_mark=[.,]|(separator|round|gaps|totals)=\w+|times=[hmsf:]+|(list|\w+_column)="[^"\\]*")/g;
 const STORE = "leaderboard.open-scores";
 
 let scores = []; // sent from this page, newest first; the settled ones are kept as receipts

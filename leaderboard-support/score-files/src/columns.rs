@@ -1,126 +1,31 @@
 //! The columns of a table, or the fields of an object, by their names.
 
+use super::headings::{
+    IDS, NEITHER, PLAYER, SCORE, WEAK, is_known_column, normalize_name, normalize_names,
+};
 use super::number::is_number;
-use super::{Hints, RowError, fatal_error, quoted};
-
-/// The field that has the key of a row in a JSON object.
-pub(crate) const KEY: &str = "key";
-
-/// Names of the column with the player, the clearest first, without spaces and signs. A column of
-/// a later group counts only if there is none of an earlier one.
-const PLAYER: [&[&str]; 5] = [
-    &["player"],
-    &[
-        "name",
-        "playername",
-        "username",
-        "user",
-        "nickname",
-        "nick",
-        "displayname",
-        "gamertag",
-        "member",
-        "handle",
-        "alias",
-        "login",
-        "account",
-        "participant",
-        "spieler",
-        "spielername",
-        "benutzer",
-        "benutzername",
-        "joueur",
-        "pseudo",
-        "nom",
-        "jugador",
-        "nombre",
-        "usuario",
-        "jogador",
-        "nome",
-        "giocatore",
-        "gracz",
-        "игрок",
-        "имя",
-        "プレイヤー",
-        "名前",
-        "玩家",
-        "플레이어",
-    ],
-    &["team"],
-    &["playerid", "userid", "playfabid", "steamid", "memberid", "accountid", "id", "uuid", "email"],
-    &[KEY],
-];
-
-/// From this group on, a name is weak: a column of an unknown name could be meant as well.
-const WEAK: usize = 2;
-
-/// From this group of [`PLAYER`] on, a column tells players of one name apart.
-const IDS: usize = 3;
-
-/// Names of columns that have neither the player nor the score.
-const NEITHER: [&str; 12] = [
-    "rank",
-    "pos",
-    "position",
-    "place",
-    "no",
-    "nr",
-    "platz",
-    "rang",
-    "date",
-    "timestamp",
-    "country",
-    "metadata",
-];
+use super::{BadRow, Cells, Hints, RowError, fatal_error, quoted};
 
 const OPTIONS: [&str; 2] = ["--player-column", "--score-column"];
 
 /// How many columns a message lists.
 const LISTED_MAX: usize = 20;
 
-/// Names of the column with the score.
-const SCORE: [&[&str]; 3] = [
-    &["score"],
-    &[
-        "scores",
-        "points",
-        "point",
-        "pts",
-        "highscore",
-        "highscores",
-        "statvalue",
-        "bestscore",
-        "totalscore",
-        "totalpoints",
-        "punkte",
-        "punktzahl",
-        "punktestand",
-        "puntos",
-        "puntaje",
-        "puntuación",
-        "pontos",
-        "pontuação",
-        "punti",
-        "punteggio",
-        "wynik",
-        "очки",
-        "счёт",
-        "スコア",
-        "得点",
-        "分数",
-        "점수",
-    ],
-    &["total", "value", "result", "votes", "rating", "xp", "time", "amount", "wins"],
-];
+/// How many columns can form the player.
+const JOINED_MAX: usize = 8;
 
 /// The columns with the parts of a row.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Columns {
     pub player: usize,
+    /// Further columns that form the player.
+    pub player_rest: Vec<usize>,
     pub score: usize,
     pub metadata: Option<usize>,
     /// The column with ids, if the players were guessed to be in another.
     pub id: Option<usize>,
+    /// The columns that may have the rest of the name, if the player's column was guessed.
+    pub neighbours: Vec<usize>,
     /// The names of all columns; none without a header.
     pub names: Vec<String>,
     /// Whether the player, and the score, were guessed by a weak name.
@@ -142,6 +47,8 @@ pub(crate) enum ColumnError {
 /// user also decides how long their names are.
 pub(crate) struct ColumnSelection {
     player: Option<ColumnSelector>,
+    /// The parts of `player`, if it has several.
+    joined: Vec<ColumnSelector>,
     score: Option<ColumnSelector>,
 }
 
@@ -157,47 +64,156 @@ impl ColumnSelection {
             name: normalize_name(text),
             number: text.parse().ok().and_then(|number: usize| number.checked_sub(1)),
         };
+        let joined = hints.player_column.iter().filter(|it| it.contains('+'));
         Self {
+            joined: joined.flat_map(|it| split_joined(it)).map(choice).collect(),
             player: hints.player_column.as_deref().map(choice),
             score: hints.score_column.as_deref().map(choice),
         }
     }
+
+    /// For the player and the score: the chosen columns, or else all with the clearest kind of name
+    /// that occurs; and the group of that name.
+    fn find(
+        &self,
+        names: &[String],
+        plain: &[String],
+        width: usize,
+    ) -> [Option<(Vec<usize>, usize)>; 2] {
+        let find = |wanted: &[ColumnSelector], known: &[&[&str]]| {
+            if !wanted.is_empty() {
+                return Some((
+                    wanted.iter().map(|it| it.find(plain, width)).collect::<Option<_>>()?,
+                    0,
+                ));
+            }
+            known.iter().zip(0..).find_map(|(group, rank)| {
+                let found: Vec<_> =
+                    (0..plain.len()).filter(|at| group.contains(&&*plain[*at])).collect();
+                (!found.is_empty()).then_some((found, rank))
+            })
+        };
+        // The name of one column may have a plus sign too.
+        let whole = self.player.as_ref().and_then(|it| names.get(it.find(plain, width)?));
+        let is_one = self.joined.is_empty() || whole.is_some_and(|name| name.contains('+'));
+        let player = if is_one { self.player.as_slice() } else { &self.joined };
+        [find(player, &PLAYER), find(self.score.as_slice(), &SCORE)]
+    }
+}
+
+impl ColumnSelector {
+    fn find(&self, plain: &[String], width: usize) -> Option<usize> {
+        plain.iter().position(|name| *name == self.name).or(self.number.filter(|at| *at < width))
+    }
+}
+
+/// The columns in `First+Last`.
+pub(crate) fn split_joined(text: &str) -> impl Iterator<Item = &str> {
+    text.splitn(JOINED_MAX, '+').map(str::trim)
 }
 
 impl Columns {
     /// Finds the columns by their names.
-    pub(crate) fn from_names<T: AsRef<str>>(
-        names: &[T],
+    pub(crate) fn from_names(
+        names: &[String],
         chosen: &ColumnSelection,
     ) -> Result<Self, ColumnError> {
-        let plain: Vec<String> = names.iter().map(|name| normalize_name(name.as_ref())).collect();
-        let (player, group) = find_column(&plain, chosen.player.as_ref(), &PLAYER, OPTIONS[0])?;
-        let (score, score_group) = find_column(&plain, chosen.score.as_ref(), &SCORE, OPTIONS[1])?;
-        if player == score {
+        let plain = normalize_names(names);
+        let [player, score] = chosen.find(names, &plain, names.len());
+        let ((players, group), (scores, score_group)) =
+            player.zip(score).ok_or(ColumnError::NotFound)?;
+        let mut columns = Self::with_names(names.to_vec());
+        let (player, score) = (players[0], scores[0]);
+        let rivals = if chosen.player.is_some() { &players[..1] } else { &players };
+        if rivals.len() > 1 || scores.len() > 1 {
+            return Err(ColumnError::Ambiguous(columns.question([rivals, &scores])));
+        }
+        if players.contains(&score) {
             return Err(ColumnError::NotFound);
         }
-        let others = || (0..plain.len()).filter(|at| ![player, score].contains(at));
-        let id =
-            PLAYER[IDS..].iter().find_map(|ids| others().find(|at| ids.contains(&&*plain[*at])));
+        (columns.player, columns.score, columns.player_rest) =
+            (player, score, players[1..].to_vec());
+        columns.find_companions(&plain, chosen.player.is_none() && group < IDS);
+        let others = || (0..plain.len()).filter(|at| *at != score && !players.contains(at));
         let is_weak = [group >= WEAK, score_group >= WEAK];
         let is_rival = |at: &usize| {
             let name = &*plain[*at];
             let is_id = PLAYER[IDS..].iter().any(|ids| ids.contains(&name));
-            !NEITHER.contains(&name) && !is_id && names[*at].as_ref() != "#"
+            !NEITHER.contains(&name) && !is_id && names[*at] != "#"
         };
         let mut rivals: [Vec<_>; 2] =
             is_weak.map(|is_weak| others().filter(|at| is_weak && is_rival(at)).collect());
         // Beside a total, points may be those of the last round.
         rivals[1].extend(others().filter(|at| score_group == 1 && plain[*at] == "total"));
-        Ok(Self {
-            player,
-            score,
-            metadata: plain.iter().position(|name| name == "metadata"),
-            id: id.filter(|_| chosen.player.is_none() && group < IDS),
-            names: names.iter().map(|name| name.as_ref().to_owned()).collect(),
-            is_weak,
-            rivals,
-        })
+        Ok(Self { is_weak, rivals, ..columns })
+    }
+
+    /// The columns of the player, and of the score, as far as an option or a clear name settles
+    /// them. The error is a chosen column that does not exist.
+    pub(crate) fn named<'a>(
+        &self,
+        hints: &'a Hints,
+        width: usize,
+    ) -> Result<[Vec<usize>; 2], &'a str> {
+        let settle =
+            |found: Option<(Vec<usize>, usize)>, wanted: Option<&'a str>| match (found, wanted) {
+                (Some((all, group)), _) if wanted.is_some() || all.len() == 1 && group < WEAK => {
+                    Ok(all)
+                }
+                // Without a header, no name can be wrong.
+                (None, Some(it)) if !self.names.is_empty() || it.starts_with(char::is_numeric) => {
+                    Err(it)
+                }
+                _ => Ok(Vec::new()),
+            };
+        let plain = normalize_names(&self.names);
+        let [player, score] = ColumnSelection::from_hints(hints).find(&self.names, &plain, width);
+        Ok([
+            settle(player, hints.player_column.as_deref())?,
+            settle(score, hints.score_column.as_deref())?,
+        ])
+    }
+
+    /// Finds the metadata, and the columns that tell namesakes apart.
+    pub(crate) fn find_companions(&mut self, plain: &[String], may_have_namesakes: bool) {
+        self.metadata = plain.iter().position(|name| name == "metadata");
+        let taken = [self.player, self.score];
+        let others = || (0..plain.len()).filter(|at| may_have_namesakes && !taken.contains(at));
+        self.id =
+            PLAYER[IDS..].iter().find_map(|ids| others().find(|at| ids.contains(&&*plain[*at])));
+        self.neighbours =
+            others().take(LISTED_MAX).filter(|at| self.is_name_part(*at)).take(2).collect();
+    }
+
+    /// Whether a heading is one word that ends in that of the player, as `Vorname` and `Prénom` do.
+    pub(crate) fn is_name_part(&self, at: usize) -> bool {
+        let (name, own) = (&self.names[at], &self.names[self.player]);
+        name.chars().skip(1).all(char::is_lowercase) && name.ends_with(&own.to_lowercase())
+    }
+
+    /// In a table, the rest of a name is next to it. The heading `player` is ours, and means all of it.
+    pub(crate) fn add_adjacent_neighbours(&mut self) {
+        for at in [self.player + 1, self.player.wrapping_sub(1)] {
+            let is_free =
+                at < self.names.len() && at != self.score && !self.neighbours.contains(&at);
+            if is_free && self.id.is_none() && self.names[self.player] != "player" {
+                self.neighbours.push(at);
+            }
+        }
+    }
+
+    pub(crate) fn player_parts(&self) -> impl Iterator<Item = usize> {
+        std::iter::once(self.player).chain(self.player_rest.iter().copied())
+    }
+
+    /// The player of a row: the texts of its columns, with spaces between them.
+    pub(crate) fn join_player(&self, text: impl Fn(usize) -> String) -> String {
+        let parts = self.player_parts().map(text).filter(|part| !part.is_empty());
+        parts.reduce(|name, part| name + " " + &part).unwrap_or_default()
+    }
+
+    pub(crate) fn with_names(names: Vec<String>) -> Self {
+        Self { names, ..Self::default() }
     }
 
     pub(crate) fn by_position(player: usize, score: usize) -> Self {
@@ -206,12 +222,43 @@ impl Columns {
 
     /// A column as an option names it.
     pub(crate) fn name(&self, at: usize) -> String {
-        let name = self.names.get(at).filter(|name| !name.is_empty());
-        name.map_or_else(|| (at + 1).to_string(), |name| quoted(name))
+        self.joined_name(&[at])
+    }
+
+    /// Columns as an option joins them: by their numbers, if their names would select others.
+    pub(crate) fn joined_name(&self, columns: &[usize]) -> String {
+        let plain = normalize_names(&self.names);
+        let usable = |at: &usize| {
+            let (name, own) = (self.names.get(*at)?, &plain[*at]);
+            let is_unique = !own.is_empty() && plain.iter().filter(|it| *it == own).count() == 1;
+            let is_number = name.len() != 4 && name.parse::<usize>().is_ok();
+            (is_unique && !is_number).then_some(&**name)
+        };
+        let names = columns.iter().map(usable).collect::<Option<Vec<_>>>().map(|it| it.join("+"));
+        match names.filter(|it| quoted(it) == format!("\"{it}\"")) {
+            Some(names) => quoted(&names),
+            None => columns.iter().map(|at| (at + 1).to_string()).collect::<Vec<_>>().join("+"),
+        }
+    }
+
+    /// Asks for the player and the score, where there are several candidates, and offers them all.
+    pub(crate) fn question(&self, candidates: [&[usize]; 2]) -> String {
+        let ask = |part: usize| {
+            // Of too many, the last ones stay too: a total follows its rounds.
+            let mut listed = candidates[part].to_vec();
+            if listed.len() > LISTED_MAX {
+                listed.drain(LISTED_MAX / 2..listed.len() - LISTED_MAX / 2);
+            }
+            let pairs = listed.windows(2).filter(|it| part == 0 && it[0] + 1 == it[1]);
+            let names = listed.chunks(1).chain(pairs).map(|it| self.joined_name(it));
+            offer(part, &names.collect::<Vec<_>>())
+        };
+        (0..2).filter(|part| candidates[*part].len() > 1).map(ask).collect::<Vec<_>>().join("; ")
     }
 
     pub(crate) fn reading(&self) -> String {
-        let (player, score) = (self.name(self.player), self.name(self.score));
+        let player = self.joined_name(&self.player_parts().collect::<Vec<_>>());
+        let score = self.name(self.score);
         format!(", player in column {player}, score in column {score}")
     }
 
@@ -237,8 +284,16 @@ impl Columns {
             && [self.player, self.score].iter().any(|at| name(cells, *at) != name(&self.names, *at))
     }
 
-    pub(crate) fn id_in(&self, cells: &[String]) -> Option<String> {
-        cells.get(self.id?).filter(|id| !id.is_empty()).cloned()
+    /// A row with the cells that tell namesakes apart.
+    pub(crate) fn with_companions(&self, row: BadRow, cells: &[String]) -> Cells {
+        let text = |at: &usize| cells.get(*at).cloned().unwrap_or_default();
+        let id = self.id.as_ref().map(text).filter(|id| !id.is_empty());
+        Cells {
+            row,
+            id,
+            neighbours: self.neighbours.iter().map(text).collect(),
+            ..Cells::default()
+        }
     }
 
     /// Stops at a row in which a column of a weak name has a rival: a text beside the player, or a
@@ -249,18 +304,22 @@ impl Columns {
             is_word && !is_number(cell) && !["true", "false"].contains(&cell)
         };
         let fits: [&dyn Fn(&str) -> bool; 2] = [&is_text, &is_number];
-        for (part, own) in [self.player, self.score].into_iter().enumerate() {
-            let mut rivals = self.rivals[part].iter().take_while(|at| **at < cells.len());
-            if let Some(rival) = rivals.find(|at| fits[part](&cells[**at]))
-                && cells.get(self.score).is_some_and(|score| is_number(score))
-            {
-                return fatal_error(
-                    line,
-                    either(&self.name(own), &self.name(*rival), OPTIONS[part]),
-                );
-            }
+        let rivals =
+            |part: usize| self.rivals[part].iter().copied().take_while(|at| *at < cells.len());
+        let is_open = |part: usize| rivals(part).any(|at| fits[part](&cells[at]));
+        if !(0..2).any(is_open) || !cells.get(self.score).is_some_and(|score| is_number(score)) {
+            return Ok(());
         }
-        Ok(())
+        let [players, scores] = [(0, self.player), (1, self.score)].map(|(part, own)| {
+            // An empty cell says nothing against its column.
+            let may_fit = |at: &usize| {
+                fits[part](&cells[*at]) || cells[*at].is_empty() && !self.names[*at].is_empty()
+            };
+            let mut all: Vec<_> = rivals(part).filter(may_fit).chain([own]).collect();
+            all.sort_unstable();
+            if is_open(part) { all } else { Vec::new() }
+        });
+        fatal_error(line, self.question([&players, &scores]))
     }
 
     /// Whether a later row has the columns of this one. If it has clearer ones, that is a question.
@@ -271,7 +330,7 @@ impl Columns {
                 continue;
             }
             if self.is_weak[part] {
-                return Err(either(&self.name(own), &later.name(other), OPTIONS[part]));
+                return Err(offer(part, &[self.name(own), later.name(other)]));
             }
             if later.is_weak[part] {
                 return Ok(false);
@@ -281,11 +340,10 @@ impl Columns {
     }
 }
 
-fn either(first: &str, second: &str, option: &str) -> String {
-    format!(
-        "the columns {first} and {second} could both be meant: choose one with {option} {first} or \
-         {option} {second}"
-    )
+fn offer(part: usize, names: &[String]) -> String {
+    let options: Vec<_> = names.iter().map(|name| format!("{} {name}", OPTIONS[part])).collect();
+    let what = ["player", "score"][part];
+    format!("several columns could have the {what}: choose with {}", options.join(" or "))
 }
 
 /// Asks for the columns, and lists those that there are.
@@ -296,54 +354,4 @@ pub(crate) fn list_names<T: AsRef<str>>(names: &[T]) -> String {
          --player-column 1 --score-column 2",
         names.join(", ")
     )
-}
-
-/// Whether a text is clearly the name of a column with players.
-pub(crate) fn is_player_name(text: &str) -> bool {
-    let name = normalize_name(text);
-    PLAYER[..WEAK].iter().any(|group| group.contains(&&*name))
-}
-
-/// Whether a text is the name of a column with numbers that are no scores.
-pub(crate) fn is_rank_or_id(text: &str) -> bool {
-    let name = normalize_name(text);
-    text == "#" || NEITHER.contains(&&*name) || PLAYER[IDS].contains(&&*name)
-}
-
-/// Whether a text is the name of a column.
-pub(crate) fn is_known_column(text: &str) -> bool {
-    let name = normalize_name(text);
-    PLAYER.iter().chain(&SCORE).any(|group| group.contains(&&*name))
-}
-
-/// The letters and digits of a name.
-pub(crate) fn normalize_name(name: &str) -> String {
-    name.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
-}
-
-/// A column, and the group of its name.
-fn find_column(
-    names: &[String],
-    wanted: Option<&ColumnSelector>,
-    known: &[&[&str]],
-    option: &str,
-) -> Result<(usize, usize), ColumnError> {
-    if let Some(wanted) = wanted {
-        let found = names.iter().position(|name| *name == wanted.name);
-        return found
-            .or(wanted.number.filter(|number| *number < names.len()))
-            .map(|at| (at, 0))
-            .ok_or(ColumnError::NotFound);
-    }
-    for (rank, group) in known.iter().enumerate() {
-        let mut found = (0..names.len()).filter(|at| group.contains(&&*names[*at]));
-        let Some(first) = found.next() else { continue };
-        let Some(second) = found.next() else { return Ok((first, rank)) };
-        let name = |at: usize| match names[first] == names[second] {
-            true => (at + 1).to_string(),
-            false => quoted(&names[at]),
-        };
-        return Err(ColumnError::Ambiguous(either(&name(first), &name(second), option)));
-    }
-    Err(ColumnError::NotFound)
 }

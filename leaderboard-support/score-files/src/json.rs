@@ -6,7 +6,8 @@ use std::io::Read;
 
 use serde_json::value::RawValue;
 
-use super::columns::{ColumnError, ColumnSelection, Columns, KEY, is_player_name, list_names};
+use super::columns::{ColumnError, ColumnSelection, Columns, list_names, split_joined};
+use super::headings::{KEY, is_player_name};
 use super::number::{DecimalMark, is_number};
 use super::text::TextReader;
 use super::{BadRow, Cells, Format, Hints, RowError, fatal_error, quoted};
@@ -79,12 +80,13 @@ impl<'a> Fields<'a> {
         } else {
             object(value)?.into_iter().map(|(name, value)| (name, value.get())).collect()
         };
-        for path in [&hints.player_column, &hints.score_column].into_iter().flatten() {
+        let players = hints.player_column.iter().flat_map(|it| split_joined(it));
+        for path in players.chain(hints.score_column.as_deref()) {
             let member = |value, name| Some(object(value).ok()?.get(name)?.get());
             let nested = || path.splitn(PARTS_MAX, '.').try_fold(value, member);
             // The length first: the path comes from the user, and this runs for each row.
             if let Some(nested) = (path.len() < value.len() && path.contains('.')).then(nested) {
-                fields.splice(..0, nested.map(|nested| (path.clone(), nested)));
+                fields.splice(..0, nested.map(|nested| (path.to_owned(), nested)));
             }
         }
         if fields.iter().all(|(name, _)| name != KEY) {
@@ -297,19 +299,20 @@ impl Json {
         let values = fields.values;
         let texts: Vec<String> = values.iter().map(|value| text_of(value)).collect();
         columns.check_rivals(line, &texts)?;
-        let (player, score) = (texts[columns.player].clone(), texts[columns.score].clone());
+        let (player, score) =
+            (columns.join_player(|at| texts[at].clone()), texts[columns.score].clone());
         let metadata = columns.metadata.map(|at| values[at].to_owned());
         let row = BadRow { line, player, score, metadata, why: String::new() };
         // A number that is no text has a point, if anything.
         let is_text = values[columns.score].starts_with('"');
         let mark = if is_text { hints.decimal_mark } else { Some(DecimalMark::Point) };
-        let (id, name) = (columns.id_in(&texts), values[columns.player]);
+        let (cells, name) = (columns.with_companions(row, &texts), values[columns.player]);
         self.columns.get_or_insert(columns);
         if !name.starts_with(|c: char| c == '"' || c == '-' || c.is_ascii_digit()) {
             let why = format!("the name is neither a text nor a number, but {}", quoted(name));
-            return BadRow { player: String::new(), ..row }.reject(&why);
+            return BadRow { player: String::new(), ..cells.row }.reject(&why);
         }
-        Ok(Some(Cells { row, mark, id, is_total: false }))
+        Ok(Some(Cells { mark, ..cells }))
     }
 
     /// The columns of a row. No field takes the place of one that the first row had, unless the

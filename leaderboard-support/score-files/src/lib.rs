@@ -1,14 +1,17 @@
-//! Scores in files, as people and other programs save them: CSV, TSV, JSON, JSON lines, `name: score`
-//! lines, and the output of `redis-cli`. Pure: it reads from any [`Read`](std::io::Read), in bounded memory.
+//! Scores in files, as people and other programs save them: CSV, TSV, `.xlsx`, JSON, JSON lines,
+//! `name: score` lines, and the output of `redis-cli`. Pure: it reads from any [`Read`](std::io::Read), in bounded memory.
 //!
 //! | module | contents |
 //! |---|---|
 //! | `survey` | the pass before an import: a file has one reading, or it is a question |
-//! | `reader` | which format a file has, and its rows one after another |
+//! | `rows` | which format a file has, and the cells of its rows |
+//! | `plan` | how these are read, by the evidence of `notation`, `totals` and `namesakes` |
+//! | `reader` | the rows one after another, as the plan says |
 //! | `text` | encodings and lines |
-//! | `columns` | which column has the player, and which the score |
+//! | `csv`, `workbook`, `record` | the typed cells of a table |
+//! | `header`, `columns`, `headings` | which columns have the player, and which the score |
 //! | `table`, `json`, `lines`, `redis` | the rows of one format |
-//! | `number` | scores as people write them |
+//! | `number`, `clock` | scores as people write them |
 //! | `writer`, `formula` | rows as they are exported |
 
 #![allow(missing_docs, reason = "as in private code, only what a name does not say is documented")]
@@ -18,24 +21,39 @@ use std::io;
 use clap::ValueEnum;
 use leaderboard_app_state::types::Score;
 
+mod clock;
 mod columns;
+mod csv;
 mod formula;
+mod header;
+mod headings;
 mod json;
 mod lines;
 pub mod metadata;
+mod namesakes;
+mod notation;
 mod number;
+mod options;
+mod plan;
 mod reader;
+mod record;
 mod redis;
+mod rows;
 mod survey;
 mod table;
 #[cfg(test)]
 mod tests;
 mod text;
+mod totals;
+mod workbook;
 mod writer;
 
 pub use number::{DecimalMark, Scale};
+pub use options::{Gaps, Inclusion, Options, Times};
 pub use reader::Reader;
+pub use rows::Input;
 pub use survey::{PREVIEW_ROWS, Survey, is_failure};
+pub use workbook::Sheet;
 pub use writer::{RowCounter, Writer, bad_rows_header};
 
 /// The format of a file.
@@ -99,7 +117,7 @@ pub struct Hints {
     /// The name of the encoding, as in HTML.
     pub encoding: Option<String>,
     pub decimal_mark: Option<DecimalMark>,
-    /// The column with the player: its name, or its number from 1.
+    /// The column with the player: its name, or its number from 1. `+` joins several columns.
     pub player_column: Option<String>,
     /// The column with the score.
     pub score_column: Option<String>,
@@ -150,13 +168,23 @@ impl BadRow {
 }
 
 /// A row as a format has it, before its score and name are checked.
+#[derive(Clone, Default)]
 struct Cells {
     row: BadRow,
     mark: Option<DecimalMark>,
     /// What tells players of the same name apart.
     id: Option<String>,
-    /// Its name is that of a sum.
+    /// The cells that may have the rest of the name.
+    neighbours: Vec<String>,
+    /// The type of the score's cell.
+    kind: record::Kind,
+    /// The error, date or time that is in the place of the name.
+    no_name: Option<String>,
+    /// The file says that the row sums up others.
     is_total: bool,
+    has_total_label: bool,
+    /// Bit 0 is set if no blank line is above the row, and bit n if its nth cell is filled.
+    filled: u64,
 }
 
 /// Why there is no row here.
@@ -175,9 +203,9 @@ pub enum RowError {
 impl RowError {
     /// The message with the parameters of a request in place of the options of the command.
     pub fn with_parameter_names(&self) -> String {
-        let options =
-            "format encoding decimal-mark player-column score-column scale separator list";
-        options.split(' ').fold(self.to_string(), |text, name| {
+        let options = "format encoding decimal-mark player-column score-column scale separator list \
+                       times gaps totals header-lines";
+        options.split(' ').fold(self.to_string().replace("--round", "round=true"), |text, name| {
             text.replace(&format!("--{name} "), &format!("{}=", name.replace('-', "_")))
         })
     }

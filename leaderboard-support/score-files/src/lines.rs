@@ -2,7 +2,7 @@
 
 use std::io::Read;
 
-use super::columns::normalize_name;
+use super::headings::normalize_name;
 use super::number::is_number;
 use super::text::TextReader;
 use super::{BadRow, Cells, Hints, RowError, Separator, fatal_error, quoted};
@@ -101,10 +101,15 @@ impl Lines {
                 );
                 return fatal_error(line, why);
             }
-            let is_total = super::table::is_total_label(name) && hints.separator.is_none();
+            let has_total_label = super::totals::is_total_label(name) && hints.separator.is_none();
             let row =
                 BadRow { line, player: name.into(), score: score.into(), ..BadRow::default() };
-            return Ok(Some(Cells { row, mark: hints.decimal_mark, id: None, is_total }));
+            return Ok(Some(Cells {
+                row,
+                mark: hints.decimal_mark,
+                has_total_label,
+                ..Cells::default()
+            }));
         }
         Ok(None)
     }

@@ -7,6 +7,24 @@ use clap::ValueEnum;
 use leaderboard_app_state::extra_rules::ScoreFormat;
 use leaderboard_app_state::types::Score;
 
+use super::clock::Clock;
+
+/// 1 in billionths, the unit in which scores are compared before their scale is known.
+pub(crate) const ONE: i128 = 1_000_000_000;
+
+/// The number of decimal digits that a double keeps.
+const DOUBLE_DIGITS: usize = 15;
+
+/// What happens to decimals beyond the scale.
+#[derive(Clone, Copy)]
+pub(crate) enum Rounding {
+    Never,
+    /// Only the error of a double that is printed in full is dropped: `71.254999999999995`.
+    OfDoubles,
+    /// Halves go away from zero.
+    Nearest,
+}
+
 /// The character before the fraction of a number. The other one separates thousands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum DecimalMark {
@@ -31,7 +49,7 @@ impl Scale {
     /// The stored score for a text such as `83.456` or `1:12.350`, on a board with this scale.
     /// `None` if it is malformed or too large, or would have to be rounded.
     pub fn parse_shown(scale: Option<Self>, text: &str) -> Option<Score> {
-        parse_scaled(text, Some(DecimalMark::Point), scale).ok()
+        parse_scaled(text, Some(DecimalMark::Point), scale, Rounding::Never).ok()
     }
 }
 
@@ -68,12 +86,42 @@ use NumberError::{Ambiguous, NotANumber, NotWhole, TooLarge};
 
 /// Parses a score. `mark` decides about texts such as `1.234`, which are ambiguous otherwise.
 pub(crate) fn parse(text: &str, mark: Option<DecimalMark>) -> Result<Score, NumberError> {
-    parse_scaled(text, mark, None)
+    parse_scaled(text, mark, None, Rounding::Never)
 }
 
 /// Whether a text is a number or a time, even if it is no score.
 pub(crate) fn is_number(text: &str) -> bool {
-    parse(text, None) != Err(NotANumber)
+    text.contains(char::is_numeric)
+        && (parse(text, None) != Err(NotANumber)
+        // 12.03.26 is more often a date.
+        || Clock::parse(text).is_some_and(|it| !(it.is_dotted && it.is_ambiguous))
+        || expand_vulgar_fraction(text).is_some())
+}
+
+/// `6.5` for `6½`.
+pub(crate) fn expand_vulgar_fraction(text: &str) -> Option<String> {
+    [('½', "5"), ('¼', "25"), ('¾', "75")].iter().find_map(|(sign, decimals)| {
+        let whole = text.strip_suffix(*sign)?.trim_end();
+        (whole.is_empty() || whole.parse::<i64>().is_ok()).then(|| format!("{whole}.{decimals}"))
+    })
+}
+
+/// The value of a number, or the seconds of a time, in billionths.
+pub(crate) fn billionths(text: &str, mark: Option<DecimalMark>) -> Result<i128, NumberError> {
+    multiply(text, mark, Some(Scale(9)), Rounding::Nearest)
+}
+
+/// Writes billionths as a number, or as `h:mm:ss`, with the decimals that they need.
+pub(crate) fn spell(value: i128, is_time: bool) -> String {
+    let (sign, whole) = (if value < 0 { "-" } else { "" }, value.abs() / ONE);
+    let fraction = format!(".{:09}", value.abs() % ONE);
+    let fraction = fraction.trim_end_matches('0').trim_end_matches('.');
+    match is_time {
+        true => {
+            format!("{sign}{}:{:02}:{:02}{fraction}", whole / 3600, whole / 60 % 60, whole % 60)
+        }
+        false => format!("{sign}{whole}{fraction}"),
+    }
 }
 
 /// Whether a number is written with decimals, even if they are zeros. One with an exponent is not:
@@ -104,7 +152,21 @@ pub(crate) fn parse_scaled(
     text: &str,
     mark: Option<DecimalMark>,
     scale: Option<Scale>,
+    rounding: Rounding,
 ) -> Result<Score, NumberError> {
+    i64::try_from(multiply(text, mark, scale, rounding)?).ok().and_then(Score::new).ok_or(TooLarge)
+}
+
+/// The product has at most 25 digits: any score in billionths, with room for sums.
+fn multiply(
+    text: &str,
+    mark: Option<DecimalMark>,
+    scale: Option<Scale>,
+    rounding: Rounding,
+) -> Result<i128, NumberError> {
+    if let Ok(plain) = text.parse::<i32>() {
+        return Ok(i128::from(plain) * 10_i128.pow(scale.map_or(0, |it| it.0.into())));
+    }
     let text: String = text.trim().chars().map(fold_to_ascii).collect();
     let (is_negative, digits) = split_sign(text.trim());
     let time = digits.contains(':').then(|| seconds(digits).ok_or(NotANumber)).transpose()?;
@@ -127,21 +189,36 @@ pub(crate) fn parse_scaled(
     }
     let exponent = exponent.unwrap_or(0) + scale.map_or(0, |scale| i32::from(scale.0));
     let zeros = exponent - i32::try_from(fraction.len()).map_err(|_| NotANumber)?;
-    for _ in zeros..0 {
-        if digits.pop().is_some_and(|digit| digit != '0') {
-            return Err(NotWhole);
-        }
-    }
-    let digits = digits.trim_start_matches('0');
+    let number = shift(digits.trim_start_matches('0'), zeros, rounding)?;
+    Ok(if is_negative { -number } else { number })
+}
+
+/// Significant digits times a power of ten.
+fn shift(digits: &str, exponent: i32, rounding: Rounding) -> Result<i128, NumberError> {
     if digits.is_empty() {
-        return Ok(Score::default());
+        return Ok(0);
     }
-    let zeros = usize::try_from(zeros).unwrap_or(0);
-    if digits.len() + zeros > 16 {
+    let length = digits.len().checked_add_signed(exponent as isize);
+    if length > Some(25) {
         return Err(TooLarge);
     }
-    let number: i64 = format!("{digits}{}", "0".repeat(zeros)).parse().map_err(|_| NotANumber)?;
-    Score::new(if is_negative { -number } else { number }).ok_or(TooLarge)
+    let (kept, dropped) = digits.split_at(length.unwrap_or(0).min(digits.len()));
+    let has_only = |digit: char, text: &str| text.chars().all(|it| it == digit);
+    let may_drop = match rounding {
+        Rounding::Never => false,
+        Rounding::OfDoubles => {
+            let reliable = digits.get(kept.len()..DOUBLE_DIGITS).filter(|it| !it.is_empty());
+            length.is_some()
+                && digits.len() > DOUBLE_DIGITS
+                && reliable.is_some_and(|it| has_only('0', it) || has_only('9', it))
+        }
+        Rounding::Nearest => true,
+    };
+    if !may_drop && !has_only('0', dropped) {
+        return Err(NotWhole);
+    }
+    let carry = i128::from(length.is_some() && dropped >= "5");
+    Ok((kept.parse().unwrap_or(0) + carry) * 10_i128.pow(exponent.max(0).unsigned_abs()))
 }
 
 /// The ASCII character for one that looks or counts like it.
@@ -293,7 +370,7 @@ mod tests {
             ("9007199254741", Err(TooLarge)),
         ] {
             assert_eq!(
-                parse_scaled(text, None, Some(Scale(3))).map(Score::get),
+                parse_scaled(text, None, Some(Scale(3)), Rounding::Never).map(Score::get),
                 expected,
                 "{text}"
             );

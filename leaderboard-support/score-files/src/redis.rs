@@ -5,7 +5,7 @@ use std::io::Read;
 
 use super::number::{self, DecimalMark, NumberError};
 use super::text::{TextReader, decode_utf8};
-use super::{BadRow, Cells, RowError, columns, fatal_error};
+use super::{BadRow, Cells, RowError, fatal_error, headings};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RedisLayout {
@@ -35,7 +35,7 @@ impl RedisLayout {
         };
         let mut pairs = lines.chunks_exact(2);
         let is_header =
-            !is_told && lines.first().is_some_and(|line| columns::is_known_column(line));
+            !is_told && lines.first().is_some_and(|line| headings::is_known_column(line));
         (lines.len() > 1 && !is_header && pairs.all(|pair| is_number(pair[1])))
             .then_some(Self::Piped)
     }
@@ -83,7 +83,7 @@ impl RedisLayout {
         // Redis prints no spaces around a score. If there are some, those around the name are not its own either.
         let player = if score.trim() == score { player } else { player.trim().to_owned() };
         let row = BadRow { line, player, score, ..BadRow::default() };
-        Ok(Some(Cells { row, mark: Some(DecimalMark::Point), id: None, is_total: false }))
+        Ok(Some(Cells { row, mark: Some(DecimalMark::Point), ..Cells::default() }))
     }
 
     /// The next player or score, its line, and whether that follows an empty one in a pipe.

@@ -2,7 +2,8 @@
 
 use std::io::{Read, Seek};
 
-use super::{BadRow, Hints, Reader, Row, RowError, Scale};
+use super::plan::Plan;
+use super::{BadRow, Hints, Input, Options, Reader, Row, RowError, Scale};
 
 /// How many rows a dry run shows.
 pub const PREVIEW_ROWS: usize = 5;
@@ -19,6 +20,7 @@ pub struct Survey {
     pub first_refused: Option<BadRow>,
     pub rows: u64,
     pub refused: u64,
+    plan: Plan,
 }
 
 impl Survey {
@@ -27,10 +29,24 @@ impl Survey {
     pub fn of(
         file: impl Read + Seek,
         hints: Hints,
+        each: impl FnMut(Result<Row, BadRow>),
+    ) -> Result<Self, RowError> {
+        Self::with_options(Input::Text(file), hints.into(), each)
+    }
+
+    /// The same rows again, from the beginning of the same input.
+    pub fn reread<R: Read + Seek>(&self, input: Input<R>) -> Result<Reader<R>, RowError> {
+        Reader::with_plan(input, self.plan.clone())
+    }
+
+    /// [`Survey::of`] for any input, and with all options.
+    pub fn with_options(
+        mut input: Input<impl Read + Seek>,
+        options: Options,
         mut each: impl FnMut(Result<Row, BadRow>),
     ) -> Result<Self, RowError> {
-        let mut reader = Reader::open(file, hints)?;
-        let mut survey = Self::default();
+        let mut survey = Self { plan: Plan::of(&mut input, options)?, ..Self::default() };
+        let mut reader = survey.reread(input)?;
         for row in &mut reader {
             match row {
                 Ok(row) => {

@@ -6,6 +6,8 @@ use proptest::prelude::*;
 
 use super::*;
 
+mod evidence;
+
 /// The players and scores of a file, and the lines and reasons of what is not taken.
 fn read_with(file: impl AsRef<[u8]>, hints: Hints) -> (Vec<(String, i64)>, Vec<String>) {
     let (mut rows, mut faults) = (Vec::new(), Vec::new());
@@ -158,7 +160,7 @@ fn redis_output_parses_in_pipe_and_terminal_form() {
     assert_eq!((rows.len(), faults.len()), (2, 0), "an empty line between two outputs: {faults:?}");
     for number in ["20", "1.5"] {
         let (rows, faults) =
-            read_with(format!("7\n10\n\n{number}\n8\n30\n"), options("format=redis"));
+            read_with(format!("7\n10\n\n{number}\n8\n30\n"), options("format=redis").hints);
         assert_eq!(rows, [("7".to_owned(), 10)], "this may be a player or a score: {number}");
         assert!(faults[0].contains("a player without a name"), "{faults:?}");
     }
@@ -273,28 +275,40 @@ fn metadata_array_is_not_mistaken_for_rows() {
     }
 }
 
-/// Hints from words such as `scale=1000`.
-fn options(words: &str) -> Hints {
-    let mut hints = Hints::default();
+/// Options from words such as `scale=1000`.
+fn options(words: &str) -> Options {
+    let mut options = Options::default();
+    let hints = &mut options.hints;
     for (name, value) in words.split(' ').filter_map(|word| word.split_once('=')) {
         match name {
             "format" => hints.format = Format::from_str(value, false).ok(),
             "separator" => hints.separator = Separator::from_str(value, false).ok(),
             "scale" => hints.scale = value.parse().ok(),
             "board" => hints.board_scale = value.parse().ok(),
+            "times" => options.times = ValueEnum::from_str(value, false).ok(),
+            "gaps" => options.gaps = ValueEnum::from_str(value, false).ok(),
+            "totals" => options.totals = ValueEnum::from_str(value, false).ok(),
+            "hidden" => options.hidden = ValueEnum::from_str(value, false).ok(),
+            "mark" => hints.decimal_mark = ValueEnum::from_str(value, false).ok(),
+            "round" => options.round = true,
+            "header" => options.header_lines = value.parse().ok(),
             "list" => hints.list = Some(value.to_owned()),
             "player" => hints.player_column = Some(value.to_owned()),
             _ => hints.score_column = Some(value.to_owned()),
         }
     }
-    hints
+    options
 }
 
 /// The rows as `ada=41 bo=9 !3`, where line 3 is refused; or the question.
 fn outcome(file: &str, words: &str) -> Result<String, String> {
+    outcome_of(Input::Text(Cursor::new(file)), words)
+}
+
+pub(crate) fn outcome_of(input: Input<Cursor<&str>>, words: &str) -> Result<String, String> {
     let mut rows = Vec::new();
     let survey =
-        Survey::of(Cursor::new(file), options(words), |row| {
+        Survey::with_options(input, options(words), |row| {
             rows.push(row.map_or_else(
                 |it| format!("!{}", it.line),
                 |it| format!("{}={}", it.player, it.score),

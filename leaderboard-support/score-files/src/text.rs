@@ -174,7 +174,10 @@ pub(crate) fn decode_utf8(line: u64, bytes: Vec<u8>) -> Result<String, RowError>
 fn reject_binary_files(first: &[u8]) -> Result<(), RowError> {
     let what = match first {
         [b'P', b'K', 3, 4] => "an Excel workbook or a zip file: save it as CSV, or unpack it",
-        [0xd0, 0xcf, 0x11, 0xe0] => "an old Excel workbook: save it as CSV",
+        [0xd0, 0xcf, 0x11, 0xe0] => {
+            "a workbook with a password, or an old .xls workbook: save it as CSV, or as .xlsx \
+             without a password"
+        }
         [0x1f, 0x8b, ..] => "compressed: unpack it first, as in `gunzip -c FILE`, and import `-`",
         [0x28, 0xb5, 0x2f, 0xfd] => {
             "compressed: unpack it first, as in `zstd -dc FILE`, and import `-`"

@@ -6,7 +6,9 @@ use leaderboard_app_state::types::Score;
 use serde_json::json;
 
 use super::formula::escape;
-use super::table::{BAD_ROWS_COLUMNS, SCALED, TOTAL, is_rounded_id, is_total_label};
+use super::header::{BAD_ROWS_COLUMNS, SCALED};
+use super::table::is_rounded_id;
+use super::totals::is_total_label;
 use super::{BadRow, Format, Scale};
 
 /// Tells a spreadsheet that a file is UTF-8: otherwise it would read other letters, and save those.
@@ -133,11 +135,7 @@ impl BadRow {
         to.extend_from_slice(format!("{},", self.line).as_bytes());
         put_value(&self.why, to);
         to.push(b',');
-        if self.why == TOTAL {
-            to.extend_from_slice(self.player.as_bytes()); // Quotes would make it a player.
-        } else {
-            put_name(&self.player, true, to);
-        }
+        put_name(&self.player, true, to);
         for cell in [&*self.score, self.metadata.as_deref().unwrap_or_default()] {
             to.push(b',');
             put_value(cell, to);

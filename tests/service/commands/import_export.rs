@@ -131,7 +131,7 @@ fn import_with_question_in_last_row_counts_nothing() {
     for (options, exit_code, said) in [
         ("", 1, "--scale 1000"),
         (" --scale 10 --strict", 1, "line 2002: the score is missing"),
-        (" --scale 10 --dry-run", 0, "2001 to submit, 1 refused"),
+        (" --scale 10 --dry-run", 0, "1001 to submit, 1001 refused"),
     ] {
         let (code, stdout, stderr) = import(options);
         assert!(
@@ -284,8 +284,11 @@ fn piped_input_that_an_older_release_has_imported_is_refused() {
     let batch = "{\"scores\":[\n{\"player\":\"ann\",\"score\":1}\n]\n}";
     let key = xxh3_128(format!("{target:032x}{batch}").as_bytes());
     run_cli_ok(&format!("submit sums ann 1 --idempotency-key import-{key:032x}"), &at);
-    let (code, said) = import_piped("player,score\nann,1\n", &[], &at);
-    assert!(code == Some(1) && said.contains("an older program has imported"), "{said}");
+    // That release refuses the row with `E`, so its batch is the same.
+    for input in ["player,score\nann,1\n", "player,score\nann,+1\nbo,E\n"] {
+        let (code, said) = import_piped(input, &[], &at);
+        assert!(code == Some(1) && said.contains("an older program has imported"), "{said}");
+    }
     assert!(run_cli_ok("rank sums ann", &at).contains("ann has 1,"));
 }
 
@@ -323,4 +326,16 @@ fn import_whose_season_ends_meanwhile_names_line_to_continue_from() {
     assert!(import_piped(&rows, &["--season=spring"], &at).1.contains("--from-line 2,"));
     assert_eq!(import_piped(&rows, &["--season=spring", "--from-line=2"], &at).0, Some(0));
     assert!(run_cli_ok("rank sums ann", &at).contains("ann has 50000,"));
+}
+
+#[test]
+fn import_and_dry_run_show_best_and_worst_rows_by_rules_of_board() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_node, at) = start_single_node(directory.path());
+    run_cli_ok(r#"boards set sums --order asc --rules {"format":"time","decimals":1}"#, &at);
+    for mode in ["--dry-run", "--strict"] {
+        let (_, said) =
+            import_piped("Name,Time\nada,1:02.34\nbo,+4\n", &["--gaps=add", "--round", mode], &at);
+        assert!(said.contains("best rows: ada (1:02.3)\nworst rows: bo (1:06.3)\n"), "{said}");
+    }
 }

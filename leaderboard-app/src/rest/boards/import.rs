@@ -9,7 +9,7 @@ use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_score_files::{
-    BadRow, Hints, PREVIEW_ROWS, Row, Scale, Survey, is_failure, metadata,
+    BadRow, Hints, Input, Options, PREVIEW_ROWS, Row, Scale, Survey, is_failure, metadata,
 };
 use leaderboard_app_state::board::{Board, Submission};
 use leaderboard_app_state::log::change::SCORES_MAX;
@@ -57,6 +57,11 @@ const PARAMETERS: &[&str] = &[
     "score_column",
     "separator",
     "list",
+    "round",
+    "times",
+    "gaps",
+    "totals",
+    "header_lines",
     "season",
     "all_time_only",
     "dry_run",
@@ -113,14 +118,14 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     let (head, body) = request.into_parts();
     let mut writing = WriteOptions::from_head(&head, api.request_timeout)?.for_batch(SCORES_MAX);
     let mut params = Params::from_query(head.uri.query(), PARAMETERS)?;
-    let mut hints = hints(&mut params, parse_upload_charset(&head.headers)?)?;
+    let mut options = reading_options(&mut params, parse_upload_charset(&head.headers)?)?;
     let (is_dry_run, is_strict) = (params.flag("dry_run")?, params.flag("strict")?);
     let season = target_season(params.text("season")?, params.flag("all_time_only")?)?;
     let file = request::read_body(&head.headers, body, writing.deadline).await?;
-    hints.board_scale = board_scale(&api, &board, writing.deadline).await?;
+    options.hints.board_scale = board_scale(&api, &board, writing.deadline).await?;
     let slot = api.memory.acquire_import_slot()?;
     // The slot goes along, because the parser runs on if the client leaves.
-    let parsed = spawn_blocking(move || (parse_rows(&file, hints), slot)).await;
+    let parsed = spawn_blocking(move || (parse_rows(&file, options), slot)).await;
     let (parsed, _slot) = parsed.map_err(|error| {
         Problem::client_error(Code::Internal, format!("The file could not be parsed: {error}."))
     })?;
@@ -188,9 +193,9 @@ async fn board_scale(
     Ok(rules.and_then(|it| Scale::of_board(it.format, it.decimals)))
 }
 
-fn hints(params: &mut Params, charset: Option<String>) -> Result<Hints, Problem> {
+fn reading_options(params: &mut Params, charset: Option<String>) -> Result<Options, Problem> {
     let scale = params.text("scale")?.map(|scale| scale.parse()).transpose();
-    Ok(Hints {
+    let mut options = Options::from(Hints {
         format: enum_param(params, "format")?,
         encoding: params.text("encoding")?.or(charset),
         decimal_mark: enum_param(params, "decimal_mark")?,
@@ -201,7 +206,16 @@ fn hints(params: &mut Params, charset: Option<String>) -> Result<Hints, Problem>
         board_scale: None,
         separator: enum_param(params, "separator")?,
         list: params.text("list")?,
-    })
+    });
+    options.round = params.flag("round")?;
+    options.times = enum_param(params, "times")?;
+    options.gaps = enum_param(params, "gaps")?;
+    options.totals = enum_param(params, "totals")?;
+    let lines = params.text("header_lines")?.map(|lines| lines.parse()).transpose();
+    options.header_lines = lines.map_err(|_| {
+        Problem::client_error(Code::WrongType, "`header_lines` must be a whole number.")
+    })?;
+    Ok(options)
 }
 
 /// Gives each row the player that its sender means, and takes out those whose names are refused.
@@ -250,9 +264,9 @@ fn partial_import_problem(problem: Problem, counted: usize, has_key: bool) -> Pr
 }
 
 /// The good rows and the bad ones.
-fn parse_rows(file: &[u8], hints: Hints) -> Result<(Vec<Row>, RefusedRows, Survey), Problem> {
+fn parse_rows(file: &[u8], options: Options) -> Result<(Vec<Row>, RefusedRows, Survey), Problem> {
     let (mut rows, mut bad) = (Vec::new(), RefusedRows::default());
-    let survey = Survey::of(Cursor::new(file), hints, |row| match row {
+    let survey = Survey::with_options(Input::Text(Cursor::new(file)), options, |row| match row {
         Ok(row) => match row.metadata.as_deref().map_or(Ok(None), metadata::validate_and_compact) {
             Ok(metadata) => rows.push(Row { metadata, ..row }),
             Err(error) => bad.add(row.refuse(&format!("the metadata {error}"))),
@@ -339,40 +353,12 @@ pub(super) fn add_to_openapi(document: &mut Document) {
     let reading = "CSV, player in column 1, score in column 2".to_owned();
     let example = Imported { counted: 3, refused: 1, rows: vec![row], reading, preview: None };
     let flag = json!({ "type": "boolean" });
-    let separators =
-        json!({ "enum": ["comma", "semicolon", "tab", "bar", "colon", "equals", "dash", "space"] });
-    let formats = json!({ "enum": ["csv", "tsv", "json", "jsonl", "redis"] });
-    document
+    let operation = document
         .operation(&routes::IMPORT, "importScores", "Submit the scores of a file")
-        .with_description(&description)
-        .query("format", "The format; by default, the content decides.", &formats)
-        .query(
-            "encoding",
-            "The encoding, such as `windows-1252`; by default UTF-8 or UTF-16.",
-            &text,
-        )
-        .query(
-            "decimal_mark",
-            "`,` or `.`: the character before a fraction.",
-            &json!({ "enum": [",", "."] }),
-        )
-        .query(
-            "player_column",
-            "The column with the player: its name, or its number from 1.",
-            &text,
-        )
-        .query("score_column", "The column with the score: its name, or its number from 1.", &text)
-        .query(
-            "scale",
-            "Multiply all scores by this power of ten, to read fractions and times.",
-            &json!({ "type": "string", "pattern": "^10{0,9}$" }),
-        )
-        .query("separator", "What is between the cells of a line.", &separators)
-        .query(
-            "list",
-            "The list or object with the rows of a JSON file, such as `levels.easy`.",
-            &text,
-        )
+        .with_description(&description);
+    reading_parameters()
+        .iter()
+        .fold(operation, |it, (name, about, schema)| it.query(name, about, schema))
         .query(
             "dry_run",
             "Only read the file; of the rules, only `format` and `decimals` apply.",
@@ -391,6 +377,47 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         ])
         .json_response(StatusCode::OK, "What counted", &example)
         .finish();
+}
+
+/// The name, the description and the schema of each parameter that says how to read a file.
+fn reading_parameters() -> [(&'static str, &'static str, serde_json::Value); 13] {
+    let text = || json!({ "type": "string" });
+    let one_of = |values: &str| json!({ "enum": values.split(' ').collect::<Vec<_>>() });
+    [
+        (
+            "format",
+            "The format; by default, the content decides.",
+            one_of("csv tsv json jsonl redis"),
+        ),
+        ("encoding", "The encoding, such as `windows-1252`; by default UTF-8 or UTF-16.", text()),
+        ("decimal_mark", "`,` or `.`: the character before a fraction.", one_of(", .")),
+        (
+            "player_column",
+            "The column with the player: its name, or its number from 1. `+` joins several.",
+            text(),
+        ),
+        ("score_column", "The column with the score: its name, or its number from 1.", text()),
+        (
+            "scale",
+            "Multiply all scores by this power of ten, to read fractions and times.",
+            json!({ "type": "string", "pattern": "^10{0,9}$" }),
+        ),
+        (
+            "separator",
+            "What is between the cells of a line.",
+            one_of("comma semicolon tab bar colon equals dash space"),
+        ),
+        ("list", "The list or object with the rows of a JSON file, such as `levels.easy`.", text()),
+        ("round", "Round scores that have too many decimals.", json!({ "type": "boolean" })),
+        ("times", "The units of the parts of a time.", one_of("h:m:s h:m m:s m:s:f")),
+        ("gaps", "Whether `+4.2` is added to the winner's score.", one_of("add keep")),
+        ("totals", "Whether rows that sum up others are read.", one_of("skip keep")),
+        (
+            "header_lines",
+            "The number of lines above the first row.",
+            json!({ "type": "integer", "minimum": 0 }),
+        ),
+    ]
 }
 
 #[cfg(test)]
@@ -435,7 +462,7 @@ mod tests {
     #[test]
     fn import_counts_all_bad_rows_but_caps_their_list() {
         let file = format!("player,score\n{}a,1\n", "x,\n".repeat(2 * LISTED_MAX));
-        let (rows, bad, _) = parse_rows(file.as_bytes(), Hints::default()).unwrap();
+        let (rows, bad, _) = parse_rows(file.as_bytes(), Options::default()).unwrap();
         assert_eq!((rows.len(), bad.count, bad.listed.len()), (1, 2 * LISTED_MAX, LISTED_MAX));
         // The cluster refuses a row between them.
         let mut refused = RefusedRows::default();
@@ -451,7 +478,7 @@ mod tests {
         let wide = format!("[1,{}2]", " ".repeat(5000));
         let file = ["[1, 2]", &wide, "1e999", r#""\ud83d""#, &deep]
             .map(|metadata| format!(r#"{{"player":"a","score":1,"metadata":{metadata}}}"#));
-        let (rows, bad, _) = parse_rows(file.join("\n").as_bytes(), Hints::default()).unwrap();
+        let (rows, bad, _) = parse_rows(file.join("\n").as_bytes(), Options::default()).unwrap();
         let kept: Vec<_> = rows.iter().map(|row| row.metadata.as_deref()).collect();
         assert_eq!((kept, bad.count), (vec![Some("[1,2]"); 2], 3));
     }

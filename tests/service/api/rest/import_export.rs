@@ -51,6 +51,9 @@ async fn import_is_idempotent_and_lists_bad_rows() {
     let dry = "/v1/boards/default/import?dry_run=true&scale=100";
     let said = client.send("POST", dry, &[CSV], "ada: 1.5\n").await.json();
     assert_eq!(said["preview"], json!([["ada", 150]]));
+    let joined = format!("{dry}&player_column=A%2BB&round=true");
+    let said = client.send("POST", &joined, &[CSV], "A,B,Score\nAda,Berg,0.125\n").await.json();
+    assert_eq!(said["preview"], json!([["Ada Berg", 13]]));
     assert_eq!(client.get("/v1/boards/default/top?n=1").await.json()["of"], 2500);
     let asked = import(client, "/v1/boards/default/import", "player;score\na;1.234\n").await.json();
     assert!(asked["detail"].as_str().unwrap().contains("decimal_mark="), "{asked}");

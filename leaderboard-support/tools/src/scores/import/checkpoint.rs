@@ -104,7 +104,12 @@ impl BadRowsFile {
         }
         row.write_csv(&mut bytes);
         let written = self.open(so_far.refused_bytes).and_then(|file| file.write_all(&bytes));
-        written.map_err(|error| file_failure(&self.path, &error))?;
+        written.map_err(|error| {
+            let why = format!(
+                "{error}. The refused rows are listed here: import in a writable directory"
+            );
+            file_failure(&self.path, &io::Error::other(why))
+        })?;
         so_far.refused += 1;
         so_far.refused_bytes += bytes.len() as u64;
         Ok(())

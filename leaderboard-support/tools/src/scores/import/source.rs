@@ -1,22 +1,29 @@
 //! The file of an import, and how it is read. It is surveyed as a whole before anything counts.
 
 use std::fs::File;
-use std::io::{self, BufReader, BufWriter, IsTerminal as _, Read as _, Seek as _};
+use std::io::{self, BufReader, Cursor, IsTerminal as _, Read as _, Seek as _};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use clap::Args;
-use leaderboard_app_score_files::{DecimalMark, Format, Hints, Scale, Separator, Survey};
+use indicatif::ProgressBar;
+use leaderboard_app_score_files::{
+    BadRow, DecimalMark, Format, Gaps, Hints, Inclusion, Input, Options, Reader, Row, RowError,
+    Scale, Separator, Sheet, Survey, Times,
+};
+use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::checkpoint::file_failure;
-use super::workbook;
 use crate::exit::{BAD_USAGE, FAILED, Failure};
 use crate::output::escape::sanitize;
-use crate::output::table::format_table;
-use crate::output::{print_line, print_progress as tell, progress};
+use crate::output::{print_progress as tell, progress};
 
 /// Maximum bytes from a pipe, which are kept in a temporary file.
 const PIPED_BYTES_MAX: u64 = 16 << 30;
+
+/// How much of a text is kept to find its first batch again.
+const HEAD_BYTES: u64 = 4 << 20;
 
 /// The options that say how to read a file.
 #[derive(Clone, Debug, Args)]
@@ -35,7 +42,8 @@ pub(super) struct ReadingArgs {
     /// become 83456
     #[arg(long, value_name = "FACTOR")]
     scale: Option<Scale>,
-    /// The column with the player: its name, or its number from 1
+    /// The column with the player: its name, or its number from 1. Join several columns with +, as
+    /// in First+Last
     #[arg(long, value_name = "COLUMN")]
     player_column: Option<String>,
     /// The column with the score: its name, or its number from 1
@@ -51,47 +59,31 @@ pub(super) struct ReadingArgs {
     /// In an Excel workbook with several sheets, the sheet to read
     #[arg(long, value_name = "NAME")]
     sheet: Option<String>,
+    /// Round scores that have more decimals than the board or --scale keeps
+    #[arg(long)]
+    round: bool,
+    /// The units of the parts of a time [default: detected from the column]
+    #[arg(long, value_name = "UNITS")]
+    times: Option<Times>,
+    /// Whether a score such as +4.2 is a gap to the winner
+    #[arg(long, value_name = "ACTION")]
+    gaps: Option<Gaps>,
+    /// Skip the rows that sum up other rows, or keep them as players
+    #[arg(long, value_name = "ACTION")]
+    totals: Option<Inclusion>,
+    /// Skip the hidden rows and columns of a workbook, or keep them
+    #[arg(long, value_name = "ACTION")]
+    hidden: Option<Inclusion>,
+    /// The number of lines above the first row of a table [default: detected from the content]
+    #[arg(long, value_name = "COUNT")]
+    header_lines: Option<u64>,
 }
 
-/// A text that has only one reading.
-pub(super) struct Source {
-    /// At its beginning.
-    pub(super) text: File,
-    pub(super) hints: Hints,
-    pub(super) survey: Survey,
-    pub(super) version: FileVersion,
-}
-
-/// The length of an open file and the time of its last change, when it was surveyed.
-pub(super) struct FileVersion(File, (u64, SystemTime));
-
-impl FileVersion {
-    fn stamp(file: &File) -> io::Result<(u64, SystemTime)> {
-        file.metadata().and_then(|it| Ok((it.len(), it.modified()?)))
-    }
-
-    /// Fails if the file may have rows that were not surveyed.
-    pub(super) fn check(&self) -> Result<(), Failure> {
-        if Self::stamp(&self.0).is_ok_and(|stamp| stamp == self.1) {
-            return Ok(());
-        }
-        let message = "the file has changed during the import: import a copy that nobody writes to"
-            .to_owned();
-        Err(Failure { exit_code: FAILED, message })
-    }
-}
-
-impl Source {
-    /// Reads all of the file, and says how.
-    pub(super) fn open(
-        path: &Path,
-        args: &ReadingArgs,
-        board_scale: Option<Scale>,
-    ) -> Result<Self, Failure> {
-        let ReadingArgs { format, encoding, decimal_mark, scale, separator, list, .. } =
-            args.clone();
-        let (player_column, score_column) = (args.player_column.clone(), args.score_column.clone());
-        let mut hints = Hints {
+impl ReadingArgs {
+    fn options(&self, board_scale: Option<Scale>) -> Options {
+        let Self { format, decimal_mark, scale, separator, .. } = *self;
+        let Self { encoding, player_column, score_column, list, .. } = self.clone();
+        let mut options = Options::from(Hints {
             format,
             encoding,
             decimal_mark,
@@ -101,68 +93,132 @@ impl Source {
             board_scale,
             separator,
             list,
-        };
+        });
+        (options.round, options.times, options.gaps) = (self.round, self.times, self.gaps);
+        (options.totals, options.hidden) = (self.totals, self.hidden);
+        options.header_lines = self.header_lines;
+        options
+    }
+}
+
+/// A file that has only one reading.
+pub(super) struct Source {
+    pub(super) survey: Survey,
+    file: File,
+    /// The length of the file and the time of its last change, when it was surveyed.
+    stamp: (u64, SystemTime),
+    head: Vec<u8>,
+    sheet: Option<Arc<Sheet>>,
+    hints: Hints,
+}
+
+impl Source {
+    /// Reads all of the file, shows `each` row, and says how it was read.
+    pub(super) fn open(
+        path: &Path,
+        args: &ReadingArgs,
+        board_scale: Option<Scale>,
+        each: impl FnMut(Result<Row, BadRow>),
+    ) -> Result<Self, Failure> {
         let failed = |error: io::Error| file_failure(path, &error);
-        let mut text = open_seekable(path).map_err(failed)?;
-        let mut magic = [0; 4];
-        let is_workbook = text.read_exact(&mut magic).is_ok() && magic == workbook::MAGIC;
-        let mut sheet = None;
-        if is_workbook {
-            let mut to = BufWriter::new(tempfile::tempfile().map_err(failed)?);
-            let name = workbook::convert(
-                BufReader::new(text),
-                args.sheet.as_deref(),
-                decimal_mark,
-                &mut to,
-            );
-            sheet = Some(name.map_err(|why| {
-                let message = format!(
-                    "cannot read it as an .xlsx workbook: {why}. Or save the scores as CSV"
-                );
-                Failure { exit_code: FAILED, message: sanitize(&message) }
-            })?);
-            text = to.into_inner().map_err(|error| failed(error.into_error()))?;
-            (hints.format, hints.separator, hints.encoding) = (Some(Format::Tsv), None, None);
-        } else if args.sheet.is_some() {
+        let mut file = open_seekable(path).map_err(failed)?;
+        let (stamp, mut head) = (stamp(&file).map_err(failed)?, Vec::new());
+        (&file).take(HEAD_BYTES).read_to_end(&mut head).map_err(failed)?;
+        file.rewind().map_err(failed)?;
+        let read = || Sheet::read(BufReader::new(&file), args.sheet.as_deref()).map(Arc::new);
+        let sheet = head.starts_with(&Sheet::MAGIC).then(read).transpose().map_err(|why| {
+            let message =
+                format!("cannot read it as an .xlsx workbook: {why}. Or save the scores as CSV");
+            Failure { exit_code: FAILED, message: sanitize(&message) }
+        })?;
+        if sheet.is_none() && args.sheet.is_some() {
             let message = "--sheet is only for .xlsx workbooks".to_owned();
             return Err(Failure { exit_code: BAD_USAGE, message });
         }
-        text.rewind().map_err(failed)?;
-        let version = FileVersion(
-            text.try_clone().map_err(failed)?,
-            FileVersion::stamp(&text).map_err(failed)?,
-        );
-        let bar =
-            progress::byte_progress_bar("reading", text.metadata().ok().map(|file| file.len()));
-        let survey = Survey::of(bar.wrap_read(&text), hints.clone(), drop);
+        let options = args.options(board_scale);
+        let hints = options.hints.clone();
+        let bar = progress::byte_progress_bar("reading", Some(stamp.0));
+        let input = sheet.clone().map_or_else(|| Input::Text(bar.wrap_read(&file)), Input::Sheet);
+        let survey = Survey::with_options(input, options, each);
         bar.finish_and_clear();
-        let survey =
-            survey.map_err(|stop| Failure { exit_code: FAILED, message: stop.to_string() })?;
-        text.rewind().map_err(failed)?;
-        hints.scale = survey.scale;
-        let sheet = sheet.map(|name| format!("the sheet {name:?}"));
-        tell(&format!(
-            "read as {}",
-            survey.reading.replacen("TSV", sheet.as_deref().unwrap_or("TSV"), 1)
-        ));
-        Ok(Self { text, hints, survey, version })
+        let survey = survey.map_err(|stop| reading_failure(&stop))?;
+        file.rewind().map_err(failed)?;
+        tell(&format!("read as {}", survey.reading));
+        Ok(Self { survey, file, stamp, head, sheet, hints })
     }
 
-    /// Shows what an import would submit.
-    pub(super) fn print_preview(&self, name: &Path) {
-        let Survey { first_rows, first_refused, rows, refused, .. } = &self.survey;
-        let first = first_rows.iter();
-        let first =
-            first.map(|it| vec![it.line.to_string(), it.player.clone(), it.score.to_string()]);
-        print_line(&format_table(&["LINE", "PLAYER", "SCORE"], &first.collect::<Vec<_>>()));
-        print_line(&format!(
-            "{}: {rows} to submit, {refused} refused; nothing was written",
-            name.display()
-        ));
-        if let Some(row) = first_refused {
-            tell(&format!("the first refused row is in line {}: {}", row.line, sanitize(&row.why)));
+    /// The rows that were surveyed, and a bar that follows them.
+    pub(super) fn rows(&self) -> Result<(Reader<impl io::Read>, ProgressBar), Failure> {
+        let bar = progress::byte_progress_bar("importing", Some(self.stamp.0));
+        let input =
+            self.sheet.clone().map_or_else(|| Input::Text(bar.wrap_read(&self.file)), Input::Sheet);
+        Ok((self.survey.reread(input).map_err(|stop| reading_failure(&stop))?, bar))
+    }
+
+    /// Fails if the file may have rows that were not surveyed.
+    pub(super) fn check_unchanged(&self) -> Result<(), Failure> {
+        if self.sheet.is_some() || stamp(&self.file).is_ok_and(|stamp| stamp == self.stamp) {
+            return Ok(());
+        }
+        let message = "the file has changed during the import: import a copy that nobody writes to";
+        Err(Failure { exit_code: FAILED, message: message.to_owned() })
+    }
+
+    /// The hash of the content, which is a part of the idempotency keys.
+    pub(super) fn hash(&self) -> io::Result<String> {
+        if let Some(sheet) = &self.sheet {
+            return Ok(format!("{:032x}", xxh3_128(&sheet.fingerprint(self.mark()))));
+        }
+        let (mut file, mut hash, mut piece) = (&self.file, Xxh3::new(), vec![0; 256 << 10]);
+        loop {
+            match file.read(&mut piece)? {
+                0 => return file.rewind().map(|()| format!("{:032x}", hash.digest128())),
+                read => hash.update(&piece[..read]),
+            }
         }
     }
+
+    /// A sheet with fractions has another hash under the other `--decimal-mark`.
+    pub(super) fn hash_with_other_mark(&self) -> Option<String> {
+        let sheet = self.sheet.as_ref()?;
+        let [point, comma] =
+            [DecimalMark::Point, DecimalMark::Comma].map(|it| xxh3_128(&sheet.fingerprint(it)));
+        let other = if self.mark() == DecimalMark::Point { comma } else { point };
+        (point != comma).then(|| format!("{other:032x}"))
+    }
+
+    /// The first rows as release 0.1.1 may have read them: with these options, or with fewer.
+    pub(super) fn older_readings(&self) -> impl Iterator<Item = impl Iterator<Item = Row>> {
+        let text: Arc<[u8]> = self
+            .sheet
+            .as_ref()
+            .map_or_else(|| self.head.clone(), |it| it.fingerprint(self.mark()))
+            .into();
+        let same = Hints { scale: self.survey.scale, ..self.hints.clone() };
+        let guessed = Hints { player_column: None, score_column: None, ..same.clone() };
+        let whole = Hints { scale: None, decimal_mark: Some(DecimalMark::Point), ..same.clone() };
+        let open = move |(hints, totals)| {
+            Reader::cell_by_cell(Cursor::new(text.clone()), hints, totals).ok()
+        };
+        let with_totals = |it: Hints| [(it.clone(), Inclusion::Keep), (it, Inclusion::Skip)];
+        [whole, guessed, same]
+            .into_iter()
+            .flat_map(with_totals)
+            .filter_map(open)
+            .map(Iterator::flatten)
+    }
+
+    fn mark(&self) -> DecimalMark {
+        self.hints.decimal_mark.unwrap_or(DecimalMark::Point)
+    }
+}
+
+pub(super) fn reading_failure(stop: &RowError) -> Failure {
+    Failure { exit_code: FAILED, message: stop.to_string() }
+}
+
+fn stamp(file: &File) -> io::Result<(u64, SystemTime)> {
+    file.metadata().and_then(|it| Ok((it.len(), it.modified()?)))
 }
 
 /// The file, or a copy of it if it can be read only once.
@@ -179,8 +235,15 @@ fn open_seekable(path: &Path) -> io::Result<File> {
         }
         Box::new(file)
     };
-    let mut copy = tempfile::tempfile()?;
-    if io::copy(&mut pipe.take(PIPED_BYTES_MAX + 1), &mut copy)? > PIPED_BYTES_MAX {
+    let advise = |error: io::Error| {
+        let advice = "Piped input is kept in a temporary file: set TMPDIR to a writable directory";
+        io::Error::other(format!("{error}. {advice} with enough room"))
+    };
+    // A container with a read-only root still has shared memory.
+    let copy =
+        tempfile::tempfile().or_else(|error| tempfile::tempfile_in("/dev/shm").or(Err(error)));
+    let mut copy = copy.map_err(advise)?;
+    if io::copy(&mut pipe.take(PIPED_BYTES_MAX + 1), &mut copy).map_err(advise)? > PIPED_BYTES_MAX {
         let why = format!("it has more than {} GiB: save it as a file", PIPED_BYTES_MAX >> 30);
         return Err(io::Error::other(why));
     }

@@ -1,0 +1,64 @@
+//! Times of three or four parts, whose separators need not tell their units: `1:23:45`, `1.23.456`.
+
+/// The parts of such a time, as digits.
+#[derive(Clone, Copy)]
+pub(crate) struct Clock<'a> {
+    hours: Option<&'a str>,
+    pub first: &'a str,
+    pub second: &'a str,
+    pub last: &'a str,
+    pub is_dotted: bool,
+    /// The last part has two digits, and no separator of its own: seconds, or hundredths.
+    pub is_ambiguous: bool,
+}
+
+impl<'a> Clock<'a> {
+    pub(crate) fn parse(text: &'a str) -> Option<Self> {
+        if text.len() > 20 || !text.starts_with(|c: char| c.is_ascii_digit()) {
+            return None;
+        }
+        let runs = |of_digits: bool| {
+            text.split(move |c: char| c.is_ascii_digit() != of_digits).filter(|it| !it.is_empty())
+        };
+        let is_uniform = match *runs(false).collect::<Vec<_>>() {
+            [":", ":"] | [".", "."] => true,
+            [".", ","]
+            | ["'" | "’" | "′", "\"" | "''" | "”" | "″" | "." | ","]
+            | [":", ":", ":"]
+            | [".", ".", "," | "."] => false,
+            _ => return None,
+        };
+        let (hours, first, second, last) = match *runs(true).collect::<Vec<_>>() {
+            [first, second, last] => (None, first, second, last),
+            [hours, first, second, last] if is_sexagesimal(first) => {
+                (Some(hours), first, second, last)
+            }
+            _ => return None,
+        };
+        let (is_dotted, is_ambiguous) = (!text.contains(':'), is_uniform && last.len() == 2);
+        (is_sexagesimal(second) && last.len() <= 3 && text.ends_with(last)).then_some(Self {
+            hours,
+            first,
+            second,
+            last,
+            is_dotted,
+            is_ambiguous,
+        })
+    }
+
+    /// The usual spelling if the last part is seconds.
+    pub(crate) fn with_seconds_last(self) -> String {
+        format!("{}:{}:{}", self.first, self.second, self.last)
+    }
+
+    /// The usual spelling if the last part is a fraction.
+    pub(crate) fn with_fraction_last(self) -> String {
+        let hours = self.hours.map(|hours| format!("{hours}:")).unwrap_or_default();
+        format!("{hours}{}:{}.{}", self.first, self.second, self.last)
+    }
+}
+
+/// Whether a text is `00` to `59`.
+pub(crate) fn is_sexagesimal(text: &str) -> bool {
+    matches!(text.as_bytes(), [b'0'..=b'5', b'0'..=b'9'])
+}

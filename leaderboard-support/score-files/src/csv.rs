@@ -1,0 +1,117 @@
+//! Records with a separator between their cells, as spreadsheets save them.
+
+use std::io::Read;
+
+use super::record::{Cell, Kind, LOOK_AT, Record};
+use super::text::{ITEM_BYTES_MAX, TextReader, decode_utf8};
+use super::{Format, Hints, RowError, fatal_error};
+
+pub(crate) fn format_name(separator: u8) -> String {
+    match separator {
+        b',' => "CSV".to_owned(),
+        b'\t' => "TSV".to_owned(),
+        other => format!("CSV with {:?}", char::from(other)),
+    }
+}
+
+/// The first records for each separator that the file may have.
+pub(crate) fn separator_candidates(head: &[u8], hints: &Hints) -> Vec<(u8, Vec<Record>)> {
+    let separators = match declared_separator(head) {
+        _ if hints.separator.is_some() => {
+            let given = hints.separator.iter().flat_map(|it| it.text().bytes());
+            given.filter(|byte| b",;\t|".contains(byte)).collect()
+        }
+        Some(separator) => vec![separator],
+        None if hints.format == Some(Format::Tsv) => vec![b'\t'],
+        None => vec![b',', b';', b'\t', b'|'],
+    };
+    let records = |separator| (separator, first_records(head, separator));
+    let mut candidates: Vec<_> = separators.into_iter().map(records).collect();
+    // Those that split most lines come first, a comma after them: it may be in names or numbers.
+    let splits_most = |records: &[Record]| {
+        2 * records.iter().filter(|it| it.cells.len() > 1).count() > records.len()
+    };
+    candidates.sort_by_key(|(separator, records)| *separator == b',' || !splits_most(records));
+    candidates
+}
+
+/// The separator in a first line `sep=;`, which Excel writes and reads.
+fn declared_separator(head: &[u8]) -> Option<u8> {
+    let (begin, rest) = head.split_at_checked(4)?;
+    let separator = rest.first().filter(|byte| b",;\t|: ".contains(byte));
+    separator.filter(|_| begin.eq_ignore_ascii_case(b"sep=")).copied()
+}
+
+/// The first records that are not blank.
+fn first_records(head: &[u8], separator: u8) -> Vec<Record> {
+    let Ok(mut text) = TextReader::open(head, Some("utf-8")) else { return Vec::new() };
+    // The last record may be cut off, and what cannot be read is told later.
+    let records = std::iter::from_fn(|| next_record(&mut text, separator).ok()?);
+    records.filter(|record| !record.is_blank()).take(LOOK_AT).collect()
+}
+
+/// Reads the cells of a record, which may have line breaks in quotes.
+pub(crate) fn next_record<R: Read>(
+    text: &mut TextReader<R>,
+    separator: u8,
+) -> Result<Option<Record>, RowError> {
+    if text.line_number() == 1 && declared_separator(text.buffered()).is_some() {
+        text.next_line()?;
+    }
+    let line = text.line_number();
+    if text.peek()?.is_none() {
+        return Ok(None);
+    }
+    let mut cells = Vec::new();
+    let mut bytes = Vec::new();
+    let mut left = ITEM_BYTES_MAX;
+    // Whether the cell has quotes, whether they are open, and where they were closed.
+    let (mut is_quoted, mut is_open, mut closed) = (false, false, 0);
+    // Whether the cell has only spaces so far, so that a quote may still open it.
+    let mut may_open = true;
+    loop {
+        let next = text.next_byte()?;
+        left -= 1;
+        if left == 0 || next.is_none() && is_open {
+            let why =
+                if is_open { "a quotation mark in it is not closed" } else { "it is too long" };
+            return fatal_error(line, why);
+        }
+        match next {
+            Some(b'"') if is_open => match text.peek()? {
+                Some(b'"') => bytes.extend(text.next_byte()?),
+                _ => (is_open, closed) = (false, bytes.len()),
+            },
+            Some(byte) if is_open => bytes.push(byte),
+            Some(b'"') if may_open => {
+                bytes.clear();
+                (is_quoted, is_open, may_open) = (true, true, false);
+            }
+            Some(byte) if byte != separator && byte != b'\n' && byte != b'\r' => {
+                may_open &= byte == b' ';
+                bytes.push(byte);
+            }
+            end => {
+                // The closing quote may be between the bytes of a character.
+                let after = if is_quoted { bytes.split_off(closed) } else { Vec::new() };
+                let (cell, after) =
+                    (decode_utf8(line, std::mem::take(&mut bytes))?, decode_utf8(line, after)?);
+                // Spaces count in quotes only.
+                let cell = match is_quoted {
+                    true => cell + after.trim_end(),
+                    // Some programs fill cells up with NUL.
+                    false => cell.trim_matches(|c: char| c.is_whitespace() || c == '\0').to_owned(),
+                };
+                let kind = if is_quoted { Kind::Quoted } else { Kind::Text };
+                cells.push(Cell { text: cell, kind, is_aggregate: false });
+                (is_quoted, may_open) = (false, true);
+                if end == Some(b'\r') && text.peek()? == Some(b'\n') {
+                    text.next_byte()?;
+                }
+                if end != Some(separator) {
+                    return Ok(Some(Record { line, cells, ..Record::default() }));
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! The headings that say what a column has.
+
+/// The field that has the key of a row in a JSON object.
+pub(crate) const KEY: &str = "key";
+
+/// Names of the column with the player, the clearest first, without spaces and signs. A column of
+/// a later group counts only if there is none of an earlier one.
+pub(crate) const PLAYER: [&[&str]; 5] = [
+    &["player"],
+    &[
+        "name",
+        "playername",
+        "username",
+        "user",
+        "nickname",
+        "nick",
+        "displayname",
+        "gamertag",
+        "member",
+        "handle",
+        "alias",
+        "login",
+        "account",
+        "participant",
+        "spieler",
+        "spielername",
+        "benutzer",
+        "benutzername",
+        "joueur",
+        "pseudo",
+        "nom",
+        "jugador",
+        "nombre",
+        "usuario",
+        "jogador",
+        "nome",
+        "giocatore",
+        "gracz",
+        "игрок",
+        "имя",
+        "プレイヤー",
+        "名前",
+        "玩家",
+        "플레이어",
+    ],
+    &["team"],
+    &["playerid", "userid", "playfabid", "steamid", "memberid", "accountid", "id", "uuid", "email"],
+    &[KEY],
+];
+
+/// From this group on, a name is weak: a column of an unknown name could be meant as well.
+pub(crate) const WEAK: usize = 2;
+
+/// From this group of [`PLAYER`] on, a column tells players of one name apart.
+pub(crate) const IDS: usize = 3;
+
+/// Names of columns that have neither the player nor the score.
+pub(crate) const NEITHER: [&str; 12] = [
+    "rank",
+    "pos",
+    "position",
+    "place",
+    "no",
+    "nr",
+    "platz",
+    "rang",
+    "date",
+    "timestamp",
+    "country",
+    "metadata",
+];
+
+/// Names of the column with the score.
+pub(crate) const SCORE: [&[&str]; 3] = [
+    &["score"],
+    &[
+        "scores",
+        "points",
+        "point",
+        "pts",
+        "highscore",
+        "highscores",
+        "statvalue",
+        "bestscore",
+        "totalscore",
+        "totalpoints",
+        "punkte",
+        "punktzahl",
+        "punktestand",
+        "puntos",
+        "puntaje",
+        "puntuación",
+        "pontos",
+        "pontuação",
+        "punti",
+        "punteggio",
+        "wynik",
+        "очки",
+        "счёт",
+        "スコア",
+        "得点",
+        "分数",
+        "점수",
+    ],
+    &["total", "value", "result", "votes", "rating", "xp", "time", "amount", "wins"],
+];
+
+/// Whether a text is clearly the name of a column with players.
+pub(crate) fn is_player_name(text: &str) -> bool {
+    let name = normalize_name(text);
+    PLAYER[..WEAK].iter().any(|group| group.contains(&&*name))
+}
+
+/// Whether a text is the name of a column with numbers that are no scores.
+pub(crate) fn is_rank_or_id(text: &str) -> bool {
+    let name = normalize_name(text);
+    text == "#" || NEITHER.contains(&&*name) || PLAYER[IDS].contains(&&*name)
+}
+
+/// Whether a text is the name of a column.
+pub(crate) fn is_known_column(text: &str) -> bool {
+    let name = normalize_name(text);
+    PLAYER.iter().chain(&SCORE).any(|group| group.contains(&&*name))
+}
+
+/// The letters and digits of a name.
+pub(crate) fn normalize_name(name: &str) -> String {
+    name.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
+}
+
+/// Whether a text may be the name of a column with players, also with their ids.
+pub(crate) fn may_name_players(text: &str) -> bool {
+    let name = normalize_name(text);
+    PLAYER.iter().any(|group| group.contains(&&*name))
+}
+
+pub(crate) fn normalize_names(names: &[String]) -> Vec<String> {
+    names.iter().map(|name| normalize_name(name)).collect()
+}

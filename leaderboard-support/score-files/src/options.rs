@@ -1,0 +1,65 @@
+//! The answers to the questions that a file can raise.
+
+use clap::ValueEnum;
+
+use super::Hints;
+
+/// How to read a file. Where an option is `None`, the file decides, or the reader asks.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Options {
+    pub hints: Hints,
+    /// Round scores to the scale, halves away from zero.
+    pub round: bool,
+    pub times: Option<Times>,
+    pub gaps: Option<Gaps>,
+    /// Rows that sum up other rows.
+    pub totals: Option<Inclusion>,
+    /// Hidden rows and columns of a sheet.
+    pub hidden: Option<Inclusion>,
+    /// The number of lines above the first row of a table.
+    pub header_lines: Option<u64>,
+    pub(crate) has_one_header_row: bool,
+}
+
+impl From<Hints> for Options {
+    fn from(hints: Hints) -> Self {
+        Self { hints, ..Self::default() }
+    }
+}
+
+/// The units of the parts of a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[non_exhaustive]
+pub enum Times {
+    /// 1:23:45 has hours, minutes and seconds; 23:45 has no hours
+    #[value(name = "h:m:s")]
+    HoursMinutesSeconds,
+    /// 1:23 has hours and minutes
+    #[value(name = "h:m")]
+    HoursMinutes,
+    /// 18:42 has minutes and seconds, even if a spreadsheet has made it 18:42:00
+    #[value(name = "m:s")]
+    MinutesSeconds,
+    /// 1:23:45 has minutes, seconds and a fraction
+    #[value(name = "m:s:f")]
+    MinutesSecondsFraction,
+}
+
+/// The meaning of a score such as `+4.2`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[non_exhaustive]
+pub enum Gaps {
+    /// Add it to the nearest score above that has no plus sign
+    Add,
+    /// It is a score
+    Keep,
+}
+
+/// Whether a part of a file is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[non_exhaustive]
+pub enum Inclusion {
+    Skip,
+    Keep,
+}

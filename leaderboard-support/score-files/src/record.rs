@@ -1,0 +1,76 @@
+//! A row of a table before its columns are chosen, with all that the file knows about its cells.
+
+use super::number::is_number;
+
+/// How many records are looked at to find the header and the separator.
+pub(crate) const LOOK_AT: usize = 50;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Record {
+    pub line: u64,
+    pub cells: Vec<Cell>,
+    pub is_hidden: bool,
+    /// It stands for a header of several rows.
+    pub is_joined: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Cell {
+    pub text: String,
+    pub kind: Kind,
+    /// A formula over its own column, or a cell in the totals row of a table.
+    pub is_aggregate: bool,
+}
+
+/// The type of a cell. CSV has only the first two.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Kind {
+    #[default]
+    Text,
+    Quoted,
+    /// The text has a decimal point, if any. As a name it may differ: `0007`.
+    Number {
+        as_name: Option<Box<str>>,
+    },
+    /// The text is `h:mm:ss`, perhaps with a fraction.
+    Time,
+    /// A time whose format shows no seconds.
+    HoursAndMinutes,
+    /// A date, a truth value or an error: neither a name nor a score.
+    Other,
+    /// A formula without a result.
+    Uncalculated,
+    /// An empty cell that is merged with this cell above it.
+    Merged(Box<Cell>),
+}
+
+impl Record {
+    pub(crate) fn text(&self, at: usize) -> &str {
+        self.cells.get(at).map_or("", |cell| &cell.text)
+    }
+
+    pub(crate) fn texts(&self) -> Vec<String> {
+        self.cells.iter().map(|cell| cell.text.clone()).collect()
+    }
+
+    pub(crate) fn filled(&self) -> usize {
+        self.cells.iter().filter(|cell| !cell.text.is_empty()).count()
+    }
+
+    /// Whether there is nothing in it but lines, as of a Markdown table.
+    pub(crate) fn is_blank(&self) -> bool {
+        self.cells.iter().all(|cell| cell.text.chars().all(|c| "-:=`".contains(c)))
+    }
+
+    pub(crate) fn has_number(&self, at: usize) -> bool {
+        is_number(self.text(at))
+    }
+
+    pub(crate) fn has_word(&self, at: usize) -> bool {
+        self.text(at).contains(char::is_alphabetic) && !self.has_number(at)
+    }
+
+    pub(crate) fn has_numbers(&self) -> bool {
+        (0..self.cells.len()).any(|at| self.has_number(at))
+    }
+}

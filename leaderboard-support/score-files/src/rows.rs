@@ -1,0 +1,197 @@
+//! Which format a file has, and the cells of its rows, before they are interpreted.
+
+use std::io::{Read, Seek};
+use std::sync::Arc;
+
+use super::columns::Columns;
+use super::header::{Header, heading, join_header_rows};
+use super::json::{self, Json};
+use super::lines::Lines;
+use super::options::{Inclusion, Options};
+use super::record::Record;
+use super::redis::RedisLayout;
+use super::table::Table;
+use super::text::TextReader;
+use super::workbook::Sheet;
+use super::{Cells, Format, RowError, csv, fatal_error, quoted};
+
+const NO_COLUMNS: &str = "no columns with players and scores are found: choose them, as in \
+                          --player-column 1 --score-column 2";
+
+/// What scores are read from.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Input<R> {
+    Text(R),
+    Sheet(Arc<Sheet>),
+}
+
+#[allow(clippy::large_enum_variant, reason = "there is one for each file")]
+pub(crate) enum Rows<R> {
+    Text(TextReader<R>, Layout),
+    /// With the position of the next cell.
+    Sheet(Arc<Sheet>, usize, Table),
+}
+
+pub(crate) enum Layout {
+    /// With its separator.
+    Table(u8, Table),
+    Json(Json),
+    Redis(RedisLayout),
+    Lines(Lines),
+}
+
+impl<R: Read + Seek> Rows<R> {
+    pub(crate) fn open(input: Input<R>, options: &Options) -> Result<Self, RowError> {
+        let hints = &options.hints;
+        let mut text = match input {
+            Input::Text(from) => TextReader::open(from, hints.encoding.as_deref())?,
+            Input::Sheet(sheet) => {
+                return detect_in_sheet(&sheet, options).map(|table| Self::Sheet(sheet, 0, table));
+            }
+        };
+        if json::detect(text.buffered(), hints) {
+            let json = Json::open(&mut text, hints)?;
+            return Ok(Self::Text(text.rewind(hints.encoding.as_deref())?, Layout::Json(json)));
+        }
+        detect_in_text(text.buffered(), options).map(|layout| Self::Text(text, layout))
+    }
+}
+
+impl<R> Rows<R> {
+    pub(crate) fn next_row(&mut self, options: &Options) -> Result<Option<Cells>, RowError>
+    where
+        R: Read,
+    {
+        match self {
+            Self::Sheet(sheet, at, table) => {
+                let mut records = sheet.records_from(at);
+                table.next_row(|| Ok(records.next()), options)
+            }
+            Self::Text(text, Layout::Table(separator, table)) => {
+                table.next_row(|| csv::next_record(text, *separator), options)
+            }
+            Self::Text(text, Layout::Json(json)) => json.next_row(text, &options.hints),
+            Self::Text(text, Layout::Redis(redis)) => redis.next_row(text),
+            Self::Text(text, Layout::Lines(lines)) => lines.next_row(text, &options.hints),
+        }
+    }
+
+    pub(crate) const fn header(&self) -> Option<&Header> {
+        match self {
+            Self::Sheet(.., table) | Self::Text(_, Layout::Table(_, table)) => Some(&table.header),
+            Self::Text(..) => None,
+        }
+    }
+
+    pub(crate) fn columns(&self) -> Option<&Columns> {
+        match self {
+            Self::Text(_, Layout::Json(json)) => json.columns.as_ref(),
+            _ => self.header().map(|header| &header.columns),
+        }
+    }
+
+    /// Formats for programs have no totals among their rows.
+    pub(crate) const fn may_have_totals(&self) -> bool {
+        !matches!(self, Self::Text(_, Layout::Json(_) | Layout::Redis(_)))
+    }
+
+    pub(crate) fn reading(&self) -> String {
+        match self {
+            Self::Sheet(sheet, _, table) => {
+                format!("the sheet {}{}", quoted(&sheet.name), table.reading())
+            }
+            Self::Text(_, Layout::Table(separator, table)) => {
+                csv::format_name(*separator) + &table.reading()
+            }
+            Self::Text(_, Layout::Json(json)) => json.reading(),
+            Self::Text(_, Layout::Redis(_)) => "the output of redis-cli".to_owned(),
+            Self::Text(_, Layout::Lines(lines)) => lines.reading(),
+        }
+    }
+}
+
+fn detect_in_sheet(sheet: &Sheet, options: &Options) -> Result<Table, RowError> {
+    let hints = &options.hints;
+    let detect = |hidden| {
+        let records = join_header_rows(sheet.first_records(hidden), options);
+        let header = match Header::by_names(&records, hints)? {
+            None => Header::by_content(&records, hints)?,
+            found => found,
+        };
+        header.map_or_else(|| fatal_error(1, NO_COLUMNS), |it| Table::new(it, &records, options))
+    };
+    let table = detect(Inclusion::Keep);
+    let question =
+        table.as_ref().ok().and_then(|Table { header: Header { columns, line, .. }, .. }| {
+            let choices =
+                [(columns.player, &hints.player_column), (columns.score, &hints.score_column)];
+            let (at, _) =
+                choices.iter().find(|(at, chosen)| chosen.is_none() && sheet.hides_column(*at))?;
+            let why = format!(
+                "the column {} is hidden: use --hidden skip to read only what the sheet shows, or \
+             --hidden keep to read all",
+                columns.name(*at)
+            );
+            Some(RowError::Stop { line: (*line).max(1), why })
+        });
+    match (options.hidden, question) {
+        (None, Some(question)) => Err(question),
+        (Some(Inclusion::Skip), question) if question.is_some() || table.is_err() => {
+            detect(Inclusion::Skip)
+        }
+        _ => table,
+    }
+}
+
+fn detect_in_text(head: &[u8], options: &Options) -> Result<Layout, RowError> {
+    if head.trim_ascii().is_empty() {
+        return fatal_error(1, "the file is empty");
+    }
+    let hints = &options.hints;
+    let is_open = |formats: &[Format]| hints.format.is_none_or(|it| formats.contains(&it));
+    let redis = RedisLayout::detect(head, hints.format == Some(Format::Redis))
+        .filter(|_| is_open(&[Format::Redis]) && hints.separator.is_none());
+    let may_be_table = is_open(&[Format::Csv, Format::Tsv]) && redis != Some(RedisLayout::Terminal);
+    let splits = if may_be_table { csv::separator_candidates(head, hints) } else { Vec::new() };
+    let splits: Vec<_> =
+        splits.into_iter().map(|(it, records)| (it, join_header_rows(records, options))).collect();
+    let table = |(separator, records): &(u8, Vec<Record>), header: Result<Header, RowError>| {
+        Ok(Layout::Table(*separator, Table::new(header?, records, options)?))
+    };
+    let named =
+        splits.iter().filter_map(|it| Some((it, Header::by_names(&it.1, hints).transpose()?)));
+    if let Some((split, header)) = named.min_by_key(|(_, header)| header.is_err()) {
+        return table(split, header);
+    }
+    if let Some(redis) = redis {
+        if hints.format.is_none() && redis.has_only_numbers(head) {
+            let why = "there are scores without names; if the lines are numeric ids and scores \
+                       by turns, as from `withscores`, use --format redis";
+            return fatal_error(1, why);
+        }
+        return Ok(Layout::Redis(redis));
+    }
+    let found =
+        splits.iter().find_map(|it| Some((it, Header::by_content(&it.1, hints).transpose()?)));
+    match (found, &*Lines::candidates(head, hints)) {
+        // Only a comma also occurs within the scores of plain lines.
+        (Some((split, header)), lines)
+            if lines.is_empty() || split.0 != b',' || heading(&split.1).is_some() =>
+        {
+            table(split, header)
+        }
+        (None, [lines]) => Ok(Layout::Lines(*lines)),
+        (None, []) => fatal_error(1, format!("{NO_COLUMNS}, or the format, as in --format csv")),
+        (found, lines) => {
+            let mut options: Vec<_> = lines.iter().rev().map(|it| it.option(head)).collect();
+            options.extend(found.map(|_| "--separator comma".into()));
+            let why = format!(
+                "the lines can be split in more than one way: name what is between player and \
+                 score, as in {}",
+                options.join(" or ")
+            );
+            fatal_error(1, why)
+        }
+    }
+}

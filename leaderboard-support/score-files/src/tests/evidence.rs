@@ -1,0 +1,153 @@
+//! Files whose reading depends on whole columns, on their structure, or on typed cells.
+
+use super::*;
+
+/// A file, options, a part of the question, the answer, and the rows. Without a question, the file
+/// needs no answer.
+type Case<'a> = [&'a str; 5];
+
+#[track_caller]
+fn check(cases: &[Case<'_>], read: impl Fn(&str, &str) -> Result<String, String>) {
+    let mut wrong = Vec::new();
+    for [file, given, asked, answer, rows] in cases {
+        let (first, second) = (read(file, given), read(file, &format!("{given} {answer}")));
+        let asks = asked.is_empty() || first.as_ref().is_err_and(|it| it.contains(asked));
+        if !asks || second.as_deref() != Ok(rows) {
+            wrong.push(format!("{file}: {first:?}, {second:?}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+/// Reads scores such as `1 2` as a column, and returns them in that form.
+fn column(scores: &str, words: &str) -> Result<String, String> {
+    let rows: String = scores.split(' ').map(|score| format!("p,\"{score}\"\n")).collect();
+    outcome(&format!("Name,Score\n{rows}"), words).map(|rows| rows.replace("p=", ""))
+}
+
+#[rustfmt::skip]
+const NOTATIONS: &[Case<'_>] = &[
+    ["41:12.300 +4.2 +1:02.500", "board=1000", "--gaps add", "gaps=add", "2472300 2476500 2534800"],
+    ["1:00 +2s DNF 2:00 +3", "board=1", "--gaps add", "gaps=add", "60 62 !4 120 123"],
+    ["9.58 +0.13", "board=100", "--gaps keep", "gaps=keep", "958 13"],
+    ["-3 E +2", "", "", "", "-3 0 2"],
+    ["3 E", "", "", "", "3 !3"],
+    ["1.23.456 1.02.003 59.123", "board=1000", "", "", "83456 62003 59123"],
+    ["1:23:456 1'02.003", "board=1000", "", "", "83456 62003"],
+    ["01:23:45 01:21:88", "board=1000", "--times m:s:f", "times=m:s:f", "83450 81880"],
+    ["01:23:45 01:21:88", "board=1", "--times h:m:s", "times=h:m:s", "5025 !3"],
+    ["58.12 1.02.03", "board=1", "--times h:m:s", "times=h:m:s", "3492 3723"],
+    ["18:42:00 1:02:00 1:02:03", "board=1", "--times m:s ", "times=m:s", "1122 3720 3723"],
+    ["59:10 2:59:59 3:05:00", "board=1", "", "", "3550 10799 11100"],
+    ["1:23", "board=1 times=h:m", "", "", "4980"],
+    ["12,444 13 9,125", "board=1000", "--decimal-mark ,", "mark=,", "12444 13000 9125"],
+    ["12,444 13 9,125", "", "--decimal-mark .", "mark=.", "12444 13 9125"],
+    ["12,444 1,250,000", "", "", "", "12444 1250000"],
+    ["12,444 13,5", "board=1000", "", "", "12444 13500"],
+    ["1,234 1,5 2.5", "board=1000", "--decimal-mark", "mark=,", "1234 1500 !4"],
+    ["6½ 6 ½", "board=10", "", "", "65 60 5"],
+    ["69 70.099999999999994 71.254999999999995", "board=1000", "", "", "69000 70100 71255"],
+    ["0.30000000000000004 0.099999999999999992", "scale=10", "", "", "3 1"],
+    ["33.333333333333336 -0.005 0.0009", "board=100", "--round", "round=1", "3333 -1 0"],
+    ["1234567890123456.5", "", "--round", "round=1", "1234567890123457"],
+];
+
+#[test]
+fn column_has_one_notation_or_asks() {
+    check(NOTATIONS, column);
+}
+
+#[rustfmt::skip]
+const TOTALS: &[Case<'_>] = &[
+    ["41 37 12 90", "", "--totals skip", "totals=skip", "41 37 12"],
+    ["41 37 12 90", "", "--totals keep", "totals=keep", "41 37 12 90"],
+    ["10 20 30 60", "", "--totals", "totals=skip", "10 20 30"],
+    ["90 41 37 12", "", "--totals", "totals=skip", "41 37 12"],
+    ["41 37 12 30", "", "--totals", "totals=skip", "41 37 12"],
+    ["41 12 37 90 30", "", "--totals", "totals=skip", "41 12 37"],
+    ["10 20 30 5 10 15 45", "", "--totals", "totals=skip", "10 20 5 10"],
+    ["41 37 78 12 168", "", "--totals", "totals=skip", "41 37 78 12"],
+];
+
+#[test]
+fn row_that_sums_up_others_is_a_question() {
+    check(TOTALS, column);
+}
+
+#[test]
+fn sum_by_chance_is_no_question() {
+    for scores in [
+        "41 37 78",
+        "78 41 37",
+        "100 50 30 20",
+        "1 2 3 6",
+        "0 0 0 0",
+        "5 5 10 10 10",
+        "5 0 0 5",
+        "7 7 7 7",
+        "10 20 30 20",
+    ] {
+        assert_eq!(column(scores, "").as_deref(), Ok(scores));
+    }
+    for export in ["a,12\nb,37\nc,41\nd,90", "\"Total\",90\nc,41\nb,37\na,12"] {
+        assert!(!outcome(&format!("player,score\n{export}"), "").unwrap().contains('!'));
+    }
+}
+
+#[test]
+fn total_in_list_of_refused_rows_counts_only_without_its_reason() {
+    let list =
+        format!("{}5,\"{}\",Ergebnis,90,\n6,,Summer,9,\n", bad_rows_header(None), totals::TOTAL);
+    assert_eq!(outcome(&list, "").unwrap(), "!2 Summer=9");
+}
+
+#[rustfmt::skip]
+const STRUCTURES: &[Case<'_>] = &[
+    ["#;Name;Punkte\n1;a;20\n2;b;10\n;合計;30", "", "--totals", "totals=skip", "a=20 b=10"],
+    ["Name;Vorname;Punkte\nBerg;Ada;4\nBerg;Bo;3", "", "\"Vorname+Name\"", "player=Vorname+Name", "Ada Berg=4 Bo Berg=3"],
+    ["Фамилия;Имя;Очки\nБерг;Ада;4\nЛинд;Ада;3", "", "column \"Имя\"", "player=Имя", "Ада=4 Ада=3"],
+    ["First,Last,Score\nAda,Berg,4", "", "\"First+Last\"", "player=First+Last", "Ada Berg=4"],
+    ["Ada,Berg,12\nBo,,3", "", "column 1+2", "player=1+2", "Ada Berg=12 Bo=3"],
+    ["A,B,A+B,Score\nx,y,z,4", "player=A+B", "", "", "z=4"],
+    [r#"[{"a":"Ada","b":{"c":"Berg"},"score":4}]"#, "player=a+b.c", "", "", "Ada Berg=4"],
+    ["Name,Track,Score\nAda,Spa,4\nAda,Monza,3\nBo,Spa,2", "", "", "", "Ada=4 Ada=3 Bo=2"],
+    ["Name,Day,Score\nAda,May 1,4\nAda,May 2,3", "", "", "", "Ada=4 Ada=3"],
+    ["Name,Score\n#N/A,4\n#1,3", "", "", "", "!2 #1=3"],
+    ["Name;Punkte;;\n;1;2;Gesamt\na;1;3;4\nb;2;1;3", "", "column \"Gesamt\"", "score=Gesamt", "a=4 b=3"],
+    ["Name,Points,Points\n,Out,In\na,1,3", "", "column \"In\"", "score=In", "a=3"],
+    ["Cup,Monday,\nName,Points,Wins\na,4,1", "", "", "", "a=4"],
+    ["Name,Points,\na,DNF,ill\nb,4,", "", "", "", "!2 b=4"],
+    ["Hole,Out\nLast Name,70\nBerg,72", "player=1 score=2", "--header-lines 2", "header=2", "Berg=72"],
+    ["Cup\nPlatz;Name;Zeit\n1;a;1:23,45\n2;b;1:24,00", "board=100", "", "", "a=8345 b=8400"],
+    ["Sija,Nimi,Ikä,Aika\n1,a,30,1:23\n2,b,41,1:24", "board=1", "column \"Aika\"", "score=Aika", "a=83 b=84"],
+    ["Track,No,Driver,Team,Points\nSpa,1,Ada,Red,25", "", "column \"Driver\"", "player=Driver", "Ada=25"],
+    ["Name,Points,Points,Gesamt\na,1,3,4", "", "column \"Gesamt\"", "score=Gesamt", "a=4"],
+];
+
+#[test]
+fn table_structure_decides_or_question_offers_right_answer() {
+    check(STRUCTURES, outcome);
+}
+
+#[rustfmt::skip]
+const WORKBOOKS: &[Case<'_>] = &[
+    ["averages", "board=100", "--round", "round=1", "ada=3333 bo=2050"],
+    ["hidden-row", "", "--hidden skip", "hidden=skip", "ada=41 bo=37"],
+    ["hidden-row", "", "--hidden keep", "hidden=keep", "ada=41 test=9999 bo=37"],
+    ["formulas", "", "never calculated", "score=2", "ada=20 bo=30"],
+    ["names-that-are-no-text", "", "", "", "ann=10 !3 !4 !5 !6 !7 !8"],
+    ["padded-ids", "", "", "", "0007=41 0123=37"],
+    ["table-total", "", "", "", "ada=41 bo=37 cy=12 !5"],
+    ["two-row-header", "", "--score-column \"Total\"", "score=Total", "ada=41 bo=37"],
+    ["typed-times", "board=1", "--times m:s ", "times=m:s", "ada=1122 bo=3335 cy=3723"],
+];
+
+/// The files are from openpyxl, XlsxWriter and LibreOffice.
+#[test]
+fn workbook_of_real_writer_is_read_right_or_asks() {
+    check(WORKBOOKS, |name, words| {
+        let path = format!("{}/src/tests/{name}.xlsx", env!("CARGO_MANIFEST_DIR"));
+        let sheet = Sheet::read(std::fs::File::open(path).unwrap(), None).unwrap();
+        outcome_of(Input::Sheet(sheet.into()), words)
+    });
+}

@@ -1,0 +1,187 @@
+//! A sheet of an Excel workbook, with typed cells.
+
+use std::collections::BTreeSet;
+use std::io::{self, Read, Seek};
+
+use calamine::{DataRef, Reader as _, SheetType, SheetVisible, Xlsx};
+
+use super::number::DecimalMark;
+use super::options::Inclusion;
+use super::record::{Cell, Kind, LOOK_AT, Record};
+
+mod cell;
+mod fingerprint;
+mod package;
+mod structure;
+#[cfg(test)]
+mod tests;
+use fingerprint::Fingerprint;
+use package::{Fault, Package, too_large};
+use structure::{COLUMNS_MAX, Position, ROWS_MAX, Structure};
+
+/// Maximum bytes of the unpacked parts of a workbook, and of the text of its sheet. Its typed cells
+/// may take three times as much.
+const UNPACKED_BYTES_MAX: usize = 256 << 20;
+const SHEETS_MAX: usize = 64;
+
+/// A sheet of an `.xlsx` workbook, in memory.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Sheet {
+    pub(crate) name: String,
+    /// In order, and without the empty ones, which may be billions.
+    cells: Vec<(Position, Cell)>,
+    structure: Structure,
+    fingerprint: Fingerprint,
+}
+
+impl Sheet {
+    /// The first bytes of a workbook, which is a zip file.
+    pub const MAGIC: [u8; 4] = *b"PK\x03\x04";
+
+    /// Reads the `wanted` sheet, or the only visible one with cells.
+    pub fn read(file: impl Read + Seek, wanted: Option<&str>) -> io::Result<Self> {
+        Self::read_within(UNPACKED_BYTES_MAX, file, wanted).map_err(io::Error::other)
+    }
+
+    /// The values as TSV, by which an import recognises the sheet. The bytes are the same in every
+    /// release, and after the workbook has been saved again.
+    pub fn fingerprint(&self, mark: DecimalMark) -> Vec<u8> {
+        self.fingerprint.text(mark)
+    }
+
+    fn read_within(
+        limit: usize,
+        mut file: impl Read + Seek,
+        wanted: Option<&str>,
+    ) -> Result<Self, Fault> {
+        Package::open(&mut file)?.check_unpacked_size(limit)?;
+        let (name, width) = choose_sheet(&mut Xlsx::new(&mut file)?, wanted)?;
+        let structure = Structure::read(&mut Package::open(&mut file)?, &name)?;
+        let mut workbook = Xlsx::new(file)?;
+        let mut reader = workbook.worksheet_cells_reader(&name)?;
+        let (mut cells, mut fingerprint) = (Vec::new(), Fingerprint::new(width, limit));
+        let (mut left, mut calculated_columns, mut zeros) =
+            (3 * limit, BTreeSet::new(), Vec::new());
+        while let Some((found, style)) = reader.next_cell_with_style_id()? {
+            let (at @ (row, column), value) = (found.get_position(), found.get_value());
+            fingerprint.add(at, value)?;
+            let mut cell = cell::typed(value, structure.format(style));
+            cell.is_aggregate = structure.is_aggregate(at);
+            match value {
+                _ if !structure.has_formula(at) => {}
+                // The search for the header is to take it for a number.
+                DataRef::Empty => (cell.text, cell.kind) = ("0".to_owned(), Kind::Uncalculated),
+                DataRef::Float(0.0) => zeros.push(cells.len()),
+                DataRef::DateTime(time) if time.as_f64() == 0.0 => zeros.push(cells.len()),
+                _ => calculated_columns.extend((!cell.is_aggregate).then_some(column)),
+            }
+            if cell.text.is_empty() {
+                continue;
+            }
+            let below = row + 1..structure.last_merged_row(at) + 1;
+            let bytes = (size_of::<(Position, Cell)>() + cell.text.len())
+                .saturating_mul(1 + 2 * below.len());
+            left = left.checked_sub(bytes).ok_or_else(|| too_large(limit))?;
+            cells.push((at, cell.clone()));
+            let merged = || Cell { kind: Kind::Merged(Box::new(cell.clone())), ..Cell::default() };
+            cells.extend(below.map(|row| ((row, column), merged())));
+        }
+        // A library that cannot calculate stores 0 for each formula, and asks for a calculation.
+        for at in zeros.into_iter().filter(|_| structure.needs_calculation) {
+            let ((_, column), cell) = &mut cells[at];
+            if !calculated_columns.contains(column) {
+                cell.kind = Kind::Uncalculated;
+            }
+        }
+        cells.sort_by_key(|(at, _)| *at);
+        cells.dedup_by_key(|(at, _)| *at);
+        // A record has all cells up to its last one.
+        let rows = cells.chunk_by(|(one, _), (next, _)| one.0 == next.0).filter_map(<[_]>::last);
+        if rows.map(|((_, column), _)| u64::from(*column)).sum::<u64>() > limit as u64 {
+            return Err(too_large(limit));
+        }
+        Ok(Self { name, cells, structure, fingerprint })
+    }
+
+    pub(crate) fn hides_column(&self, at: usize) -> bool {
+        self.structure.hidden_columns.get(at) == Some(&true)
+    }
+
+    /// The first records, all as wide as the sheet, so that a note beside the table is no cell too many.
+    pub(crate) fn first_records(&self, hidden_columns: Inclusion) -> Vec<Record> {
+        let width = self.cells.iter().map(|((_, column), _)| *column as usize + 1).max();
+        let mut records: Vec<_> =
+            self.records_from(&mut 0).filter(|it| !it.is_blank()).take(LOOK_AT).collect();
+        for record in &mut records {
+            record.cells.resize(width.unwrap_or_default(), Cell::default());
+            for (at, cell) in record.cells.iter_mut().enumerate() {
+                if hidden_columns == Inclusion::Skip && self.hides_column(at) {
+                    *cell = Cell::default();
+                }
+            }
+        }
+        records
+    }
+
+    /// The records from the cell `next` on, which moves along. One blank record stands for a gap.
+    pub(crate) fn records_from(&self, next: &mut usize) -> impl Iterator<Item = Record> {
+        let mut expected = next.checked_sub(1).map_or(0, |last| self.cells[last].0.0 + 1);
+        std::iter::from_fn(move || {
+            let ((row, _), _) = *self.cells.get(*next)?;
+            if std::mem::replace(&mut expected, row) < row {
+                return Some(Record { line: row.into(), ..Record::default() });
+            }
+            expected += 1;
+            let mut cells = Vec::new();
+            for ((_, column), cell) in self.cells[*next..].iter().take_while(|(at, _)| at.0 == row)
+            {
+                cells.resize(*column as usize, Cell::default());
+                cells.push(cell.clone());
+                *next += 1;
+            }
+            let is_hidden = self.structure.hidden_rows.contains(&row);
+            Some(Record { line: u64::from(row) + 1, cells, is_hidden, is_joined: false })
+        })
+    }
+}
+
+/// The name of the sheet, and the number of its columns with values.
+fn choose_sheet(
+    workbook: &mut Xlsx<impl Read + Seek>,
+    wanted: Option<&str>,
+) -> Result<(String, u32), Fault> {
+    let mut sheets = workbook.sheets_metadata().to_vec();
+    sheets.retain(|sheet| sheet.typ == SheetType::WorkSheet);
+    sheets.sort_by_key(|sheet| sheet.visible != SheetVisible::Visible);
+    let mut filled: Vec<(&calamine::Sheet, u32)> = Vec::new();
+    let candidates = sheets.iter().filter(|sheet| wanted.is_none_or(|it| it == sheet.name));
+    for (at, sheet) in candidates.enumerate() {
+        if filled.len() > 1
+            || filled.first().is_some_and(|(first, _)| first.visible != sheet.visible)
+        {
+            break;
+        }
+        if at == SHEETS_MAX {
+            filled.clear();
+            break;
+        }
+        let (mut cells, mut width) = (workbook.worksheet_cells_reader(&sheet.name)?, 0);
+        while let Some(cell) = cells.next_cell()? {
+            let (row, column) = cell.get_position();
+            if row >= ROWS_MAX || column >= COLUMNS_MAX {
+                return Err("it has a cell outside of the sheet".into());
+            }
+            if *cell.get_value() != DataRef::Empty {
+                width = width.max(column + 1);
+            }
+        }
+        filled.extend((width > 0).then_some((sheet, width)));
+    }
+    if let [(sheet, width)] = *filled {
+        return Ok((sheet.name.clone(), width));
+    }
+    let options: Vec<_> =
+        sheets.iter().take(SHEETS_MAX).map(|it| format!("--sheet {:?}", it.name)).collect();
+    Err(format!("choose a sheet with scores, with {}", options.join(" or ")).into())
+}

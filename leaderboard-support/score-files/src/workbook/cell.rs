@@ -1,0 +1,106 @@
+//! The type and the text of a cell, from its stored value and its number format.
+
+use calamine::DataRef;
+
+use crate::number::spell;
+use crate::record::{Cell, Kind};
+
+/// From so many days on, a value with the format of a time is a date whose day is not shown.
+const DAYS_MAX: f64 = 10_000.0;
+
+pub(super) fn typed(value: &DataRef<'_>, format: &str) -> Cell {
+    let plain = |text: &str| (text.trim().replace(['\r', '\n'], " "), Kind::Text);
+    let (text, kind) = match value {
+        DataRef::Empty => plain(""),
+        DataRef::String(text) => plain(text),
+        DataRef::SharedString(text) => plain(text),
+        DataRef::Int(whole) => number(*whole as f64, format),
+        DataRef::Float(value) => number(*value, format),
+        DataRef::Bool(truth) => (truth.to_string(), Kind::Other),
+        DataRef::Error(error) => (error.to_string(), Kind::Other),
+        DataRef::DateTimeIso(text) | DataRef::DurationIso(text) => (text.clone(), Kind::Time),
+        DataRef::DateTime(time) => {
+            let (days, has) = (time.as_f64(), |codes| has_code(format, codes));
+            if time.is_duration() || days < 1.0 || has("hs") && !has("dy") && days < DAYS_MAX {
+                // Below a microsecond is the error of the stored fraction of a day.
+                let microseconds = (days * 86_400e6).round() as i64;
+                let kind = if has("h") && !has("s") { Kind::HoursAndMinutes } else { Kind::Time };
+                (spell(i128::from(microseconds) * 1000, true), kind)
+            } else {
+                ("a date".to_owned(), Kind::Other)
+            }
+        }
+    };
+    Cell { text, kind, is_aggregate: false }
+}
+
+fn number(value: f64, format: &str) -> (String, Kind) {
+    if value.fract() != 0.0 {
+        // A spreadsheet shows 15 digits, which hides the error of most calculations.
+        let shown = format!("{value:.14e}").parse().ok().filter(|_| value.abs() < 1e14);
+        return (shown.unwrap_or(value).to_string(), Kind::Number { as_name: None });
+    }
+    let digits = value.to_string();
+    let name = match value.abs() >= 1e15 {
+        // A spreadsheet has cut such an id to 15 digits.
+        true => format!("{value:E}").replace('E', "E+"),
+        false => fill_pattern(&digits, format).unwrap_or_else(|| digits.clone()),
+    };
+    // On a board with decimals, 41.00 is not a stored score.
+    let text = if has_code(format, ".") && !has_code(format, "e") { digits + ".0" } else { digits };
+    let as_name = (name != text).then(|| name.into());
+    (text, Kind::Number { as_name })
+}
+
+/// A whole number in a format such as `0000` or `"P-"000`; `None` for other formats.
+fn fill_pattern(digits: &str, format: &str) -> Option<String> {
+    if digits.starts_with('-') || !has_code(format, "0") || has_code(format, ".,%e?@") {
+        return None;
+    }
+    let tokens = tokens(format);
+    let first = tokens.iter().position(|it| matches!(it, Token::Code('0' | '#')))?;
+    let (mut digits, mut reversed) = (digits.chars().rev(), Vec::new());
+    for (at, token) in tokens.iter().enumerate().rev() {
+        reversed.extend(match *token {
+            Token::Code('0') => digits.next().or(Some('0')),
+            Token::Code('#') => digits.next(),
+            Token::Code(other) | Token::Literal(other) => Some(other),
+        });
+        if at == first {
+            reversed.extend(&mut digits);
+        }
+    }
+    Some(reversed.iter().rev().collect::<String>().trim().to_owned())
+}
+
+enum Token {
+    Code(char),
+    Literal(char),
+}
+
+fn has_code(format: &str, codes: &str) -> bool {
+    tokens(format)
+        .iter()
+        .any(|it| matches!(it, Token::Code(code) if codes.contains(code.to_ascii_lowercase())))
+}
+
+/// The format of positive numbers, without colours and padding (ECMA-376 part 1, §18.8.31).
+fn tokens(format: &str) -> Vec<Token> {
+    let (mut rest, mut tokens) = (format.chars(), Vec::new());
+    while let Some(next) = rest.next() {
+        match next {
+            ';' => break,
+            '"' => tokens.extend(rest.by_ref().take_while(|it| *it != '"').map(Token::Literal)),
+            '\\' => tokens.extend(rest.next().map(Token::Literal)),
+            '_' | '*' => drop(rest.next()),
+            '[' => {
+                let inside: String = rest.by_ref().take_while(|it| *it != ']').collect();
+                if inside.chars().all(|it| "hmsHMS".contains(it)) {
+                    tokens.extend(inside.chars().map(Token::Code));
+                }
+            }
+            code => tokens.push(Token::Code(code)),
+        }
+    }
+    tokens
+}

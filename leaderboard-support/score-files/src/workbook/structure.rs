@@ -1,0 +1,164 @@
+//! What a workbook knows about a sheet besides its values: formats, formulas, totals rows, and
+//! hidden and merged cells.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{Read, Seek};
+
+use super::package::{Fault, Node, Package};
+
+/// The size of a sheet in Excel, and of a number format.
+pub(super) const ROWS_MAX: u32 = 1 << 20;
+pub(super) const COLUMNS_MAX: u32 = 1 << 14;
+const FORMAT_BYTES_MAX: usize = 255;
+
+/// Row and column, from 0.
+pub(super) type Position = (u32, u32);
+
+#[derive(Debug, Default)]
+pub(super) struct Structure {
+    /// The writer asks a spreadsheet to calculate all formulas when it opens the workbook.
+    pub needs_calculation: bool,
+    pub hidden_rows: BTreeSet<u32>,
+    pub hidden_columns: Vec<bool>,
+    /// For each formula, whether it sums up its own column.
+    formulas: BTreeMap<Position, bool>,
+    /// The last row of each merged range, by its first cell.
+    merged: BTreeMap<Position, u32>,
+    /// The last column of each table's totals row, by its first cell.
+    totals: BTreeMap<Position, u32>,
+    /// The id of the number format of each style, and the formats that are not built in.
+    styles: Vec<u32>,
+    formats: BTreeMap<u32, String>,
+}
+
+impl Structure {
+    pub(super) fn read(
+        package: &mut Package<impl Read + Seek>,
+        sheet: &str,
+    ) -> Result<Self, Fault> {
+        let (mut this, mut id) = (Self::default(), None);
+        let (_, workbook) =
+            package.links("", "officeDocument")?.pop_first().ok_or("it has no sheets")?;
+        package.scan(&workbook, &mut |node| match node {
+            Node::Start("calcPr", _) => this.needs_calculation = node.is_set("fullCalcOnLoad"),
+            Node::Start("sheet", _) if node.attribute("name").as_deref() == Some(sheet) => {
+                id = node.attribute("id")
+            }
+            _ => {}
+        })?;
+        let mut sheets = package.links(&workbook, "worksheet")?;
+        let sheet = id.and_then(|id| sheets.remove(&id)).ok_or("its sheet is missing")?;
+        this.read_sheet(package, &sheet)?;
+        for table in package.links(&sheet, "table")?.into_values().collect::<BTreeSet<_>>() {
+            package.scan(&table, &mut |node| {
+                if let Some((first, last)) = range(node).filter(|_| node.is_set("totalsRowCount")) {
+                    this.totals.insert((last.0, first.1), last.1);
+                }
+            })?;
+        }
+        let (_, styles) = package.links(&workbook, "styles")?.pop_first().unwrap_or_default();
+        let mut is_of_cells = false;
+        package.scan(&styles, &mut |node| match node {
+            Node::Start("cellXfs" | "numFmts", _) => is_of_cells = true,
+            Node::End("cellXfs" | "numFmts") => is_of_cells = false,
+            Node::Start("xf", _) if is_of_cells => {
+                this.styles.push(node.number("numFmtId").unwrap_or(0))
+            }
+            Node::Start("numFmt", _) if is_of_cells => {
+                let code = node.attribute("formatCode").filter(|it| it.len() <= FORMAT_BYTES_MAX);
+                this.formats.extend(node.number("numFmtId").zip(code));
+            }
+            _ => {}
+        })?;
+        Ok(this)
+    }
+
+    fn read_sheet(
+        &mut self,
+        package: &mut Package<impl Read + Seek>,
+        part: &str,
+    ) -> Result<(), Fault> {
+        let mut at: Position = (0, 0);
+        // Of the cells that share a formula, only the first has its text.
+        let (mut formula, mut shared) = (None::<(Option<u32>, String)>, BTreeMap::new());
+        package.scan(part, &mut |node| match node {
+            Node::Start("col", _) if node.is_set("hidden") || node.number("width") == Some(0) => {
+                let [min, max] = ["min", "max"]
+                    .map(|it| node.number(it).unwrap_or(1).clamp(1, COLUMNS_MAX) as usize);
+                self.hidden_columns.resize(COLUMNS_MAX as usize, false);
+                self.hidden_columns[min - 1..max.max(min)].fill(true);
+            }
+            Node::Start("row", _) => {
+                at = (node.number("r").map_or(at.0, |row| row.saturating_sub(1)), 0);
+                if node.is_set("hidden")
+                    || node.number("ht") == Some(0) && node.is_set("customHeight")
+                {
+                    self.hidden_rows.insert(at.0);
+                }
+            }
+            Node::End("row") => at.0 = at.0.saturating_add(1),
+            Node::Start("c", _) => {
+                at = node.attribute("r").and_then(|it| position(&it)).unwrap_or(at)
+            }
+            Node::End("c") => at.1 += 1,
+            Node::Start("f", _) => formula = Some((node.number("si"), String::new())),
+            Node::Text(more) => formula.iter_mut().for_each(|(_, text)| text.extend([more, " "])),
+            Node::End("f") => {
+                let (id, text) = formula.take().unwrap_or_default();
+                let own = aggregates_column(&text, at.1);
+                self.formulas.insert(at, id.map_or(own, |id| *shared.entry(id).or_insert(own)));
+            }
+            Node::Start("mergeCell", _) => {
+                self.merged.extend(range(node).map(|(first, last)| (first, last.0)))
+            }
+            _ => {}
+        })
+    }
+
+    /// The number format of a style. Of a built-in one, only what tells decimals and times.
+    pub(super) fn format(&self, style: usize) -> &str {
+        let id = self.styles.get(style).unwrap_or(&0);
+        let built_in = match id {
+            2 | 4 | 39 | 40 | 43 | 44 => "0.00",
+            18 | 20 => "h:mm",
+            19 | 21 | 45..=47 => "h:mm:ss",
+            _ => "",
+        };
+        self.formats.get(id).map_or(built_in, String::as_str)
+    }
+
+    pub(super) fn has_formula(&self, at: Position) -> bool {
+        self.formulas.contains_key(&at)
+    }
+
+    pub(super) fn is_aggregate(&self, at: Position) -> bool {
+        let totals = self.totals.range((at.0, 0)..=at).next_back();
+        self.formulas.get(&at) == Some(&true) || totals.is_some_and(|(_, last)| at.1 <= *last)
+    }
+
+    pub(super) fn last_merged_row(&self, at: Position) -> u32 {
+        self.merged.get(&at).copied().unwrap_or(at.0)
+    }
+}
+
+/// Whether a formula refers to several cells, all in its own column: `SUM(B2:B9)`, or `B2+B3`.
+fn aggregates_column(formula: &str, column: u32) -> bool {
+    let words = formula.split(|c: char| !c.is_ascii_alphanumeric() && c != '$');
+    let cells: BTreeSet<_> = words.filter_map(position).collect();
+    !formula.contains('!') && cells.len() > 1 && cells.iter().all(|it| it.1 == column)
+}
+
+fn range(node: Node<'_>) -> Option<(Position, Position)> {
+    let range = node.attribute("ref")?;
+    range.split_once(':').and_then(|(first, last)| position(first).zip(position(last)))
+}
+
+/// The position of `B7` or `$B$7`.
+fn position(name: &str) -> Option<Position> {
+    let (letters, digits) = name.split_at(name.find(|c: char| c.is_ascii_digit())?);
+    let column = letters.trim_matches('$').chars().try_fold(0, |column, letter| {
+        Some(26 * column + letter.to_digit(36)? - 9).filter(|it| *it <= COLUMNS_MAX)
+    })?;
+    let row = digits.parse::<u32>().ok().filter(|it| *it <= ROWS_MAX)?;
+    row.checked_sub(1).zip(column.checked_sub(1))
+}

@@ -1,0 +1,84 @@
+//! The requests of an import. Idempotency keys are derived from their bytes, which must not change.
+
+use bytes::Bytes;
+use leaderboard_app_score_files::{Format, Row, Writer};
+use leaderboard_app_state::log::change::SCORES_MAX;
+use leaderboard_app_state::model::ALL_TIME_ONLY;
+use raft_env::sim;
+use serde_json::json;
+use xxhash_rust::xxh3::Xxh3;
+
+use super::checkpoint::Checkpoint;
+
+/// Maximum bytes of a batch, unless a single row is longer; a node accepts twice as much.
+const BATCH_BYTES_MAX: usize = 512 << 10;
+
+/// Consecutive rows that are submitted together.
+pub(super) struct Batch {
+    pub(super) rows: Vec<Row>,
+    json: Vec<u8>,
+    writer: Writer,
+}
+
+impl Batch {
+    pub(super) fn new() -> Self {
+        let mut json = b"{\"scores\":".to_vec();
+        let writer = Writer::new(Format::Json, true, &mut json);
+        Self { rows: Vec::new(), json, writer }
+    }
+
+    /// The first batch of these rows.
+    pub(super) fn first(rows: impl Iterator<Item = Row>) -> Self {
+        let mut batch = Self::new();
+        for row in rows {
+            batch.push(row);
+            if batch.is_full() {
+                break;
+            }
+        }
+        batch
+    }
+
+    pub(super) fn push(&mut self, row: Row) {
+        let metadata = row.metadata.as_deref();
+        self.writer.write_row(&row.player, row.score, metadata, &mut self.json);
+        self.rows.push(row);
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.rows.len() >= sim::cluster_knob("rows in a batch of an import", SCORES_MAX, 2)
+            || self.json.len() >= BATCH_BYTES_MAX
+    }
+
+    /// The rows, and the request with them.
+    pub(super) fn finish(self, season: Option<&str>) -> (Vec<Row>, Bytes) {
+        let Self { rows, mut json, writer } = self;
+        writer.finish(&mut json);
+        if season == Some(ALL_TIME_ONLY) {
+            json.extend_from_slice(b",\"all_time_only\":true");
+        } else if let Some(season) = season {
+            json.extend_from_slice(format!(",\"season\":{}", json!(season)).as_bytes());
+        }
+        json.push(b'}');
+        (rows, json.into())
+    }
+}
+
+impl Checkpoint {
+    /// The place after these rows.
+    pub(super) fn advanced_by(&self, rows: &[Row], request: &Bytes, target: &str) -> Self {
+        let mut hash = Xxh3::new();
+        hash.update(target.as_bytes());
+        hash.update(self.hash.as_bytes());
+        hash.update(request);
+        Self {
+            rows: self.rows + rows.len() as u64,
+            line: rows.last().map_or(self.line, |row| row.line),
+            hash: format!("{:032x}", hash.digest128()),
+        }
+    }
+
+    pub(super) fn idempotency_key(&self) -> String {
+        format!("import-{}", self.hash)
+    }
+}

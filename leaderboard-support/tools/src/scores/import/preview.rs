@@ -1,0 +1,44 @@
+//! The best and the worst rows of an import. A misread row is most often among them.
+
+use leaderboard_app_score_files::Row;
+use leaderboard_app_state::rules::Order;
+
+use crate::output::escape::sanitize;
+use crate::output::print_progress;
+use crate::scores::style::ScoreStyle;
+
+const ROWS_AT_EACH_END: usize = 3;
+
+pub(super) struct Extremes {
+    order: Order,
+    style: ScoreStyle,
+    /// Best first.
+    rows: Vec<(i64, String)>,
+}
+
+impl Extremes {
+    pub(super) const fn new(order: Order, style: ScoreStyle) -> Self {
+        Self { order, style, rows: Vec::new() }
+    }
+
+    pub(super) fn add(&mut self, row: &Row) {
+        let (score, sign) = (row.score.get(), if self.order == Order::Asc { 1 } else { -1 });
+        let at = self.rows.partition_point(|(other, _)| sign * other <= sign * score);
+        self.rows.insert(at, (score, row.player.clone()));
+        if self.rows.len() > 2 * ROWS_AT_EACH_END {
+            self.rows.remove(ROWS_AT_EACH_END);
+        }
+    }
+
+    pub(super) fn print(&self) {
+        let show =
+            |(score, player): &(i64, String)| format!("{player} ({})", self.style.format(*score));
+        let rows: Vec<_> = self.rows.iter().map(show).collect();
+        let (best, worst) = rows.split_at(rows.len().div_ceil(2));
+        for (end, rows) in [("best", best), ("worst", worst)] {
+            if !rows.is_empty() {
+                print_progress(&sanitize(&format!("{end} rows: {}", rows.join(", "))));
+            }
+        }
+    }
+}

@@ -1,0 +1,392 @@
+//! The submission of batches, and the checks that keep a row from counting twice.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::Method;
+use leaderboard_app_score_files::{Row, RowError};
+use leaderboard_app_state::log::change::SCORES_MAX;
+use serde::Deserialize;
+use serde_json::json;
+use tokio::time::Instant;
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::batch::Batch;
+use super::checkpoint::{BadRowsFile, Checkpoint, ImportProgress};
+use super::preview::Extremes;
+use super::source::{Source, reading_failure};
+use crate::client::Client;
+use crate::client::failover::RetryPolicy;
+use crate::client::keyed_write::KeyedWrite;
+use crate::client::request_error::RequestError;
+use crate::exit::{BAD_USAGE, FAILED, Failure};
+use crate::output::{print_line, print_progress as tell};
+use crate::scores::requests::unexpected_response;
+
+/// How long an import waits for a cluster that does not answer.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// The end of the name of a list of refused rows.
+pub(super) const REFUSED: &str = ".refused.csv";
+
+/// An import that is under way.
+pub(super) struct Import<'a> {
+    pub(super) client: &'a Client,
+    pub(super) source: &'a Source,
+    pub(super) path: String,
+    pub(super) season: Option<&'a str>,
+    /// The log index of the cluster when the command began.
+    pub(super) begun: u64,
+    /// The file that notes how far it is.
+    pub(super) note: Option<PathBuf>,
+    pub(super) done: ImportProgress,
+    /// The rows count also if an earlier import has brought them, so the keys are random.
+    pub(super) counts_anyway: bool,
+    pub(super) is_continued: bool,
+    /// The cluster has recorded the refusal of a batch, so the same command cannot continue.
+    pub(super) is_refused_for_good: bool,
+    pub(super) bad: BadRowsFile,
+    pub(super) extremes: Extremes,
+}
+
+#[derive(Deserialize)]
+struct Results {
+    results: Vec<RowResult>,
+}
+
+/// The result of a row.
+#[derive(Deserialize)]
+struct RowResult {
+    index: Option<u64>,
+    error: Option<Reason>,
+}
+
+#[derive(Deserialize)]
+struct Reason {
+    detail: String,
+}
+
+fn changed_file_failure(done: &Checkpoint) -> Failure {
+    let message = format!(
+        "the file or an option has changed since the import was interrupted. The rows up to line {} had \
+         counted, and up to {SCORES_MAX} more may have. Restore what was changed and run the command again, or see which rows \
+         are on the board, and name the first one that is not with --from-line",
+        done.line
+    );
+    Failure { exit_code: FAILED, message }
+}
+
+impl Import<'_> {
+    /// The import that this one continues, if one was interrupted.
+    pub(super) fn load_progress(
+        &mut self,
+        from_line: Option<u64>,
+    ) -> Result<Option<ImportProgress>, Failure> {
+        let Some(note) = &self.note else { return Ok(None) };
+        let before = ImportProgress::read(note)?;
+        let before = before.filter(|it| from_line.is_none_or(|line| line == it.from_line));
+        match before {
+            Some(before) if before.target.starts_with(&self.done.target[..32]) => {
+                (self.done.target, self.done.from_line) = (before.target.clone(), before.from_line);
+                self.is_continued = true;
+                Ok(Some(before).filter(|before| before.place.rows > 0))
+            }
+            Some(_) => Err(self.mismatched_import_failure()),
+            // Otherwise a repetition would not even know the key of the first batch.
+            None if self.counts_anyway => self.done.write(note).map(|()| None),
+            None => ImportProgress::check_writable(note).map(|()| None),
+        }
+    }
+
+    /// Submits the rows after those that `before` knows of.
+    pub(super) async fn run(
+        &mut self,
+        mut rows: impl Iterator<Item = Result<Row, RowError>>,
+        mut before: Option<ImportProgress>,
+    ) -> Result<(), Failure> {
+        let from_line = self.done.from_line;
+        self.bad.scale = self.source.survey.scale;
+        let mut batch = Batch::new();
+        loop {
+            let next = rows.next();
+            let is_over = next.is_none();
+            match next {
+                Some(Ok(row)) if row.line >= from_line => batch.push(row),
+                Some(Err(RowError::Row(row))) if before.is_none() && row.line >= from_line => {
+                    self.bad.add(&row, &mut self.done)?;
+                }
+                Some(Ok(_) | Err(RowError::Row(_))) | None => {}
+                Some(Err(other)) => return Err(reading_failure(&other)),
+            }
+            if batch.is_full() || is_over && !batch.rows.is_empty() {
+                let (rows, request) =
+                    std::mem::replace(&mut batch, Batch::new()).finish(self.season);
+                let place = self.done.place.advanced_by(&rows, &request, &self.done.target);
+                match &before {
+                    Some(it) if place.rows < it.place.rows => self.done.place = place,
+                    Some(it) if place == it.place => {
+                        self.check_idempotency_key_retained(it).await?;
+                        self.done = it.clone();
+                        before = None;
+                    }
+                    Some(before) => return Err(changed_file_failure(&before.place)),
+                    None => self.submit(&rows, request, place).await?,
+                }
+            }
+            if is_over {
+                return before.map_or(Ok(()), |before| Err(changed_file_failure(&before.place)));
+            }
+        }
+    }
+
+    /// Submits the rows, and notes the results.
+    async fn submit(
+        &mut self,
+        rows: &[Row],
+        request: Bytes,
+        place: Checkpoint,
+    ) -> Result<(), Failure> {
+        self.source.check_unchanged()?;
+        if !self.counts_anyway && self.done.place.rows == 0 {
+            if self.note.is_none() {
+                self.check_not_piped_by_older_release(&request).await?;
+            }
+            if let Some(alias) = self.source.hash_with_other_mark() {
+                let target = format!("{}{alias}", &self.done.target[..32]);
+                self.check_reading_unchanged(&target, "other-mark").await?;
+            }
+        }
+        self.check_reading_unchanged(&self.done.target, &place.hash).await?;
+        let said = match self.send_with_retries(request, &place.idempotency_key()).await {
+            Err(RequestError::Refused(refusal)) if refusal.code == "season_over" => {
+                return Err(self.give_up_after_season_end(rows));
+            }
+            Err(request_error) if request_error.is_key_expired() => {
+                return Err(self.give_up_after_key_expiry(rows));
+            }
+            said => said.map_err(|error| error.into_failure(self.client.guessing))?,
+        };
+        let Results { results } =
+            serde_json::from_slice(&said).map_err(|_| unexpected_response())?;
+        for (row, settled) in rows.iter().zip(results) {
+            if let Some(Reason { detail }) = settled.error {
+                self.bad.add(&row.refuse(&detail), &mut self.done)?;
+            } else {
+                self.done.counted += 1;
+                self.extremes.add(row);
+                let is_old = settled.index.is_some_and(|index| index <= self.begun);
+                self.done.repeated += u64::from(is_old);
+            }
+        }
+        self.done.place = place;
+        self.note.as_deref().map_or(Ok(()), |note| self.done.write(note))
+    }
+
+    /// The failure for a batch that the season has refused. Another key is not chosen silently: a
+    /// repetition of the command would choose one too, and count the rows twice.
+    fn give_up_after_season_end(&mut self, rows: &[Row]) -> Failure {
+        self.is_refused_for_good = true;
+        if let Some(note) = self.note.as_ref().filter(|_| self.done.place.rows == 0) {
+            // Otherwise the same --from-line would continue with the refused key.
+            let _ = fs::remove_file(note);
+        }
+        let line = rows.first().map_or(1, |row| row.line);
+        let message = format!(
+            "the season was not open for the rows from line {line} on, and the same command always \
+             gets this refusal. When it is open, import them with --from-line {line}, unless you have \
+             done so already"
+        );
+        Failure { exit_code: FAILED, message }
+    }
+
+    /// The failure for a batch that may have counted under a key that the cluster has dropped.
+    fn give_up_after_key_expiry(&mut self, rows: &[Row]) -> Failure {
+        self.is_refused_for_good = true;
+        let (line, count) = (rows.first().map_or(1, |row| row.line), rows.len());
+        let message = format!(
+            "the cluster does not remember whether the {count} rows from line {line} on have counted. \
+             See which are on the board, and choose where to go on with --from-line"
+        );
+        Failure { exit_code: FAILED, message }
+    }
+
+    /// Checks that release 0.1.1 has not imported piped input that begins with this first batch. Its
+    /// keys lack the hash of the whole input, so the rows would count again.
+    async fn check_not_piped_by_older_release(&self, request: &Bytes) -> Result<(), Failure> {
+        let readings = self.source.older_readings();
+        let mut requests: Vec<_> =
+            readings.map(|rows| Batch::first(rows).finish(self.season).1).collect();
+        requests.push(request.clone());
+        requests.dedup();
+        let mut is_known = false;
+        for request in requests {
+            let older = Checkpoint::default().advanced_by(&[], &request, &self.done.target[..32]);
+            is_known |=
+                self.probe_idempotency_key_conflict(&older.idempotency_key(), &older.hash).await?;
+        }
+        if !is_known {
+            return Ok(());
+        }
+        let message = "an older program has imported input that begins with the same rows, so they \
+                       could count twice. Finish that import with the older program, or name the \
+                       first line that is not on the board with --from-line; --again counts all";
+        Err(Failure { exit_code: FAILED, message: message.to_owned() })
+    }
+
+    /// Sends a batch until a node has decided it, also through a restart of the cluster.
+    async fn send_with_retries(&self, request: Bytes, key: &str) -> Result<Bytes, RequestError> {
+        let policy = RetryPolicy::UntilAnswered;
+        let begin = Instant::now();
+        let write = KeyedWrite::new(key).of_import(&self.done.target, self.done.counted);
+        let mut is_waiting = false;
+        loop {
+            let sent = self.client.try_endpoints(policy, |endpoint, limit| {
+                let request = Some(request.clone());
+                self.client.request_raw(
+                    endpoint,
+                    &Method::POST,
+                    &self.path,
+                    request,
+                    Some(&write),
+                    limit,
+                )
+            });
+            match sent.await {
+                Err(request_error)
+                    if policy.should_retry(&request_error) && begin.elapsed() < RETRY_TIMEOUT =>
+                {
+                    if !std::mem::replace(&mut is_waiting, true) {
+                        let (limit, why) = (RETRY_TIMEOUT.as_secs(), request_error.reason());
+                        tell(&format!("waiting up to {limit} s for the cluster: {why}"));
+                    }
+                    tokio::time::sleep(PAUSE).await;
+                }
+                sent => return sent,
+            }
+        }
+    }
+
+    /// Checks that the cluster still knows the last batch that was submitted, so that the next one, which
+    /// may have arrived too, cannot count twice.
+    async fn check_idempotency_key_retained(&self, before: &ImportProgress) -> Result<(), Failure> {
+        let place = &before.place;
+        if self.probe_idempotency_key_conflict(&place.idempotency_key(), &place.hash).await? {
+            return Ok(());
+        }
+        let message = format!(
+            "the cluster does not remember this import: it was interrupted too long ago, or this is \
+             another cluster. The rows up to line {} had counted, and up to {SCORES_MAX} more may have. \
+             See which are on the board, and choose where to go on with --from-line; --from-line 1 \
+             imports all",
+            place.line
+        );
+        Err(Failure { exit_code: FAILED, message })
+    }
+
+    /// Checks that no earlier import has read the next batch of the same file in another way, with
+    /// another encoding or column: the batch would have another key, and its rows count again.
+    async fn check_reading_unchanged(&self, target: &str, batch: &str) -> Result<(), Failure> {
+        let place = &self.done.place;
+        let file = format!("{target}{}", place.rows);
+        let key = format!("import-of-{:032x}", xxh3_128(file.as_bytes()));
+        if !self.probe_idempotency_key_conflict(&key, batch).await? {
+            return Ok(());
+        }
+        if self.is_continued {
+            return Err(changed_file_failure(place));
+        }
+        let message = "the file was imported to this board before, with other options, or by \
+                       an older program that read it differently. Rows that counted \
+                       then would count twice. Use the options of before; or --again, if none counted, or \
+                       all should count again";
+        Err(Failure { exit_code: FAILED, message: message.to_owned() })
+    }
+
+    /// Asks under `key`, with a request that contains `name`. True if the key was used for something
+    /// else; otherwise the cluster now remembers this request, which changes nothing: it is for a
+    /// season that does not exist.
+    async fn probe_idempotency_key_conflict(&self, key: &str, name: &str) -> Result<bool, Failure> {
+        let season = format!("no-{name}");
+        let probe = json!({ "scores": [{ "player": "-", "score": 0 }], "season": season });
+        match self.send_with_retries(probe.to_string().into(), key).await {
+            Err(RequestError::Refused(refusal)) if refusal.code == "idempotency_key_reused" => {
+                Ok(true)
+            }
+            Err(RequestError::Refused(refusal)) if refusal.code == "season_over" => Ok(false),
+            Err(request_error) => Err(request_error.into_failure(self.client.guessing)),
+            Ok(_) => Err(unexpected_response()),
+        }
+    }
+
+    fn progress_file_name(&self) -> String {
+        self.note.as_ref().map(|note| note.display().to_string()).unwrap_or_default()
+    }
+
+    fn mismatched_import_failure(&self) -> Failure {
+        let message = format!(
+            "{} is from an unfinished import of this file to another board or season. Finish that \
+             one first, or delete this note to give it up",
+            self.progress_file_name()
+        );
+        Failure { exit_code: BAD_USAGE, message }
+    }
+
+    /// Says what has counted, and what to do about the rest.
+    pub(super) fn print_summary(
+        &mut self,
+        ended: Result<(), Failure>,
+        file: &Path,
+    ) -> Result<(), Failure> {
+        let ImportProgress { counted, repeated, refused, .. } = self.done;
+        if let Err(Failure { exit_code, message }) = ended {
+            if self.done.place.rows == 0 {
+                self.bad.discard(); // The next attempt reads them again.
+            }
+            // Its keys are random and no file notes them, so the client's advice to repeat is wrong.
+            if self.counts_anyway && self.note.is_none() && !self.is_refused_for_good {
+                let (why, line) =
+                    (message.lines().next().unwrap_or_default(), self.done.place.line);
+                let message = format!(
+                    "{why}\n{counted} counted up to line {line}, and up to {SCORES_MAX} more may have. The same \
+                     command would count them again: name the first row that is not on the board with --from-line."
+                );
+                return Err(Failure { exit_code, message });
+            }
+            let advice = match counted {
+                0 => String::new(),
+                _ if self.is_refused_for_good => format!("\n{counted} counted before them."),
+                _ => format!("\n{counted} counted so far. Run the command again to continue."),
+            };
+            return Err(Failure { exit_code, message: format!("{message}{advice}") });
+        }
+        let is_list = self.note.is_some() && file.to_string_lossy().ends_with(REFUSED);
+        let renamed = if refused > 0 && is_list { self.bad.replace_input(file) } else { None };
+        if let Some(note) = &self.note {
+            let _ = fs::remove_file(note);
+        }
+        // After an interruption, they are those that this import had submitted before it.
+        let earlier = if self.is_continued { 0 } else { repeated };
+        let counted = counted - earlier;
+        print_line(&format!("{}: {counted} counted, {refused} refused", file.display()));
+        self.extremes.print();
+        if refused > 0 {
+            tell(&format!(
+                "{} lists the refused rows with the reasons: correct them there, and import it",
+                self.bad.path.display()
+            ));
+        }
+        if let Some(renamed) = renamed {
+            tell(&format!("the imported list is now {}", renamed.display()));
+        }
+        if earlier > 0 {
+            tell(&format!(
+                "{earlier} of the rows had counted in an earlier import, and did not count again; \
+                 with --again, they do"
+            ));
+        }
+        Ok(())
+    }
+}
