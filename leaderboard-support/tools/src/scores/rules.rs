@@ -225,7 +225,8 @@ fn two_digits(text: &str) -> Option<u8> {
 /// Minutes east of UTC.
 fn parse_offset(text: &str) -> Result<i64, &'static str> {
     let parse = || {
-        let (hours, minutes) = text.strip_prefix(['+', '-'])?.split_once(':')?;
+        let digits = text.strip_prefix(['+', '-'])?;
+        let (hours, minutes) = digits.split_once(':').or(digits.split_at_checked(2))?;
         let hours = two_digits(hours).filter(|hours| *hours < 24)?;
         let size = i64::from(hours) * 60 + i64::from(two_digits(minutes).filter(|it| *it < 60)?);
         Some(if text.starts_with('-') { -size } else { size })
@@ -243,15 +244,17 @@ fn parse_end_time(text: &str) -> Result<Value, &'static str> {
         let [year, month, day] = *date.split('-').collect::<Vec<_>>() else { return None };
         let month = Month::try_from(two_digits(month)?).ok()?;
         let date = Date::from_calendar_date(year.parse().ok()?, month, two_digits(day)?).ok()?;
-        // `seasons list` prints milliseconds.
-        let clock = clock.trim().trim_end_matches(".000").split(':').map(two_digits);
+        let (clock, fraction) = clock.trim().split_once('.').unwrap_or((clock.trim(), ""));
+        let digits = fraction.bytes().all(|it| it.is_ascii_digit()).then_some(fraction)?;
+        let milliseconds: i64 = format!("{digits:0<3.3}").parse().ok()?;
+        let clock = clock.split(':').map(two_digits);
         let time = match *clock.collect::<Option<Vec<_>>>()? {
-            [hour, minute] => date.with_hms(hour, minute, 0),
+            [hour, minute] if milliseconds == 0 => date.with_hms(hour, minute, 0),
             [hour, minute, second] => date.with_hms(hour, minute, second),
             _ => return None,
         };
         let seconds = time.ok()?.assume_utc().unix_timestamp() - parse_offset(offset).ok()? * 60;
-        u64::try_from(seconds * 1000).ok().map(Value::from)
+        u64::try_from(seconds * 1000 + milliseconds).ok().map(Value::from)
     };
     let time = if text == "never" { Some(Value::Null) } else { parse() };
     time.ok_or("expected a date, a time and its offset from UTC, as in '2030-12-31 18:00 +09:00' or 2030-12-31T09:00Z; or never")
