@@ -42,7 +42,7 @@ impl Structure {
         package.scan(&workbook, &mut |node| match node {
             Node::Start("calcPr", _) => this.needs_calculation = node.is_set("fullCalcOnLoad"),
             Node::Start("sheet", _) if node.attribute("name").as_deref() == Some(sheet) => {
-                id = node.attribute("id")
+                id = node.attribute("id");
             }
             _ => {}
         })?;
@@ -62,7 +62,7 @@ impl Structure {
             Node::Start("cellXfs" | "numFmts", _) => is_of_cells = true,
             Node::End("cellXfs" | "numFmts") => is_of_cells = false,
             Node::Start("xf", _) if is_of_cells => {
-                this.styles.push(node.number("numFmtId").unwrap_or(0))
+                this.styles.push(node.number("numFmtId").unwrap_or(0));
             }
             Node::Start("numFmt", _) if is_of_cells => {
                 let code = node.attribute("formatCode").filter(|it| it.len() <= FORMAT_BYTES_MAX);
@@ -98,7 +98,7 @@ impl Structure {
             }
             Node::End("row") => at.0 = at.0.saturating_add(1),
             Node::Start("c", _) => {
-                at = node.attribute("r").and_then(|it| position(&it)).unwrap_or(at)
+                at = node.attribute("r").and_then(|it| position(&it)).unwrap_or(at);
             }
             Node::End("c") => at.1 += 1,
             Node::Start("f", _) => formula = Some((node.number("si"), String::new())),
@@ -109,7 +109,7 @@ impl Structure {
                 self.formulas.insert(at, id.map_or(own, |id| *shared.entry(id).or_insert(own)));
             }
             Node::Start("mergeCell", _) => {
-                self.merged.extend(range(node).map(|(first, last)| (first, last.0)))
+                self.merged.extend(range(node).map(|(first, last)| (first, last.0)));
             }
             _ => {}
         })
