@@ -196,7 +196,10 @@ fn run(args: &[OsString], launcher: Option<PathBuf>) -> ExitCode {
     }
     match &mut cli.command {
         Command::Node(node) => open_files::fit_connection_limit(&mut node.args.connections_max, 1),
-        Command::Balancer(it) => open_files::fit_balancer_limit(&mut it.args.connections_max),
+        Command::Balancer(it) => open_files::fit_balancer_limit(
+            &mut it.args.connections_max,
+            leaderboard_app_balancer::BalancerOptions::CONNECTIONS_MAX,
+        ),
         Command::Client(command) if command.opens_many_files() => open_files::raise_limit(),
         _ => {}
     }

@@ -114,7 +114,7 @@ pub struct BalancerArgs {
         long,
         env = "LEADERBOARD_CONNECTIONS_MAX",
         value_name = "COUNT",
-        default_value_t = 60_000,
+        default_value_t = BalancerOptions::CONNECTIONS_MAX,
         value_parser = clap::value_parser!(u32).range(1..=1_000_000)
     )]
     pub connections_max: u32,
@@ -140,6 +140,11 @@ pub struct BalancerOptions {
     /// Player tokens and public rankings
     #[command(flatten)]
     pub players: PlayerArgs,
+}
+
+impl BalancerOptions {
+    /// The default of `--connections-max`.
+    pub const CONNECTIONS_MAX: u32 = 60_000;
 }
 
 /// Which node gets a write first. Any node accepts it: followers forward it to the leader.

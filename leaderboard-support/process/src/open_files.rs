@@ -54,7 +54,7 @@ pub fn fit_connection_limit(connections_max: &mut u32, per_client: u64) {
 }
 
 /// Lowers the `connections_max` of a balancer to what its descriptors and its memory allow.
-pub fn fit_balancer_limit(connections_max: &mut u32) {
+pub fn fit_balancer_limit(connections_max: &mut u32, default: u32) {
     raise_limit();
     let allowed = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     let memory = system_limit();
@@ -64,9 +64,9 @@ pub fn fit_balancer_limit(connections_max: &mut u32) {
             "there are not enough open files or memory for {connections_max} clients: lowering \
              --connections-max to {fitting}; raise `ulimit -n` or the limit of memory for more"
         );
-        match fitting < FEW_CLIENTS {
+        match fitting < FEW_CLIENTS || *connections_max != default {
             true => tracing::warn!(target: LOG_TARGET, allowed, memory, "{message}"),
-            false => tracing::info!(target: LOG_TARGET, allowed, memory, "{message}"),
+            false => tracing::debug!(target: LOG_TARGET, allowed, memory, "{message}"),
         }
         *connections_max = fitting;
     }
