@@ -94,7 +94,7 @@ export class Leaderboard {
   /** @type {number | undefined} The highest log index of all answers. */
   #index;
   #indexSeenAt = 0;
-  /** What a read of the level `session` must reflect. Unlike `#index`, it never falls. */
+  /** The index that a `session` read must reflect. Unlike `#index`, it never falls. */
   #sessionIndex = 0;
   /** Whether an answer has been readable, which rules out CORS as the cause of later failures. */
   #corsPasses = !IS_BROWSER;

@@ -91,7 +91,7 @@ class Leaderboard(Methods):
             raise ValueError("Time limits must be positive, and only `timeout` may be infinite.")
         self._current = 0
         self._index_lock = threading.Lock()
-        # What a read of the level `session` must reflect. Unlike `_index`, it never falls.
+        # The index that a `session` read must reflect. Unlike `_index`, it never falls.
         self._session_index = 0
         self._index: int | None = None
         self._index_seen_at = 0.0

@@ -1,5 +1,7 @@
 //! The columns of a table, or the fields of an object, by their names.
 
+use std::sync::OnceLock;
+
 use super::headings::{
     IDS, NEITHER, PLAYER, SCORE, WEAK, is_known_column, normalize_name, normalize_names,
 };
@@ -32,6 +34,8 @@ pub(crate) struct Columns {
     pub is_weak: [bool; 2],
     /// The columns that could be meant instead, in ascending order.
     rivals: [Vec<usize>; 2],
+    /// The normalised names of the player's and the score's column, which many rows are compared with.
+    headings: OnceLock<[Option<String>; 2]>,
 }
 
 /// Why the names do not tell the columns.
@@ -264,7 +268,7 @@ impl Columns {
 
     pub(crate) fn are_of_export(&self) -> bool {
         let is_exported = |name: &String| ["player", "score", "metadata"].contains(&&**name);
-        !self.names.is_empty() && self.names.iter().all(is_exported)
+        (1..=3).contains(&self.names.len()) && self.names.iter().all(is_exported)
     }
 
     /// Whether a row is a header, and has other names in these columns.
@@ -273,15 +277,15 @@ impl Columns {
         if cells.get(self.score).into_iter().chain(cells).any(|cell| is_number(cell)) {
             return false;
         }
-        let name = |names: &[String], at: usize| names.get(at).map(|it| normalize_name(it));
-        let player = name(&self.names, self.player);
+        let headings = |names: &[String]| {
+            [self.player, self.score].map(|at| names.get(at).map(|it| normalize_name(it)))
+        };
+        let own = self.headings.get_or_init(|| headings(&self.names));
         let is_name = |cell: &String| {
-            is_after_gap && is_known_column(cell) || Some(normalize_name(cell)) == player
+            is_after_gap && is_known_column(cell) || Some(normalize_name(cell)) == own[0]
         };
         let filled = cells.iter().filter(|cell| !cell.is_empty());
-        filled.clone().count() > 1
-            && filled.clone().any(is_name)
-            && [self.player, self.score].iter().any(|at| name(cells, *at) != name(&self.names, *at))
+        filled.clone().count() > 1 && filled.clone().any(is_name) && headings(cells) != *own
     }
 
     /// A row with the cells that tell namesakes apart.

@@ -13,7 +13,7 @@ use super::{Hints, RowError, fatal_error, quoted};
 /// The columns of a file with bad rows.
 pub(crate) const BAD_ROWS_COLUMNS: [&str; 5] = ["line", "reason", "player", "score", "metadata"];
 
-/// What follows `score` in that header, before the scale that the scores still need.
+/// The text after `score` in that header, before the scale that the scores still need.
 pub(crate) const SCALED: &str = " to scale by ";
 
 /// How many records below a header may still belong to it.
@@ -170,7 +170,7 @@ fn candidates(
     // Numbers before the first text may be ids.
     let may_be_player = |at: &usize| {
         !is_numeric(*at)
-            || Some(*at) < first_text && !scores.contains(at) && !is_rank(*at)
+            || Some(*at) < first_text && scores.binary_search(at).is_err() && !is_rank(*at)
             || may_name_players(name(*at))
     };
     [player.first().map_or_else(|| free.filter(may_be_player).collect(), |at| vec![*at]), scores]
@@ -201,6 +201,7 @@ pub(crate) fn join_header_rows(mut records: Vec<Record>, options: &Options) -> V
     let mut at = 0;
     while let [upper, lower, below @ ..] = &mut records[at..] {
         if options.has_one_header_row
+            || ends_header(upper, lower, options)
             || !subdivides(upper, lower, &below[..below.len().min(DEPTH_MAX)])
         {
             at += 1;
@@ -216,6 +217,20 @@ pub(crate) fn join_header_rows(mut records: Vec<Record>, options: &Options) -> V
         records.remove(at);
     }
     records
+}
+
+/// Whether `lower` is no part of the header: the options say so, or it has a player.
+fn ends_header(upper: &Record, lower: &Record, options: &Options) -> bool {
+    let replaces = |at: &usize| !["", upper.text(*at)].contains(&lower.text(*at));
+    let names: Vec<_> = chosen(&options.hints).collect();
+    let is_chosen = |at: usize| names.contains(&upper.text(at));
+    let has_player = |at: usize| {
+        may_name_players(upper.text(at))
+            && !["", upper.text(at)].contains(&upper.text(at + 1))
+            && !is_known_column(lower.text(at))
+    };
+    options.header_lines.is_some_and(|lines| lower.line > lines)
+        || (0..upper.cells.len()).filter(replaces).any(|at| is_chosen(at) || has_player(at))
 }
 
 /// Whether a heading of `upper` spans columns of numbers that have their own headings in `lower`.

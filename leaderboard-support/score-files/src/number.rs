@@ -15,7 +15,7 @@ pub(crate) const ONE: i128 = 1_000_000_000;
 /// The number of decimal digits that a double keeps.
 const DOUBLE_DIGITS: usize = 15;
 
-/// What happens to decimals beyond the scale.
+/// The treatment of decimals beyond the scale.
 #[derive(Clone, Copy)]
 pub(crate) enum Rounding {
     Never,

@@ -18,7 +18,7 @@ use super::{Cells, Format, RowError, csv, fatal_error, quoted};
 const NO_COLUMNS: &str = "no columns with players and scores are found: choose them, as in \
                           --player-column 1 --score-column 2";
 
-/// What scores are read from.
+/// The source of the scores.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Input<R> {
@@ -180,6 +180,9 @@ fn detect_in_text(head: &[u8], options: &Options) -> Result<Layout, RowError> {
             if lines.is_empty() || split.0 != b',' || heading(&split.1).is_some() =>
         {
             table(split, header)
+        }
+        (None, [_]) if options.header_lines > Some(0) => {
+            fatal_error(1, "--header-lines is only for tables: delete these lines")
         }
         (None, [lines]) => Ok(Layout::Lines(*lines)),
         (None, []) => fatal_error(1, format!("{NO_COLUMNS}, or the format, as in --format csv")),

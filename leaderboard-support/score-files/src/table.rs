@@ -15,9 +15,9 @@ pub(crate) fn is_rounded_id(name: &str) -> bool {
 
 /// Whether a text is what CSV keeps of an error, such as `#N/A`, `#REF!` or `#BEZUG!`.
 fn is_error_text(text: &str) -> bool {
-    text.starts_with('#')
+    text.strip_prefix('#').is_some_and(|it| !it.starts_with(char::is_numeric))
         && !text.contains(char::is_lowercase)
-        && (text.ends_with(['!', '?']) || text.contains('/') || text == "#NV")
+        && (text.ends_with(['!', '?']) || text.chars().nth(2) == Some('/') || text == "#NV")
 }
 
 #[derive(Debug)]

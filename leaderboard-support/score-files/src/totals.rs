@@ -60,8 +60,8 @@ impl Sum {
         self.terms > 1
             && self.value.abs() == self.magnitude
             && self.magnitude >= STEPS_MIN * self.step
-// Equal terms only count their rows.
-&& self.magnitude > self.terms as i128 * self.step
+            // Equal terms only count their rows.
+            && self.magnitude > self.terms as i128 * self.step
     }
 }
 
@@ -136,6 +136,11 @@ impl Totals {
             || is_mean && breaks_order && self.players.is_distinctive();
         self.if_last = (is_likely_if_last && verdict < Some(Verdict::Likely))
             .then(|| Candidate::new(cells, Verdict::Likely));
+        // A total of all rows shows that none of them is a subtotal.
+        if cells.has_total_label && self.all.equals(score) && !self.players.equals(score) {
+            let certain = self.candidates.iter().rposition(|it| it.verdict == Verdict::Certain);
+            self.candidates.truncate(certain.map_or(0, |at| at + 1));
+        }
         self.all.add(score);
         if let Some(verdict) = verdict.filter(|_| self.candidates.len() < CANDIDATES_MAX) {
             self.candidates.push(Candidate::new(cells, verdict));

@@ -151,3 +151,14 @@ fn workbook_of_real_writer_is_read_right_or_asks() {
         outcome_of(Input::Sheet(sheet.into()), words)
     });
 }
+
+#[test]
+fn player_who_resembles_structure_stays_a_player() {
+    #[rustfmt::skip]
+    let cases = [
+        ["Name,Points\na,11\nb,17\nc,9\nd,37\ne,5\nTotal,79", "", "", "", "a=11 b=17 c=9 d=37 e=5 !7"],
+        ["Name,Points,\nAl,DNF,DNF\nBo,7,8\nCy,9,1", "", "", "", "!2 Bo=7 Cy=9"],
+        ["Name,Points\n#1!,1\n#AC/DC,2\n#N/A,7", "", "", "", "#1!=1 #AC/DC=2 !4"],
+    ];
+    check(&cases, outcome);
+}

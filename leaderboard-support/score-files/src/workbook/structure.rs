@@ -1,4 +1,4 @@
-//! What a workbook knows about a sheet besides its values: formats, formulas, totals rows, and
+//! The structure of a sheet: formats, formulas, totals rows, and
 //! hidden and merged cells.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -15,6 +15,7 @@ use leaderboard_app_score_files::{
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::checkpoint::file_failure;
+use crate::client::download::temporary_directory;
 use crate::exit::{BAD_USAGE, FAILED, Failure};
 use crate::output::escape::sanitize;
 use crate::output::{print_progress as tell, progress};
@@ -239,10 +240,7 @@ fn open_seekable(path: &Path) -> io::Result<File> {
         let advice = "Piped input is kept in a temporary file: set TMPDIR to a writable directory";
         io::Error::other(format!("{error}. {advice} with enough room"))
     };
-    // A container with a read-only root still has shared memory.
-    let copy =
-        tempfile::tempfile().or_else(|error| tempfile::tempfile_in("/dev/shm").or(Err(error)));
-    let mut copy = copy.map_err(advise)?;
+    let mut copy = tempfile::tempfile_in(temporary_directory()).map_err(advise)?;
     if io::copy(&mut pipe.take(PIPED_BYTES_MAX + 1), &mut copy).map_err(advise)? > PIPED_BYTES_MAX {
         let why = format!("it has more than {} GiB: save it as a file", PIPED_BYTES_MAX >> 30);
         return Err(io::Error::other(why));

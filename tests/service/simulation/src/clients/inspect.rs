@@ -11,6 +11,8 @@ use super::model::{Action, Answer, PLAYERS, Rules, SEASONS};
 use super::{BoardId, History, Observation, Outcome};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// For so long, other clients' reads may fill a queue that a knob has made short.
+const OVERLOAD_MAX: Duration = Duration::from_millis(100);
 /// More than an Ethernet frame holds.
 const LARGE_PROBE_BYTES: usize = 3000;
 
@@ -35,8 +37,16 @@ impl History {
         for (board, action) in reads {
             let call = self.new_call(board, action.into());
             let number = self.record_call(board, &call.operation, true);
-            let attempt =
-                self.send_attempt(&mut connection, (number, &call), None, READ_TIMEOUT).await;
+            let deadline = Instant::now() + OVERLOAD_MAX;
+            let attempt = loop {
+                match self.send_attempt(&mut connection, (number, &call), None, READ_TIMEOUT).await
+                {
+                    Attempt::NotApplied { may_retry: true, .. } if Instant::now() < deadline => {
+                        tokio::time::sleep(OVERLOAD_MAX / 5).await
+                    }
+                    attempt => break attempt,
+                }
+            };
             let Attempt::Answered { seen, .. } = attempt else {
                 return Err(format!("{endpoint} did not answer the read #{number}"));
             };
