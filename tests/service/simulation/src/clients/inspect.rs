@@ -42,7 +42,7 @@ impl History {
                 match self.send_attempt(&mut connection, (number, &call), None, READ_TIMEOUT).await
                 {
                     Attempt::NotApplied { may_retry: true, .. } if Instant::now() < deadline => {
-                        tokio::time::sleep(OVERLOAD_MAX / 5).await
+                        tokio::time::sleep(OVERLOAD_MAX / 5).await;
                     }
                     attempt => break attempt,
                 }
