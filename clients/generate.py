@@ -94,7 +94,7 @@ class Types:
     def __init__(self, schemas: dict[str, Schema], is_js: bool) -> None:
         self.schemas, self.is_js = schemas, is_js
         self.definitions: dict[str, str] = {}
-        for name in ("ErrorCode", "Consistency", "Receipt", "RefusedScore" if is_js else "BatchResult"):
+        for name in ("ErrorCode", "Consistency", "Receipt", "RefusedScore"):
             self.spell(ref(name))
 
     def spell(self, schema: Schema) -> str:
@@ -164,9 +164,6 @@ def read_schemas(api: Schema) -> dict[str, Schema]:
     schemas["TaggedBoard"] = {
         "properties": {**board["properties"], "etag": STRING},
         "required": [*board["required"], "etag"],
-    }
-    schemas["BatchResult"] = {
-        "properties": schemas["Receipt"]["properties"] | schemas["RefusedScore"]["properties"]
     }
     return schemas
 

@@ -389,7 +389,8 @@ export class Leaderboard {
         const waitMs = 1000 * (Number(error.headers?.get("Retry-After")) || 0) + backoff(failures);
         const isLate = performance.now() + waitMs + ATTEMPT_MIN_MS > deadline;
         const isForbidden = this.#endpoints.every((it) => this.#corsSuspects.has(it));
-        if (isForbidden && performance.now() + waitMs - startedAt > CORS_PATIENCE_MS) throw error;
+        // A proxy's error page looks the same, so a write keeps trying.
+        if (!write && isForbidden && performance.now() - startedAt > CORS_PATIENCE_MS) throw error;
         if (signal?.aborted || isLate || (error.retry === "never" && !refreshes)) throw error;
         // Each endpoint has its own rate limit, which a client should not evade.
         if (!refreshes && error.status !== 429) this.#failOver(endpoint);

@@ -191,7 +191,7 @@ test("error_names_cors_only_if_service_answers_and_before_deadline", { timeout: 
   await page.goto(`${site}/blank`);
   const message = (url, timeoutMs) => page.evaluate(async ([url, timeoutMs]) => {
     const { Leaderboard } = await import("/leaderboard.js");
-    return new Leaderboard(url, { timeoutMs }).submit("default", "alice", 1).catch((error) => error.message);
+    return new Leaderboard(url, { timeoutMs }).top("default").catch((error) => error.message);
   }, [url, timeoutMs]);
   assert.ok((await message(cluster.balancer, 3_600_000)).includes(`--cors-origin ${site}`));
   for (const url of [closedUrl(), await serve(t, hang)]) assert.match(await message(url, 300), /did not answer(?!.*cors)/i);

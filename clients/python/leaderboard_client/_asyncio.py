@@ -15,6 +15,7 @@ from ._cancellation import cancelled
 from ._client import Leaderboard
 from ._methods import AsyncMethods
 from ._pool import CONNECTIONS_MAX
+from ._types import LeaderboardError
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
@@ -26,7 +27,10 @@ def _coroutine(
 ) -> Callable[Concatenate["AsyncLeaderboard", _P], Coroutine[Any, Any, _T]]:
     @wraps(method)
     async def call(self: "AsyncLeaderboard", /, *args: _P.args, **kwargs: _P.kwargs) -> _T:
-        await self._calls.acquire()
+        try:
+            await asyncio.wait_for(self._calls.acquire(), self._queue_timeout)
+        except asyncio.TimeoutError:
+            raise LeaderboardError("no_answer", "Earlier calls still wait for the service.") from None
         return await _in_thread(lambda: method(self._client, *args, **kwargs), self._calls.release)
 
     return call
@@ -54,7 +58,8 @@ def _generator(
 class AsyncLeaderboard(AsyncMethods):
     """`Leaderboard` for one event loop. `token` may also be a coroutine function.
 
-    Up to 32 calls run at once, besides any number of lists. A cancelled write may still count.
+    Up to 32 calls run at once, besides any number of lists. Others first wait up to `timeout`.
+    A cancelled write may still count.
     """
 
     def __init__(
@@ -68,6 +73,7 @@ class AsyncLeaderboard(AsyncMethods):
         ssl_context: ssl.SSLContext | None = None,
     ) -> None:
         self._calls = asyncio.Semaphore(CONNECTIONS_MAX)
+        self._queue_timeout = timeout
         self._client = Leaderboard(
             endpoints,
             token=(lambda: _resolve(token(), attempt_timeout)) if callable(token) else token,
@@ -83,7 +89,10 @@ class AsyncLeaderboard(AsyncMethods):
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
-    close = _coroutine(Leaderboard.close)
+    async def close(self) -> None:
+        """Closes the kept connections."""
+        await _in_thread(self._client.close)
+
     submit = _coroutine(Leaderboard.submit)
     submit_many = _coroutine(Leaderboard.submit_many)
     request = _coroutine(Leaderboard.request)

@@ -7,7 +7,6 @@ __all__ = [
     "Around",
     "Banned",
     "Bans",
-    "BatchResult",
     "Board",
     "BoardDeleted",
     "BoardSet",
@@ -34,6 +33,7 @@ __all__ = [
     "RankingPage",
     "Reason",
     "Receipt",
+    "Refusal",
     "RemovedPlayer",
     "RenamedPlayer",
     "Review",
@@ -160,16 +160,8 @@ class Reason(TypedDict):
     detail: str
 
 
-class BatchResult(TypedDict, total=False):
-    improved: bool
-    index: int
-    of: int
+class Refusal(TypedDict):
     player: str | None
-    previous: int | None
-    rank: int | None
-    score: int
-    seasons: list[SeasonRank]
-    term: int
     error: Reason
 
 

@@ -11,7 +11,6 @@ def correct(client: Leaderboard, error: LeaderboardError) -> tuple[Page, Row, bo
 
 def misspelt(client: Leaderboard, error: LeaderboardError) -> bool:
     client.friends("race", ["ann"])["players"][0]["rank_amng"]  # type: ignore[typeddict-item]
-    client.submit_many("race", [])[0]["eror"]  # type: ignore[typeddict-item]
     client.around("race", "ann", abov=1)  # type: ignore[call-arg]
     client.create_board("race", {"window": ["week"]})  # type: ignore[typeddict-unknown-key]
     client.create_board("race", {"windows": ["weak"]})  # type: ignore[list-item]
