@@ -27,10 +27,9 @@ def _coroutine(
 ) -> Callable[Concatenate["AsyncLeaderboard", _P], Coroutine[Any, Any, _T]]:
     @wraps(method)
     async def call(self: "AsyncLeaderboard", /, *args: _P.args, **kwargs: _P.kwargs) -> _T:
-        try:
-            await asyncio.wait_for(self._calls.acquire(), self._queue_timeout)
-        except asyncio.TimeoutError:
-            raise LeaderboardError("no_answer", "Earlier calls still wait for the service.") from None
+        if not await _acquire(self._calls, self._queue_timeout):
+            given = inspect.signature(method).bind(self._client, *args, **kwargs).arguments
+            raise _queue_error(given.get("key"), given.get("since"))
         return await _in_thread(lambda: method(self._client, *args, **kwargs), self._calls.release)
 
     return call
@@ -100,6 +99,28 @@ class AsyncLeaderboard(AsyncMethods):
     follow = _generator(Leaderboard.follow)
 
 
+async def _acquire(slots: asyncio.Semaphore, timeout: float) -> bool:
+    """Before Python 3.12, `wait_for` would swallow a cancellation that arrives together with the slot."""
+    slot = asyncio.create_task(slots.acquire())
+    try:
+        await asyncio.wait([slot], timeout=timeout)
+        return slot.done()
+    except asyncio.CancelledError:
+        if slot.done() and not slot.cancelled():
+            slots.release()
+        raise
+    finally:
+        slot.cancel()
+
+
+def _queue_error(key: str | None, since: int | None) -> LeaderboardError:
+    error = LeaderboardError("no_answer", "Earlier calls still wait for the service.", key=key, since=since)
+    # The caller may have used its own key before.
+    if key is not None:
+        error.outcome, error.retry = "unknown", "same_key_only"
+    return error
+
+
 async def _in_thread(work: Callable[[], _T], on_exit: Callable[[], None] = lambda: None) -> _T:
     """Not in the loop's executor: waiting lists would use up its threads, and delay the program's exit."""
     loop, stop = asyncio.get_running_loop(), threading.Event()
@@ -117,7 +138,11 @@ async def _in_thread(work: Callable[[], _T], on_exit: Callable[[], None] = lambd
         with suppress(RuntimeError):
             loop.call_soon_threadsafe(on_exit)
 
-    threading.Thread(target=contextvars.copy_context().run, args=[run], daemon=True).start()
+    try:
+        threading.Thread(target=contextvars.copy_context().run, args=[run], daemon=True).start()
+    except Exception:
+        on_exit()
+        raise
     try:
         return await asyncio.wrap_future(result)
     finally:

@@ -7,7 +7,7 @@ import time
 import unittest
 from collections import Counter
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing
 from typing import Any
 from unittest import mock
@@ -17,6 +17,7 @@ from servers import Cluster, Exchange, Proxy, Step, address, expire, refuse, suc
 
 CLUSTER = Cluster()
 ADMIN = CLUSTER.admin
+ONE_SLOT = mock.patch("leaderboard_client._asyncio.CONNECTIONS_MAX", 1)
 
 
 def setUpModule() -> None:
@@ -44,6 +45,19 @@ def await_rows(lists: Iterator[LiveList], rows: Callable[[], list[Row]]) -> None
     found: list[LiveList] = []
     threading.Thread(target=lambda: found.append(next(matches)), daemon=True).start()
     until(lambda: found)
+
+
+class HeldToken:
+    """A token function that holds its call back until `release` is set."""
+
+    def __init__(self) -> None:
+        self.caller: Future[threading.Thread] = Future()
+        self.release = threading.Event()
+
+    def __call__(self) -> str:
+        self.caller.set_result(threading.current_thread())
+        self.release.wait()
+        return "token"
 
 
 class ClientTest(unittest.TestCase):
@@ -360,6 +374,12 @@ class ClientTest(unittest.TestCase):
         self.assertEqual(client.player("default", "session", consistency="session")["score"], 1)
         self.assertEqual(proxy.seen[-1]["Raft-Min-Index"], f"{index};seen")
 
+    def test_session_read_with_index_from_before_restore_reflects_own_write(self) -> None:
+        client = connect(self.proxy(succeed(10**9), Exchange.relay).url)
+        client.top("default")
+        client.submit("default", "restored", 1)
+        self.assertEqual(client.player("default", "restored", consistency="session")["score"], 1)
+
     def test_connection_is_kept_unless_old_or_forked_or_request_is_unrepeatable(self) -> None:
         proxy = self.proxy(Exchange.keep_alive)
         with connect(proxy.url) as client:
@@ -419,3 +439,71 @@ class ClientTest(unittest.TestCase):
         asyncio.run(main())
         until(lambda: set(threading.enumerate()) <= threads)
         self.assertEqual(len(proxy.seen), 1)
+
+    def test_asyncio_write_cancelled_while_token_is_fetched_sends_nothing(self) -> None:
+        proxy, token = self.proxy(succeed(1)), HeldToken()
+
+        async def main() -> None:
+            call = asyncio.create_task(AsyncLeaderboard(proxy.url, token=token).submit("default", "a", 1))
+            thread = await asyncio.to_thread(token.caller.result, 60)
+            call.cancel()
+            await asyncio.wait([call])
+            token.release.set()
+            await asyncio.to_thread(thread.join)
+
+        asyncio.run(main())
+        self.assertEqual(proxy.seen, [])
+
+    @ONE_SLOT
+    def test_asyncio_write_cancelled_as_it_gets_its_slot_sends_nothing_and_frees_it(self) -> None:
+        async def main(turns: int) -> None:
+            proxy, token = self.proxy(succeed(1)), HeldToken()
+            client = AsyncLeaderboard(proxy.url, token=token)
+            call = asyncio.create_task(client.submit("default", "a", 1))
+            for _ in range(turns):
+                await asyncio.sleep(0)
+            call.cancel()
+            await asyncio.wait([call], timeout=10)
+            token.release.set()
+            self.assertTrue(call.cancelled())
+            await client.top("default")
+            self.assertEqual(sinces(proxy), [])
+
+        for turns in range(6):
+            asyncio.run(main(turns))
+
+    @ONE_SLOT
+    def test_asyncio_queue_timeout_is_unknown_only_for_key_of_caller(self) -> None:
+        async def main() -> None:
+            token = HeldToken()
+            self.addCleanup(token.release.set)
+            client = AsyncLeaderboard(self.proxy(succeed(1)).url, token=token, timeout=0.01)
+            first = asyncio.create_task(client.top("default"))
+            await asyncio.to_thread(token.caller.result, 60)
+            errors = await asyncio.gather(
+                client.submit("default", "a", 1),
+                client.submit("default", "a", 1, key="k", since=7),
+                client.request("PUT", "/v1/bans/a", None, None, "k", 7),
+                return_exceptions=True,
+            )
+            first.cancel()
+            repeated = ("no_answer", "unknown", "same_key_only", "k", 7)
+            self.assertEqual(
+                [(it.code, it.outcome, it.retry, it.key, it.since) for it in errors],
+                [("no_answer", "not_applied", "safe", None, None), repeated, repeated],
+            )
+
+        asyncio.run(main())
+
+    @ONE_SLOT
+    def test_asyncio_thread_not_started_frees_its_slot(self) -> None:
+        async def main() -> None:
+            client = AsyncLeaderboard(self.proxy(succeed(1)).url)
+            with (
+                mock.patch("threading.Thread.start", side_effect=RuntimeError),
+                self.assertRaises(RuntimeError),
+            ):
+                await client.top("default")
+            await client.top("default")
+
+        asyncio.run(main())
