@@ -50,7 +50,7 @@ METHODS = [
     ("rename_player", f"PATCH {PLAYER}", "Gives a player another id on all boards."),
     ("erase_player", f"DELETE {PLAYER}", "Removes a player from all boards and seasons."),
 ]
-RENAMED = {"Page": "RankingPage", "PlayerOnBoard": "Standing", "RefusedScore": "Refusal", "Window2": "Around"}
+RENAMED = {"PlayerOnBoard": "Standing", "RefusedScore": "Refusal", "Window2": "Around"}
 CLIENT_CODES = ["no_answer", "unexpected_response", "no_token", "aborted"]
 STRING, INTEGER = {"type": "string"}, {"type": "integer"}
 SCALARS = {
@@ -126,6 +126,7 @@ class Types:
         if required:
             # An answer leaves out an optional field that has no value.
             fields = {field: re.sub(r" \| (None|null)$", "", it) for field, it in fields.items()}
+        fields |= {field: required.pop(field) for field in schema.get("optional", [])}
         if self.is_js:
             parts = [f"{k}: {it}" for k, it in required.items()] + [f"{k}?: {it}" for k, it in fields.items()]
             return f"{{ {', '.join(parts)} }}"
@@ -157,6 +158,8 @@ def read_schemas(api: Schema) -> dict[str, Schema]:
     schemas["Consistency"] = next(
         it["schema"] for it in query(api, api["paths"][BOARD]["get"]) if it["name"] == "consistency"
     )
+    # Programs also build pages of their own, such as an empty page for an outage.
+    schemas["Page"]["optional"] = ["next"]
     rules = schemas["Rules"] = content(api["paths"][BOARD]["put"]["requestBody"])
     schemas["Limits"] = rules["properties"]["bounds"]
     rules["properties"].update(bounds=ref("Limits"), submission_bounds=ref("Limits"))
@@ -277,6 +280,21 @@ def javascript_method(method: Method, types: Types) -> str:
 """
 
 
+def python_dict(name: str, fields: dict[str, str]) -> str:
+    """A dict whose keys are checked. Unlike a `TypedDict`, it passes as a `dict[str, Any]`."""
+    overloads = "".join(
+        f"        @overload{'' if at else '  # type: ignore[override]'}\n"
+        f"        def __getitem__(self, key: Literal[{field!r}]) -> {it.replace('None', 'Any')}: ...\n"
+        for at, (field, it) in enumerate(fields.items())
+    )
+    return f"""if TYPE_CHECKING:
+    class {name}(dict[str, Any]):
+{overloads}        def __getitem__(self, key: str) -> Any: ...
+else:
+    {name} = dict
+"""
+
+
 def write_python(package: Path, methods: list[Method], types: Types) -> None:
     classes = ""
     for name, returned in (("Methods", "Any"), ("AsyncMethods", "Awaitable[Any]")):
@@ -291,7 +309,14 @@ from ._routes import without_none
 from ._schema import {", ".join(types.definitions)}
 
 {classes}''')
-    head = f'"""The JSON of the service. {NOTICE}."""\n\nfrom typing import Any, Literal, TypedDict\n'
+    for name, source, more in (
+        ("BatchReason", "Reason", {}),
+        ("BatchResult", "Receipt", {"error": "BatchReason"}),
+    ):
+        fields = {field: types.spell(it) for field, it in types.schemas[source]["properties"].items()}
+        types.definitions[name] = python_dict(name, fields | more)
+    imports = "from typing import TYPE_CHECKING, Any, Literal, TypedDict, overload"
+    head = f'"""The JSON of the service. {NOTICE}."""\n\n{imports}\n'
     (package / "_schema.py").write_text(
         "\n".join([head, f"__all__ = {sorted(types.definitions)}", *types.definitions.values()])
     )

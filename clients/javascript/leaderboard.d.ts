@@ -73,12 +73,12 @@ export class Leaderboard {
      * Yields a whole ranking, in pages of `n` rows.
      * @param {string} board
      * @param {QueryOptions & { season?: string, n?: number }} [options]
-     * @returns {AsyncGenerator<RankingPage, void, void>}
+     * @returns {AsyncGenerator<Page, void, void>}
      */
     pages(board: string, options?: QueryOptions & {
         season?: string;
         n?: number;
-    }): AsyncGenerator<RankingPage, void, void>;
+    }): AsyncGenerator<Page, void, void>;
     /**
      * Calls any route that takes and returns JSON.
      * @param {string} method
@@ -105,19 +105,19 @@ export class Leaderboard {
      * Reads the first `n` rows. With a page's `next` as `cursor`, reads on.
      * @param {string} board
      * @param {QueryOptions & { season?: string, n?: number, cursor?: string }} [options]
-     * @returns {Promise<RankingPage>}
+     * @returns {Promise<Page>}
      */
     top(board: string, options?: QueryOptions & {
         season?: string;
         n?: number;
         cursor?: string;
-    }): Promise<RankingPage>;
+    }): Promise<Page>;
     /**
      * Reads a range of ranks, with all tied players.
      * @param {string} board
      * @param {QueryOptions & { season?: string, from?: number, to?: number, by?: "rank" | "position", n?: number, cursor?: string
      *   }} [options]
-     * @returns {Promise<RankingPage>}
+     * @returns {Promise<Page>}
      */
     ranks(board: string, options?: QueryOptions & {
         season?: string;
@@ -126,7 +126,7 @@ export class Leaderboard {
         by?: "rank" | "position";
         n?: number;
         cursor?: string;
-    }): Promise<RankingPage>;
+    }): Promise<Page>;
     /**
      * Reads a player's score and rank, or fails with `unknown_player`.
      * @param {string} board
@@ -529,12 +529,12 @@ export type Row = {
     metadata?: any;
     time_ms?: number;
 };
-export type RankingPage = {
+export type Page = {
     board: string;
     season: string;
     of: number;
     rows: Array<Row>;
-    next: string | null;
+    next?: string | null;
 };
 export type Standing = {
     board: string;

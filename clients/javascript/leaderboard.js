@@ -100,6 +100,7 @@ export class Leaderboard {
   #corsPasses = !IS_BROWSER;
   /** @type {Set<string>} Endpoints at which the last attempt looked like a refusal by CORS. */
   #corsSuspects = new Set();
+  #hasWarnedOfCors = false;
   #streamsMax;
   /**
    * Whether CORS lets `Idempotency-Since` pass, which that of release 0.1.1 does not. Until that is known, it is sent.
@@ -166,7 +167,7 @@ export class Leaderboard {
    * Yields a whole ranking, in pages of `n` rows.
    * @param {string} board
    * @param {QueryOptions & { season?: string, n?: number }} [options]
-   * @returns {AsyncGenerator<RankingPage, void, void>}
+   * @returns {AsyncGenerator<Page, void, void>}
    */
   async *pages(board, options = {}) {
     let page = await this.top(board, options);
@@ -392,6 +393,10 @@ export class Leaderboard {
         // A proxy's error page looks the same, so a write keeps trying.
         if (!write && isForbidden && performance.now() - startedAt > CORS_PATIENCE_MS) throw error;
         if (signal?.aborted || isLate || (error.retry === "never" && !refreshes)) throw error;
+        if (write && isForbidden && !this.#hasWarnedOfCors) {
+          this.#hasWarnedOfCors = true;
+          console.warn(`Leaderboard: ${error.message} The write keeps trying.`);
+        }
         // Each endpoint has its own rate limit, which a client should not evade.
         if (!refreshes && error.status !== 429) this.#failOver(endpoint);
         await sleep(waitMs, signal);
@@ -537,7 +542,7 @@ export class Leaderboard {
    * Reads the first `n` rows. With a page's `next` as `cursor`, reads on.
    * @param {string} board
    * @param {QueryOptions & { season?: string, n?: number, cursor?: string }} [options]
-   * @returns {Promise<RankingPage>}
+   * @returns {Promise<Page>}
    */
   async top(board, options = {}) {
     return this.#call("GET", "/v1/boards/{board}/top", { ...options, board });
@@ -548,7 +553,7 @@ export class Leaderboard {
    * @param {string} board
    * @param {QueryOptions & { season?: string, from?: number, to?: number, by?: "rank" | "position", n?: number, cursor?: string
    *   }} [options]
-   * @returns {Promise<RankingPage>}
+   * @returns {Promise<Page>}
    */
   async ranks(board, options = {}) {
     return this.#call("GET", "/v1/boards/{board}/ranks", { ...options, board });
@@ -1249,7 +1254,7 @@ function rejectOnAbort(signal) {
  * @typedef {{ rank: number, player: string | null, score: number, display_name?: string, metadata?: any, time_ms?: number }}
  *   Row
  */
-/** @typedef {{ board: string, season: string, of: number, rows: Array<Row>, next: string | null }} RankingPage */
+/** @typedef {{ board: string, season: string, of: number, rows: Array<Row>, next?: string | null }} Page */
 /**
  * @typedef {{ board: string, season: string, of: number, rank: number, player: string | null, score: number, percentile:
  *   number, display_name?: string, metadata?: any, time_ms?: number }} Standing

@@ -197,6 +197,29 @@ test("error_names_cors_only_if_service_answers_and_before_deadline", { timeout: 
   for (const url of [closedUrl(), await serve(t, hang)]) assert.match(await message(url, 300), /did not answer(?!.*cors)/i);
 });
 
+test("write_in_outage_that_looks_like_cors_warns_once_and_counts_once", { timeout: 120_000 }, async (t) => {
+  const { cluster, page, origin } = await setUp(t, { size: 1, isOpen: true });
+  await page.goto(`${origin}/blank`);
+  let [isDown, attempts] = [true, 0];
+  const url = await serve(t, (incoming, outgoing) => {
+    if (incoming.url.endsWith("/scores")) attempts++;
+    if (isDown) return outgoing.writeHead(502).end("<html>");
+    pass(outgoing, (then) => incoming.pipe(request(cluster.balancer + incoming.url, { method: incoming.method, headers: incoming.headers }, then)));
+  });
+  const warnings = [];
+  page.on("console", (it) => it.text().includes(`--cors-origin ${origin}`) && warnings.push(it));
+  await page.clock.install();
+  const receipt = submit(page, url, { timeoutMs: 3_600_000, attemptMs: 60_000 });
+  await until(() => warnings.length > 0);
+  // Beyond the time after which a read gives up.
+  await page.clock.fastForward(10_000);
+  const goal = attempts + 2;
+  await until(() => attempts >= goal);
+  isDown = false;
+  assert.equal((await receipt).score, 1);
+  assert.equal(warnings.length, 1);
+});
+
 /** Follows lists of different lengths in a new tab, which keeps the latest in `lists`. */
 async function openTab(context, origin, settings) {
   const tab = await context.newPage();

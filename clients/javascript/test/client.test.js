@@ -373,3 +373,10 @@ test("session_read_after_write_asks_for_its_index", async (t) => {
   assert.equal((await client.player("default", "session", { consistency: "session" })).score, 1);
   assert.equal(seen.at(-1)["raft-min-index"], `${index};seen`);
 });
+
+test("session_read_with_index_from_before_restore_reflects_own_write", async (t) => {
+  const client = connect((await proxy(t, balancer, succeed(1e9), pass)).url);
+  await client.top("default");
+  await client.submit("default", "restored", 1);
+  assert.equal((await client.player("default", "restored", { consistency: "session" })).score, 1);
+});

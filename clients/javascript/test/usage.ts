@@ -13,7 +13,7 @@ await client.submit("race", "alice", "1");
 
 const { etag } = await client.board("race");
 await client.updateBoard("race", { windows: ["week"], bounds: { min: 0 } }, { ifMatch: etag });
-for await (const page of client.pages("race", { consistency: "session" })) page.next satisfies string | null;
+for await (const page of client.pages("race", { consistency: "session" })) page.next satisfies string | null | undefined;
 export const isUnranked = (error: LeaderboardError) => error.code === "unknown_player";
 // @ts-expect-error A misspelt error code.
 export const isMisspelt = (error: LeaderboardError) => error.code === "unknown_plyer";
@@ -25,3 +25,7 @@ await client.around("race", "alice", { abov: 1 });
 await client.createBoard("race", { window: ["week"] });
 // @ts-expect-error A misspelt value.
 await client.createBoard("race", { windows: ["weak"] });
+
+// What the types of release 0.1.1 allow.
+export const ownError = (code: string) => new LeaderboardError(code, "detail");
+export const fake: Pick<Leaderboard, "top"> = { top: async (board) => ({ board, season: "all", of: 0, rows: [] }) };

@@ -5,5 +5,4 @@ from ._client import Leaderboard as Leaderboard
 from ._schema import *  # noqa: F403 (The list of names is generated.)
 from ._types import LeaderboardError as LeaderboardError
 from ._types import LiveList as LiveList
-from ._types import Page as Page
 from ._types import Score as Score

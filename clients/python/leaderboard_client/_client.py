@@ -26,7 +26,7 @@ from ._events import apply_event, read_events
 from ._methods import Methods
 from ._pool import Pool
 from ._routes import Params, expand_route, matches_request, without_none
-from ._schema import Consistency, RankingPage, Receipt
+from ._schema import BatchResult, Consistency, Page, Receipt
 from ._types import LeaderboardError, LiveList, Score
 
 _BACKOFF_FIRST = 0.1
@@ -150,7 +150,7 @@ class Leaderboard(Methods):
         if_match: str | None = None,
         key: str | None = None,
         since: int | None = None,
-    ) -> list[dict[str, Any]]:
+    ) -> list[BatchResult | Any]:  # With `Any`, it also passes as a list of plain dicts.
         """Submits up to 1,000 scores. Each gets a receipt or an `error`, in the same order."""
         optional = without_none({"season": season, "season_ranks": season_ranks or None})
         body = {"scores": [dict(score) for score in scores], **optional}
@@ -166,7 +166,7 @@ class Leaderboard(Methods):
         n: int | None = None,
         season: str | None = None,
         consistency: Consistency | None = None,
-    ) -> Generator[RankingPage, None, None]:
+    ) -> Generator[Page, None, None]:
         """Yields a whole ranking, in pages of `n` rows."""
         cursor = None
         while True:

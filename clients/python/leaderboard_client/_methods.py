@@ -18,9 +18,9 @@ from ._schema import (
     Group,
     HiddenPlayers,
     NamedPlayer,
+    Page,
     PlayerHidden,
     Profile,
-    RankingPage,
     Receipt,
     RemovedPlayer,
     RenamedPlayer,
@@ -47,7 +47,7 @@ class Methods:
         cursor: str | None = None,
         consistency: Consistency | None = None,
         min_index: int | None = None,
-    ) -> RankingPage:
+    ) -> Page:
         """Reads the first `n` rows. With a page's `next` as `cursor`, reads on."""
         answer = self.request(
             "GET",
@@ -56,7 +56,7 @@ class Methods:
             consistency=consistency,
             min_index=min_index,
         )
-        return cast(RankingPage, answer)
+        return cast(Page, answer)
 
     def ranks(
         self,
@@ -70,7 +70,7 @@ class Methods:
         cursor: str | None = None,
         consistency: Consistency | None = None,
         min_index: int | None = None,
-    ) -> RankingPage:
+    ) -> Page:
         """Reads a range of ranks, with all tied players."""
         answer = self.request(
             "GET",
@@ -79,7 +79,7 @@ class Methods:
             consistency=consistency,
             min_index=min_index,
         )
-        return cast(RankingPage, answer)
+        return cast(Page, answer)
 
     def player(
         self,
@@ -602,7 +602,7 @@ class AsyncMethods:
         cursor: str | None = None,
         consistency: Consistency | None = None,
         min_index: int | None = None,
-    ) -> RankingPage:
+    ) -> Page:
         """Reads the first `n` rows. With a page's `next` as `cursor`, reads on."""
         answer = await self.request(
             "GET",
@@ -611,7 +611,7 @@ class AsyncMethods:
             consistency=consistency,
             min_index=min_index,
         )
-        return cast(RankingPage, answer)
+        return cast(Page, answer)
 
     async def ranks(
         self,
@@ -625,7 +625,7 @@ class AsyncMethods:
         cursor: str | None = None,
         consistency: Consistency | None = None,
         min_index: int | None = None,
-    ) -> RankingPage:
+    ) -> Page:
         """Reads a range of ranks, with all tied players."""
         answer = await self.request(
             "GET",
@@ -634,7 +634,7 @@ class AsyncMethods:
             consistency=consistency,
             min_index=min_index,
         )
-        return cast(RankingPage, answer)
+        return cast(Page, answer)
 
     async def player(
         self,

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 from http.client import HTTPMessage
-from typing import Literal, TypedDict
+from typing import TYPE_CHECKING, Literal, TypedDict
 
 from ._schema import ErrorCode, Row
 
@@ -18,15 +18,6 @@ class Score(_Score):
     score: int
 
 
-class Page(TypedDict):
-    """Rows of a ranking: what the results of `top`, `ranks`, `around` and `search` have in common."""
-
-    board: str
-    season: str
-    of: int
-    rows: list[Row]
-
-
 class LiveList(TypedDict):
     """The first rows of a ranking. `live` is false while the stream reconnects: they may be old."""
 
@@ -40,14 +31,8 @@ class LiveList(TypedDict):
 
 
 @dataclass(eq=False)
-class LeaderboardError(Exception):
-    """A request that was refused, or did not succeed in time.
-
-    `code` is one of `docs/errors.md`, or `no_answer`, `unexpected_response` or `no_token`.
-    `outcome` covers all attempts. After `unknown`, repeat the write with `key` and `since`.
-    """
-
-    code: ErrorCode
+class _ErrorFields(Exception):
+    code: str
     detail: str
     outcome: Literal["not_applied", "unknown"] = "not_applied"
     retry: Literal["never", "safe", "same_key_only"] = "safe"
@@ -55,6 +40,21 @@ class LeaderboardError(Exception):
     headers: HTTPMessage | None = None
     key: str | None = None
     since: int | None = None
+
+
+class LeaderboardError(_ErrorFields):
+    """A request that was refused, or did not succeed in time.
+
+    `code` is one of `docs/errors.md`, or `no_answer`, `unexpected_response` or `no_token`.
+    `outcome` covers all attempts. After `unknown`, repeat the write with `key` and `since`.
+    """
+
+    if TYPE_CHECKING:
+        # A program may give its own errors any code, but a comparison with a misspelt code must fail.
+        @property
+        def code(self) -> ErrorCode: ...
+        @code.setter
+        def code(self, code: str) -> None: ...
 
     def __str__(self) -> str:
         doubt = f" The outcome is unknown; the key is {self.key}." if self.outcome == "unknown" else ""
