@@ -131,8 +131,12 @@ impl Shape {
 /// The shapes that occur in a column.
 #[derive(Default)]
 pub(crate) struct Evidence {
-    /// `1.234`, and the marks that other cells prove.
+    /// `1.234`, taken as a fraction.
     needs_mark: Shape,
+    /// How many of them have a comma, and whether one ends in 0.
+    unclear_commas: u64,
+    has_trailing_zero: bool,
+    /// The decimal marks that other cells prove.
     has_point: bool,
     has_comma: bool,
     /// `1:21:88` and `1.21.45`.
@@ -154,7 +158,7 @@ pub(crate) struct Evidence {
 
 impl Evidence {
     /// Notes the shape of a score. Returns its most likely value, in billionths.
-    pub(crate) fn observe(&mut self, cells: &Cells) -> Option<i128> {
+    pub(crate) fn observe(&mut self, cells: &Cells, options: &Options) -> Option<i128> {
         let (has_plus, written) = split_plus(&cells.row.score);
         let clock = Clock::parse(written).filter(|it| it.is_ambiguous);
         if let Some(clock) = clock.filter(|it| it.is_dotted || !is_sexagesimal(it.last)) {
@@ -167,10 +171,16 @@ impl Evidence {
             usual.as_deref().map_or((written, cells.mark), |it| (it, Some(DecimalMark::Point)));
         let value = number::billionths(text, mark);
         if value == Err(NumberError::Ambiguous) {
-            self.needs_mark.add(cells, 0);
+            let as_fraction = number::billionths(&text.replace(',', "."), Some(DecimalMark::Point));
+            self.needs_mark.add(cells, as_fraction.unwrap_or_default());
+            self.unclear_commas += u64::from(text.contains(','));
+            self.has_trailing_zero |= text.ends_with('0');
         }
         let (value, is_time) = (value.ok()?, text.contains(':'));
-        if let Some(last) = written.rmatches(['.', ',']).next().filter(|_| cells.mark.is_none()) {
+        let is_refused =
+            value % ONE != 0 && options.hints.scale == Some(Scale(0)) && !options.round;
+        let proves_mark = cells.mark.is_none() && !is_refused;
+        if let Some(last) = written.rmatches(['.', ',']).next().filter(|_| proves_mark) {
             let groups_thousands = !is_time && written.matches(last).count() > 1;
             let is_point = (last == ".") != groups_thousands;
             self.has_point |= is_point;
@@ -197,16 +207,31 @@ impl Evidence {
     }
 
     /// The decimal mark, if some cells could not be read without it.
-    pub(crate) fn missing_mark(&self) -> Result<Option<DecimalMark>, RowError> {
+    pub(crate) fn missing_mark(
+        &self,
+        expects_thousands: bool,
+    ) -> Result<Option<DecimalMark>, RowError> {
         match (self.has_point, self.has_comma) {
             _ if !self.needs_mark.occurs() => Ok(None),
             (true, false) => Ok(Some(DecimalMark::Point)),
             (false, true) => Ok(Some(DecimalMark::Comma)),
+            (false, false) if expects_thousands && self.commas_group_thousands() => {
+                Ok(Some(DecimalMark::Point))
+            }
             _ => self.needs_mark.ask(
                 "can be a thousand and more, or a fraction: say which character is before a \
                  fraction, with --decimal-mark , or --decimal-mark .",
             ),
         }
+    }
+
+    /// A spreadsheet writes the fraction `12,500` only if all scores have three decimals, and then
+    /// thousandths are the only unit that fits. Beside `12,444`, 950 means thousands, and 13 does not.
+    fn commas_group_thousands(&self) -> bool {
+        let are_hundreds = (100 * ONE..1000 * ONE).contains(&self.whole.max);
+        self.unclear_commas == self.needs_mark.count
+            && (self.has_trailing_zero && (self.whole.max == 0 || are_hundreds)
+                || are_hundreds && self.whole.max > 2 * self.needs_mark.max)
     }
 
     pub(crate) fn notation(&self, options: &Options) -> Result<Notation, RowError> {

@@ -68,7 +68,7 @@ impl Plan {
                 Err(error) => return Err(error),
             };
             let Some((score, cells)) =
-                cells.and_then(|it| Some((findings.scores.observe(&it)?, it)))
+                cells.and_then(|it| Some((findings.scores.observe(&it, &options)?, it)))
             else {
                 findings.totals.has_unreadable = true;
                 continue;
@@ -95,7 +95,10 @@ struct Findings {
 
 impl Findings {
     fn conclude<R>(self, rows: &Rows<R>, mut options: Options) -> Result<Plan, RowError> {
-        if let mark @ Some(_) = self.scores.missing_mark()? {
+        let expects_fractions = options.round
+            || options.hints.scale.or(options.hints.board_scale).is_some_and(|it| it.0 > 0);
+        let expects_thousands = rows.is_comma_separated() && !expects_fractions;
+        if let mark @ Some(_) = self.scores.missing_mark(expects_thousands)? {
             options.hints.decimal_mark = mark;
             return Ok(Plan { options, ..Plan::default() });
         }

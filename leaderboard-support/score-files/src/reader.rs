@@ -10,7 +10,7 @@ use super::number::{self, DecimalMark, NumberError, Rounding, Scale};
 use super::options::{Inclusion, Options};
 use super::plan::Plan;
 use super::rows::{Input, Rows};
-use super::totals::TOTAL;
+use super::totals::{NAMED_MAX, TOTAL};
 use super::{BadRow, Cells, Hints, Row, RowError, fatal_error, metadata, quoted};
 
 /// The rows of a file. After a bad row the next ones follow, after any other fault nothing.
@@ -19,6 +19,8 @@ pub struct Reader<R> {
     plan: Plan,
     is_over: bool,
     skipped_totals: u64,
+    /// The first of their names, so that a person sees a player among them.
+    skipped_names: Vec<String>,
 }
 
 impl<R: Read + Seek> Reader<R> {
@@ -43,6 +45,7 @@ impl<R: Read + Seek> Reader<R> {
             plan,
             is_over: false,
             skipped_totals: 0,
+            skipped_names: Vec::new(),
         })
     }
 }
@@ -56,6 +59,9 @@ impl<R: Read> Iterator for Reader<R> {
                 Some(Ok(cells)) if self.is_total(&cells) => {
                     if self.plan.options.totals == Some(Inclusion::Skip) {
                         self.skipped_totals += 1;
+                        if self.skipped_names.len() < NAMED_MAX {
+                            self.skipped_names.push(quoted(&cells.row.player));
+                        }
                         continue;
                     }
                     Some(cells.row.reject(TOTAL))
@@ -85,7 +91,13 @@ impl<R> Reader<R> {
             has_times.then(|| "times in seconds".to_owned()),
             hints.scale.map(|scale| format!("scores multiplied by {scale}")).or(stored),
             round.then(|| "rounded".to_owned()),
-            (self.skipped_totals > 0).then(|| format!("totals skipped: {}", self.skipped_totals)),
+            (self.skipped_totals > 0).then(|| {
+                format!(
+                    "totals skipped: {} ({})",
+                    self.skipped_totals,
+                    self.skipped_names.join(", ")
+                )
+            }),
         ];
         parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
     }

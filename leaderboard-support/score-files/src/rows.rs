@@ -91,6 +91,10 @@ impl<R> Rows<R> {
         }
     }
 
+    pub(crate) const fn is_comma_separated(&self) -> bool {
+        matches!(self, Self::Text(_, Layout::Table(b',', _)))
+    }
+
     /// Formats for programs have no totals among their rows.
     pub(crate) const fn may_have_totals(&self) -> bool {
         !matches!(self, Self::Text(_, Layout::Json(_) | Layout::Redis(_)))

@@ -10,6 +10,9 @@ use super::{Cells, RowError, fatal_error, quoted};
 /// The reason for refusing such a row. It marks the row in a list of refused rows.
 pub(crate) const TOTAL: &str = "it sums up other rows; if it is a player, delete this reason";
 
+/// How many such rows a message names.
+pub(crate) const NAMED_MAX: usize = 10;
+
 /// Maximum number of rows that are remembered as possible totals.
 const CANDIDATES_MAX: usize = 1 << 16;
 
@@ -191,7 +194,7 @@ impl Totals {
         let unsure: Vec<_> =
             self.candidates.iter().filter(|it| it.verdict < Verdict::Certain).collect();
         if let (Some(first), None) = (unsure.first(), choice) {
-            let names: Vec<_> = unsure.iter().take(10).map(|it| &*it.name).collect();
+            let names: Vec<_> = unsure.iter().take(NAMED_MAX).map(|it| &*it.name).collect();
             let why = format!(
                 "the score of {} is the sum or the average of other rows: use --totals skip to \
                  leave such rows out, or --totals keep if they are players",

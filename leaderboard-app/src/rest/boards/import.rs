@@ -251,6 +251,12 @@ async fn normalize_player_names(
 /// The problem that stopped an import after `counted` scores. They stay, so only the same key keeps
 /// them from counting twice.
 fn partial_import_problem(problem: Problem, counted: usize, has_key: bool) -> Problem {
+    if counted == 0 && problem.code_and_detail().0 == Code::IdempotencyKeyReused {
+        return problem.with_detail(
+            "The Idempotency-Key was used for other rows. Use a new key only for another file: \
+             this one may have counted, with other parameters or as an older release read it.",
+        );
+    }
     if counted == 0 {
         return problem;
     }

@@ -139,6 +139,11 @@ impl Problem {
         Self { detail, ..self }
     }
 
+    /// The same, with another explanation.
+    pub(crate) fn with_detail(self, detail: &str) -> Self {
+        Self { detail: detail.to_owned(), ..self }
+    }
+
     /// Code and detail, for a problem that is part of a successful response.
     pub(crate) fn code_and_detail(&self) -> (ErrorCode, &str) {
         (self.code, &self.detail)

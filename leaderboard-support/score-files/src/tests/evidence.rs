@@ -42,6 +42,13 @@ const NOTATIONS: &[Case<'_>] = &[
     ["1:23", "board=1 times=h:m", "", "", "4980"],
     ["12,444 13 9,125", "board=1000", "--decimal-mark ,", "mark=,", "12444 13000 9125"],
     ["12,444 13 9,125", "", "--decimal-mark .", "mark=.", "12444 13 9125"],
+    ["12,500 9,875 0", "", "", "", "12500 9875 0"],
+    ["12,444 950 13", "", "", "", "12444 950 13"],
+    ["12,500 13", "", "--decimal-mark", "mark=.", "12500 13"],
+    ["187,333 190", "", "--decimal-mark", "mark=, round=1", "187 190"],
+    ["12.500 950", "", "--decimal-mark", "mark=,", "12500 950"],
+    ["12,500 9,875", "board=1000", "--decimal-mark", "mark=,", "12500 9875"],
+    ["1.000 2.000 3.5", "scale=1", "--decimal-mark", "mark=,", "1000 2000 !4"],
     ["12,444 1,250,000", "", "", "", "12444 1250000"],
     ["12,444 13,5", "board=1000", "", "", "12444 13500"],
     ["1,234 1,5 2.5", "board=1000", "--decimal-mark", "mark=,", "1234 1500 !4"],
@@ -72,6 +79,13 @@ const TOTALS: &[Case<'_>] = &[
 #[test]
 fn row_that_sums_up_others_is_a_question() {
     check(TOTALS, column);
+}
+
+#[test]
+fn skipped_totals_are_named() {
+    let file = Input::Text(Cursor::new("Name,Points\na,DNF\nSuma,7\nb,4\n"));
+    let reading = Survey::with_options(file, options("totals=skip"), drop).unwrap().reading;
+    assert!(reading.ends_with("totals skipped: 1 (\"Suma\")"), "{reading}");
 }
 
 #[test]

@@ -135,7 +135,9 @@ async fn import_repeated_after_upgrade_counts_once() {
     };
     assert_eq!(import("k", 3000).await["counted"], 3000);
     let released_key = format!("import-{:032x}", xxh3_128_with_seed(b"k", 2));
-    assert_eq!(import(&released_key, 1).await["code"], "idempotency_key_reused");
+    let reused = import(&released_key, 1).await;
+    assert_eq!(reused["code"], "idempotency_key_reused");
+    assert!(reused["detail"].as_str().unwrap().contains("may have counted"), "{reused}");
     old.shutdown().await;
     let second = plan.start(2, LARGE).await;
     wait_for(client, "/command_version", json!(6)).await;
