@@ -25,7 +25,7 @@ from ._cancellation import pause
 from ._events import apply_event, read_events
 from ._methods import Methods
 from ._pool import Pool
-from ._routes import Params, expand_route, matches_request, without_none
+from ._routes import Params, expand_route, given, matches_request, without_none
 from ._schema import BatchResult, Consistency, Page, Receipt
 from ._types import LeaderboardError, LiveList, Score
 
@@ -135,9 +135,8 @@ class Leaderboard(Methods):
             {"metadata": metadata, "season": season, "season_ranks": season_ranks or None}
         )
         body = {"player": player, "score": score, **optional}
-        answer = self.request(
-            "POST", "/v1/boards/{board}/scores", {"board": board}, body, key, since, if_match=if_match
-        )
+        options = given(since=since, if_match=if_match)
+        answer = self.request("POST", "/v1/boards/{board}/scores", {"board": board}, body, key, **options)
         return cast(Receipt, answer)
 
     def submit_many(
@@ -154,9 +153,8 @@ class Leaderboard(Methods):
         """Submits up to 1,000 scores. Each gets a receipt or an `error`, in the same order."""
         optional = without_none({"season": season, "season_ranks": season_ranks or None})
         body = {"scores": [dict(score) for score in scores], **optional}
-        answer = self.request(
-            "POST", "/v1/boards/{board}/scores", {"board": board}, body, key, since, if_match=if_match
-        )
+        options = given(since=since, if_match=if_match)
+        answer = self.request("POST", "/v1/boards/{board}/scores", {"board": board}, body, key, **options)
         return list(answer["results"])
 
     def pages(

@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable
 from typing import Any, Literal, cast
 
-from ._routes import without_none
+from ._routes import given, without_none
 from ._schema import (
     Around,
     Banned,
@@ -53,8 +53,7 @@ class Methods:
             "GET",
             "/v1/boards/{board}/top",
             {"board": board, "season": season, "n": n, "cursor": cursor},
-            consistency=consistency,
-            min_index=min_index,
+            **given(consistency=consistency, min_index=min_index),
         )
         return cast(Page, answer)
 
@@ -76,8 +75,7 @@ class Methods:
             "GET",
             "/v1/boards/{board}/ranks",
             {"board": board, "season": season, "from": from_, "to": to, "by": by, "n": n, "cursor": cursor},
-            consistency=consistency,
-            min_index=min_index,
+            **given(consistency=consistency, min_index=min_index),
         )
         return cast(Page, answer)
 
@@ -95,8 +93,7 @@ class Methods:
             "GET",
             "/v1/boards/{board}/players/{player}",
             {"board": board, "player": player, "season": season},
-            consistency=consistency,
-            min_index=min_index,
+            **given(consistency=consistency, min_index=min_index),
         )
         return cast(Standing, answer)
 
@@ -116,8 +113,7 @@ class Methods:
             "GET",
             "/v1/boards/{board}/players/{player}/around",
             {"board": board, "player": player, "season": season, "above": above, "below": below},
-            consistency=consistency,
-            min_index=min_index,
+            **given(consistency=consistency, min_index=min_index),
         )
         return cast(Around, answer)
 
@@ -136,8 +132,7 @@ class Methods:
             "/v1/boards/{board}/players:batchGet",
             {"board": board, "season": season},
             without_none({"players": players}),
-            consistency=consistency,
-            min_index=min_index,
+            **given(consistency=consistency, min_index=min_index),
         )
         return cast(Group, answer)
 
@@ -156,8 +151,7 @@ class Methods:
             "GET",
             "/v1/boards/{board}/players",
             {"board": board, "name": name, "n": n, "season": season},
-            consistency=consistency,
-            min_index=min_index,
+            **given(consistency=consistency, min_index=min_index),
         )
         return cast(FoundRows, answer)
 
@@ -175,8 +169,7 @@ class Methods:
             "GET",
             "/v1/boards/{board}/distribution",
             {"board": board, "season": season, "buckets": buckets},
-            consistency=consistency,
-            min_index=min_index,
+            **given(consistency=consistency, min_index=min_index),
         )
         return cast(Distribution, answer)
 
@@ -190,7 +183,10 @@ class Methods:
     ) -> Boards:
         """Lists the boards."""
         answer = self.request(
-            "GET", "/v1/boards", {"n": n, "cursor": cursor}, consistency=consistency, min_index=min_index
+            "GET",
+            "/v1/boards",
+            {"n": n, "cursor": cursor},
+            **given(consistency=consistency, min_index=min_index),
         )
         return cast(Boards, answer)
 
@@ -202,8 +198,7 @@ class Methods:
             "GET",
             "/v1/boards/{board}",
             {"board": board},
-            consistency=consistency,
-            min_index=min_index,
+            **given(consistency=consistency, min_index=min_index),
             with_etag=True,
         )
         return cast(TaggedBoard, answer)
@@ -213,7 +208,12 @@ class Methods:
     ) -> BoardSet:
         """Creates a board, or fails with `board_exists`."""
         answer = self.request(
-            "PUT", "/v1/boards/{board}", {"board": board}, rules, key=key, since=since, if_none_match="*"
+            "PUT",
+            "/v1/boards/{board}",
+            {"board": board},
+            rules,
+            **given(key=key, since=since),
+            if_none_match="*",
         )
         return cast(BoardSet, answer)
 
@@ -228,7 +228,11 @@ class Methods:
     ) -> BoardSet:
         """Changes the given rules, and keeps the others."""
         answer = self.request(
-            "PATCH", "/v1/boards/{board}", {"board": board}, rules, key=key, since=since, if_match=if_match
+            "PATCH",
+            "/v1/boards/{board}",
+            {"board": board},
+            rules,
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(BoardSet, answer)
 
@@ -237,7 +241,7 @@ class Methods:
     ) -> BoardDeleted:
         """Deletes a board and its scores."""
         answer = self.request(
-            "DELETE", "/v1/boards/{board}", {"board": board}, key=key, since=since, if_match=if_match
+            "DELETE", "/v1/boards/{board}", {"board": board}, **given(key=key, since=since, if_match=if_match)
         )
         return cast(BoardDeleted, answer)
 
@@ -249,8 +253,7 @@ class Methods:
             "GET",
             "/v1/boards/{board}/seasons",
             {"board": board},
-            consistency=consistency,
-            min_index=min_index,
+            **given(consistency=consistency, min_index=min_index),
         )
         return cast(Seasons, answer)
 
@@ -268,9 +271,7 @@ class Methods:
             "POST",
             "/v1/boards/{board}/seasons/{season}:end",
             {"board": board, "season": season},
-            key=key,
-            since=since,
-            if_match=if_match,
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(SeasonChanged, answer)
 
@@ -288,9 +289,7 @@ class Methods:
             "POST",
             "/v1/boards/{board}/seasons/{season}:reopen",
             {"board": board, "season": season},
-            key=key,
-            since=since,
-            if_match=if_match,
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(SeasonChanged, answer)
 
@@ -308,9 +307,7 @@ class Methods:
             "POST",
             "/v1/boards/{board}/seasons/{season}:seal",
             {"board": board, "season": season},
-            key=key,
-            since=since,
-            if_match=if_match,
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(SeasonChanged, answer)
 
@@ -328,8 +325,7 @@ class Methods:
             "GET",
             "/v1/boards/{board}/review",
             {"board": board, "season": season, "n": n},
-            consistency=consistency,
-            min_index=min_index,
+            **given(consistency=consistency, min_index=min_index),
         )
         return cast(Review, answer)
 
@@ -348,9 +344,7 @@ class Methods:
             "/v1/players/{player}/name",
             {"player": player},
             without_none({"display_name": display_name}),
-            key=key,
-            since=since,
-            if_match=if_match,
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(NamedPlayer, answer)
 
@@ -359,7 +353,10 @@ class Methods:
     ) -> NamedPlayer:
         """Removes a player's display name."""
         answer = self.request(
-            "DELETE", "/v1/players/{player}/name", {"player": player}, key=key, since=since, if_match=if_match
+            "DELETE",
+            "/v1/players/{player}/name",
+            {"player": player},
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(NamedPlayer, answer)
 
@@ -373,7 +370,10 @@ class Methods:
     ) -> FoundPlayers:
         """Finds players of all boards by id or display name."""
         answer = self.request(
-            "GET", "/v1/players", {"name": name, "n": n}, consistency=consistency, min_index=min_index
+            "GET",
+            "/v1/players",
+            {"name": name, "n": n},
+            **given(consistency=consistency, min_index=min_index),
         )
         return cast(FoundPlayers, answer)
 
@@ -390,8 +390,7 @@ class Methods:
             "GET",
             "/v1/players/{player}",
             {"player": player, "cursor": cursor},
-            consistency=consistency,
-            min_index=min_index,
+            **given(consistency=consistency, min_index=min_index),
         )
         return cast(Profile, answer)
 
@@ -414,9 +413,7 @@ class Methods:
             "/v1/boards/{board}/players/{player}",
             {"board": board, "player": player, "season": season},
             without_none({"if_score": if_score, "metadata": metadata, "score": score}),
-            key=key,
-            since=since,
-            if_match=if_match,
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(Receipt, answer)
 
@@ -435,9 +432,7 @@ class Methods:
             "DELETE",
             "/v1/boards/{board}/players/{player}",
             {"board": board, "player": player, "season": season},
-            key=key,
-            since=since,
-            if_match=if_match,
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(RemovedPlayer, answer)
 
@@ -458,9 +453,7 @@ class Methods:
             "/v1/boards/{board}/hidden/{player}",
             {"board": board, "player": player, "season": season},
             without_none({"reason": reason}),
-            key=key,
-            since=since,
-            if_match=if_match,
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(ScoresHidden, answer)
 
@@ -479,9 +472,7 @@ class Methods:
             "DELETE",
             "/v1/boards/{board}/hidden/{player}",
             {"board": board, "player": player, "season": season},
-            key=key,
-            since=since,
-            if_match=if_match,
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(ScoresHidden, answer)
 
@@ -500,9 +491,7 @@ class Methods:
             "/v1/hidden/{player}",
             {"player": player},
             without_none({"reason": reason}),
-            key=key,
-            since=since,
-            if_match=if_match,
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(PlayerHidden, answer)
 
@@ -511,7 +500,10 @@ class Methods:
     ) -> PlayerHidden:
         """Shows a hidden player again."""
         answer = self.request(
-            "DELETE", "/v1/hidden/{player}", {"player": player}, key=key, since=since, if_match=if_match
+            "DELETE",
+            "/v1/hidden/{player}",
+            {"player": player},
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(PlayerHidden, answer)
 
@@ -524,7 +516,7 @@ class Methods:
     ) -> HiddenPlayers:
         """Lists the hidden players."""
         answer = self.request(
-            "GET", "/v1/hidden", {"cursor": cursor}, consistency=consistency, min_index=min_index
+            "GET", "/v1/hidden", {"cursor": cursor}, **given(consistency=consistency, min_index=min_index)
         )
         return cast(HiddenPlayers, answer)
 
@@ -533,7 +525,7 @@ class Methods:
     ) -> Banned:
         """Deletes a player's scores in open rankings, and refuses new scores."""
         answer = self.request(
-            "PUT", "/v1/bans/{player}", {"player": player}, key=key, since=since, if_match=if_match
+            "PUT", "/v1/bans/{player}", {"player": player}, **given(key=key, since=since, if_match=if_match)
         )
         return cast(Banned, answer)
 
@@ -542,7 +534,10 @@ class Methods:
     ) -> Unbanned:
         """Lifts a ban."""
         answer = self.request(
-            "DELETE", "/v1/bans/{player}", {"player": player}, key=key, since=since, if_match=if_match
+            "DELETE",
+            "/v1/bans/{player}",
+            {"player": player},
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(Unbanned, answer)
 
@@ -555,7 +550,7 @@ class Methods:
     ) -> Bans:
         """Lists the banned players."""
         answer = self.request(
-            "GET", "/v1/bans", {"cursor": cursor}, consistency=consistency, min_index=min_index
+            "GET", "/v1/bans", {"cursor": cursor}, **given(consistency=consistency, min_index=min_index)
         )
         return cast(Bans, answer)
 
@@ -574,9 +569,7 @@ class Methods:
             "/v1/players/{player}",
             {"player": player},
             without_none({"player": new_player}),
-            key=key,
-            since=since,
-            if_match=if_match,
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(RenamedPlayer, answer)
 
@@ -585,7 +578,10 @@ class Methods:
     ) -> RemovedPlayer:
         """Removes a player from all boards and seasons."""
         answer = self.request(
-            "DELETE", "/v1/players/{player}", {"player": player}, key=key, since=since, if_match=if_match
+            "DELETE",
+            "/v1/players/{player}",
+            {"player": player},
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(RemovedPlayer, answer)
 
@@ -608,8 +604,7 @@ class AsyncMethods:
             "GET",
             "/v1/boards/{board}/top",
             {"board": board, "season": season, "n": n, "cursor": cursor},
-            consistency=consistency,
-            min_index=min_index,
+            **given(consistency=consistency, min_index=min_index),
         )
         return cast(Page, answer)
 
@@ -631,8 +626,7 @@ class AsyncMethods:
             "GET",
             "/v1/boards/{board}/ranks",
             {"board": board, "season": season, "from": from_, "to": to, "by": by, "n": n, "cursor": cursor},
-            consistency=consistency,
-            min_index=min_index,
+            **given(consistency=consistency, min_index=min_index),
         )
         return cast(Page, answer)
 
@@ -650,8 +644,7 @@ class AsyncMethods:
             "GET",
             "/v1/boards/{board}/players/{player}",
             {"board": board, "player": player, "season": season},
-            consistency=consistency,
-            min_index=min_index,
+            **given(consistency=consistency, min_index=min_index),
         )
         return cast(Standing, answer)
 
@@ -671,8 +664,7 @@ class AsyncMethods:
             "GET",
             "/v1/boards/{board}/players/{player}/around",
             {"board": board, "player": player, "season": season, "above": above, "below": below},
-            consistency=consistency,
-            min_index=min_index,
+            **given(consistency=consistency, min_index=min_index),
         )
         return cast(Around, answer)
 
@@ -691,8 +683,7 @@ class AsyncMethods:
             "/v1/boards/{board}/players:batchGet",
             {"board": board, "season": season},
             without_none({"players": players}),
-            consistency=consistency,
-            min_index=min_index,
+            **given(consistency=consistency, min_index=min_index),
         )
         return cast(Group, answer)
 
@@ -711,8 +702,7 @@ class AsyncMethods:
             "GET",
             "/v1/boards/{board}/players",
             {"board": board, "name": name, "n": n, "season": season},
-            consistency=consistency,
-            min_index=min_index,
+            **given(consistency=consistency, min_index=min_index),
         )
         return cast(FoundRows, answer)
 
@@ -730,8 +720,7 @@ class AsyncMethods:
             "GET",
             "/v1/boards/{board}/distribution",
             {"board": board, "season": season, "buckets": buckets},
-            consistency=consistency,
-            min_index=min_index,
+            **given(consistency=consistency, min_index=min_index),
         )
         return cast(Distribution, answer)
 
@@ -745,7 +734,10 @@ class AsyncMethods:
     ) -> Boards:
         """Lists the boards."""
         answer = await self.request(
-            "GET", "/v1/boards", {"n": n, "cursor": cursor}, consistency=consistency, min_index=min_index
+            "GET",
+            "/v1/boards",
+            {"n": n, "cursor": cursor},
+            **given(consistency=consistency, min_index=min_index),
         )
         return cast(Boards, answer)
 
@@ -757,8 +749,7 @@ class AsyncMethods:
             "GET",
             "/v1/boards/{board}",
             {"board": board},
-            consistency=consistency,
-            min_index=min_index,
+            **given(consistency=consistency, min_index=min_index),
             with_etag=True,
         )
         return cast(TaggedBoard, answer)
@@ -768,7 +759,12 @@ class AsyncMethods:
     ) -> BoardSet:
         """Creates a board, or fails with `board_exists`."""
         answer = await self.request(
-            "PUT", "/v1/boards/{board}", {"board": board}, rules, key=key, since=since, if_none_match="*"
+            "PUT",
+            "/v1/boards/{board}",
+            {"board": board},
+            rules,
+            **given(key=key, since=since),
+            if_none_match="*",
         )
         return cast(BoardSet, answer)
 
@@ -783,7 +779,11 @@ class AsyncMethods:
     ) -> BoardSet:
         """Changes the given rules, and keeps the others."""
         answer = await self.request(
-            "PATCH", "/v1/boards/{board}", {"board": board}, rules, key=key, since=since, if_match=if_match
+            "PATCH",
+            "/v1/boards/{board}",
+            {"board": board},
+            rules,
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(BoardSet, answer)
 
@@ -792,7 +792,7 @@ class AsyncMethods:
     ) -> BoardDeleted:
         """Deletes a board and its scores."""
         answer = await self.request(
-            "DELETE", "/v1/boards/{board}", {"board": board}, key=key, since=since, if_match=if_match
+            "DELETE", "/v1/boards/{board}", {"board": board}, **given(key=key, since=since, if_match=if_match)
         )
         return cast(BoardDeleted, answer)
 
@@ -804,8 +804,7 @@ class AsyncMethods:
             "GET",
             "/v1/boards/{board}/seasons",
             {"board": board},
-            consistency=consistency,
-            min_index=min_index,
+            **given(consistency=consistency, min_index=min_index),
         )
         return cast(Seasons, answer)
 
@@ -823,9 +822,7 @@ class AsyncMethods:
             "POST",
             "/v1/boards/{board}/seasons/{season}:end",
             {"board": board, "season": season},
-            key=key,
-            since=since,
-            if_match=if_match,
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(SeasonChanged, answer)
 
@@ -843,9 +840,7 @@ class AsyncMethods:
             "POST",
             "/v1/boards/{board}/seasons/{season}:reopen",
             {"board": board, "season": season},
-            key=key,
-            since=since,
-            if_match=if_match,
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(SeasonChanged, answer)
 
@@ -863,9 +858,7 @@ class AsyncMethods:
             "POST",
             "/v1/boards/{board}/seasons/{season}:seal",
             {"board": board, "season": season},
-            key=key,
-            since=since,
-            if_match=if_match,
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(SeasonChanged, answer)
 
@@ -883,8 +876,7 @@ class AsyncMethods:
             "GET",
             "/v1/boards/{board}/review",
             {"board": board, "season": season, "n": n},
-            consistency=consistency,
-            min_index=min_index,
+            **given(consistency=consistency, min_index=min_index),
         )
         return cast(Review, answer)
 
@@ -903,9 +895,7 @@ class AsyncMethods:
             "/v1/players/{player}/name",
             {"player": player},
             without_none({"display_name": display_name}),
-            key=key,
-            since=since,
-            if_match=if_match,
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(NamedPlayer, answer)
 
@@ -914,7 +904,10 @@ class AsyncMethods:
     ) -> NamedPlayer:
         """Removes a player's display name."""
         answer = await self.request(
-            "DELETE", "/v1/players/{player}/name", {"player": player}, key=key, since=since, if_match=if_match
+            "DELETE",
+            "/v1/players/{player}/name",
+            {"player": player},
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(NamedPlayer, answer)
 
@@ -928,7 +921,10 @@ class AsyncMethods:
     ) -> FoundPlayers:
         """Finds players of all boards by id or display name."""
         answer = await self.request(
-            "GET", "/v1/players", {"name": name, "n": n}, consistency=consistency, min_index=min_index
+            "GET",
+            "/v1/players",
+            {"name": name, "n": n},
+            **given(consistency=consistency, min_index=min_index),
         )
         return cast(FoundPlayers, answer)
 
@@ -945,8 +941,7 @@ class AsyncMethods:
             "GET",
             "/v1/players/{player}",
             {"player": player, "cursor": cursor},
-            consistency=consistency,
-            min_index=min_index,
+            **given(consistency=consistency, min_index=min_index),
         )
         return cast(Profile, answer)
 
@@ -969,9 +964,7 @@ class AsyncMethods:
             "/v1/boards/{board}/players/{player}",
             {"board": board, "player": player, "season": season},
             without_none({"if_score": if_score, "metadata": metadata, "score": score}),
-            key=key,
-            since=since,
-            if_match=if_match,
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(Receipt, answer)
 
@@ -990,9 +983,7 @@ class AsyncMethods:
             "DELETE",
             "/v1/boards/{board}/players/{player}",
             {"board": board, "player": player, "season": season},
-            key=key,
-            since=since,
-            if_match=if_match,
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(RemovedPlayer, answer)
 
@@ -1013,9 +1004,7 @@ class AsyncMethods:
             "/v1/boards/{board}/hidden/{player}",
             {"board": board, "player": player, "season": season},
             without_none({"reason": reason}),
-            key=key,
-            since=since,
-            if_match=if_match,
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(ScoresHidden, answer)
 
@@ -1034,9 +1023,7 @@ class AsyncMethods:
             "DELETE",
             "/v1/boards/{board}/hidden/{player}",
             {"board": board, "player": player, "season": season},
-            key=key,
-            since=since,
-            if_match=if_match,
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(ScoresHidden, answer)
 
@@ -1055,9 +1042,7 @@ class AsyncMethods:
             "/v1/hidden/{player}",
             {"player": player},
             without_none({"reason": reason}),
-            key=key,
-            since=since,
-            if_match=if_match,
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(PlayerHidden, answer)
 
@@ -1066,7 +1051,10 @@ class AsyncMethods:
     ) -> PlayerHidden:
         """Shows a hidden player again."""
         answer = await self.request(
-            "DELETE", "/v1/hidden/{player}", {"player": player}, key=key, since=since, if_match=if_match
+            "DELETE",
+            "/v1/hidden/{player}",
+            {"player": player},
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(PlayerHidden, answer)
 
@@ -1079,7 +1067,7 @@ class AsyncMethods:
     ) -> HiddenPlayers:
         """Lists the hidden players."""
         answer = await self.request(
-            "GET", "/v1/hidden", {"cursor": cursor}, consistency=consistency, min_index=min_index
+            "GET", "/v1/hidden", {"cursor": cursor}, **given(consistency=consistency, min_index=min_index)
         )
         return cast(HiddenPlayers, answer)
 
@@ -1088,7 +1076,7 @@ class AsyncMethods:
     ) -> Banned:
         """Deletes a player's scores in open rankings, and refuses new scores."""
         answer = await self.request(
-            "PUT", "/v1/bans/{player}", {"player": player}, key=key, since=since, if_match=if_match
+            "PUT", "/v1/bans/{player}", {"player": player}, **given(key=key, since=since, if_match=if_match)
         )
         return cast(Banned, answer)
 
@@ -1097,7 +1085,10 @@ class AsyncMethods:
     ) -> Unbanned:
         """Lifts a ban."""
         answer = await self.request(
-            "DELETE", "/v1/bans/{player}", {"player": player}, key=key, since=since, if_match=if_match
+            "DELETE",
+            "/v1/bans/{player}",
+            {"player": player},
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(Unbanned, answer)
 
@@ -1110,7 +1101,7 @@ class AsyncMethods:
     ) -> Bans:
         """Lists the banned players."""
         answer = await self.request(
-            "GET", "/v1/bans", {"cursor": cursor}, consistency=consistency, min_index=min_index
+            "GET", "/v1/bans", {"cursor": cursor}, **given(consistency=consistency, min_index=min_index)
         )
         return cast(Bans, answer)
 
@@ -1129,9 +1120,7 @@ class AsyncMethods:
             "/v1/players/{player}",
             {"player": player},
             without_none({"player": new_player}),
-            key=key,
-            since=since,
-            if_match=if_match,
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(RenamedPlayer, answer)
 
@@ -1140,6 +1129,9 @@ class AsyncMethods:
     ) -> RemovedPlayer:
         """Removes a player from all boards and seasons."""
         answer = await self.request(
-            "DELETE", "/v1/players/{player}", {"player": player}, key=key, since=since, if_match=if_match
+            "DELETE",
+            "/v1/players/{player}",
+            {"player": player},
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(RemovedPlayer, answer)

@@ -72,6 +72,17 @@ class ClientTest(unittest.TestCase):
         self.assertEqual({name: getattr(raised.exception, name) for name in expected}, expected)
         return raised.exception
 
+    def test_request_overridden_with_released_signature_serves_released_methods(self) -> None:
+        def request(method: str, route: str, params: Any = None, body: Any = None, key: Any = None) -> Any:
+            return ADMIN.request(method, route, params, body, key)
+
+        client = connect(closed_url())
+        with mock.patch.object(client, "request", request):
+            client.submit("default", "overridden", 1)
+            client.submit_many("default", [{"player": "overridden", "score": 2}])
+            self.assertEqual(client.player("default", "overridden")["score"], 3)
+            self.assertEqual(len(client.top("default", n=1)["rows"]), 1)
+
     def test_submit_answer_lost_counts_once_with_one_key_at_all_endpoints(self) -> None:
         first = self.proxy(Exchange.lose_answer)
         second = self.proxy(lambda it: it.answer(502, body=b"<html>"), Exchange.hang, Exchange.relay)
