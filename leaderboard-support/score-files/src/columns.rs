@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 
 use super::headings::{
-    IDS, NEITHER, PLAYER, SCORE, WEAK, is_known_column, normalize_name, normalize_names,
+    IDS, PLAYER, SCORE, WEAK, is_known_column, is_neither, normalize_name, normalize_names,
 };
 use super::number::is_number;
 use super::{BadRow, Cells, Hints, RowError, fatal_error, quoted};
@@ -143,7 +143,7 @@ impl Columns {
         let is_rival = |at: &usize| {
             let name = &*plain[*at];
             let is_id = PLAYER[IDS..].iter().any(|ids| ids.contains(&name));
-            !NEITHER.contains(&name) && !is_id && names[*at] != "#"
+            !is_neither(name) && !is_id && names[*at] != "#"
         };
         let mut rivals: [Vec<_>; 2] =
             is_weak.map(|is_weak| others().filter(|at| is_weak && is_rival(at)).collect());
@@ -204,6 +204,12 @@ impl Columns {
                 self.neighbours.push(at);
             }
         }
+    }
+
+    pub(crate) fn add_rival_scores(&mut self, columns: Vec<usize>) {
+        self.rivals[1].extend(columns);
+        self.rivals[1].sort_unstable();
+        self.rivals[1].dedup();
     }
 
     pub(crate) fn player_parts(&self) -> impl Iterator<Item = usize> {

@@ -118,6 +118,29 @@ impl Header {
         }))
     }
 
+    /// Notes the columns whose cells speak against the heading of the score: times, if the board
+    /// expects those, and several columns of numbers over which that heading may be merged.
+    pub(crate) fn find_rival_scores(&mut self, records: &[Record], expects_times: bool) {
+        let rows = &records[records.partition_point(|it| it.line <= self.line)..];
+        let Columns { names, score, .. } = &self.columns;
+        // The heading `score` is ours.
+        if self.refused_list.is_some() || names.get(*score).is_none_or(|it| it == "score") {
+            return;
+        }
+        let is_spanned =
+            |at: &usize| names[*at].is_empty() && mostly(rows, |it| it.has_number(*at));
+        let mut rivals: Vec<_> = (score + 1..names.len()).take_while(is_spanned).collect();
+        if rivals.len() < 2 {
+            rivals.clear();
+        }
+        let has_times =
+            |at: &usize| rows.iter().any(|it| it.text(*at).contains(':') && it.has_number(*at));
+        if expects_times && !has_times(score) {
+            rivals.extend((0..names.len()).filter(has_times));
+        }
+        self.columns.add_rival_scores(rivals);
+    }
+
     /// Asks if one of the first rows looks like more of a header whose end was guessed.
     pub(crate) fn check_end(&self, records: &[Record]) -> Result<(), RowError> {
         let rows = &records[records.partition_point(|it| it.line <= self.line)..];

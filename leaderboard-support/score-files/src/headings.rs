@@ -54,21 +54,13 @@ pub(crate) const WEAK: usize = 2;
 /// From this group of [`PLAYER`] on, a column tells players of one name apart.
 pub(crate) const IDS: usize = 3;
 
-/// Names of columns that have neither the player nor the score.
-pub(crate) const NEITHER: [&str; 12] = [
-    "rank",
-    "pos",
-    "position",
-    "place",
-    "no",
-    "nr",
-    "platz",
-    "rang",
-    "date",
-    "timestamp",
-    "country",
-    "metadata",
-];
+const RANKS: [&str; 6] = ["rank", "pos", "position", "place", "platz", "rang"];
+
+/// Whether a normalised name is that of a column with neither the player nor the score.
+pub(crate) fn is_neither(name: &str) -> bool {
+    RANKS.contains(&name)
+        || ["no", "nr", "date", "timestamp", "country", "metadata"].contains(&name)
+}
 
 /// Names of the column with the score.
 pub(crate) const SCORE: [&[&str]; 3] = [
@@ -114,7 +106,11 @@ pub(crate) fn is_player_name(text: &str) -> bool {
 /// Whether a text is the name of a column with numbers that are no scores.
 pub(crate) fn is_rank_or_id(text: &str) -> bool {
     let name = normalize_name(text);
-    text == "#" || NEITHER.contains(&&*name) || PLAYER[IDS].contains(&&*name)
+    text == "#" || is_neither(&name) || PLAYER[IDS].contains(&&*name)
+}
+
+pub(crate) fn is_rank(text: &str) -> bool {
+    RANKS.contains(&&*normalize_name(text))
 }
 
 /// Whether a text is the name of a column.

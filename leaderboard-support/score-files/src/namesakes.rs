@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use super::columns::Columns;
+use super::headings::is_rank;
 use super::{Cells, RowError, fatal_error, quoted};
 
 /// Maximum number of names whose ids are compared.
@@ -16,8 +17,9 @@ const PAIRS_MAX: usize = 1 << 17;
 #[derive(Default)]
 pub(crate) struct Namesakes {
     ids: BTreeMap<u64, u64>,
-    /// In the order of [`Columns::neighbours`].
-    neighbours: Vec<Neighbour>,
+    /// In the order of [`Columns::neighbours`]: the cells that look like a name, and those that
+    /// could also be a club, a class or a start number.
+    neighbours: Vec<[Neighbour; 2]>,
 }
 
 #[derive(Default)]
@@ -29,18 +31,30 @@ struct Neighbour {
     conflict: Option<(u64, String)>,
 }
 
+impl Neighbour {
+    fn add(&mut self, line: u64, player: &str, value: &str) {
+        if self.pairs.len() < PAIRS_MAX {
+            let (name, value) = (hash(player), hash(value));
+            self.values.insert(value);
+            if self.pairs.insert((name, value)) && !self.names.insert(name) {
+                self.conflict.get_or_insert_with(|| (line, quoted(player)));
+            }
+        }
+    }
+}
+
 impl Namesakes {
     /// Stops if a name has had another id: that may number people, or rows.
     pub(crate) fn observe(&mut self, cells: &Cells, columns: &Columns) -> Result<(), RowError> {
         let (line, player) = (cells.row.line, &*cells.row.player);
-        self.neighbours.resize_with(columns.neighbours.len(), Neighbour::default);
-        for (seen, value) in self.neighbours.iter_mut().zip(&cells.neighbours) {
-            if seen.pairs.len() < PAIRS_MAX && may_complete_name(player, value) {
-                let (name, value) = (hash(player), hash(value));
-                seen.values.insert(value);
-                if seen.pairs.insert((name, value)) && !seen.names.insert(name) {
-                    seen.conflict.get_or_insert_with(|| (line, quoted(player)));
-                }
+        self.neighbours.resize_with(columns.neighbours.len(), Default::default);
+        for ([names, labels], value) in self.neighbours.iter_mut().zip(&cells.neighbours) {
+            let is_name = may_complete_name(player, value);
+            if is_name {
+                names.add(line, player, value);
+            }
+            if is_name || !value.is_empty() && value.chars().all(char::is_alphanumeric) {
+                labels.add(line, player, value);
             }
         }
         let Some(id) = cells.id.as_deref().map(hash) else { return Ok(()) };
@@ -61,12 +75,21 @@ impl Namesakes {
     }
 
     /// Asks if a neighbouring column tells rows of one name apart.
-    pub(crate) fn check(&self, columns: &Columns) -> Result<(), RowError> {
-        let telling = self.neighbours.iter().zip(&columns.neighbours).filter_map(|(seen, at)| {
-            // In a log of games, both players and tracks recur, in many combinations.
-            let is_log = 3 * seen.names.len().max(seen.values.len()) <= 2 * seen.pairs.len();
-            Some((seen.conflict.as_ref().filter(|_| !is_log || columns.is_name_part(*at))?, *at))
-        });
+    pub(crate) fn check(&self, columns: &Columns, is_sorted: bool) -> Result<(), RowError> {
+        // A ranking has each player once.
+        let is_ranking = is_sorted && columns.names.first().is_some_and(|it| is_rank(it));
+        let telling =
+            self.neighbours.iter().zip(&columns.neighbours).filter_map(|([seen, labels], at)| {
+                if is_ranking && *at > 0 {
+                    return Some((labels.conflict.as_ref()?, *at));
+                }
+                // In a log of games, both players and tracks recur, in many combinations.
+                let is_log = 3 * seen.names.len().max(seen.values.len()) <= 2 * seen.pairs.len();
+                Some((
+                    seen.conflict.as_ref().filter(|_| !is_log || columns.is_name_part(*at))?,
+                    *at,
+                ))
+            });
         let Some(((line, name), other)) = telling.clone().next() else { return Ok(()) };
         let orders = telling.flat_map(|(_, at)| [[at, columns.player], [columns.player, at]]);
         let joined: Vec<_> =

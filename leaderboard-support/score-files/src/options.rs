@@ -9,6 +9,8 @@ use super::Hints;
 #[non_exhaustive]
 pub struct Options {
     pub hints: Hints,
+    /// The board shows its scores as times.
+    pub expects_times: bool,
     /// Round scores to the scale, halves away from zero.
     pub round: bool,
     pub times: Option<Times>,

@@ -8,7 +8,7 @@ use leaderboard_app_state::types;
 use super::columns::Columns;
 use super::namesakes::Namesakes;
 use super::notation::{Evidence, Notation};
-use super::options::{Inclusion, Options, Times};
+use super::options::{Options, Times};
 use super::rows::{Input, Rows};
 use super::totals::Totals;
 use super::{RowError, fatal_error};
@@ -57,7 +57,6 @@ impl Plan {
             options.times = options.times.and(Some(Times::HoursMinutesSeconds));
             findings.totals.has_unreadable = true;
         }
-        let seeks_totals = rows.may_have_totals() && options.totals != Some(Inclusion::Keep);
         let stop = loop {
             let cells = match rows.next_row(&options) {
                 Ok(Some(cells)) if cells.is_total => continue,
@@ -73,7 +72,7 @@ impl Plan {
                 findings.totals.has_unreadable = true;
                 continue;
             };
-            if seeks_totals {
+            if rows.may_have_totals() {
                 findings.totals.observe(&cells, score);
             }
             let has_name = cells.no_name.is_none() && types::checked(&cells.row.player).is_ok();
@@ -103,7 +102,9 @@ impl Findings {
             return Ok(Plan { options, ..Plan::default() });
         }
         let columns = rows.columns();
-        columns.map_or(Ok(()), |columns| self.namesakes.check(columns))?;
+        columns.map_or(Ok(()), |columns| {
+            self.namesakes.check(columns, rows.may_have_totals() && self.totals.is_sorted())
+        })?;
         let is_export = columns.is_some_and(Columns::are_of_export);
         let notation = Some(self.scores.notation(&options)?);
         options.hints.scale = self.scores.scale(&options, is_export)?;

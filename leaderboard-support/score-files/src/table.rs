@@ -40,6 +40,9 @@ impl Table {
         if options.hints.player_column.is_none() {
             header.columns.add_adjacent_neighbours();
         }
+        if options.hints.score_column.is_none() && !options.has_one_header_row {
+            header.find_rival_scores(records, options.expects_times);
+        }
         let rows = records.iter().filter(|it| it.line > header.line).map(|it| it.cells.len());
         let padded_width =
             rows.filter(|cells| *cells > 1).min().unwrap_or_default().max(header.width);
@@ -121,7 +124,8 @@ impl Table {
         let names = || columns.player_parts().map(name_cell).filter(|it| it.kind != Kind::Quoted);
         if !is_total && names().chain([score]).any(|cell| cell.kind == Kind::Uncalculated) {
             let why = "it has a formula that was never calculated: open the workbook in a \
-                       spreadsheet, recalculate all cells, and save it";
+                       spreadsheet, recalculate all cells (Ctrl+Shift+F9 in LibreOffice), and save \
+                       it. If the result is really 0, save the sheet as CSV";
             return fatal_error(line, why);
         }
         if let Some(id) = names().map(name_text).find(|name| is_rounded_id(name)) {

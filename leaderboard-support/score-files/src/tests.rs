@@ -290,6 +290,7 @@ fn options(words: &str) -> Options {
             "totals" => options.totals = ValueEnum::from_str(value, false).ok(),
             "hidden" => options.hidden = ValueEnum::from_str(value, false).ok(),
             "mark" => hints.decimal_mark = ValueEnum::from_str(value, false).ok(),
+            "timed" => options.expects_times = true,
             "round" => options.round = true,
             "header" => options.header_lines = value.parse().ok(),
             "list" => hints.list = Some(value.to_owned()),

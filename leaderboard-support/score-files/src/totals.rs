@@ -3,9 +3,15 @@
 
 use std::collections::BTreeSet;
 
-use super::number::ONE;
 use super::options::Inclusion;
 use super::{Cells, RowError, fatal_error, quoted};
+
+mod footer;
+mod outline;
+mod sum;
+use footer::Footer;
+use outline::Outline;
+use sum::Sum;
 
 /// The reason for refusing such a row. It marks the row in a list of refused rows.
 pub(crate) const TOTAL: &str = "it sums up other rows; if it is a player, delete this reason";
@@ -16,56 +22,10 @@ pub(crate) const NAMED_MAX: usize = 10;
 /// Maximum number of rows that are remembered as possible totals.
 const CANDIDATES_MAX: usize = 1 << 16;
 
-/// A sum of fewer steps than this is often met by chance: 30 + 20 + 10 has six steps of 10.
-const STEPS_MIN: i128 = 25;
-
 /// Whether a name settles that a matching row is a total. Exports put such names in quotes.
 pub(crate) fn is_total_label(name: &str) -> bool {
     let labels = ["total", "totals", "grand total", "sum", "summe", "gesamt", "somme", "suma"];
     labels.iter().any(|label| label.eq_ignore_ascii_case(name.trim_end_matches(':')))
-}
-
-/// A sum of scores, in billionths.
-#[derive(Clone, Copy, Default)]
-struct Sum {
-    value: i128,
-    magnitude: i128,
-    rows: i128,
-    /// The number of scores other than 0, and their greatest common divisor.
-    terms: u64,
-    step: i128,
-}
-
-impl Sum {
-    fn add(&mut self, score: i128) {
-        self.value += score;
-        self.magnitude += score.abs();
-        self.rows += 1;
-        self.terms += u64::from(score != 0);
-        let mut rest = score.abs();
-        while rest != 0 {
-            (self.step, rest) = (rest, self.step % rest);
-        }
-    }
-
-    /// Each term may have been rounded to a billionth.
-    const fn equals(&self, score: i128) -> bool {
-        self.rows > 1 && (self.value - score).abs() <= self.rows
-    }
-
-    const fn has_mean(&self, score: i128) -> bool {
-        let tolerance = if score % ONE == 0 { 0 } else { ONE / 20 };
-        self.terms > 1 && (self.value / self.rows - score).abs() <= tolerance
-    }
-
-    /// A sum of both signs stays among its terms, and meets one sooner or later.
-    const fn is_distinctive(&self) -> bool {
-        self.terms > 1
-            && self.value.abs() == self.magnitude
-            && self.magnitude >= STEPS_MIN * self.step
-            // Equal terms only count their rows.
-            && self.magnitude > self.terms as i128 * self.step
-    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -85,16 +45,23 @@ struct Candidate {
 
 impl Candidate {
     fn new(cells: &Cells, verdict: Verdict) -> Self {
-        Self { line: cells.row.line, name: quoted(&cells.row.player), verdict }
+        Self { line: cells.row.line, name: short_name(cells), verdict }
     }
+}
+
+/// A cell can be long, and many names are kept.
+fn short_name(cells: &Cells) -> String {
+    cells.row.player.chars().take(64).collect()
 }
 
 /// The search for such rows in one file.
 #[derive(Default)]
 pub(crate) struct Totals {
     candidates: Vec<Candidate>,
-    /// The latest row, if it is likely to be a total provided that no row follows.
-    if_last: Option<Candidate>,
+    /// How many of them sum up their own group, and hardly by chance.
+    subtotals: usize,
+    footer: Footer,
+    outline: Outline,
     /// The first row, and its score.
     first: Option<(Cells, i128)>,
     all: Sum,
@@ -129,16 +96,20 @@ impl Totals {
             Some(sum) if sum.terms > 1 && (score != previous || follows_total) => {
                 Some(judge(cells, &sum, usual))
             }
+            _ if self.sums_up_one_score(&cells.row.player, score) => Some(Verdict::Possible),
             _ => (is_mean && follows_total).then_some(Verdict::Likely),
         };
-        let breaks_order = was_sorted && !self.is_sorted() && self.players.terms > 2;
-        let is_likely_if_last = sum.is_some_and(|it| it.terms > 2 && score.abs() >= 10 * ONE)
-            || sum.is_some() && breaks_order && score > previous
-            || cells.has_total_label && breaks_order
-            || is_mean && score != previous && stands_out(cells, usual) && !self.is_sorted()
-            || is_mean && breaks_order && self.players.is_distinctive();
-        self.if_last = (is_likely_if_last && verdict < Some(Verdict::Likely))
-            .then(|| Candidate::new(cells, Verdict::Likely));
+        self.outline.observe(cells, score);
+        self.footer.observe(footer::Row {
+            line: cells.row.line,
+            name: short_name(cells),
+            score,
+            above: [self.players, self.all],
+            ties: score == previous,
+            stands_out: stands_out(cells, usual),
+            breaks_order: was_sorted && !self.is_sorted() && self.players.terms > 2,
+            has_total_label: cells.has_total_label,
+        });
         // A total of all rows shows that none of them is a subtotal.
         if cells.has_total_label && self.all.equals(score) && !self.players.equals(score) {
             let certain = self.candidates.iter().rposition(|it| it.verdict == Verdict::Certain);
@@ -147,6 +118,8 @@ impl Totals {
         self.all.add(score);
         if let Some(verdict) = verdict.filter(|_| self.candidates.len() < CANDIDATES_MAX) {
             self.candidates.push(Candidate::new(cells, verdict));
+            let is_subtotal = self.group.value == score || self.group.equals(score);
+            self.subtotals += usize::from(is_subtotal && verdict > Verdict::Chance);
             self.group = Sum::default();
             return;
         }
@@ -158,6 +131,23 @@ impl Totals {
         } else {
             self.first = Some((cells.clone(), score));
         }
+    }
+
+    /// Only its name tells such a subtotal from a tie: it extends the player's name, or resembles
+    /// that of the previous subtotal.
+    fn sums_up_one_score(&self, name: &str, score: i128) -> bool {
+        if self.group.terms != 1 || self.group.value != score {
+            return false;
+        }
+        let extends =
+            |above| name.strip_prefix(above).is_some_and(|rest: &str| rest.starts_with(' '));
+        let resembles = |it: &Candidate| {
+            it.verdict > Verdict::Chance
+                && it.name.split(' ').any(|word| name.split(' ').any(|own| own == word))
+        };
+        has_caption(name)
+            || self.footer.last_name().is_some_and(extends)
+            || self.candidates.last().is_some_and(resembles)
     }
 
     pub(crate) const fn is_sorted(&self) -> bool {
@@ -181,22 +171,28 @@ impl Totals {
         let has_grand_total = self.group.rows == 0
             && self.candidates.len() > 2
             && self.previous.is_some_and(|last| self.players.equals(last));
-        let possible = self.candidates.iter().filter(|it| it.verdict == Verdict::Possible).count();
         let least = match choice {
+            Some(Inclusion::Keep) => return Ok(BTreeSet::new()),
             None if may_have_written => Verdict::Certain,
             _ if has_grand_total => Verdict::Chance,
-            _ if possible > 1 => Verdict::Possible,
+            _ if self.subtotals > 1 => Verdict::Possible,
             _ => Verdict::Likely,
         };
-        self.candidates.extend(self.if_last);
+        if let Some(heads) = self.outline.candidates() {
+            self.candidates.retain(|it| it.verdict == Verdict::Certain);
+            self.candidates.extend(heads);
+        } else {
+            self.candidates.extend(self.footer.candidates());
+        }
+        self.candidates.sort_by_key(|it| it.line);
         self.candidates.retain(|it| it.verdict >= least);
         self.candidates.dedup_by_key(|it| it.line);
         let unsure: Vec<_> =
             self.candidates.iter().filter(|it| it.verdict < Verdict::Certain).collect();
         if let (Some(first), None) = (unsure.first(), choice) {
-            let names: Vec<_> = unsure.iter().take(NAMED_MAX).map(|it| &*it.name).collect();
+            let names: Vec<_> = unsure.iter().take(NAMED_MAX).map(|it| quoted(&it.name)).collect();
             let why = format!(
-                "the score of {} is the sum or the average of other rows: use --totals skip to \
+                "{} may sum up other rows, as a total or an average does: use --totals skip to \
                  leave such rows out, or --totals keep if they are players",
                 names.join(" and ")
             );
@@ -208,17 +204,20 @@ impl Totals {
 
 /// Judges a row whose score equals the sum.
 fn judge(cells: &Cells, sum: &Sum, usual: u64) -> Verdict {
-    match sum.is_distinctive() {
+    match (sum.is_distinctive(), stands_out(cells, usual)) {
         _ if cells.row.player.is_empty() => Verdict::Certain,
-        _ if stands_out(cells, usual) => Verdict::Likely,
-        true if sum.terms > 2 => Verdict::Likely,
-        true => Verdict::Possible,
-        false => Verdict::Chance,
+        (false, false) => Verdict::Chance,
+        (true, true) => Verdict::Likely,
+        _ if sum.terms > 2 || has_caption(&cells.row.player) => Verdict::Likely,
+        _ => Verdict::Possible,
     }
 }
 
 /// Whether a row has a caption, or lacks one of the `usual` cells, such as a rank.
 fn stands_out(cells: &Cells, usual: u64) -> bool {
-    let name = &cells.row.player;
-    usual & !cells.filled != 0 || name.ends_with(':') || name.split(' ').any(is_total_label)
+    usual & !cells.filled != 0 || has_caption(&cells.row.player)
+}
+
+fn has_caption(name: &str) -> bool {
+    name.ends_with(':') || name.split(' ').any(is_total_label)
 }

@@ -69,6 +69,10 @@ impl Sheet {
             let mut cell = cell::typed(value, structure.format(style));
             cell.is_aggregate = structure.is_aggregate(at);
             match value {
+                DataRef::Float(_) | DataRef::DateTime(_) if !structure.has_formula(at) => {
+                    // Beside typed scores, a result of 0 is plausible.
+                    calculated_columns.extend((!structure.needs_calculation).then_some(column));
+                }
                 _ if !structure.has_formula(at) => {}
                 // The search for the header is to take it for a number.
                 DataRef::Empty => (cell.text, cell.kind) = ("0".to_owned(), Kind::Uncalculated),
@@ -88,7 +92,8 @@ impl Sheet {
             cells.extend(below.map(|row| ((row, column), merged())));
         }
         // A library that cannot calculate stores 0 for each formula, and asks for a calculation.
-        for at in zeros.into_iter().filter(|_| structure.needs_calculation) {
+        // LibreOffice saves these zeros again without that request.
+        for at in zeros {
             let ((_, column), cell) = &mut cells[at];
             if !calculated_columns.contains(column) {
                 cell.kind = Kind::Uncalculated;

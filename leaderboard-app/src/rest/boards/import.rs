@@ -12,6 +12,7 @@ use leaderboard_app_score_files::{
     BadRow, Hints, Input, Options, PREVIEW_ROWS, Row, Scale, Survey, is_failure, metadata,
 };
 use leaderboard_app_state::board::{Board, Submission};
+use leaderboard_app_state::extra_rules::ScoreFormat;
 use leaderboard_app_state::log::change::SCORES_MAX;
 use leaderboard_app_state::model::Action;
 use leaderboard_app_state::types::{BoardId, Player};
@@ -122,7 +123,7 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     let (is_dry_run, is_strict) = (params.flag("dry_run")?, params.flag("strict")?);
     let season = target_season(params.text("season")?, params.flag("all_time_only")?)?;
     let file = request::read_body(&head.headers, body, writing.deadline).await?;
-    options.hints.board_scale = board_scale(&api, &board, writing.deadline).await?;
+    add_board_rules(&api, &board, writing.deadline, &mut options).await?;
     let slot = api.memory.acquire_import_slot()?;
     // The slot goes along, because the parser runs on if the client leaves.
     let parsed = spawn_blocking(move || (parse_rows(&file, options), slot)).await;
@@ -183,14 +184,19 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     Ok(last.respond(&refused.into_result(counted, reading, None)))
 }
 
-async fn board_scale(
+async fn add_board_rules(
     api: &Api,
     board: &BoardId,
     deadline: Deadline,
-) -> Result<Option<Scale>, Problem> {
+    options: &mut Options,
+) -> Result<(), Problem> {
     let state = api.raft.read_within(Consistency::Linearizable, deadline.remaining()).await;
     let rules = state.map_err(Problem::from_read_error)?.board(board).map(Board::extra_rules);
-    Ok(rules.and_then(|it| Scale::of_board(it.format, it.decimals)))
+    if let Some(rules) = rules {
+        options.hints.board_scale = Scale::of_board(rules.format, rules.decimals);
+        options.expects_times = rules.format == ScoreFormat::Time;
+    }
+    Ok(())
 }
 
 fn reading_options(params: &mut Params, charset: Option<String>) -> Result<Options, Problem> {

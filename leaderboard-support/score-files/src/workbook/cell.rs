@@ -2,7 +2,7 @@
 
 use calamine::DataRef;
 
-use crate::number::spell;
+use crate::number::{is_number, spell};
 use crate::record::{Cell, Kind};
 
 /// From so many days on, a value with the format of a time is a date whose day is not shown.
@@ -25,7 +25,10 @@ pub(super) fn typed(value: &DataRef<'_>, format: &str) -> Cell {
                 // Below a microsecond is the error of the stored fraction of a day.
                 let microseconds = (days * 86_400e6).round() as i64;
                 let kind = if has("h") && !has("s") { Kind::HoursAndMinutes } else { Kind::Time };
-                (spell(i128::from(microseconds) * 1000, true), kind)
+                let first = tokens(format).into_iter().next().filter(|_| days >= 0.0);
+                let is_gap = matches!(first, Some(Token::Code('+') | Token::Literal('+')));
+                let time = spell(i128::from(microseconds) * 1000, true);
+                (if is_gap { format!("+{time}") } else { time }, kind)
             } else {
                 ("a date".to_owned(), Kind::Other)
             }
@@ -46,6 +49,10 @@ fn number(value: f64, format: &str) -> (String, Kind) {
         true => format!("{value:E}").replace('E', "E+"),
         false => fill_pattern(&digits, format).unwrap_or_else(|| digits.clone()),
     };
+    // With the format `00\:00`, people type times without the colon.
+    if name.contains(':') && is_number(&name) {
+        return (name, Kind::Text);
+    }
     // On a board with decimals, 41.00 is not a stored score.
     let text = if has_code(format, ".") && !has_code(format, "e") { digits + ".0" } else { digits };
     let as_name = (name != text).then(|| name.into());

@@ -16,7 +16,7 @@ pub(super) type Position = (u32, u32);
 
 #[derive(Debug, Default)]
 pub(super) struct Structure {
-    /// The writer asks a spreadsheet to calculate all formulas when it opens the workbook.
+    /// The writer says that it has not calculated the formulas.
     pub needs_calculation: bool,
     pub hidden_rows: BTreeSet<u32>,
     pub hidden_columns: Vec<bool>,
@@ -40,7 +40,10 @@ impl Structure {
         let (_, workbook) =
             package.links("", "officeDocument")?.pop_first().ok_or("it has no sheets")?;
         package.scan(&workbook, &mut |node| match node {
-            Node::Start("calcPr", _) => this.needs_calculation = node.is_set("fullCalcOnLoad"),
+            Node::Start("calcPr", _) => {
+                let is_stale = node.attribute("calcOnSave").is_some() && !node.is_set("calcOnSave");
+                this.needs_calculation = is_stale || node.is_set("fullCalcOnLoad");
+            }
             Node::Start("sheet", _) if node.attribute("name").as_deref() == Some(sheet) => {
                 id = node.attribute("id");
             }
@@ -105,7 +108,7 @@ impl Structure {
             Node::Text(more) => formula.iter_mut().for_each(|(_, text)| text.extend([more, " "])),
             Node::End("f") => {
                 let (id, text) = formula.take().unwrap_or_default();
-                let own = aggregates_column(&text, at.1);
+                let own = self.aggregates(&text, at);
                 self.formulas.insert(at, id.map_or(own, |id| *shared.entry(id).or_insert(own)));
             }
             Node::Start("mergeCell", _) => {
@@ -113,6 +116,16 @@ impl Structure {
             }
             _ => {}
         })
+    }
+
+    /// Whether a formula refers to several cells, all in its own column, as `SUM(B2:B9)` does; or
+    /// only to such formulas in its own row.
+    fn aggregates(&self, formula: &str, (row, column): Position) -> bool {
+        let words = formula.split(|c: char| !c.is_ascii_alphanumeric() && c != '$');
+        let cells: BTreeSet<_> = words.filter_map(position).collect();
+        let of_column = cells.len() > 1 && cells.iter().all(|it| it.1 == column);
+        let of_totals = cells.iter().all(|it| it.0 == row && self.is_aggregate(*it));
+        !formula.contains('!') && !cells.is_empty() && (of_column || of_totals)
     }
 
     /// The number format of a style. Of a built-in one, only what tells decimals and times.
@@ -139,13 +152,6 @@ impl Structure {
     pub(super) fn last_merged_row(&self, at: Position) -> u32 {
         self.merged.get(&at).copied().unwrap_or(at.0)
     }
-}
-
-/// Whether a formula refers to several cells, all in its own column: `SUM(B2:B9)`, or `B2+B3`.
-fn aggregates_column(formula: &str, column: u32) -> bool {
-    let words = formula.split(|c: char| !c.is_ascii_alphanumeric() && c != '$');
-    let cells: BTreeSet<_> = words.filter_map(position).collect();
-    !formula.contains('!') && cells.len() > 1 && cells.iter().all(|it| it.1 == column)
 }
 
 fn range(node: Node<'_>) -> Option<(Position, Position)> {

@@ -9,8 +9,10 @@ use super::*;
 
 const LIMIT: usize = 2 << 20;
 const STYLES: &str = r#"<styleSheet>
-    <numFmts><numFmt numFmtId="164" formatCode="&quot;P&quot;\-000"/></numFmts>
-    <cellXfs><xf numFmtId="0"/><xf numFmtId="164"/><xf numFmtId="21"/><xf numFmtId="2"/></cellXfs>
+    <numFmts><numFmt numFmtId="164" formatCode="&quot;P&quot;\-000"/>
+        <numFmt numFmtId="165" formatCode="\+m:ss"/><numFmt numFmtId="166" formatCode="00\:00"/></numFmts>
+    <cellXfs><xf numFmtId="0"/><xf numFmtId="164"/><xf numFmtId="21"/><xf numFmtId="2"/>
+        <xf numFmtId="165"/><xf numFmtId="166"/></cellXfs>
 </styleSheet>"#;
 
 /// A workbook with sheets `s0`, `s1`, … of these cells, and these shared texts.
@@ -107,6 +109,8 @@ fn typed_cells_are_read_as_the_sheet_shows_them() {
         (&["ada|4", "bo|=B2+1~5", "cy|=SUM(Laps!B2:B3)~3"], "", "ada=4 bo=5 cy=3"),
         (&["ada|1.0417013888888889@2"], "board=1", "ada=90003"),
         (&["ada|0.125@2", "bo|0.12503472222222@2"], "board=1", "ada=10800 bo=10803"),
+        (&["ada|0.03125@2", "bo|0.003125@4"], "board=1 gaps=add", "ada=2700 bo=2970"),
+        (&["ada|1842@5"], "board=1", "ada=1122"),
         (&["ada|41@3"], "board=100", "ada=4100"),
         (&["1234567890123450|1", "bo|1234567890123456"], "", "!2 bo=1234567890123456"),
     ] {
@@ -114,6 +118,12 @@ fn typed_cells_are_read_as_the_sheet_shows_them() {
         assert_eq!(outcome(&rows, "", words).as_deref(), Ok(expected));
     }
     assert!(outcome(&["Name|Score", "ada|=C2~"], "", "").unwrap_err().contains("never calculated"));
+}
+
+#[test]
+fn formula_over_totals_of_its_row_is_a_total() {
+    let rows = ["Name|R|Score", "ada|4|=2*B2~8", "bo|1|=B3+B2~5", "Best|=MAX(B2:B3)~4|=2*B4~8"];
+    assert_eq!(outcome(&rows, "", "").unwrap(), "ada=8 bo=5 !4");
 }
 
 #[test]

@@ -128,7 +128,7 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
     let path = board_path(&args.board);
     let board: Board = from_json(client.request(&Method::GET, &path, None, None).await?)?;
     check_season_begun(&client, &path, args.season.as_deref()).await?;
-    let source = Source::open(&args.file, &args.reading, board.style.scale(), drop)?;
+    let source = Source::open(&args.file, &args.reading, board.style, drop)?;
     let survey = &source.survey;
     if let Some(row) =
         survey.first_refused.clone().filter(|_| args.strict && args.from_line.is_none())
@@ -201,7 +201,7 @@ async fn dry_run(args: &ImportArgs) -> Result<(), Failure> {
     let bounds = [bounds.filter(|_| operator != Operator::Sum), submission_bounds];
     let is_allowed = |score| bounds.iter().flatten().all(|it| (it.min..=it.max).contains(&score));
     let (mut extremes, mut outside, mut first_refused) = (Extremes::new(order, style), 0, None);
-    let source = Source::open(&args.file, &args.reading, style.scale(), |row| match row {
+    let source = Source::open(&args.file, &args.reading, style, |row| match row {
         Ok(row) if is_allowed(row.score.get()) => extremes.add(&row),
         Ok(row) => {
             outside += 1;

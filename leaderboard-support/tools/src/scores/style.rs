@@ -28,6 +28,10 @@ impl ScoreStyle {
         Self { format: rules.format, decimals: rules.decimals }
     }
 
+    pub(super) fn is_time(self) -> bool {
+        self.format == ScoreFormat::Time
+    }
+
     /// The style after a change of rules. `null` resets a rule; nodes refuse other invalid values.
     pub(super) fn with_rules(self, rules: &Map<String, Value>) -> Self {
         let format = rules.get("format").map(|it| ScoreFormat::deserialize(it).unwrap_or_default());

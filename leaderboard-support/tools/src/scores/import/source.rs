@@ -19,6 +19,7 @@ use crate::client::download::temporary_directory;
 use crate::exit::{BAD_USAGE, FAILED, Failure};
 use crate::output::escape::sanitize;
 use crate::output::{print_progress as tell, progress};
+use crate::scores::style::ScoreStyle;
 
 /// Maximum bytes from a pipe, which are kept in a temporary file.
 const PIPED_BYTES_MAX: u64 = 16 << 30;
@@ -81,7 +82,7 @@ pub(super) struct ReadingArgs {
 }
 
 impl ReadingArgs {
-    fn options(&self, board_scale: Option<Scale>) -> Options {
+    fn options(&self, style: ScoreStyle) -> Options {
         let Self { format, decimal_mark, scale, separator, .. } = *self;
         let Self { encoding, player_column, score_column, list, .. } = self.clone();
         let mut options = Options::from(Hints {
@@ -91,13 +92,14 @@ impl ReadingArgs {
             player_column,
             score_column,
             scale,
-            board_scale,
+            board_scale: style.scale(),
             separator,
             list,
         });
         (options.round, options.times, options.gaps) = (self.round, self.times, self.gaps);
         (options.totals, options.hidden) = (self.totals, self.hidden);
         options.header_lines = self.header_lines;
+        options.expects_times = style.is_time();
         options
     }
 }
@@ -118,7 +120,7 @@ impl Source {
     pub(super) fn open(
         path: &Path,
         args: &ReadingArgs,
-        board_scale: Option<Scale>,
+        style: ScoreStyle,
         each: impl FnMut(Result<Row, BadRow>),
     ) -> Result<Self, Failure> {
         let failed = |error: io::Error| file_failure(path, &error);
@@ -129,14 +131,14 @@ impl Source {
         let read = || Sheet::read(BufReader::new(&file), args.sheet.as_deref()).map(Arc::new);
         let sheet = head.starts_with(&Sheet::MAGIC).then(read).transpose().map_err(|why| {
             let message =
-                format!("cannot read it as an .xlsx workbook: {why}. Or save the scores as CSV");
+                format!("cannot import it as an .xlsx workbook: {why}. Or save the scores as CSV");
             Failure { exit_code: FAILED, message: sanitize(&message) }
         })?;
         if sheet.is_none() && args.sheet.is_some() {
             let message = "--sheet is only for .xlsx workbooks".to_owned();
             return Err(Failure { exit_code: BAD_USAGE, message });
         }
-        let options = args.options(board_scale);
+        let options = args.options(style);
         let hints = options.hints.clone();
         let bar = progress::byte_progress_bar("reading", Some(stamp.0));
         let input = sheet.clone().map_or_else(|| Input::Text(bar.wrap_read(&file)), Input::Sheet);

@@ -1,0 +1,303 @@
+//! The shapes of all cells of a column, and the notation or the question that follows from them.
+
+use super::{Notation, split_plus, two_parts};
+use crate::clock::{Clock, is_sexagesimal};
+use crate::number::{self, DecimalMark, NumberError, ONE, Scale};
+use crate::options::{Gaps, Options, Times};
+use crate::record::Kind;
+use crate::{Cells, RowError, fatal_error, quoted};
+
+const HOUR: i128 = 3600 * ONE;
+
+/// Among times, a number from here on is hardly one of seconds.
+const SECONDS_MAX: i128 = 1000 * ONE;
+
+/// A time in the wrong unit is off by a factor of 60. The times of one race differ by far less.
+const TIMES_RATIO_MAX: i128 = 10;
+
+/// The cells of one shape.
+#[derive(Default)]
+struct Shape {
+    count: u64,
+    /// The line and the text of the first cell.
+    line: u64,
+    text: String,
+    /// The smallest and the largest magnitude, in billionths.
+    min: i128,
+    max: i128,
+}
+
+impl Shape {
+    fn add(&mut self, cells: &Cells, value: i128) {
+        if self.count == 0 {
+            (self.line, self.text) = (cells.row.line, quoted(&cells.row.score));
+            self.min = value.abs();
+        }
+        self.min = self.min.min(value.abs());
+        self.count += 1;
+        self.max = self.max.max(value.abs());
+    }
+
+    const fn occurs(&self) -> bool {
+        self.count > 0
+    }
+
+    fn ask<T>(&self, question: &str) -> Result<T, RowError> {
+        fatal_error(self.line, format!("{} {question}", self.text))
+    }
+}
+
+/// The shapes that occur in a column.
+#[derive(Default)]
+pub(crate) struct Evidence {
+    /// `1.234`, taken as a fraction.
+    needs_mark: Shape,
+    /// How many of them have a comma, and whether one ends in 0.
+    unclear_commas: u64,
+    has_trailing_zero: bool,
+    /// The decimal marks that other cells prove.
+    has_point: bool,
+    has_comma: bool,
+    /// `1:21:88` and `1.21.45`.
+    unclear_times: Shape,
+    has_dotted_times: bool,
+    /// `18:42:00`, and all other times.
+    round_times: Shape,
+    exact_times: Shape,
+    /// `12:88`.
+    seconds_and_hundredths: Shape,
+    has_fractions: bool,
+    /// Scores above 0 without a sign, by their number of colons.
+    by_colons: [Shape; 3],
+    has_time_cells: bool,
+    hides_seconds: bool,
+    large_numbers: Shape,
+    /// Fractions and times, which no export has, and all other numbers.
+    shown: Shape,
+    whole: Shape,
+    with_plus: Shape,
+    unsigned: Shape,
+    has_negative: bool,
+}
+
+impl Evidence {
+    /// Notes the shape of a score. Returns its most likely value, in billionths.
+    pub(crate) fn observe(&mut self, cells: &Cells, options: &Options) -> Option<i128> {
+        let (has_plus, written) = split_plus(&cells.row.score);
+        let clock = Clock::parse(written).filter(|it| it.is_ambiguous);
+        if let Some(clock) = clock.filter(|it| it.is_dotted || !is_sexagesimal(it.last)) {
+            self.unclear_times.add(cells, 0);
+            self.shown.add(cells, 0);
+            self.has_dotted_times |= clock.is_dotted;
+        }
+        if two_parts(written, ':').is_some_and(|(seconds, last)| {
+            matches!((seconds.parse::<u8>(), last.parse::<u8>()), (Ok(_), Ok(60..)))
+        }) {
+            self.seconds_and_hundredths.add(cells, 0);
+        }
+        let usual = Notation::default().usual_spelling(written, &cells.kind);
+        let (text, mark) =
+            usual.as_deref().map_or((written, cells.mark), |it| (it, Some(DecimalMark::Point)));
+        let value = number::billionths(text, mark);
+        if value == Err(NumberError::Ambiguous) {
+            let as_fraction = number::billionths(&text.replace(',', "."), Some(DecimalMark::Point));
+            self.needs_mark.add(cells, as_fraction.unwrap_or_default());
+            self.unclear_commas += u64::from(text.contains(','));
+            self.has_trailing_zero |= text.ends_with('0');
+        }
+        let (value, is_time) = (value.ok()?, text.contains(':'));
+        let is_refused =
+            value % ONE != 0 && options.hints.scale == Some(Scale(0)) && !options.round;
+        let proves_mark = cells.mark.is_none() && !is_refused;
+        if let Some(last) = written.rmatches(['.', ',']).next().filter(|_| proves_mark) {
+            let groups_thousands = !is_time && written.matches(last).count() > 1;
+            let is_point = (last == ".") != groups_thousands;
+            self.has_point |= is_point;
+            self.has_comma |= !is_point;
+        }
+        if clock.is_some_and(|it| it.last == "00") {
+            self.round_times.add(cells, value);
+            self.has_time_cells |= cells.kind == Kind::Time;
+            self.hides_seconds |= cells.kind == Kind::HoursAndMinutes;
+        } else if is_time {
+            self.exact_times.add(cells, value);
+        } else if value.abs() >= SECONDS_MAX {
+            self.large_numbers.add(cells, value);
+        }
+        let is_shown = is_time || value % ONE != 0 || number::has_decimals(text, mark);
+        (if is_shown { &mut self.shown } else { &mut self.whole }).add(cells, value);
+        if has_plus {
+            self.with_plus.add(cells, value);
+        } else if value > 0 {
+            self.unsigned.add(cells, value);
+            self.by_colons[text.matches(':').count().min(2)].add(cells, value);
+        }
+        self.has_fractions |= value % ONE != 0;
+        self.has_negative |= value < 0;
+        Some(value)
+    }
+
+    /// The decimal mark, if some cells could not be read without it.
+    pub(crate) fn missing_mark(
+        &self,
+        expects_thousands: bool,
+    ) -> Result<Option<DecimalMark>, RowError> {
+        match (self.has_point, self.has_comma) {
+            _ if !self.needs_mark.occurs() => Ok(None),
+            (true, false) => Ok(Some(DecimalMark::Point)),
+            (false, true) => Ok(Some(DecimalMark::Comma)),
+            (false, false) if expects_thousands && self.commas_group_thousands() => {
+                Ok(Some(DecimalMark::Point))
+            }
+            _ => self.needs_mark.ask(
+                "can be a thousand and more, or a fraction: say which character is before a \
+                 fraction, with --decimal-mark , or --decimal-mark .",
+            ),
+        }
+    }
+
+    /// A spreadsheet writes the fraction `12,500` only if all scores have three decimals, and then
+    /// thousandths are the only unit that fits. Beside `12,444`, 950 means thousands, and 13 does not.
+    fn commas_group_thousands(&self) -> bool {
+        let are_hundreds = (100 * ONE..1000 * ONE).contains(&self.whole.max);
+        self.unclear_commas == self.needs_mark.count
+            && (self.has_trailing_zero && (self.whole.max == 0 || are_hundreds)
+                || are_hundreds && self.whole.max > 2 * self.needs_mark.max)
+    }
+
+    pub(crate) fn notation(&self, options: &Options) -> Result<Notation, RowError> {
+        if options.gaps.is_none() && self.may_have_gaps() {
+            return self.with_plus.ask(
+                "may be a gap to the winner: use --gaps add to add it to the winner's score above \
+                 it, or --gaps keep if it is a score",
+            );
+        }
+        let outliers = self.outliers();
+        let unsigned_gaps =
+            outliers.filter(|_| options.gaps == Some(Gaps::Add) && !self.with_plus.occurs());
+        if options.times.is_none() {
+            self.check_times()?;
+            outliers.filter(|_| unsigned_gaps.is_none()).map_or(Ok(()), |it| self.ask_unit(it))?;
+        }
+        Ok(Notation {
+            times: options.times,
+            adds_gaps: options.gaps == Some(Gaps::Add),
+            has_times: self.has_times(),
+            has_dotted_times: self.has_dotted_times,
+            has_signs: self.has_negative || self.with_plus.occurs(),
+            exact_time_max: self.exact_times.max,
+            lacks_minutes: self.may_lack_minutes(),
+            numbers_are_minutes: options.times == Some(Times::MinutesSeconds)
+                && outliers == Some(0)
+                && unsigned_gaps.is_none(),
+            unsigned_gap_max: unsigned_gaps.map(|colons| self.max_with(colons)),
+            leader: None,
+        })
+    }
+
+    /// The number of colons up to which all times are far shorter than all the others.
+    fn outliers(&self) -> Option<usize> {
+        (0..2).rev().filter(|colons| self.by_colons[*colons].occurs()).find(|colons| {
+            let longer = self.by_colons[colons + 1..].iter().filter(|it| it.occurs());
+            longer.map(|it| it.min).min() > Some(TIMES_RATIO_MAX * self.max_with(*colons))
+        })
+    }
+
+    fn max_with(&self, colons: usize) -> i128 {
+        self.by_colons[0].max.max(self.by_colons[colons].max)
+    }
+
+    fn ask_unit(&self, colons: usize) -> Result<(), RowError> {
+        let answers = [
+            (colons == 0, "--times m:s if it begins with minutes, "),
+            (colons == 1, "--times h:m if it begins with hours, "),
+            (self.by_colons[2].occurs(), "--times m:s:f if the others end in hundredths, "),
+            (!self.with_plus.occurs(), "--gaps add if it is a gap to the winner, "),
+        ];
+        let answers: String = answers.iter().filter(|it| it.0).map(|it| it.1).collect();
+        self.by_colons[colons].ask(&format!(
+            "is far shorter than other times: use {answers}or --times h:m:s if all are right"
+        ))
+    }
+
+    const fn may_lack_minutes(&self) -> bool {
+        self.seconds_and_hundredths.occurs()
+            && self.by_colons[1].occurs()
+            && !(self.has_fractions || self.by_colons[2].occurs() || self.unclear_times.occurs())
+    }
+
+    const fn has_times(&self) -> bool {
+        self.round_times.occurs() || self.exact_times.occurs() || self.unclear_times.occurs()
+    }
+
+    /// Scores relative to par, and changes, have a sign on every number but 0.
+    const fn may_have_gaps(&self) -> bool {
+        let (gaps, winners) = (&self.with_plus, &self.unsigned);
+        let follow_winner =
+            winners.line < gaps.line && winners.max > gaps.max && !self.has_negative;
+        let are_typical = gaps.count > winners.count || self.shown.occurs();
+        gaps.occurs() && winners.occurs() && (self.has_times() || follow_winner && are_typical)
+    }
+
+    fn check_times(&self) -> Result<(), RowError> {
+        let unclear = if self.may_lack_minutes() {
+            &self.seconds_and_hundredths
+        } else {
+            &self.unclear_times
+        };
+        if unclear.occurs() {
+            return unclear.ask(
+                "may end in hundredths: use --times m:s:f if all times do, or --times h:m:s if \
+                 they end in seconds",
+            );
+        }
+        let plausible_max = match self.exact_times.max {
+            _ if self.hides_seconds => 0,
+            0 if self.has_time_cells || self.round_times.count > 2 => HOUR,
+            0 => 10 * HOUR,
+            longest => HOUR.max(4 * longest),
+        };
+        if self.round_times.max > plausible_max {
+            return self.round_times.ask(
+                "may have been typed as minutes and seconds, which a spreadsheet takes for hours \
+                 and minutes: use --times m:s if so, or --times h:m:s if it has hours",
+            );
+        }
+        if self.has_times() && self.large_numbers.occurs() {
+            return self.large_numbers.ask(
+                "is among times, and may be in another unit than seconds: write it as a time, or \
+                 use --times h:m:s if it is seconds",
+            );
+        }
+        Ok(())
+    }
+
+    /// Fractions and times are scores as the board shows them, and so are whole numbers of their
+    /// size among them. Whole numbers alone may be stored scores, as those of an export are.
+    pub(crate) fn scale(
+        &self,
+        options: &Options,
+        is_export: bool,
+    ) -> Result<Option<Scale>, RowError> {
+        let Some(board) = options.hints.board_scale else { return Ok(options.hints.scale) };
+        let (shown, whole) = (&self.shown, &self.whole);
+        let ratio_max = if is_export { 0 } else { (10_i128.pow(board.0.into()) / 2).min(30) };
+        match options.hints.scale {
+            Some(given) if given == board || given.0 == 0 && !self.has_times() => {
+                return Ok(Some(given));
+            }
+            None if board.0 == 0 || shown.occurs() && whole.max <= ratio_max * shown.max => {
+                return Ok(Some(board));
+            }
+            None if !shown.occurs() && (is_export || !whole.occurs()) => return Ok(None),
+            _ => {}
+        }
+        let stored = format!(", or --scale 1 if they are whole numbers in which {board} means 1");
+        let why = format!(
+            "the board has {} decimals: use --scale {board} if the scores are as it shows them{}",
+            board.0,
+            if board.0 > 0 { &stored } else { "" }
+        );
+        fatal_error(whole.line.max(shown.line).max(1), why)
+    }
+}
