@@ -19,14 +19,14 @@ pub(crate) struct Notation {
     has_dotted_times: bool,
     /// The column has signs, so `E` is golf's even par.
     has_signs: bool,
-    /// The longest time that a spreadsheet cannot have mistaken, because it has seconds.
-    exact_time_max: i128,
+    /// Up to this size, a time such as `1:02:00` has real hours.
+    real_time_max: i128,
     /// `12:45` has seconds and hundredths.
     lacks_minutes: bool,
     /// The numbers among the times are too small to be seconds.
-    numbers_are_minutes: bool,
-    /// Up to this size, a time without a sign is a gap.
-    unsigned_gap_max: Option<i128>,
+    numbers_are_clocks: bool,
+    /// A time of less than half the winner's is a gap, although it has no sign.
+    has_unsigned_gaps: bool,
     /// The score to which gaps are added.
     leader: Option<i128>,
 }
@@ -41,13 +41,13 @@ impl Notation {
             }
             (Some(Times::MinutesSecondsFraction), Some(_)) => Some(text.replace(':', ".")),
             _ if is_gap => {
-                Self { numbers_are_minutes: false, ..*self }.usual_spelling(text, &cells.kind)
+                Self { numbers_are_clocks: false, ..*self }.usual_spelling(text, &cells.kind)
             }
             _ => self.usual_spelling(text, &cells.kind),
         };
         let is_number = || usual.is_none() && !text.contains(':') && number::is_number(text);
-        if self.numbers_are_minutes && !is_gap && is_number() {
-            return Err("the time lacks its seconds: write it as in 19:00");
+        if self.numbers_are_clocks && !is_gap && is_number() {
+            return Err("the time has no unit: write it as in 19:00 or 3:05:00");
         }
         if let Some(usual) = usual {
             (cells.row.score, cells.mark) = (usual, Some(DecimalMark::Point));
@@ -55,7 +55,7 @@ impl Notation {
         if self.adds_gaps
             && let Ok(value) = number::billionths(split_plus(&cells.row.score).1, cells.mark)
         {
-            if is_gap || Some(value) <= self.unsigned_gap_max {
+            if is_gap || self.has_unsigned_gaps && Some(2 * value) < self.leader {
                 let sum = value + self.leader.ok_or("the gap has no score above it")?;
                 cells.row.score = number::spell(sum, self.has_times);
                 cells.mark = Some(DecimalMark::Point);
@@ -71,7 +71,7 @@ impl Notation {
         if let Some(clock) = Clock::parse(text) {
             let as_written = clock.with_seconds_last();
             // A real 1:02:00 is near the other times. A mistaken one is 60 times as long.
-            let is_real = |time| *kind != Kind::HoursAndMinutes && time <= 2 * self.exact_time_max;
+            let is_real = |time| *kind != Kind::HoursAndMinutes && time <= self.real_time_max;
             return Some(match self.times {
                 _ if !clock.is_ambiguous => clock.with_fraction_last(),
                 Some(Times::MinutesSecondsFraction) => clock.with_fraction_last(),
@@ -87,7 +87,7 @@ impl Notation {
         let is_dotted = match self.times {
             Some(Times::HoursMinutesSeconds) => self.has_dotted_times,
             Some(Times::HoursMinutes | Times::MinutesSeconds) => {
-                !self.has_times || self.numbers_are_minutes
+                !self.has_times || self.numbers_are_clocks
             }
             _ => false,
         };

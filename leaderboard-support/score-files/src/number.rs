@@ -265,6 +265,7 @@ fn split_at_decimal_mark(
             let (before, after) = (&text[..at], &text[at + 1..]);
             let has_other = before.contains(|c: char| is_mark(c) && c != same);
             let could_be_thousands = after.len() == 3
+                && after.bytes().all(|byte| byte.is_ascii_digit())
                 && (1..=3).contains(&before.len())
                 && !before.starts_with('0')
                 && before.bytes().all(|byte| byte.is_ascii_digit());

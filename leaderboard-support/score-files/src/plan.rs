@@ -55,6 +55,7 @@ impl Plan {
             options.hints.scale = scale.or(options.hints.scale);
             // The list has its times in the usual spelling, whatever the file had.
             options.times = options.times.and(Some(Times::HoursMinutesSeconds));
+            findings.scores.is_excerpt = true;
             findings.totals.has_unreadable = true;
         }
         let stop = loop {
@@ -95,6 +96,7 @@ struct Findings {
 impl Findings {
     fn conclude<R>(self, rows: &Rows<R>, mut options: Options) -> Result<Plan, RowError> {
         let expects_fractions = options.round
+            || options.expects_times
             || options.hints.scale.or(options.hints.board_scale).is_some_and(|it| it.0 > 0);
         let expects_thousands = rows.is_comma_separated() && !expects_fractions;
         if let mark @ Some(_) = self.scores.missing_mark(expects_thousands)? {

@@ -54,12 +54,22 @@ fn short_name(cells: &Cells) -> String {
     cells.row.player.chars().take(64).collect()
 }
 
+/// The state of the search if the latest weak candidates are players after all.
+#[derive(Clone, Copy)]
+struct Fallback {
+    candidates: usize,
+    subtotals: usize,
+    players: Sum,
+    group: Sum,
+}
+
 /// The search for such rows in one file.
 #[derive(Default)]
 pub(crate) struct Totals {
     candidates: Vec<Candidate>,
     /// How many of them sum up their own group, and hardly by chance.
     subtotals: usize,
+    fallback: Option<Fallback>,
     footer: Footer,
     outline: Outline,
     /// The first row, and its score.
@@ -85,6 +95,7 @@ impl Totals {
         self.rises |= score > previous;
         self.falls |= score < previous;
         let usual = self.first.as_ref().map_or(0, |(first, _)| first.filled & !self.ever_empty);
+        self.withdraw_candidates(cells, score, usual);
         let sum = [self.players, self.group, self.all].into_iter().find(|it| it.equals(score));
         let follows_total = self.group.rows == 0
             && self.candidates.last().is_some_and(|it| it.verdict >= Verdict::Likely);
@@ -110,13 +121,10 @@ impl Totals {
             breaks_order: was_sorted && !self.is_sorted() && self.players.terms > 2,
             has_total_label: cells.has_total_label,
         });
-        // A total of all rows shows that none of them is a subtotal.
-        if cells.has_total_label && self.all.equals(score) && !self.players.equals(score) {
-            let certain = self.candidates.iter().rposition(|it| it.verdict == Verdict::Certain);
-            self.candidates.truncate(certain.map_or(0, |at| at + 1));
-        }
         self.all.add(score);
-        if let Some(verdict) = verdict.filter(|_| self.candidates.len() < CANDIDATES_MAX) {
+        let verdict = verdict.filter(|_| self.candidates.len() < CANDIDATES_MAX);
+        self.update_fallback(verdict, score);
+        if let Some(verdict) = verdict {
             self.candidates.push(Candidate::new(cells, verdict));
             let is_subtotal = self.group.value == score || self.group.equals(score);
             self.subtotals += usize::from(is_subtotal && verdict > Verdict::Chance);
@@ -130,6 +138,35 @@ impl Totals {
             self.ever_empty |= !cells.filled;
         } else {
             self.first = Some((cells.clone(), score));
+        }
+    }
+
+    /// A total that includes a candidate shows that this is a player.
+    fn withdraw_candidates(&mut self, cells: &Cells, score: i128, usual: u64) {
+        let proves = |sum: &Sum| sum.equals(score) && judge(cells, sum, usual) >= Verdict::Likely;
+        if let Some(it) = self.fallback.take_if(|it| proves(&it.group) || proves(&it.players)) {
+            self.candidates.truncate(it.candidates);
+            (self.subtotals, self.players, self.group) = (it.subtotals, it.players, it.group);
+        }
+        // Right below a subtotal, it is rather a formula that adds the subtotals by mistake.
+        if self.group.rows > 0 && proves(&self.all) && !self.players.equals(score) {
+            let is_named = |it: &Candidate| it.verdict == Verdict::Certain || has_caption(&it.name);
+            self.candidates
+                .truncate(self.candidates.iter().rposition(is_named).map_or(0, |at| at + 1));
+        }
+    }
+
+    fn update_fallback(&mut self, verdict: Option<Verdict>, score: i128) {
+        let Self { subtotals, players, group, .. } = *self;
+        let now = Fallback { candidates: self.candidates.len(), subtotals, players, group };
+        self.fallback = match verdict {
+            None => self.fallback,
+            Some(Verdict::Chance | Verdict::Possible) => self.fallback.or(Some(now)),
+            Some(Verdict::Likely | Verdict::Certain) => None,
+        };
+        if let Some(it) = &mut self.fallback {
+            it.players.add(score);
+            it.group.add(score);
         }
     }
 

@@ -50,6 +50,8 @@ impl Shape {
 /// The shapes that occur in a column.
 #[derive(Default)]
 pub(crate) struct Evidence {
+    /// The rows are a few of a file, so their sizes say nothing.
+    pub is_excerpt: bool,
     /// `1.234`, taken as a fraction.
     needs_mark: Shape,
     /// How many of them have a comma, and whether one ends in 0.
@@ -69,6 +71,7 @@ pub(crate) struct Evidence {
     has_fractions: bool,
     /// Scores above 0 without a sign, by their number of colons.
     by_colons: [Shape; 3],
+    sum: i128,
     has_time_cells: bool,
     hides_seconds: bool,
     large_numbers: Shape,
@@ -130,7 +133,11 @@ impl Evidence {
             self.with_plus.add(cells, value);
         } else if value > 0 {
             self.unsigned.add(cells, value);
-            self.by_colons[text.matches(':').count().min(2)].add(cells, value);
+            // A total is far longer than its times.
+            if value != self.sum && !cells.has_total_label {
+                self.by_colons[text.matches(':').count().min(2)].add(cells, value);
+            }
+            self.sum += value;
         }
         self.has_fractions |= value % ONE != 0;
         self.has_negative |= value < 0;
@@ -172,7 +179,7 @@ impl Evidence {
                  it, or --gaps keep if it is a score",
             );
         }
-        let outliers = self.outliers();
+        let outliers = self.outliers().filter(|_| !self.is_excerpt);
         let unsigned_gaps =
             outliers.filter(|_| options.gaps == Some(Gaps::Add) && !self.with_plus.occurs());
         if options.times.is_none() {
@@ -185,12 +192,14 @@ impl Evidence {
             has_times: self.has_times(),
             has_dotted_times: self.has_dotted_times,
             has_signs: self.has_negative || self.with_plus.occurs(),
-            exact_time_max: self.exact_times.max,
+            real_time_max: self.exact_times.max * if outliers == Some(0) { 4 } else { 2 },
             lacks_minutes: self.may_lack_minutes(),
-            numbers_are_minutes: options.times == Some(Times::MinutesSeconds)
-                && outliers == Some(0)
+            numbers_are_clocks: matches!(
+                options.times,
+                Some(Times::MinutesSeconds | Times::HoursMinutes)
+            ) && outliers == Some(0)
                 && unsigned_gaps.is_none(),
-            unsigned_gap_max: unsigned_gaps.map(|colons| self.max_with(colons)),
+            has_unsigned_gaps: unsigned_gaps.is_some(),
             leader: None,
         })
     }
@@ -210,7 +219,7 @@ impl Evidence {
     fn ask_unit(&self, colons: usize) -> Result<(), RowError> {
         let answers = [
             (colons == 0, "--times m:s if it begins with minutes, "),
-            (colons == 1, "--times h:m if it begins with hours, "),
+            (self.by_colons[2].occurs(), "--times h:m if it begins with hours, "),
             (self.by_colons[2].occurs(), "--times m:s:f if the others end in hundredths, "),
             (!self.with_plus.occurs(), "--gaps add if it is a gap to the winner, "),
         ];
@@ -220,10 +229,9 @@ impl Evidence {
         ))
     }
 
-    const fn may_lack_minutes(&self) -> bool {
+    fn may_lack_minutes(&self) -> bool {
         self.seconds_and_hundredths.occurs()
-            && self.by_colons[1].occurs()
-            && !(self.has_fractions || self.by_colons[2].occurs() || self.unclear_times.occurs())
+            && !(self.has_fractions || self.by_colons[0].occurs() || self.outliers().is_some())
     }
 
     const fn has_times(&self) -> bool {

@@ -2,7 +2,7 @@
 
 use calamine::DataRef;
 
-use crate::number::{is_number, spell};
+use crate::number::spell;
 use crate::record::{Cell, Kind};
 
 /// From so many days on, a value with the format of a time is a date whose day is not shown.
@@ -50,7 +50,7 @@ fn number(value: f64, format: &str) -> (String, Kind) {
         false => fill_pattern(&digits, format).unwrap_or_else(|| digits.clone()),
     };
     // With the format `00\:00`, people type times without the colon.
-    if name.contains(':') && is_number(&name) {
+    if name.contains(':') && name.chars().all(|it| it.is_ascii_digit() || ":.,".contains(it)) {
         return (name, Kind::Text);
     }
     // On a board with decimals, 41.00 is not a stored score.
