@@ -444,7 +444,7 @@ async fn faults_injected_from_ui_lose_no_scores(page: &Page, url: &str) -> Resul
     for (harm, remedy, state) in harms {
         let leader = page.attribute("[data-victim][data-leads]", "data-victim").await?;
         let victim = format!("[data-victim='{leader}']");
-        page.click(&format!("{victim} [data-harm={harm}]")).await?;
+        page.activate(&format!("{victim} [data-harm={harm}]")).await?;
         page.wait_for(&format!("{victim}[data-state={state}]")).await?;
         page.wait_for(&format!("[data-node][data-state=leader]:not([data-node='{leader}'])"))
             .await?;
@@ -452,7 +452,7 @@ async fn faults_injected_from_ui_lose_no_scores(page: &Page, url: &str) -> Resul
         page.wait_for("#status[data-state=live][data-partial]").await?;
         page.wait_for_increase("#drill", "acknowledged").await?;
         page.check_screen_sizes(harm).await?;
-        page.click(&format!("{victim} [data-harm={remedy}]")).await?;
+        page.activate(&format!("{victim} [data-harm={remedy}]")).await?;
         page.wait_for(&format!("[data-node='{leader}'][data-state=follower]")).await?;
         page.wait_for("#disputes[hidden]").await?;
     }

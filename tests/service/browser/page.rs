@@ -250,6 +250,14 @@ impl Page {
         }
     }
 
+    /// Presses a button by keyboard. A click can miss while news moves the button.
+    pub(crate) async fn activate(&self, css: &str) -> Result<()> {
+        self.wait_for(&format!("{css}:enabled")).await?;
+        let focus = "document.querySelector(arguments[0]).focus()";
+        self.session.execute_script(focus, json!([css])).await?;
+        self.press_keys(" ").await
+    }
+
     /// Presses the browser's back button.
     pub(crate) async fn go_back(&self) -> Result<()> {
         self.session.post("back", json!({})).await.map(drop)
