@@ -87,6 +87,8 @@ const TOTALS: &[Case<'_>] = &[
     ["10 20 30 60", "", "--totals", "totals=skip", "10 20 30"],
     ["90 41 37 12", "", "--totals", "totals=skip", "41 37 12"],
     ["41 37 12 30", "", "--totals", "totals=skip", "41 37 12"],
+    ["41 12 38 30.3", "board=10", "--totals", "totals=skip", "410 120 380"],
+    ["4101 1207 3850 3053", "", "--totals", "totals=skip", "4101 1207 3850"],
     ["41 12 37 90 30", "", "--totals", "totals=skip", "41 12 37"],
     ["10 20 30 5 10 15 45", "", "--totals", "totals=skip", "10 20 5 10"],
     ["41 37 78", "", "--totals", "totals=skip", "41 37"],
@@ -127,6 +129,8 @@ fn sum_by_chance_is_no_question() {
         "5 0 0 5",
         "7 7 7 7",
         "10 20 30 20",
+        "41 12 38 30",
+        "4100 1200 3700 3000",
     ] {
         assert_eq!(column(scores, "").as_deref(), Ok(scores));
     }
@@ -148,6 +152,8 @@ const STRUCTURES: &[Case<'_>] = &[
     ["Name,Points\na,41\nb,37\nRot Ergebnis,78\nc,5\nBlau Ergebnis,5\nAlle,83", "", "--totals", "totals=skip", "a=41 b=37 c=5"],
     ["Name,Points\na,5\na Totaal,5\nb,4\nb,3\nb Totaal,7\nAlle,12", "", "--totals", "totals=skip", "a=5 b=4 b=3"],
     ["Name,Club,Points\na,x,10\nb,y,20\nc,,30\nd,x,7\nTotaal,,67", "", "--totals", "totals=skip", "a=10 b=20 c=30 d=7"],
+    ["Name,Points\na,4\nb,1\nc,7\nClass average,4", "", "--totals", "totals=skip", "a=4 b=1 c=7"],
+    ["Name,Points\na,4\nb,1\nc,7\nAverage Joe,6", "", "", "", "a=4 b=1 c=7 Average Joe=6"],
     ["Pos,Name,Points\n1,a,41\n,b,41\n3,c,12\n,d,12", "", "", "", "a=41 b=41 c=12 d=12"],
     ["Pos,Name,Bib,Points\n1,Berg,7,41\n2,Berg,9,37", "", "\"Name+Bib\"", "player=Name+Bib", "Berg 7=41 Berg 9=37"],
     ["Pos,Name,Laps,Points\n1,a,7,9\n2,b,6,5\n1,b,8,9", "", "", "", "a=9 b=5 b=9"],

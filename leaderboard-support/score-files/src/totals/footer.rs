@@ -59,11 +59,12 @@ fn weigh(rows: &[Row], above: &Sum) -> Option<u8> {
     let order_counts = above.is_distinctive() || is_sum(first.score) || first.has_total_label;
     let mut weight = 2 * u8::from(first.stands_out || first.breaks_order && order_counts);
     let mut is_used = [false; 6];
-    for (at, &Row { score, has_total_label, .. }) in rows.iter().enumerate() {
+    for (at, &Row { ref name, score, has_total_label, .. }) in rows.iter().enumerate() {
         let is_rare = |value| score == value && score != 0 && above.is_spread();
+        let is_mean = above.has_mean(score) || above.has_rounded_mean(score);
         let matches = [
             is_sum(score),
-            above.has_mean(score) || above.has_rounded_mean(score),
+            is_mean,
             is_rare(above.max),
             is_rare(above.min),
             is_rare(above.rows * ONE),
@@ -72,7 +73,9 @@ fn weigh(rows: &[Row], above: &Sum) -> Option<u8> {
         let statistic = (0..matches.len()).find(|it| matches[*it] && !is_used[*it])?;
         is_used[statistic] = true;
         let is_long = above.is_distinctive() || above.terms > 2 && score.abs() >= 10 * ONE;
-        weight += if is_long && is_sum(score) { WEIGHT_MIN } else { 1 };
+        let is_called_mean = name.split(' ').any(|word| word.eq_ignore_ascii_case("average"));
+        let is_clear_mean = is_mean && (is_called_mean || above.is_rare_mean(score));
+        weight += if is_long && is_sum(score) || is_clear_mean { WEIGHT_MIN } else { 1 };
     }
     Some(weight)
 }

@@ -5,6 +5,9 @@ use crate::number::ONE;
 /// A sum of fewer steps than this is often met by chance: 30 + 20 + 10 has six steps of 10.
 const STEPS_MIN: i128 = 25;
 
+/// Among scores that spread over so many steps, hardly any is their mean by chance.
+const RARE_MEAN_STEPS_MIN: i128 = 500;
+
 /// A sum of scores, in billionths.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Sum {
@@ -50,6 +53,17 @@ impl Sum {
 
     pub(super) const fn has_rounded_mean(&self, score: i128) -> bool {
         self.is_spread() && score % ONE == 0 && (self.value / self.rows - score).abs() <= ONE / 2
+    }
+
+    /// Whether a score that matches the mean needs no second sign: it is the only fraction, or the
+    /// others spread widely.
+    pub(super) fn is_rare_mean(&self, score: i128) -> bool {
+        let is_fraction = score % ONE != 0;
+        let step = self.step.max(if is_fraction { ONE / 10 } else { ONE });
+        // An outlier widens only one side.
+        let spread = 2 * (self.max - score).min(score - self.min);
+        self.terms > 2
+            && (is_fraction && self.step % ONE == 0 || spread >= RARE_MEAN_STEPS_MIN * step)
     }
 
     /// Whether a further score rarely meets a given value by chance.
