@@ -390,16 +390,22 @@ async fn pages_work_with_keyboard_only(page: &Page, cluster: &mut Cluster) -> Re
     page.tab_to("#nodes-line").await?;
     page.press_keys(ENTER).await?;
 
-    page.wait_for("[data-node][data-state=leader]").await?;
-    let follower = page.attribute("[data-node][data-state=follower]", "data-node").await?;
-    page.tab_to(&format!("[data-node='{follower}'] [data-order=transfer]")).await?;
-    page.press_keys(ENTER).await?;
-    page.wait_for("#confirm[open]").await?;
-    page.tab_to("#go").await?;
-    page.press_keys(ENTER).await?;
-    page.wait_for("#orders > [data-state=committed]").await?;
-    page.wait_for(&format!("[data-node='{follower}'][data-state=leader]")).await?;
-    page.check_screen_sizes("ordered").await
+    // A leader abandons a transfer after one election timeout, which a busy machine can exceed.
+    for attempt in 1..=5 {
+        page.wait_for("[data-node][data-state=leader]").await?;
+        let follower = page.attribute("[data-node][data-state=follower]", "data-node").await?;
+        page.tab_to(&format!("[data-node='{follower}'] [data-order=transfer]")).await?;
+        page.press_keys(ENTER).await?;
+        page.wait_for("#confirm[open]").await?;
+        page.tab_to("#go").await?;
+        page.press_keys(ENTER).await?;
+        let ended = format!("#orders > :nth-last-child({attempt}):not([data-state=pending])");
+        if page.attribute(&ended, "data-state").await? == "committed" {
+            page.wait_for(&format!("[data-node='{follower}'][data-state=leader]")).await?;
+            return page.check_screen_sizes("ordered").await;
+        }
+    }
+    Err("no transfer of the leadership succeeded".into())
 }
 
 /// axe finds no accessibility problem on either page, light or dark.
