@@ -21,14 +21,16 @@ pub(crate) struct Notation {
     has_signs: bool,
     /// Up to this size, a time such as `1:02:00` has real hours.
     real_time_max: i128,
-    /// `12:45` has seconds and hundredths.
-    lacks_minutes: bool,
-    /// The numbers among the times are too small to be seconds.
+    /// From this size on, `12:45` has seconds and hundredths.
+    seconds_min: Option<i128>,
+    /// A number does not count seconds: `19.05` is a time, and `19` has no unit.
     numbers_are_clocks: bool,
-    /// A time of less than half the winner's is a gap, although it has no sign.
-    has_unsigned_gaps: bool,
+    /// Up to this size, a time without a sign is a gap.
+    unsigned_gap_max: Option<i128>,
     /// The score to which gaps are added.
     leader: Option<i128>,
+    /// A refused row below the leader may have begun another race.
+    is_leader_unclear: bool,
 }
 
 impl Notation {
@@ -36,10 +38,16 @@ impl Notation {
     pub(crate) fn respell(&mut self, cells: &mut Cells) -> Result<(), &'static str> {
         let (is_gap, text) = split_plus(&cells.row.score);
         let usual = match (self.times, two_parts(text, ':')) {
-            (Some(Times::MinutesSecondsFraction), Some(_)) if !self.lacks_minutes => {
-                return Err("the time lacks its minutes or its fraction: write it as in 0:59.12");
+            (Some(Times::MinutesSecondsFraction), Some((seconds, hundredths))) => {
+                let fits =
+                    |min| is_gap || number::billionths(seconds, None).is_ok_and(|it| it >= min);
+                if !self.seconds_min.is_some_and(fits) {
+                    return Err(
+                        "the time lacks its minutes or its fraction: write it as in 0:59.12",
+                    );
+                }
+                Some(format!("{seconds}.{hundredths}"))
             }
-            (Some(Times::MinutesSecondsFraction), Some(_)) => Some(text.replace(':', ".")),
             _ if is_gap => {
                 Self { numbers_are_clocks: false, ..*self }.usual_spelling(text, &cells.kind)
             }
@@ -55,12 +63,16 @@ impl Notation {
         if self.adds_gaps
             && let Ok(value) = number::billionths(split_plus(&cells.row.score).1, cells.mark)
         {
-            if is_gap || self.has_unsigned_gaps && Some(2 * value) < self.leader {
-                let sum = value + self.leader.ok_or("the gap has no score above it")?;
+            if is_gap || Some(value) <= self.unsigned_gap_max {
+                let leader = self.leader.filter(|_| !self.is_leader_unclear);
+                let sum = value + leader.ok_or("the gap has no score above it")?;
                 cells.row.score = number::spell(sum, self.has_times);
                 cells.mark = Some(DecimalMark::Point);
+            } else if self.unsigned_gap_max.is_some() && Some(value) < self.leader {
+                self.is_leader_unclear = true;
+                return Err("it may be a gap, or another winner's time: write the whole time");
             } else {
-                self.leader = Some(value);
+                (self.leader, self.is_leader_unclear) = (Some(value), false);
             }
         }
         Ok(())
@@ -85,6 +97,7 @@ impl Notation {
             });
         }
         let is_dotted = match self.times {
+            _ if text.contains(':') => false,
             Some(Times::HoursMinutesSeconds) => self.has_dotted_times,
             Some(Times::HoursMinutes | Times::MinutesSeconds) => {
                 !self.has_times || self.numbers_are_clocks

@@ -8,7 +8,7 @@ use leaderboard_app_state::types;
 use super::columns::Columns;
 use super::namesakes::Namesakes;
 use super::notation::{Evidence, Notation};
-use super::options::{Options, Times};
+use super::options::Options;
 use super::rows::{Input, Rows};
 use super::totals::Totals;
 use super::{RowError, fatal_error};
@@ -53,8 +53,6 @@ impl Plan {
                 return fatal_error(1, "the rows are from an import with another --scale: omit it");
             }
             options.hints.scale = scale.or(options.hints.scale);
-            // The list has its times in the usual spelling, whatever the file had.
-            options.times = options.times.and(Some(Times::HoursMinutesSeconds));
             findings.scores.is_excerpt = true;
             findings.totals.has_unreadable = true;
         }

@@ -22,6 +22,9 @@ pub(crate) const NAMED_MAX: usize = 10;
 /// Maximum number of rows that are remembered as possible totals.
 const CANDIDATES_MAX: usize = 1 << 16;
 
+/// Maximum number of places to which the search can backtrack. Each costs time in every row.
+const FALLBACKS_MAX: usize = 6;
+
 /// Whether a name settles that a matching row is a total. Exports put such names in quotes.
 pub(crate) fn is_total_label(name: &str) -> bool {
     let labels = ["total", "totals", "grand total", "sum", "summe", "gesamt", "somme", "suma"];
@@ -54,7 +57,7 @@ fn short_name(cells: &Cells) -> String {
     cells.row.player.chars().take(64).collect()
 }
 
-/// The state of the search if the latest weak candidates are players after all.
+/// The state of the search if one candidate and all after it are players after all.
 #[derive(Clone, Copy)]
 struct Fallback {
     candidates: usize,
@@ -69,7 +72,7 @@ pub(crate) struct Totals {
     candidates: Vec<Candidate>,
     /// How many of them sum up their own group, and hardly by chance.
     subtotals: usize,
-    fallback: Option<Fallback>,
+    fallbacks: Vec<Fallback>,
     footer: Footer,
     outline: Outline,
     /// The first row, and its score.
@@ -123,7 +126,7 @@ impl Totals {
         });
         self.all.add(score);
         let verdict = verdict.filter(|_| self.candidates.len() < CANDIDATES_MAX);
-        self.update_fallback(verdict, score);
+        self.update_fallbacks(cells, verdict, score);
         if let Some(verdict) = verdict {
             self.candidates.push(Candidate::new(cells, verdict));
             let is_subtotal = self.group.value == score || self.group.equals(score);
@@ -143,28 +146,33 @@ impl Totals {
 
     /// A total that includes a candidate shows that this is a player.
     fn withdraw_candidates(&mut self, cells: &Cells, score: i128, usual: u64) {
+        // Right below a subtotal, it is rather a formula that adds the subtotals by mistake.
+        let follows_subtotal = self.group.terms == 0
+            && self.candidates.last().is_some_and(|it| it.verdict > Verdict::Chance);
+        if follows_subtotal {
+            return;
+        }
         let proves = |sum: &Sum| sum.equals(score) && judge(cells, sum, usual) >= Verdict::Likely;
-        if let Some(it) = self.fallback.take_if(|it| proves(&it.group) || proves(&it.players)) {
+        let proven = self.fallbacks.iter().rposition(|it| proves(&it.group) || proves(&it.players));
+        if let Some(it) = proven.and_then(|at| self.fallbacks.drain(at..).next()) {
             self.candidates.truncate(it.candidates);
             (self.subtotals, self.players, self.group) = (it.subtotals, it.players, it.group);
         }
-        // Right below a subtotal, it is rather a formula that adds the subtotals by mistake.
-        if self.group.rows > 0 && proves(&self.all) && !self.players.equals(score) {
-            let is_named = |it: &Candidate| it.verdict == Verdict::Certain || has_caption(&it.name);
-            self.candidates
-                .truncate(self.candidates.iter().rposition(is_named).map_or(0, |at| at + 1));
-        }
     }
 
-    fn update_fallback(&mut self, verdict: Option<Verdict>, score: i128) {
-        let Self { subtotals, players, group, .. } = *self;
-        let now = Fallback { candidates: self.candidates.len(), subtotals, players, group };
-        self.fallback = match verdict {
-            None => self.fallback,
-            Some(Verdict::Chance | Verdict::Possible) => self.fallback.or(Some(now)),
-            Some(Verdict::Likely | Verdict::Certain) => None,
-        };
-        if let Some(it) = &mut self.fallback {
+    fn update_fallbacks(&mut self, cells: &Cells, verdict: Option<Verdict>, score: i128) {
+        if verdict.is_some_and(|it| it == Verdict::Certain || has_caption(&cells.row.player)) {
+            self.fallbacks.clear();
+        } else if verdict.is_some() {
+            // The first stays, for a total of all rows.
+            if self.fallbacks.len() == FALLBACKS_MAX {
+                self.fallbacks.remove(1);
+            }
+            let Self { subtotals, players, group, .. } = *self;
+            let candidates = self.candidates.len();
+            self.fallbacks.push(Fallback { candidates, subtotals, players, group });
+        }
+        for it in &mut self.fallbacks {
             it.players.add(score);
             it.group.add(score);
         }
@@ -256,5 +264,6 @@ fn stands_out(cells: &Cells, usual: u64) -> bool {
 }
 
 fn has_caption(name: &str) -> bool {
-    name.ends_with(':') || name.split(' ').any(is_total_label)
+    name.ends_with(':')
+        || name.split(' ').any(|word| is_total_label(word) || word.eq_ignore_ascii_case("subtotal"))
 }

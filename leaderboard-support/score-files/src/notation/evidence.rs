@@ -93,10 +93,13 @@ impl Evidence {
             self.shown.add(cells, 0);
             self.has_dotted_times |= clock.is_dotted;
         }
-        if two_parts(written, ':').is_some_and(|(seconds, last)| {
-            matches!((seconds.parse::<u8>(), last.parse::<u8>()), (Ok(_), Ok(60..)))
-        }) {
-            self.seconds_and_hundredths.add(cells, 0);
+        if let Some((seconds, last)) = two_parts(written, ':')
+            && let (Ok(seconds), Ok(60..)) = (seconds.parse::<u8>(), last.parse::<u8>())
+        {
+            self.seconds_and_hundredths.add(cells, i128::from(seconds) * ONE);
+            if options.times == Some(Times::MinutesSecondsFraction) {
+                self.shown.add(cells, 0);
+            }
         }
         let usual = Notation::default().usual_spelling(written, &cells.kind);
         let (text, mark) =
@@ -186,21 +189,28 @@ impl Evidence {
             self.check_times()?;
             outliers.filter(|_| unsigned_gaps.is_none()).map_or(Ok(()), |it| self.ask_unit(it))?;
         }
+        let numbers_are_clocks = match options.times {
+            Some(Times::HoursMinutes) => true,
+            Some(Times::MinutesSeconds) => {
+                outliers == Some(0) || !self.has_times() || self.is_excerpt
+            }
+            _ => false,
+        };
+        // A list of refused rows is respelled already, and only h:m can be applied twice.
+        let is_applied = self.is_excerpt && options.times != Some(Times::HoursMinutes);
         Ok(Notation {
-            times: options.times,
+            times: options.times.map(|it| if is_applied { Times::HoursMinutesSeconds } else { it }),
             adds_gaps: options.gaps == Some(Gaps::Add),
             has_times: self.has_times(),
             has_dotted_times: self.has_dotted_times,
             has_signs: self.has_negative || self.with_plus.occurs(),
             real_time_max: self.exact_times.max * if outliers == Some(0) { 4 } else { 2 },
-            lacks_minutes: self.may_lack_minutes(),
-            numbers_are_clocks: matches!(
-                options.times,
-                Some(Times::MinutesSeconds | Times::HoursMinutes)
-            ) && outliers == Some(0)
-                && unsigned_gaps.is_none(),
-            has_unsigned_gaps: unsigned_gaps.is_some(),
-            leader: None,
+            seconds_min: self
+                .may_lack_minutes()
+                .then_some(self.seconds_and_hundredths.min / TIMES_RATIO_MAX),
+            numbers_are_clocks: numbers_are_clocks && unsigned_gaps.is_none(),
+            unsigned_gap_max: unsigned_gaps.map(|colons| self.max_with(colons)),
+            ..Notation::default()
         })
     }
 

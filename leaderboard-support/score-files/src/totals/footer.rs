@@ -68,7 +68,9 @@ fn weigh(rows: &[Row], above: &Sum) -> Option<u8> {
             is_rare(above.max),
             is_rare(above.min),
             is_rare(above.rows * ONE),
-            at == 0 && has_total_label && first.breaks_order,
+            at == 0
+                && has_total_label
+                && (first.breaks_order || above.terms > 1 && score > above.max),
         ];
         let statistic = (0..matches.len()).find(|it| matches[*it] && !is_used[*it])?;
         is_used[statistic] = true;
