@@ -10,6 +10,9 @@ use super::record::Kind;
 mod evidence;
 pub(crate) use evidence::Evidence;
 
+/// A time in the wrong unit is off by a factor of 60. The times of one race differ by far less.
+const TIMES_RATIO_MAX: i128 = 10;
+
 /// Turns the cells of a column into the spelling that `number` reads.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Notation {
@@ -25,7 +28,7 @@ pub(crate) struct Notation {
     seconds_min: Option<i128>,
     /// A number does not count seconds: `19.05` is a time, and `19` has no unit.
     numbers_are_clocks: bool,
-    /// Up to this size, a time without a sign is a gap.
+    /// If gaps have no sign: up to this size, a time is a gap whatever is above it.
     unsigned_gap_max: Option<i128>,
     /// The score to which gaps are added.
     leader: Option<i128>,
@@ -62,20 +65,33 @@ impl Notation {
         }
         if self.adds_gaps
             && let Ok(value) = number::billionths(split_plus(&cells.row.score).1, cells.mark)
+            && let Some(leader) = self.leader_of(value, is_gap)?
         {
-            if is_gap || Some(value) <= self.unsigned_gap_max {
-                let leader = self.leader.filter(|_| !self.is_leader_unclear);
-                let sum = value + leader.ok_or("the gap has no score above it")?;
-                cells.row.score = number::spell(sum, self.has_times);
-                cells.mark = Some(DecimalMark::Point);
-            } else if self.unsigned_gap_max.is_some() && Some(value) < self.leader {
-                self.is_leader_unclear = true;
-                return Err("it may be a gap, or another winner's time: write the whole time");
-            } else {
-                (self.leader, self.is_leader_unclear) = (Some(value), false);
-            }
+            cells.row.score = number::spell(leader + value, self.has_times);
+            cells.mark = Some(DecimalMark::Point);
         }
         Ok(())
+    }
+
+    /// The score to which a gap is added. Any other score becomes the leader.
+    fn leader_of(&mut self, value: i128, has_plus: bool) -> Result<Option<i128>, &'static str> {
+        let leader = self.leader.unwrap_or_default();
+        let is_short = |max| value <= max || TIMES_RATIO_MAX * value < leader;
+        if has_plus || self.unsigned_gap_max.is_some_and(is_short) {
+            let leader = self.leader.filter(|_| !self.is_leader_unclear);
+            return leader
+                .map(Some)
+                .ok_or("it is a gap to an unknown winner: add the winner's score");
+        }
+        // The winners of several classes have similar times.
+        self.is_leader_unclear = self.unsigned_gap_max.is_some() && 3 * value < 2 * leader;
+        if self.is_leader_unclear {
+            return Err(
+                "it may be another winner's time, or a gap: if a gap, add the winner's time",
+            );
+        }
+        self.leader = Some(value);
+        Ok(None)
     }
 
     /// `None` if the text needs no other spelling.

@@ -146,14 +146,20 @@ impl Totals {
 
     /// A total that includes a candidate shows that this is a player.
     fn withdraw_candidates(&mut self, cells: &Cells, score: i128, usual: u64) {
-        // Right below a subtotal, it is rather a formula that adds the subtotals by mistake.
-        let follows_subtotal = self.group.terms == 0
-            && self.candidates.last().is_some_and(|it| it.verdict > Verdict::Chance);
-        if follows_subtotal {
-            return;
-        }
         let proves = |sum: &Sum| sum.equals(score) && judge(cells, sum, usual) >= Verdict::Likely;
-        let proven = self.fallbacks.iter().rposition(|it| proves(&it.group) || proves(&it.players));
+        let above = self.candidates.last().filter(|_| self.group.terms == 0);
+        let mut fallbacks = self.fallbacks.iter();
+        let proven = match above.map(|it| it.verdict) {
+            Some(_) if self.players.equals(score) => None,
+            None | Some(Verdict::Chance) => {
+                fallbacks.rposition(|it| proves(&it.group) || proves(&it.players))
+            }
+            // Right below a subtotal, it is rather a formula that adds the subtotals by mistake.
+            Some(Verdict::Likely | Verdict::Certain) => None,
+            Some(Verdict::Possible) => {
+                fallbacks.enumerate().next_back().filter(|(_, it)| proves(&it.group)).map(|it| it.0)
+            }
+        };
         if let Some(it) = proven.and_then(|at| self.fallbacks.drain(at..).next()) {
             self.candidates.truncate(it.candidates);
             (self.subtotals, self.players, self.group) = (it.subtotals, it.players, it.group);

@@ -1,6 +1,6 @@
 //! The shapes of all cells of a column, and the notation or the question that follows from them.
 
-use super::{Notation, split_plus, two_parts};
+use super::{Notation, TIMES_RATIO_MAX, split_plus, two_parts};
 use crate::clock::{Clock, is_sexagesimal};
 use crate::number::{self, DecimalMark, NumberError, ONE, Scale};
 use crate::options::{Gaps, Options, Times};
@@ -11,9 +11,6 @@ const HOUR: i128 = 3600 * ONE;
 
 /// Among times, a number from here on is hardly one of seconds.
 const SECONDS_MAX: i128 = 1000 * ONE;
-
-/// A time in the wrong unit is off by a factor of 60. The times of one race differ by far less.
-const TIMES_RATIO_MAX: i128 = 10;
 
 /// The cells of one shape.
 #[derive(Default)]
@@ -72,6 +69,10 @@ pub(crate) struct Evidence {
     /// Scores above 0 without a sign, by their number of colons.
     by_colons: [Shape; 3],
     sum: i128,
+    /// The first of them, the latest of the others, and whether those ever fall.
+    first: i128,
+    latest: i128,
+    falls: bool,
     has_time_cells: bool,
     hides_seconds: bool,
     large_numbers: Shape,
@@ -140,6 +141,11 @@ impl Evidence {
             if value != self.sum && !cells.has_total_label {
                 self.by_colons[text.matches(':').count().min(2)].add(cells, value);
             }
+            if self.sum == 0 {
+                self.first = value;
+            } else {
+                self.falls |= value < std::mem::replace(&mut self.latest, value);
+            }
             self.sum += value;
         }
         self.has_fractions |= value % ONE != 0;
@@ -183,11 +189,22 @@ impl Evidence {
             );
         }
         let outliers = self.outliers().filter(|_| !self.is_excerpt);
-        let unsigned_gaps =
-            outliers.filter(|_| options.gaps == Some(Gaps::Add) && !self.with_plus.occurs());
+        let may_lack_signs = self.has_times() && !self.with_plus.occurs() && !self.is_excerpt;
+        let has_unsigned_gaps = may_lack_signs && options.gaps == Some(Gaps::Add);
+        let unsigned_gaps = outliers.filter(|_| has_unsigned_gaps);
         if options.times.is_none() {
             self.check_times()?;
             outliers.filter(|_| unsigned_gaps.is_none()).map_or(Ok(()), |it| self.ask_unit(it))?;
+        }
+        if (options.gaps, options.times) == (None, None)
+            && may_lack_signs
+            && outliers.is_none()
+            && self.first_dwarfs_others()
+        {
+            return self.unsigned.ask(
+                "is far longer than the times below it: use --gaps add if these are gaps to it, or \
+                 --gaps keep if they are times",
+            );
         }
         let numbers_are_clocks = match options.times {
             Some(Times::HoursMinutes) => true,
@@ -209,7 +226,7 @@ impl Evidence {
                 .may_lack_minutes()
                 .then_some(self.seconds_and_hundredths.min / TIMES_RATIO_MAX),
             numbers_are_clocks: numbers_are_clocks && unsigned_gaps.is_none(),
-            unsigned_gap_max: unsigned_gaps.map(|colons| self.max_with(colons)),
+            unsigned_gap_max: has_unsigned_gaps.then(|| outliers.map_or(0, |it| self.max_with(it))),
             ..Notation::default()
         })
     }
@@ -220,6 +237,14 @@ impl Evidence {
             let longer = self.by_colons[colons + 1..].iter().filter(|it| it.occurs());
             longer.map(|it| it.min).min() > Some(TIMES_RATIO_MAX * self.max_with(*colons))
         })
+    }
+
+    /// Whether rising times follow a far longer one that is not their total, as in a tour's standings.
+    const fn first_dwarfs_others(&self) -> bool {
+        self.unsigned.count > 2
+            && !self.falls
+            && self.first > TIMES_RATIO_MAX * self.latest
+            && self.sum != 2 * self.first
     }
 
     fn max_with(&self, colons: usize) -> i128 {
