@@ -128,6 +128,12 @@ fn row_that_sums_up_others_is_a_question() {
 }
 
 #[test]
+fn total_after_more_chance_sums_than_fallbacks_keeps_all_players() {
+    let players = "13 40 53 ".repeat(10) + "9";
+    assert_eq!(column(&format!("{players} 1069"), "totals=skip"), Ok(players));
+}
+
+#[test]
 fn skipped_totals_are_named() {
     let file = Input::Text(Cursor::new("Name,Points\na,DNF\nSuma,7\nb,4\n"));
     let reading = Survey::with_options(file, options("totals=skip"), drop).unwrap().reading;
