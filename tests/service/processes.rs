@@ -42,18 +42,6 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial("cli_finds_tls_leader_through_any_node", |cluster, keep| {
             Box::pin(members::cli_finds_tls_leader_through_any_node(cluster, keep))
         }),
-        trial("format_2_directories_are_upgraded", |cluster, _| {
-            Box::pin(upgraded::check_upgrade_from(cluster, 2))
-        }),
-        trial("format_3_directories_are_upgraded", |cluster, _| {
-            Box::pin(upgraded::check_upgrade_from(cluster, 3))
-        }),
-        trial("release_0_1_1_directories_open_whole", |cluster, _| {
-            Box::pin(released::release_0_1_1_directories_open_whole(cluster))
-        }),
-        trial("release_0_1_1_backup_restores_whole", |cluster, _| {
-            Box::pin(released::release_0_1_1_backup_restores_whole(cluster))
-        }),
         trial("backup_after_deleting_all_directories_is_complete", |cluster, keep| {
             Box::pin(deleted::backup_after_deleting_all_directories_is_complete(cluster, keep))
         }),
@@ -70,6 +58,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             Box::pin(refusals::raft_port_rejects_garbage_and_foreign_nodes(cluster, keep))
         }),
     ];
+    trials.extend(stored_data_trials());
     if clocks::find_libfaketime().is_some() || must_not_skip() {
         trials.push(crate::trial(GROUP, "one_fast_clock_does_not_advance_cluster_date", |keep| {
             Box::pin(clocks::one_fast_clock_does_not_advance_cluster_date(keep))
@@ -85,6 +74,36 @@ pub(crate) fn trials() -> Vec<Trial> {
         );
     }
     trials
+}
+
+/// The data that earlier releases have stored.
+fn stored_data_trials() -> Vec<Trial> {
+    vec![
+        trial("format_2_directories_are_upgraded", |cluster, _| {
+            Box::pin(upgraded::check_upgrade_from(cluster, 2))
+        }),
+        trial("format_3_directories_are_upgraded", |cluster, _| {
+            Box::pin(upgraded::check_upgrade_from(cluster, 3))
+        }),
+        trial("release_0_1_1_directories_open_whole", |cluster, _| {
+            Box::pin(released::directories_open_whole(cluster, "0.1.1"))
+        }),
+        trial("release_0_1_1_backup_restores_whole", |cluster, _| {
+            Box::pin(released::backup_restores_whole(cluster, "0.1.1"))
+        }),
+        trial("release_0_1_2_directories_open_whole", |cluster, _| {
+            Box::pin(released::directories_open_whole(cluster, "0.1.2"))
+        }),
+        trial("release_0_1_2_backup_restores_whole", |cluster, _| {
+            Box::pin(released::backup_restores_whole(cluster, "0.1.2"))
+        }),
+        trial("release_0_1_2_archive_restores_whole", |cluster, _| {
+            Box::pin(released::archive_restores_whole(cluster, "0.1.2"))
+        }),
+        trial("release_0_1_2_interrupted_undo_finishes", |cluster, _| {
+            Box::pin(released::interrupted_undo_finishes(cluster, "0.1.2"))
+        }),
+    ]
 }
 
 type Test = for<'a> fn(&'a mut Cluster, &'a Path) -> TestFuture<'a>;

@@ -1,18 +1,21 @@
-//! The program opens the data directories and the backup of release 0.1.1, and has all their data.
+//! The program opens the data directories, backups and archives of the releases, and has all their data.
 //!
-//! The program of commit 1dd6ca47 wrote `release-0.1.1.tar.gz`, which never changes. Three nodes got
-//! the `writes` of its `answers.json` in that order, and took a snapshot (version 5) after the keys
-//! that begin with `before-`. The log after it has commands of the versions 1 to 5: a node that had
-//! restarted beside an absent learner proposed version 1, and `--memory-max 2MiB` made the leader
-//! drop the keys `dropped-0` to `dropped-2`, which were ten minutes older than the others.
+//! The program of each release wrote its `release-….tar.gz`, which never changes. Three nodes got the
+//! `writes` of its `answers.json` in that order, and took a snapshot after the keys that begin with
+//! `before-`. `answers.json` has the answers to a repetition of each write, and to the `reads`, without
+//! `title`, `detail` and `leader`. Then the nodes saved `backup`, and were killed. libfaketime set the
+//! clocks back, so the log is never ahead of the test's clock. No read asks for the current day.
 //!
-//! `answers.json` has the answers to a repetition of each write, and to the `reads`, without
-//! `title`, `detail` and `leader`. Then the nodes saved a backup, restarted with ample memory, and
-//! were killed. A restore needs another cluster name than that of the tests, so `backup` was
-//! restored and saved once more.
+//! **0.1.1** (commit 1dd6ca47, snapshots of version 5). The log has commands of the versions 1 to 5: a
+//! node that had restarted beside an absent learner proposed version 1, and `--memory-max 2MiB` made the
+//! leader drop the keys `dropped-0` to `dropped-2`, which were ten minutes older than the others. The
+//! nodes restarted with ample memory before their end, and `backup` was restored and saved once more.
 //!
-//! libfaketime set the clocks to January 2025, so the log is never ahead of the test's clock. No
-//! read asks for the current day.
+//! **0.1.2** (commit a388bf15, version 6 of snapshots and commands). Snapshot and log each have hiding,
+//! display names, an import and a whole undo. `archive` has several bases, and followed all of it.
+//! `restoring/` is another cluster, killed before the last step of a `restore-board --undo --replace`.
+//! Its snapshots (version 7) and its log each have some parts, and changes that came meanwhile. Its
+//! clocks were in 2098, so the time of its log stands still, and the restore does not expire.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -29,47 +32,114 @@ use tempfile::TempDir;
 
 const NODES: [usize; 3] = [1, 2, 3];
 
-pub(crate) async fn release_0_1_1_directories_open_whole(cluster: &mut Cluster) -> Result<()> {
-    let files = unpack()?;
-    for id in NODES {
-        cluster.kill(id).await?;
-        std::fs::remove_dir_all(cluster.directory_of(id))?;
-        std::fs::rename(files.path().join(format!("node-{id}")), cluster.directory_of(id))?;
-    }
-    check_whole(cluster, files.path()).await
+pub(crate) async fn directories_open_whole(cluster: &mut Cluster, release: &str) -> Result<()> {
+    let files = unpack(release)?;
+    replace_directories(cluster, files.path()).await?;
+    check_whole(cluster, &read_answers(files.path())?).await
 }
 
-pub(crate) async fn release_0_1_1_backup_restores_whole(cluster: &mut Cluster) -> Result<()> {
-    let files = unpack()?;
-    let peers = NODES.map(|id| format!("{id}={}", cluster.raft_address_of(id))).join(",");
-    for id in NODES {
-        cluster.kill(id).await?;
-        std::fs::remove_dir_all(cluster.directory_of(id))?;
-        run(command_under(&[])
-            .args(["backup", "restore", "--cluster=leaderboard"])
-            .args([format!("--id={id}"), format!("--peers={peers}")])
-            .arg("--data-dir")
-            .args([cluster.directory_of(id), files.path().join("backup")]))?;
-    }
-    check_whole(cluster, files.path()).await
+pub(crate) async fn backup_restores_whole(cluster: &mut Cluster, release: &str) -> Result<()> {
+    let files = unpack(release)?;
+    restore(cluster, &files.path().join("backup")).await?;
+    check_whole(cluster, &read_answers(files.path())?).await
 }
 
-fn unpack() -> Result<TempDir> {
-    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("processes/release-0.1.1.tar.gz");
+pub(crate) async fn archive_restores_whole(cluster: &mut Cluster, release: &str) -> Result<()> {
+    let files = unpack(release)?;
+    let (answers, archive) = (read_answers(files.path())?, files.path().join("archive"));
+    let history = run(command_under(&[]).args(["backup", "history", "-o=json"]).arg(&archive))?;
+    assert!(
+        includes(&serde_json::from_str(&history)?, &answers["archive"]["history"]),
+        "{history}"
+    );
+    let digests = answers["archive"]["digests"].as_object().ok_or("answers.json lacks digests")?;
+    for (index, digest) in digests {
+        check_digest("--archive", &archive, index, digest)?;
+    }
+    let last = files.path().join("last");
+    run(command_under(&[]).args(["backup", "save", "--archive"]).args([&archive, &last]))?;
+    restore(cluster, &last).await?;
+    check_whole(cluster, &answers).await
+}
+
+pub(crate) async fn interrupted_undo_finishes(cluster: &mut Cluster, release: &str) -> Result<()> {
+    let files = unpack(release)?;
+    let restoring = files.path().join("restoring");
+    let answers = read_answers(&restoring)?;
+    replace_directories(cluster, &restoring).await?;
+    for id in NODES {
+        let index = answers["index"].to_string();
+        check_digest("--data-dir", &cluster.directory_of(id), &index, &answers["digest"])?;
+    }
+    NODES.iter().try_for_each(|&id| cluster.restart(id))?;
+    // The board as it was, and then the last step.
+    for exchange in answers["during"].as_array().ok_or("answers.json lacks a list")? {
+        check_exchange(&Client::new(), cluster.address_of(1), exchange).await?;
+    }
+    for id in NODES {
+        cluster.kill(id).await?;
+    }
+    check_whole(cluster, &answers).await
+}
+
+fn unpack(release: &str) -> Result<TempDir> {
+    let packed = format!("{}/processes/release-{release}.tar.gz", env!("CARGO_MANIFEST_DIR"));
     let files = tempfile::tempdir()?;
-    run(Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(files.path()))?;
+    run(Command::new("tar").arg("-xzf").arg(packed).arg("-C").arg(files.path()))?;
     Ok(files)
 }
 
-fn run(command: &mut Command) -> Result<()> {
+fn read_answers(files: &Path) -> Result<Value> {
+    Ok(serde_json::from_slice(&std::fs::read(files.join("answers.json"))?)?)
+}
+
+async fn replace_directories(cluster: &mut Cluster, files: &Path) -> Result<()> {
+    for id in NODES {
+        cluster.kill(id).await?;
+        std::fs::remove_dir_all(cluster.directory_of(id))?;
+        std::fs::rename(files.join(format!("node-{id}")), cluster.directory_of(id))?;
+    }
+    Ok(())
+}
+
+async fn restore(cluster: &mut Cluster, backup: &Path) -> Result<()> {
+    const NEW_NAME: &str = "--cluster=from-backup";
+    let peers = NODES.map(|id| format!("{id}={}", cluster.raft_address_of(id))).join(",");
+    for id in NODES {
+        cluster.kill(id).await?;
+        cluster.add_arguments(id, &[NEW_NAME]);
+        std::fs::remove_dir_all(cluster.directory_of(id))?;
+        run(command_under(&[])
+            .args(["backup", "restore", NEW_NAME])
+            .args([format!("--id={id}"), format!("--peers={peers}")])
+            .arg("--data-dir")
+            .args([&cluster.directory_of(id), backup]))?;
+    }
+    Ok(())
+}
+
+/// Replays an archive or a data directory up to an index.
+fn check_digest(option: &str, source: &Path, index: &str, digest: &Value) -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let saved = run(command_under(&[])
+        .args(["backup", "save", "--at", index, option])
+        .args([source, &dir.path().join("state")]))?;
+    assert!(saved.contains(digest.as_str().ok_or("a digest is no text")?), "{digest}: {saved}");
+    Ok(())
+}
+
+fn run(command: &mut Command) -> Result<String> {
     let output = command.output()?;
     let failure = || format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr)).into();
-    output.status.success().then_some(()).ok_or_else(failure)
+    output
+        .status
+        .success()
+        .then(|| String::from_utf8_lossy(&output.stdout).into())
+        .ok_or_else(failure)
 }
 
 /// Starts the nodes twice: on the files of the release, and on snapshots of their own.
-async fn check_whole(cluster: &mut Cluster, files: &Path) -> Result<()> {
-    let answers: Value = serde_json::from_slice(&std::fs::read(files.join("answers.json"))?)?;
+async fn check_whole(cluster: &mut Cluster, answers: &Value) -> Result<()> {
     let list = |name: &str| answers[name].as_array().ok_or("answers.json lacks a list");
     let (reads, writes) = (list("reads")?, list("writes")?);
     let client = Client::new();
@@ -90,7 +160,7 @@ async fn check_whole(cluster: &mut Cluster, files: &Path) -> Result<()> {
                 check_exchange(&client, cluster.address_of(id), read).await?;
             }
         }
-        // The release left this player with 100, which no pinned read shows. The key is free again.
+        // The release left this player with 100, which no pinned read shows. The key is free.
         let new = json!({
             "method": "POST", "path": "/v1/boards/later/scores", "key": format!("dropped-{round}"),
             "body": {"player": "lea", "score": 1}, "status": 200, "answer": {"score": 100 + round},

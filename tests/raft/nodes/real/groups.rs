@@ -11,6 +11,7 @@ use raft_grpc::{
     Backup, Consistency, GroupConfig, GroupId, Host, Inspector, NodeConfig, NodeIo, RaftHandle,
     RaftService, StartError, rescue_backup,
 };
+use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 /// The settings of the hosts 1 to `N`.
@@ -159,20 +160,19 @@ async fn deleted_group_is_restored_under_its_number_but_runs_only_once() {
     host.shutdown().await;
 }
 
+fn unpack_hosts(release: &str) -> TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    let archive = format!("{}/real/hosts-{release}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    let unpacked = Command::new("tar").args(["-xzf", &archive, "-C"]).arg(dir.path()).status();
+    assert!(unpacked.unwrap().success());
+    dir
+}
+
 /// `hosts-0.1.1.tar.gz` has three hosts of commit `1dd6ca47` that were killed. Each of the groups 0,
 /// 1 and 2 had added its number plus one a hundred times, and had snapshots. `n4` ran group 5 alone.
 #[tokio::test]
-async fn directories_of_released_hosts_open_whole() {
-    let dir = tempfile::tempdir().unwrap();
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/real/hosts-0.1.1.tar.gz");
-    assert!(
-        Command::new("tar")
-            .args(["-xzf", archive, "-C"])
-            .arg(dir.path())
-            .status()
-            .unwrap()
-            .success()
-    );
+async fn hosts_of_release_0_1_1_open_whole() {
+    let dir = unpack_hosts("0.1.1");
     let [one, two, three, mut alone] = configs(dir.path());
     alone.peers.retain(|peer, _| *peer == id(4));
     let mut hosts = Vec::new();
@@ -197,6 +197,39 @@ async fn directories_of_released_hosts_open_whole() {
         Some(status.incarnation),
         "as in its state files"
     );
+    for host in hosts {
+        host.shutdown().await;
+    }
+}
+
+/// `hosts-0.1.2.tar.gz` has three hosts of commit `a388bf15`. The groups 0 to 3 added their number
+/// plus one 60 times, and took snapshots. Then group 2 was deleted. Group 3 was saved, went on, was
+/// deleted, and was restored under its own number and as group 4. All added 40 times more, and the
+/// hosts were killed. The last writes in the segments are zeroed, as by a power cut: the journals have them.
+#[tokio::test]
+async fn hosts_of_release_0_1_2_open_whole() {
+    let dir = unpack_hosts("0.1.2");
+    let sums = [(0, 100), (1, 200), (3, 400), (4, 440)];
+    let mut hosts = Vec::new();
+    for config in configs::<3>(dir.path()) {
+        let host = Host::start(config).await.unwrap();
+        assert_eq!(host.stored_groups(), sums.map(|(group, _)| GroupId(group)));
+        for (group, _) in sums {
+            start_group(&host, group).await;
+        }
+        hosts.push(host);
+    }
+    for (host, (group, sum)) in hosts.iter().flat_map(|host| sums.map(|it| (host, it))) {
+        let node = host.group::<Counter>(GroupId(group)).unwrap();
+        assert_eq!(node.query(Consistency::Linearizable, |it| it.sum).await, Ok(sum));
+        assert_eq!(add(&node, 0).await, sum);
+    }
+    for host in &hosts {
+        let again = host.start_group(GroupId(2), Counter::default()).await.map(drop);
+        assert!(matches!(again, Err(StartError::GroupDeleted(_))), "{again:?}");
+    }
+    let restored = hosts[0].group::<Counter>(GroupId(3)).unwrap().status().cluster_id;
+    assert_ne!(restored, hosts[0].group::<Counter>(GroupId(4)).unwrap().status().cluster_id);
     for host in hosts {
         host.shutdown().await;
     }
