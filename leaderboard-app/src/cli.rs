@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum};
 use futures_util::future::{BoxFuture, LocalBoxFuture};
-use leaderboard_app_balancer::{BalancerError, BalancerOptions};
+use leaderboard_app_balancer::{self as balancer, BalancerError};
 use leaderboard_app_http::build_info::Build;
 pub use leaderboard_app_http::build_info::set_commit;
 use leaderboard_app_http::protection;
@@ -99,7 +99,7 @@ enum Command {
     #[command(after_help = node::NODE_HELP)]
     Node(Box<NodeOptions>),
     /// Distribute requests over the nodes of a cluster
-    Balancer(BalancerOptions),
+    Balancer(balancer::Options),
     #[command(flatten)]
     Client(ClientCommand),
     /// Inspect the log directory of a stopped node
@@ -186,7 +186,7 @@ fn run(args: &[OsString], launcher: Option<PathBuf>) -> ExitCode {
         }
     };
     if let (Command::Balancer(balancer), Some(socket)) = (&mut cli.command, launcher) {
-        balancer.args.launcher = Some(socket);
+        balancer.launcher = Some(socket);
     }
     if !matches!(cli.command, Command::Log(_)) {
         start_logging(&cli); // `leaderboard log` itself tells what is damaged.
@@ -195,17 +195,17 @@ fn run(args: &[OsString], launcher: Option<PathBuf>) -> ExitCode {
         return done;
     }
     match &mut cli.command {
-        Command::Node(node) => open_files::fit_connection_limit(&mut node.args.connections_max, 1),
+        Command::Node(node) => open_files::fit_connection_limit(&mut node.connections_max, 1),
         Command::Balancer(it) => open_files::fit_balancer_limit(
-            &mut it.args.connections_max,
-            leaderboard_app_balancer::BalancerOptions::CONNECTIONS_MAX,
+            &mut it.connections_max,
+            balancer::Options::CONNECTIONS_MAX,
         ),
         Command::Client(command) if command.opens_many_files() => open_files::raise_limit(),
         _ => {}
     }
     let runtime = match &cli.command {
-        Command::Node(node) => node.args.threads.build_runtime(),
-        Command::Balancer(balancer) => balancer.args.threads.build_runtime(),
+        Command::Node(node) => node.threads.build_runtime(),
+        Command::Balancer(balancer) => balancer.threads.build_runtime(),
         // A command blocks on files and the terminal, and its connections must go on meanwhile.
         _ => tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build(),
     };
@@ -304,9 +304,7 @@ fn run_async<'a>(
                 .map_err(|error| node_failure(&error))
         }),
         Command::Balancer(args) => Box::pin(async {
-            leaderboard_app_balancer::run_with(args.clone(), shutdown)
-                .await
-                .map_err(|error| balancer_failure(&error))
+            args.clone().run(shutdown).await.map_err(|error| balancer_failure(&error))
         }),
         // `run_if_offline_command` has run these.
         Command::Log(_)

@@ -117,7 +117,7 @@ pub(crate) static FILES: &[StaticFile] = files! {
 
 #[cfg(test)]
 mod tests {
-    use leaderboard_app_http::problem::ErrorCode;
+    use leaderboard_app_http::model::Code;
 
     use super::*;
 
@@ -199,7 +199,7 @@ mod tests {
     fn every_problem_code_is_documented() {
         let document = include_str!("../docs/errors.md");
         let mut words = Vec::new();
-        for code in ErrorCode::all() {
+        for code in Code::ALL {
             let (status, word, title) = code.describe();
             let section = document.split(&format!("\n### {word}\n")).nth(1);
             let section = section.unwrap_or_else(|| panic!("{word} is not described"));
@@ -212,6 +212,6 @@ mod tests {
         assert_eq!(sections, words.len(), "the document describes what does not exist");
         words.sort_unstable();
         words.dedup();
-        assert_eq!(words.len(), ErrorCode::all().count(), "two codes share a word");
+        assert_eq!(words.len(), Code::ALL.len(), "two codes share a word");
     }
 }

@@ -31,13 +31,14 @@ use crate::tasks::disk_space::DiskMonitor;
 use crate::tasks::{divergence, season_clock, summary, time_zones};
 use crate::{member_metadata, rest};
 
-mod args;
 mod handler;
 mod joining;
+mod options;
+mod released;
 
-pub use args::NodeArgs;
-pub(crate) use args::{NODE_HELP, NodeOptions};
 use handler::{ClientHandler, Service};
+pub(crate) use options::{NODE_HELP, NodeOptions};
+pub use released::{NodeArgs, run};
 
 use crate::tasks::erasure::Erasure;
 
@@ -342,26 +343,6 @@ async fn transfer_leadership(raft: &RaftHandle<Leaderboard>) {
 }
 
 /// Runs the node that the options describe until `shutdown` resolves.
-///
-/// # Errors
-/// As [`Node::start`] and [`Node::run_until`], and if the options contradict each other.
-pub async fn run(args: NodeArgs, shutdown: impl Future<Output = ()>) -> Result<(), NodeError> {
-    run_with(
-        NodeOptions {
-            args,
-            players: Default::default(),
-            id_from_hostname: false,
-            memory_max: None,
-            keys_max: None,
-            segment_bytes: None,
-            snapshot_after_bytes_max: None,
-        },
-        shutdown,
-    )
-    .await
-}
-
-/// The same as [`run`], with all options.
 pub(crate) async fn run_with(
     options: NodeOptions,
     shutdown: impl Future<Output = ()>,

@@ -17,8 +17,9 @@ use leaderboard_app_http::headers::{
     COALESCE_BY, COALESCE_BY_VALUE, IDEMPOTENCY_REPLAYED, JOIN, RAFT_ADDRESS, RAFT_CLUSTER,
     RAFT_LEADER, RAFT_NODE, REQUEST_ID, SHARED_STREAM,
 };
+use leaderboard_app_http::model::{Caller, Requirement, Scope, Scopes};
 use leaderboard_app_http::protection::{
-    Caller, Guard, PlayerToken, Requirement, Reservation, Scope, Usage, preflight_response,
+    Guard, PlayerToken, Reservation, Usage, preflight_response,
 };
 use leaderboard_app_http::{request_id, routes};
 use raft_grpc::NodeId;
@@ -100,7 +101,8 @@ impl Rest {
         request: &http::Request<B>,
         peer: IpAddr,
     ) -> Option<Response> {
-        let admitted = self.guard.admit(peer, request.headers(), Requirement::api_key(MUX_SCOPE));
+        let admitted =
+            self.guard.check(peer, request.headers(), Requirement::api_key(routes::MUX_SCOPES));
         let denied = Problem::denied(admitted.err()?);
         Some(denied.render(self.api.raft.leader()))
     }
@@ -121,12 +123,12 @@ impl Rest {
         let name = id.to_str().unwrap_or_default();
         let span = debug_span!("request", %method, route = route.pattern, path, id = name);
         let visit = self.guard.cors_context(&request);
-        let (key, scope) = (request.headers().get(AUTHORIZATION).cloned(), route.scope(method));
+        let (key, scopes) = (request.headers().get(AUTHORIZATION).cloned(), route.scopes(method));
         let admitted = self.admit(&mut request, route, peer);
         let token = admitted.as_ref().ok().cloned().flatten();
         let mut reservation = None;
         let answering = admitted.and_then(|_| {
-            self.check_origin(&request, scope)?;
+            self.check_origin(&request, scopes)?;
             reservation = self.reserve(&request, route, peer, token.as_deref())?;
             self.routes.dispatch(&self.api, route, request)
         });
@@ -139,7 +141,7 @@ impl Rest {
         let mut response = response.unwrap_or_else(|problem| problem.render(leader));
         if (self.guard.has_keys() || token.is_some()) && events::is_event_stream(&response) {
             response =
-                events::end_stream_when(response, self.guard.wait_revoked(token, key, scope));
+                events::end_stream_when(response, self.guard.until_revoked(token, key, scopes));
         }
         if let Some(reservation) = reservation {
             response.extensions_mut().insert(reservation);
@@ -221,13 +223,12 @@ impl Rest {
         if route.is_probe(method) {
             return Ok(None);
         }
-        let required = route.requirement(method, request.uri().path());
-        let caller =
-            self.guard.authorize(peer, headers, required, |role| route.is_granted_to(method, role));
-        let Caller { token, key_name, role, .. } = caller.map_err(Problem::denied)?;
+        let required = route.requires(method, request.uri().path());
+        let caller = self.guard.check(peer, headers, required);
+        let Caller { token, key_name, scope, .. } = caller.map_err(Problem::denied)?;
         if let Some(token) = &token {
             request.extensions_mut().insert(Arc::clone(token));
-        } else if route.is_audited(method, headers, role) {
+        } else if route.records_key_name(method, headers, scope) {
             let audit = Audit::new(
                 key_name.or_else(|| self.guard.forwarded_key_name(headers)),
                 route,
@@ -238,18 +239,14 @@ impl Rest {
         Ok(token)
     }
 
-    /// Refuses an operator's request that comes from a page of another site.
-    fn check_origin(&self, request: &Request, scope: Option<Scope>) -> Result<(), Problem> {
-        if request.method().is_safe() || scope != Some(Scope::Admin) {
+    /// Refuses a change that no game may make, if it comes from a page of another site.
+    fn check_origin(&self, request: &Request, scopes: Option<Scopes>) -> Result<(), Problem> {
+        if request.method().is_safe() || scopes.is_none_or(|it| it.contains(Scope::Submit)) {
             return Ok(());
         }
         operations::check_origin(request.headers(), !self.guard.has_keys())
     }
 }
-
-/// The scope that a key needs to open a multiplexed connection. Each request on it needs its own
-/// key too.
-const MUX_SCOPE: Scope = Scope::Read;
 
 fn idempotent_replay_counter() -> Counter {
     ::metrics::counter!("idempotent_replays_total")

@@ -5,15 +5,14 @@ use std::io::Write as _;
 use clap::error::ErrorKind;
 
 use super::*;
-use crate::node::NodeArgs;
 
 fn parse_line(words: &str) -> Result<Cli, clap::Error> {
     parse(&words.split_whitespace().map(OsString::from).collect::<Vec<_>>())
 }
 
-fn parse_node_args(words: &str) -> NodeArgs {
+fn parse_node_args(words: &str) -> NodeOptions {
     match parse_line(words).unwrap().command {
-        Command::Node(node) => node.args,
+        Command::Node(node) => *node,
         _ => panic!("asked for a node"),
     }
 }
@@ -117,7 +116,7 @@ fn flags_override_config_file_defaults() {
     let cli = parse_line(&format!("leaderboard node --config {path} --http 0.0.0.0:99")).unwrap();
     assert_eq!(cli.common.log_format, LogFormat::Json);
     let Command::Node(node) = cli.command else { panic!("asked for a node") };
-    let args = node.args;
+    let args = *node;
     assert_eq!(args.id.get(), 2);
     assert_eq!(args.data_dir, file.path().with_file_name("from file"));
     assert_eq!(args.peers.len(), 2);

@@ -15,8 +15,7 @@ use leaderboard_app_state::board::Board;
 use leaderboard_app_state::calendar::Window;
 use leaderboard_app_state::extra_rules::ExtraRules;
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::log::change::Presence;
-use leaderboard_app_state::model::{self, Action, Applied, Refusal, Zone};
+use leaderboard_app_state::model::{self, Action, Applied, Presence, Refusal, Zone};
 use leaderboard_app_state::rules::{Rules, RulesChange, Windows};
 use leaderboard_app_state::types::BoardId;
 use percent_encoding::utf8_percent_encode;
@@ -334,7 +333,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         .query("cursor", "From the previous page's `next`.", &json!({ "type": "string" }))
         .board_read()
         .paginated()
-        .error_codes(&[Code::InvalidCursor])
+        .problem_codes(&[Code::InvalidCursor])
         .json_response(
             StatusCode::OK,
             "Boards, by name",
@@ -373,9 +372,9 @@ fn describe_changes(document: &mut Document) {
         .header("If-None-Match", "`*`: only create a new board.", &only_new)
         .json_body(true, &rules::schema(), &rules::openapi_examples())
         .conditional_write()
-        .error_codes(refusals)
-        .error_codes(more)
-        .error_codes(&[Code::BoardExists])
+        .problem_codes(refusals)
+        .problem_codes(more)
+        .problem_codes(&[Code::BoardExists])
         .json_response(StatusCode::CREATED, "Created", &set(true))
         .json_response(StatusCode::OK, "Replaced", &set(false))
         .finish();
@@ -386,14 +385,14 @@ fn describe_changes(document: &mut Document) {
         )
         .json_body(true, &rules::schema(), &rules::openapi_examples())
         .conditional_write()
-        .error_codes(refusals)
-        .error_codes(more)
+        .problem_codes(refusals)
+        .problem_codes(more)
         .json_response(StatusCode::OK, "Changed", &set(false))
         .finish();
     document
         .operation(&routes::DELETE_BOARD, "deleteBoard", "Delete a board and all its scores")
         .conditional_write()
-        .error_codes(&[Code::CrossOrigin, Code::BoardOfVotes])
+        .problem_codes(&[Code::CrossOrigin, Code::BoardOfVotes])
         .json_response(
             StatusCode::OK,
             "The board was deleted",

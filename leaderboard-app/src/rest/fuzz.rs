@@ -6,7 +6,8 @@ use std::time::Duration;
 use hyper::body::Incoming;
 use leaderboard_app_http::body::{Body, Request, Response};
 use leaderboard_app_http::connection::framing::FramingError;
-use leaderboard_app_state::log::command::{AddVote, Command};
+use leaderboard_app_state::idempotency::IdempotencyKey;
+use leaderboard_app_state::model::{Action, Command, Logged, Version};
 use leaderboard_app_state::types::{Player, Score};
 
 use super::admin::operations;
@@ -64,25 +65,31 @@ pub(crate) async fn handle(request: http::Request<Incoming>) -> Response {
 /// Checks that an accepted vote is within the limits, survives the log, and is the same vote when
 /// it is sent in the plainest form.
 async fn assert_vote_round_trips(request: Request) -> Result<Response, Problem> {
-    let (vote, _) = votes::read_vote(request, TIMEOUT).await?;
+    let (vote, writing) = votes::read_vote(request, TIMEOUT).await?;
     VOTES_READ.set(VOTES_READ.get() + 1);
     assert!(Player::new(vote.player.as_str()).is_ok(), "{vote:?}");
     assert!(Score::new(vote.delta.get()).is_some(), "{vote:?}");
-    let command = Command::AddVote(vote.clone());
-    assert_eq!(Command::decode(&command.encode()), Ok(command));
-    let again = votes::read_vote(canonical_request(&vote), TIMEOUT).await;
-    assert_eq!(again.ok().map(|(vote, _)| vote), Some(vote));
+    let action = Action::Vote { board: "default", player: vote.player.as_str(), delta: vote.delta };
+    let mut command = Command::from(action);
+    command.key = writing.key.as_ref().map(IdempotencyKey::as_str);
+    for version in [Version::BASE, Version::NEWEST] {
+        let bytes = command.encode(version);
+        assert_eq!(Logged::decode(&bytes).map(|it| it.command).as_ref(), Ok(&command));
+    }
+    let again = votes::read_vote(canonical_request(&vote, command.key), TIMEOUT).await;
+    let again = again.ok().map(|(vote, writing)| (vote, writing.key));
+    assert_eq!(again, Some((vote, writing.key)));
     Ok(json(&()))
 }
 
-fn canonical_request(vote: &AddVote) -> Request {
+fn canonical_request(vote: &votes::Vote, key: Option<&str>) -> Request {
     let body = serde_json::json!({ "player": vote.player.as_str(), "score": vote.delta.get() });
     let mut request = http::Request::builder()
         .method(http::Method::POST)
         .uri("/add_vote")
         .header("content-type", "application/json");
-    if let Some(idempotency) = &vote.idempotency {
-        request = request.header("idempotency-key", idempotency.key.as_str());
+    if let Some(key) = key {
+        request = request.header("idempotency-key", key);
     }
     request.body(Body::from(body.to_string())).expect("a request of ours")
 }

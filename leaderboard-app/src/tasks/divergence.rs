@@ -1,7 +1,7 @@
 //! Comparison of the nodes' states, which must be equal at equal index. Without it, nobody would
 //! notice for a long time if a defect or broken memory caused a difference.
 //!
-//! From time to time the leader proposes a `Change::Compare`. At that entry each node records the
+//! From time to time the leader proposes an `Action::Compare`. At that entry each node records the
 //! digest of its state, and the next such entry contains the leader's digest. So all nodes compare
 //! at the same index, however late they are, and need no other messages for it. A node that differs
 //! raises an alarm, and changes nothing: two nodes cannot know which of them is right.
@@ -30,7 +30,7 @@ pub(crate) async fn run_divergence_checks(
     let mut told = None;
     while tokio::time::timeout(interval, stopping.wait_for(|stopping| *stopping)).await.is_err() {
         let look = |state: &Leaderboard| {
-            let next = state.agreement().next(state.digest());
+            let next = state.agreement().due_action(state.digest());
             (
                 state.agreement().difference(),
                 next.map(|it| Command::from(it).encode(state.command_version())),

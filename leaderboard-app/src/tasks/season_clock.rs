@@ -9,8 +9,7 @@ use std::time::Duration;
 use leaderboard_app_http::duration::format_duration;
 use leaderboard_app_state::board_time::AHEAD_MAX;
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::log::change::Change;
-use leaderboard_app_state::model::Command;
+use leaderboard_app_state::model::{Action, Command};
 use metrics::Gauge;
 use raft_grpc::{Consistency, RaftHandle, RoleKind};
 use tokio::sync::watch;
@@ -37,7 +36,7 @@ pub(crate) async fn end_seasons_when_due(
         }
         let look = |state: &Leaderboard| {
             let now = raft.time();
-            (state.ahead_of(now), state.due(now), state.command_version())
+            (state.ahead_of(now), state.due_action(now), state.command_version())
         };
         let Ok((ahead, due, version)) = raft.query(Consistency::Stale, look).await else {
             continue;
@@ -51,9 +50,9 @@ pub(crate) async fn end_seasons_when_due(
             );
         }
         told = ahead > AHEAD_MAX;
-        let Some(change) = due else { continue };
-        match raft.propose(Command::from(change.clone()).encode(version)).await {
-            Ok(applied) if change == Change::Turn => {
+        let Some(action) = due else { continue };
+        match raft.propose(Command::from(action.clone()).encode(version)).await {
+            Ok(applied) if action == Action::Turn => {
                 tracing::info!(target: "leaderboard_app::season_clock", at = %applied.position, "a season has ended");
             }
             Ok(_) => {}

@@ -68,8 +68,7 @@ pub(crate) async fn renew_when_due(
 #[cfg(test)]
 mod tests {
     use leaderboard_app_state::calendar::Window;
-    use leaderboard_app_state::log::change::Presence;
-    use leaderboard_app_state::model::{RulesChange, Version};
+    use leaderboard_app_state::model::{Presence, RulesChange, Version};
     use leaderboard_app_state::types::BoardId;
     use raft_grpc::{AppliedEntry, LogIndex, LogPosition, Term};
 

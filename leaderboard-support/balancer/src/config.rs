@@ -7,14 +7,17 @@ use std::time::Duration;
 use http::HeaderValue;
 use leaderboard_app_http::address::NodeAddress;
 use leaderboard_app_http::duration::parse_duration;
-use leaderboard_app_http::protection::{PlayerArgs, Protection, ProtectionArgs, bearer_header};
+use leaderboard_app_http::model::ProtectionOptions;
+use leaderboard_app_http::protection::{Protection, bearer_header};
 use leaderboard_app_http::threads::Threads;
 
 use super::BalancerError;
 
 /// Options of `leaderboard balancer`.
 #[derive(Clone, Debug, clap::Args)]
-pub struct BalancerArgs {
+#[doc(hidden)]
+#[non_exhaustive]
+pub struct Options {
     /// Address to listen on for clients
     #[arg(
         long,
@@ -114,13 +117,13 @@ pub struct BalancerArgs {
         long,
         env = "LEADERBOARD_CONNECTIONS_MAX",
         value_name = "COUNT",
-        default_value_t = BalancerOptions::CONNECTIONS_MAX,
+        default_value_t = Options::CONNECTIONS_MAX,
         value_parser = clap::value_parser!(u32).range(1..=1_000_000)
     )]
     pub connections_max: u32,
     /// API keys, limits and TLS for clients
     #[command(flatten)]
-    pub protection: ProtectionArgs,
+    pub protection: ProtectionOptions,
     /// Threads that serve requests
     #[command(flatten)]
     pub threads: Threads,
@@ -129,20 +132,7 @@ pub struct BalancerArgs {
     pub launcher: Option<PathBuf>,
 }
 
-/// All options of `leaderboard balancer`. New ones go here, because programs construct
-/// [`BalancerArgs`].
-#[derive(Clone, Debug, clap::Args)]
-#[non_exhaustive]
-pub struct BalancerOptions {
-    /// The options that programs can construct
-    #[command(flatten)]
-    pub args: BalancerArgs,
-    /// Player tokens and public rankings
-    #[command(flatten)]
-    pub players: PlayerArgs,
-}
-
-impl BalancerOptions {
+impl Options {
     /// The default of `--connections-max`.
     pub const CONNECTIONS_MAX: u32 = 60_000;
 }
@@ -236,12 +226,12 @@ impl BalancerConfig {
     }
 }
 
-impl TryFrom<BalancerArgs> for BalancerConfig {
+impl TryFrom<Options> for BalancerConfig {
     type Error = BalancerError;
 
     /// Checks the options against each other.
-    fn try_from(args: BalancerArgs) -> Result<Self, BalancerError> {
-        let protection = args.protection.into_protection().map_err(BalancerError::Usage)?;
+    fn try_from(args: Options) -> Result<Self, BalancerError> {
+        let protection = args.protection.to_protection().map_err(BalancerError::Usage)?;
         Ok(Self {
             protection,
             nodes_ca: args.nodes_ca,

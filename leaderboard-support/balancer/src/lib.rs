@@ -50,6 +50,7 @@ mod origin;
 mod problem;
 mod prometheus;
 mod proximity;
+mod released;
 mod reply;
 mod request;
 mod retry_state;
@@ -62,13 +63,12 @@ mod streams;
 use std::future::Future;
 use std::net::SocketAddr;
 
-pub use config::{BalancerArgs, BalancerConfig, BalancerOptions, WritesTo};
+pub use config::{BalancerConfig, Options, WritesTo};
 pub use leaderboard_app_http::address::{NodeAddress, NodeAddressError};
-use leaderboard_app_http::protection::{
-    Authorities, Guard, HOW_TO_NAME_ONE, PlayerArgs, ProtectionError,
-};
+use leaderboard_app_http::protection::{Authorities, Guard, HOW_TO_NAME_ONE, ProtectionError};
 use leaderboard_app_http::recorder;
 use raft_env::net::Listener;
+pub use released::{BalancerArgs, BalancerOptions, run, run_with};
 use tracing::info;
 
 /// Log filters depend on this name.
@@ -126,31 +126,15 @@ fn load_authorities(config: &BalancerConfig) -> Result<Option<Authorities>, Bala
     }
 }
 
-/// Runs the balancer until `shutdown` resolves, then finishes the requests in progress.
-///
-/// # Errors
-/// [`BalancerError`] if it cannot start. Once it listens, neither unreachable nodes nor misbehaving
-/// clients make it fail.
-pub async fn run(
-    args: BalancerArgs,
-    shutdown: impl Future<Output = ()> + Send,
-) -> Result<(), BalancerError> {
-    run_with(BalancerOptions { args, players: PlayerArgs::default() }, shutdown).await
-}
-
-/// Like [`run`], with all options of the command.
-///
-/// # Errors
-/// As for [`run`].
-pub async fn run_with(
-    options: BalancerOptions,
-    shutdown: impl Future<Output = ()> + Send,
-) -> Result<(), BalancerError> {
-    let mut config = BalancerConfig::try_from(options.args)?;
-    options.players.apply_to(&mut config.protection).map_err(BalancerError::Usage)?;
-    let (_, serving) = Balancer::bind(config).await?.serve(shutdown);
-    serving.await;
-    Ok(())
+impl Options {
+    /// Runs the balancer until `shutdown` resolves, then finishes the requests in progress.
+    ///
+    /// # Errors
+    /// [`BalancerError`] if it cannot start.
+    pub async fn run(self, shutdown: impl Future<Output = ()> + Send) -> Result<(), BalancerError> {
+        Balancer::bind(self.try_into()?).await?.serve(shutdown).1.await;
+        Ok(())
+    }
 }
 
 /// A balancer that is bound to its port and does not serve yet.

@@ -4,9 +4,11 @@ use bytes::Bytes;
 use http::header::{ALLOW, CONNECTION};
 use http::{HeaderValue, Method, Response, StatusCode};
 use leaderboard_app_http::headers::{RAFT_CLUSTER, RAFT_INDEX};
-pub(crate) use leaderboard_app_http::problem::{Code, Outcome, Retry};
-use leaderboard_app_http::protection::{Denial, QuotaExceeded};
-use leaderboard_app_http::{problem, routes};
+pub(crate) use leaderboard_app_http::model::Code;
+use leaderboard_app_http::model::Denial;
+pub(crate) use leaderboard_app_http::problem::{Outcome, Retry};
+use leaderboard_app_http::protection::QuotaExceeded;
+use leaderboard_app_http::routes;
 
 /// The refusal of a request that the guard denied.
 pub(crate) fn denied_response(why: Denial) -> Response<Bytes> {
@@ -103,7 +105,7 @@ impl Problem {
 
     pub(crate) fn response(&self) -> Response<Bytes> {
         let advice = (self.outcome, self.retry_advice());
-        let mut response = problem::response(self.code, &self.detail, advice, None);
+        let mut response = self.code.response(&self.detail, advice, None);
         let headers = response.headers_mut();
         if let Some(allow) = self.allow {
             headers.insert(ALLOW, HeaderValue::from_static(allow));

@@ -13,9 +13,8 @@ use leaderboard_app_http::connection::exchange::TrackedBody;
 use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::connector::Connector;
 use leaderboard_app_http::headers::{API_KEY_NAME, PLAYER_TOKEN_REQUIRED, REQUEST_ID};
-use leaderboard_app_http::protection::{
-    Authorities, Caller, Denial, Guard, Requirement, Scope, Usage, preflight_response,
-};
+use leaderboard_app_http::model::{Caller, Denial, Requirement, Scopes};
+use leaderboard_app_http::protection::{Authorities, Guard, Usage, preflight_response};
 use leaderboard_app_http::routes::BalancerPath;
 use leaderboard_app_http::server::{Handler, Limits};
 use leaderboard_app_http::{request_id, routes, server};
@@ -164,27 +163,25 @@ impl Handler for ClientHandler {
 }
 
 /// Nodes check access too, but those that listen only on this machine may have no keys. Returns the
-/// scope that the request needs, and the name of its key only if the log is to record that.
+/// scopes that allow the request, and the name of its key only if the log is to record that.
 fn authorize<B>(
     shared: &Shared,
     request: &Request<B>,
     route: &routes::Path,
     origin: &Origin,
     own: Option<BalancerPath<'_>>,
-) -> Result<(Caller, Option<Scope>), Denial> {
+) -> Result<(Caller, Option<Scopes>), Denial> {
     let (method, path, headers) = (request.method(), request.uri().path(), request.headers());
     if route.is_probe(method) {
         return Ok(Default::default());
     }
     let required = match own {
-        Some(own) => Requirement::api_key(own.scope(method)),
-        None => route.requirement(method, path),
+        Some(own) => Requirement::api_key(own.scopes(method)),
+        None => route.requires(method, path),
     };
-    let mut caller = shared
-        .guard
-        .authorize(origin.peer.ip(), headers, required, |role| route.is_granted_to(method, role))?;
-    caller.key_name.take_if(|_| !route.is_audited(method, headers, caller.role));
-    Ok((caller, required.scope))
+    let mut caller = shared.guard.check(origin.peer.ip(), headers, required)?;
+    caller.key_name.take_if(|_| !route.records_key_name(method, headers, caller.scope));
+    Ok((caller, required.scopes))
 }
 
 async fn handle_request(
@@ -196,13 +193,13 @@ async fn handle_request(
     let counters = shared.status.counters();
     let path = request.uri().path();
     if let Some(refusal) = refusal {
-        return Problem::new(refusal.code(), refusal.to_string())
+        return Problem::new(refusal.problem_code(), refusal.to_string())
             .with_connection_close()
             .response()
             .map(ReplyBody::from);
     }
     let (own, route) = (BalancerPath::find(path), routes::find(path));
-    let (caller, scope) = match authorize(shared, request, route, origin, own) {
+    let (caller, scopes) = match authorize(shared, request, route, origin, own) {
         Ok(allowed) => allowed,
         Err(denied) => return problem::denied_response(denied).map(ReplyBody::from),
     };
@@ -228,7 +225,7 @@ async fn handle_request(
         Ok(reservation) => reservation,
         Err(why) => return problem::over_quota(&why).map(ReplyBody::from),
     };
-    let answer = forward(shared, request, route, origin, caller, scope).await;
+    let answer = forward(shared, request, route, origin, caller, scopes).await;
     let mut answer = answer.unwrap_or_else(|problem| problem.response().map(ReplyBody::from));
     if let Some(reservation) = reservation {
         answer.extensions_mut().insert(reservation);
@@ -243,7 +240,7 @@ async fn forward(
     route: &routes::Path,
     origin: &Origin,
     Caller { token, key_name, .. }: Caller,
-    scope: Option<Scope>,
+    scopes: Option<Scopes>,
 ) -> Result<Response<ReplyBody>, Problem> {
     let Shared { config, bodies, keys, .. } = shared;
     let mut request =
@@ -269,7 +266,7 @@ async fn forward(
     // maybe to another balancer.
     let mut stopping = shared.stopping.clone();
     let key = request.headers.get(AUTHORIZATION).and_then(streams::copy);
-    let revoked = shared.guard.wait_revoked(token, key, scope);
+    let revoked = shared.guard.until_revoked(token, key, scopes);
     let end = async move {
         tokio::select! {
             _ = stopping.wait_for(|stopping| *stopping) => {}

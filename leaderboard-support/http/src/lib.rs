@@ -11,7 +11,7 @@
 //! | [`byte_size`], [`duration`], [`hex`], [`integer`], [`threads`] | values of options and parameters |
 //! | [`recorder`], [`build_info`] | metrics, and the version that they name |
 //!
-//! `leaderboard-app` re-exports the stable API. The rest is public for the leaderboard's crates alone.
+//! The items that this page shows keep working. Hidden items are for the leaderboard's crates alone.
 
 #![allow(missing_docs, reason = "as in private code, only what a name does not say is documented")]
 
@@ -35,8 +35,24 @@ pub mod pool;
 pub mod problem;
 pub mod protection;
 pub mod recorder;
+mod released;
 pub mod request_id;
 pub mod routes;
 pub mod server;
 pub mod socket;
 pub mod threads;
+
+#[doc(hidden)]
+pub use released::args;
+
+/// The one scope, error code and set of options, for the leaderboard's crates alone: they change
+/// with any release.
+#[doc(hidden)]
+pub mod model {
+    pub use crate::problem::code::Code;
+    pub use crate::protection::denial::{Denial, missing_scope};
+    pub use crate::protection::guard::Caller;
+    pub use crate::protection::options::ProtectionOptions;
+    pub use crate::protection::permissions::Requirement;
+    pub use crate::protection::scope::{Scope, Scopes};
+}

@@ -2,16 +2,16 @@
 //!
 //! Besides the standard members, each problem reports whether a write was applied (`outcome`),
 //! whether to try again (`retry`) and the number of the leader (`leader`), so that a client never
-//! has to guess. A test checks that `docs/errors.md` has a section for each [`ErrorCode`].
+//! has to guess. A test checks that `docs/errors.md` has a section for each code.
 
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderValue, Response, StatusCode};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-mod code;
+pub(crate) mod code;
 
-pub use code::{Code, ErrorCode};
+pub use crate::released::problem::{Code, ErrorCode, response};
 
 /// The outcome of the write. Reads have no effect: for them it is `not_applied`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize, JsonSchema)]
@@ -56,17 +56,7 @@ pub struct Document<'a> {
     leader: Option<u64>,
 }
 
-/// The response that refuses a request.
-pub fn response<B: From<Vec<u8>>>(
-    code: Code,
-    detail: &str,
-    advice: (Outcome, Retry),
-    leader: Option<u64>,
-) -> Response<B> {
-    ErrorCode::from(code).response(detail, advice, leader)
-}
-
-impl ErrorCode {
+impl code::Code {
     /// The response that refuses a request with this code.
     pub fn response<B: From<Vec<u8>>>(
         self,

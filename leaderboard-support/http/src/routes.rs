@@ -1,4 +1,4 @@
-//! The table of routes: method, path and kind of each operation, and the scope that a key needs.
+//! The table of routes: method, path and kind of each operation, and who may use it.
 //!
 //! Nodes connect their handlers to it, the balancer uses it to decide which requests it may send
 //! twice, and metrics and `/openapi.json` name the paths as they are here. A route that is not in
@@ -7,12 +7,12 @@
 
 use std::sync::LazyLock;
 
-use Scope::{Admin, Read, Submit};
 use http::header::IF_NONE_MATCH;
 use http::{HeaderMap, Method};
 
 use crate::headers::IMPORT_ID;
-use crate::protection::{Requirement, Role, Scope};
+use crate::protection::permissions::Requirement;
+use crate::protection::scope::{Scope, Scopes};
 
 /// Whether a request may be sent again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,110 +35,110 @@ pub struct Route {
     pub method: Method,
     /// The path. `{name}` stands for one segment.
     pub pattern: &'static str,
-    /// The scope that a key needs. `None`: no key is needed.
-    scope: Option<Scope>,
+    /// The scopes of which a key needs one. `None`: no key is needed.
+    scopes: Option<Scopes>,
+    players: Option<Players>,
     kind: Kind,
 }
 
+/// The use that players, who have no API key, may make of a route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Players {
+    /// It reads rankings: with a player token, or with `--public-rankings`.
+    Reading,
+    /// It submits scores with a player token.
+    Submitting,
+}
+
 macro_rules! routes {
-    ($($name:ident: $method:ident $pattern:literal $scope:expr, $kind:ident;)*) => {
-        $(pub static $name: Route = Route {
-            method: Method::$method, pattern: $pattern, scope: $scope, kind: Kind::$kind,
+    (@players) => { None };
+    (@players $players:ident) => { Some(Players::$players) };
+    ($($(#[$attribute:meta])* $name:ident: $method:ident $pattern:literal $kind:ident [$($scope:ident),*] $(+ $players:ident)?;)*) => {
+        $($(#[$attribute])* pub static $name: Route = Route {
+            method: Method::$method,
+            pattern: $pattern,
+            scopes: Scopes::at_least(&[$(Scope::$scope),*]),
+            players: routes!(@players $($players)?),
+            kind: Kind::$kind,
         };)*
         static ROUTES: &[&Route] = &[$(&$name),*];
     };
 }
 
+// In brackets, the least scopes: a key needs one of these, or one above. Without any, no key is needed.
 routes! {
-    ADD_VOTE: POST "/add_vote" Some(Submit), Write;
-    TOP_N_SCORES: GET "/top_n_scores" Some(Read), Read;
-    PLAYER_RANKINGS: GET "/player_rankings" Some(Read), Read;
+    ADD_VOTE: POST "/add_vote" Write [Submit] + Submitting;
+    TOP_N_SCORES: GET "/top_n_scores" Read [Read, Moderate] + Reading;
+    PLAYER_RANKINGS: GET "/player_rankings" Read [Read, Moderate] + Reading;
 
-    LIST_BOARDS: GET "/v1/boards" Some(Read), Read;
-    GET_BOARD: GET "/v1/boards/{board}" Some(Read), Read;
-    SET_BOARD: PUT "/v1/boards/{board}" Some(Admin), Write;
-    CHANGE_BOARD: PATCH "/v1/boards/{board}" Some(Admin), Write;
-    DELETE_BOARD: DELETE "/v1/boards/{board}" Some(Admin), Write;
-    RESTORE_BOARD: POST "/v1/boards/{board}/restore" Some(Admin), Write;
-    LIST_SEASONS: GET "/v1/boards/{board}/seasons" Some(Read), Read;
-    CHANGE_SEASON: POST "/v1/boards/{board}/seasons/{season}" Some(Admin), Write;
-    SUBMIT_SCORES: POST "/v1/boards/{board}/scores" Some(Submit), Write;
-    IMPORT: POST "/v1/boards/{board}/import" Some(Submit), Upload;
-    EXPORT: GET "/v1/boards/{board}/export" Some(Read), Stream;
-    TOP: GET "/v1/boards/{board}/top" Some(Read), Read;
-    RANKS: GET "/v1/boards/{board}/ranks" Some(Read), Read;
-    DISTRIBUTION: GET "/v1/boards/{board}/distribution" Some(Read), Read;
-    FOLLOW_BOARD: GET "/v1/boards/{board}/stream" Some(Read), Stream;
+    LIST_BOARDS: GET "/v1/boards" Read [Read, Moderate] + Reading;
+    GET_BOARD: GET "/v1/boards/{board}" Read [Read, Moderate] + Reading;
+    SET_BOARD: PUT "/v1/boards/{board}" Write [Admin];
+    CHANGE_BOARD: PATCH "/v1/boards/{board}" Write [Admin];
+    DELETE_BOARD: DELETE "/v1/boards/{board}" Write [Admin];
+    RESTORE_BOARD: POST "/v1/boards/{board}/restore" Write [Admin];
+    LIST_SEASONS: GET "/v1/boards/{board}/seasons" Read [Read, Moderate] + Reading;
+    CHANGE_SEASON: POST "/v1/boards/{board}/seasons/{season}" Write [Admin];
+    SUBMIT_SCORES: POST "/v1/boards/{board}/scores" Write [Submit] + Submitting;
+    IMPORT: POST "/v1/boards/{board}/import" Upload [Submit];
+    EXPORT: GET "/v1/boards/{board}/export" Stream [Read];
+    TOP: GET "/v1/boards/{board}/top" Read [Read, Moderate] + Reading;
+    RANKS: GET "/v1/boards/{board}/ranks" Read [Read, Moderate] + Reading;
+    DISTRIBUTION: GET "/v1/boards/{board}/distribution" Read [Read, Moderate] + Reading;
+    FOLLOW_BOARD: GET "/v1/boards/{board}/stream" Stream [Read, Moderate] + Reading;
     // A read whose list of players is too long for a path.
-    GET_PLAYERS: POST "/v1/boards/{board}/players:batchGet" Some(Read), Read;
-    GET_PLAYER: GET "/v1/boards/{board}/players/{player}" Some(Read), Read;
-    SET_SCORE: PUT "/v1/boards/{board}/players/{player}" Some(Admin), Write;
-    REMOVE_PLAYER: DELETE "/v1/boards/{board}/players/{player}" Some(Admin), Write;
-    AROUND: GET "/v1/boards/{board}/players/{player}/around" Some(Read), Read;
-    RENAME_PLAYER: PATCH "/v1/players/{player}" Some(Admin), Write;
-    REMOVE_PLAYER_EVERYWHERE: DELETE "/v1/players/{player}" Some(Admin), Write;
-    LIST_BANS: GET "/v1/bans" Some(Admin), Read;
-    BAN: PUT "/v1/bans/{player}" Some(Admin), Write;
-    UNBAN: DELETE "/v1/bans/{player}" Some(Admin), Write;
+    GET_PLAYERS: POST "/v1/boards/{board}/players:batchGet" Read [Read, Moderate] + Reading;
+    GET_PLAYER: GET "/v1/boards/{board}/players/{player}" Read [Read, Moderate] + Reading;
+    SET_SCORE: PUT "/v1/boards/{board}/players/{player}" Write [Moderate];
+    REMOVE_PLAYER: DELETE "/v1/boards/{board}/players/{player}" Write [Admin];
+    AROUND: GET "/v1/boards/{board}/players/{player}/around" Read [Read, Moderate] + Reading;
+    RENAME_PLAYER: PATCH "/v1/players/{player}" Write [Admin];
+    REMOVE_PLAYER_EVERYWHERE: DELETE "/v1/players/{player}" Write [Admin];
+    LIST_BANS: GET "/v1/bans" Read [Moderate];
+    BAN: PUT "/v1/bans/{player}" Write [Moderate];
+    UNBAN: DELETE "/v1/bans/{player}" Write [Moderate];
 
-    FIND_PLAYERS: GET "/v1/players" Some(Admin), Read;
-    FIND_ROWS: GET "/v1/boards/{board}/players" Some(Read), Read;
-    GET_PROFILE: GET "/v1/players/{player}" Some(Admin), Read;
-    SET_DISPLAY_NAME: PUT "/v1/players/{player}/name" Some(Submit), Write;
-    REMOVE_DISPLAY_NAME: DELETE "/v1/players/{player}/name" Some(Submit), Write;
-    LIST_HIDDEN: GET "/v1/hidden" Some(Admin), Read;
-    HIDE_PLAYER: PUT "/v1/hidden/{player}" Some(Admin), Write;
-    UNHIDE_PLAYER: DELETE "/v1/hidden/{player}" Some(Admin), Write;
-    HIDE_SCORES: PUT "/v1/boards/{board}/hidden/{player}" Some(Admin), Write;
-    UNHIDE_SCORES: DELETE "/v1/boards/{board}/hidden/{player}" Some(Admin), Write;
-    REVIEW: GET "/v1/boards/{board}/review" Some(Admin), Read;
+    FIND_PLAYERS: GET "/v1/players" Read [Moderate];
+    FIND_ROWS: GET "/v1/boards/{board}/players" Read [Read, Moderate] + Reading;
+    GET_PROFILE: GET "/v1/players/{player}" Read [Moderate];
+    SET_DISPLAY_NAME: PUT "/v1/players/{player}/name" Write [Submit, Moderate];
+    REMOVE_DISPLAY_NAME: DELETE "/v1/players/{player}/name" Write [Submit, Moderate];
+    LIST_HIDDEN: GET "/v1/hidden" Read [Moderate];
+    HIDE_PLAYER: PUT "/v1/hidden/{player}" Write [Moderate];
+    UNHIDE_PLAYER: DELETE "/v1/hidden/{player}" Write [Moderate];
+    HIDE_SCORES: PUT "/v1/boards/{board}/hidden/{player}" Write [Moderate];
+    UNHIDE_SCORES: DELETE "/v1/boards/{board}/hidden/{player}" Write [Moderate];
+    REVIEW: GET "/v1/boards/{board}/review" Read [Moderate];
 
-    CLUSTER: GET "/v1/cluster" Some(Read), Read;
-    CLUSTER_EVENTS: GET "/v1/cluster/events" Some(Read), Stream;
-    ADD_MEMBER: POST "/v1/cluster/members" Some(Admin), AdminRequest;
-    PROMOTE_MEMBER: POST "/v1/cluster/members/{member}" Some(Admin), AdminRequest;
-    REMOVE_MEMBER: DELETE "/v1/cluster/members/{member}" Some(Admin), AdminRequest;
-    TRANSFER_LEADERSHIP: POST "/v1/cluster/leader:transfer" Some(Admin), AdminRequest;
-    RESET_TIME: POST "/v1/cluster/time:reset" Some(Admin), AdminRequest;
-    CUT_SNAPSHOT: POST "/v1/snapshots" Some(Admin), AdminRequest;
+    CLUSTER: GET "/v1/cluster" Read [Read];
+    CLUSTER_EVENTS: GET "/v1/cluster/events" Stream [Read];
+    ADD_MEMBER: POST "/v1/cluster/members" AdminRequest [Admin];
+    PROMOTE_MEMBER: POST "/v1/cluster/members/{member}" AdminRequest [Admin];
+    REMOVE_MEMBER: DELETE "/v1/cluster/members/{member}" AdminRequest [Admin];
+    TRANSFER_LEADERSHIP: POST "/v1/cluster/leader:transfer" AdminRequest [Admin];
+    RESET_TIME: POST "/v1/cluster/time:reset" AdminRequest [Admin];
+    CUT_SNAPSHOT: POST "/v1/snapshots" AdminRequest [Admin];
     // A backup contains everything, including the idempotency keys of clients.
-    TAKE_BACKUP: GET "/v1/backup" Some(Admin), Stream;
-    READ_LOG: GET "/v1/log" Some(Admin), Stream;
-    METRICS: GET "/metrics" Some(Read), Read;
-    LIVEZ: GET "/livez" None, Read;
-    READYZ: GET "/readyz" None, Read;
-    OPENAPI: GET "/openapi.json" None, Read;
+    TAKE_BACKUP: GET "/v1/backup" Stream [Backup];
+    READ_LOG: GET "/v1/log" Stream [Backup];
+    METRICS: GET "/metrics" Read [Read];
+    LIVEZ: GET "/livez" Read [];
+    READYZ: GET "/readyz" Read [];
+    OPENAPI: GET "/openapi.json" Read [];
 }
 
-/// The routes that `--public-rankings` opens to everyone, and that a player token reads.
-static RANKINGS: &[&Route] = &[
-    &TOP_N_SCORES,
-    &PLAYER_RANKINGS,
-    &LIST_BOARDS,
-    &GET_BOARD,
-    &LIST_SEASONS,
-    &TOP,
-    &RANKS,
-    &DISTRIBUTION,
-    &FOLLOW_BOARD,
-    &GET_PLAYERS,
-    &GET_PLAYER,
-    &AROUND,
-    &FIND_ROWS,
-];
+/// The scopes that open a multiplexed connection. Each request on it needs its own key too.
+#[doc(hidden)]
+pub const MUX_SCOPES: Scopes = Scope::Read.and_above();
 
 /// The pages of rankings, which many clients ask for alike: nodes cache them, and the balancer
 /// coalesces their reads. Each depends only on its target and on one board.
 static PAGES: &[&Route] = &[&TOP_N_SCORES, &TOP, &RANKS, &DISTRIBUTION];
 
-/// The routes that the role [`Role::Backup`] adds to its scope.
-static BACKUPS: &[&Route] = &[&TAKE_BACKUP, &READ_LOG];
-
-/// The routes of the role [`Role::Moderate`], besides [`RANKINGS`] and [`SUPPORT`].
-static MODERATION: &[&Route] = &[&SET_SCORE, &LIST_BANS, &BAN, &UNBAN];
-
-/// The routes for profiles, display names and hiding.
-static SUPPORT: &[&Route] = &[
+/// The routes that nodes of release 0.1.1 lack.
+static NEW: &[&Route] = &[
+    &RESTORE_BOARD,
+    &FIND_ROWS,
     &FIND_PLAYERS,
     &GET_PROFILE,
     &SET_DISPLAY_NAME,
@@ -150,9 +150,6 @@ static SUPPORT: &[&Route] = &[
     &UNHIDE_SCORES,
     &REVIEW,
 ];
-
-/// The routes by which a player token submits.
-static SUBMISSIONS: &[&Route] = &[&ADD_VOTE, &SUBMIT_SCORES];
 
 /// The routes that use the board `default` without naming it.
 static OF_DEFAULT_BOARD: &[&Route] = &[&ADD_VOTE, &TOP_N_SCORES, &PLAYER_RANKINGS];
@@ -231,14 +228,11 @@ impl<'a> BalancerPath<'a> {
         })
     }
 
-    /// The scope that a key needs. A client that may change members may also kill them.
-    pub fn scope(self, method: &Method) -> Scope {
-        match self {
-            Self::Launcher(_) if !method.is_safe() => Admin,
-            Self::Status | Self::Cluster | Self::Metrics | Self::Launcher(_) | Self::Unknown => {
-                Read
-            }
-        }
+    /// The scopes of which a key needs one. A client that may change members may also kill them.
+    #[doc(hidden)]
+    pub fn scopes(self, method: &Method) -> Scopes {
+        let is_order = matches!(self, Self::Launcher(_)) && !method.is_safe();
+        if is_order { Scope::Admin } else { Scope::Read }.and_above()
     }
 }
 
@@ -302,57 +296,65 @@ impl Path {
         self.routes.iter().find(|route| route.method == *method).copied()
     }
 
-    /// The scope that a key needs. For a method that the path does not have, it is the highest
-    /// scope of the path, or `Read` if that is lower and the method is safe: a client that may use
-    /// the path learns that the method does not exist.
-    pub fn scope(&self, method: &Method) -> Option<Scope> {
-        if let Some(route) = self.route(method) {
-            return route.scope;
+    /// The scopes of which a key needs one. `None`: no key is needed.
+    #[doc(hidden)]
+    pub fn scopes(&self, method: &Method) -> Option<Scopes> {
+        self.route(method).map_or_else(|| self.scopes_without_route(method), |route| route.scopes)
+    }
+
+    /// A client that may use the whole path learns that the method does not exist. For a safe
+    /// method, `read` is enough.
+    fn scopes_without_route(&self, method: &Method) -> Option<Scopes> {
+        let protected = || self.routes.iter().filter_map(|route| route.scopes);
+        let opens_path = |scope| !self.is_unknown() && protected().all(|it| it.contains(scope));
+        if !self.is_unknown() && protected().next().is_none() {
+            return None;
         }
-        let most = self.routes.iter().map(|route| route.scope).max();
-        let most = most.unwrap_or(self.is_unknown().then_some(Admin));
-        if method.is_safe() { most.min(Some(Read)) } else { most }
+        let least = if method.is_safe() || opens_path(Scope::Read) {
+            Scope::Read
+        } else if opens_path(Scope::Submit) {
+            Scope::Submit
+        } else {
+            Scope::Admin
+        };
+        Some(least.and_above())
     }
 
     /// What a request for `path`, which has this pattern, requires of its client.
-    pub fn requirement<'a>(&self, method: &Method, path: &'a str) -> Requirement<'a> {
-        let is_in = |routes| self.is_among(method, routes);
-        let reads_rankings = is_in(RANKINGS);
-        let board = match reads_rankings || is_in(SUBMISSIONS) {
-            true if is_in(OF_DEFAULT_BOARD) => Some("default"),
-            true => segment(path, "board"),
-            false => None,
+    #[doc(hidden)]
+    pub fn requires<'a>(&self, method: &Method, path: &'a str) -> Requirement<'a> {
+        let players = self.route(method).and_then(|route| route.players);
+        let board = match players {
+            Some(_) if self.is_among(method, OF_DEFAULT_BOARD) => Some("default"),
+            Some(_) => segment(path, "board"),
+            None => None,
         };
-        Requirement { scope: self.scope(method), reads_rankings, board }
+        let reads_rankings = players == Some(Players::Reading);
+        Requirement { scopes: self.scopes(method), reads_rankings, board }
     }
 
     fn is_among(&self, method: &Method, routes: &[&Route]) -> bool {
         self.route(method).is_some_and(|route| routes.iter().any(|it| std::ptr::eq(*it, route)))
     }
 
-    /// Whether a key with this role may send the request, whatever its scope is.
-    pub fn is_granted_to(&self, method: &Method, role: Role) -> bool {
-        match role {
-            Role::Backup => self.is_among(method, BACKUPS),
-            Role::Moderate => {
-                [RANKINGS, MODERATION, SUPPORT].iter().any(|it| self.is_among(method, it))
-            }
-            Role::Read | Role::Submit | Role::Admin => false,
-        }
-    }
-
-    /// Whether nodes of the previous release lack this route.
+    /// Whether nodes of release 0.1.1 lack this route.
     pub fn is_new(&self, method: &Method) -> bool {
-        self.is_among(method, SUPPORT) || self.is_among(method, &[&RESTORE_BOARD, &FIND_ROWS])
+        self.is_among(method, NEW)
     }
 
-    /// Whether the log records the name of the key: for a change by staff, and for an import. The display
-    /// names that a game sets for each of its players are neither.
-    pub fn is_audited(&self, method: &Method, headers: &HeaderMap, role: Option<Role>) -> bool {
+    /// Whether the log records the name of a key with this scope: for a change by staff, and for an
+    /// import. The display names that a game sets for each of its players are neither.
+    #[doc(hidden)]
+    pub fn records_key_name(
+        &self,
+        method: &Method,
+        headers: &HeaderMap,
+        scope: Option<Scope>,
+    ) -> bool {
         self.route(method).is_some_and(|route| match route.kind {
             Kind::Read | Kind::Stream => false,
-            Kind::Write if self.is_among(method, SUBMISSIONS) => headers.contains_key(IMPORT_ID),
-            Kind::Write => role != Some(Role::Submit),
+            Kind::Write if route.players.is_some() => headers.contains_key(IMPORT_ID),
+            Kind::Write => scope != Some(Scope::Submit),
             Kind::Upload | Kind::AdminRequest => true,
         })
     }
@@ -399,6 +401,8 @@ pub fn all() -> &'static [&'static Route] {
 
 #[cfg(test)]
 mod tests {
+    use Scope::{Admin, Read, Submit};
+
     use super::*;
 
     #[test]
@@ -424,13 +428,14 @@ mod tests {
     fn unsupported_method_still_requires_auth_scope() {
         let scopes = |path: &str| {
             let path = find(path);
-            [Method::GET, Method::HEAD, Method::POST, Method::DELETE].map(|it| path.scope(&it))
+            [Method::GET, Method::HEAD, Method::POST, Method::DELETE].map(|it| path.scopes(&it))
         };
-        let (read, submit, admin) = (Some(Read), Some(Submit), Some(Admin));
+        let (read, submit, admin) = [Read, Submit, Admin].map(|it| Some(it.and_above())).into();
         assert_eq!(scopes("/add_vote"), [read, read, submit, submit]);
-        assert_eq!(scopes("/top_n_scores"), [read; 4]);
-        assert_eq!(scopes("/v1/backup"), [admin; 4]);
-        assert_eq!(scopes("/v1/boards/b"), [read, read, admin, admin]);
+        let (rankings, backup) = (TOP.scopes, TAKE_BACKUP.scopes);
+        assert_eq!(scopes("/top_n_scores"), [rankings, rankings, read, read]);
+        assert_eq!(scopes("/v1/backup"), [backup, backup, admin, admin]);
+        assert_eq!(scopes("/v1/boards/b"), [rankings, rankings, admin, admin]);
         assert_eq!(scopes("/livez"), [None; 4]);
         assert_eq!(scopes("/app.js"), [None; 4]);
         assert_eq!(scopes("/v2"), [read, read, admin, admin], "whatever it is");
@@ -438,9 +443,9 @@ mod tests {
 
     #[test]
     fn only_launcher_routes_of_balancer_need_admin_scope() {
-        let scope = |method, path| BalancerPath::find(path).map(|path| path.scope(&method));
-        assert_eq!(scope(Method::POST, "/lb/launcher/kill/2"), Some(Admin));
-        assert_eq!(scope(Method::GET, "/lb/launcher"), Some(Read));
+        let scope = |method, path| BalancerPath::find(path).map(|path| path.scopes(&method));
+        assert_eq!(scope(Method::POST, "/lb/launcher/kill/2"), Some(Admin.and_above()));
+        assert_eq!(scope(Method::GET, "/lb/launcher"), Some(Read.and_above()));
         assert_eq!(scope(Method::GET, "/lb"), None);
         for path in ["/lb/", "/lb/launchers", "/lb/status/"] {
             assert_eq!(BalancerPath::find(path), Some(BalancerPath::Unknown), "{path}");
@@ -458,27 +463,21 @@ mod tests {
         assert_eq!(kind(Method::DELETE, "/v1/boards/b/players:batchGet"), Kind::AdminRequest);
     }
 
-    /// A key with the scope `read` cannot change anything, and only an operator's key changes
-    /// boards, players and nodes.
+    /// The scopes `read` and `backup` cannot change anything, and a game's key changes no boards,
+    /// players or nodes.
     #[test]
-    fn mutating_routes_require_submit_or_admin_scope() {
+    fn mutating_routes_refuse_reading_scopes() {
         for route in ROUTES {
-            let submits = [
-                "/add_vote",
-                "/v1/boards/{board}/scores",
-                "/v1/boards/{board}/import",
-                "/v1/players/{player}/name",
-            ]
-            .contains(&route.pattern);
-            let least = match route.kind {
-                Kind::Read | Kind::Stream => None,
-                Kind::Write | Kind::Upload if submits => Some(Submit),
-                Kind::Write | Kind::Upload | Kind::AdminRequest => Some(Admin),
-            };
-            assert!(route.scope >= least, "{route:?}");
-            assert!(
-                route.kind != Kind::Read || route.method.is_safe() || route.scope == Some(Read)
-            );
+            let allows = |scope| route.scopes.is_none_or(|it| it.contains(scope));
+            if matches!(route.kind, Kind::Read | Kind::Stream) {
+                assert!(route.method.is_safe() || route.scopes == TOP.scopes, "{route:?}");
+                continue;
+            }
+            let submits = [&ADD_VOTE, &SUBMIT_SCORES, &IMPORT, &SET_DISPLAY_NAME]
+                .iter()
+                .any(|it| it.pattern == route.pattern);
+            assert!(!allows(Read) && !allows(Scope::Backup), "{route:?}");
+            assert_eq!(allows(Submit), submits, "{route:?}");
         }
     }
 }

@@ -6,7 +6,8 @@ use super::headings::{
     IDS, PLAYER, SCORE, WEAK, is_known_column, is_neither, normalize_name, normalize_names,
 };
 use super::number::is_number;
-use super::{BadRow, Cells, Hints, RowError, fatal_error, quoted};
+use super::options::Options;
+use super::{BadRow, Cells, RowError, fatal_error, quoted};
 
 const OPTIONS: [&str; 2] = ["--player-column", "--score-column"];
 
@@ -63,16 +64,16 @@ struct ColumnSelector {
 }
 
 impl ColumnSelection {
-    pub(crate) fn from_hints(hints: &Hints) -> Self {
+    pub(crate) fn from_options(options: &Options) -> Self {
         let choice = |text: &str| ColumnSelector {
             name: normalize_name(text),
             number: text.parse().ok().and_then(|number: usize| number.checked_sub(1)),
         };
-        let joined = hints.player_column.iter().filter(|it| it.contains('+'));
+        let joined = options.player_column.iter().filter(|it| it.contains('+'));
         Self {
             joined: joined.flat_map(|it| split_joined(it)).map(choice).collect(),
-            player: hints.player_column.as_deref().map(choice),
-            score: hints.score_column.as_deref().map(choice),
+            player: options.player_column.as_deref().map(choice),
+            score: options.score_column.as_deref().map(choice),
         }
     }
 
@@ -156,7 +157,7 @@ impl Columns {
     /// them. The error is a chosen column that does not exist.
     pub(crate) fn named<'a>(
         &self,
-        hints: &'a Hints,
+        options: &'a Options,
         width: usize,
     ) -> Result<[Vec<usize>; 2], &'a str> {
         let settle =
@@ -171,10 +172,11 @@ impl Columns {
                 _ => Ok(Vec::new()),
             };
         let plain = normalize_names(&self.names);
-        let [player, score] = ColumnSelection::from_hints(hints).find(&self.names, &plain, width);
+        let [player, score] =
+            ColumnSelection::from_options(options).find(&self.names, &plain, width);
         Ok([
-            settle(player, hints.player_column.as_deref())?,
-            settle(score, hints.score_column.as_deref())?,
+            settle(player, options.player_column.as_deref())?,
+            settle(score, options.score_column.as_deref())?,
         ])
     }
 

@@ -2,9 +2,10 @@
 
 use std::io::Read;
 
+use super::options::Options;
 use super::record::{Cell, Kind, LOOK_AT, Record};
 use super::text::{ITEM_BYTES_MAX, TextReader, decode_utf8};
-use super::{Format, Hints, RowError, fatal_error};
+use super::{Format, RowError, fatal_error};
 
 pub(crate) fn format_name(separator: u8) -> String {
     match separator {
@@ -15,14 +16,14 @@ pub(crate) fn format_name(separator: u8) -> String {
 }
 
 /// The first records for each separator that the file may have.
-pub(crate) fn separator_candidates(head: &[u8], hints: &Hints) -> Vec<(u8, Vec<Record>)> {
+pub(crate) fn separator_candidates(head: &[u8], options: &Options) -> Vec<(u8, Vec<Record>)> {
     let separators = match declared_separator(head) {
-        _ if hints.separator.is_some() => {
-            let given = hints.separator.iter().flat_map(|it| it.text().bytes());
+        _ if options.separator.is_some() => {
+            let given = options.separator.iter().flat_map(|it| it.text().bytes());
             given.filter(|byte| b",;\t|".contains(byte)).collect()
         }
         Some(separator) => vec![separator],
-        None if hints.format == Some(Format::Tsv) => vec![b'\t'],
+        None if options.format == Some(Format::Tsv) => vec![b'\t'],
         None => vec![b',', b';', b'\t', b'|'],
     };
     let records = |separator| (separator, first_records(head, separator));

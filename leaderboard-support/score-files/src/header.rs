@@ -8,7 +8,7 @@ use super::headings::{
 use super::number::Scale;
 use super::options::Options;
 use super::record::{Cell, Record};
-use super::{Hints, RowError, fatal_error, quoted};
+use super::{RowError, fatal_error, quoted};
 
 /// The columns of a file with bad rows.
 pub(crate) const BAD_ROWS_COLUMNS: [&str; 5] = ["line", "reason", "player", "score", "metadata"];
@@ -34,8 +34,11 @@ pub(crate) struct Header {
 
 impl Header {
     /// Finds the columns by their names or numbers. `None` if they are not there.
-    pub(crate) fn by_names(records: &[Record], hints: &Hints) -> Result<Option<Self>, RowError> {
-        let (selection, mut unclear) = (ColumnSelection::from_hints(hints), None);
+    pub(crate) fn by_names(
+        records: &[Record],
+        options: &Options,
+    ) -> Result<Option<Self>, RowError> {
+        let (selection, mut unclear) = (ColumnSelection::from_options(options), None);
         // The most cells of a row above with something in them.
         let mut most = 1;
         for record in records {
@@ -46,11 +49,11 @@ impl Header {
                 (columns.metadata, columns.names) = (Some(4), names);
                 return Ok(Some(Self { columns, line, width, refused_list, is_guess: false }));
             }
-            let is_by_number = hints.player_column.is_some()
-                && hints.score_column.is_some()
-                && chosen(hints).all(|it| column_by_number(record, it).is_some());
+            let is_by_number = options.player_column.is_some()
+                && options.score_column.is_some()
+                && chosen(options).all(|it| column_by_number(record, it).is_some());
             match Columns::from_names(
-                &column_names(record, hints, record.filled() > most),
+                &column_names(record, options, record.filled() > most),
                 &selection,
             ) {
                 // A title has nothing in the columns with these numbers.
@@ -74,12 +77,15 @@ impl Header {
         }
         let Some((line, why)) = unclear else { return Ok(None) };
         // That question also offers the columns whose names say nothing.
-        Self::by_content(&records[records.partition_point(|it| it.line < line)..], hints)?;
+        Self::by_content(&records[records.partition_point(|it| it.line < line)..], options)?;
         fatal_error(line, why)
     }
 
     /// Finds the columns by what is in them. `None` if the records are no table with numbers.
-    pub(crate) fn by_content(records: &[Record], hints: &Hints) -> Result<Option<Self>, RowError> {
+    pub(crate) fn by_content(
+        records: &[Record],
+        options: &Options,
+    ) -> Result<Option<Self>, RowError> {
         let heading = heading(records);
         let Some(first) = heading.or_else(|| records.iter().find(|it| it.filled() > 1)) else {
             return Ok(None);
@@ -91,7 +97,7 @@ impl Header {
             return Ok(None);
         }
         let mut columns = Columns::with_names(heading.map(Record::texts).unwrap_or_default());
-        let [player, score] = columns.named(hints, width).or_else(|wanted| {
+        let [player, score] = columns.named(options, width).or_else(|wanted| {
             let why = format!("there is no column {}, so {}", quoted(wanted), list_names(&names));
             fatal_error(first.line, why)
         })?;
@@ -105,11 +111,11 @@ impl Header {
         // Two unknown words may be a player without a score, who is to be listed as refused.
         let is_header = heading.is_some()
             && (first.filled() > 2
-                || chosen(hints).next().is_some()
+                || chosen(options).next().is_some()
                 || names.iter().any(|it| is_known_column(it)));
         columns.names.retain(|_| is_header);
         let plain = normalize_names(&columns.names);
-        columns.find_companions(&plain, hints.player_column.is_none());
+        columns.find_companions(&plain, options.player_column.is_none());
         Ok(Some(Self {
             columns,
             line: if is_header { first.line } else { 0 },
@@ -245,7 +251,7 @@ pub(crate) fn join_header_rows(mut records: Vec<Record>, options: &Options) -> V
 /// Whether `lower` is no part of the header: the options say so, or it has a player.
 fn ends_header(upper: &Record, lower: &Record, options: &Options) -> bool {
     let replaces = |at: &usize| !["", upper.text(*at)].contains(&lower.text(*at));
-    let names: Vec<_> = chosen(&options.hints).collect();
+    let names: Vec<_> = chosen(options).collect();
     let is_chosen = |at: usize| names.contains(&upper.text(at));
     let has_player = |at: usize| {
         may_name_players(upper.text(at))
@@ -285,8 +291,12 @@ fn refused_list(names: &[String]) -> Option<Option<Scale>> {
 }
 
 /// The names and numbers of the chosen columns.
-fn chosen(hints: &Hints) -> impl Iterator<Item = &str> {
-    hints.player_column.iter().flat_map(|it| split_joined(it)).chain(hints.score_column.as_deref())
+fn chosen(options: &Options) -> impl Iterator<Item = &str> {
+    options
+        .player_column
+        .iter()
+        .flat_map(|it| split_joined(it))
+        .chain(options.score_column.as_deref())
 }
 
 /// The column that was chosen by its number, from 0; `None` if it was not, or there are fewer.
@@ -296,9 +306,9 @@ fn column_by_number(record: &Record, chosen: &str) -> Option<usize> {
 
 /// The cells, as names of columns. A column that was chosen by its number is called like that; other
 /// cells are not, but a header may have numbers as names, such as years.
-fn column_names(record: &Record, hints: &Hints, may_be_header: bool) -> Vec<String> {
+fn column_names(record: &Record, options: &Options, may_be_header: bool) -> Vec<String> {
     let mut names = record.texts();
-    for chosen in chosen(hints) {
+    for chosen in chosen(options) {
         let number = column_by_number(record, chosen);
         let is_year = may_be_header && chosen.len() == 4;
         if number.is_some() || chosen.parse::<usize>().is_ok() && !is_year {

@@ -9,8 +9,9 @@ use serde_json::value::RawValue;
 use super::columns::{ColumnError, ColumnSelection, Columns, list_names, split_joined};
 use super::headings::{KEY, is_player_name};
 use super::number::{DecimalMark, is_number};
+use super::options::Options;
 use super::text::TextReader;
-use super::{BadRow, Cells, Format, Hints, RowError, fatal_error, quoted};
+use super::{BadRow, Cells, Format, RowError, fatal_error, quoted};
 
 mod cursor;
 mod places;
@@ -32,12 +33,12 @@ pub(crate) struct Json {
 }
 
 /// Whether the text begins as JSON does, and not as a name such as `[TSM]Bob`.
-pub(crate) fn detect(head: &[u8], hints: &Hints) -> bool {
+pub(crate) fn detect(head: &[u8], options: &Options) -> bool {
     let head = skip_comments(head);
-    if !matches!(head.first(), Some(b'[' | b'{')) || hints.separator.is_some() {
+    if !matches!(head.first(), Some(b'[' | b'{')) || options.separator.is_some() {
         return false;
     }
-    if let Some(format) = hints.format {
+    if let Some(format) = options.format {
         return matches!(format, Format::Json | Format::Jsonl);
     }
     let mut inside = head;
@@ -69,7 +70,7 @@ struct Fields<'a> {
 
 impl<'a> Fields<'a> {
     /// `key` is the key of the value, as JSON.
-    fn parse(value: &'a str, key: Option<&'a str>, hints: &Hints) -> serde_json::Result<Self> {
+    fn parse(value: &'a str, key: Option<&'a str>, options: &Options) -> serde_json::Result<Self> {
         let object = serde_json::from_str::<BTreeMap<String, &'a RawValue>>;
         let is_list = value.starts_with('[') && key.is_none();
         let mut fields: Vec<(String, &str)> = if is_list {
@@ -80,8 +81,8 @@ impl<'a> Fields<'a> {
         } else {
             object(value)?.into_iter().map(|(name, value)| (name, value.get())).collect()
         };
-        let players = hints.player_column.iter().flat_map(|it| split_joined(it));
-        for path in players.chain(hints.score_column.as_deref()) {
+        let players = options.player_column.iter().flat_map(|it| split_joined(it));
+        for path in players.chain(options.score_column.as_deref()) {
             let member = |value, name| Some(object(value).ok()?.get(name)?.get());
             let nested = || path.splitn(PARTS_MAX, '.').try_fold(value, member);
             // The length first: the path comes from the user, and this runs for each row.
@@ -122,26 +123,29 @@ enum Likeness {
 
 impl Json {
     /// Finds the rows. The text has to be rewound afterwards.
-    pub(crate) fn open<R: Read>(text: &mut TextReader<R>, hints: &Hints) -> Result<Self, RowError> {
-        let (cursor, chosen) = (Cursor::default(), ColumnSelection::from_hints(hints));
+    pub(crate) fn open<R: Read>(
+        text: &mut TextReader<R>,
+        options: &Options,
+    ) -> Result<Self, RowError> {
+        let (cursor, chosen) = (Cursor::default(), ColumnSelection::from_options(options));
         let mut json = Self { cursor, path: None, chosen, columns: None, unknown: None };
         let first =
             skip_comments(text.buffered()).split(|byte| matches!(byte, b'\r' | b'\n')).next();
         let first = String::from_utf8_lossy(first.unwrap_or_default());
         let has_several = has_several_documents(text.buffered());
         let is_lines = first.starts_with('{')
-            && match json.likeness(&first, None, hints) {
+            && match json.likeness(&first, None, options) {
                 Likeness::RowWithList => has_several,
                 likeness => likeness == Likeness::Sure,
             };
-        if hints.list.is_some() || !is_lines {
-            json.path = Some(json.find_rows(text, hints, has_several)?);
+        if options.list.is_some() || !is_lines {
+            json.path = Some(json.find_rows(text, options, has_several)?);
         }
         Ok(json)
     }
 
-    fn likeness(&self, value: &str, key: Option<&str>, hints: &Hints) -> Likeness {
-        let fields = Fields::parse(value, key.map(|_| "\"\""), hints).ok();
+    fn likeness(&self, value: &str, key: Option<&str>, options: &Options) -> Likeness {
+        let fields = Fields::parse(value, key.map(|_| "\"\""), options).ok();
         let Some(Fields { names, values, is_list }) = fields.filter(|_| is_container(value)) else {
             return Likeness::No;
         };
@@ -177,7 +181,7 @@ impl Json {
     fn find_rows<R: Read>(
         &self,
         text: &mut TextReader<R>,
-        hints: &Hints,
+        options: &Options,
         has_several: bool,
     ) -> Result<String, RowError> {
         let (mut cursor, mut documents) = (Cursor::default(), 0_u64);
@@ -185,14 +189,14 @@ impl Json {
         loop {
             let key = match cursor.step(text)? {
                 Step::End => break,
-                Step::Closed(it) if hints.list.as_ref() == Some(&it.path) => return Ok(it.path),
+                Step::Closed(it) if options.list.as_ref() == Some(&it.path) => return Ok(it.path),
                 Step::Closed(it) => {
                     places.close(&it);
                     continue;
                 }
                 Step::Value(key) => key,
             };
-            if let Some(list) = hints.list.as_ref().filter(|list| *list == cursor.path()) {
+            if let Some(list) = options.list.as_ref().filter(|list| *list == cursor.path()) {
                 return Ok(list.clone());
             }
             documents += u64::from(cursor.parent().is_none());
@@ -200,16 +204,18 @@ impl Json {
                 cursor.parent().map_or((false, false), |it| (it.is_list, it.is_in_list));
             let is_nested = matches!(text.peek()?, Some(b'[' | b'{'));
             // An object in a row of a list is a part of that row.
-            let may_be_row = hints.list.is_none() && is_nested && (is_listed || !is_in_list);
+            let may_be_row = options.list.is_none() && is_nested && (is_listed || !is_in_list);
             let value =
                 if may_be_row { peek_value(text)?.map(String::from_utf8_lossy) } else { None };
             let is_broken = |it: &str| is_listed && serde_json::from_str::<&RawValue>(it).is_err();
             let is_alone = !has_several && cursor.parent().is_none();
-            match value.map_or(Likeness::No, |it| match self.likeness(&it, key.as_deref(), hints) {
-                Likeness::No if is_broken(&it) => Likeness::Possible,
-                Likeness::RowWithList if is_alone => Likeness::RowOrWrapper,
-                Likeness::RowWithList => Likeness::Sure,
-                likeness => likeness,
+            match value.map_or(Likeness::No, |it| {
+                match self.likeness(&it, key.as_deref(), options) {
+                    Likeness::No if is_broken(&it) => Likeness::Possible,
+                    Likeness::RowWithList if is_alone => Likeness::RowOrWrapper,
+                    Likeness::RowWithList => Likeness::Sure,
+                    likeness => likeness,
+                }
             }) {
                 Likeness::Sure => note(&mut places.sure, cursor.path()),
                 Likeness::Possible => note(&mut places.possible, cursor.path()),
@@ -232,7 +238,7 @@ impl Json {
             }
             take_value(text)?;
         }
-        match &hints.list {
+        match &options.list {
             Some(list) => {
                 fatal_error(1, format!("--list {} is no list or object in it", quoted(list)))
             }
@@ -278,7 +284,7 @@ impl Json {
     pub(crate) fn next_row<R: Read>(
         &mut self,
         text: &mut TextReader<R>,
-        hints: &Hints,
+        options: &Options,
     ) -> Result<Option<Cells>, RowError> {
         let Some((line, key, value)) = self.next_value(text)? else {
             return match self.unknown.as_ref().filter(|_| self.columns.is_none()) {
@@ -288,11 +294,11 @@ impl Json {
         };
         let whole = || BadRow { line, player: value.clone(), ..BadRow::default() };
         let key = key.map(|key| serde_json::Value::from(key).to_string());
-        let fields = match Fields::parse(&value, key.as_deref(), hints) {
+        let fields = match Fields::parse(&value, key.as_deref(), options) {
             Ok(fields) => fields,
             Err(error) => return whole().reject(&format!("it is not a JSON object: {error}")),
         };
-        let Some(columns) = self.columns_of(line, &fields, hints)? else {
+        let Some(columns) = self.columns_of(line, &fields, options)? else {
             self.unknown.get_or_insert((line, fields.names));
             return whole().reject("it lacks the player or the score");
         };
@@ -305,7 +311,7 @@ impl Json {
         let row = BadRow { line, player, score, metadata, why: String::new() };
         // A number that is no text has a point, if anything.
         let is_text = values[columns.score].starts_with('"');
-        let mark = if is_text { hints.decimal_mark } else { Some(DecimalMark::Point) };
+        let mark = if is_text { options.decimal_mark } else { Some(DecimalMark::Point) };
         let (cells, name) = (columns.with_companions(row, &texts), values[columns.player]);
         self.columns.get_or_insert(columns);
         if !name.starts_with(|c: char| c == '"' || c == '-' || c.is_ascii_digit()) {
@@ -321,9 +327,9 @@ impl Json {
         &self,
         line: u64,
         Fields { names, values, is_list }: &Fields<'_>,
-        hints: &Hints,
+        options: &Options,
     ) -> Result<Option<Columns>, RowError> {
-        if *is_list && hints.player_column.is_none() && hints.score_column.is_none() {
+        if *is_list && options.player_column.is_none() && options.score_column.is_none() {
             let is_name = |at: usize| values[at].starts_with('"');
             let player = match &self.columns {
                 _ if values.len() != 2 => None,

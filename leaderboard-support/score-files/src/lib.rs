@@ -38,6 +38,7 @@ mod plan;
 mod reader;
 mod record;
 mod redis;
+mod released;
 mod rows;
 mod survey;
 mod table;
@@ -49,12 +50,19 @@ mod workbook;
 mod writer;
 
 pub use number::{DecimalMark, Scale};
-pub use options::{Gaps, Inclusion, Options, Times};
+pub use options::{Gaps, Inclusion, Times};
 pub use reader::Reader;
+pub use released::{Hints, Options};
 pub use rows::Input;
 pub use survey::{PREVIEW_ROWS, Survey, is_failure};
 pub use workbook::Sheet;
 pub use writer::{RowCounter, Writer, bad_rows_header};
+
+/// The one set of options, for the leaderboard's crates alone: it changes with any release.
+#[doc(hidden)]
+pub mod model {
+    pub use crate::options::Options;
+}
 
 /// The format of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -108,25 +116,6 @@ impl Separator {
     fn name(self) -> String {
         format!("{self:?}").to_lowercase()
     }
-}
-
-/// Options for files that can be read in more than one way.
-#[derive(Clone, Debug, Default)]
-pub struct Hints {
-    pub format: Option<Format>,
-    /// The name of the encoding, as in HTML.
-    pub encoding: Option<String>,
-    pub decimal_mark: Option<DecimalMark>,
-    /// The column with the player: its name, or its number from 1. `+` joins several columns.
-    pub player_column: Option<String>,
-    /// The column with the score.
-    pub score_column: Option<String>,
-    pub scale: Option<Scale>,
-    /// The scale that the board's rules imply: [`Scale::of_board`].
-    pub board_scale: Option<Scale>,
-    pub separator: Option<Separator>,
-    /// The list or object with the rows of a JSON file, as in `levels.easy`.
-    pub list: Option<String>,
 }
 
 /// A score in a file.

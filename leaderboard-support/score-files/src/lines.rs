@@ -4,8 +4,9 @@ use std::io::Read;
 
 use super::headings::normalize_name;
 use super::number::is_number;
+use super::options::Options;
 use super::text::TextReader;
-use super::{BadRow, Cells, Hints, RowError, Separator, fatal_error, quoted};
+use super::{BadRow, Cells, RowError, Separator, fatal_error, quoted};
 
 /// How many lines are looked at to find the separator.
 const LOOK_AT: usize = 50;
@@ -18,11 +19,11 @@ pub(crate) struct Lines {
 
 impl Lines {
     /// The ways in which most of the first lines have a name and a score.
-    pub(crate) fn candidates(head: &[u8], hints: &Hints) -> Vec<Self> {
+    pub(crate) fn candidates(head: &[u8], options: &Options) -> Vec<Self> {
         let head = String::from_utf8_lossy(head);
         let lines = head.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty());
         let lines: Vec<&str> = lines.take(LOOK_AT).collect();
-        let is_score_first = hints.score_column.as_deref() == Some("1");
+        let is_score_first = options.score_column.as_deref() == Some("1");
         let fits = |it: &Self| {
             let names = lines.iter().filter(|line| !is_number(line));
             let names: Vec<_> = names.filter_map(|line| it.split(line)).collect();
@@ -30,15 +31,15 @@ impl Lines {
             2 * names.len() > lines.len()
                 && !names.iter().any(|(name, _)| normalize_name(name) == "score")
         };
-        let are_columns_its_own = [(&hints.player_column, "1"), (&hints.score_column, "2")]
+        let are_columns_its_own = [(&options.player_column, "1"), (&options.score_column, "2")]
             .iter()
             .all(|(chosen, own)| chosen.as_deref().is_none_or(|it| it == *own || is_score_first));
         [Separator::Colon, Separator::Equals, Separator::Dash, Separator::Space]
             .into_iter()
             .map(|separator| Self { separator, is_score_first })
-            .filter(|it| match hints.separator {
+            .filter(|it| match options.separator {
                 Some(given) => given == it.separator,
-                None => hints.format.is_none() && fits(it),
+                None => options.format.is_none() && fits(it),
             })
             .filter(|_| are_columns_its_own)
             .collect()
@@ -79,7 +80,7 @@ impl Lines {
     pub(crate) fn next_row<R: Read>(
         self,
         text: &mut TextReader<R>,
-        hints: &Hints,
+        options: &Options,
     ) -> Result<Option<Cells>, RowError> {
         while let Some((line, whole)) = text.next_line()? {
             let whole = whole.trim();
@@ -92,7 +93,7 @@ impl Lines {
             let rank = name.split_once(['.', ')']).filter(|(_, rest)| rest.starts_with(' '));
             let ends = [words.next(), words.last(), rank.map(|(rank, _)| rank)];
             let has_number = ends.into_iter().flatten().any(is_number);
-            if has_number && hints.separator.is_none() && !score.is_empty() {
+            if has_number && options.separator.is_none() && !score.is_empty() {
                 let why = format!(
                     "the number in {} may be a rank or a score: remove it, or, if it belongs to \
                      the name, use --separator {}",
@@ -101,12 +102,13 @@ impl Lines {
                 );
                 return fatal_error(line, why);
             }
-            let has_total_label = super::totals::is_total_label(name) && hints.separator.is_none();
+            let has_total_label =
+                super::totals::is_total_label(name) && options.separator.is_none();
             let row =
                 BadRow { line, player: name.into(), score: score.into(), ..BadRow::default() };
             return Ok(Some(Cells {
                 row,
-                mark: hints.decimal_mark,
+                mark: options.decimal_mark,
                 has_total_label,
                 ..Cells::default()
             }));

@@ -2,13 +2,27 @@
 
 use clap::ValueEnum;
 
-use super::Hints;
+use super::number::{DecimalMark, Scale};
+use super::{Format, Separator};
 
 /// How to read a file. Where an option is `None`, the file decides, or the reader asks.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Options {
-    pub hints: Hints,
+    pub format: Option<Format>,
+    /// The name of the encoding, as in HTML.
+    pub encoding: Option<String>,
+    pub decimal_mark: Option<DecimalMark>,
+    /// The column with the player: its name, or its number from 1. `+` joins several columns.
+    pub player_column: Option<String>,
+    /// The column with the score.
+    pub score_column: Option<String>,
+    pub scale: Option<Scale>,
+    /// The scale that the board's rules imply: [`Scale::of_board`].
+    pub board_scale: Option<Scale>,
+    pub separator: Option<Separator>,
+    /// The list or object with the rows of a JSON file, as in `levels.easy`.
+    pub list: Option<String>,
     /// The board shows its scores as times.
     pub expects_times: bool,
     /// Round scores to the scale, halves away from zero.
@@ -22,12 +36,6 @@ pub struct Options {
     /// The number of lines above the first row of a table.
     pub header_lines: Option<u64>,
     pub(crate) has_one_header_row: bool,
-}
-
-impl From<Hints> for Options {
-    fn from(hints: Hints) -> Self {
-        Self { hints, ..Self::default() }
-    }
 }
 
 /// The units of the parts of a time.

@@ -49,10 +49,10 @@ impl Plan {
         let mut rows = Rows::open(input, &options)?;
         let mut findings = Findings::default();
         if let Some(scale) = rows.header().and_then(|header| header.refused_list) {
-            if scale.zip(options.hints.scale).is_some_and(|(listed, given)| listed != given) {
+            if scale.zip(options.scale).is_some_and(|(listed, given)| listed != given) {
                 return fatal_error(1, "the rows are from an import with another --scale: omit it");
             }
-            options.hints.scale = scale.or(options.hints.scale);
+            options.scale = scale.or(options.scale);
             findings.scores.is_excerpt = true;
             findings.totals.has_unreadable = true;
         }
@@ -95,10 +95,10 @@ impl Findings {
     fn conclude<R>(self, rows: &Rows<R>, mut options: Options) -> Result<Plan, RowError> {
         let expects_fractions = options.round
             || options.expects_times
-            || options.hints.scale.or(options.hints.board_scale).is_some_and(|it| it.0 > 0);
+            || options.scale.or(options.board_scale).is_some_and(|it| it.0 > 0);
         let expects_thousands = rows.is_comma_separated() && !expects_fractions;
         if let mark @ Some(_) = self.scores.missing_mark(expects_thousands)? {
-            options.hints.decimal_mark = mark;
+            options.decimal_mark = mark;
             return Ok(Plan { options, ..Plan::default() });
         }
         let columns = rows.columns();
@@ -107,7 +107,7 @@ impl Findings {
         })?;
         let is_export = columns.is_some_and(Columns::are_of_export);
         let notation = Some(self.scores.notation(&options)?);
-        options.hints.scale = self.scores.scale(&options, is_export)?;
+        options.scale = self.scores.scale(&options, is_export)?;
         let may_have_written = is_export && self.totals.is_sorted()
             || columns.is_some_and(|columns| columns.metadata.is_some());
         Ok(Plan { totals: self.totals.lines(options.totals, may_have_written)?, notation, options })

@@ -11,7 +11,7 @@ use super::options::{Inclusion, Options};
 use super::plan::Plan;
 use super::rows::{Input, Rows};
 use super::totals::{NAMED_MAX, TOTAL};
-use super::{BadRow, Cells, Hints, Row, RowError, fatal_error, metadata, quoted};
+use super::{BadRow, Cells, Row, RowError, fatal_error, metadata, quoted};
 
 /// The rows of a file. After a bad row the next ones follow, after any other fault nothing.
 pub struct Reader<R> {
@@ -24,18 +24,26 @@ pub struct Reader<R> {
 }
 
 impl<R: Read + Seek> Reader<R> {
-    /// Opens a file, and reads it once to find out its format and its notation.
-    pub fn open(from: R, hints: Hints) -> Result<Self, RowError> {
-        let mut input = Input::Text(from);
-        let plan = Plan::of(&mut input, hints.into())?;
-        Self::with_plan(input, plan)
-    }
-
     /// Reads each cell alone, without the evidence of its column. Such rows may be wrong: they serve
-    /// to recognise the idempotency keys that release 0.1.1 derives from them. `totals` is for rows
-    /// with a name such as `Total`.
-    pub fn cell_by_cell(from: R, hints: Hints, totals: Inclusion) -> Result<Self, RowError> {
-        let options = Options { has_one_header_row: true, totals: Some(totals), ..hints.into() };
+    /// to recognise the idempotency keys that release 0.1.1 derives from them. That release knew only
+    /// the options of [`Hints`](crate::Hints). `totals` is for rows with a name such as `Total`.
+    #[doc(hidden)]
+    pub fn without_evidence(
+        from: R,
+        options: Options,
+        totals: Inclusion,
+    ) -> Result<Self, RowError> {
+        let options = Options {
+            expects_times: false,
+            round: false,
+            times: None,
+            gaps: None,
+            totals: Some(totals),
+            hidden: None,
+            header_lines: None,
+            has_one_header_row: true,
+            ..options
+        };
         Self::with_plan(Input::Text(from), Plan { options, ..Plan::default() })
     }
 
@@ -78,19 +86,19 @@ impl<R: Read> Iterator for Reader<R> {
 impl<R> Reader<R> {
     /// The scale of the scores, which a list of refused rows brings along.
     pub const fn scale(&self) -> Option<Scale> {
-        self.plan.options.hints.scale
+        self.plan.options.scale
     }
 
     /// The format and the columns of the rows so far, for people.
     pub(crate) fn reading(&self) -> String {
-        let Options { hints, round, .. } = &self.plan.options;
+        let options = &self.plan.options;
         let has_times = self.plan.notation.as_ref().is_some_and(|it| it.has_times);
-        let stored = hints.board_scale.map(|it| format!("scores as in an export ({it} means 1)"));
+        let stored = options.board_scale.map(|it| format!("scores as in an export ({it} means 1)"));
         let parts = [
             Some(self.rows.reading()),
             has_times.then(|| "times in seconds".to_owned()),
-            hints.scale.map(|scale| format!("scores multiplied by {scale}")).or(stored),
-            round.then(|| "rounded".to_owned()),
+            options.scale.map(|scale| format!("scores multiplied by {scale}")).or(stored),
+            options.round.then(|| "rounded".to_owned()),
             (self.skipped_totals > 0).then(|| {
                 format!(
                     "totals skipped: {} ({})",
@@ -149,10 +157,10 @@ impl<R> Reader<R> {
     /// The score of a row. A fraction stops the file: if only the whole numbers counted, the
     /// others would follow in another unit.
     fn score(&self, row: &BadRow, mark: Option<DecimalMark>) -> Result<Score, RowError> {
-        let (text, Options { hints, round, .. }) = (&row.score, &self.plan.options);
-        let rounding = if *round { Rounding::Nearest } else { Rounding::OfDoubles };
+        let (text, options) = (&row.score, &self.plan.options);
+        let rounding = if options.round { Rounding::Nearest } else { Rounding::OfDoubles };
         let parse = |scale| number::parse_scaled(text, mark, scale, rounding);
-        let why = match (parse(hints.scale), hints.scale) {
+        let why = match (parse(options.scale), options.scale) {
             (Ok(score), _) => return Ok(score),
             (Err(NumberError::NotWhole), None) => format!(
                 "is a fraction or a time, and scores are whole numbers: choose the unit for all \
@@ -161,7 +169,7 @@ impl<R> Reader<R> {
             ),
             (Err(NumberError::NotWhole), Some(scale)) if scale.0 > 0 => {
                 let larger = (scale.0..=9).map(Scale).find(|it| parse(Some(*it)).is_ok());
-                let larger = larger.filter(|_| hints.board_scale.is_none());
+                let larger = larger.filter(|_| options.board_scale.is_none());
                 let larger = larger.map(|it| format!(", or --scale {it}")).unwrap_or_default();
                 format!("has too many decimals: use --round to keep {}{larger}", scale.0)
             }

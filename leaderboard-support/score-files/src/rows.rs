@@ -43,16 +43,15 @@ pub(crate) enum Layout {
 
 impl<R: Read + Seek> Rows<R> {
     pub(crate) fn open(input: Input<R>, options: &Options) -> Result<Self, RowError> {
-        let hints = &options.hints;
         let mut text = match input {
-            Input::Text(from) => TextReader::open(from, hints.encoding.as_deref())?,
+            Input::Text(from) => TextReader::open(from, options.encoding.as_deref())?,
             Input::Sheet(sheet) => {
                 return detect_in_sheet(&sheet, options).map(|table| Self::Sheet(sheet, 0, table));
             }
         };
-        if json::detect(text.buffered(), hints) {
-            let json = Json::open(&mut text, hints)?;
-            return Ok(Self::Text(text.rewind(hints.encoding.as_deref())?, Layout::Json(json)));
+        if json::detect(text.buffered(), options) {
+            let json = Json::open(&mut text, options)?;
+            return Ok(Self::Text(text.rewind(options.encoding.as_deref())?, Layout::Json(json)));
         }
         detect_in_text(text.buffered(), options).map(|layout| Self::Text(text, layout))
     }
@@ -71,9 +70,9 @@ impl<R> Rows<R> {
             Self::Text(text, Layout::Table(separator, table)) => {
                 table.next_row(|| csv::next_record(text, *separator), options)
             }
-            Self::Text(text, Layout::Json(json)) => json.next_row(text, &options.hints),
+            Self::Text(text, Layout::Json(json)) => json.next_row(text, options),
             Self::Text(text, Layout::Redis(redis)) => redis.next_row(text),
-            Self::Text(text, Layout::Lines(lines)) => lines.next_row(text, &options.hints),
+            Self::Text(text, Layout::Lines(lines)) => lines.next_row(text, options),
         }
     }
 
@@ -116,11 +115,10 @@ impl<R> Rows<R> {
 }
 
 fn detect_in_sheet(sheet: &Sheet, options: &Options) -> Result<Table, RowError> {
-    let hints = &options.hints;
     let detect = |hidden| {
         let records = join_header_rows(sheet.first_records(hidden), options);
-        let header = match Header::by_names(&records, hints)? {
-            None => Header::by_content(&records, hints)?,
+        let header = match Header::by_names(&records, options)? {
+            None => Header::by_content(&records, options)?,
             found => found,
         };
         header.map_or_else(|| fatal_error(1, NO_COLUMNS), |it| Table::new(it, &records, options))
@@ -129,7 +127,7 @@ fn detect_in_sheet(sheet: &Sheet, options: &Options) -> Result<Table, RowError> 
     let question =
         table.as_ref().ok().and_then(|Table { header: Header { columns, line, .. }, .. }| {
             let choices =
-                [(columns.player, &hints.player_column), (columns.score, &hints.score_column)];
+                [(columns.player, &options.player_column), (columns.score, &options.score_column)];
             let (at, _) =
                 choices.iter().find(|(at, chosen)| chosen.is_none() && sheet.hides_column(*at))?;
             let why = format!(
@@ -152,24 +150,23 @@ fn detect_in_text(head: &[u8], options: &Options) -> Result<Layout, RowError> {
     if head.trim_ascii().is_empty() {
         return fatal_error(1, "the file is empty");
     }
-    let hints = &options.hints;
-    let is_open = |formats: &[Format]| hints.format.is_none_or(|it| formats.contains(&it));
-    let redis = RedisLayout::detect(head, hints.format == Some(Format::Redis))
-        .filter(|_| is_open(&[Format::Redis]) && hints.separator.is_none());
+    let is_open = |formats: &[Format]| options.format.is_none_or(|it| formats.contains(&it));
+    let redis = RedisLayout::detect(head, options.format == Some(Format::Redis))
+        .filter(|_| is_open(&[Format::Redis]) && options.separator.is_none());
     let may_be_table = is_open(&[Format::Csv, Format::Tsv]) && redis != Some(RedisLayout::Terminal);
-    let splits = if may_be_table { csv::separator_candidates(head, hints) } else { Vec::new() };
+    let splits = if may_be_table { csv::separator_candidates(head, options) } else { Vec::new() };
     let splits: Vec<_> =
         splits.into_iter().map(|(it, records)| (it, join_header_rows(records, options))).collect();
     let table = |(separator, records): &(u8, Vec<Record>), header: Result<Header, RowError>| {
         Ok(Layout::Table(*separator, Table::new(header?, records, options)?))
     };
     let named =
-        splits.iter().filter_map(|it| Some((it, Header::by_names(&it.1, hints).transpose()?)));
+        splits.iter().filter_map(|it| Some((it, Header::by_names(&it.1, options).transpose()?)));
     if let Some((split, header)) = named.min_by_key(|(_, header)| header.is_err()) {
         return table(split, header);
     }
     if let Some(redis) = redis {
-        if hints.format.is_none() && redis.has_only_numbers(head) {
+        if options.format.is_none() && redis.has_only_numbers(head) {
             let why = "there are scores without names; if the lines are numeric ids and scores \
                        by turns, as from `withscores`, use --format redis";
             return fatal_error(1, why);
@@ -177,8 +174,8 @@ fn detect_in_text(head: &[u8], options: &Options) -> Result<Layout, RowError> {
         return Ok(Layout::Redis(redis));
     }
     let found =
-        splits.iter().find_map(|it| Some((it, Header::by_content(&it.1, hints).transpose()?)));
-    match (found, &*Lines::candidates(head, hints)) {
+        splits.iter().find_map(|it| Some((it, Header::by_content(&it.1, options).transpose()?)));
+    match (found, &*Lines::candidates(head, options)) {
         // Only a comma also occurs within the scores of plain lines.
         (Some((split, header)), lines)
             if lines.is_empty() || split.0 != b',' || heading(&split.1).is_some() =>

@@ -2,8 +2,9 @@
 
 use std::io::{Read, Seek};
 
+use super::options::Options;
 use super::plan::Plan;
-use super::{BadRow, Hints, Input, Options, Reader, Row, RowError, Scale};
+use super::{BadRow, Input, Reader, Row, RowError, Scale};
 
 /// How many rows a dry run shows.
 pub const PREVIEW_ROWS: usize = 5;
@@ -24,23 +25,15 @@ pub struct Survey {
 }
 
 impl Survey {
-    /// Reads a file to its end, and shows `each` row. A question can come up in the last line, so
-    /// every import calls this first, and lets nothing count unless it succeeds.
-    pub fn of(
-        file: impl Read + Seek,
-        hints: Hints,
-        each: impl FnMut(Result<Row, BadRow>),
-    ) -> Result<Self, RowError> {
-        Self::with_options(Input::Text(file), hints.into(), each)
-    }
-
     /// The same rows again, from the beginning of the same input.
     pub fn reread<R: Read + Seek>(&self, input: Input<R>) -> Result<Reader<R>, RowError> {
         Reader::with_plan(input, self.plan.clone())
     }
 
-    /// [`Survey::of`] for any input, and with all options.
-    pub fn with_options(
+    /// Reads a file to its end, and shows `each` row. A question can come up in the last line, so
+    /// every import calls this first, and lets nothing count unless it succeeds.
+    #[doc(hidden)]
+    pub fn read(
         mut input: Input<impl Read + Seek>,
         options: Options,
         mut each: impl FnMut(Result<Row, BadRow>),

@@ -37,10 +37,10 @@ impl Table {
             Some(lines) => (header.line, header.is_guess) = (lines, lines > 0),
             None => header.check_end(records)?,
         }
-        if options.hints.player_column.is_none() {
+        if options.player_column.is_none() {
             header.columns.add_adjacent_neighbours();
         }
-        if options.hints.score_column.is_none() && !options.has_one_header_row {
+        if options.score_column.is_none() && !options.has_one_header_row {
             header.find_rival_scores(records, options.expects_times);
         }
         let rows = records.iter().filter(|it| it.line > header.line).map(|it| it.cells.len());
@@ -140,7 +140,7 @@ impl Table {
         let is_text = matches!(score.kind, Kind::Text | Kind::Quoted);
         let filled = texts.iter().zip(1..u64::BITS).filter(|(text, _)| !text.is_empty());
         Ok(Cells {
-            mark: if is_text { options.hints.decimal_mark } else { Some(DecimalMark::Point) },
+            mark: if is_text { options.decimal_mark } else { Some(DecimalMark::Point) },
             kind: score.kind.clone(),
             no_name: no_name.map(|cell| quoted(&cell.text)),
             is_total,

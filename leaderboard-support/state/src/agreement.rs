@@ -1,10 +1,10 @@
-//! The comparison of states between nodes: each node records its digest at a [`Change::Compare`],
+//! The comparison of states between nodes: each node records its digest at an [`Action::Compare`],
 //! and compares an earlier one with the leader's.
 
 use raft_state_machine::LogIndex;
 
 use crate::encoding::digest::{Digest, Mark};
-use crate::log::change::Change;
+use crate::log::model::Action;
 
 /// A difference between this node's state and the leader's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub struct Agreement {
 }
 
 impl Agreement {
-    /// Handles a [`Change::Compare`]: `leader` is the digest that the leader recorded before, `now`
+    /// Handles an [`Action::Compare`]: `leader` is the digest that the leader recorded before, `now`
     /// the current one of this node.
     pub fn compare(&mut self, leader: Option<Mark>, now: Mark) {
         if let (Some(here), Some(leader)) = (self.mark, leader)
@@ -52,11 +52,11 @@ impl Agreement {
         self.compared.map(|it| it.index)
     }
 
-    /// The change that the leader should propose, if its state has changed since the last
+    /// The action that the leader should propose, if its state has changed since the last
     /// comparison.
-    pub fn next(&self, now: Digest) -> Option<Change<'static>> {
+    pub fn due_action(&self, now: Digest) -> Option<Action<'static>> {
         (self.compared.map(|it| it.digest) != Some(now))
-            .then_some(Change::Compare { before: self.mark })
+            .then_some(Action::Compare { before: self.mark })
     }
 }
 
@@ -73,14 +73,14 @@ mod tests {
         };
         let mark = |index, text| Mark { index: LogIndex(index), digest: digest(text) };
         let mut agreement = Agreement::default();
-        assert_eq!(agreement.next(digest(b"a")), Some(Change::Compare { before: None }));
+        assert_eq!(agreement.due_action(digest(b"a")), Some(Action::Compare { before: None }));
         agreement.compare(None, mark(5, b"a"));
-        let next = Some(Change::Compare { before: Some(mark(5, b"a")) });
-        assert_eq!(agreement.next(digest(b"a")), next);
+        let next = Some(Action::Compare { before: Some(mark(5, b"a")) });
+        assert_eq!(agreement.due_action(digest(b"a")), next);
         agreement.compare(Some(mark(3, b"x")), mark(7, b"a"));
         assert_eq!(agreement.difference(), None);
         agreement.compare(Some(mark(7, b"a")), mark(9, b"a"));
-        assert_eq!((agreement.difference(), agreement.next(digest(b"a"))), (None, None));
+        assert_eq!((agreement.difference(), agreement.due_action(digest(b"a"))), (None, None));
         agreement.compare(Some(mark(9, b"x")), mark(11, b"b"));
         let difference = Difference { here: mark(9, b"a"), leader: digest(b"x") };
         assert_eq!(agreement.difference(), Some(difference));

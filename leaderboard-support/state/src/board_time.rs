@@ -12,7 +12,7 @@ use raft_state_machine::Timestamp;
 
 use crate::encoding::codec;
 use crate::encoding::digest::Digest;
-use crate::log::change::Change;
+use crate::log::model::Action;
 
 /// If the boards are less than this behind the log, they use the time of the log.
 const CLOSE_MS: u64 = 1000;
@@ -55,22 +55,22 @@ impl BoardTime {
         digest
     }
 
-    /// The change that a leader should propose when its clock shows `now`. `latest` is the
+    /// The action that a leader should propose when its clock shows `now`. `latest` is the
     /// timestamp of the newest entry, `next_turn` the end of the next season.
     pub(crate) fn due_time_command(
         self,
         now: Timestamp,
         latest: Timestamp,
         next_turn: Option<Timestamp>,
-    ) -> Option<Change<'static>> {
+    ) -> Option<Action<'static>> {
         let is_over = next_turn.is_some_and(|end| end <= now);
         if self.behind_ms == 0 {
             // If the log is ahead of the clock, it has ended the season already, or setting the
             // time will.
-            return (is_over && latest <= now).then_some(Change::Turn);
+            return (is_over && latest <= now).then_some(Action::Turn);
         }
         let is_late = self.at_log_time(latest).0.saturating_add(STEP_MS) <= now.0;
-        (is_over || is_late || latest <= now).then_some(Change::SetTime { now, back: false })
+        (is_over || is_late || latest <= now).then_some(Action::SetTime { now, back: false })
     }
 }
 
@@ -90,16 +90,16 @@ mod tests {
         time.set(minute(5), log);
         assert_eq!(time.at_log_time(log), minute(5));
         assert_eq!(time.due_time_command(Timestamp(minute(6).0 - 1), log, None), None);
-        let now = Some(Change::SetTime { now: minute(6), back: false });
+        let now = Some(Action::SetTime { now: minute(6), back: false });
         assert_eq!(time.due_time_command(minute(6), log, None), now);
         let soon = Timestamp(minute(5).0 + 1);
-        let now = Some(Change::SetTime { now: soon, back: false });
+        let now = Some(Action::SetTime { now: soon, back: false });
         assert_eq!(time.due_time_command(soon, log, Some(soon)), now, "a day is over");
         // The clock has reached the log.
         let late = Timestamp(log.0 + 3);
         assert!(time.due_time_command(late, log, None).is_some());
         time.set(late, Timestamp(late.0 + 20));
         assert_eq!(time, BoardTime::default());
-        assert_eq!(time.due_time_command(late, late, Some(late)), Some(Change::Turn));
+        assert_eq!(time.due_time_command(late, late, Some(late)), Some(Action::Turn));
     }
 }

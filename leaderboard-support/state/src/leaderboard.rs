@@ -10,9 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft_state_machine::{
-    AppliedEntry, Capture, LogIndex, LogPosition, RestoreError, StateMachine, Timestamp,
-};
+use raft_state_machine::{AppliedEntry, Capture, LogIndex, RestoreError, StateMachine, Timestamp};
 
 use crate::agreement::Agreement;
 use crate::bans::Bans;
@@ -22,13 +20,11 @@ use crate::collector::NameCollector;
 use crate::encoding::digest::Digest;
 use crate::hiding::HiddenPlayers;
 use crate::idempotency::{IdempotencyTable, Limits};
-use crate::log::change::Change;
+use crate::log::codec;
+use crate::log::model::Action;
 use crate::log::response::Response;
-use crate::log::{codec, command};
-use crate::outcome::to_stored;
 use crate::ranking::history::RecentChanges;
 use crate::ranking::names::Names;
-use crate::reply::{Replies, Reply};
 use crate::staging::Stagings;
 use crate::types::BoardId;
 pub use crate::version::BOARDS_MAX;
@@ -221,9 +217,9 @@ impl Leaderboard {
         Duration::from_millis(time.0.saturating_sub(now.0))
     }
 
-    /// The change that the leader should propose now; `now` is the clock of the cluster.
+    /// The action that the leader should propose now; `now` is the clock of the cluster.
     #[doc(hidden)]
-    pub fn due(&self, now: Timestamp) -> Option<Change<'static>> {
+    pub fn due_action(&self, now: Timestamp) -> Option<Action<'static>> {
         self.time.due_time_command(now, self.latest, self.next_turn())
     }
 
@@ -248,39 +244,11 @@ impl Leaderboard {
         &self.agreement
     }
 
-    /// When the next season ends or is sealed: the time for a [`Change::Turn`].
+    /// When the next season ends or is sealed.
     #[must_use]
     pub fn next_turn(&self) -> Option<Timestamp> {
         let next = self.boards.values().map(BoardState::next_season_deadline).min()?;
         (next.0 < u64::MAX).then_some(next)
-    }
-
-    /// Applies the vote in the entry at `position`, with the leader's `timestamp`.
-    ///
-    /// A refusal under a key is remembered like a success. Otherwise a delayed copy of the request
-    /// might be applied after the client was told "not applied".
-    pub fn apply_command(
-        &mut self,
-        position: LogPosition,
-        timestamp: Timestamp,
-        command: &[u8],
-    ) -> Reply {
-        let command = if command::is_vote(command) { command } else { &[] };
-        let response = self.respond(position, timestamp, command);
-        let outcome = to_stored(response.outcome());
-        Reply { position: response.position, replayed: response.replayed, outcome }
-    }
-
-    /// Applies any other command. Under a key, a refusal is remembered as that of a vote is. Commands
-    /// of version 2 remember only refusals of scores: all nodes must decide alike about old entries.
-    pub fn apply_change(
-        &mut self,
-        position: LogPosition,
-        timestamp: Timestamp,
-        command: &[u8],
-    ) -> Replies {
-        let is_change = !command::is_vote(command) && !matches!(command, [4 | 5, ..]);
-        self.respond(position, timestamp, if is_change { command } else { &[] }).to_replies()
     }
 
     /// Applies an entry, as a node does.

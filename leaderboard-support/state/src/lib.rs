@@ -13,7 +13,7 @@
 //! | [`memory`] | how much memory the state takes, and which writes add to it |
 //! | [`agreement`] | whether all nodes have the same state |
 //!
-//! `leaderboard-app` re-exports the stable API. The rest is public for that crate alone.
+//! The items that this page shows keep working. Hidden items are for the leaderboard's crates alone.
 
 #[doc(hidden)]
 pub mod agreement;
@@ -38,6 +38,7 @@ pub mod log;
 pub mod memory;
 mod outcome;
 pub mod ranking;
+mod released;
 pub mod reply;
 pub mod rules;
 #[doc(hidden)]
@@ -59,7 +60,9 @@ pub mod model {
     pub use crate::leaderboard::detached::DetachedBoard;
     pub use crate::log::batch::{EntryId, LogBatch};
     pub use crate::log::codec::Logged;
-    pub use crate::log::model::{ALL_TIME_ONLY, Action, Command, Provenance, RestoreStep};
+    pub use crate::log::model::{
+        ALL_TIME_ONLY, Action, Command, Presence, Provenance, RestoreStep, SCORES_MAX,
+    };
     pub use crate::log::response::{Outcomes, Response};
     pub use crate::outcome::{Applied, Outcome, Refusal};
     pub use crate::ranking::names::{DISPLAY_NAME_BYTES_MAX, Matches, fold_name};

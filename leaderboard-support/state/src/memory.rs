@@ -4,7 +4,6 @@
 use crate::board::{BoardState, Submission};
 use crate::hiding::HIDING_BYTES;
 use crate::leaderboard::Leaderboard;
-use crate::log::change::Change;
 use crate::log::model::{Action, RestoreStep};
 use crate::ranking::standings::Standings;
 use crate::staging::Staging;
@@ -50,13 +49,6 @@ impl Leaderboard {
             + self.hidden.len() * HIDING_BYTES;
         let large_keys = self.keys().batches().large_batch_bytes() as u64;
         Footprint { boards: boards as u64, keys: self.keys().memory_bytes() as u64, large_keys }
-    }
-
-    /// The growth of the boards, as they are now, by this change.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn growth_by(&self, change: &Change<'_>) -> Growth {
-        change.to_action().growth(self)
     }
 }
 

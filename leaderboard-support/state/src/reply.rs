@@ -17,10 +17,11 @@
 //!
 //! Integers are little-endian; no bytes follow.
 
-use bytes::{BufMut, Bytes};
+use bytes::BufMut;
 use raft_state_machine::{LogIndex, LogPosition, Term};
 
 use crate::encoding::codec::{self, DecodeError, Reader};
+pub use crate::released::reply::{Replies, Reply};
 use crate::types::Score;
 
 const VERSION: u8 = 1;
@@ -37,17 +38,6 @@ const KIND_BOARD_DELETED: u8 = 10;
 const KIND_PLAYER_REMOVED: u8 = 11;
 const KIND_SEVERAL: u8 = 12;
 const KIND_PLAYER_RENAMED: u8 = 13;
-
-/// The reply to a command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reply {
-    /// The entry that decided the outcome; for a replay the entry of the first command.
-    pub position: LogPosition,
-    /// Whether an earlier command with the same idempotency key decided the outcome.
-    pub replayed: bool,
-    /// The decision.
-    pub outcome: Outcome,
-}
 
 /// The outcome of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -256,96 +246,6 @@ impl Receipt {
     }
 }
 
-impl Reply {
-    /// Encodes the reply, in at most 52 bytes.
-    #[must_use]
-    pub fn encode(&self) -> Bytes {
-        let Self { position, replayed, outcome } = self;
-        let put = |bytes: &mut &mut [u8]| {
-            put_header(bytes, *position, *replayed);
-            outcome.encode_into(bytes);
-        };
-        codec::with_stack_buffer(put, Bytes::copy_from_slice)
-    }
-
-    /// Decodes the bytes of [`Reply::encode`], from this node or another.
-    ///
-    /// # Errors
-    /// For bytes of a newer version, and for any that no version wrote. Never panics.
-    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let mut reader = Reader(bytes);
-        let (position, replayed) = read_header(&mut reader)?;
-        let outcome = Outcome::read(&mut reader)?;
-        reader.expect_end()?;
-        Ok(Self { position, replayed, outcome })
-    }
-}
-
-/// The reply to a [`Change`](crate::log::change::Change): an outcome for each submitted score, or a
-/// [single](Self::single) one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Replies {
-    /// As in [`Reply`].
-    pub position: LogPosition,
-    /// As in [`Reply`].
-    pub replayed: bool,
-    /// `Ok` has the outcome of each score. `Err` has the [single](Self::single) outcome, which need
-    /// not be a refusal.
-    pub outcomes: Result<Vec<Outcome>, Outcome>,
-}
-
-impl Replies {
-    /// The outcome of a change that submits no scores, or the refusal of all submitted scores.
-    #[must_use]
-    pub fn single(&self) -> Option<Outcome> {
-        self.outcomes.as_ref().err().copied()
-    }
-
-    /// The outcome of each submitted score; none if there is a [single](Self::single) one.
-    #[must_use]
-    pub fn per_score(&self) -> &[Outcome] {
-        self.outcomes.as_deref().unwrap_or_default()
-    }
-
-    /// Encodes the reply.
-    #[must_use]
-    pub fn encode(&self) -> Bytes {
-        let Self { position, replayed, outcomes } = self;
-        let mut bytes = Vec::new();
-        put_header(&mut bytes, *position, *replayed);
-        match outcomes {
-            Ok(outcomes) => {
-                bytes.reserve(size_of_val(&outcomes[..]));
-                put_outcome_count(&mut bytes, outcomes.len());
-                for outcome in outcomes {
-                    outcome.encode_into(&mut bytes);
-                }
-            }
-            Err(outcome) => outcome.encode_into(&mut bytes),
-        }
-        bytes.into()
-    }
-
-    /// Decodes the bytes of [`Replies::encode`], from this node or another.
-    ///
-    /// # Errors
-    /// For bytes of a newer version, and for any that no version wrote. Never panics.
-    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let mut reader = Reader(bytes);
-        let (position, replayed) = read_header(&mut reader)?;
-        let outcomes = if reader.0.first() == Some(&KIND_SEVERAL) {
-            reader.u8()?;
-            Ok((0..reader.varint()?)
-                .map(|_| Outcome::read(&mut reader))
-                .collect::<Result<_, _>>()?)
-        } else {
-            Err(Outcome::read(&mut reader)?)
-        };
-        reader.expect_end()?;
-        Ok(Self { position, replayed, outcomes })
-    }
-}
-
 pub(crate) fn put_header(bytes: &mut impl BufMut, position: LogPosition, replayed: bool) {
     bytes.put_slice(&[VERSION, u8::from(replayed)]);
     bytes.put_u64_le(position.term.0);
@@ -366,6 +266,20 @@ pub(crate) fn read_header(reader: &mut Reader<'_>) -> Result<(LogPosition, bool)
     let replayed = reader.read_bool()?;
     let term = Term(reader.u64()?);
     Ok((LogPosition::new(term, LogIndex(reader.u64()?)), replayed))
+}
+
+/// Reads the rest of a reply. `Ok` has the outcome of each score, and `Err` the single one.
+pub(crate) fn read_outcomes(
+    reader: &mut Reader<'_>,
+) -> Result<Result<Vec<Outcome>, Outcome>, DecodeError> {
+    let outcomes = if reader.0.first() == Some(&KIND_SEVERAL) {
+        reader.u8()?;
+        Ok((0..reader.varint()?).map(|_| Outcome::read(reader)).collect::<Result<_, _>>()?)
+    } else {
+        Err(Outcome::read(reader)?)
+    };
+    reader.expect_end()?;
+    Ok(outcomes)
 }
 
 #[cfg(test)]

@@ -22,6 +22,7 @@ use keyed_write::{KeyedWrite, LatestIndex};
 use leaderboard_app_http::address::{NodeAddress, NodeAddressError};
 use leaderboard_app_http::connector::Connector;
 use leaderboard_app_http::headers::{IDEMPOTENCY_SINCE, RAFT_CLUSTER};
+use leaderboard_app_http::model::missing_scope;
 use leaderboard_app_http::pool::Pool;
 use leaderboard_app_http::protection::{Authorities, bearer_header};
 use request_error::RequestError;
@@ -363,7 +364,8 @@ async fn read_response(answer: Response<Incoming>) -> Result<Bytes, RequestError
     // The status tells enough if a proxy sends an error page.
     let refusal = Refusal::from_response(head.status, &parse_response(&body).unwrap_or_default());
     let offers_renewal = head.headers.contains_key(IDEMPOTENCY_SINCE);
-    Err(RequestError::Refused(Refusal { offers_renewal, ..refusal }))
+    let missing_scope = missing_scope(&head.headers);
+    Err(RequestError::Refused(Refusal { offers_renewal, missing_scope, ..refusal }))
 }
 
 /// Parses an answer. The error does not quote it, because a terminal could obey its characters.

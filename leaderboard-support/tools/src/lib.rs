@@ -11,7 +11,7 @@
 //! | [`output`], [`exit`] | what commands print, and their exit codes |
 //! | [`peers`], [`hostname`], [`data_home`] | options and set-up that the tools share with the servers |
 //!
-//! `leaderboard-app` re-exports the stable API. The rest is public for that crate alone.
+//! The items that this page shows keep working. Hidden items are for the leaderboard's crates alone.
 
 mod admin;
 mod archive;

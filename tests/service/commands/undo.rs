@@ -180,6 +180,7 @@ fn scope_backup_reads_the_log_and_changes_nothing() {
         studio.fails(line, 1, 1, "scope");
     }
     studio.fails("backup follow second", 2, 1, "scope `backup`");
+    studio.fails("backup save file", 2, 1, "--scope backup`");
 }
 
 #[test]

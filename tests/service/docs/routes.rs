@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use leaderboard_app_http::protection::Role;
 use leaderboard_app_http::routes;
 use service_tests::Result;
 
@@ -25,14 +24,10 @@ pub(crate) fn check_route_table() -> Result<()> {
     let (mut table, mut undescribed) = (TABLE_HEAD.to_owned(), Vec::new());
     for route in routes::all() {
         let name = format!("`{} {}`", route.method, route.pattern);
-        let path = routes::find(route.pattern);
-        let mut scope =
-            path.scope(&route.method).map_or_else(|| "none".to_owned(), |scope| scope.to_string());
-        for role in [Role::Backup, Role::Moderate] {
-            if path.is_granted_to(&route.method, role) {
-                write!(scope, ", {role}")?;
-            }
-        }
+        let scope = routes::find(route.pattern).scopes(&route.method).map_or_else(
+            || "none".to_owned(),
+            |scopes| scopes.least().map(|it| it.to_string()).collect::<Vec<_>>().join(", "),
+        );
         let purpose = purposes.get(name.as_str()).copied().unwrap_or_default();
         writeln!(table, "| {name} | {scope} | {purpose} |")?;
         if purpose.is_empty() {

@@ -168,16 +168,15 @@ async fn import_and_export(engine: &Engine) -> Result<()> {
     Ok(())
 }
 
-/// An export of more than 16 MiB needs a temporary file, and says so if that cannot grow.
+/// An export that outgrows its buffer needs a temporary file, and says so if that cannot grow.
 async fn export_beyond_memory_buffer(engine: &mut Engine) -> Result<()> {
-    let fill = r#"leaderboard boards set big --rules '{"metadata_bytes_max":4096}'
-        seq -f '{"player":"p%g","score":1,"metadata":"'$(printf %04000d 0)'"}' 4400 |
-        leaderboard import big -"#;
+    let fill = r#"leaderboard boards set big
+        seq -f '{"player":"player-%g","score":1}' 300 | leaderboard import big -"#;
     engine.exec(0, fill).await?;
-    let export = "leaderboard export big -";
-    assert_eq!(engine.exec(0, export).await?.lines().count(), 4401);
+    let export = "leaderboard export big - --buffer-bytes 1000";
+    assert_eq!(engine.exec(0, export).await?.lines().count(), 301);
     engine.specs[0].has_tmp = false;
-    assert_eq!(engine.exec(0, export).await?.lines().count(), 4401);
+    assert_eq!(engine.exec(0, export).await?.lines().count(), 301);
     let limited = format!("trap '' XFSZ; ulimit -f 1; {export}");
     let error = engine.exec(0, &limited).await.err().ok_or("no file was needed")?.to_string();
     assert!(error.contains("Set TMPDIR"), "{error}");

@@ -413,7 +413,7 @@ pub(crate) fn add_to_openapi(document: &mut Document) {
             "`linearizable`: all reads and writes. `stale`: only reads of this node's own state.",
             &level,
         )
-        .error_codes(&[
+        .problem_codes(&[
             Code::InvalidHeader,
             Code::NoLeader,
             Code::Overloaded,

@@ -263,7 +263,7 @@ pub(crate) fn add_to_openapi(document: &mut Document) {
              While no leader confirms that the node is up to date, `no_leader` ends each silence.",
         )
         .header("Last-Event-ID", "The last `id` that the client has seen.", &id)
-        .error_codes(&[Code::Overloaded])
+        .problem_codes(&[Code::Overloaded])
         .sse_response("Events, each with a JSON object as data")
         .finish();
 }

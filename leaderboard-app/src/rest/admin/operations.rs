@@ -350,16 +350,16 @@ pub(crate) fn add_to_openapi(document: &mut Document) {
         )
         .json_body(true, &addition, &example)
         .admin_request()
-        .error_codes(refusals)
-        .error_codes(&[Code::InvalidAddress, Code::LostDirectory])
+        .problem_codes(refusals)
+        .problem_codes(&[Code::InvalidAddress, Code::LostDirectory])
         .json_response(StatusCode::OK, "The node is a member", &Added { id: 4, kind: "voter" })
         .finish();
     document
         .operation(&routes::PROMOTE_MEMBER, "promoteMember", "Make a learner a voter")
         .path_suffix(":promote")
         .admin_request()
-        .error_codes(refusals)
-        .error_codes(&[Code::UnknownPath, Code::UnknownMember, Code::LostDirectory])
+        .problem_codes(refusals)
+        .problem_codes(&[Code::UnknownPath, Code::UnknownMember, Code::LostDirectory])
         .json_response(StatusCode::OK, "The node is a voter", &Added { id: 4, kind: "voter" })
         .finish();
     add_removal_to_openapi(document, refusals);
@@ -378,8 +378,8 @@ fn add_removal_to_openapi(document: &mut Document, refusals: &[Code]) {
         .operation(&routes::REMOVE_MEMBER, "removeMember", "Remove a node")
         .json_body(false, &removal, &json!({ "seen": { "value": { "as_of": 412 } } }))
         .admin_request()
-        .error_codes(refusals)
-        .error_codes(&[Code::UnknownPath, Code::LastVoter])
+        .problem_codes(refusals)
+        .problem_codes(&[Code::UnknownPath, Code::LastVoter])
         .json_response(
             StatusCode::OK,
             "The node is not a member",
@@ -398,15 +398,15 @@ fn add_transfer_and_snapshot_to_openapi(document: &mut Document, id: &Value) {
         .operation(&routes::TRANSFER_LEADERSHIP, "transferLeadership", "Transfer leadership")
         .json_body(false, &to, &json!({ "node": { "value": { "to": 2 } } }))
         .admin_request()
-        .error_codes(&[Code::ChangeInProgress, Code::NotAVoter, Code::UnknownMember])
-        .error_codes(&[Code::NoSuccessor, Code::NotCaughtUp])
+        .problem_codes(&[Code::ChangeInProgress, Code::NotAVoter, Code::UnknownMember])
+        .problem_codes(&[Code::NoSuccessor, Code::NotCaughtUp])
         .json_response(StatusCode::OK, "The node leads", &Leads { leader: 2 })
         .finish();
     document
         .operation(&routes::CUT_SNAPSHOT, "cutSnapshot", "Take a snapshot")
         .with_description("On the node that gets the request.")
         .admin_request()
-        .error_codes(&[Code::NoSnapshot])
+        .problem_codes(&[Code::NoSnapshot])
         .json_response(
             StatusCode::OK,
             "The snapshot is on disk",

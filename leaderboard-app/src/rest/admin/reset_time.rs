@@ -94,7 +94,7 @@ pub(crate) fn add_to_openapi(document: &mut Document) {
              current ones and keep their scores. Seasons that have ended stay. Only the leader answers.",
         )
         .admin_request()
-        .error_codes(&[Code::ClocksApart, Code::NodesDiffer, Code::NotTheLeader])
+        .problem_codes(&[Code::ClocksApart, Code::NodesDiffer, Code::NotTheLeader])
         .json_response(StatusCode::OK, "The boards' time was corrected", &Reset { ahead_seconds: 3_456_000 })
         .finish();
 }

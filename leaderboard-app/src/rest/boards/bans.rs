@@ -157,7 +157,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
              player in seasons that wait for their automatic seal.",
         )
         .conditional_write()
-        .error_codes(&[Code::CrossOrigin, Code::InvalidName, Code::TooManyPlayers])
+        .problem_codes(&[Code::CrossOrigin, Code::InvalidName, Code::TooManyPlayers])
         .json_response(
             StatusCode::OK,
             "Banned",
@@ -168,7 +168,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         .operation(&routes::UNBAN, "unban", "Lift a ban")
         .with_description("The removed scores do not come back; those that the ban has hidden do.")
         .conditional_write()
-        .error_codes(&[Code::CrossOrigin])
+        .problem_codes(&[Code::CrossOrigin])
         .json_response(StatusCode::OK, "Lifted", &Unbanned { player: "mallory" })
         .finish();
 }

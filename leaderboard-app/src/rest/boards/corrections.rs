@@ -230,8 +230,8 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         )
         .json_body(true, &score, &json!({ "corrected": { "value": { "score": 10 } } }))
         .conditional_write()
-        .error_codes(&[Code::CrossOrigin, Code::InvalidName, Code::ScoreOutOfBounds])
-        .error_codes(&[
+        .problem_codes(&[Code::CrossOrigin, Code::InvalidName, Code::ScoreOutOfBounds])
+        .problem_codes(&[
             Code::ConflictingParameters,
             Code::MetadataTooLong,
             Code::TooManyPlayers,
@@ -252,7 +252,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         )
         .json_body(true, &schema, &json!({ "new name": { "value": { "player": "alicia" } } }))
         .conditional_write()
-        .error_codes(&[Code::CrossOrigin, Code::InvalidName, Code::PlayerExists])
+        .problem_codes(&[Code::CrossOrigin, Code::InvalidName, Code::PlayerExists])
         .json_response(
             StatusCode::OK,
             "The player was renamed",
@@ -272,7 +272,7 @@ fn describe_removals(document: &mut Document, name: &serde_json::Value) {
         )
         .query("season", season, name)
         .conditional_write()
-        .error_codes(&[
+        .problem_codes(&[
             Code::CrossOrigin,
             Code::InvalidName,
             Code::OutOfRange,
@@ -289,7 +289,7 @@ fn describe_removals(document: &mut Document, name: &serde_json::Value) {
         )
         .with_description("Also from seasons that have ended. In a sealed one the row stays, without name and metadata.")
         .conditional_write()
-        .error_codes(&[Code::CrossOrigin])
+        .problem_codes(&[Code::CrossOrigin])
         .json_response(StatusCode::OK, "The player was removed", &removed)
         .finish();
 }

@@ -180,7 +180,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
                 "A hidden row goes on counting, and gets its place back when it is unhidden.",
             )
             .conditional_write()
-            .error_codes(&[Code::CrossOrigin, Code::TooManyPlayers]);
+            .problem_codes(&[Code::CrossOrigin, Code::TooManyPlayers]);
         if route.method == Method::PUT {
             operation = operation.json_body(true, &body, &example);
         }
@@ -199,7 +199,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
                     "Only in this season, or with `all` only for all time.",
                     &name_schema(),
                 )
-                .error_codes(&[Code::UnknownSeason, Code::SeasonSealed])
+                .problem_codes(&[Code::UnknownSeason, Code::SeasonSealed])
                 .json_response(
                     StatusCode::OK,
                     "Done",

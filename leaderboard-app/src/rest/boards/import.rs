@@ -8,13 +8,13 @@ use http::{HeaderMap, StatusCode};
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
+use leaderboard_app_score_files::model::Options;
 use leaderboard_app_score_files::{
-    BadRow, Hints, Input, Options, PREVIEW_ROWS, Row, Scale, Survey, is_failure, metadata,
+    BadRow, Input, PREVIEW_ROWS, Row, Scale, Survey, is_failure, metadata,
 };
 use leaderboard_app_state::board::{Board, Submission};
 use leaderboard_app_state::extra_rules::ScoreFormat;
-use leaderboard_app_state::log::change::SCORES_MAX;
-use leaderboard_app_state::model::Action;
+use leaderboard_app_state::model::{Action, SCORES_MAX};
 use leaderboard_app_state::types::{BoardId, Player};
 use raft_env::sim;
 use raft_env::task::spawn_blocking;
@@ -193,7 +193,7 @@ async fn add_board_rules(
     let state = api.raft.read_within(Consistency::Linearizable, deadline.remaining()).await;
     let rules = state.map_err(Problem::from_read_error)?.board(board).map(Board::extra_rules);
     if let Some(rules) = rules {
-        options.hints.board_scale = Scale::of_board(rules.format, rules.decimals);
+        options.board_scale = Scale::of_board(rules.format, rules.decimals);
         options.expects_times = rules.format == ScoreFormat::Time;
     }
     Ok(())
@@ -201,18 +201,16 @@ async fn add_board_rules(
 
 fn reading_options(params: &mut Params, charset: Option<String>) -> Result<Options, Problem> {
     let scale = params.text("scale")?.map(|scale| scale.parse()).transpose();
-    let mut options = Options::from(Hints {
-        format: enum_param(params, "format")?,
-        encoding: params.text("encoding")?.or(charset),
-        decimal_mark: enum_param(params, "decimal_mark")?,
-        player_column: params.text("player_column")?,
-        score_column: params.text("score_column")?,
-        scale: scale
-            .map_err(|why| Problem::client_error(Code::WrongType, format!("`scale` {why}.")))?,
-        board_scale: None,
-        separator: enum_param(params, "separator")?,
-        list: params.text("list")?,
-    });
+    let mut options = Options::default();
+    options.format = enum_param(params, "format")?;
+    options.encoding = params.text("encoding")?.or(charset);
+    options.decimal_mark = enum_param(params, "decimal_mark")?;
+    options.player_column = params.text("player_column")?;
+    options.score_column = params.text("score_column")?;
+    options.scale =
+        scale.map_err(|why| Problem::client_error(Code::WrongType, format!("`scale` {why}.")))?;
+    options.separator = enum_param(params, "separator")?;
+    options.list = params.text("list")?;
     options.round = params.flag("round")?;
     options.times = enum_param(params, "times")?;
     options.gaps = enum_param(params, "gaps")?;
@@ -278,7 +276,7 @@ fn partial_import_problem(problem: Problem, counted: usize, has_key: bool) -> Pr
 /// The good rows and the bad ones.
 fn parse_rows(file: &[u8], options: Options) -> Result<(Vec<Row>, RefusedRows, Survey), Problem> {
     let (mut rows, mut bad) = (Vec::new(), RefusedRows::default());
-    let survey = Survey::with_options(Input::Text(Cursor::new(file)), options, |row| match row {
+    let survey = Survey::read(Input::Text(Cursor::new(file)), options, |row| match row {
         Ok(row) => match row.metadata.as_deref().map_or(Ok(None), metadata::validate_and_compact) {
             Ok(metadata) => rows.push(Row { metadata, ..row }),
             Err(error) => bad.add(row.refuse(&format!("the metadata {error}"))),
@@ -381,7 +379,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         .query("all_time_only", "Count the scores in no season: for old data.", &flag)
         .request_body(true, &content)
         .idempotent_write()
-        .error_codes(&[
+        .problem_codes(&[
             Code::UnclearFile,
             Code::SeasonOver,
             Code::NodesDiffer,

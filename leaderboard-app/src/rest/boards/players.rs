@@ -182,7 +182,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
             &json!({ "friends": { "value": { "players": ["alice", "bob"] } } }),
         )
         .board_read()
-        .error_codes(&[Code::InvalidName])
+        .problem_codes(&[Code::InvalidName])
         .json_response(
             StatusCode::OK,
             "Players with a score, best first, and players without one",

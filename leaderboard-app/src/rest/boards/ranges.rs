@@ -167,7 +167,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         .query("cursor", "End of the previous page, from its `next`.", &json!({ "type": "string" }))
         .board_read()
         .paginated()
-        .error_codes(&[Code::InvalidCursor])
+        .problem_codes(&[Code::InvalidCursor])
         .json_response(StatusCode::OK, "A page", &Page { window: rows(), next: None })
         .finish();
     let ranks = document.operation(&routes::RANKS, "ranks", "Get a range of ranks");
@@ -180,7 +180,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         .query("cursor", "End of the previous page, from its `next`.", &json!({ "type": "string" }))
         .board_read()
         .paginated()
-        .error_codes(&[Code::InvalidCursor])
+        .problem_codes(&[Code::InvalidCursor])
         .json_response(StatusCode::OK, "A page", &Page { window: rows(), next: None })
         .finish();
     let around =

@@ -191,7 +191,7 @@ pub(crate) fn add_to_openapi(document: &mut Document) {
         .query("player", "Only this player.", &name)
         .board_read()
         .paginated()
-        .error_codes(&[Code::InvalidCursor, Code::InvalidName, Code::UnknownPlayer])
+        .problem_codes(&[Code::InvalidCursor, Code::InvalidName, Code::UnknownPlayer])
         .json_response(StatusCode::OK, "One page, or one player", &Ranked::Page(vec![alice()]))
         .finish();
 }

@@ -91,7 +91,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         .with_description("For `leaderboard backup restore-board`. The board appears at `finish`.")
         .json_body(true, &schema, &json!({ "cancel": { "value": { "step": "cancel", "id": 7 } } }))
         .conditional_write()
-        .error_codes(&[
+        .problem_codes(&[
             Code::CrossOrigin,
             Code::BoardExists,
             Code::TooManyBoards,

@@ -7,8 +7,7 @@ use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::board::{Board, Submission};
-use leaderboard_app_state::log::change::SCORES_MAX;
-use leaderboard_app_state::model::{ALL_TIME_ONLY, Action, Applied, Outcome, Refusal};
+use leaderboard_app_state::model::{ALL_TIME_ONLY, Action, Applied, Outcome, Refusal, SCORES_MAX};
 use leaderboard_app_state::rules::{SeasonName, SeasonNameError};
 use leaderboard_app_state::types::{BoardId, Player, Score};
 use raft_grpc::LogPosition;
@@ -439,7 +438,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         )
         .json_body(true, &schema, &examples)
         .conditional_write()
-        .error_codes(&[
+        .problem_codes(&[
             Code::ConflictingParameters,
             Code::SeasonOver,
             Code::NodesDiffer,

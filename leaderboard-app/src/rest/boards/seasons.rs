@@ -241,7 +241,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
             .path_suffix(suffix)
             .with_description(&format!("{needs} Doing it again changes nothing."))
             .conditional_write()
-            .error_codes(&[Code::CrossOrigin, Code::UnknownSeason, Code::SeasonState])
+            .problem_codes(&[Code::CrossOrigin, Code::UnknownSeason, Code::SeasonState])
             .json_response(StatusCode::OK, "Done", &changed)
             .finish();
     }

@@ -158,7 +158,7 @@ pub(in crate::rest) fn with_season_param(operation: Operation<'_>) -> Operation<
         `previous-month`), or a season's name.";
     let mut name = name_schema();
     name["examples"] = json!(["all", "week"]);
-    operation.query("season", description, &name).error_codes(&[Code::UnknownSeason])
+    operation.query("season", description, &name).problem_codes(&[Code::UnknownSeason])
 }
 
 impl<'a> From<Record<'a>> for RowJson<'a> {

@@ -8,8 +8,6 @@ use http::header::IF_MATCH;
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
-use leaderboard_app_state::idempotency::{Idempotency, IdempotencyKey};
-use leaderboard_app_state::log::command::AddVote;
 use leaderboard_app_state::model::{Action, Applied, Refusal};
 use leaderboard_app_state::types::{BoardId, Player, Score};
 use schemars::JsonSchema;
@@ -35,14 +33,21 @@ struct Added<'a> {
     index: u64,
 }
 
+/// The parameters of a request.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Vote {
+    pub(crate) player: Player,
+    pub(crate) delta: Score,
+}
+
 /// Adds to a player's score; responds when the change is committed and applied.
 pub(crate) async fn add_vote(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     if request.headers().contains_key(IF_MATCH) {
         let detail = "/add_vote has no entity tag; use `POST /v1/boards/default/scores`.";
         return Err(Problem::client_error(Code::ConditionFailed, detail));
     }
-    let (AddVote { board, player, delta, .. }, writing) =
-        read_vote(request, api.request_timeout).await?;
+    let (Vote { player, delta }, writing) = read_vote(request, api.request_timeout).await?;
+    let board = BoardId::default();
     let player = names::normalize_name(&api, writing.deadline, player).await?;
     let action = Action::Vote { board: board.as_str(), player: player.as_str(), delta };
     let decided = writing.propose(&api, action).await?;
@@ -67,7 +72,7 @@ pub(crate) async fn add_vote(api: Arc<Api>, request: Request) -> Result<Response
 pub(crate) async fn read_vote(
     request: Request,
     timeout: Duration,
-) -> Result<(AddVote, WriteOptions), Problem> {
+) -> Result<(Vote, WriteOptions), Problem> {
     let (head, body) = request.into_parts();
     let writing = WriteOptions::from_head(&head, timeout)?;
     let media = MediaType::from_headers(&head.headers)?;
@@ -85,20 +90,17 @@ pub(crate) async fn read_vote(
             ));
         }
     }
-    Ok((vote_from_params(params, writing.key.clone())?, writing))
+    Ok((vote_from_params(params)?, writing))
 }
 
-fn vote_from_params(mut params: Params, key: Option<IdempotencyKey>) -> Result<AddVote, Problem> {
+fn vote_from_params(mut params: Params) -> Result<Vote, Problem> {
     let Some(player) = player_param(&mut params)? else {
         return Err(Problem::client_error(Code::MissingParameter, "`player` is missing."));
     };
     let bounds = Score::MIN.get()..=Score::MAX.get();
     let delta = params.integer("score", bounds)?.unwrap_or(DEFAULT_SCORE);
     let delta = Score::new(delta).expect("it was checked against the bounds of a score");
-    let mut vote = AddVote { board: BoardId::default(), player, delta, idempotency: None };
-    let fingerprint = vote.fingerprint();
-    vote.idempotency = key.map(|key| Idempotency { key, fingerprint });
-    Ok(vote)
+    Ok(Vote { player, delta })
 }
 
 /// The parameter `player`, if it was given.
@@ -154,7 +156,7 @@ pub(crate) fn add_to_openapi(document: &mut Document) {
         )
         .request_body(true, &content)
         .idempotent_write()
-        .error_codes(&[Code::ConditionFailed, Code::InvalidName, Code::ScoreOutOfBounds, Code::PlayerBanned])
+        .problem_codes(&[Code::ConditionFailed, Code::InvalidName, Code::ScoreOutOfBounds, Code::PlayerBanned])
         .json_response(
             StatusCode::OK,
             "The vote counts",

@@ -18,7 +18,7 @@ use super::request::Deadline;
 /// How long the answer to a change waits for its note.
 const NOTE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// An extension of the requests that are [audited](routes::Path::is_audited).
+/// An extension of the requests that are [audited](routes::Path::records_key_name).
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Audit {
     key_name: Option<Arc<str>>,

@@ -22,7 +22,7 @@ pub(crate) fn check_cluster_header(
     // Operators need these most while there is no leader.
     let is_about_node = || {
         let about = [&routes::CLUSTER, &routes::CLUSTER_EVENTS, &routes::METRICS];
-        path.scope(request.method()).is_none()
+        path.scopes(request.method()).is_none()
             || about.iter().any(|route| route.pattern == path.pattern)
     };
     let presumed = meant.as_bytes().strip_suffix(UNCONFIRMED_SUFFIX);

@@ -5,14 +5,16 @@ use leaderboard_app_http::body::Response;
 use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::consistency::Level;
 use leaderboard_app_http::headers::{CONSISTENCY, IDEMPOTENCY_RECORDED, IDEMPOTENCY_SINCE};
-pub(crate) use leaderboard_app_http::problem::{Code, ErrorCode, Outcome, Retry};
-use leaderboard_app_http::protection::{Denial, QuotaExceeded};
+pub(crate) use leaderboard_app_http::model::Code;
+use leaderboard_app_http::model::Denial;
+pub(crate) use leaderboard_app_http::problem::{Outcome, Retry};
+use leaderboard_app_http::protection::QuotaExceeded;
 use raft_grpc::{LogPosition, NodeId, NotApplied, ProposeError, ReadError};
 
 /// An error response for a client.
 #[derive(Clone, Debug)]
 pub(crate) struct Problem {
-    code: ErrorCode,
+    code: Code,
     detail: String,
     outcome: Outcome,
     retry: Retry,
@@ -32,9 +34,9 @@ pub(crate) struct Problem {
 
 impl Problem {
     /// The client's mistake: nothing happened, and the same request would fail again.
-    pub(crate) fn client_error(code: impl Into<ErrorCode>, detail: impl Into<String>) -> Self {
+    pub(crate) fn client_error(code: Code, detail: impl Into<String>) -> Self {
         Self {
-            code: code.into(),
+            code,
             detail: detail.into(),
             outcome: Outcome::NotApplied,
             retry: Retry::Never,
@@ -53,7 +55,7 @@ impl Problem {
 
     /// A request that can be parsed in more than one way.
     pub(crate) fn from_framing_error(refusal: FramingError) -> Self {
-        Self::client_error(refusal.code(), format!("{}.", to_sentence(&refusal)))
+        Self::client_error(refusal.problem_code(), format!("{}.", to_sentence(&refusal)))
     }
 
     /// A request that the guard denied.
@@ -70,7 +72,7 @@ impl Problem {
     }
 
     /// Nothing happened, and the same request may succeed another time.
-    pub(crate) fn retryable(code: impl Into<ErrorCode>, detail: impl Into<String>) -> Self {
+    pub(crate) fn retryable(code: Code, detail: impl Into<String>) -> Self {
         Self { retry: Retry::Safe, ..Self::client_error(code, detail) }
     }
 
@@ -92,7 +94,7 @@ impl Problem {
     }
 
     /// A write with an unknown outcome.
-    pub(crate) fn unknown_outcome(code: impl Into<ErrorCode>, why: &str, has_key: bool) -> Self {
+    pub(crate) fn unknown_outcome(code: Code, why: &str, has_key: bool) -> Self {
         let (retry, advice) = if has_key {
             (Retry::SameKeyOnly, "send it again with the same Idempotency-Key")
         } else {
@@ -114,16 +116,13 @@ impl Problem {
         Self {
             outcome: Outcome::Unknown,
             offers_renewal: true,
-            ..Self::client_error(ErrorCode::IdempotencyKeyExpired, detail)
+            ..Self::client_error(Code::IdempotencyKeyExpired, detail)
         }
     }
 
     /// An operator's request with an unknown outcome. No program repeats it automatically: the
     /// operators may want something else by now.
-    pub(crate) fn unknown_admin_outcome(
-        code: impl Into<ErrorCode>,
-        detail: impl Into<String>,
-    ) -> Self {
+    pub(crate) fn unknown_admin_outcome(code: Code, detail: impl Into<String>) -> Self {
         Self { outcome: Outcome::Unknown, ..Self::client_error(code, detail) }
     }
 
@@ -145,7 +144,7 @@ impl Problem {
     }
 
     /// Code and detail, for a problem that is part of a successful response.
-    pub(crate) fn code_and_detail(&self) -> (ErrorCode, &str) {
+    pub(crate) fn code_and_detail(&self) -> (Code, &str) {
         (self.code, &self.detail)
     }
 
@@ -273,10 +272,7 @@ mod tests {
         assert_eq!(without.render(None).status(), StatusCode::GATEWAY_TIMEOUT);
         for unknown in [Unknown::ConnectionLost, Unknown::LeadershipLost, Unknown::ShuttingDown] {
             let problem = Problem::from_write_error(&ProposeError::Unknown(unknown), true);
-            assert_eq!(
-                (problem.code, problem.outcome),
-                (Code::Interrupted.into(), Outcome::Unknown)
-            );
+            assert_eq!((problem.code, problem.outcome), (Code::Interrupted, Outcome::Unknown));
         }
         for refusal in
             [NotApplied::NoLeader, NotApplied::Busy, NotApplied::DiskFull, NotApplied::Superseded]

@@ -190,7 +190,7 @@ impl WriteOptions {
         // Every score passes here, with its final name. Tokens reach no other change.
         if let Some(token) = &self.token {
             token
-                .authorize_players(action.scores().iter().map(|it| it.player))
+                .check_players(action.scores().iter().map(|it| it.player))
                 .map_err(Problem::denied)?;
         }
         let _reservation = match (&veto, self.key.as_ref()) {

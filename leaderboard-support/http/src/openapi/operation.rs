@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::{ALWAYS, Document, shared};
-use crate::problem::{Code, ErrorCode};
+use crate::problem::code::Code;
 
 /// An operation that is being described. [`Operation::finish`] adds it to the document.
 #[must_use = "it has to be ended"]
@@ -19,7 +19,7 @@ pub struct Operation<'d> {
     members: Map<String, Value>,
     parameters: Vec<Value>,
     responses: BTreeMap<u16, Value>,
-    refusals: Vec<ErrorCode>,
+    refusals: Vec<Code>,
     /// The headers of the responses.
     headers: Vec<&'static str>,
 }
@@ -63,7 +63,7 @@ impl<'d> Operation<'d> {
             path: path.to_owned(),
             members,
             responses: BTreeMap::new(),
-            refusals: ALWAYS.iter().copied().map(ErrorCode::from).collect(),
+            refusals: ALWAYS.to_vec(),
             headers: HEADERS.to_vec(),
         }
     }
@@ -93,7 +93,7 @@ impl<'d> Operation<'d> {
             self.add_shared_params(&["If-None-Match"]);
             self.add_response(StatusCode::NOT_MODIFIED, "The client's copy is current.", None);
         }
-        self.error_codes(&[
+        self.problem_codes(&[
             Code::ConflictingParameters,
             Code::InvalidHeader,
             Code::OutOfRange,
@@ -115,14 +115,14 @@ impl<'d> Operation<'d> {
     /// The response is as fresh as the client requests.
     pub fn with_consistency(mut self) -> Self {
         self.add_shared_params(&["consistency", "Consistency", "Raft-Min-Index"]);
-        self.error_codes(&[Code::ConflictingParameters, Code::OutOfRange, Code::WrongType])
+        self.problem_codes(&[Code::ConflictingParameters, Code::OutOfRange, Code::WrongType])
     }
 
     /// A read whose response continues for as long as the client reads it.
     pub fn streaming_read(mut self) -> Self {
         self.add_shared_params(&["Request-Timeout"]);
         self.headers.extend(PLACE);
-        self.error_codes(&[
+        self.problem_codes(&[
             Code::InvalidHeader,
             Code::NoLeader,
             Code::Overloaded,
@@ -135,18 +135,18 @@ impl<'d> Operation<'d> {
     /// A write to boards, which may depend on their entity tag.
     pub fn conditional_write(mut self) -> Self {
         self.add_shared_params(&["If-Match"]);
-        self.idempotent_write().error_codes(&[Code::ConditionFailed])
+        self.idempotent_write().problem_codes(&[Code::ConditionFailed])
     }
 
     /// A write that is committed before the response, and can be repeated with the same idempotency
     /// key.
     pub fn idempotent_write(mut self) -> Self {
         self.add_shared_params(&["Idempotency-Key", "Idempotency-Since", "Request-Timeout"]);
-        self.refusals.push(ErrorCode::IdempotencyKeyExpired);
+        self.refusals.push(Code::IdempotencyKeyExpired);
         self.headers.push("Idempotency-Since");
         self.headers.extend(PLACE);
         self.headers.extend(["Idempotency-Key", "Idempotency-Recorded", "Idempotency-Replayed"]);
-        self.error_codes(&[
+        self.problem_codes(&[
             Code::InvalidHeader,
             Code::IdempotencyKeyReused,
             Code::NodesDiffer,
@@ -166,7 +166,7 @@ impl<'d> Operation<'d> {
     /// An operator's request. It has no idempotency key: see the node's `rest::admin::operations`.
     pub fn admin_request(mut self) -> Self {
         self.add_shared_params(&["Request-Timeout"]);
-        self.error_codes(&[
+        self.problem_codes(&[
             Code::CrossOrigin,
             Code::InvalidHeader,
             Code::NoLeader,
@@ -181,7 +181,7 @@ impl<'d> Operation<'d> {
     }
 
     fn with_request_body_errors(self) -> Self {
-        self.error_codes(&[
+        self.problem_codes(&[
             Code::MalformedJson,
             Code::WrongType,
             Code::IncompleteBody,
@@ -196,7 +196,7 @@ impl<'d> Operation<'d> {
         self.parameters.push(json!({
             "name": name, "in": "query", "description": description, "schema": schema,
         }));
-        self.error_codes(&[Code::WrongType, Code::OutOfRange])
+        self.problem_codes(&[Code::WrongType, Code::OutOfRange])
     }
 
     /// An optional header of the request.
@@ -217,7 +217,7 @@ impl<'d> Operation<'d> {
     pub fn request_body(mut self, required: bool, content: &Value) -> Self {
         let body = json!({ "required": required, "content": content });
         self.members.insert("requestBody".to_owned(), body);
-        self.error_codes(&[Code::MissingParameter, Code::OutOfRange]).with_request_body_errors()
+        self.problem_codes(&[Code::MissingParameter, Code::OutOfRange]).with_request_body_errors()
     }
 
     /// Responds with JSON like this example.
@@ -313,8 +313,9 @@ impl<'d> Operation<'d> {
     }
 
     /// Adds reasons for a refusal.
-    pub fn error_codes(mut self, codes: &[Code]) -> Self {
-        self.refusals.extend(codes.iter().copied().map(ErrorCode::from));
+    #[doc(hidden)]
+    pub fn problem_codes(mut self, codes: &[Code]) -> Self {
+        self.refusals.extend(codes);
         self
     }
 
@@ -327,13 +328,13 @@ impl<'d> Operation<'d> {
     /// Adds the operation to the document.
     pub fn finish(mut self) {
         if self.path.contains("{board}") {
-            self = self.error_codes(&[Code::InvalidName, Code::UnknownBoard]);
+            self = self.problem_codes(&[Code::InvalidName, Code::UnknownBoard]);
         }
         if self.path.contains("{player}") {
-            self = self.error_codes(&[Code::InvalidName, Code::UnknownPlayer]);
+            self = self.problem_codes(&[Code::InvalidName, Code::UnknownPlayer]);
         }
         let mut by_status = BTreeMap::<StatusCode, BTreeSet<&str>>::new();
-        for code in self.refusals.iter().copied().chain(BEFORE_A_NODE.map(ErrorCode::from)) {
+        for code in self.refusals.iter().copied().chain(BEFORE_A_NODE) {
             let (status, word, _) = code.describe();
             by_status.entry(status).or_default().insert(word);
         }

@@ -2,21 +2,23 @@
 
 use std::time::Duration;
 
+use clap::ValueEnum as _;
 use http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
-use http::{HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue};
 
-use super::keys::Scope;
-use crate::problem::Code;
+use super::scope::{Scope, Scopes};
+use crate::problem::code::Code;
 
 /// Why a request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Denial {
     /// The request has no key.
     NoKey,
     /// The key is not valid, or no longer.
     UnknownKey,
-    /// The key does not have this scope.
-    NeedsScope(Scope),
+    /// The key has none of these scopes.
+    NeedsScope(Scopes),
     /// The player token is not valid. The text completes "The player token …".
     InvalidToken(&'static str),
     /// The player token does not allow the request. The text completes the same sentence.
@@ -41,24 +43,17 @@ impl Denial {
 
     /// The header for programs: how to authenticate (RFC 6750 §3), or when to try again.
     pub fn header(self) -> (HeaderName, HeaderValue) {
-        let challenge = match self {
+        let error = match self {
             Self::RateLimited(seconds) => return (RETRY_AFTER, seconds.into()),
-            Self::NoKey => r#"Bearer realm="leaderboard""#,
-            Self::UnknownKey | Self::InvalidToken(_) => {
-                r#"Bearer realm="leaderboard", error="invalid_token""#
-            }
-            Self::TokenForbids(_) => r#"Bearer realm="leaderboard", error="insufficient_scope""#,
-            Self::NeedsScope(Scope::Read) => {
-                r#"Bearer realm="leaderboard", error="insufficient_scope", scope="read""#
-            }
-            Self::NeedsScope(Scope::Submit) => {
-                r#"Bearer realm="leaderboard", error="insufficient_scope", scope="submit""#
-            }
-            Self::NeedsScope(Scope::Admin) => {
-                r#"Bearer realm="leaderboard", error="insufficient_scope", scope="admin""#
-            }
+            Self::NoKey => "",
+            Self::UnknownKey | Self::InvalidToken(_) => r#", error="invalid_token""#,
+            Self::NeedsScope(_) | Self::TokenForbids(_) => r#", error="insufficient_scope""#,
         };
-        (WWW_AUTHENTICATE, HeaderValue::from_static(challenge))
+        // Only one, because a list would mean that the key needs all of them.
+        let least = if let Self::NeedsScope(scopes) = self { scopes.least().next() } else { None };
+        let scope = least.map(|it| format!(r#", scope="{it}""#)).unwrap_or_default();
+        let challenge = format!(r#"Bearer realm="leaderboard"{error}{scope}"#);
+        (WWW_AUTHENTICATE, challenge.try_into().expect("it is printable ASCII"))
     }
 
     /// The reason, as a sentence for people.
@@ -69,13 +64,17 @@ impl Denial {
                 "The API key in the header Authorization is not valid; send `Bearer KEY`, once."
                     .to_owned()
             }
-            Self::NeedsScope(scope) => {
-                format!("This requires a key with the scope `{scope}`.")
-            }
+            Self::NeedsScope(scopes) => format!("This requires a key with the scope {scopes}."),
             Self::InvalidToken(why) | Self::TokenForbids(why) => format!("The player token {why}."),
             Self::RateLimited(seconds) => {
                 format!("You have sent too many requests; try again in {seconds} s.")
             }
         }
     }
+}
+
+/// The scope that a refusal with these headers asks for: the inverse of [`Denial::header`].
+pub fn missing_scope(headers: &HeaderMap) -> Option<Scope> {
+    let (_, rest) = headers.get(WWW_AUTHENTICATE)?.to_str().ok()?.split_once(r#" scope=""#)?;
+    Scope::from_str(rest.split_once('"')?.0, false).ok()
 }

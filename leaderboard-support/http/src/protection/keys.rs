@@ -1,18 +1,18 @@
-//! API keys and their scopes.
+//! API keys.
 //!
 //! A file has a line for each key: its name, its scope and its hash. The key itself is 256 random
 //! bits, so a fast hash without salt is as good as a slow one: nobody can guess a key.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::hint::black_box;
 use std::sync::Arc;
 
-use clap::ValueEnum;
+use clap::ValueEnum as _;
 use followed_files::{Content, FileError};
 use http::HeaderValue;
 use ring::digest::{SHA256, digest};
 
+use super::scope::Scope;
 use crate::hex;
 
 /// Maximum number of keys, because each request is compared with all of them.
@@ -26,67 +26,11 @@ const HASH_PREFIX: &str = "sha256:";
 
 type Hash = [u8; 32];
 
-/// The scope of an API key. Each scope includes those before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
-pub enum Scope {
-    /// Read rankings, the cluster's status and metrics
-    Read,
-    /// Read, and submit scores
-    Submit,
-    /// Everything, including changes of boards and members
-    Admin,
-}
-
-impl fmt::Display for Scope {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Read => "read",
-            Self::Submit => "submit",
-            Self::Admin => "admin",
-        })
-    }
-}
-
-/// The rights of a key, which the manual calls its scope too: a [`Scope`], and perhaps some routes
-/// beyond that.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-#[non_exhaustive]
-pub enum Role {
-    /// Read rankings, the cluster's status and metrics
-    Read,
-    /// Read, and submit scores
-    Submit,
-    /// Read, and take backups
-    Backup,
-    /// Read rankings; find, correct, hide and ban players
-    Moderate,
-    /// Everything, including changes of boards and members
-    Admin,
-}
-
-impl Role {
-    /// A moderator has none: even `read` has metrics and exports.
-    pub(super) const fn scope(self) -> Option<Scope> {
-        match self {
-            Self::Moderate => None,
-            Self::Read | Self::Backup => Some(Scope::Read),
-            Self::Submit => Some(Scope::Submit),
-            Self::Admin => Some(Scope::Admin),
-        }
-    }
-}
-
-impl fmt::Display for Role {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.to_possible_value().map_or(Ok(()), |it| f.write_str(it.get_name()))
-    }
-}
-
 /// The entry of a key, without the key itself.
 #[derive(Debug)]
 pub(super) struct Key {
     pub(super) name: Arc<str>,
-    pub(super) role: Role,
+    pub(super) scope: Scope,
     hash: Hash,
 }
 
@@ -146,16 +90,16 @@ impl Key {
             return Err("a key is NAME SCOPE sha256:HASH, as `leaderboard key new` prints it");
         };
         let name = validate_name(name)?.into();
-        let role = Role::from_str(scope, false);
-        let role = role.map_err(|_| "a scope is read, submit, backup, moderate or admin")?;
+        let scope = Scope::from_str(scope, false);
+        let scope = scope.map_err(|_| "a scope is read, submit, backup, moderate or admin")?;
         let hash = hash.strip_prefix(HASH_PREFIX).and_then(parse_hex_hash);
         let hash = hash.ok_or("a hash is `sha256:` and 64 hexadecimal digits")?;
-        Ok(Self { name, role, hash })
+        Ok(Self { name, scope, hash })
     }
 }
 
 /// The line of the file for this key.
-pub(super) fn format_key_line(name: &str, scope: impl fmt::Display, secret: &str) -> String {
+pub(super) fn format_key_line(name: &str, scope: Scope, secret: &str) -> String {
     format!("{name} {scope} {HASH_PREFIX}{}", hex::encode(&hash_secret(secret.as_bytes())))
 }
 
@@ -209,9 +153,7 @@ mod tests {
                     sha256:2bb80d537b1da3e38bd30361aa855686bde0eacd7162fef6a25fe97bf527a25b\n";
         let second = format_key_line("ops", Scope::Admin, "other");
         let ring = KeyRing::parse(format!("{file}{second}").as_bytes()).unwrap();
-        let found = |secret: &str| {
-            ring.find(secret.as_bytes()).map(|key| (&*key.name, key.role.scope().unwrap()))
-        };
+        let found = |secret: &str| ring.find(secret.as_bytes()).map(|key| (&*key.name, key.scope));
         assert_eq!(found("secret"), Some(("game", Scope::Submit)));
         assert_eq!(found("other"), Some(("ops", Scope::Admin)));
         for nothing in ["", "Secret", "secret ", "game"] {

@@ -10,7 +10,8 @@ use followed_files::Followed;
 use serde_json::json;
 use unicode_normalization::is_nfc;
 
-use super::keys::{Role, format_key_line, validate_name};
+use super::keys::{format_key_line, validate_name};
+use super::scope::Scope;
 use super::tokens::SigningKeys;
 use crate::hex;
 
@@ -31,7 +32,7 @@ enum KeyCommand {
         name: String,
         /// What the key allows
         #[arg(long, value_name = "SCOPE")]
-        scope: Role,
+        scope: Scope,
     },
     /// Create a key that signs player tokens: prints its line, with the secret, for the --token-keys file
     NewSecret {

@@ -3,14 +3,15 @@
 use percent_encoding::percent_decode_str;
 
 use super::denial::Denial;
-use super::keys::Scope;
+use super::scope::Scopes;
 use super::tokens::PlayerToken;
 
 /// What a request requires of its client.
 #[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
 pub struct Requirement<'a> {
-    /// The scope that an API key needs. `None`: every client may send the request.
-    pub scope: Option<Scope>,
+    /// The scopes of which an API key needs one. `None`: every client may send the request.
+    pub scopes: Option<Scopes>,
     /// Whether it needs no credentials where rankings are public.
     pub reads_rankings: bool,
     /// The board that a player token must name, percent-encoded. `None`: no token allows it.
@@ -19,8 +20,8 @@ pub struct Requirement<'a> {
 
 impl Requirement<'_> {
     /// For a request that only an API key allows.
-    pub const fn api_key(scope: Scope) -> Self {
-        Self { scope: Some(scope), reads_rankings: false, board: None }
+    pub const fn api_key(scopes: Scopes) -> Self {
+        Self { scopes: Some(scopes), reads_rankings: false, board: None }
     }
 }
 
@@ -43,7 +44,8 @@ impl PlayerToken {
 
     /// Checks the players of a submission, by the names under which their scores would be stored.
     /// Names are not normalised here: two spellings may be two accounts of the game.
-    pub fn authorize_players<'a>(
+    #[doc(hidden)]
+    pub fn check_players<'a>(
         &self,
         mut players: impl ExactSizeIterator<Item = &'a str>,
     ) -> Result<(), Denial> {

@@ -26,8 +26,8 @@ use webpki::{EndEntityCert, KeyUsage};
 
 use crate::connection::exchange::Exchange;
 use crate::connection::stream::ClientStream;
-use crate::problem;
-use crate::problem::{Code, Outcome, Retry};
+use crate::problem::code::Code;
+use crate::problem::{Outcome, Retry};
 
 /// The certificate and the key for TLS with clients, both PEM. They are read again when they
 /// change, and then apply to new connections.
@@ -153,7 +153,7 @@ async fn peek_first_byte(mut stream: net::Stream) -> io::Result<(Option<u8>, net
 async fn reject_plaintext(stream: net::Stream) -> io::Result<()> {
     let detail = "The request was not read: use https:// instead of http://.";
     let advice = (Outcome::NotApplied, Retry::Never);
-    let problem: Vec<u8> = problem::response(Code::TlsRequired, detail, advice, None).into_body();
+    let problem: Vec<u8> = Code::TlsRequired.response(detail, advice, None).into_body();
     let head = format!(
         "HTTP/1.1 400 Bad Request\r\ncontent-type: application/problem+json\r\n\
          content-length: {}\r\nconnection: close\r\n\r\n",

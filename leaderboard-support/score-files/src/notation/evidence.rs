@@ -113,8 +113,7 @@ impl Evidence {
             self.has_trailing_zero |= text.ends_with('0');
         }
         let (value, is_time) = (value.ok()?, text.contains(':'));
-        let is_refused =
-            value % ONE != 0 && options.hints.scale == Some(Scale(0)) && !options.round;
+        let is_refused = value % ONE != 0 && options.scale == Some(Scale(0)) && !options.round;
         let proves_mark = cells.mark.is_none() && !is_refused;
         if let Some(last) = written.rmatches(['.', ',']).next().filter(|_| proves_mark) {
             let groups_thousands = !is_time && written.matches(last).count() > 1;
@@ -322,10 +321,10 @@ impl Evidence {
         options: &Options,
         is_export: bool,
     ) -> Result<Option<Scale>, RowError> {
-        let Some(board) = options.hints.board_scale else { return Ok(options.hints.scale) };
+        let Some(board) = options.board_scale else { return Ok(options.scale) };
         let (shown, whole) = (&self.shown, &self.whole);
         let ratio_max = if is_export { 0 } else { (10_i128.pow(board.0.into()) / 2).min(30) };
-        match options.hints.scale {
+        match options.scale {
             Some(given) if given == board || given.0 == 0 && !self.has_times() => {
                 return Ok(Some(given));
             }

@@ -1,7 +1,7 @@
 //! Tests of extra rules, the end of seasons, and bans.
 
 use proptest::prelude::*;
-use raft_state_machine::Term;
+use raft_state_machine::{LogPosition, Term};
 
 use super::*;
 use crate::board::{Board, Effects, Seal, SeasonAction, Submission};
@@ -9,9 +9,9 @@ use crate::calendar::{WeekStart, Window};
 use crate::extra_rules::ExtraRulesChange;
 use crate::idempotency::IdempotencyKey;
 use crate::log::admin::{AdminChange, AdminCommand, AdminReply};
-use crate::log::change::Presence;
+use crate::log::change::{Change, Presence};
 use crate::log::condition::Condition;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{Outcome, Refusal, Replies};
 use crate::rules::{Bounds, RANKINGS, RulesChange, SeasonName, Windows};
 use crate::types::{BoardId, Score};
 

@@ -17,7 +17,7 @@ use crate::outcome::{Refusal, to_stored};
 
 impl Leaderboard {
     /// Applies the command in the entry at `position`, with the leader's `timestamp`.
-    pub(super) fn respond(
+    pub(crate) fn respond(
         &mut self,
         position: LogPosition,
         timestamp: Timestamp,

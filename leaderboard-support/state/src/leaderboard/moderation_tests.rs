@@ -5,8 +5,8 @@ use raft_state_machine::{LogIndex, Timestamp};
 
 use super::test_cluster::*;
 use crate::board::{Board, Season, Submission};
-use crate::log::change::Presence;
 use crate::log::condition::Condition;
+use crate::log::model::Presence;
 use crate::model::{
     ALL_TIME_ONLY, Action, Applied, Command, Refusal, RestoreStep, RulesChange, SeasonAction, Zone,
 };

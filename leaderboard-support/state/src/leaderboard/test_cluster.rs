@@ -6,7 +6,7 @@ use raft_state_machine::{AppliedEntry, LogIndex, LogPosition, Term, Timestamp};
 use super::Leaderboard;
 use crate::board::{Seal, SeasonAction, Submission};
 use crate::calendar::Window;
-use crate::log::change::Presence;
+use crate::log::model::Presence;
 use crate::model::{
     ALL_TIME_ONLY, Action, Command, DetachedBoard, Outcome, Refusal, RestoreStep, Version,
 };

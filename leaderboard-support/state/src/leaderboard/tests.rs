@@ -1,17 +1,17 @@
 //! Tests of commands, applied one after another.
 
 use proptest::prelude::*;
-use raft_state_machine::Term;
+use raft_state_machine::{LogPosition, Term};
 
 use super::*;
 use crate::board::Submission;
 use crate::idempotency::{Idempotency, IdempotencyKey};
-use crate::log::change::Presence;
+use crate::log::change::{Change, Presence};
 use crate::log::command::tests::arb_vote;
 use crate::log::command::{AddVote, Command};
 use crate::log::condition::Condition;
 use crate::log::trim::TrimKeys;
-use crate::reply::{Outcome, Refusal};
+use crate::reply::{Outcome, Refusal, Replies, Reply};
 use crate::rules::RulesChange;
 use crate::types::{Player, Score};
 

@@ -68,12 +68,12 @@ use crate::zone::Zone;
 
 mod action;
 mod restore;
-pub(super) mod vote;
+pub(crate) mod vote;
 
 pub(super) use action::read_name;
 use vote::{VoteRef, vote_fingerprint};
 
-pub(super) mod kind {
+pub(crate) mod kind {
     pub(crate) const VOTE: u8 = 1;
     pub(crate) const SUBMIT: u8 = 2;
     pub(crate) const SET_BOARD: u8 = 3;
@@ -101,13 +101,13 @@ pub(super) mod kind {
     pub(crate) const NOTE: u8 = 26;
 }
 
-pub(super) const PRESENCES: [Presence; 3] = [Presence::Present, Presence::Either, Presence::Absent];
+pub(crate) const PRESENCES: [Presence; 3] = [Presence::Present, Presence::Either, Presence::Absent];
 
 /// The longest submission that is applied inline: about a dozen scores.
 const QUICK_BYTES_MAX: usize = 160;
 
 /// Whether this version has commands of this kind.
-pub(super) const fn has_kind(version: u8, kind: u8) -> bool {
+pub(crate) const fn has_kind(version: u8, kind: u8) -> bool {
     use kind::*;
     matches!(
         (version, kind),
@@ -167,7 +167,7 @@ impl Command<'_> {
     }
 
     /// Encodes the command in a version that has its kind, without the parts that this lacks.
-    pub(super) fn encode_as(&self, version: Version) -> Bytes {
+    pub(crate) fn encode_as(&self, version: Version) -> Bytes {
         let Self { action, key, condition, veto, .. } = self;
         if let (Action::Vote { board, player, delta }, Version::V1) = (action, version) {
             return VoteRef::new(board, player, *delta, *key).encode();

@@ -1,4 +1,4 @@
-//! The state machine's response to a command, and its bytes: those of [`Replies`]. From version 5
+//! The state machine's response to a command, and its bytes: those of a [reply](crate::reply). From version 5
 //! on, a byte comes first, which is 1 if the [`Effects`] follow it. [`Refusal::KeyExpired`] is the
 //! kind 14.
 
@@ -12,7 +12,7 @@ use super::model::Action;
 use crate::board::Effects;
 use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::outcome::{Applied, Outcome, Refusal, to_stored};
-use crate::reply::{self, Replies};
+use crate::reply;
 use crate::version::Version;
 
 const KIND_KEY_EXPIRED: u8 = 14;
@@ -67,14 +67,6 @@ impl Response {
         self.outcomes.as_slice().first().copied().unwrap_or(Err(Refusal::Unreadable))
     }
 
-    pub(crate) fn to_replies(&self) -> Replies {
-        let outcomes = match &self.outcomes {
-            Outcomes::PerScore(outcomes) => Ok(outcomes.iter().copied().map(to_stored).collect()),
-            Outcomes::Single(outcome) => Err(to_stored(*outcome)),
-        };
-        Replies { position: self.position, replayed: self.replayed, outcomes }
-    }
-
     /// Encodes the response to a command of this version.
     pub(crate) fn encode(&self, version: Version) -> Bytes {
         let mut bytes = Vec::with_capacity(64 * self.outcomes.as_slice().len());
@@ -102,13 +94,11 @@ impl Response {
         let reader = &mut Reader(bytes);
         let has_effects = super::codec::version_of(command) >= Version::V5;
         let effects = if has_effects { read_effects(reader)? } else { None };
-        let after_header = &mut Reader(reader.0);
-        let (position, _) = reply::read_header(after_header)?;
-        if after_header.0 == [KIND_KEY_EXPIRED] {
+        let (position, replayed) = reply::read_header(reader)?;
+        if reader.0 == [KIND_KEY_EXPIRED] {
             return Ok(Self::refusal(position, Refusal::KeyExpired));
         }
-        let Replies { position, replayed, outcomes } = Replies::decode(reader.0)?;
-        let outcomes = match outcomes {
+        let outcomes = match reply::read_outcomes(reader)? {
             Ok(all) => Outcomes::PerScore(all.into_iter().map(|it| action.outcome(it)).collect()),
             Err(single) => Outcomes::Single(action.outcome(single)),
         };
@@ -199,7 +189,7 @@ fn put_effects(bytes: &mut Vec<u8>, effects: Option<&Effects>) {
     }
 }
 
-pub(super) fn read_effects(reader: &mut Reader<'_>) -> Result<Option<Effects>, DecodeError> {
+pub(crate) fn read_effects(reader: &mut Reader<'_>) -> Result<Option<Effects>, DecodeError> {
     if !reader.read_bool()? {
         return Ok(None);
     }

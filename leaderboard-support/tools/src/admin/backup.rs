@@ -19,7 +19,7 @@ use crate::archive::source::Source;
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
 use crate::client::download::{
-    PRIVATE, PartialFile, download, download_to_stdout, file_failure, recreate_file,
+    BUFFER_BYTES, PRIVATE, PartialFile, download, download_to_stdout, file_failure, recreate_file,
 };
 use crate::client::request_error::RequestError;
 use crate::exit::{BAD_USAGE, DISK_FAILURE, FAILED, Failure, REFUSED_FOR_SAFETY};
@@ -215,7 +215,7 @@ async fn save(client: &Client, file: &Path, stale: bool) -> Result<(), RequestEr
     let from = async |client: &Client, stale: bool| {
         let path = if stale { "/v1/backup?consistency=stale" } else { "/v1/backup" };
         if file == Path::new("-") {
-            download_to_stdout(client, path, false).await
+            download_to_stdout(client, path, false, BUFFER_BYTES).await
         } else {
             download(client, path, file, PRIVATE, verify).await
         }

@@ -162,15 +162,19 @@ async fn download_from(
     file.sync_all().map_err(failed)
 }
 
+/// How much of an export waits in memory until it is complete. The rest waits in a temporary file.
+pub(crate) const BUFFER_BYTES: usize = 16 << 20;
+
 /// Writes a file to standard output. A reader that ends early, such as `head`, is a failure unless
 /// `in_part` says that a part of the file is of use.
 pub(crate) async fn download_to_stdout(
     client: &Client,
     path: &str,
     in_part: bool,
+    buffer_bytes: usize,
 ) -> Result<(), RequestError> {
     let poured = client.try_endpoints(RetryPolicy::UntilAnswered, |endpoint, limit| {
-        download_to_stdout_from(client, endpoint, path, in_part, limit)
+        download_to_stdout_from(client, endpoint, path, in_part, buffer_bytes, limit)
     });
     poured.await.map_err(report_cut)
 }
@@ -181,12 +185,13 @@ async fn download_to_stdout_from(
     endpoint: &str,
     path: &str,
     in_part: bool,
+    buffer_bytes: usize,
     limit: Duration,
 ) -> Result<(), RequestError> {
     let mut download = Download::open(client, endpoint, path, limit).await?;
     let failed = |why: String| RequestError::Failed(Failure { exit_code: FAILED, message: why });
     if download.rows.is_some() && !console::is_terminal(&io::stdout()) {
-        return spool_to_stdout(download).await;
+        return spool_to_stdout(download, buffer_bytes).await;
     }
     let mut has_begun = false;
     let mut unfinished = console::is_terminal(&io::stdout()).then(Vec::new);
@@ -217,7 +222,7 @@ async fn download_to_stdout_from(
 }
 
 /// Writes an export once it is complete: an import at the other end of a pipe would count a part.
-async fn spool_to_stdout(mut download: Download) -> Result<(), RequestError> {
+async fn spool_to_stdout(mut download: Download, buffer_bytes: usize) -> Result<(), RequestError> {
     let failed = |error: io::Error| {
         RequestError::Failed(Failure {
             exit_code: FAILED,
@@ -233,7 +238,7 @@ async fn spool_to_stdout(mut download: Download) -> Result<(), RequestError> {
         );
         RequestError::Failed(Failure { exit_code: FAILED, message })
     };
-    let mut spool = tempfile::spooled_tempfile_in(16 << 20, &directory);
+    let mut spool = tempfile::spooled_tempfile_in(buffer_bytes, &directory);
     while let Some(piece) = download.next_piece().await? {
         spool.write_all(&piece).map_err(spool_failed)?;
     }

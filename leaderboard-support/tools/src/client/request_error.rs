@@ -68,6 +68,9 @@ impl RequestError {
             {
                 format!("the node runs an older version, which lacks this operation\n{UPGRADE}")
             }
+            Self::Refused(Refusal { detail, missing_scope: Some(scope), .. }) => format!(
+                "{detail}\nCreate one with `leaderboard key new --name NAME --scope {scope}`."
+            ),
             Self::Refused(refusal) => match advice_for_refusal(&refusal) {
                 "" => refusal.detail,
                 advice => format!("{}\n{advice}", refusal.detail),
@@ -129,10 +132,6 @@ fn advice_for_refusal(refusal: &Refusal) -> &'static str {
             "Use https://HOST:PORT in --endpoints, and name the certificate authority with --ca."
         }
         "key_required" => "Set a valid API key in LEADERBOARD_API_KEY, or use --api-key.",
-        "scope_required" => {
-            "Create one with `leaderboard key new --scope admin`, or `--scope submit` for scores. \
-             To find, correct, hide or ban players, `--scope moderate` is enough."
-        }
         "no_node_reachable" => {
             "The balancer runs, but reaches no node. Start the nodes, or check its --nodes."
         }
@@ -163,6 +162,7 @@ mod tests {
                 is_final: false,
                 unknown,
                 offers_renewal: false,
+                missing_scope: None,
             };
             RequestError::Refused(refusal).into_failure(true).message
         };

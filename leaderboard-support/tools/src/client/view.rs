@@ -2,6 +2,7 @@
 
 use http::StatusCode;
 use leaderboard_app_http::build_info::Build;
+use leaderboard_app_http::model::Scope;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -168,6 +169,8 @@ pub(crate) struct Refusal {
     pub(crate) unknown: bool,
     /// This copy has had no effect, and the answer has an `Idempotency-Since` for another.
     pub(crate) offers_renewal: bool,
+    /// The least scope of a key that would be allowed.
+    pub(crate) missing_scope: Option<Scope>,
 }
 
 impl Refusal {
@@ -192,6 +195,7 @@ impl Refusal {
             is_final: text("retry") == Some("never"),
             unknown,
             offers_renewal: false,
+            missing_scope: None,
         }
     }
 }

@@ -4,12 +4,13 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum as _};
-use leaderboard_app_score_files::{Format, Hints, Survey};
+use leaderboard_app_score_files::model::Options;
+use leaderboard_app_score_files::{Format, Input, Survey};
 
 use super::input::parse_name;
 use super::requests::percent_encode;
 use crate::client::args::EndpointArgs;
-use crate::client::download::{ORDINARY, download, download_to_stdout};
+use crate::client::download::{BUFFER_BYTES, ORDINARY, download, download_to_stdout};
 use crate::exit::{BAD_USAGE, FAILED, Failure};
 
 pub(crate) const EXPORT_HELP: &str = "\
@@ -42,6 +43,9 @@ pub(crate) struct ExportArgs {
     /// numeric names
     #[arg(long)]
     spreadsheet: bool,
+    /// How much of the output may wait in memory, for tests
+    #[arg(long, value_name = "BYTES", default_value_t = BUFFER_BYTES, hide = true)]
+    buffer_bytes: usize,
     #[command(flatten)]
     endpoints: EndpointArgs,
 }
@@ -76,7 +80,7 @@ pub(crate) async fn export(args: &ExportArgs) -> Result<(), Failure> {
         if args.spreadsheet { "&spreadsheet=true" } else { "" },
     );
     let exported = if args.file == Path::new("-") {
-        download_to_stdout(&client, &path, true).await
+        download_to_stdout(&client, &path, true, args.buffer_bytes).await
     } else {
         download(&client, &path, &args.file, ORDINARY, |file| verify_export(file, format)).await
     };
@@ -92,9 +96,10 @@ fn verify_export(file: &Path, format: Format) -> Result<String, Failure> {
     let opened = File::open(file).map_err(|error| failed(error.to_string()))?;
     let mut players = 0;
     if opened.metadata().is_ok_and(|file| file.len() > 0) {
-        let hints = Hints { format: Some(format), ..Hints::default() };
+        let mut options = Options::default();
+        options.format = Some(format);
         let mut bad = None;
-        let survey = Survey::of(opened, hints, |row| {
+        let survey = Survey::read(Input::Text(opened), options, |row| {
             // A sealed season has a row without a name for each erased player.
             bad = bad.take().or(row.err().filter(|row| !row.player.is_empty()));
         });

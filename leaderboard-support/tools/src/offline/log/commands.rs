@@ -4,9 +4,8 @@ use leaderboard_app_http::hex;
 use leaderboard_app_state::board::Submission;
 use leaderboard_app_state::encoding::codec::DecodeError;
 use leaderboard_app_state::extra_rules::ExtraRules;
-use leaderboard_app_state::log::change::Presence;
 use leaderboard_app_state::model::{
-    Action, Logged, RestoreStep, RulesChange, SeasonAction, Version,
+    Action, Logged, Presence, RestoreStep, RulesChange, SeasonAction, Version,
 };
 use leaderboard_app_state::rules::Rules;
 use serde::Serialize;

@@ -8,9 +8,10 @@ use std::time::SystemTime;
 
 use clap::Args;
 use indicatif::ProgressBar;
+use leaderboard_app_score_files::model::Options;
 use leaderboard_app_score_files::{
-    BadRow, DecimalMark, Format, Gaps, Hints, Inclusion, Input, Options, Reader, Row, RowError,
-    Scale, Separator, Sheet, Survey, Times,
+    BadRow, DecimalMark, Format, Gaps, Inclusion, Input, Reader, Row, RowError, Scale, Separator,
+    Sheet, Survey, Times,
 };
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
@@ -83,19 +84,13 @@ pub(super) struct ReadingArgs {
 
 impl ReadingArgs {
     fn options(&self, style: ScoreStyle) -> Options {
-        let Self { format, decimal_mark, scale, separator, .. } = *self;
-        let Self { encoding, player_column, score_column, list, .. } = self.clone();
-        let mut options = Options::from(Hints {
-            format,
-            encoding,
-            decimal_mark,
-            player_column,
-            score_column,
-            scale,
-            board_scale: style.scale(),
-            separator,
-            list,
-        });
+        let mut options = Options::default();
+        (options.format, options.separator) = (self.format, self.separator);
+        (options.encoding, options.list) = (self.encoding.clone(), self.list.clone());
+        options.player_column.clone_from(&self.player_column);
+        options.score_column.clone_from(&self.score_column);
+        (options.decimal_mark, options.scale) = (self.decimal_mark, self.scale);
+        options.board_scale = style.scale();
         (options.round, options.times, options.gaps) = (self.round, self.times, self.gaps);
         (options.totals, options.hidden) = (self.totals, self.hidden);
         options.header_lines = self.header_lines;
@@ -112,7 +107,7 @@ pub(super) struct Source {
     stamp: (u64, SystemTime),
     head: Vec<u8>,
     sheet: Option<Arc<Sheet>>,
-    hints: Hints,
+    options: Options,
 }
 
 impl Source {
@@ -139,15 +134,14 @@ impl Source {
             return Err(Failure { exit_code: BAD_USAGE, message });
         }
         let options = args.options(style);
-        let hints = options.hints.clone();
         let bar = progress::byte_progress_bar("reading", Some(stamp.0));
         let input = sheet.clone().map_or_else(|| Input::Text(bar.wrap_read(&file)), Input::Sheet);
-        let survey = Survey::with_options(input, options, each);
+        let survey = Survey::read(input, options.clone(), each);
         bar.finish_and_clear();
         let survey = survey.map_err(|stop| reading_failure(&stop))?;
         file.rewind().map_err(failed)?;
         tell(&format!("read as {}", survey.reading));
-        Ok(Self { survey, file, stamp, head, sheet, hints })
+        Ok(Self { survey, file, stamp, head, sheet, options })
     }
 
     /// The rows that were surveyed, and a bar that follows them.
@@ -197,13 +191,15 @@ impl Source {
             .as_ref()
             .map_or_else(|| self.head.clone(), |it| it.fingerprint(self.mark()))
             .into();
-        let same = Hints { scale: self.survey.scale, ..self.hints.clone() };
-        let guessed = Hints { player_column: None, score_column: None, ..same.clone() };
-        let whole = Hints { scale: None, decimal_mark: Some(DecimalMark::Point), ..same.clone() };
-        let open = move |(hints, totals)| {
-            Reader::cell_by_cell(Cursor::new(text.clone()), hints, totals).ok()
+        let mut same = self.options.clone();
+        same.scale = self.survey.scale;
+        let (mut guessed, mut whole) = (same.clone(), same.clone());
+        (guessed.player_column, guessed.score_column) = (None, None);
+        (whole.scale, whole.decimal_mark) = (None, Some(DecimalMark::Point));
+        let open = move |(options, totals)| {
+            Reader::without_evidence(Cursor::new(text.clone()), options, totals).ok()
         };
-        let with_totals = |it: Hints| [(it.clone(), Inclusion::Keep), (it, Inclusion::Skip)];
+        let with_totals = |it: Options| [(it.clone(), Inclusion::Keep), (it, Inclusion::Skip)];
         [whole, guessed, same]
             .into_iter()
             .flat_map(with_totals)
@@ -212,7 +208,7 @@ impl Source {
     }
 
     fn mark(&self) -> DecimalMark {
-        self.hints.decimal_mark.unwrap_or(DecimalMark::Point)
+        self.options.decimal_mark.unwrap_or(DecimalMark::Point)
     }
 }
 

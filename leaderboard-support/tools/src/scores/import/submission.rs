@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::Method;
 use leaderboard_app_score_files::{Row, RowError};
-use leaderboard_app_state::log::change::SCORES_MAX;
+use leaderboard_app_state::model::SCORES_MAX;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::time::Instant;

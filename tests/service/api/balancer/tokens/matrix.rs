@@ -101,6 +101,14 @@ fn callers_by_route() -> BTreeMap<&'static str, &'static str> {
     table
 }
 
+/// The scopes among these callers of which none has needless rights.
+fn least_scopes(callers: &str) -> Vec<&'static str> {
+    let is_caller = |scope: &&str| callers.split(' ').any(|it| it == *scope);
+    let ranks = [&["read"][..], &["submit", "backup", "moderate"]];
+    let mut ranks = ranks.iter().map(|it| it.iter().copied().filter(is_caller).collect::<Vec<_>>());
+    ranks.find(|it| !it.is_empty()).unwrap_or_else(|| vec!["admin"])
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn each_route_admits_exactly_its_callers() {
     let private = Service::start().await;
@@ -141,6 +149,15 @@ async fn each_route_admits_exactly_its_callers() {
                     is_allowed,
                     "{caller}: {route}: {status}"
                 );
+                if !is_allowed && caller == bearer {
+                    let (answer, least) =
+                        (at.send(&line, &bearer, &[], "").await, least_scopes(callers));
+                    let detail =
+                        format!("This requires a key with the scope `{}`.", least.join("` or `"));
+                    assert_eq!(answer.json()["detail"], detail, "{caller}: {route}");
+                    let challenge = answer.header("www-authenticate").unwrap();
+                    assert!(challenge.ends_with(&format!("scope=\"{}\"", least[0])), "{challenge}");
+                }
             }
         }
     }

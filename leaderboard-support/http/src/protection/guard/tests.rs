@@ -2,9 +2,9 @@
 
 use http::header::WWW_AUTHENTICATE;
 
-use super::keys::format_key_line;
 use super::*;
 use crate::headers::FORWARDED_FOR;
+use crate::protection::keys::format_key_line;
 
 const CLIENT: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
@@ -34,15 +34,15 @@ async fn admission_requires_one_valid_key_with_scope() {
         [format_key_line("r", Scope::Read, "look"), format_key_line("s", Scope::Submit, "play")];
     std::fs::write(&file, lines.join("\n")).unwrap();
     let guard = build_access_guard("0.0.0.0:1", Access::Keys(file)).unwrap();
-    let asked = |scope, keys: &[&str]| {
+    let asked = |scopes, keys: &[&str]| {
         let mut headers = HeaderMap::new();
         for key in keys {
             headers.append(AUTHORIZATION, key.parse().unwrap());
         }
-        let required = Requirement { scope, reads_rankings: false, board: None };
-        guard.admit(CLIENT, &headers, required).map(drop)
+        let required = Requirement { scopes, reads_rankings: false, board: None };
+        guard.check(CLIENT, &headers, required).map(drop)
     };
-    let (look, votes) = (Some(Scope::Read), Some(Scope::Submit));
+    let (look, votes) = (Some(Scope::Read.and_above()), Some(Scope::Submit.and_above()));
     for good in ["Bearer play", "bearer play", "BEARER  play"] {
         assert_eq!(asked(votes, &[good]), Ok(()), "{good}");
     }
@@ -55,7 +55,7 @@ async fn admission_requires_one_valid_key_with_scope() {
     let twice = &["Bearer play", "Bearer play"];
     assert_eq!(asked(look, twice), Err(Denial::UnknownKey));
     let denied = asked(votes, &["Bearer look"]).unwrap_err();
-    assert_eq!(denied, Denial::NeedsScope(Scope::Submit));
+    assert_eq!(denied, Denial::NeedsScope(Scope::Submit.and_above()));
     let (name, value) = denied.header();
     assert_eq!(name, WWW_AUTHENTICATE);
     assert!(value.to_str().unwrap().contains(r#"scope="submit""#));
@@ -79,7 +79,7 @@ async fn rate_limit_is_per_key_or_else_per_address() {
                 headers.insert(name, value.parse().unwrap());
             }
         }
-        guard.admit(peer.into(), &headers, Requirement::api_key(Scope::Read)).map(drop)
+        guard.check(peer.into(), &headers, Requirement::api_key(Scope::Read.and_above())).map(drop)
     };
     let too_many = |answer| matches!(answer, Err(Denial::RateLimited(1..=30)));
     let (one, other, proxy) = ([1, 1, 1, 1], [2, 2, 2, 2], [10, 0, 0, 1]);

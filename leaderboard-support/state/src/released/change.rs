@@ -4,14 +4,14 @@
 use bytes::Bytes;
 use raft_state_machine::Timestamp;
 
-use super::codec::Logged;
-use super::condition::Condition;
-use super::model::{Action, Command};
-pub use super::model::{Presence, SCORES_MAX};
 use crate::board::Submission;
 use crate::encoding::codec::DecodeError;
 use crate::encoding::digest::Mark;
 use crate::idempotency::{Asked, IdempotencyKey};
+use crate::log::codec::Logged;
+use crate::log::condition::Condition;
+use crate::log::model::{Action, Command};
+pub use crate::log::model::{Presence, SCORES_MAX};
 use crate::reply::Refusal;
 use crate::rules::RulesChange;
 use crate::version::Version;
@@ -139,7 +139,12 @@ impl<'a> Change<'a> {
         }
         let logged = Logged::decode(bytes)?;
         let asked = logged.asked();
-        let change = match logged.command.action {
+        let change = Self::from_action(logged.command.action);
+        Ok((asked, change.ok_or(DecodeError::UnknownKind(bytes[1]))?))
+    }
+
+    pub(super) fn from_action(action: Action<'a>) -> Option<Self> {
+        Some(match action {
             Action::Submit { board, season, scores } => Self::Submit { board, season, scores },
             Action::SetBoard { board, presence, rules } => {
                 Self::SetBoard { board, presence, rules: rules.basic }
@@ -154,9 +159,8 @@ impl<'a> Change<'a> {
             Action::RemoveFromSeason { board, season, player } => {
                 Self::RemoveFromSeason { board, season, player }
             }
-            _ => return Err(DecodeError::UnknownKind(bytes[1])),
-        };
-        Ok((asked, change))
+            _ => return None,
+        })
     }
 
     pub(crate) fn to_action(&self) -> Action<'a> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use leaderboard_app_http::byte_size::parse_bytes;
 use leaderboard_app_http::duration::parse_duration;
-use leaderboard_app_http::protection::{PlayerArgs, ProtectionArgs};
+use leaderboard_app_http::model::ProtectionOptions;
 use leaderboard_app_http::threads::Threads;
 use leaderboard_app_tools::hostname::{Hostname, check_expanded, parse_address_template};
 use leaderboard_app_tools::peers::{HOST_PORT, member_map, parse_member, parse_node_id};
@@ -25,14 +25,20 @@ Examples:
 
 /// Options of `leaderboard node`.
 #[derive(Clone, Debug, clap::Args)]
-pub struct NodeArgs {
+pub(crate) struct NodeOptions {
     /// This node's number in the cluster, from 1. It never changes [default: 1 without --peers]
     #[arg(long, env = "LEADERBOARD_ID", value_name = "ID", value_parser = parse_node_id, required = false)]
-    pub id: NodeId,
+    pub(crate) id: NodeId,
+    /// Take the id from the host name, so that all nodes can share one command line, as in a
+    /// StatefulSet: leaderboard-0 is node 1. Replaces `{id}` and `{hostname}` in --advertise,
+    /// --advertise-http, --tls-cert and --tls-key. A node that is not in --peers waits to be added.
+    /// The nodes in --peers bootstrap a cluster only when all of them are empty
+    #[arg(long, env = "LEADERBOARD_ID_FROM_HOSTNAME")]
+    pub(crate) id_from_hostname: bool,
     /// Directory for the log and snapshots. Created if missing; no other node may use it [default:
     /// leaderboard/node-ID in $XDG_DATA_HOME or ~/.local/share]
     #[arg(long, env = "LEADERBOARD_DATA_DIR", value_name = "DIR", required = false)]
-    pub data_dir: PathBuf,
+    pub(crate) data_dir: PathBuf,
     /// Address to listen on for clients
     #[arg(
         long,
@@ -41,7 +47,7 @@ pub struct NodeArgs {
         default_value = "127.0.0.1:8081",
         value_parser = parse_listen_address
     )]
-    pub http: String,
+    pub(crate) http: String,
     /// Address to listen on for the other nodes
     #[arg(
         long,
@@ -50,7 +56,7 @@ pub struct NodeArgs {
         default_value = "127.0.0.1:7081",
         value_parser = parse_listen_address
     )]
-    pub raft: String,
+    pub(crate) raft: String,
     /// Raft addresses of all members, including this node; with --join, of some existing members.
     /// The list decides the membership only when the cluster first starts. Afterwards the log holds
     /// the members, and the list is only used to find them [default: only this node, if --id is not
@@ -62,16 +68,16 @@ pub struct NodeArgs {
         value_delimiter = ',',
         value_parser = parse_member
     )]
-    pub peers: Vec<(NodeId, String)>,
+    pub(crate) peers: Vec<(NodeId, String)>,
     /// Never bootstrap a new cluster: wait until `leaderboard members add` adds this node. Without
     /// this option, an empty node waits only if one of its --peers already has a cluster. Ignored
     /// once the node has a log
     #[arg(long, env = "LEADERBOARD_JOIN")]
-    pub join: bool,
+    pub(crate) join: bool,
     /// Raft address that this node reports to the others [default: --raft with --join; otherwise the others
     /// use their own --peers]
     #[arg(long, env = "LEADERBOARD_ADVERTISE", value_name = "HOST:PORT", value_parser = parse_address_template)]
-    pub advertise: Option<String>,
+    pub(crate) advertise: Option<String>,
     /// HTTP address that this node reports to the others, shown by GET /v1/cluster. Used only with
     /// --advertise or --join [default: --http; for a wildcard address, the host of --advertise or --peers]
     #[arg(
@@ -80,7 +86,7 @@ pub struct NodeArgs {
         value_name = "HOST:PORT",
         value_parser = parse_address_template
     )]
-    pub advertise_http: Option<String>,
+    pub(crate) advertise_http: Option<String>,
     /// HTTP addresses of members that don't report their own, shown by GET /v1/cluster
     #[arg(
         long,
@@ -89,25 +95,25 @@ pub struct NodeArgs {
         value_delimiter = ',',
         value_parser = parse_member
     )]
-    pub http_peers: Vec<(NodeId, String)>,
+    pub(crate) http_peers: Vec<(NodeId, String)>,
     /// Name of the cluster, the same on all nodes; 1 to 64 bytes
     #[arg(long, env = "LEADERBOARD_CLUSTER", value_name = "NAME", default_value = "leaderboard")]
-    pub cluster: String,
+    pub(crate) cluster: String,
     /// Certificate authorities that sign the nodes' certificates, in PEM. Together with --tls-cert and
     /// --tls-key, encrypts and authenticates connections between nodes. `leaderboard certs` creates all
     /// three files
     #[arg(long, env = "LEADERBOARD_TLS_CA", value_name = "FILE")]
-    pub tls_ca: Option<PathBuf>,
+    pub(crate) tls_ca: Option<PathBuf>,
     /// This node's certificate, in PEM, for the name n1.CLUSTER.raft.internal (node 1)
     #[arg(long, env = "LEADERBOARD_TLS_CERT", value_name = "FILE")]
-    pub tls_cert: Option<PathBuf>,
+    pub(crate) tls_cert: Option<PathBuf>,
     /// Private key of --tls-cert, in PEM
     #[arg(long, env = "LEADERBOARD_TLS_KEY", value_name = "FILE")]
-    pub tls_key: Option<PathBuf>,
+    pub(crate) tls_key: Option<PathBuf>,
     /// Allow connections between nodes without TLS when other machines can reach --raft. Anyone on that
     /// network can then act as a node, and read and change all data
     #[arg(long, env = "LEADERBOARD_INSECURE_PEERS")]
-    pub insecure_peers: bool,
+    pub(crate) insecure_peers: bool,
     /// How long a follower waits for its leader before it starts an election. Each wait is random, from one
     /// to two times this value (ms, s, m)
     #[arg(
@@ -117,7 +123,7 @@ pub struct NodeArgs {
         default_value = "300ms",
         value_parser = parse_nonzero_duration
     )]
-    pub election_timeout: Duration,
+    pub(crate) election_timeout: Duration,
     /// Interval between heartbeats of an idle leader; at most a quarter of --election-timeout
     #[arg(
         long,
@@ -126,7 +132,7 @@ pub struct NodeArgs {
         default_value = "50ms",
         value_parser = parse_nonzero_duration
     )]
-    pub heartbeat_interval: Duration,
+    pub(crate) heartbeat_interval: Duration,
     /// Time limit for requests without a Request-Timeout header
     #[arg(
         long,
@@ -135,7 +141,7 @@ pub struct NodeArgs {
         default_value = "5s",
         value_parser = parse_nonzero_duration
     )]
-    pub request_timeout: Duration,
+    pub(crate) request_timeout: Duration,
     /// At shutdown, how long to wait for requests in progress
     #[arg(
         long,
@@ -144,7 +150,7 @@ pub struct NodeArgs {
         default_value = "5s",
         value_parser = parse_nonzero_duration
     )]
-    pub drain_timeout: Duration,
+    pub(crate) drain_timeout: Duration,
     /// Close a connection after this long without a request (ms, s, m). The same limit applies to a
     /// client that is slow to send a request's headers, or stops reading a response. Must exceed
     /// the idle timeout of a proxy in front
@@ -155,7 +161,7 @@ pub struct NodeArgs {
         default_value = "30s",
         value_parser = parse_nonzero_duration
     )]
-    pub idle_timeout: Duration,
+    pub(crate) idle_timeout: Duration,
     /// Maximum number of client connections. When it is reached, the connection that has been idle longest
     /// is closed
     #[arg(
@@ -165,7 +171,7 @@ pub struct NodeArgs {
         default_value_t = 1024,
         value_parser = clap::value_parser!(u32).range(1..=1_000_000)
     )]
-    pub connections_max: u32,
+    pub(crate) connections_max: u32,
     /// Maximum number of boards that clients may create. Use the same value for all nodes
     #[arg(
         long,
@@ -174,7 +180,13 @@ pub struct NodeArgs {
         default_value_t = 20_000,
         value_parser = clap::value_parser!(u32).range(1..=1_000_000)
     )]
-    pub boards_max: u32,
+    pub(crate) boards_max: u32,
+    /// Memory that this node may use (bytes, KiB, MiB, GiB). The smallest limit among the connected
+    /// voters applies to the cluster: at that limit, writes that add players or boards are refused.
+    /// A node that cannot hold the state stops [default: the limit of the cgroup, the process or
+    /// the machine]
+    #[arg(long, env = "LEADERBOARD_MEMORY_MAX", value_name = "SIZE", value_parser = parse_memory)]
+    pub(crate) memory_max: Option<u64>,
     /// Take a snapshot and shorten the log when the log has about this size (bytes, KiB, MiB, GiB).
     /// If the last snapshot is larger, its size is the threshold instead. The threshold is at most
     /// a sixteenth of --memory-max. Some nodes use up to a quarter less, so that not all take a
@@ -187,7 +199,7 @@ pub struct NodeArgs {
         default_value = "32MiB",
         value_parser = parse_size
     )]
-    pub snapshot_after_bytes: u64,
+    pub(crate) snapshot_after_bytes: u64,
     /// How much of the log to keep before the snapshot, so that a node that was briefly away doesn't need
     /// the snapshot (bytes, KiB, MiB, GiB)
     #[arg(
@@ -197,7 +209,7 @@ pub struct NodeArgs {
         default_value = "16MiB",
         value_parser = parse_size
     )]
-    pub trailing_bytes_max: u64,
+    pub(crate) trailing_bytes_max: u64,
     /// Maximum rate at which a snapshot is sent to another node, per second (bytes, KiB, MiB, GiB)
     #[arg(
         long,
@@ -206,7 +218,7 @@ pub struct NodeArgs {
         default_value = "64MiB",
         value_parser = parse_size
     )]
-    pub snapshot_bytes_per_second_max: u64,
+    pub(crate) snapshot_bytes_per_second_max: u64,
     /// Interval at which files of the log are checked for damage, one at a time (ms, s, m); 0s turns the
     /// check off
     #[arg(
@@ -216,39 +228,18 @@ pub struct NodeArgs {
         default_value = "1m",
         value_parser = parse_duration_or_zero
     )]
-    pub scrub_interval: Duration,
+    pub(crate) scrub_interval: Duration,
     /// Start although the log is damaged and no other voter has the lost entries. Acknowledged
     /// writes may be lost: the node keeps the entries before the damage, and sets the remaining
     /// files aside. Applies to one start, so it has no variable
     #[arg(long)]
-    pub accept_data_loss: bool,
+    pub(crate) accept_data_loss: bool,
     /// API keys, limits and TLS for clients
     #[command(flatten)]
-    pub protection: ProtectionArgs,
+    pub(crate) protection: ProtectionOptions,
     /// Threads that serve requests
     #[command(flatten)]
-    pub threads: Threads,
-}
-
-/// All options of `leaderboard node`. New ones go here, because programs construct [`NodeArgs`].
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct NodeOptions {
-    #[command(flatten)]
-    pub(crate) args: NodeArgs,
-    #[command(flatten)]
-    pub(crate) players: PlayerArgs,
-    /// Take the id from the host name, so that all nodes can share one command line, as in a
-    /// StatefulSet: leaderboard-0 is node 1. Replaces `{id}` and `{hostname}` in --advertise,
-    /// --advertise-http, --tls-cert and --tls-key. A node that is not in --peers waits to be added.
-    /// The nodes in --peers bootstrap a cluster only when all of them are empty
-    #[arg(long, env = "LEADERBOARD_ID_FROM_HOSTNAME")]
-    pub(crate) id_from_hostname: bool,
-    /// Memory that this node may use (bytes, KiB, MiB, GiB). The smallest limit among the connected
-    /// voters applies to the cluster: at that limit, writes that add players or boards are refused.
-    /// A node that cannot hold the state stops [default: the limit of the cgroup, the process or
-    /// the machine]
-    #[arg(long, env = "LEADERBOARD_MEMORY_MAX", value_name = "SIZE", value_parser = parse_memory)]
-    pub(crate) memory_max: Option<u64>,
+    pub(crate) threads: Threads,
     /// How many single idempotency keys a new cluster keeps, for tests. All its nodes need the same
     #[arg(long, value_name = "COUNT", hide = true)]
     pub(crate) keys_max: Option<usize>,
@@ -260,28 +251,19 @@ pub(crate) struct NodeOptions {
     pub(crate) snapshot_after_bytes_max: Option<u64>,
 }
 
-impl NodeOptions {
-    pub(super) async fn into_settings(self) -> Result<NodeSettings, NodeError> {
-        let mut settings = if self.id_from_hostname {
-            self.args.into_settings_at(&Hostname::current().map_err(NodeError::Usage)?).await?
-        } else {
-            self.args.into_settings().await?
-        };
-        self.players.apply_to(&mut settings.protection).map_err(NodeError::Usage)?;
-        settings.protection.memory_max = self.memory_max;
-        let raft = &mut settings.raft;
-        raft.segment_bytes = self.segment_bytes.unwrap_or(raft.segment_bytes);
-        raft.snapshot_after_bytes_max =
-            self.snapshot_after_bytes_max.unwrap_or(raft.snapshot_after_bytes_max);
-        Ok(settings)
-    }
-}
-
 /// How long the first start of a cluster waits for the other nodes: a restarted machine may take
 /// that long until its node answers.
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(30);
 
-impl NodeArgs {
+impl NodeOptions {
+    pub(super) async fn into_settings(self) -> Result<NodeSettings, NodeError> {
+        if self.id_from_hostname {
+            self.into_settings_at(&Hostname::current().map_err(NodeError::Usage)?).await
+        } else {
+            self.check_and_resolve().await
+        }
+    }
+
     /// The settings of the node at `host`, from options that all nodes share.
     async fn into_settings_at(mut self, host: &Hostname) -> Result<NodeSettings, NodeError> {
         host.check_id(self.id).map_err(NodeError::Usage)?;
@@ -292,14 +274,14 @@ impl NodeArgs {
         for file in [&mut self.tls_cert, &mut self.tls_key].into_iter().flatten() {
             *file = host.expand(&file.to_string_lossy()).into();
         }
-        let mut settings = self.into_settings().await?;
+        let mut settings = self.check_and_resolve().await?;
         // An orchestrator restarts nodes on empty volumes unasked, while the one with the data may be away.
         settings.raft.founding_patience = Duration::MAX;
         Ok(settings)
     }
 
     /// Checks the options against each other and resolves the names of hosts.
-    pub(super) async fn into_settings(self) -> Result<NodeSettings, NodeError> {
+    async fn check_and_resolve(self) -> Result<NodeSettings, NodeError> {
         let peers = member_map("--peers", self.peers).map_err(NodeError::Usage)?;
         let http_peers = member_map("--http-peers", self.http_peers).map_err(NodeError::Usage)?;
         if !self.join && !peers.contains_key(&self.id) {
@@ -333,14 +315,18 @@ impl NodeArgs {
             given => given,
         };
         let tls = tls_files(self.tls_ca, self.tls_cert, self.tls_key)?;
-        let mut protection = self.protection.into_protection().map_err(NodeError::Usage)?;
+        let mut protection = self.protection.to_protection().map_err(NodeError::Usage)?;
         protection.boards_max = usize::try_from(self.boards_max).ok();
+        protection.memory_max = self.memory_max;
         let security = peer_security(tls, self.insecure_peers, &self.raft, listen)?;
         let mut raft = NodeConfig::new(self.cluster, self.id, self.data_dir, listen, peers);
         raft.join = self.join;
         raft.founding_patience = BOOTSTRAP_TIMEOUT;
         raft.advertise = advertise;
         raft.snapshot_after_bytes = self.snapshot_after_bytes;
+        raft.snapshot_after_bytes_max =
+            self.snapshot_after_bytes_max.unwrap_or(raft.snapshot_after_bytes_max);
+        raft.segment_bytes = self.segment_bytes.unwrap_or(raft.segment_bytes);
         raft.trailing_bytes_max = self.trailing_bytes_max;
         raft.snapshot_bytes_per_second_max = self.snapshot_bytes_per_second_max;
         raft.security = security;
@@ -511,9 +497,12 @@ mod tests {
         use clap::{Args as _, FromArgMatches as _};
         let line = "node --data-dir d --peers 1=db-0:1,2=db-1:1,3=db-2:1 --advertise {hostname}.db:1 \
                     --tls-ca ca --tls-cert n{id}.pem --tls-key n{id}.key --id";
-        let command = NodeArgs::augment_args(clap::Command::new("node"));
+        let command = NodeOptions::augment_args(clap::Command::new("node"));
         let matches = command.get_matches_from(line.split(' ').chain([id]));
-        NodeArgs::from_arg_matches(&matches).unwrap().into_settings_at(&host.parse().unwrap()).await
+        NodeOptions::from_arg_matches(&matches)
+            .unwrap()
+            .into_settings_at(&host.parse().unwrap())
+            .await
     }
 
     #[tokio::test]

@@ -6,7 +6,8 @@ use super::{Access, CertificateFiles, Network, Origin, Protection, RateLimit};
 
 /// Protection options of `leaderboard node` and `leaderboard balancer`: API keys, limits, TLS.
 #[derive(Clone, Debug, Default, clap::Args)]
-pub struct ProtectionArgs {
+#[non_exhaustive]
+pub struct ProtectionOptions {
     /// Require an API key from this file. `leaderboard key new` prints the lines for it. Reloaded when the file
     /// changes
     #[arg(long, env = "LEADERBOARD_API_KEYS", value_name = "FILE")]
@@ -62,45 +63,6 @@ pub struct ProtectionArgs {
         value_delimiter = ','
     )]
     pub cors_origins: Vec<Origin>,
-}
-
-impl ProtectionArgs {
-    /// Checks the options against each other.
-    pub fn into_protection(self) -> Result<Protection, String> {
-        let access = match (self.api_keys, self.no_api_keys) {
-            (Some(_), true) => {
-                return Err("--api-keys and --no-api-keys exclude each other: choose one".into());
-            }
-            (Some(file), false) => Access::Keys(file),
-            (None, true) => Access::Open,
-            (None, false) => Access::OpenOnLoopback,
-        };
-        let rate_limit = match (self.rate_limit, self.rate_burst) {
-            (None, Some(_)) => return Err("--rate-burst is nothing without --rate-limit".into()),
-            (Some(limit), Some(burst)) => Some(limit.with_burst(burst)),
-            (limit, None) => limit,
-        };
-        let tls = match (self.http_tls_cert, self.http_tls_key) {
-            (None, None) => None,
-            (Some(certificate), Some(key)) => Some(CertificateFiles { certificate, key }),
-            _ => return Err("--http-tls-cert and --http-tls-key need each other".into()),
-        };
-        Ok(Protection {
-            access,
-            rate_limit,
-            connections_per_client: self.connections_per_client,
-            tls,
-            trusted_proxies: self.trusted_proxies,
-            cors_origins: self.cors_origins,
-            ..Protection::default()
-        })
-    }
-}
-
-/// Options for players, beside [`ProtectionArgs`], which programs construct.
-#[derive(Clone, Debug, Default, clap::Args)]
-#[non_exhaustive]
-pub struct PlayerArgs {
     /// Accept player tokens (JWT) that are signed with a key from this file. `leaderboard key new-secret` prints
     /// the lines for it. Reloaded when the file changes
     #[arg(long, env = "LEADERBOARD_TOKEN_KEYS", value_name = "FILE")]
@@ -122,9 +84,42 @@ pub struct PlayerArgs {
     pub public_rankings: bool,
 }
 
-impl PlayerArgs {
-    /// Checks the options against the others, and adds them.
-    pub fn apply_to(self, protection: &mut Protection) -> Result<(), String> {
+impl ProtectionOptions {
+    /// Checks the options against each other.
+    pub fn to_protection(&self) -> Result<Protection, String> {
+        let access = match (self.api_keys.clone(), self.no_api_keys) {
+            (Some(_), true) => {
+                return Err("--api-keys and --no-api-keys exclude each other: choose one".into());
+            }
+            (Some(file), false) => Access::Keys(file),
+            (None, true) => Access::Open,
+            (None, false) => Access::OpenOnLoopback,
+        };
+        let rate_limit = match (self.rate_limit, self.rate_burst) {
+            (None, Some(_)) => return Err("--rate-burst is nothing without --rate-limit".into()),
+            (Some(limit), Some(burst)) => Some(limit.with_burst(burst)),
+            (limit, None) => limit,
+        };
+        let tls = match (self.http_tls_cert.clone(), self.http_tls_key.clone()) {
+            (None, None) => None,
+            (Some(certificate), Some(key)) => Some(CertificateFiles { certificate, key }),
+            _ => return Err("--http-tls-cert and --http-tls-key need each other".into()),
+        };
+        let mut protection = Protection {
+            access,
+            rate_limit,
+            connections_per_client: self.connections_per_client,
+            tls,
+            trusted_proxies: self.trusted_proxies.clone(),
+            cors_origins: self.cors_origins.clone(),
+            ..Protection::default()
+        };
+        self.add_players(&mut protection)?;
+        Ok(protection)
+    }
+
+    /// Checks the options for players against the others, and adds them.
+    pub(crate) fn add_players(&self, protection: &mut Protection) -> Result<(), String> {
         if self.token_rate_limit.is_some() && self.token_keys.is_none() {
             return Err("--token-rate-limit is nothing without --token-keys".into());
         }
@@ -133,7 +128,7 @@ impl PlayerArgs {
                 "--public-rankings needs --api-keys: without keys, writes are public too".into()
             );
         }
-        protection.token_keys = self.token_keys;
+        protection.token_keys.clone_from(&self.token_keys);
         protection.token_rate_limit = self.token_rate_limit;
         protection.token_connections_max = self.token_connections_max;
         protection.public_rankings = self.public_rankings;

@@ -4,9 +4,9 @@
 use bytes::Bytes;
 use raft_state_machine::LogIndex;
 
-use super::codec::{Logged, kind};
-use super::model::{Action, Command};
 use crate::encoding::codec::DecodeError;
+use crate::log::codec::{Logged, kind};
+use crate::log::model::{Action, Command};
 use crate::version::Version;
 
 /// The version of commands that all members must know.

@@ -3,17 +3,16 @@
 
 use bytes::Bytes;
 
-use super::change::Presence;
-use super::codec::{Logged, has_kind};
-use super::condition::Condition;
-use super::model::{Action, Command};
-use super::response::read_effects;
 pub use crate::bans::BANS_MAX;
 pub use crate::board::{Effects, SeasonAction};
 use crate::board_rules;
 use crate::encoding::codec::{DecodeError, Reader};
 use crate::extra_rules::ExtraRulesChange;
 use crate::idempotency::{Asked, IdempotencyKey};
+use crate::log::codec::{Logged, has_kind};
+use crate::log::condition::Condition;
+use crate::log::model::{Action, Command, Presence};
+use crate::log::response::read_effects;
 use crate::reply::{Refusal, Replies};
 use crate::rules::RulesChange;
 use crate::version::Version;

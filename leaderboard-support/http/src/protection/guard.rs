@@ -1,0 +1,336 @@
+//! The guard checks each request once, before anything else is done for it. It costs nothing if
+//! nothing is configured. Nodes and the balancer report its refusals in the same form as their own.
+
+use std::future::Future;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use followed_files::Followed;
+use http::header::AUTHORIZATION;
+use http::{HeaderMap, HeaderValue, Request};
+use raft_env::net;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use super::client_limit::{ClientLimit, ClientPermit};
+use super::cors::{Cors, CorsContext};
+use super::denial::Denial;
+use super::keys::{self, Key, KeyRing};
+use super::permissions::Requirement;
+use super::proxies::Proxies;
+use super::quota::{QuotaExceeded, Quotas, Reservation, Usage};
+use super::rate::{ClientId, RateLimit, RateLimiter};
+use super::scope::{Scope, Scopes};
+use super::tls::{self, Stream, Tls};
+use super::tokens::{PlayerToken, SigningKeys, is_jwt};
+use super::{Access, Protection, ProtectionError, reload_logger};
+use crate::headers::{API_KEY_NAME, PLAYER_TOKEN_REQUIRED};
+
+/// Checks requests before anything else is done for them.
+#[derive(Debug)]
+pub struct Guard {
+    keys: Option<Arc<Followed<KeyRing>>>,
+    limiter: Option<RateLimiter>,
+    /// The keys that sign player tokens, and the rate limit of players.
+    tokens: Option<(Arc<Followed<SigningKeys>>, RateLimiter)>,
+    public_rankings: bool,
+    client_limit: Option<Arc<ClientLimit>>,
+    quotas: Quotas,
+    proxies: Proxies,
+    cors: Option<Cors>,
+    tls: Option<Tls>,
+    /// Tasks that follow the files; dropping this ends them.
+    _watchers: JoinSet<()>,
+}
+
+/// The client that a request's credentials prove.
+enum Principal<'a> {
+    Key(&'a Key),
+    Player(Arc<PlayerToken>),
+}
+
+/// The client of a request that is allowed.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub struct Caller {
+    /// Its player token.
+    pub token: Option<Arc<PlayerToken>>,
+    /// The name of its API key.
+    pub key_name: Option<Arc<str>>,
+    /// The scope of that key.
+    pub scope: Option<Scope>,
+}
+
+impl Guard {
+    /// Reads the files, and follows them until this is dropped. Must run inside a tokio runtime.
+    pub fn open(protection: &Protection, listen: SocketAddr) -> Result<Self, ProtectionError> {
+        let mut watchers = JoinSet::new();
+        let keys = match &protection.access {
+            Access::OpenOnLoopback if !listen.ip().to_canonical().is_loopback() => {
+                return Err(ProtectionError::OpenToOthers(listen));
+            }
+            Access::OpenOnLoopback => None,
+            Access::Open => {
+                tracing::warn!(target: "leaderboard_app::protection", %listen, "no API keys: \
+                    anyone who can reach this address can do everything");
+                None
+            }
+            Access::Keys(file) => {
+                let keys = Followed::open(vec![file.clone()], KeyRing::from_files)?;
+                let keys = Arc::new(keys);
+                watchers.spawn(Arc::clone(&keys).follow(reload_logger("API keys")));
+                Some(keys)
+            }
+        };
+        let mut tokens = None;
+        if let Some(file) = &protection.token_keys {
+            let signing = Arc::new(Followed::open(vec![file.clone()], SigningKeys::from_files)?);
+            watchers.spawn(Arc::clone(&signing).follow(reload_logger("token keys")));
+            let limit = protection.token_rate_limit.unwrap_or(RateLimit::PER_PLAYER);
+            tokens = Some((signing, RateLimiter::new(limit)));
+            if keys.is_none() {
+                tracing::warn!(target: "leaderboard_app::protection", %listen, "--token-keys \
+                    without --api-keys: a player who sends no token can do everything here");
+            }
+        }
+        let tls = protection.tls.as_ref().map(Tls::open).transpose()?;
+        if let Some(tls) = &tls {
+            watchers.spawn(
+                tls.watched_certificate().follow(reload_logger("certificate and key for clients")),
+            );
+            watchers.spawn(tls.expiry_warning_loop());
+        }
+        let limiter = protection.rate_limit.map(RateLimiter::new);
+        let client_limit = protection.connections_per_client.map(ClientLimit::new);
+        let proxies = Proxies::new(protection.trusted_proxies.clone());
+        let cors = Cors::new(&protection.cors_origins);
+        let public_rankings = protection.public_rankings;
+        Ok(Self {
+            keys,
+            limiter,
+            tokens,
+            public_rankings,
+            client_limit,
+            quotas: Quotas::new(
+                protection.token_connections_max,
+                protection.connections_per_client,
+            ),
+            proxies,
+            cors,
+            tls,
+            _watchers: watchers,
+        })
+    }
+
+    /// Whether clients need a key to operate the cluster.
+    pub fn has_keys(&self) -> bool {
+        self.keys.is_some()
+    }
+
+    /// Whether everybody may send any number of requests.
+    pub fn is_unrestricted(&self) -> bool {
+        self.keys.is_none() && self.limiter.is_none() && self.tokens.is_none()
+    }
+
+    /// Whether requests without a player token count for a rate limit.
+    pub fn has_rate_limit(&self) -> bool {
+        self.limiter.is_some()
+    }
+
+    /// The trusted proxies.
+    pub fn proxies(&self) -> &Proxies {
+        &self.proxies
+    }
+
+    /// Reserves one more connection for `peer`, unless it has too many.
+    pub(crate) fn try_connection_permit(&self, peer: IpAddr) -> Option<ClientPermit> {
+        match &self.client_limit {
+            Some(client_limit) if !self.proxies.is_trusted(peer) => {
+                client_limit.try_acquire(peer.into(), 1)
+            }
+            _ => Some(ClientPermit::uncounted()),
+        }
+    }
+
+    /// Counts an allowed request for the quotas of its client, if that has any.
+    pub fn reserve(
+        &self,
+        peer: IpAddr,
+        token: Option<&PlayerToken>,
+        usage: Usage,
+    ) -> Result<Option<Reservation>, QuotaExceeded> {
+        if token.is_none() && (self.client_limit.is_none() || !matches!(usage, Usage::Stream)) {
+            return Ok(None);
+        }
+        let address = Some(peer).filter(|it| !self.proxies.is_trusted(*it));
+        self.quotas.reserve(address, token, usage).map(Some)
+    }
+
+    /// Accepts a connection, with TLS if configured, within `timeout`. `None` if that fails.
+    pub async fn accept(
+        &self,
+        stream: net::Stream,
+        timeout: Duration,
+        stopping: &mut watch::Receiver<bool>,
+    ) -> Option<Stream> {
+        tls::accept_stream(self.tls.as_ref(), stream, timeout, stopping, false).await
+    }
+
+    /// The same, but the client may choose HTTP/2. Returns whether it has.
+    pub(crate) async fn negotiate(
+        &self,
+        stream: net::Stream,
+        timeout: Duration,
+        stopping: &mut watch::Receiver<bool>,
+    ) -> Option<(Stream, bool)> {
+        let stream = tls::accept_stream(self.tls.as_ref(), stream, timeout, stopping, true).await?;
+        let is_http2 = tls::is_http2(&stream);
+        Some((stream, is_http2))
+    }
+
+    /// The scheme that clients use.
+    pub fn scheme(&self) -> &'static str {
+        if self.tls.is_some() { "https" } else { "http" }
+    }
+
+    /// Checks the origin of the page that has sent this request, if any (CORS).
+    pub fn cors_context<B>(&self, request: &Request<B>) -> CorsContext {
+        let without = || CorsContext::without_cors(request);
+        self.cors.as_ref().map_or_else(without, |cors| cors.context_for(request))
+    }
+
+    /// The name of the key that a balancer has checked. Only a node without keys believes it: there
+    /// every client may do everything.
+    pub fn forwarded_key_name(&self, headers: &HeaderMap) -> Option<Arc<str>> {
+        let name = headers.get(API_KEY_NAME).filter(|_| !self.has_keys())?.to_str().ok()?;
+        keys::validate_name(name).ok().map(Arc::from)
+    }
+
+    /// Checks whether a request from `peer` is allowed. Call this once for each request, because it
+    /// counts for the rate limit.
+    #[doc(hidden)]
+    pub fn check(
+        &self,
+        peer: IpAddr,
+        headers: &HeaderMap,
+        required: Requirement<'_>,
+    ) -> Result<Caller, Denial> {
+        // Only nodes read the players in a body. One that ignored the token would let it submit for all.
+        let needs_token = headers.contains_key(PLAYER_TOKEN_REQUIRED);
+        if needs_token && self.tokens.is_none() {
+            return Err(Denial::InvalidToken("cannot be checked: the node needs --token-keys too"));
+        }
+        if self.is_unrestricted() {
+            return Ok(Caller::default());
+        }
+        let ring = self.keys.as_ref().map(|keys| keys.current());
+        let principal = self.authenticate(ring.as_deref(), headers);
+        // The rate limit comes first, to count clients that try one key after the other.
+        self.enforce_rate_limit(principal.as_ref().ok(), peer, headers)
+            .map_err(Denial::rate_limited)?;
+        let Some(scopes) = required.scopes else { return Ok(Caller::default()) };
+        let is_public = self.public_rankings && required.reads_rankings;
+        let player = |token| Caller { token: Some(token), ..Caller::default() };
+        match principal {
+            // A client can have the balancer drop the token as a hop-by-hop header.
+            Err(denial) if needs_token => Err(denial),
+            Ok(Principal::Key(key)) if !scopes.contains(key.scope) => {
+                Err(Denial::NeedsScope(scopes))
+            }
+            Ok(Principal::Key(key)) => Ok(Caller {
+                token: None,
+                key_name: Some(Arc::clone(&key.name)),
+                scope: Some(key.scope),
+            }),
+            Ok(Principal::Player(token)) if is_public => Ok(player(token)),
+            Ok(Principal::Player(token)) => token.authorize_route(required).map(|()| player(token)),
+            Err(Denial::NoKey) if is_public => Ok(Caller::default()),
+            Err(Denial::NoKey | Denial::UnknownKey) if ring.is_none() => Ok(Caller::default()),
+            Err(denial) => Err(denial),
+        }
+    }
+
+    fn authenticate<'a>(
+        &self,
+        ring: Option<&'a KeyRing>,
+        headers: &HeaderMap,
+    ) -> Result<Principal<'a>, Denial> {
+        let secret = extract_api_key(headers)?;
+        match (ring.and_then(|ring| ring.find(secret)), &self.tokens) {
+            (Some(key), _) => Ok(Principal::Key(key)),
+            (None, Some((keys, _))) if is_jwt(secret) => {
+                let token = keys.current().verify(secret).map_err(Denial::InvalidToken)?;
+                Ok(Principal::Player(Arc::new(token)))
+            }
+            (None, _) => Err(Denial::UnknownKey),
+        }
+    }
+
+    /// Counts a request for its player, its API key, or else its address.
+    fn enforce_rate_limit(
+        &self,
+        principal: Option<&Principal<'_>>,
+        peer: IpAddr,
+        headers: &HeaderMap,
+    ) -> Result<(), Duration> {
+        if let (Some(Principal::Player(token)), Some((_, limiter))) = (principal, &self.tokens) {
+            return limiter.try_acquire(ClientId::Player(token.player()));
+        }
+        let Some(limiter) = &self.limiter else { return Ok(()) };
+        let client = match principal {
+            Some(Principal::Key(key)) => Some(ClientId::Key(&key.name)),
+            _ => self.proxies.client_ip(peer, headers).map(ClientId::from_ip),
+        };
+        client.map_or(Ok(()), |client| limiter.try_acquire(client))
+    }
+
+    /// Resolves when the credentials of a response in progress, such as a stream, are no longer
+    /// valid: the `token` of its [`Caller`], or else an API key with one of the `scopes`.
+    /// Never resolves if none were needed.
+    #[doc(hidden)]
+    pub fn until_revoked(
+        &self,
+        token: Option<Arc<PlayerToken>>,
+        authorization: Option<HeaderValue>,
+        scopes: Option<Scopes>,
+    ) -> impl Future<Output = ()> + Send + 'static {
+        let rings = self.keys.as_ref().map(|keys| keys.subscribe());
+        let rings = rings.filter(|_| authorization.is_some());
+        let signing = self.tokens.as_ref().map(|(keys, _)| Arc::clone(keys));
+        async move {
+            if let (Some(token), Some(signing)) = (token, signing) {
+                return token.wait_invalid(&signing).await;
+            }
+            let (Some(mut rings), Some(scopes)) = (rings, scopes) else {
+                return std::future::pending().await;
+            };
+            let secret = authorization.as_ref().and_then(parse_bearer).unwrap_or_default();
+            let is_good =
+                |ring: &KeyRing| ring.find(secret).is_some_and(|key| scopes.contains(key.scope));
+            // An error means that the guard is gone, and the server with it.
+            drop(rings.wait_for(|ring| !is_good(ring)).await);
+        }
+    }
+}
+
+/// The key in `Authorization: Bearer …` (RFC 6750 §2.1).
+fn extract_api_key(headers: &HeaderMap) -> Result<&[u8], Denial> {
+    let mut given = headers.get_all(AUTHORIZATION).iter();
+    let value = given.next().ok_or(Denial::NoKey)?;
+    let secret = parse_bearer(value).filter(|_| given.next().is_none());
+    secret.ok_or(Denial::UnknownKey)
+}
+
+/// Whether this header `Authorization` has the form of a player token.
+pub fn is_player_token(authorization: &HeaderValue) -> bool {
+    parse_bearer(authorization).is_some_and(is_jwt)
+}
+
+fn parse_bearer(authorization: &HeaderValue) -> Option<&[u8]> {
+    let (scheme, secret) = authorization.as_bytes().split_at_checked(7)?;
+    scheme.eq_ignore_ascii_case(b"bearer ").then(|| secret.trim_ascii())
+}
+
+#[cfg(test)]
+mod tests;
