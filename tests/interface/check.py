@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Fails if a change of the public interface can break a program that compiles with a release.
+"""Fails if a change can break a program that compiles with a release, or if an inner crate shows something new.
 
 Each public path has facts, which are read from rustdoc's JSON: its kind, its signature, the traits that it implements,
 and all its members if programs may rely on there being no others. Every fact in `released.txt` must still hold.
-With `--release`, the facts of today are then written to that file.
+With `--release`, the facts that the rustdoc of the library and of `leaderboard_app` shows are then added to that file.
 """
 
 import json
@@ -18,15 +18,16 @@ from typing import Any
 Json = Any
 Facts = dict[str, list[str]]
 Item = tuple[str, str]  # a crate, and an id in its JSON
+Definition = tuple[tuple[str, ...], str]  # the path and kind of an item, the same in the JSON of each crate
 
 HERE = Path(__file__).resolve().parent
 RELEASED = HERE / "released.txt"
-FLAGS = ["-Zunstable-options", "--output-format=json", "--document-hidden-items", "--cap-lints=allow"]
+FLAGS = ["-Zunstable-options", "--output-format=json", "--document-hidden-items"]
 AUTO_TRAITS = {"Send", "Sync", "Unpin", "UnwindSafe", "RefUnwindSafe"}
 # Derives implement these unstable traits, which differ between toolchains.
 UNSTABLE_TRAITS = {"StructuralPartialEq", "TrivialClone"}
-# Public only because several crates of the leaderboard share it. No release promises it.
-PRIVATE = {"leaderboard_app_state::model"}
+# The crates whose names begin like this are the inside of the service.
+INNER = "leaderboard_app_"
 
 
 def listed(opening: str, parts: list[str], closing: str = "") -> str:
@@ -35,17 +36,22 @@ def listed(opening: str, parts: list[str], closing: str = "") -> str:
 
 
 class Syntax:
-    """Spells the types of one crate as Rust does, without modules, so that items can move."""
+    """Spells the types of one crate as Rust does, without modules, so that items can move.
 
-    def __init__(self, crate: Json, workspace: set[str]) -> None:
+    The `twins` are hidden types with the name of a shown one. They are marked, or one could replace the other unnoticed.
+    """
+
+    def __init__(self, crate: Json, workspace: set[str], twins: set[Definition]) -> None:
         self.paths = crate["paths"]
         self.unqualified = workspace | {"core", "alloc", "std"}
+        self.twins = twins
 
     def path(self, path: Json) -> str:
         known = self.paths.get(str(path["id"]))
         segments: list[str] = known["path"] if known else path["path"].split("::")[-1:]
         crate = f"{segments[0]}::" if known and segments[0] not in self.unqualified else ""
-        return crate + segments[-1] + self.arguments(path["args"])
+        twin = "hidden " if known and definition(known) in self.twins else ""
+        return twin + crate + segments[-1] + self.arguments(path["args"])
 
     def arguments(self, arguments: Json) -> str:
         match arguments:
@@ -137,62 +143,92 @@ class Interface:
 
     def __init__(self, files: list[Path]) -> None:
         self.crates = {file.stem: json.loads(file.read_text()) for file in sorted(files)}
-        self.syntax = {name: Syntax(crate, set(self.crates)) for name, crate in self.crates.items()}
         self.homes = {
-            (tuple(it["path"]), it["kind"]): (name, key)
+            definition(it): (name, key)
             for name, crate in self.crates.items()
             for key, it in crate["paths"].items()
             if it["crate_id"] == 0
         }
-        self.facts: Facts = defaultdict(list)
         self.names: dict[Item, list[str]] = defaultdict(list)
+        self.facts: Facts = defaultdict(list)
+        # The paths that rustdoc shows, with the facts that it shows.
+        self.shown: Facts = {}
         for name, crate in self.crates.items():
-            self.visit(name, crate["root"], name)
+            self.visit(name, crate["root"], name, True)
+
+        shown = {it for it, home in self.homes.items() if any(path in self.shown for path in self.names.get(home, []))}
+        self.hidden = self.homes.keys() - shown
+        shown_names = {(path[0], path[-1]) for path, kind in shown if kind in ("struct", "enum")}
+        twins = {(path, kind) for path, kind in self.hidden if (path[0], path[-1]) in shown_names and kind != "variant"}
+        self.syntax = {name: Syntax(crate, set(self.crates), twins) for name, crate in self.crates.items()}
+        for crate, key in self.names:
+            self.add_facts(crate, key)
         for name in self.crates:
             self.add_implementors(name)
 
-    def add_implementors(self, crate: str) -> None:
-        """Adds this crate's implementations to the traits of the other crates, whose JSON lacks them."""
-        for item in self.crates[crate]["index"].values():
-            block = item["inner"].get("impl")
-            trait = block and block["trait"] and self.crates[crate]["paths"].get(str(block["trait"]["id"]))
-            home = trait and trait["crate_id"] != 0 and self.homes.get((tuple(trait["path"]), "trait"))
-            if home and (fact := self.implementation(crate, block, trait["path"][-1])):
-                for path in self.names.get(home, []):
-                    self.facts[path].append(fact)
-
-    def visit(self, crate: str, key: Json, path: str) -> None:
-        if path in PRIVATE:
-            return
+    def visit(self, crate: str, key: Json, path: str, is_shown: bool, is_inlined: bool = False) -> None:
+        """Finds the paths of an item and of its members."""
         index = self.crates[crate]["index"]
         if str(key) not in index:
             found = self.crates[crate]["paths"][str(key)]
-            if home := self.homes.get((tuple(found["path"]), found["kind"])):
-                self.visit(*home, path)
-            else:
-                self.facts[path].append(f"{found['kind']} of {found['path'][0]}")
+            if home := self.homes.get(definition(found)):
+                self.visit(*home, path, is_shown, is_inlined)
+                return
+            self.facts[path].append(f"{found['kind']} of {found['path'][0]}")
+            if is_shown:
+                self.shown[path] = self.facts[path]
             return
         item = index[str(key)]
         ((kind, inner),) = item["inner"].items()
         self.names[crate, str(key)].append(path)
-        self.facts[path] += self.describe(crate, kind, inner, "non_exhaustive" in str(item["attrs"]))
+        if is_shown := is_shown and (is_inlined or not has_doc(item, "hidden")):
+            self.shown.setdefault(path, [])
         for child in self.members(crate, kind, inner):
             match child["inner"]:
                 case {"use": {"id": target, "name": name, "is_glob": is_glob}}:
-                    self.visit(crate, target, path if is_glob else f"{path}::{name}")
+                    shows = is_shown and not has_doc(child, "hidden")
+                    self.visit(crate, target, path if is_glob else f"{path}::{name}", shows, has_doc(child, "inline"))
                 case {"struct_field": _}:
-                    self.visit(crate, child["id"], f"{path}.{child['name']}")
+                    self.visit(crate, child["id"], f"{path}.{child['name']}", is_shown)
                 case _:
-                    self.visit(crate, child["id"], f"{path}::{child['name']}")
+                    self.visit(crate, child["id"], f"{path}::{child['name']}", is_shown)
         for block in self.blocks(crate, inner):
-            if not block["trait"]:
-                generics = self.syntax[crate].generics(block["generics"])
-                for child in self.items(crate, block["items"]):
-                    self.visit(crate, child["id"], f"{path}::{child['name']}")
-                    if generics:
-                        self.facts[f"{path}::{child['name']}"].append(f"in impl{generics}")
-            elif fact := self.implementation(crate, block, item["name"]):
-                self.facts[path].append(fact)
+            if not block["inner"]["impl"]["trait"]:
+                for child in self.items(crate, block["inner"]["impl"]["items"]):
+                    self.visit(crate, child["id"], f"{path}::{child['name']}", is_shown and not has_doc(block, "hidden"))
+
+    def add(self, item: Item, fact: str, is_shown: bool = True) -> None:
+        for path in self.names.get(item, []):
+            self.facts[path].append(fact)
+            if is_shown and path in self.shown:
+                self.shown[path].append(fact)
+
+    def add_facts(self, crate: str, key: str) -> None:
+        item = self.crates[crate]["index"][key]
+        ((kind, inner),) = item["inner"].items()
+        for fact in self.describe(crate, kind, inner, "non_exhaustive" in str(item["attrs"])):
+            self.add((crate, key), fact)
+        for block in self.blocks(crate, inner):
+            body = block["inner"]["impl"]
+            if body["trait"]:
+                self.add_implementation((crate, key), item["name"], crate, block)
+            elif generics := self.syntax[crate].generics(body["generics"]):
+                for child in body["items"]:
+                    self.add((crate, str(child)), f"in impl{generics}")
+
+    def add_implementors(self, crate: str) -> None:
+        """Adds this crate's implementations to the traits of the other crates, whose JSON lacks them."""
+        for block in self.crates[crate]["index"].values():
+            body = block["inner"].get("impl")
+            trait = body and body["trait"] and self.crates[crate]["paths"].get(str(body["trait"]["id"]))
+            if home := trait and trait["crate_id"] != 0 and self.homes.get(definition(trait)):
+                self.add_implementation(home, trait["path"][-1], crate, block)
+
+    def add_implementation(self, owner: Item, name: str, crate: str, block: Json) -> None:
+        body, paths = block["inner"]["impl"], self.crates[crate]["paths"]
+        if fact := self.implementation(crate, body, name):
+            named = {definition(paths[key]) for key in ids([body["trait"], body["for"]]) if key in paths}
+            self.add(owner, fact, not has_doc(block, "hidden") and named.isdisjoint(self.hidden))
 
     def items(self, crate: str, keys: Json) -> list[Json]:
         return [self.crates[crate]["index"][str(key)] for key in keys if key is not None]
@@ -206,7 +242,7 @@ class Interface:
 
     def blocks(self, crate: str, inner: Json) -> list[Json]:
         keys = inner.get("impls", inner.get("implementations", [])) if isinstance(inner, dict) else []
-        return [it["inner"]["impl"] for it in self.items(crate, keys)]
+        return self.items(crate, keys)
 
     def implementation(self, crate: str, block: Json, owner: str) -> str | None:
         syntax = self.syntax[crate]
@@ -255,14 +291,29 @@ class Interface:
                 yield head
 
     def listing(self) -> Facts:
-        """The facts, those of an item with several paths only at its shortest one."""
-        short = dict(self.facts)
+        """The facts that a release promises, those of an item with several paths only at its shortest one."""
+        short = {path: facts for path, facts in self.shown.items() if not path.startswith(INNER)}
         for paths in self.names.values():
-            first, *others = sorted(paths, key=lambda path: (path.count("::"), path))
+            first, *others = sorted(short.keys() & paths, key=lambda path: (path.count("::"), path)) or [""]
             short.update((path, [f"is {first}"]) for path in others)
-        aliases = {path for path, facts in short.items() if facts[0].startswith("is ")}
-        modules = {path for path, facts in self.facts.items() if "module" in facts}
-        return {path: facts for path, facts in short.items() if path not in aliases or parent(path) in modules}
+        return {path: facts for path, facts in short.items() if not facts[0].startswith("is ") or self.is_in_module(path)}
+
+    def is_in_module(self, path: str) -> bool:
+        return "module" in self.facts.get(parent(path), [])
+
+    def leaks(self, released: Facts) -> Iterator[str]:
+        """The paths and implementations that the rustdoc of an inner crate shows, and that are not released."""
+        same = {path: paths for paths in self.names.values() for path in paths}
+        for path, facts in self.shown.items():
+            if not path.startswith(INNER):
+                continue
+            known = [fact for other in same.get(path, [path]) for fact in released.get(other, [])]
+            if not known or (self.is_in_module(path) and path not in released):
+                yield path
+            else:
+                # A type gets the automatic traits unasked.
+                implemented = (fact for fact in facts if fact.startswith("impl") and fact not in known)
+                yield from (f"{path}: {it}" for it in implemented if AUTO_TRAITS.isdisjoint(it.split(" for ")[0].split()[-1:]))
 
     def breaks(self, released: Facts) -> Iterator[str]:
         same = {path: paths for paths in self.names.values() for path in paths}
@@ -274,6 +325,25 @@ class Interface:
             if lost := [fact for fact in facts if fact not in now]:
                 gained = [fact for fact in self.facts[path] if fact not in facts]
                 yield f"{path}\n    was: {' | '.join(lost)}\n    now: {' | '.join(gained) or 'not so'}"
+
+
+def definition(summary: Json) -> Definition:
+    return tuple(summary["path"]), summary["kind"]
+
+
+def has_doc(item: Json, word: str) -> bool:
+    return f"doc({word})" in str(item["attrs"])
+
+
+def ids(tree: Json) -> Iterator[str]:
+    """The items that some types name."""
+    if isinstance(tree, dict):
+        if "id" in tree:
+            yield str(tree["id"])
+        tree = list(tree.values())
+    if isinstance(tree, list):
+        for branch in tree:
+            yield from ids(branch)
 
 
 def parent(path: str) -> str:
@@ -300,26 +370,38 @@ def is_required(item: Json) -> bool:
 
 
 def document() -> list[Path]:
-    """Runs rustdoc, and returns its JSON for each library that can be published."""
-    environment = os.environ | {"RUSTDOC": str(HERE / "rustdoc"), "RUSTDOCFLAGS": " ".join(FLAGS)}
+    """Runs rustdoc with warnings denied, and returns its JSON for each library that can be published."""
+    environment = os.environ | {"RUSTDOC": str(HERE / "rustdoc"), "RUSTDOCFLAGS": " ".join([*FLAGS, "-Dwarnings"])}
     # With the examples, the dependencies have the same features as for clippy, and are not checked again.
-    command = ["cargo", "doc", "--workspace", "--no-deps", "--lib", "--examples", "--locked", "--quiet"]
+    command = ["cargo", "doc", "--workspace", "--no-deps", "--lib", "--bins", "--examples", "--locked", "--quiet"]
     subprocess.run(command, cwd=HERE, env=environment, check=True)
     metadata = json.loads(subprocess.check_output(["cargo", "metadata", "--no-deps", "--format-version=1"], cwd=HERE))
     targets = (it for package in metadata["packages"] if package["publish"] != [] for it in package["targets"])
     return [Path(metadata["target_directory"], "doc", f"{it['name']}.json") for it in targets if "lib" in it["kind"]]
 
 
-def main() -> int:
-    interface = Interface(document())
+def read_released() -> Facts:
     lines = (line.split(": ", 1) for line in RELEASED.read_text().splitlines())
-    released = {path: facts.split(" | ") for path, facts in lines}
-    breaks = list(interface.breaks(released))
+    return {path: facts.split(" | ") for path, facts in lines}
+
+
+def write_released(released: Facts, added: Facts) -> None:
+    facts = {path: dict.fromkeys(released.get(path, []) + added.get(path, [])) for path in released | added}
+    RELEASED.write_text("".join(f"{path}: {' | '.join(facts[path])}\n" for path in sorted(facts)))
+
+
+def main() -> int:
+    interface, released = Interface(document()), read_released()
+    breaks, leaks = list(interface.breaks(released)), list(interface.leaks(released))
     print(*breaks, f"{len(breaks)} of {len(released)} released paths are broken", sep="\n")
-    if not breaks and sys.argv[1:] == ["--release"]:
-        listing = sorted(interface.listing().items())
-        RELEASED.write_text("".join(f"{path}: {' | '.join(dict.fromkeys(facts))}\n" for path, facts in listing))
-    return int(bool(breaks))
+    if leaks:
+        advice = "are new in the rustdoc of inner crates: make them pub(crate) or #[doc(hidden)]"
+        print(*leaks, f"These {len(leaks)} {advice}. See CONTRIBUTING.md.", sep="\n")
+    if breaks or leaks:
+        return 1
+    if sys.argv[1:] == ["--release"]:
+        write_released(released, interface.listing())
+    return 0
 
 
 if __name__ == "__main__":

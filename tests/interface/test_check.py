@@ -5,7 +5,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from check import FLAGS, HERE, Interface
+from check import FLAGS, HERE, INNER, Interface
 
 LIBRARY = """
 #[derive(Clone)] pub struct Closed { pub a: u8 }
@@ -17,6 +17,8 @@ pub trait Machine { fn apply(&self); fn sync(&self) {} }
 impl Opaque { pub const fn get(&self, by: u8) -> u8 { by } }
 pub fn run<M: Machine>(_: M) {}
 pub mod again { pub use super::Closed; }
+pub fn pick(_: Choice) {}
+#[doc(hidden)] pub mod model { pub enum Choice { Three } pub struct Inside; }
 """
 
 BREAKS = [
@@ -35,6 +37,27 @@ BREAKS = [
     ("Opaque::get", "get(&self", "get(&mut self"),
     ("run", "M: Machine", "M: Machine + Send"),
     ("again::Closed", "pub use super::Closed;", "pub struct Closed;"),
+    ("pick", "_: Choice", "_: model::Choice"),
+]
+
+# Additions, and what rustdoc shows of them.
+ADDITIONS = [
+    ("pub fn added() {}", ["added"]),
+    ("pub struct Added { pub e: u8 }", ["Added", "Added.e"]),
+    ("impl Opaque { pub fn added() {} }", ["Opaque::added"]),
+    ("#[doc(hidden)] mod more { impl super::Opaque { pub fn added() {} } }", ["Opaque::added"]),
+    ("impl From<u8> for Opaque { fn from(c: u8) -> Self { Self { c } } }", ["Opaque: impl From<u8>"]),
+    ("pub use Closed as Shut;", ["Shut"]),
+    ("pub use model::Inside;", ["Inside"]),
+    ("pub use std::rc::Rc;", ["Rc"]),
+    ("mod more { #[doc(hidden)] pub fn added() {} } #[doc(inline)] pub use more::added;", ["added"]),
+    ("mod more { #[doc(hidden)] pub fn added() {} } pub use more::added;", []),
+    ("#[doc(hidden)] pub use Closed as Shut;", []),
+    ("#[doc(hidden)] pub fn added() {}", []),
+    ("#[doc(hidden)] pub mod more { pub fn added() {} }", []),
+    ("#[doc(hidden)] impl Opaque { pub fn added() {} }", []),
+    ("impl From<model::Inside> for Opaque { fn from(_: model::Inside) -> Self { Self { c: 0 } } }", []),
+    ("pub(crate) fn added() {}", []),
 ]
 
 HARMLESS = [
@@ -48,13 +71,13 @@ HARMLESS = [
 ]
 
 
-def interface(modules: list[str]) -> Interface:
+def interface(modules: list[str], crate: str = "library") -> Interface:
     """One crate for all cases, because rustdoc takes a while to start."""
     source = "".join(f"pub mod case{number} {{ {module} }}" for number, module in enumerate(modules))
     with tempfile.TemporaryDirectory() as folder:
-        command = [str(HERE / "rustdoc"), "-", "--edition=2024", "--crate-name=library", "--crate-type=lib"]
-        subprocess.run([*command, "-o", folder, *FLAGS], input=source, text=True, check=True)
-        return Interface([Path(folder, "library.json")])
+        command = [str(HERE / "rustdoc"), "-", "--edition=2024", f"--crate-name={crate}", "--crate-type=lib"]
+        subprocess.run([*command, "-o", folder, "--cap-lints=allow", *FLAGS], input=source, text=True, check=True)
+        return Interface([Path(folder, f"{crate}.json")])
 
 
 def broken_paths(changes: list[tuple[str, str]]) -> list[str]:
@@ -71,3 +94,20 @@ class Changes(unittest.TestCase):
 
     def test_addition_or_move_passes(self) -> None:
         self.assertEqual(broken_paths(HARMLESS), [])
+
+
+class Wall(unittest.TestCase):
+    changed = [LIBRARY + addition for addition, _ in ADDITIONS]
+
+    def test_shown_addition_to_inner_crate_is_reported(self) -> None:
+        crate = INNER + "part"
+        released = interface([LIBRARY] * len(ADDITIONS), crate).shown
+        expected = [f"{crate}::case{number}::{it}" for number, (_, shown) in enumerate(ADDITIONS) for it in shown]
+        self.assertCountEqual(interface(self.changed, crate).leaks(released), expected)
+
+    def test_release_promises_only_shown_items_of_library(self) -> None:
+        before, after = interface([LIBRARY] * len(ADDITIONS)), interface(self.changed)
+        self.assertEqual(list(after.leaks(before.listing())), [])
+        expected = [f"library::case{number}::{it}" for number, (_, shown) in enumerate(ADDITIONS) for it in shown]
+        self.assertCountEqual(after.listing().keys() - before.listing().keys(), [it for it in expected if " " not in it])
+        self.assertEqual(interface(self.changed, INNER + "part").listing(), {})
