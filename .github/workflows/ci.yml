@@ -10,7 +10,11 @@ concurrency:
 jobs:
   gate:
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [lint, library, service, simulation]
     # Debian has Chromium as a normal package; on Ubuntu it is a snap.
     container: debian:bookworm
     steps:
@@ -22,7 +26,9 @@ jobs:
         with:
           components: clippy, rustfmt
       - uses: Swatinem/rust-cache@v2
-      - run: bash .ci/run
+        with:
+          key: ${{ matrix.part }}
+      - run: bash .ci/run ${{ matrix.part }}
 
   oldest-rust:
     runs-on: ubuntu-latest
