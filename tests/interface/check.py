@@ -195,7 +195,9 @@ class Interface:
         for block in self.blocks(crate, inner):
             if not block["inner"]["impl"]["trait"]:
                 for child in self.items(crate, block["inner"]["impl"]["items"]):
-                    self.visit(crate, child["id"], f"{path}::{child['name']}", is_shown and not has_doc(block, "hidden"))
+                    self.visit(
+                        crate, child["id"], f"{path}::{child['name']}", is_shown and not has_doc(block, "hidden")
+                    )
 
     def add(self, item: Item, fact: str, is_shown: bool = True) -> None:
         for path in self.names.get(item, []):
@@ -296,7 +298,9 @@ class Interface:
         for paths in self.names.values():
             first, *others = sorted(short.keys() & paths, key=lambda path: (path.count("::"), path)) or [""]
             short.update((path, [f"is {first}"]) for path in others)
-        return {path: facts for path, facts in short.items() if not facts[0].startswith("is ") or self.is_in_module(path)}
+        return {
+            path: facts for path, facts in short.items() if not facts[0].startswith("is ") or self.is_in_module(path)
+        }
 
     def is_in_module(self, path: str) -> bool:
         return "module" in self.facts.get(parent(path), [])
@@ -313,7 +317,9 @@ class Interface:
             else:
                 # A type gets the automatic traits unasked.
                 implemented = (fact for fact in facts if fact.startswith("impl") and fact not in known)
-                yield from (f"{path}: {it}" for it in implemented if AUTO_TRAITS.isdisjoint(it.split(" for ")[0].split()[-1:]))
+                yield from (
+                    f"{path}: {it}" for it in implemented if AUTO_TRAITS.isdisjoint(it.split(" for ")[0].split()[-1:])
+                )
 
     def breaks(self, released: Facts) -> Iterator[str]:
         same = {path: paths for paths in self.names.values() for path in paths}

@@ -59,6 +59,7 @@ ADDITIONS = [
     ("impl From<model::Inside> for Opaque { fn from(_: model::Inside) -> Self { Self { c: 0 } } }", []),
     ("pub(crate) fn added() {}", []),
 ]
+EXTENDED = [LIBRARY + addition for addition, _ in ADDITIONS]
 
 HARMLESS = [
     ("pub b: u8", "pub b: u8, pub added: u8"),
@@ -97,17 +98,17 @@ class Changes(unittest.TestCase):
 
 
 class Wall(unittest.TestCase):
-    changed = [LIBRARY + addition for addition, _ in ADDITIONS]
-
     def test_shown_addition_to_inner_crate_is_reported(self) -> None:
         crate = INNER + "part"
         released = interface([LIBRARY] * len(ADDITIONS), crate).shown
         expected = [f"{crate}::case{number}::{it}" for number, (_, shown) in enumerate(ADDITIONS) for it in shown]
-        self.assertCountEqual(interface(self.changed, crate).leaks(released), expected)
+        self.assertCountEqual(interface(EXTENDED, crate).leaks(released), expected)
 
     def test_release_promises_only_shown_items_of_library(self) -> None:
-        before, after = interface([LIBRARY] * len(ADDITIONS)), interface(self.changed)
+        before, after = interface([LIBRARY] * len(ADDITIONS)), interface(EXTENDED)
         self.assertEqual(list(after.leaks(before.listing())), [])
         expected = [f"library::case{number}::{it}" for number, (_, shown) in enumerate(ADDITIONS) for it in shown]
-        self.assertCountEqual(after.listing().keys() - before.listing().keys(), [it for it in expected if " " not in it])
-        self.assertEqual(interface(self.changed, INNER + "part").listing(), {})
+        self.assertCountEqual(
+            after.listing().keys() - before.listing().keys(), [it for it in expected if " " not in it]
+        )
+        self.assertEqual(interface(EXTENDED, INNER + "part").listing(), {})

@@ -49,6 +49,7 @@ pub(crate) fn settings(directory: &Path, members: u64) -> NodeSettings {
     let local = SocketAddr::from(([127, 0, 0, 1], 0));
     let peers: BTreeMap<_, _> = (1..=members).map(|n| (id(n), "127.0.0.1:1".to_owned())).collect();
     let mut raft = NodeConfig::new("rest-test", id(1), directory, local, peers);
+    raft.segment_bytes = service_tests::program::SEGMENT_BYTES;
     raft.election_timeout = Duration::from_millis(100);
     raft.heartbeat_interval = Duration::from_millis(20);
     NodeSettings::new(raft, local)

@@ -35,7 +35,8 @@ impl ChromePaths {
     /// Finds the programs in `PATH`. Returns what is missing.
     pub(crate) fn find() -> Result<Self, String> {
         let chromedriver = ["chromedriver"];
-        let chromium = ["chromium", "chromium-browser", "google-chrome"];
+        // The first needs a fraction of the processor time, because it has no interface of its own.
+        let chromium = ["chromium-headless-shell", "chromium", "chromium-browser", "google-chrome"];
         Ok(Self { chromedriver: find_in_path(&chromedriver)?, chromium: find_in_path(&chromium)? })
     }
 }
@@ -65,11 +66,11 @@ pub(crate) struct Chrome {
 impl Chrome {
     /// Starts the browser. The errors of chromedriver are written to `keep`.
     pub(crate) async fn start(programs: &ChromePaths, keep: &Path) -> Result<Self> {
-        let (driver, printed, port) =
-            start_driver(programs, &keep.join("chromedriver.log")).await?;
         let profile = tempfile::tempdir()?;
+        let (driver, printed, port) =
+            start_driver(programs, profile.path(), &keep.join("chromedriver.log")).await?;
         let address = SocketAddr::from(([127, 0, 0, 1], port));
-        let session = Session::start(address, capabilities(programs, &profile)).await?;
+        let session = Session::start(address, capabilities(programs)).await?;
         Ok(Self { session, driver, _printed: printed, _profile: profile })
     }
 
@@ -86,12 +87,18 @@ impl Chrome {
 }
 
 /// Starts chromedriver. Returns its process, its further output and its port.
-async fn start_driver(programs: &ChromePaths, log: &Path) -> Result<(Child, DriverOutput, u16)> {
+async fn start_driver(
+    programs: &ChromePaths,
+    profile: &Path,
+    log: &Path,
+) -> Result<(Child, DriverOutput, u16)> {
     let mut printed_so_far = String::new();
     for _ in 0..STARTS_MAX {
         let log = OpenOptions::new().create(true).append(true).open(log)?;
         let mut driver = Command::new(&programs.chromedriver)
             .arg("--port=0")
+            // It makes the profile there. With `--user-data-dir`, the headless shell would have no tab.
+            .env("TMPDIR", profile)
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(log)
@@ -123,8 +130,7 @@ async fn read_port(printed: &mut DriverOutput, so_far: &mut String) -> Result<Op
     Ok(None)
 }
 
-fn capabilities(programs: &ChromePaths, profile: &TempDir) -> Value {
-    let profile = format!("--user-data-dir={}", profile.path().display());
+fn capabilities(programs: &ChromePaths) -> Value {
     let arguments = [
         "--headless",
         // Continuous integration runs as root in containers, which have neither the sandbox nor
@@ -138,7 +144,6 @@ fn capabilities(programs: &ChromePaths, profile: &TempDir) -> Value {
         "--disable-component-update",
         "--disable-sync",
         "--no-first-run",
-        &profile,
     ];
     json!({
         "goog:chromeOptions": { "binary": programs.chromium, "args": arguments },

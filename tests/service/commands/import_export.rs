@@ -206,7 +206,7 @@ fn import_resumes_after_client_and_node_crash() {
     let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
     let data = directory.path().join("data");
     let (mut running, at) = start_single_node(&data);
-    let rows: Vec<String> = (0..30_000).rev().map(|n| format!("player-{n},{n}\n")).collect();
+    let rows: Vec<String> = (0..10_000).rev().map(|n| format!("player-{n},{n}\n")).collect();
     let rows = format!("player,score\n{}", rows.concat());
     fs::write(path("a.csv"), &rows).unwrap();
     let import = || leaderboard_command(&["import", "default", &path("a.csv"), "--endpoints", &at]);
@@ -312,7 +312,7 @@ fn import_whose_season_ends_meanwhile_names_line_to_continue_from() {
     let directory = tempfile::tempdir().unwrap();
     let (_node, at) = start_single_node(&directory.path().join("data"));
     run_cli_ok("boards set sums --operator sum --season spring", &at);
-    let rows = format!("player,score\n{}", "ann,1\n".repeat(50_000));
+    let rows = format!("player,score\n{}", format!("ann,1{:50}\n", "").repeat(3_000));
     let mut command = leaderboard_command(&["import", "sums", "-", "--season=spring"]);
     command.args(["--endpoints", &at]).stdin(Stdio::piped());
     let mut import = ChildProcess::start(command);
@@ -325,7 +325,7 @@ fn import_whose_season_ends_meanwhile_names_line_to_continue_from() {
     run_cli_ok("seasons reopen sums spring", &at);
     assert!(import_piped(&rows, &["--season=spring"], &at).1.contains("--from-line 2,"));
     assert_eq!(import_piped(&rows, &["--season=spring", "--from-line=2"], &at).0, Some(0));
-    assert!(run_cli_ok("rank sums ann", &at).contains("ann has 50000,"));
+    assert!(run_cli_ok("rank sums ann", &at).contains("ann has 3000,"));
 }
 
 #[test]

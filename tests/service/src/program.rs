@@ -22,6 +22,9 @@ pub static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| {
     }
 });
 
+/// The size of a file of the log in tests.
+pub const SEGMENT_BYTES: u64 = 1 << 20;
+
 /// The program behind a prefix, such as `strace` with its options.
 pub fn command_under(prefix: &[String]) -> Command {
     let mut command = Command::new(prefix.first().map_or(&**PROGRAM, Path::new));
@@ -33,6 +36,10 @@ pub fn command_under(prefix: &[String]) -> Command {
         if name.to_string_lossy().starts_with("LEADERBOARD_") {
             command.env_remove(name);
         }
+    }
+    // A node fills its segments with zeros, which takes longer than many tests. Benchmarks keep the default.
+    if cfg!(debug_assertions) {
+        command.env("LEADERBOARD_SEGMENT_BYTES", SEGMENT_BYTES.to_string());
     }
     command
 }

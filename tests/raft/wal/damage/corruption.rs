@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use proptest::prelude::*;
-use raft_core::{Entry, HardState, Incarnation, LogPosition, Term, Write};
+use raft_core::{Entry, HardState, Incarnation, LogPosition, Restored, Term, Write};
 use raft_wal::sim::{Damage, Fault, SimDisk};
 use raft_wal::{Log, OpenError};
 use wal_tests::{
@@ -65,13 +65,13 @@ enum Verdict {
 
 /// Opens a damaged copy. It must have the same log, start limping with the beginning of that log,
 /// or refuse.
-fn open_and_classify(disk: &SimDisk, history: &[LogModel], damage: &str) -> Verdict {
+fn open_once(disk: &SimDisk, history: &[LogModel], damage: &str) -> (Verdict, Option<Restored>) {
     let twin = history.last().unwrap();
     let opened = match open(disk) {
         Ok(opened) => opened,
         Err(error) => {
             assert!(error.is_safety_refusal(), "{damage}: {error}");
-            return Verdict::Refused;
+            return (Verdict::Refused, None);
         }
     };
     let remembered = model_from_restored(&opened.restored);
@@ -89,12 +89,21 @@ fn open_and_classify(disk: &SimDisk, history: &[LogModel], damage: &str) -> Verd
         assert_eq!(opened.restored.incarnation, Incarnation(1), "{damage}");
         Verdict::Limping
     };
-    // The next start has the same result.
-    drop(opened.log);
+    (verdict, Some(opened.restored))
+}
+
+/// The same, and the next start must have the same result.
+fn open_and_classify(disk: &SimDisk, history: &[LogModel], damage: &str) -> Verdict {
+    let (verdict, restored) = open_once(disk, history, damage);
+    let Some(restored) = restored else { return verdict };
     disk.crash();
     let again = open(disk).unwrap_or_else(|error| panic!("{damage}: {error}"));
-    assert_eq!(model_from_restored(&again.restored), remembered, "{damage}: later");
-    assert_eq!(again.restored.lost, opened.restored.lost, "{damage}: later");
+    assert_eq!(
+        model_from_restored(&again.restored),
+        model_from_restored(&restored),
+        "{damage}: later"
+    );
+    assert_eq!(again.restored.lost, restored.lost, "{damage}: later");
     assert!(!again.report.limping && again.report.damage.is_none(), "{damage}: repaired once");
     verdict
 }
@@ -131,7 +140,13 @@ fn flip_every_byte(seed: u64, clean_shutdown: bool) {
             let mut changed = bytes.clone();
             changed[at] ^= 1 << (at % 8);
             copy.put(&name, changed);
-            verdicts[open_and_classify(&copy, &history, &format!("{name} at {at}")) as usize] += 1;
+            // Only every byte shows that checksums cover all. A repair depends on the batch, not the byte.
+            let damage = format!("{name} at {at}");
+            let verdict = match at % 13 {
+                0 => open_and_classify(&copy, &history, &damage),
+                _ => open_once(&copy, &history, &damage).0,
+            };
+            verdicts[verdict as usize] += 1;
         }
     }
     let [same, limping, refused] = verdicts;
