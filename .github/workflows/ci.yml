@@ -30,6 +30,18 @@ jobs:
           key: ${{ matrix.part }}
       - run: bash .ci/run ${{ matrix.part }}
 
+  # The gate shares the build of the tests. This is the README's first command, with its own profile.
+  first-command:
+    runs-on: ubuntu-latest
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v4
+      - uses: dtolnay/rust-toolchain@stable
+      - run: |
+          cargo build --locked --example cluster
+          cargo run --example cluster </dev/null &
+          curl --fail --retry 60 --retry-delay 1 --retry-all-errors -d player=alice -d score=10 localhost:8080/add_vote
+
   oldest-rust:
     runs-on: ubuntu-latest
     timeout-minutes: 30

@@ -78,6 +78,8 @@ mod tests {
         let node = "--id 2 --data-dir d --peers 1=a:1,2=b:2 --join --rate-limit 5/s --threads 3";
         let released = NodeOptions::from(parse::<NodeArgs>(node));
         assert_eq!(format!("{released:?}"), format!("{:?}", parse::<NodeOptions>(node)));
+        let about = NodeArgs::augment_args(Command::new("program")).get_about().cloned();
+        assert_eq!(about, Some("Options of `leaderboard node`".into()));
         let balancer = "--nodes a:1,b:2 --nodes-key k --writes round-robin --no-api-keys";
         let released = Options::from(parse::<BalancerArgs>(balancer));
         assert_eq!(format!("{released:?}"), format!("{:?}", parse::<Options>(balancer)));

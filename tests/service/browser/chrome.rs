@@ -133,6 +133,8 @@ async fn read_port(printed: &mut DriverOutput, so_far: &mut String) -> Result<Op
 fn capabilities(programs: &ChromePaths) -> Value {
     let arguments = [
         "--headless",
+        // The browser ends with this pipe. chromedriver would kill only the script that has started it.
+        "--remote-debugging-pipe",
         // Continuous integration runs as root in containers, which have neither the sandbox nor
         // much shared memory. The browser opens only our own pages.
         "--no-sandbox",

@@ -12,10 +12,12 @@ use clap::{ArgMatches, Args, Command, Error};
 #[macro_export]
 macro_rules! released_args {
     (
+        #[doc = $about:literal]
         $(#[$attribute:meta])*
         pub struct $name:ident { $($kind:ident $field:ident: $type:ty,)* }
         into $options:ty { $($others:tt)* }
     ) => {
+        #[doc = $about]
         $(#[$attribute])*
         pub struct $name {
             $(
@@ -38,7 +40,8 @@ macro_rules! released_args {
                 $(command = <args::$kind as Field<$type>>::define(command, all, stringify!($field));)*
                 let is_flag = |id: &&str| all.get_arguments().any(|it| it.get_id() == id);
                 let flags = [$(stringify!($field)),*].into_iter().filter(is_flag);
-                command.group(ArgGroup::new(stringify!($name)).multiple(true).args(flags))
+                let group = ArgGroup::new(stringify!($name)).multiple(true).args(flags);
+                command.group(group).about($about.trim().trim_end_matches('.')).long_about(None)
             }
 
             impl Args for $name {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use http::{Method, StatusCode};
+use leaderboard_app_http::routes;
 use leaderboard_app_state::model::{EntryId, LogBatch};
 
 use crate::client::Client;
@@ -88,7 +89,8 @@ impl LogReader {
         let bytes = answer.map_err(|error| match error {
             RequestError::Refused(it) if it.code == "wrong_cluster" => other_cluster(),
             RequestError::Refused(it) if matches!(it.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
-                refused(FAILED, "needs an API key with the scope `backup` in LEADERBOARD_API_KEY: `leaderboard key new` makes one")
+                let scopes = routes::find(routes::READ_LOG.pattern).scopes(&Method::GET).expect("the log has all data");
+                refused(FAILED, &format!("needs an API key with the scope {scopes} in LEADERBOARD_API_KEY: `leaderboard key new` makes one"))
             }
             other => unavailable(other.reason()),
         })?;
