@@ -380,7 +380,8 @@ def document() -> list[Path]:
     environment = os.environ | {"RUSTDOC": str(HERE / "rustdoc"), "RUSTDOCFLAGS": " ".join([*FLAGS, "-Dwarnings"])}
     # With the examples, the dependencies have the same features as for clippy, and are not checked again.
     command = ["cargo", "doc", "--workspace", "--no-deps", "--lib", "--bins", "--examples", "--locked", "--quiet"]
-    subprocess.run(command, cwd=HERE, env=environment, check=True)
+    if subprocess.run(command, cwd=HERE, env=environment, check=False).returncode != 0:
+        sys.exit("rustdoc has failed")
     metadata = json.loads(subprocess.check_output(["cargo", "metadata", "--no-deps", "--format-version=1"], cwd=HERE))
     targets = (it for package in metadata["packages"] if package["publish"] != [] for it in package["targets"])
     return [Path(metadata["target_directory"], "doc", f"{it['name']}.json") for it in targets if "lib" in it["kind"]]
@@ -396,19 +397,19 @@ def write_released(released: Facts, added: Facts) -> None:
     RELEASED.write_text("".join(f"{path}: {' | '.join(facts[path])}\n" for path in sorted(facts)))
 
 
-def main() -> int:
+def main() -> None:
     interface, released = Interface(document()), read_released()
     breaks, leaks = list(interface.breaks(released)), list(interface.leaks(released))
-    print(*breaks, f"{len(breaks)} of {len(released)} released paths are broken", sep="\n")
+    if breaks:
+        print("Released, and now broken. Keep the old form, and add the new one beside it:", *breaks, "", sep="\n")
     if leaks:
-        advice = "are new in the rustdoc of inner crates: make them pub(crate) or #[doc(hidden)]"
-        print(*leaks, f"These {len(leaks)} {advice}. See CONTRIBUTING.md.", sep="\n")
+        print("New in the rustdoc of an inner crate. Make it pub(crate) or #[doc(hidden)]:", *leaks, "", sep="\n")
     if breaks or leaks:
-        return 1
+        sys.exit("CONTRIBUTING.md has the rules of the public interface.")
+    print(f"all {len(released)} released paths hold, and the inner crates show nothing new")
     if sys.argv[1:] == ["--release"]:
         write_released(released, interface.listing())
-    return 0
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

@@ -35,10 +35,17 @@ pub struct Route {
     pub method: Method,
     /// The path. `{name}` stands for one segment.
     pub pattern: &'static str,
-    /// The scopes of which a key needs one. `None`: no key is needed.
     scopes: Option<Scopes>,
     players: Option<Players>,
     kind: Kind,
+}
+
+impl Route {
+    /// The scopes of which a key needs one. `None`: no key is needed.
+    #[doc(hidden)]
+    pub const fn scopes(&self) -> Option<Scopes> {
+        self.scopes
+    }
 }
 
 /// The use that players, who have no API key, may make of a route.

@@ -25,6 +25,7 @@ use leaderboard_app_http::headers::{IDEMPOTENCY_SINCE, RAFT_CLUSTER};
 use leaderboard_app_http::model::missing_scope;
 use leaderboard_app_http::pool::Pool;
 use leaderboard_app_http::protection::{Authorities, bearer_header};
+use leaderboard_app_http::routes::Route;
 use request_error::RequestError;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -57,6 +58,8 @@ pub(crate) struct Client {
     key: Option<ApiKey>,
     /// Whether a `PUT` must not replace what exists.
     create_only: bool,
+    /// The route that the command is about to use, after it has looked at the cluster.
+    purpose: Option<&'static Route>,
     /// The id of the cluster, once it is known. Requests name it, so that no other cluster accepts
     /// them. Clones share it.
     cluster_id: Arc<OnceLock<HeaderValue>>,
@@ -95,6 +98,7 @@ impl Client {
             guessing,
             key,
             create_only: false,
+            purpose: None,
             cluster_id: Arc::default(),
             latest_index: Arc::default(),
         }
@@ -110,6 +114,11 @@ impl Client {
     /// The same client, but it keeps up to `count` connections to each address.
     pub(crate) fn with_pool_size(&self, count: usize) -> Self {
         Self { http: build_pool(&self.connector, count), ..self.clone() }
+    }
+
+    /// The same client. If its key may not even look at the cluster, it asks for the scope of this route.
+    pub(crate) fn with_purpose(&self, route: &'static Route) -> Self {
+        Self { purpose: Some(route), ..self.clone() }
     }
 
     /// The same client, but its `PUT` only creates.

@@ -89,6 +89,21 @@ fn assert_in_order(text: &str, parts: &[&str]) {
     });
 }
 
+/// A moderator may not even read the cluster's status, with which these commands begin.
+#[test]
+fn refused_command_names_scope_of_whole_command() {
+    let desk = Desk::start();
+    for (words, scope) in [
+        ("members list", "read"),
+        ("members remove 7", "admin"),
+        ("boards reset-time", "admin"),
+        ("import laps -", "submit"),
+    ] {
+        let told = desk.refused(words);
+        assert_in_order(&told, &[&format!("the scope `{scope}`"), &format!("--scope {scope}`")]);
+    }
+}
+
 #[test]
 fn display_name_is_found_and_shown_beside_id() {
     let desk = Desk::start();

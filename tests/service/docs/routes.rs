@@ -24,7 +24,7 @@ pub(crate) fn check_route_table() -> Result<()> {
     let (mut table, mut undescribed) = (TABLE_HEAD.to_owned(), Vec::new());
     for route in routes::all() {
         let name = format!("`{} {}`", route.method, route.pattern);
-        let scope = routes::find(route.pattern).scopes(&route.method).map_or_else(
+        let scope = route.scopes().map_or_else(
             || "none".to_owned(),
             |scopes| scopes.least().map(|it| it.to_string()).collect::<Vec<_>>().join(", "),
         );

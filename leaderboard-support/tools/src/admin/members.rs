@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use http::Method;
 use leaderboard_app_http::address::NodeAddress;
+use leaderboard_app_http::routes;
 use serde_json::{Value, json};
 
 use super::survey;
@@ -107,11 +108,17 @@ pub(crate) async fn run(args: &MembersArgs) -> Result<(), Failure> {
     match &args.what {
         MembersCommand::List { output } => list(&client, *output).await,
         MembersCommand::Add { id, raft, http, learner } => {
-            add(&client, *id, raft, http, *learner).await
+            add(&client.with_purpose(&routes::ADD_MEMBER), *id, raft, http, *learner).await
         }
-        MembersCommand::Promote { id } => promote(&client, *id).await,
-        MembersCommand::Remove { id } => remove(&client, *id).await,
-        MembersCommand::Reconcile(args) => reconcile::run(&client, args).await,
+        MembersCommand::Promote { id } => {
+            promote(&client.with_purpose(&routes::PROMOTE_MEMBER), *id).await
+        }
+        MembersCommand::Remove { id } => {
+            remove(&client.with_purpose(&routes::REMOVE_MEMBER), *id).await
+        }
+        MembersCommand::Reconcile(args) => {
+            reconcile::run(&client.with_purpose(&routes::ADD_MEMBER), args).await
+        }
     }
 }
 

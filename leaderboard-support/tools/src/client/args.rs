@@ -43,8 +43,8 @@ pub(crate) struct EndpointArgs {
     )]
     timeout: Duration,
     /// API key, if the cluster requires one. Its scope must be read, submit (to add scores), moderate
-    /// (to find, correct, hide and ban players), backup or admin (to change anything else). Prefer
-    /// the variable: other users of this machine can see a process's arguments
+    /// (to find, correct, hide and ban players), backup (to take backups) or admin (for anything else).
+    /// Prefer the variable: other users of this machine can see a process's arguments
     #[arg(
         long,
         global = true,

@@ -5,13 +5,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use http::{Method, StatusCode};
+use leaderboard_app_http::model::Denial;
+use leaderboard_app_http::routes::Route;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::Instant;
 
 use super::keyed_write::KeyedWrite;
 use super::request_error::RequestError;
-use super::view::ClusterView;
+use super::view::{ClusterView, Refusal};
 use super::{Client, parse_response};
 use crate::exit::{FAILED, Failure};
 
@@ -216,9 +218,20 @@ impl Client {
         let described =
             self.try_endpoints(RetryPolicy::UntilAnswered, |endpoint, limit| async move {
                 let fetched = self.fetch_own_view(endpoint, limit).await;
-                fetched.map_err(|request_error| RequestError::NotSent(request_error.reason()))
+                fetched.map_err(|request_error| match request_error {
+                    RequestError::Refused(refusal) if refusal.missing_scope.is_some() => {
+                        RequestError::Refused(self.name_scope_of_purpose(refusal))
+                    }
+                    _ => RequestError::NotSent(request_error.reason()),
+                })
             });
         described.await.map_err(|request_error| request_error.into_failure(self.guessing))
+    }
+
+    fn name_scope_of_purpose(&self, refusal: Refusal) -> Refusal {
+        let Some(scopes) = self.purpose.and_then(Route::scopes) else { return refusal };
+        let detail = Denial::NeedsScope(scopes).detail();
+        Refusal { detail, missing_scope: scopes.least().next(), ..refusal }
     }
 
     /// The leader's view if the leader can be reached, otherwise that of the first address that

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use http::Method;
 use leaderboard_app_http::duration::format_duration;
+use leaderboard_app_http::routes;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -203,7 +204,7 @@ async fn set(
 
 /// Tries the leader first: only it knows the clocks of all nodes.
 async fn reset_time(client: &Client) -> Result<(), Failure> {
-    let (view, _) = client.fetch_leader_view().await?;
+    let (view, _) = client.with_purpose(&routes::RESET_TIME).fetch_leader_view().await?;
     let leader = view.leader.and_then(|leader| view.member(leader)?.http.as_ref()?.parse().ok());
     let mut client = client.clone();
     client.endpoints.splice(0..0, leader);

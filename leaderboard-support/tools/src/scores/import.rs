@@ -10,6 +10,7 @@ use std::{fs, io};
 
 use clap::Args;
 use http::Method;
+use leaderboard_app_http::routes;
 use leaderboard_app_score_files::{Row, RowError, is_failure};
 use leaderboard_app_state::model::ALL_TIME_ONLY;
 use leaderboard_app_state::rules::{Operator, Order, SeasonName};
@@ -124,7 +125,7 @@ pub(crate) async fn import(args: &ImportArgs) -> Result<(), Failure> {
     }
     let client = args.endpoints.client()?.with_pool_size(1);
     // First, so that all further requests go to one cluster.
-    let (cluster, _) = client.fetch_any_view().await?;
+    let (cluster, _) = client.with_purpose(&routes::IMPORT).fetch_any_view().await?;
     let path = board_path(&args.board);
     let board: Board = from_json(client.request(&Method::GET, &path, None, None).await?)?;
     check_season_begun(&client, &path, args.season.as_deref()).await?;

@@ -89,7 +89,7 @@ impl LogReader {
         let bytes = answer.map_err(|error| match error {
             RequestError::Refused(it) if it.code == "wrong_cluster" => other_cluster(),
             RequestError::Refused(it) if matches!(it.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
-                let scopes = routes::find(routes::READ_LOG.pattern).scopes(&Method::GET).expect("the log has all data");
+                let scopes = routes::READ_LOG.scopes().expect("the log has all data");
                 refused(FAILED, &format!("needs an API key with the scope {scopes} in LEADERBOARD_API_KEY: `leaderboard key new` makes one"))
             }
             other => unavailable(other.reason()),

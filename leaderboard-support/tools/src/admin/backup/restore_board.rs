@@ -12,6 +12,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use clap::Args;
 use http::Method;
+use leaderboard_app_http::routes;
 use leaderboard_app_state::model::EntryId;
 use leaderboard_app_state::types::BoardId;
 use serde_json::{Value, json};
@@ -91,7 +92,7 @@ pub(super) async fn run(args: &RestoreBoardArgs) -> Result<(), Failure> {
         client: args.endpoints.client()?.with_pool_size(1),
         name: args.name.as_ref().unwrap_or(&args.board),
     };
-    let cluster = target.client.fetch_any_view().await?.0;
+    let cluster = target.client.with_purpose(&routes::RESTORE_BOARD).fetch_any_view().await?.0;
     let own = source.manifest.cluster.filter(|id| cluster.cluster_id == Some(format!("{id:032x}")));
     // Mistaken for another cluster, it would not be asked for what the source lacks.
     if own != source.manifest.cluster && (cluster.commit_index == 0 || cluster.is_unconfirmed) {
