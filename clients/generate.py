@@ -44,7 +44,7 @@ METHODS = [
     ("hide_player", "PUT /v1/hidden/{player}", "Hides a player on all boards."),
     ("unhide_player", "DELETE /v1/hidden/{player}", "Shows a hidden player again."),
     ("hidden_players", "GET /v1/hidden", "Lists the hidden players."),
-    ("ban", "PUT /v1/bans/{player}", "Deletes a player's scores in open rankings, and refuses new scores."),
+    ("ban", "PUT /v1/bans/{player}", "Refuses a player's scores. Deletes those in open rankings, or keeps them."),
     ("unban", "DELETE /v1/bans/{player}", "Lifts a ban."),
     ("bans", "GET /v1/bans", "Lists the banned players."),
     ("rename_player", f"PATCH {PLAYER}", "Gives a player another id on all boards."),

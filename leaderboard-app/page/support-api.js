@@ -4,13 +4,14 @@ import { ask, askWithKey, expired, makeKey, Problem, untilSettled } from "./serv
 
 /**
  * @typedef {{ reason: string, time_ms: number }} Hiding
+ * @typedef {{ keep_scores: boolean, reason?: string, time_ms?: number }} Ban
  * @typedef {{ player: string, display_name?: string }} Person
  * @typedef {{ board: string, season: string, state: "open" | "ended" | "sealed", of: number,
  *   seal_at_ms?: number, format: "number" | "time", decimals: number }} Ranking
  * @typedef {{ score: number, rank: number, time_ms?: number, etag: string,
  *   hidden_by: ("player" | "score" | "ban")[], hiding?: Hiding }} Entry
  * @typedef {Ranking & Entry & { metadata?: string }} Score Its metadata is JSON text.
- * @typedef {Person & { banned: boolean, hidden: Hiding | null, scores: Score[] }} Profile
+ * @typedef {Person & { banned: boolean, ban?: Ban, hidden: Hiding | null, scores: Score[] }} Profile
  * @typedef {Record<string, string | undefined>} Params
  * @typedef {{ method: string, path: string, body?: string, headers?: Record<string, string> }} Request
  * @typedef {{ key: string, at: number, tries: number, triesInDoubt: number, problem?: Problem,

@@ -1,16 +1,24 @@
-// Banning and unbanning. A ban deletes for good, so its question names every score that it touches.
+// Banning and unbanning. A ban keeps the scores, unless staff choose the one that deletes them for good.
+// Each question names every score that it touches.
 
-import { paragraph, phrase } from "./dom.js";
+import { element, paragraph, phrase } from "./dom.js";
 import { Failure, readProfile, route } from "./support-api.js";
 import { hidingPath } from "./support-changes.js";
 import { alsoField, pose, reasonField } from "./support-dialog.js";
-import { effect, isHidden, isUnsealed, note, who, whoExactly } from "./support-parts.js";
+import { effect, isHidden, isUnsealed, note, reasonWords, who, whoExactly } from "./support-parts.js";
 import { plural } from "./words.js";
 
-/** @import { Profile, Score } from "./support-api.js" */
+/** @import { Ban, Profile, Score } from "./support-api.js" */
 /** @import { Question } from "./support-dialog.js" */
 
-/** @param {Score} score What a ban does to it. */
+/** @param {Ban} [ban] */
+export function banWords({ keep_scores: keeps, reason, time_ms: time } = { keep_scores: false }) {
+  const fate = keeps ? "The scores are kept" : "The scores were deleted";
+  if (time === undefined) return `${fate}.`;
+  return phrase`${fate}: ${reasonWords({ reason: reason ?? "no reason given", time_ms: time })}`;
+}
+
+/** @param {Score} score What a ban that deletes does to it. */
 function fateOf({ state, seal_at_ms: sealAt }) {
   if (state !== "ended") return state === "open" ? "deletes" : "sealed";
   return sealAt === undefined ? "stays" : "hides";
@@ -25,37 +33,63 @@ const extentOf = ({ scores }) => JSON.stringify(scores.map((it) => [it.board, it
  */
 export function ban(profile) {
   const { player, scores } = profile;
+  const reason = reasonField();
+  const other = element("button", { id: "delete-instead", type: "button" }, "Delete the scores instead…");
+  other.addEventListener("click", () => pose(banAndDelete(profile)));
+  return {
+    title: phrase`Ban ${whoExactly(profile)}?`,
+    body: [
+      paragraph`All new scores of this player will be refused. Lifting the ban brings the hidden ones back.`,
+      effect("hides", "Hides in", scores.filter(isUnsealed)),
+      effect("sealed", "Stays ranked in sealed seasons", scores.filter((it) => !isUnsealed(it) && !isHidden(it))),
+      reason.node,
+      element("p", {}, other),
+    ],
+    verb: "Ban",
+    async run(write) {
+      const body = reason.body({ keep_scores: true });
+      await write({ method: "PUT", path: route(["bans", "-"], { player }), body });
+      return phrase`${who(profile)} is banned, and the scores are hidden.`;
+    },
+  };
+}
+
+/**
+ * @param {Profile} profile
+ * @returns {Question}
+ */
+function banAndDelete(profile) {
+  const { player, scores } = profile;
   /** @param {ReturnType<typeof fateOf>} fate */
   const having = (fate) => scores.filter((it) => fateOf(it) === fate);
   const [deleted, staying] = [having("deletes"), having("stays").filter((it) => !isHidden(it))];
   const count = plural(deleted.length, "score", "scores");
   const [also, reason] = [alsoField("Hide the player there too"), reasonField("Banned")];
-  reason.node.hidden = true;
-  also.input.addEventListener("change", () => { reason.node.hidden = !also.input.checked; });
   return {
     title: phrase`Ban ${whoExactly(profile)}?`,
     body: [
       paragraph`All new scores of this player will be refused.`,
       effect("deletes", `Deletes ${count} for good`, deleted),
       note(deleted.length === 0 ? "No score is deleted."
-        : "Lifting the ban brings no deleted score back. If you are not sure, hide the player instead."),
+        : "Lifting the ban brings no deleted score back. If you are not sure, cancel, and keep the scores."),
       effect("hides", "Hides in seasons that wait for their seal", having("hides")),
       effect("stays", "Stays ranked in ended seasons", staying),
-      ...(staying.length > 0 ? [also.node, reason.node] : []),
+      staying.length > 0 && also.node,
       effect("sealed", "Stays ranked in sealed seasons", having("sealed").filter((it) => !isHidden(it))),
+      reason.node,
     ],
     verb: deleted.length > 0 ? `Ban and delete ${count}` : "Ban",
     grave: true,
     async run(write) {
-      const body = also.input.checked ? reason.body() : undefined;
+      const body = reason.body();
       const fresh = await readProfile(player);
       if (!fresh.banned && extentOf(fresh) !== extentOf(profile)) {
-        pose(ban(fresh));
+        pose(banAndDelete(fresh));
         throw new Failure("Not banned: the player’s rankings have changed meanwhile. Read the list again.");
       }
       // Reversible steps come first, in case the rest fails.
-      for (const it of body ? staying : []) await write({ method: "PUT", path: hidingPath(profile, it), body });
-      const { still_ranked_in: left } = await write({ method: "PUT", path: route(["bans", "-"], { player }) });
+      for (const it of also.input.checked ? staying : []) await write({ method: "PUT", path: hidingPath(profile, it), body });
+      const { still_ranked_in: left } = await write({ method: "PUT", path: route(["bans", "-"], { player }), body });
       return phrase`${who(profile)} is banned${
         left && `, but still ranked in ${plural(left.length, "ended season", "ended seasons")}`}.`;
     },
@@ -73,7 +107,7 @@ export function unban(profile) {
   return {
     title: phrase`Lift the ban of ${whoExactly(profile)}?`,
     body: [
-      paragraph`New scores will count again. Those that the ban deleted do not come back.`,
+      paragraph`New scores will count again.${!profile.ban?.keep_scores && " Those that the ban deleted do not come back."}`,
       effect("shows", "Returns to", scores.filter(returns)),
       effect("stays", "Stays hidden in", scores.filter((it) => isHidden(it) && !returns(it))),
     ],

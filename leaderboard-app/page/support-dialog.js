@@ -148,13 +148,14 @@ export function textField(id, label, value = "") {
   return { input, invalid, text, node: element("div", {}, element("label", { for: id }, label), input) };
 }
 
-/** The field for why something is hidden, and the body of the request. */
+/** The field for why something is hidden or banned, and the body of the request. */
 export function reasonField(value = "") {
   const { node, text, invalid } = textField("reason", "Reason, which only staff see", value);
-  const body = () => {
+  /** @param {object} [more] Other fields of the body. */
+  const body = (more) => {
     const reason = text(REASON_BYTES_MAX);
     if (reason === "") throw invalid("Give a reason, so that your colleagues know why.");
-    return JSON.stringify({ reason });
+    return JSON.stringify({ ...more, reason });
   };
   return { node, body };
 }

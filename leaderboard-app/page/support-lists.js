@@ -2,12 +2,12 @@
 
 import { element, phrase } from "./dom.js";
 import { cursorOf, read } from "./support-api.js";
-import { unban } from "./support-bans.js";
+import { banWords, unban } from "./support-bans.js";
 import { playerButton, unhidePlayer } from "./support-changes.js";
 import { address, badge, isolated, note, playerLink, reasonWords, title } from "./support-parts.js";
 
 /** @import { Child } from "./dom.js" */
-/** @import { Hiding, Person } from "./support-api.js" */
+/** @import { Ban, Hiding, Person } from "./support-api.js" */
 
 /** @param {string} name */
 export async function searchView(name) {
@@ -38,14 +38,16 @@ export async function hiddenView(cursor) {
 
 /** @param {string} [cursor] */
 export async function bannedView(cursor) {
-  /** @type {{ players: string[], display_names?: Record<string, string>, next: string | null }} */
+  /** @type {{ players: string[], display_names?: Record<string, string>, bans?: Record<string, Ban>, next: string | null }} */
   const data = await read(["bans"], { cursor });
   const names = new Map(Object.entries(data.display_names ?? {}));
+  const bans = new Map(Object.entries(data.bans ?? {}));
   const players = data.players.map((player) => ({ player, display_name: names.get(player) }));
   const draw = () => [
     title("Banned players"),
     note("Their new scores are refused."),
-    list(players.map((it) => row(it, null, playerButton("unban", "Lift ban", it, unban))), "Nobody is banned."),
+    list(players.map((it) => row(it, note(banWords(bans.get(it.player))), playerButton("unban", "Lift ban", it, unban))),
+      "Nobody is banned."),
     nextLink("banned", data.next),
   ];
   return { data, draw };

@@ -2,7 +2,7 @@
 
 import { element, paragraph, phrase } from "./dom.js";
 import { readProfile } from "./support-api.js";
-import { ban, unban } from "./support-bans.js";
+import { ban, banWords, unban } from "./support-bans.js";
 import { changeName, hidePlayer, playerButton, scoreButtons, unhidePlayer } from "./support-changes.js";
 import {
   address, badge, hiddenNote, isHidden, isolated, moment, note, reasonWords, seasonLabel, stateWords,
@@ -37,7 +37,7 @@ function head(profile) {
       title(who(profile)),
       note(phrase`Id ${element("code", {}, isolated(player))}`, !banned && !hidden && ` · ${standing}`),
       hidden && paragraph`${badge("Hidden")} ${reasonWords(hidden)}`,
-      banned && paragraph`${badge("Banned")} New scores are refused.`),
+      banned && paragraph`${badge("Banned")} New scores are refused. ${banWords(profile.ban)}`),
     element("div", { class: "actions" },
       playerButton("name", "Change name", profile, changeName),
       hidden ? playerButton("unhide", "Unhide", profile, unhidePlayer) : playerButton("hide", "Hide", profile, hidePlayer),

@@ -1,18 +1,18 @@
 //! The version of commands that the cluster writes. It is in the log, and only rises.
 //!
-//! The leader raises it as soon as no member is known to run the previous release, which would stop
-//! at that entry:
+//! The leader raises it to a version as soon as no member is known to run an older release, which
+//! would stop at that entry:
 //!
 //! | member | it has announced | holds the version back |
 //! |---|---|---|
-//! | any | the newest version | no |
-//! | a voter, or connected | the previous version | yes: going back stays possible |
-//! | a learner that is not connected | the previous version | for [`GRACE`]: it may be restarting |
+//! | any | that version, or a later one | no |
+//! | a voter, or connected | an older version | yes: going back stays possible |
+//! | a learner that is not connected | an older version | for [`GRACE`]: it may be restarting |
 //! | connected, or not yet called | nothing | for [`GRACE`]: it is about to speak |
 //! | unreachable | nothing, or a version that cannot run beside this one | no |
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
 use leaderboard_app_state::leaderboard::Leaderboard;
@@ -32,19 +32,19 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// The cluster's version of commands, as far as this node has applied the log.
 pub(crate) struct CommandVersion {
     raft: RaftHandle<Leaderboard>,
-    is_newest: AtomicBool,
+    reached: AtomicU8,
     /// Set once this node has tried to raise the version, or has found that it must not.
     has_tried: SetOnce<()>,
 }
 
 impl CommandVersion {
     pub(crate) fn new(raft: RaftHandle<Leaderboard>) -> Self {
-        Self { raft, is_newest: AtomicBool::new(false), has_tried: SetOnce::new() }
+        Self { raft, reached: AtomicU8::new(Version::BASE.get()), has_tried: SetOnce::new() }
     }
 
     /// A version that the cluster has reached, without waiting.
     pub(crate) fn at_least(&self) -> Version {
-        if self.is_newest.load(Ordering::Relaxed) { Version::NEWEST } else { Version::BASE }
+        Version::new(self.reached.load(Ordering::Relaxed))
     }
 
     /// The version now, also on a node that lags.
@@ -52,16 +52,18 @@ impl CommandVersion {
         self.read(Consistency::Linearizable, within).await
     }
 
-    /// The same, but waits for a raise that no member is known to prevent, as in a new cluster.
-    pub(crate) async fn after_pending_raise(&self, within: Duration) -> Result<Version, ReadError> {
-        let is_outdated = |note: &str| {
-            member_metadata::command_version(note).is_some_and(|it| it < Version::NEWEST)
-        };
+    /// The same, but waits for a raise to `needed` that no member is known to prevent, as in a new cluster.
+    pub(crate) async fn after_pending_raise(
+        &self,
+        needed: Version,
+        within: Duration,
+    ) -> Result<Version, ReadError> {
+        let is_outdated =
+            |note: &str| member_metadata::command_version(note).is_some_and(|it| it < needed);
         let wait = async {
             loop {
                 let version = self.current(within).await?;
-                if version == Version::NEWEST
-                    || self.raft.addresses().values().any(|it| is_outdated(&it.1))
+                if version >= needed || self.raft.addresses().values().any(|it| is_outdated(&it.1))
                 {
                     return Ok(version);
                 }
@@ -74,7 +76,7 @@ impl CommandVersion {
     async fn read(&self, consistency: Consistency, within: Duration) -> Result<Version, ReadError> {
         if self.at_least() < Version::NEWEST {
             let version = self.raft.read_within(consistency, within).await?.command_version();
-            self.is_newest.fetch_or(version == Version::NEWEST, Ordering::Relaxed);
+            self.reached.fetch_max(version.get(), Ordering::Relaxed);
         }
         Ok(self.at_least())
     }
@@ -94,8 +96,9 @@ impl CommandVersion {
         while self.read(Consistency::Stale, INTERVAL).await != Ok(Version::NEWEST) {
             let leads = status.borrow().raft.role == RoleKind::Leader;
             if leads {
-                if !holds.any(members(&self.raft.status()), Instant::now()) {
-                    self.raise().await;
+                let possible = holds.possible_version(members(&self.raft.status()), Instant::now());
+                if possible > self.at_least() {
+                    self.raise(possible).await;
                 }
                 let _ = self.has_tried.set(());
             } else {
@@ -116,16 +119,16 @@ impl CommandVersion {
         let _ = self.has_tried.set(());
     }
 
-    async fn raise(&self) {
-        let command = Command::from(Action::RaiseVersion).encode(Version::NEWEST);
+    async fn raise(&self, version: Version) {
+        let command = Command::from(Action::RaiseVersion).encode(version);
         // A new leader may not have applied the raise of its predecessor yet.
-        if self.current(INTERVAL * 10).await != Ok(Version::BASE) {
+        if !self.current(INTERVAL * 10).await.is_ok_and(|current| current < version) {
             return;
         }
         match self.raft.propose(command).await {
             Ok(applied) => {
-                self.is_newest.store(true, Ordering::Relaxed);
-                let version = Version::NEWEST.get();
+                let version = version.get();
+                self.reached.fetch_max(version, Ordering::Relaxed);
                 tracing::info!(at = %applied.position, "the cluster writes commands of version {version} now");
             }
             Err(error) => tracing::debug!(%error, "cannot raise the version of commands yet"),
@@ -168,22 +171,26 @@ fn members(status: &NodeStatus) -> impl Iterator<Item = Member> {
 struct Holds(BTreeMap<NodeId, Instant>);
 
 impl Holds {
-    /// Whether any of these members holds the version back.
-    fn any(&mut self, members: impl Iterator<Item = Member>, now: Instant) -> bool {
-        let (before, mut is_held) = (std::mem::take(&mut self.0), false);
+    /// The newest version that none of these members holds back.
+    fn possible_version(&mut self, members: impl Iterator<Item = Member>, now: Instant) -> Version {
+        let (before, mut possible) = (std::mem::take(&mut self.0), Version::NEWEST);
         for Member { id, is_voter, link, announced } in members {
             match announced.filter(|version| *version >= Version::BASE) {
                 Some(version) if version >= Version::NEWEST => {}
-                Some(_) if is_voter || link == Link::Connected => is_held = true,
+                Some(version) if is_voter || link == Link::Connected => {
+                    possible = possible.min(version)
+                }
                 None if link == Link::Unreachable => {}
-                Some(_) | None => {
+                version => {
                     let since = before.get(&id).copied().unwrap_or(now);
                     self.0.insert(id, since);
-                    is_held |= now - since < GRACE;
+                    if now - since < GRACE {
+                        possible = possible.min(version.unwrap_or(Version::BASE));
+                    }
                 }
             }
         }
-        is_held
+        possible
     }
 }
 
@@ -193,7 +200,7 @@ mod tests {
 
     #[test]
     fn member_holds_version_back_as_the_table_says() {
-        let (newest, previous) = (Some(Version::NEWEST), Some(Version::BASE));
+        let (newest, previous) = (Some(Version::NEWEST), Some(Version::V6));
         for (is_voter, link, announced, at_first, after_grace) in [
             (true, Link::Connected, newest, false, false),
             (true, Link::Untried, newest, false, false),
@@ -208,8 +215,12 @@ mod tests {
         ] {
             let member = Member { id: NodeId::new(2).unwrap(), is_voter, link, announced };
             let (mut holds, now) = (Holds::default(), Instant::now());
-            let held = [now, now + GRACE].map(|now| holds.any([member].into_iter(), now));
-            assert_eq!(held, [at_first, after_grace], "{member:?}");
+            let possible =
+                [now, now + GRACE].map(|now| holds.possible_version([member].into_iter(), now));
+            let held_at = announced.unwrap_or(Version::BASE);
+            let expected =
+                [at_first, after_grace].map(|holds| if holds { held_at } else { Version::NEWEST });
+            assert_eq!(possible, expected, "{member:?}");
         }
     }
 }

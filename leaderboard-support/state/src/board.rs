@@ -44,12 +44,14 @@ pub(crate) struct ApplyContext {
     pub(crate) score_time: Option<Timestamp>,
     /// Whether the player of a score is hidden.
     pub(crate) is_player_hidden: bool,
+    /// Whether automatic seals wait, because nobody can review the board.
+    pub(crate) holds_seals: bool,
 }
 
 impl ApplyContext {
     pub(crate) fn new(index: LogIndex, now: Timestamp, cluster: Version) -> Self {
         let score_time = cluster.has_moderation().then_some(now);
-        Self { index, now, cluster, score_time, is_player_hidden: false }
+        Self { index, now, cluster, score_time, is_player_hidden: false, holds_seals: false }
     }
 }
 
@@ -471,6 +473,21 @@ impl<'a> Board<'a> {
     pub fn seasons(self) -> impl Iterator<Item = Season<'a>> {
         let seasons = self.state.open.iter().chain(self.state.ended.iter().rev());
         seasons.map(move |season| Season::new(season, self.names))
+    }
+
+    /// All rankings, each with its season: first that of all time.
+    #[doc(hidden)]
+    pub fn rankings(self) -> impl Iterator<Item = (Option<Season<'a>>, Scores<'a>)> {
+        let seasons = self.seasons().map(|season| (Some(season), season.scores()));
+        std::iter::once((None, self.all_time())).chain(seasons)
+    }
+
+    /// The ranking that stands for this season of another board, or for its ranking of all time.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn counterpart(self, season: Option<Season<'_>>) -> Option<Scores<'a>> {
+        let name = season.map(Season::name);
+        self.rankings().find(|it| it.0.map(Season::name) == name).map(|it| it.1)
     }
 
     /// Finds a season by its name. `day`, `week` and `month` select the open season of the

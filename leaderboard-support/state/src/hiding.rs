@@ -49,7 +49,7 @@ impl Hiding {
 pub struct HiddenBy {
     /// The player is hidden.
     pub player: bool,
-    /// The player was banned while the season waited for its seal.
+    /// The player was banned with the scores kept, or while the season waited for its seal.
     pub ban: bool,
     /// This score is hidden.
     pub score: Option<Hiding>,

@@ -32,11 +32,12 @@ use crate::version::Version;
 
 pub(crate) mod audit;
 mod decide;
-pub(crate) mod detached;
 mod execute;
 mod moderate;
 mod players;
+pub(crate) mod rerun;
 mod restore;
+pub(crate) mod settled;
 
 /// All boards of one Raft group, and the idempotency keys of the commands that changed them.
 #[derive(Clone, Debug)]

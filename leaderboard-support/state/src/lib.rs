@@ -51,24 +51,26 @@ mod zone;
 /// The one model of commands, for the leaderboard's crates alone: it changes with any release.
 #[doc(hidden)]
 pub mod model {
-    pub use crate::bans::BANS_MAX;
+    pub use crate::bans::{BANS_MAX, Ban};
     pub use crate::board::{Effects, SeasonAction};
     pub use crate::board_rules::RulesChange;
     pub use crate::hiding::{HIDDEN_PLAYERS_MAX, HiddenBy, Hiding, REASON_BYTES_MAX};
     pub use crate::idempotency::watermarks::Since;
     pub use crate::leaderboard::audit::{Auditor, NewSeal};
-    pub use crate::leaderboard::detached::DetachedBoard;
+    pub use crate::leaderboard::rerun::Rerun;
+    pub use crate::leaderboard::settled::{Conflict, Harm, Seals, Settled};
     pub use crate::log::batch::{EntryId, LogBatch};
     pub use crate::log::codec::Logged;
     pub use crate::log::model::{
         ALL_TIME_ONLY, Action, Command, Presence, Provenance, RestoreStep, SCORES_MAX,
     };
     pub use crate::log::response::{Outcomes, Response};
+    pub use crate::log::undo::UndoRecord;
     pub use crate::outcome::{Applied, Outcome, Refusal};
     pub use crate::ranking::names::{DISPLAY_NAME_BYTES_MAX, Matches, fold_name};
     pub use crate::ranking::standings::Record;
     pub use crate::snapshot::read::TooLarge;
-    pub use crate::staging::part_metadata;
+    pub use crate::staging::{BACKLOG_BYTES_MAX, part_metadata};
     pub use crate::version::Version;
     pub use crate::zone::Zone;
 }

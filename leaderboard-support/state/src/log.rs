@@ -5,6 +5,7 @@ pub(crate) mod codec;
 pub mod condition;
 pub(crate) mod model;
 pub(crate) mod response;
+pub(crate) mod undo;
 
 #[doc(hidden)]
 pub use crate::released::{admin, trim};

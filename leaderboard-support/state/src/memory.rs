@@ -4,12 +4,9 @@
 use crate::board::{BoardState, Submission};
 use crate::hiding::HIDING_BYTES;
 use crate::leaderboard::Leaderboard;
-use crate::log::model::{Action, RestoreStep};
+use crate::log::model::{Action, Command, RestoreStep};
 use crate::ranking::standings::Standings;
 use crate::staging::Staging;
-
-/// The memory of a ban with a name of usual length.
-const BAN_BYTES: usize = 80;
 
 /// An estimate of the memory of the state, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,9 +24,9 @@ pub struct Footprint {
 pub enum Growth {
     /// Nothing, or only in place of something else.
     None,
-    /// Longer metadata, or a line in a season for a player whom the board has.
+    /// More of what the state has: longer metadata or names, a line in a season, a moderator's decision.
     Update,
-    /// A board, or a player of a board.
+    /// A board, a player of a board, or a restore.
     New,
 }
 
@@ -45,34 +42,59 @@ impl Leaderboard {
             + size_of::<BoardState>() * boards.len()
             + rankings.sum::<usize>()
             + self.stagings.values().map(Staging::memory_bytes).sum::<usize>()
-            + self.bans().len() * BAN_BYTES
+            + self.bans().memory_bytes()
             + self.hidden.len() * HIDING_BYTES;
         let large_keys = self.keys().batches().large_batch_bytes() as u64;
         Footprint { boards: boards as u64, keys: self.keys().memory_bytes() as u64, large_keys }
     }
 }
 
-impl Action<'_> {
-    /// The growth of the boards, as they are now, by this action.
+impl Command<'_> {
+    /// The growth of the boards, as they are now, by this command.
     #[must_use]
     pub fn growth(&self, state: &Leaderboard) -> Growth {
-        if let Self::Restore { step: RestoreStep::Part { .. }, .. } = self {
-            return Growth::New;
+        let claim = self.claimed_name.zip(self.action.scores().first().map(|it| it.player));
+        // Its player is on the board, or counts as new for the score.
+        let of_claim =
+            claim.map(|(name, player)| name_growth(state, player, name).min(Growth::Update));
+        self.action.growth(state).max(of_claim.unwrap_or(Growth::None))
+    }
+}
+
+fn name_growth(state: &Leaderboard, player: &str, name: &str) -> Growth {
+    match state.display_name(player) {
+        None => Growth::New,
+        Some(old) if old.len() < name.len() => Growth::Update,
+        Some(_) => Growth::None,
+    }
+}
+
+impl Action<'_> {
+    pub(crate) fn growth(&self, state: &Leaderboard) -> Growth {
+        match *self {
+            Self::Restore {
+                step: RestoreStep::Begin { .. } | RestoreStep::Part { .. }, ..
+            } => {
+                return Growth::New;
+            }
+            Self::SetDisplayName { player, name: Some(name) } => {
+                return name_growth(state, player, name);
+            }
+            Self::Ban { .. } | Self::HidePlayer { .. } | Self::HideScores { .. } => {
+                return Growth::Update;
+            }
+            Self::RenamePlayer { player, to } if to.len() > player.len() => return Growth::Update,
+            _ => {}
         }
         let (names, boards) = state.names_and_boards();
-        if let Self::SetDisplayName { player, name: Some(name) } = self {
-            return match state.display_name(player) {
-                None => Growth::New,
-                Some(old) if old.len() < name.len() => Growth::Update,
-                Some(_) => Growth::None,
-            };
-        }
         let Some(name) = self.board() else { return Growth::None };
         let Some(board) = boards.get(name) else {
             return if self.creates_board() { Growth::New } else { Growth::None };
         };
         let growth = |ranking, score: &Submission<'_>| {
-            estimate_memory_growth(board, ranking, names.number_of(score.player), score.metadata)
+            let is_hidden = state.hiding_of(score.player).is_some();
+            let player = names.number_of(score.player);
+            estimate_memory_growth(board, ranking, (player, is_hidden), score.metadata)
         };
         let scores = self.scores();
         let most = match self {
@@ -96,11 +118,13 @@ impl Action<'_> {
 fn estimate_memory_growth(
     board: &BoardState,
     ranking: &Standings,
-    player: Option<u32>,
+    (player, is_hidden): (Option<u32>, bool),
     metadata: Option<&str>,
 ) -> Growth {
     let is_ranked = player.is_some_and(|player| ranking.player_place(player).is_some());
-    let has_room = board.rules.capacity.is_none_or(|capacity| ranking.len() < capacity.get());
+    // A hidden row evicts none.
+    let has_room =
+        is_hidden || board.rules.capacity.is_none_or(|capacity| ranking.len() < capacity.get());
     if !is_ranked && has_room {
         let is_known = player.is_some_and(|player| board.has_player(player));
         return if is_known { Growth::Update } else { Growth::New };

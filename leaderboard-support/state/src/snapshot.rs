@@ -89,6 +89,15 @@
 //! | 8 | *restore*: how many commands of its backlog follow |
 //! | 8, 8, number and bytes | *command*: its index, its time, its length and its bytes |
 //!
+//! Version 8 is version 7, perhaps without restores, and with the following. A node writes it once the log has
+//! raised the version of commands to 7.
+//!
+//! | bytes | version 8 |
+//! |---|---|
+//! | 1, text, 8 | after each banned player: 1 if the ban keeps the scores; its reason or an empty text; its time or 0 |
+//! | 1 | *restore*, before its board: 1 if it began in version 7 of commands or later, and the next row follows |
+//! | 8, bans, hidden players | *restore*: the most bytes of its backlog; the bans and the hidden players at its first step, as above |
+//!
 //! Version 1 had no rules, no seasons and no metadata: a board had its name and one ranking.
 //!
 //! No bytes follow. The digest covers the records; the hash at the end also covers the limits, the
@@ -137,6 +146,8 @@ const VERSION_5: u8 = 5;
 const VERSION_6: u8 = 6;
 /// The version with boards that are being restored.
 const VERSION_7: u8 = 7;
+/// The version with the terms of bans and of restores.
+const VERSION_8: u8 = 8;
 /// The first version, which is still readable.
 const VERSION_1: u8 = 1;
 const HASH_BYTES: usize = size_of::<u128>();
@@ -255,7 +266,7 @@ impl Captured {
             }
         }
         if version >= VERSION_5 {
-            out.write_strings(self.bans.len(), self.bans.iter_after(""))?;
+            write_bans(&self.bans, version, &mut out)?;
         }
         if version >= VERSION_6 {
             let tail = out.buffer()?;
@@ -266,7 +277,7 @@ impl Captured {
             self.write_players(&mut out)?;
         }
         if version >= VERSION_7 {
-            self.write_stagings(&mut out)?;
+            self.write_stagings(version, &mut out)?;
         }
         out.buffer()?.extend_from_slice(&self.digest.get().to_le_bytes());
         out.finish()
@@ -274,7 +285,9 @@ impl Captured {
 
     /// The oldest version that can hold the state, so that older releases read it if they can.
     fn min_format_version(&self) -> u8 {
-        if !self.stagings.is_empty() {
+        if self.commands.records_undos_and_bans() {
+            VERSION_8
+        } else if !self.stagings.is_empty() {
             VERSION_7
         } else if self.commands > Version::BASE {
             VERSION_6
@@ -292,11 +305,7 @@ impl Captured {
     }
 
     fn write_players(&self, out: &mut HashingWriter<'_>) -> io::Result<()> {
-        put_element_count(out.buffer()?, self.hidden.len());
-        for (player, hiding) in self.hidden.iter_after("") {
-            codec::put_short_string(out.buffer()?, player);
-            hiding.encode_into(out.buffer()?);
-        }
+        write_hidden_players(&self.hidden, out)?;
         put_element_count(out.buffer()?, self.display_index.len());
         for (player, name) in self.names.display_names(&self.display_index) {
             name.encode_into(player, out.buffer()?);
@@ -304,10 +313,18 @@ impl Captured {
         Ok(())
     }
 
-    fn write_stagings(&self, out: &mut HashingWriter<'_>) -> io::Result<()> {
+    fn write_stagings(&self, version: u8, out: &mut HashingWriter<'_>) -> io::Result<()> {
         put_element_count(out.buffer()?, self.stagings.len());
         for (name, staging) in &self.stagings {
             staging.encode_head(name, out.buffer()?);
+            if version >= VERSION_8 {
+                out.buffer()?.put_u8(staging.terms.is_some().into());
+            }
+            if let Some(terms) = &staging.terms {
+                out.buffer()?.put_u64_le(terms.backlog_bytes_max);
+                write_bans(&terms.bans, version, out)?;
+                write_hidden_players(&terms.hidden, out)?;
+            }
             if let Some(board) = &staging.board {
                 write_board(board, &self.names, VERSION_7, out)?;
             }
@@ -321,6 +338,26 @@ impl Captured {
         }
         Ok(())
     }
+}
+
+fn write_bans(bans: &Bans, version: u8, out: &mut HashingWriter<'_>) -> io::Result<()> {
+    put_element_count(out.buffer()?, bans.len());
+    for (player, ban) in bans.iter() {
+        codec::put_short_string(out.buffer()?, player);
+        if version >= VERSION_8 {
+            ban.encode_into(out.buffer()?);
+        }
+    }
+    Ok(())
+}
+
+fn write_hidden_players(hidden: &HiddenPlayers, out: &mut HashingWriter<'_>) -> io::Result<()> {
+    put_element_count(out.buffer()?, hidden.len());
+    for (player, hiding) in hidden.iter_after("") {
+        codec::put_short_string(out.buffer()?, player);
+        hiding.encode_into(out.buffer()?);
+    }
+    Ok(())
 }
 
 fn write_board(

@@ -10,9 +10,11 @@ use bytes::{BufMut as _, Bytes};
 use raft_env::sim;
 use raft_state_machine::{LogIndex, Timestamp};
 
+use crate::bans::Bans;
 use crate::board::{ApplyContext, BoardState};
 use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::encoding::digest::Digest;
+use crate::hiding::{HIDING_BYTES, HiddenPlayers};
 use crate::ranking::names::Names;
 use crate::ranking::standings::{Record, Standings};
 use crate::types::BoardId;
@@ -24,7 +26,8 @@ pub(crate) const STAGINGS_MAX: usize = 16;
 const IDLE_MS_MAX: usize = 10 * 60_000;
 
 /// The most memory of a backlog. The last step applies all of it, and other writes wait for that.
-const BACKLOG_BYTES_MAX: usize = 32 << 20;
+pub const BACKLOG_BYTES_MAX: usize = 32 << 20;
+/// For each command. None has more than one score, which may become a row.
 const BACKLOG_OVERHEAD_BYTES: usize = 100;
 
 /// A part of this size takes some milliseconds to apply.
@@ -33,6 +36,26 @@ const PART_BYTES: usize = 96 << 10;
 /// The restores in progress, by their boards.
 pub(crate) type Stagings = BTreeMap<BoardId, Staging>;
 
+/// What the first step of a restore has fixed.
+#[derive(Clone, Debug)]
+pub(crate) struct Terms {
+    /// This memory counts as used from the start, so a backlog needs no admission as it grows.
+    pub(crate) backlog_bytes_max: u64,
+    /// The bans and the hidden players with which the backlog begins.
+    pub(crate) bans: Bans,
+    pub(crate) hidden: HiddenPlayers,
+}
+
+impl Terms {
+    fn backlog_bytes_max(&self) -> usize {
+        self.backlog_bytes_max.min(BACKLOG_BYTES_MAX as u64) as usize
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.backlog_bytes_max() + self.bans.memory_bytes() + self.hidden.len() * HIDING_BYTES
+    }
+}
+
 /// A restore in progress.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Staging {
@@ -40,6 +63,8 @@ pub(crate) struct Staging {
     pub(crate) replaces: bool,
     pub(crate) merges: bool,
     pub(crate) forces: bool,
+    /// `None` if it began in version 6 of commands.
+    pub(crate) terms: Option<Terms>,
     pub(crate) last_step: Timestamp,
     pub(crate) parts: u64,
     /// The ranking and the `seq` of the last row.
@@ -53,8 +78,12 @@ pub(crate) struct Staging {
 }
 
 impl Staging {
-    pub(crate) fn new([replaces, merges, forces]: [bool; 3], by: ApplyContext) -> Self {
-        Self { id: by.index, replaces, merges, forces, last_step: by.now, ..Self::default() }
+    pub(crate) fn new(
+        [replaces, merges, forces]: [bool; 3],
+        terms: Option<Terms>,
+        by: ApplyContext,
+    ) -> Self {
+        Self { id: by.index, replaces, merges, forces, terms, last_step: by.now, ..Self::default() }
     }
 
     pub(crate) fn rankings(&self) -> impl Iterator<Item = &Standings> {
@@ -62,14 +91,16 @@ impl Staging {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.backlog_bytes + self.rankings().map(Standings::memory_bytes).sum::<usize>()
+        self.terms.as_ref().map_or(self.backlog_bytes, Terms::memory_bytes)
+            + self.rankings().map(Standings::memory_bytes).sum::<usize>()
     }
 
     pub(crate) fn exceeds_limits(&self, now: Timestamp) -> bool {
+        let admitted = self.terms.as_ref().map_or(BACKLOG_BYTES_MAX, Terms::backlog_bytes_max);
         now.0.abs_diff(self.last_step.0)
             > sim::cluster_knob("pause of a restore", IDLE_MS_MAX, 10_000) as u64
             || self.backlog_bytes
-                > sim::cluster_knob("backlog of a restore", BACKLOG_BYTES_MAX, 4096)
+                > sim::cluster_knob("backlog of a restore", BACKLOG_BYTES_MAX, 4096).min(admitted)
     }
 
     pub(crate) fn backlog(&self) -> &[(ApplyContext, Bytes)] {
@@ -118,7 +149,7 @@ impl Staging {
         Ok(())
     }
 
-    /// Appends all but the board and the backlog.
+    /// Appends all but the terms, the board and the backlog.
     pub(crate) fn encode_head(&self, name: &BoardId, bytes: &mut Vec<u8>) {
         codec::put_short_string(bytes, name.as_str());
         bytes.put_slice(&[self.replaces.into(), self.merges.into(), self.forces.into()]);
@@ -147,6 +178,10 @@ impl Staging {
         self.encode_head(name, &mut bytes);
         bytes.put_u128_le(self.board.as_ref().map(BoardState::digest).unwrap_or_default().get());
         bytes.put_u128_le(self.backlog_digest.get());
+        if let Some(Terms { backlog_bytes_max, bans, hidden }) = &self.terms {
+            bytes.put_u64_le(*backlog_bytes_max);
+            bytes.put_u128_le(bans.digest().and(hidden.digest()).get());
+        }
         digest.add(&bytes);
     }
 }

@@ -18,13 +18,14 @@ impl Version {
     pub(crate) const V3: Self = Self(3);
     pub(crate) const V4: Self = Self(4);
     pub(crate) const V5: Self = Self(5);
-    pub(crate) const V6: Self = Self(6);
+    /// The version of release 0.1.2.
+    pub const V6: Self = Self(6);
+    pub(crate) const V7: Self = Self(7);
 
-    /// The version of a cluster whose log has raised none: that of the previous release, which is
-    /// the oldest that runs beside this one.
+    /// The version of a cluster whose log has raised none.
     pub const BASE: Self = Self::V5;
     /// The newest version that this program knows.
-    pub const NEWEST: Self = Self::V6;
+    pub const NEWEST: Self = Self::V7;
 
     /// The version with this number, which this program need not know.
     #[must_use]
@@ -78,6 +79,12 @@ impl Version {
     #[must_use]
     pub fn has_moderation(self) -> bool {
         self >= Self::V6
+    }
+
+    /// Whether an undo is recorded, and a ban has a time, may have a reason, and may keep the scores.
+    #[must_use]
+    pub fn records_undos_and_bans(self) -> bool {
+        self >= Self::V7
     }
 
     /// Whether a board keeps seasons that end without players.

@@ -17,5 +17,5 @@ pub(crate) mod point;
 pub(crate) mod replay;
 pub(crate) mod source;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 pub(crate) mod writer;

@@ -21,6 +21,7 @@ pub(super) const TESTS: &[(&str, Test)] = tests![
     Studio hiding_just_after_seal_names_rank_that_stays,
     Studio wrongly_hidden_player_gets_same_rank_back,
     Studio correction_that_meets_newer_score_asks_again,
+    Studio wrongly_banned_player_gets_same_rank_back,
     Studio ban_names_its_effects_before_it_has_them,
     Studio markup_in_names_and_reasons_stays_text,
     Studio public_visitor_sees_ranking_and_nothing_locked,
@@ -99,6 +100,24 @@ async fn wrongly_hidden_player_gets_same_rank_back(page: &Page, studio: &Studio)
     Ok(())
 }
 
+async fn wrongly_banned_player_gets_same_rank_back(page: &Page, studio: &Studio) -> Result<()> {
+    let before = studio.get("boards/monza/top?season=Spring").await?;
+    open_desk(page, studio, "player=u3").await?;
+    page.click("[data-action=ban]").await?;
+    page.wait_for_text("[data-effect=hides] li", "monza").await?;
+    page.fill("#reason", "Reported by a rival").await?;
+    check_looks(page, "ban-keeping").await?;
+    confirm(page).await?;
+    assert_eq!(studio.winners("monza").await?, ["u1", "u2", "u4"]);
+    page.click("#views [href$=banned]").await?;
+    page.wait_for_text("#players > [data-player=u3]", "Reported by a rival").await?;
+    check_looks(page, "banned").await?;
+    page.click("[data-action=unban]").await?;
+    confirm(page).await?;
+    assert_eq!(studio.get("boards/monza/top?season=Spring").await?, before);
+    Ok(())
+}
+
 async fn correction_that_meets_newer_score_asks_again(page: &Page, studio: &Studio) -> Result<()> {
     open_desk(page, studio, "player=u5").await?;
     page.click("[data-season=all] [data-action=correct]").await?;
@@ -139,6 +158,7 @@ async fn ban_names_its_effects_before_it_has_them(page: &Page, studio: &Studio) 
     }
     open_desk(page, studio, "player=u1").await?;
     page.click("[data-action=ban]").await?;
+    page.click("#delete-instead").await?;
     page.wait_for_text("[data-effect=deletes]", "Deletes 2 scores for good").await?;
     page.wait_for_text("[data-effect=hides] li", "monza · Spring").await?;
     page.wait_for_text("[data-effect=stays] li", "spa · Spring").await?;

@@ -329,6 +329,28 @@ fn import_whose_season_ends_meanwhile_names_line_to_continue_from() {
 }
 
 #[test]
+fn import_whose_board_is_deleted_meanwhile_names_line_to_continue_from() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_node, at) = start_single_node(&directory.path().join("data"));
+    let backup = directory.path().join("backup").display().to_string();
+    run_cli_ok("boards set sums --operator sum", &at);
+    run_cli_ok(&format!("backup save {backup}"), &at);
+    let rows = format!("player,score\n{}", format!("ann,1{:50}\n", "").repeat(3_000));
+    let mut command = leaderboard_command(&["import", "sums", "-", "--endpoints", &at]);
+    command.stdin(Stdio::piped());
+    let mut import = ChildProcess::start(command);
+    let mut input = import.child.stdin.take().unwrap();
+    input.write_all(rows.as_bytes()).unwrap();
+    run_cli_ok("boards delete sums", &at);
+    drop(input);
+    import.wait_for_log("--from-line 2,");
+    run_cli_ok(&format!("backup restore-board {backup} sums"), &at);
+    assert!(import_piped(&rows, &[], &at).1.contains("--from-line 2,"));
+    assert_eq!(import_piped(&rows, &["--from-line=2"], &at).0, Some(0));
+    assert!(run_cli_ok("rank sums ann", &at).contains("ann has 3000,"));
+}
+
+#[test]
 fn import_and_dry_run_show_best_and_worst_rows_by_rules_of_board() {
     let directory = tempfile::tempdir().unwrap();
     let (_node, at) = start_single_node(directory.path());

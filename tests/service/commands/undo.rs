@@ -140,12 +140,82 @@ fn undone_import_keeps_later_scores_that_only_the_cluster_has() {
     studio.backup = None;
     studio.ok(&format!("submit b dan 2; backup restore-board archive b --undo {index} --replace"));
     assert_eq!(studio.ok("export b"), "player,score\nann,16\ncat,5\nbea,5\ndan,2\n");
-    studio.fails(
-        &format!("backup restore-board archive b --undo {index} --replace"),
-        0,
-        1,
-        "restored later",
+    let again = studio.ok(&format!("backup restore-board archive b --undo {index} --replace"));
+    assert!(again.contains("would change nothing"), "{again}");
+}
+
+#[test]
+fn undo_is_in_history_and_stays_undone_until_it_is_undone_itself() {
+    let studio = Studio::open();
+    studio.ok("players ban cat; import b wrong.csv");
+    let [ban, import] = ["banned cat, who was on 1 board", "imported 2501 scores"]
+        .map(|it| studio.change(it)["index"].take());
+    let undo = |index: &Value| format!("backup restore-board archive b --undo {index} --replace");
+    studio.ok(&undo(&import));
+    studio.fails(&undo(&ban), 0, 1, "players unban cat");
+    studio.ok(&format!("players unban cat; {}", undo(&ban)));
+    assert_eq!(studio.ok("export b"), "player,score\nann,6\ncat,5\nbea,5\n");
+
+    studio.change(&format!(
+        "restored the board, with 3 players in place of 2 players, and undid {ban}"
+    ));
+    let lines: Vec<Value> =
+        serde_json::from_str(&studio.ok("backup history archive -o json")).unwrap();
+    let first = lines.iter().find(|it| it["undone"][0] == import).unwrap();
+    studio.ok(&undo(&first["index"]));
+    assert!(studio.ok("rank b ann; rank b cat").contains("has 906"));
+}
+
+#[test]
+fn range_takes_scores_of_its_board_and_leaves_moderation() {
+    let studio = Studio::open();
+    studio.ok("submit b ann 700; submit default ann 7; players hide cat --board b --reason why; submit b bob 700");
+    studio.ok("submit b ann 1; boards set b --capacity 9");
+    studio.change("changed capacity from null to 9");
+    let scores: Vec<Value> =
+        serde_json::from_str(&studio.ok("backup history archive --board b --scores -o json"))
+            .unwrap();
+    let bad = Vec::from_iter(scores.iter().filter(|it| it["score"] == 700).map(|it| &it["index"]));
+    let undo = format!("backup restore-board archive b --undo {}..{}", bad[0], bad[1]);
+    let (before, preview) = (studio.contents("b"), studio.ok(&format!("{undo} --dry-run")));
+    assert!(preview.contains("loses most: ann from 707 to 7, bob from 700 to none"), "{preview}");
+    assert_eq!(studio.contents("b"), before);
+    studio.ok(&format!("{undo} --replace"));
+    assert_eq!(
+        studio.ok("export b; export default"),
+        "player,score\nann,7\nbea,5\nplayer,score\nann,7\n"
     );
+}
+
+#[test]
+fn season_that_became_due_while_board_was_gone_is_sealed_only_by_force() {
+    let studio = Studio::open();
+    studio.ok("submit b cheat 99; boards set b --season autumn --seal-after 2s; boards delete b");
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    while !studio
+        .ok("backup restore-board archive b --dry-run")
+        .contains("nobody could review: summer")
+    {
+        assert!(Instant::now() < deadline);
+    }
+    studio.fails("backup restore-board archive b", 0, 1, "nobody could review: summer");
+    studio.ok("players name cheat Cheat; players hide cheat --reason why; backup restore-board archive b --force");
+    assert_eq!(studio.ok("export b --season summer"), "player,score\nann,1\n");
+}
+
+#[test]
+fn restore_to_before_a_removal_or_rule_takes_back_only_that_without_force() {
+    let studio = Studio::open();
+    let before = studio.contents("b");
+    studio.ok("players remove ann --board b");
+    let index = &studio.change("removed ann")["index"];
+    studio.ok(&format!(
+        "boards set b --capacity 9; backup restore-board archive b --before {index} --dry-run"
+    ));
+    let restore = format!("backup restore-board archive b --before {index} --replace");
+    studio.fails(&restore, 0, 1, "capacity null in place of 9");
+    studio.ok(&format!("{restore} --force"));
+    assert_eq!(studio.contents("b"), before);
 }
 
 #[test]
@@ -201,7 +271,7 @@ fn undo_that_costs_score_or_seal_needs_force() {
     let index = &studio.change("changed metadata_bytes_max from 0 to 9")["index"];
     let (undo, before) =
         (format!("backup restore-board archive b --undo {index} --replace"), studio.contents("b"));
-    for why in ["later scores or changes: 1", "seal of summer"] {
+    for why in ["later scores or changes: dan (entry", "seals would change or go: summer"] {
         studio.fails(&undo, 0, 1, why);
     }
     assert_eq!(studio.contents("b"), before);
@@ -333,7 +403,7 @@ fn restore_to_before_correction_of_hidden_score_needs_force() {
         &format!("backup restore-board archive b --at {index} --replace"),
         0,
         1,
-        "uncorrected: 1",
+        "with the earlier one: ann",
     );
 }
 
@@ -343,7 +413,7 @@ fn hidden_player_in_copy_to_other_cluster_needs_force() {
     studio.ok("players hide ann --reason why; backup save b.backup");
     studio.backup = None;
     (studio.node, studio.at) = start_single_node(&studio.dir.path().join("other"));
-    studio.fails("backup restore-board b.backup b --as moved", 0, 1, "hidden players");
+    studio.fails("backup restore-board b.backup b --as moved", 0, 1, "would be ranked: ann");
     studio.ok("players name ann Ann; players hide ann --reason why; backup restore-board b.backup b --as moved");
     assert!(!studio.ok("export moved").contains("ann"));
 }
@@ -358,6 +428,6 @@ fn restore_to_before_correction_of_hidden_and_renamed_player_needs_force() {
         &format!("backup restore-board archive b --at {index} --replace"),
         0,
         1,
-        "uncorrected: 1",
+        "with the earlier one: ann",
     );
 }

@@ -78,7 +78,9 @@ pub(super) async fn take_back(api: &Api, id: NodeId, deadline: Deadline) -> bool
         let state = api.raft.read_within(Consistency::Linearizable, deadline.remaining()).await;
         let Ok(index) = state.map(|state| state.applied().index) else { return false };
         let note = api.raft.addresses().remove(&id).unwrap_or_default().1;
-        if member_metadata::command_version(&note).is_none_or(|it| it >= Version::NEWEST) {
+        if member_metadata::command_version(&note)
+            .is_none_or(|it| it >= api.command_version.at_least())
+        {
             return false;
         }
         match api.raft.remove_member_as_of(id, index, deadline.remaining()).await {

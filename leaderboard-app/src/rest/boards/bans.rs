@@ -8,13 +8,14 @@ use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{Action, Applied, HiddenBy};
+use leaderboard_app_state::model::{Action, Applied, Ban, HiddenBy};
 use leaderboard_app_state::types::BoardId;
 use percent_encoding::utf8_percent_encode;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
 
+use super::hiding::check_reason;
 use super::names;
 use super::ranges::PLAIN;
 use crate::rest::support::api::Api;
@@ -28,6 +29,26 @@ use crate::rest::support::write::WriteOptions;
 /// The number of players on a page.
 const PAGE: usize = 1000;
 
+/// A moderator's decision to ban a player.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Ban")]
+pub(super) struct BanJson<'a> {
+    /// Whether the scores are only hidden, and come back when the ban is lifted.
+    keep_scores: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<&'a str>,
+    /// In milliseconds since 1970; missing for a ban from before release 0.1.3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time_ms: Option<u64>,
+}
+
+impl<'a> From<&'a Ban> for BanJson<'a> {
+    fn from(ban: &'a Ban) -> Self {
+        let (reason, time_ms) = (ban.reason.as_deref(), ban.time.map(|it| it.0));
+        Self { keep_scores: ban.keeps_scores, reason, time_ms }
+    }
+}
+
 /// A page of the banned players.
 #[derive(Serialize, JsonSchema)]
 struct Bans<'a> {
@@ -36,6 +57,9 @@ struct Bans<'a> {
     /// The display names that they have; missing if there are none.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     display_names: BTreeMap<&'a str, &'a str>,
+    /// The ban of each; missing if there are none.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    bans: BTreeMap<&'a str, BanJson<'a>>,
     /// The address of the next page, relative to that of this one; `null` on the last page.
     next: Option<String>,
 }
@@ -54,7 +78,8 @@ pub(super) async fn list_bans(api: Arc<Api>, request: Request) -> Result<Respons
             last.map(|it| format!("bans?cursor={}{in_link}", utf8_percent_encode(it, PLAIN)));
         let display_names =
             players.iter().filter_map(|it| Some((*it, state.display_name(it)?))).collect();
-        Ok(json(&Bans { players, display_names, next }))
+        let bans = players.iter().filter_map(|it| Some((*it, state.ban_of(it)?.into()))).collect();
+        Ok(json(&Bans { players, display_names, bans, next }))
     };
     reading.read_all(&api, page).await
 }
@@ -66,7 +91,7 @@ struct Banned<'a> {
     player: &'a str,
     /// The number of boards from whose open rankings the player is gone.
     boards: u64,
-    /// The ended seasons that wait for their automatic seal, in which the ban hides the player.
+    /// The ended seasons in which the ban hides the player.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     hidden_in: Vec<EndedRank<'a>>,
     /// A warning: these seasons would be sealed with the player. Hide the scores there.
@@ -101,10 +126,14 @@ fn unsealed_ranks<'a>(
 /// `PUT /v1/bans/{player}`
 pub(super) async fn ban(api: Arc<Api>, mut request: Request) -> Result<Response, Problem> {
     let player = path::player(&mut request)?;
-    let (_, writing) = WriteOptions::parse(request, &[], api.request_timeout).await?;
+    let (mut params, writing) =
+        WriteOptions::parse_optional(request, &["keep_scores", "reason"], api.request_timeout)
+            .await?;
+    let keeps_scores = params.boolean("keep_scores")?.unwrap_or(false);
+    let reason = params.text("reason")?.map(|it| check_reason(&it)).transpose()?;
     let player = names::normalize_name(&api, writing.deadline, player).await?;
-    let player = player.as_str();
-    let decided = writing.propose(&api, Action::Ban { player }).await?;
+    let (player, reason) = (player.as_str(), reason.as_deref());
+    let decided = writing.propose(&api, Action::Ban { player, reason, keeps_scores }).await?;
     let boards = decided.applied(&BoardId::default(), |applied| match applied {
         Applied::Banned(boards) => Some(boards),
         _ => None,
@@ -140,6 +169,15 @@ pub(super) async fn unban(api: Arc<Api>, mut request: Request) -> Result<Respons
 }
 
 pub(super) fn add_to_openapi(document: &mut Document) {
+    let (reason, time_ms) = ("impossible lap", Some(1_798_761_600_000));
+    let example = BanJson { keep_scores: true, reason: Some(reason), time_ms };
+    let terms = json!({
+        "type": "object", "additionalProperties": false,
+        "properties": {
+            "keep_scores": { "type": "boolean", "description": "Only hide the scores, in all unsealed rankings, until the ban is lifted." },
+            "reason": { "type": "string", "description": "One line, which only staff see." },
+        },
+    });
     document
         .operation(&routes::LIST_BANS, "listBans", "List the banned players")
         .query("cursor", "From the previous page's `next`.", &json!({ "type": "string" }))
@@ -147,17 +185,32 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         .json_response(
             StatusCode::OK,
             "A page",
-            &Bans { players: vec!["mallory"], display_names: BTreeMap::new(), next: None },
+            &Bans {
+                players: vec!["mallory"],
+                display_names: BTreeMap::new(),
+                bans: BTreeMap::from([("mallory", example)]),
+                next: None,
+            },
         )
         .finish();
     document
         .operation(&routes::BAN, "ban", "Ban a player")
         .with_description(
-            "Removes the player from all open rankings, and refuses further scores. Hides the \
-             player in seasons that wait for their automatic seal.",
+            "Refuses further scores. Without `keep_scores`, it removes the player from all open \
+             rankings, and hides the player in seasons that wait for their automatic seal.",
+        )
+        .json_body(
+            false,
+            &terms,
+            &json!({ "reversible": { "value": { "keep_scores": true, "reason": reason } } }),
         )
         .conditional_write()
-        .problem_codes(&[Code::CrossOrigin, Code::InvalidName, Code::TooManyPlayers])
+        .problem_codes(&[
+            Code::CrossOrigin,
+            Code::InvalidName,
+            Code::TooManyPlayers,
+            Code::NodesDiffer,
+        ])
         .json_response(
             StatusCode::OK,
             "Banned",

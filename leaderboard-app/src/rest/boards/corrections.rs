@@ -11,7 +11,7 @@ use leaderboard_app_http::routes;
 use leaderboard_app_state::board::{Board, Season};
 use leaderboard_app_state::encoding::digest::Digest;
 use leaderboard_app_state::log::condition::Condition;
-use leaderboard_app_state::model::{Action, Applied, Refusal};
+use leaderboard_app_state::model::{Action, Applied, Refusal, Version};
 use leaderboard_app_state::types::{BoardId, Player, Score};
 use leaderboard_app_tools::audit::format_score;
 use raft_grpc::Consistency;
@@ -47,7 +47,7 @@ pub(super) async fn set_score(api: Arc<Api>, mut request: Request) -> Result<Res
         ));
     }
     if if_score.is_some() {
-        writing.require_newest_version(&api).await?;
+        writing.require_version(&api, Version::V6).await?;
     }
     let is_conditional = only_new || if_score.is_some();
     if is_conditional || season.is_some() {

@@ -139,7 +139,10 @@ fn body_fields(request: &Request) -> &'static [&'static str] {
 }
 
 fn reason_param(params: &mut Params) -> Result<String, Problem> {
-    let reason = params.text("reason")?.ok_or_else(|| params.missing_error("reason"))?;
+    check_reason(&params.text("reason")?.ok_or_else(|| params.missing_error("reason"))?)
+}
+
+pub(super) fn check_reason(reason: &str) -> Result<String, Problem> {
     if !is_line(reason.trim(), REASON_BYTES_MAX) {
         let detail =
             format!("`reason` must be one line of 1 to {REASON_BYTES_MAX} bytes of UTF-8.");

@@ -16,6 +16,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::json;
 
+use super::bans::BanJson;
 use super::hiding::HidingJson;
 use super::names;
 use super::ranges::PLAIN;
@@ -134,6 +135,8 @@ struct Profile<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     display_name: Option<&'a str>,
     banned: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ban: Option<BanJson<'a>>,
     hidden: Option<HidingJson>,
     /// By board: all time, the open seasons, then the ended ones, the most recent first.
     scores: Vec<ProfileScore<'a>>,
@@ -177,6 +180,7 @@ pub(super) async fn get_profile(api: Arc<Api>, mut request: Request) -> Result<R
             player,
             display_name: state.display_name(player),
             banned,
+            ban: state.ban_of(player).map(BanJson::from),
             hidden,
             scores,
             next,
@@ -252,6 +256,7 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         player: "alice",
         display_name: Some("Alice"),
         banned: false,
+        ban: None,
         hidden: None,
         scores,
         next: None,

@@ -8,7 +8,7 @@ use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_score_files::metadata;
-use leaderboard_app_state::model::{Action, RestoreStep, part_metadata};
+use leaderboard_app_state::model::{Action, RestoreStep, UndoRecord, part_metadata};
 use raft_grpc::LogIndex;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -34,7 +34,7 @@ pub(super) async fn restore_step(api: Arc<Api>, request: Request) -> Result<Resp
     let bytes = BASE64_STANDARD.decode(params.text("data")?.unwrap_or_default());
     let bytes =
         bytes.map_err(|_| Problem::client_error(Code::WrongType, "`data` must be base64."))?;
-    let step = parse_step(&mut params, &bytes)?;
+    let step = parse_step(&api, &mut params, &bytes)?;
     let is_compact_json = |text: &str| {
         metadata::validate_and_compact(text).is_ok_and(|it| it.as_deref() == Some(text))
     };
@@ -54,7 +54,11 @@ pub(super) async fn restore_step(api: Arc<Api>, request: Request) -> Result<Resp
     Ok(decided.respond(&RestoreStepDone { index: decided.position().index.0 }))
 }
 
-fn parse_step<'a>(params: &mut Params, bytes: &'a [u8]) -> Result<RestoreStep<'a>, Problem> {
+fn parse_step<'a>(
+    api: &Api,
+    params: &mut Params,
+    bytes: &'a [u8],
+) -> Result<RestoreStep<'a>, Problem> {
     let step = params.text("step")?.ok_or_else(|| params.missing_error("step"))?;
     let replaces = params.boolean("replace")?.unwrap_or(false);
     let merges = params.boolean("merge")?.unwrap_or(false);
@@ -63,9 +67,18 @@ fn parse_step<'a>(params: &mut Params, bytes: &'a [u8]) -> Result<RestoreStep<'a
     let id = params.integer("id", 1..=i64::MAX)?.map(|it| LogIndex(it.unsigned_abs()));
     let id = id.ok_or_else(|| params.missing_error("id"));
     match &*step {
-        "begin" => Ok(RestoreStep::Begin { replaces, merges, forces }),
+        "begin" => {
+            let backlog_bytes_max = Some(api.memory.backlog_bytes_max(merges));
+            Ok(RestoreStep::Begin { replaces, merges, forces, backlog_bytes_max })
+        }
         "part" => Ok(RestoreStep::Part { id: id?, number: parts, bytes }),
-        "finish" => Ok(RestoreStep::Finish { id: id?, parts }),
+        "finish" => {
+            let undo = (!bytes.is_empty()).then(|| UndoRecord::new(bytes)).transpose();
+            let undo = undo.map_err(|_| {
+                Problem::client_error(Code::WrongType, "`data` is not the record of an undo.")
+            })?;
+            Ok(RestoreStep::Finish { id: id?, parts, undo })
+        }
         "cancel" => Ok(RestoreStep::Cancel { id: id? }),
         _ => {
             Err(Problem::client_error(Code::OutOfRange, "`step` is begin, part, finish or cancel."))
@@ -79,11 +92,11 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         "properties": {
             "step": { "type": "string", "enum": ["begin", "part", "finish", "cancel"] },
             "replace": { "type": "boolean", "description": "For `begin`: the board may exist." },
-            "merge": { "type": "boolean", "description": "For `begin`: its changes from now on stay." },
-            "force": { "type": "boolean", "description": "For `begin`: later changes may conflict with the board." },
+            "merge": { "type": "boolean", "description": "For `begin`: its scores from now on stay." },
+            "force": { "type": "boolean", "description": "For `begin`: the board may change a seal, show hidden players, or refuse later changes." },
             "id": { "type": "integer", "minimum": 1, "description": "The `index` of `begin`." },
             "parts": { "type": "integer", "minimum": 0, "description": "The number of earlier parts." },
-            "data": { "type": "string", "description": "For `part`: its bytes in base64." },
+            "data": { "type": "string", "description": "In base64. For `part`: its bytes. For `finish`: the record of what an undo has left out." },
         },
     });
     document

@@ -12,7 +12,7 @@ use leaderboard_app_process::memory_limit;
 use leaderboard_app_state::idempotency::{IdempotencyKey, SMALL_MAX};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::memory::{Footprint, Growth};
-use leaderboard_app_state::model::{Action, RestoreStep};
+use leaderboard_app_state::model::{Action, BACKLOG_BYTES_MAX, Command, RestoreStep};
 use raft_env::sim;
 use raft_grpc::{Consistency, NodeConfig, NodeId, RaftHandle};
 use schemars::JsonSchema;
@@ -39,6 +39,11 @@ const KEY_BYTES: u64 = 50;
 /// A node admits writes for this fraction of the free memory before it measures again: the other
 /// nodes admit some too, and a score may count in several rankings.
 const UNMEASURED_SHARE: u64 = 32;
+/// The backlog of a restore gets at most this fraction of the free memory: its board needs the rest.
+const BACKLOG_SHARE: u64 = 16;
+const BACKLOG_WITHOUT_SCORES_BYTES: u64 = 1 << 20;
+/// The memory of a ban, a hiding or a name, with the longest text.
+const DECISION_BYTES: usize = 500;
 /// An import keeps the rows of its file until all are decided, about 20 MiB at most. A node runs one
 /// for each so many bytes of its limit, up to a maximum.
 const LIMIT_PER_IMPORT: u64 = 256 << 20;
@@ -204,6 +209,13 @@ impl MemoryBudget {
         footprint.boards * copies as u64 <= usage.free_bytes()
     }
 
+    /// The memory to set aside for the changes that come during a restore, which may include scores.
+    pub(crate) fn backlog_bytes_max(&self, has_scores: bool) -> u64 {
+        let wanted =
+            if has_scores { BACKLOG_BYTES_MAX as u64 } else { BACKLOG_WITHOUT_SCORES_BYTES };
+        wanted.min(self.usage().free_bytes() / BACKLOG_SHARE)
+    }
+
     /// Records the size of the state.
     pub(super) fn update_usage(
         &self,
@@ -237,11 +249,11 @@ impl MemoryBudget {
     pub(crate) async fn reserve_for_write(
         &self,
         raft: &RaftHandle<Leaderboard>,
-        action: &Action<'_>,
+        command: &Command<'_>,
         key: Option<&IdempotencyKey>,
         deadline: Deadline,
     ) -> Result<Reservation<'_>, Problem> {
-        let bytes = peak_bytes_for_state(max_growth_bytes(action) as u64);
+        let bytes = peak_bytes_for_state(max_growth_bytes(command) as u64);
         let admitted = |bytes| {
             self.pending.fetch_add(bytes, Relaxed);
             Ok(Reservation { memory: self, bytes })
@@ -257,7 +269,7 @@ impl MemoryBudget {
                 .map_err(Problem::from_read_error)
         };
         // Deletions go on under a key for longer than scores.
-        let scores = action.scores().len();
+        let scores = command.action.scores().len();
         let (adds_key, is_large) = (key.is_some() && scores > 0, scores > SMALL_MAX);
         let lacks_room_for_key = || {
             adds_key && self.idempotency_keys_over_budget(is_large)
@@ -269,7 +281,7 @@ impl MemoryBudget {
                 < max_bytes / (2 * UNMEASURED_SHARE);
         if may_skip_measuring
             && !lacks_room_for_key()
-            && action.growth(&*read(Consistency::Stale).await?) == Growth::None
+            && command.growth(&*read(Consistency::Stale).await?) == Growth::None
         {
             return admitted(0);
         }
@@ -280,7 +292,7 @@ impl MemoryBudget {
                 return admitted(0);
             }
             let skips = may_skip_measuring && state.boards().nth(MEASURED_BOARDS_MAX).is_some();
-            (action.growth(&state), (!skips).then(|| state.footprint()))
+            (command.growth(&state), (!skips).then(|| state.footprint()))
         };
         let (usage, footprint) = match measured {
             Some(footprint) => (self.update_usage(raft, footprint), footprint),
@@ -364,16 +376,28 @@ fn format_bytes(bytes: u64) -> String {
     if bytes < 1 << 20 { format!("{} KiB", bytes >> 10) } else { format!("{} MiB", bytes >> 20) }
 }
 
-/// The memory that an action takes if all that it names is new.
-fn max_growth_bytes(action: &Action<'_>) -> usize {
-    match action {
-        Action::SetBoard { .. } => BOARD_BYTES,
-        // A row has about twenty bytes or more.
-        Action::Restore { step: RestoreStep::Part { bytes, .. }, .. } => {
-            bytes.len() / 20 * LINE_BYTES
+/// The memory that a command takes if all that it names is new.
+fn max_growth_bytes(Command { action, claimed_name, .. }: &Command<'_>) -> usize {
+    let of_claim = claimed_name.map_or(0, |name| LINE_BYTES + name.len());
+    of_claim
+        + match *action {
+            Action::Restore { step: RestoreStep::Begin { backlog_bytes_max, .. }, .. } => {
+                BOARD_BYTES + backlog_bytes_max.unwrap_or_default() as usize
+            }
+            Action::Ban { .. }
+            | Action::HidePlayer { .. }
+            | Action::HideScores { .. }
+            | Action::RenamePlayer { .. }
+            | Action::SetDisplayName { name: Some(_), .. } => DECISION_BYTES,
+            Action::SetBoard { .. } => BOARD_BYTES,
+            // A row has about twenty bytes or more.
+            Action::Restore { step: RestoreStep::Part { bytes, .. }, .. } => {
+                bytes.len() / 20 * LINE_BYTES
+            }
+            _ => {
+                action.scores().iter().map(|it| LINE_BYTES + it.metadata.map_or(0, str::len)).sum()
+            }
         }
-        _ => action.scores().iter().map(|it| LINE_BYTES + it.metadata.map_or(0, str::len)).sum(),
-    }
 }
 
 #[cfg(test)]

@@ -110,9 +110,9 @@ const fn fixed_explanation(refusal: Refusal) -> Option<(Code, &'static str)> {
         R::RestoreEnded => (
             Code::ConditionFailed,
             "The restore is not in progress: another one has begun, the board was deleted, it has \
-             paused for ten minutes, or later changes were too many or did not fit. Begin it again; \
-             for a very busy board, while fewer scores arrive. If the board has hidden players whom \
-             this cluster does not hide, hide them first, or force the restore to show them.",
+             paused for ten minutes, a score was corrected meanwhile, or later changes were too many \
+             or did not fit. Begin it again; for a very busy board, while fewer scores arrive. Only a \
+             forced restore changes a seal, or shows hidden players.",
         ),
         R::InvalidPart => (
             Code::InvalidRules,

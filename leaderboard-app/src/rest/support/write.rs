@@ -53,6 +53,18 @@ impl WriteOptions {
         Ok((params, writing))
     }
 
+    /// The same for a request whose body may be missing.
+    pub(crate) async fn parse_optional(
+        request: Request,
+        allowed: &'static [&'static str],
+        timeout: Duration,
+    ) -> Result<(Params, Self), Problem> {
+        let (head, body) = request.into_parts();
+        let writing = Self::from_head(&head, timeout)?;
+        Params::from_query(head.uri.query(), &[])?;
+        Ok((read_body_object(&head.headers, body, writing.deadline, allowed, true).await?, writing))
+    }
+
     /// The same for a change of one ranking, with the season in the query; `None` if there is none.
     pub(crate) async fn parse_with_season(
         request: Request,
@@ -144,11 +156,12 @@ impl WriteOptions {
         state.map_err(Problem::from_read_before_write)
     }
 
-    /// Refuses the request while a member runs the previous release.
-    pub(crate) async fn require_newest_version(&self, api: &Api) -> Result<(), Problem> {
-        let version = api.command_version.after_pending_raise(self.deadline.remaining()).await;
-        if version.map_err(Problem::from_read_before_write)? < Version::NEWEST {
-            let detail = "A member still runs release 0.1.1, which cannot do this. Finish the upgrade first.";
+    /// Refuses the request while a member runs a release that lacks this version of commands.
+    pub(crate) async fn require_version(&self, api: &Api, needed: Version) -> Result<(), Problem> {
+        let version =
+            api.command_version.after_pending_raise(needed, self.deadline.remaining()).await;
+        if version.map_err(Problem::from_read_before_write)? < needed {
+            let detail = "A member still runs an older release, which cannot do this. Finish the upgrade first.";
             return Err(Problem::client_error(Code::NodesDiffer, detail));
         }
         Ok(())
@@ -193,15 +206,6 @@ impl WriteOptions {
                 .check_players(action.scores().iter().map(|it| it.player))
                 .map_err(Problem::denied)?;
         }
-        let _reservation = match (&veto, self.key.as_ref()) {
-            (Some(_), None) => None,
-            (Some(_), Some(key)) => {
-                api.memory.check_room_for_key(&api.raft, key, self.deadline).await.map(|()| None)?
-            }
-            (None, key) => {
-                Some(api.memory.reserve_for_write(&api.raft, &action, key, self.deadline).await?)
-            }
-        };
         let claimed_name =
             self.token.as_ref().and_then(|it| spelling::display_name(it.display_name()?).ok());
         let mut command = Command::from(action);
@@ -210,6 +214,15 @@ impl WriteOptions {
             (self.condition.clone(), veto.as_ref().map(|it| it.refusal));
         command.provenance = self.audit.provenance();
         command.claimed_name = claimed_name.as_deref();
+        let _reservation = match (&veto, self.key.as_ref()) {
+            (Some(_), None) => None,
+            (Some(_), Some(key)) => {
+                api.memory.check_room_for_key(&api.raft, key, self.deadline).await.map(|()| None)?
+            }
+            (None, key) => {
+                Some(api.memory.reserve_for_write(&api.raft, &command, key, self.deadline).await?)
+            }
+        };
         let decided = self.commit(api, &command).await?;
         match veto.filter(|veto| decided.response.outcome() == Err(veto.refusal)) {
             Some(veto) => Err(decided.add_position_to_problem(veto.problem)),
@@ -219,7 +232,7 @@ impl WriteOptions {
 
     async fn commit(&self, api: &Api, command: &Command<'_>) -> Result<WriteResult, Problem> {
         if command.action.version_needed() > Version::BASE {
-            Box::pin(self.require_newest_version(api)).await?;
+            Box::pin(self.require_version(api, command.action.version_needed())).await?;
         }
         // An older version would lose these, and nothing else.
         let version = match command.since.is_some()
@@ -255,11 +268,21 @@ pub(crate) async fn read_object(
     deadline: Deadline,
     allowed: &'static [&'static str],
 ) -> Result<Params, Problem> {
+    read_body_object(headers, body, deadline, allowed, allowed.is_empty()).await
+}
+
+async fn read_body_object(
+    headers: &HeaderMap,
+    body: Body,
+    deadline: Deadline,
+    allowed: &'static [&'static str],
+    is_optional: bool,
+) -> Result<Params, Problem> {
     let media = MediaType::from_headers(headers)?;
     let body = request::read_body(headers, body, deadline).await?;
     let mut params = Params::new(allowed);
     match media {
-        _ if allowed.is_empty() && body.is_empty() => {}
+        _ if is_optional && body.is_empty() => {}
         MediaType::Json => params.add_json(&body)?,
         MediaType::Undeclared | MediaType::Form => {
             return Err(Problem::client_error(

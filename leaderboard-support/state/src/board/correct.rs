@@ -2,7 +2,9 @@
 
 use std::num::NonZeroU64;
 
-use super::{ApplyContext, BoardState, SeasonState, Submission, apply_score, player_place};
+use super::{
+    ApplyContext, BoardState, Rankings, SeasonState, Submission, apply_score, player_place,
+};
 use crate::bans::Bans;
 use crate::outcome::{Applied, Outcome, Refusal};
 use crate::ranking::names::Names;
@@ -108,13 +110,35 @@ impl BoardState {
         was_there
     }
 
-    /// Call this when a season may have opened again: no open ranking has a banned player.
+    /// Carries out a ban. Returns whether it has removed a row or, if it keeps them, hidden one.
+    pub(crate) fn ban(
+        &mut self,
+        names: &Names,
+        player: &str,
+        keeps_scores: bool,
+        by: ApplyContext,
+    ) -> bool {
+        let Some(number) = names.number_of(player) else { return false };
+        let mut has_row = !keeps_scores && self.remove_from_open_rankings(number, player, by);
+        if by.cluster.has_moderation() {
+            let rankings = if keeps_scores { Rankings::All } else { Rankings::AwaitingSeal };
+            self.change_hiding(names, player, rankings, by, |it| {
+                has_row |= keeps_scores;
+                it.ban = true;
+            });
+        }
+        has_row
+    }
+
+    /// Call this when a season may have opened again: no open ranking shows a banned player.
     pub(crate) fn remove_banned(&mut self, names: &Names, bans: &Bans, by: ApplyContext) {
         if !std::mem::take(&mut self.has_reopened) {
             return;
         }
-        for name in bans.iter_after("") {
-            if let Some(number) = names.number_of(name) {
+        for (name, ban) in bans.iter() {
+            if ban.keeps_scores {
+                self.ban(names, name, true, by);
+            } else if let Some(number) = names.number_of(name) {
                 self.remove_from_open_rankings(number, name, by);
             }
         }

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 
 use super::{ApplyContext, BoardState, SeasonState};
-use crate::bans::Bans;
 use crate::hiding::{HiddenBy, HiddenPlayers};
 use crate::ranking::names::Names;
 use crate::ranking::standings::Standings;
@@ -53,26 +52,23 @@ impl BoardState {
         }
     }
 
-    /// Makes a restored board agree with the cluster's hidden players, and with its `bans` if it has
-    /// not followed them.
-    pub(crate) fn reconcile_hiding(
+    /// Makes a restored board agree with these hidden players. `also` may change the other causes of
+    /// their rows, and of the rows that are hidden.
+    pub(crate) fn match_hidden_players(
         &mut self,
         names: &Names,
         hidden: &HiddenPlayers,
-        bans: Option<&Bans>,
         by: ApplyContext,
+        mut also: impl FnMut(&str, &mut HiddenBy),
     ) {
         let keys = self.all_rankings().flat_map(Standings::hidden_keys);
         let were_hidden: BTreeSet<_> = keys.map(|key| names.name_store().get(key.player)).collect();
         // Those who leave the ranks come first, so that those who return evict as few as possible.
         for player in hidden.iter_after("").map(|it| it.0).chain(were_hidden) {
             self.change_hiding(names, player, Rankings::All, by, |it| {
+                also(player, it);
                 it.player = hidden.contains(player);
-                it.ban &= bans.is_none_or(|bans| bans.contains(player));
             });
-        }
-        for player in bans.into_iter().flat_map(|bans| bans.iter_after("")) {
-            self.change_hiding(names, player, Rankings::AwaitingSeal, by, |it| it.ban = true);
         }
     }
 }

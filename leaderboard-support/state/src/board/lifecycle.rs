@@ -9,7 +9,7 @@ use std::sync::Arc;
 use raft_state_machine::{LogIndex, Timestamp};
 
 use super::set_time::merge_scores;
-use super::{ApplyContext, BoardState, SeasonEnd, SeasonKind, SeasonState};
+use super::{ApplyContext, BoardState, Seal, SeasonEnd, SeasonKind, SeasonState};
 use crate::board_rules::Rules;
 use crate::calendar::Window;
 use crate::discard::drop_in_background;
@@ -62,11 +62,20 @@ impl BoardState {
         let rules = self.rules.extra;
         let is_due =
             |season: &&mut SeasonState| season.auto_seal_time(&rules).is_some_and(|at| at <= now);
-        for season in self.ended.iter_mut().filter(is_due) {
+        for season in self.ended.iter_mut().filter(|it| !by.holds_seals && is_due(it)) {
             season.seal(by.index);
             self.last_seal = by.index;
         }
         self.next_end = self.compute_season_deadline();
+    }
+
+    /// Replaces each seal by the one that is known for its season, if that has the same digest. An
+    /// entry that did not reach this board may have been the first after its time.
+    pub(crate) fn adopt_seals(&mut self, known: impl Fn(&str) -> Option<Seal>) {
+        for SeasonState { name, seal, .. } in &mut self.ended {
+            let is_same = |known: &Seal| seal.is_some_and(|own| own.digest == known.digest);
+            *seal = known(name).filter(is_same).or(*seal);
+        }
     }
 
     /// The earliest time at which a season ends or is sealed.

@@ -106,7 +106,7 @@ impl Leaderboard {
         }
         let mut outcomes = self.execute(&command.action, *version, by);
         self.update_display_names(command, &mut outcomes, by);
-        self.update_stagings(&command.action, &outcomes, by);
+        self.update_stagings(command, &outcomes, by);
         self.audit_seals(&command.action, by.index, timestamp);
         outcomes
     }
@@ -150,7 +150,7 @@ impl Leaderboard {
 
     /// Whether the condition holds for the board that the action is about, or for all of them. What
     /// does not exist is refused without it, unless the action would create it.
-    fn condition_holds(&self, Command { action, condition, .. }: &Command<'_>) -> bool {
+    pub(super) fn condition_holds(&self, Command { action, condition, .. }: &Command<'_>) -> bool {
         if *condition == Condition::Always {
             return true;
         }

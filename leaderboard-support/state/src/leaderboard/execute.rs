@@ -73,7 +73,9 @@ impl Leaderboard {
                 })
             }
             Action::RenamePlayer { player, to } => self.rename_player(player, to, by),
-            Action::Ban { player } => self.ban(player, by),
+            Action::Ban { player, reason, keeps_scores } => {
+                self.ban(player, reason, keeps_scores, by)
+            }
             Action::Unban { player } => self.unban(player, by),
             Action::HidePlayer { player, reason } => self.hide_player(player, Some(reason), by),
             Action::UnhidePlayer { player } => self.hide_player(player, None, by),
@@ -322,15 +324,25 @@ impl Leaderboard {
         {
             return Err(Refusal::NameTaken);
         }
+        self.move_player(player, to, by);
+        Ok(Applied::PlayerRenamed(boards))
+    }
+
+    /// Gives a player's rows, and what hides them, to an id that has none.
+    pub(super) fn move_player(&mut self, player: &str, to: &str, by: ApplyContext) {
         if let Some(hiding) = self.hidden.remove(player) {
             self.hidden.insert(to, hiding);
         }
-        let new = self.names.intern(to);
+        if self.bans.keeps_scores_of(player)
+            && let Some(ban) = self.bans.remove(player)
+        {
+            self.bans.insert(to, ban);
+        }
+        let (from, new) = (self.names.intern(player), self.names.intern(to));
         for board in self.boards.values_mut() {
             board.roll_seasons_and_attach_history(&self.recent, &self.names, &self.bans, by);
             board.rename_player((from, player), (new, to), by);
         }
-        Ok(Applied::PlayerRenamed(boards))
     }
 
     fn raise_version(&mut self, version: Version, by: ApplyContext) -> Outcome {

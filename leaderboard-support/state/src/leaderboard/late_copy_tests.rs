@@ -88,7 +88,7 @@ fn late_copy_after_trim_is_refused_and_new_request_counts() {
 fn late_copy_of_refused_request_stays_without_effect() {
     let mut cluster = Cluster::new(Limits::default());
     cluster.run(Action::RaiseVersion);
-    cluster.run(Action::Ban { player: "eve" });
+    cluster.run(Action::plain_ban("eve"));
     assert_eq!(cluster.send("eve", 1, 2).outcome(), Err(Refusal::PlayerBanned));
     cluster.run(Action::Unban { player: "eve" });
     cluster.trim();

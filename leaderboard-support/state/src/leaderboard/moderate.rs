@@ -1,32 +1,35 @@
 //! The effect of bans, and of hiding players and scores.
 
 use super::Leaderboard;
+use crate::bans::Ban;
 use crate::board::{ApplyContext, Rankings};
 use crate::hiding::{HiddenBy, Hiding};
 use crate::log::model::ALL_TIME_ONLY;
 use crate::outcome::{Applied, Outcome, Refusal};
 
 impl Leaderboard {
-    pub(super) fn ban(&mut self, player: &str, by: ApplyContext) -> Outcome {
-        if !self.bans.insert(player) {
+    pub(super) fn ban(
+        &mut self,
+        player: &str,
+        reason: Option<&str>,
+        keeps_scores: bool,
+        by: ApplyContext,
+    ) -> Outcome {
+        let time = Some(by.now).filter(|now| by.cluster.records_undos_and_bans() && now.0 > 0);
+        if !self.bans.insert(player, Ban { keeps_scores, reason: reason.map(Into::into), time }) {
             return Err(Refusal::TooManyBans);
         }
-        let number = self.names.number_of(player);
         let mut boards = 0;
         // Also for an unknown name: nodes differ in the unused names that they still have.
         for board in self.boards.values_mut() {
             board.roll_seasons_and_attach_history(&self.recent, &self.names, &self.bans, by);
-            boards +=
-                u64::from(number.is_some_and(|it| board.remove_from_open_rankings(it, player, by)));
-        }
-        if by.cluster.has_moderation() {
-            self.change_hiding(player, Rankings::AwaitingSeal, by, |it| it.ban = true);
+            boards += u64::from(board.ban(&self.names, player, keeps_scores, by));
         }
         Ok(Applied::Banned(boards))
     }
 
     pub(super) fn unban(&mut self, player: &str, by: ApplyContext) -> Outcome {
-        if !self.bans.remove(player) {
+        if self.bans.remove(player).is_none() {
             return Err(Refusal::NotBanned);
         }
         self.last_removal = by.index;
@@ -62,6 +65,8 @@ impl Leaderboard {
         reason: Option<&str>,
         by: ApplyContext,
     ) -> Outcome {
+        // Otherwise an open ranking would show a banned player.
+        let lifts_ban = reason.is_none() && !self.bans.keeps_scores_of(player);
         let (board, names, _) = self.board_for_write(board, by)?;
         let rankings = match season {
             None => Rankings::All,
@@ -71,8 +76,8 @@ impl Leaderboard {
         let time = by.score_time.unwrap_or(by.now); // `now` stands still for a board from the past.
         let (hiding, mut rows) = (reason.map(|it| Hiding { reason: it.into(), time }), 0);
         board.change_hiding(names, player, rankings, by, |it| {
-            rows += u64::from(hiding.is_some() || it.score.is_some() || it.ban);
-            it.ban &= hiding.is_some();
+            rows += u64::from(hiding.is_some() || it.score.is_some() || it.ban && lifts_ban);
+            it.ban &= !lifts_ban;
             it.score.clone_from(&hiding);
         });
         match (rows, reason) {

@@ -125,14 +125,12 @@ fn unhiding_beyond_capacity_evicts_only_from_open_rankings() {
 fn ban_hides_winner_only_where_the_seal_is_automatic() {
     let mut cluster = Cluster::new();
     cluster.apply(set_season("autumn")).unwrap();
-    cluster.apply(Action::Ban { player: "bea" }).unwrap();
+    cluster.apply(Action::plain_ban("bea")).unwrap();
     assert_eq!(cluster.state.banned_winners(cluster.scores("summer")), ["bea"]);
     cluster.apply(patch(|it| it.extra.seal_after_seconds = Some(Some(60)))).unwrap();
-    for action in [
-        Action::Ban { player: "cat" },
-        Action::Ban { player: "ann" },
-        Action::Unban { player: "ann" },
-    ] {
+    for action in
+        [Action::plain_ban("cat"), Action::plain_ban("ann"), Action::Unban { player: "ann" }]
+    {
         cluster.apply(action).unwrap();
     }
     cluster.now += HOUR;
@@ -256,7 +254,17 @@ fn renewed_zone_moves_scores_back_with_times_and_hidings_and_discards_nothing() 
 fn restore_to_before_a_hiding_keeps_the_score_hidden() {
     let mut cluster = Cluster::new();
     let parts = cluster.parts("b");
-    cluster.step("b", RestoreStep::Begin { replaces: true, merges: false, forces: false }).unwrap();
+    cluster
+        .step(
+            "b",
+            RestoreStep::Begin {
+                replaces: true,
+                merges: false,
+                forces: false,
+                backlog_bytes_max: Some(1 << 20),
+            },
+        )
+        .unwrap();
     let id = LogIndex(cluster.index);
     for (number, bytes) in (0..).zip(&parts) {
         cluster.step("b", RestoreStep::Part { id, number, bytes }).unwrap();
@@ -273,7 +281,7 @@ fn restore_to_before_a_hiding_keeps_the_score_hidden() {
         cluster.apply(action).unwrap();
     }
     let hidden_by = cluster.scores("summer").record_of("cat").unwrap().hidden_by;
-    cluster.step("b", RestoreStep::Finish { id, parts: parts.len() as u64 }).unwrap();
+    cluster.step("b", RestoreStep::Finish { id, parts: parts.len() as u64, undo: None }).unwrap();
     assert_eq!(cluster.scores("summer").record_of("cat").unwrap().hidden_by, hidden_by);
 }
 
@@ -345,4 +353,36 @@ proptest! {
             }
         }
     }
+}
+
+#[test]
+fn ban_that_keeps_scores_hides_them_until_it_is_lifted() {
+    let mut cluster = Cluster::new();
+    let before = cluster.list("b");
+    let ban = Action::Ban { player: "ann", reason: Some("why"), keeps_scores: true };
+    assert_eq!(cluster.apply(ban), Ok(Applied::Banned(1)));
+    assert_eq!(cluster.apply(submit("ann", 1, None)), Err(Refusal::PlayerBanned));
+    let unhide = Action::UnhideScores { board: "b", season: None, player: "ann" };
+    assert_eq!(cluster.apply(unhide), Err(Refusal::NotHidden));
+    let board = cluster.state.board(&id("b")).unwrap();
+    let ranked = board.rankings().filter(|it| it.1.ranks("ann")).map(|it| it.0.map(|it| it.name()));
+    assert_eq!(Vec::from_iter(ranked), [Some("spring")], "only the sealed season");
+    cluster.apply(Action::Unban { player: "ann" }).unwrap();
+    assert_eq!(cluster.list("b"), before);
+}
+
+#[test]
+fn ban_that_keeps_scores_outlasts_reopening_and_follows_new_id() {
+    let mut cluster = Cluster::new();
+    cluster.apply(change_season("summer", SeasonAction::End)).unwrap();
+    cluster.apply(Action::Ban { player: "ann", reason: None, keeps_scores: true }).unwrap();
+    cluster.apply(change_season("summer", SeasonAction::Reopen)).unwrap();
+    cluster.apply(Action::RenamePlayer { player: "ann", to: "eve" }).unwrap();
+    assert_eq!(cluster.apply(submit("eve", 1, None)), Err(Refusal::PlayerBanned));
+    let is_ranked = |cluster: &Cluster| {
+        cluster.state.board(&id("b")).unwrap().season("summer").unwrap().scores().ranks("eve")
+    };
+    assert!(!is_ranked(&cluster));
+    cluster.apply(Action::Unban { player: "eve" }).unwrap();
+    assert!(is_ranked(&cluster));
 }

@@ -3,6 +3,7 @@
 use raft_state_machine::LogIndex;
 
 use super::Leaderboard;
+use crate::bans::Ban;
 use crate::board::ApplyContext;
 use crate::encoding::digest::Digest;
 use crate::hiding::Hiding;
@@ -38,6 +39,10 @@ impl Leaderboard {
 
     pub fn is_banned(&self, player: &str) -> bool {
         self.bans.contains(player)
+    }
+
+    pub fn ban_of(&self, player: &str) -> Option<&Ban> {
+        self.bans.get(player)
     }
 
     /// The banned players among the first hundred.

@@ -1,18 +1,27 @@
 //! The steps of a restore. **A restored board appears whole or not at all**: its parts go to a
 //! [`Staging`], and one entry puts it among the boards.
+//!
+//! The result is as if the board had appeared at the first step: what counts after that waits in a
+//! backlog, and the last step gives it to a [`Rerun`]. A change that a person has made for the board
+//! that they saw ends the restore instead, and the command begins again.
+
+mod legacy;
 
 use raft_env::sim;
 use raft_state_machine::LogIndex;
 
 use super::Leaderboard;
-use super::detached::{DetachedBoard, later_changes};
-use crate::board::ApplyContext;
+use super::rerun::{Rerun, counted_part};
+use super::settled::{Seals, Settled};
+use crate::bans::Bans;
+use crate::board::{ApplyContext, BoardState};
 use crate::discard::drop_in_background;
 use crate::log::codec::Logged;
+use crate::log::condition::Condition;
 use crate::log::model::{Action, Command, RestoreStep};
 use crate::log::response::Outcomes;
 use crate::outcome::{Applied, Outcome, Refusal};
-use crate::staging::{STAGINGS_MAX, Staging};
+use crate::staging::{STAGINGS_MAX, Staging, Terms};
 use crate::types::BoardId;
 use crate::version::Version;
 
@@ -28,14 +37,20 @@ impl Leaderboard {
             return Err(Refusal::RestoreEnded);
         }
         match step {
-            RestoreStep::Begin { replaces, merges, forces } => {
+            RestoreStep::Begin { replaces, merges, forces, backlog_bytes_max } => {
                 self.check_vacant(name, replaces)?;
                 self.drop_staging(name, by);
                 if self.stagings.len() >= STAGINGS_MAX {
                     return Err(Refusal::TooManyBoards);
                 }
                 let name = BoardId::new(name).expect("it was checked when it was read");
-                self.stagings.insert(name, Staging::new([replaces, merges, forces], by));
+                let (bans, hidden) = (self.bans.clone(), self.hidden.clone());
+                let terms = backlog_bytes_max.map(|backlog_bytes_max| Terms {
+                    backlog_bytes_max,
+                    bans,
+                    hidden,
+                });
+                self.stagings.insert(name, Staging::new([replaces, merges, forces], terms, by));
             }
             RestoreStep::Part { id, number, bytes } => {
                 let staging =
@@ -49,7 +64,9 @@ impl Leaderboard {
                     return Err(Refusal::InvalidPart);
                 }
             }
-            RestoreStep::Finish { id, parts } => return self.finish_restore(name, id, parts, by),
+            RestoreStep::Finish { id, parts, undo } => {
+                return self.finish_restore(name, (id, parts), undo.is_some(), by);
+            }
             RestoreStep::Cancel { id } => {
                 if self.stagings.get(name).is_some_and(|it| it.id == id) {
                     self.drop_staging(name, by);
@@ -66,73 +83,110 @@ impl Leaderboard {
     fn finish_restore(
         &mut self,
         name: &str,
-        id: LogIndex,
-        parts: u64,
+        id_and_parts: (LogIndex, u64),
+        is_undo: bool,
         by: ApplyContext,
     ) -> Outcome {
-        let staging = self.stagings.get(name).filter(|it| (it.id, it.parts) == (id, parts));
-        let Some(staging @ Staging { board: Some(board), .. }) = staging else {
+        let staging = self.stagings.get(name).filter(|it| (it.id, it.parts) == id_and_parts);
+        let Some(staged) = staging.and_then(|it| it.board.clone()) else {
             return Err(Refusal::RestoreEnded);
         };
-        if let Err(refusal) = self.check_vacant(name, staging.replaces) {
-            self.drop_staging(name, by);
-            return Err(refusal);
-        }
-        let mut board =
-            DetachedBoard::new(board.clone(), std::mem::take(&mut self.names), staging.merges);
-        for (then, command) in staging.backlog() {
-            sim::probe("a restored board gets a change that came meanwhile");
-            if let Ok(logged) = Logged::decode(command) {
-                board.redo(&logged.command.action, logged.version, *then);
-            }
-        }
-        let would_unhide = board.would_unhide(self);
-        let fits = board.reconcile_at(self, by).is_empty() && !would_unhide || staging.forces;
-        let (mut board, names) = board.into_inner();
-        self.names = names;
-        if !fits {
-            self.drop_staging(name, by);
-            return Err(Refusal::RestoreEnded);
-        }
-        board.roll_over_seasons(by);
-        board.remove_banned(&self.names, &self.bans, by);
+        let staging = self.take_staging(name, by).expect("it has a board");
+        let restored = self.check_vacant(name, staging.replaces).and_then(|()| {
+            let (board, fits) = match &staging.terms {
+                Some(terms) => self.conclude(&staging, terms, staged, is_undo, by),
+                None => legacy::finish(self, &staging, staged, by),
+            };
+            if fits || staging.forces { Ok(board) } else { Err(Refusal::RestoreEnded) }
+        });
+        drop_in_background(staging);
+        let mut board = restored?;
         board.rankings_mut().for_each(|(ranking, _)| ranking.start_history_at(by.index));
         self.boards.insert(board.id.clone(), board).into_iter().for_each(drop_in_background);
-        self.drop_staging(name, by);
         Ok(Applied::BoardCreated)
     }
 
-    fn drop_staging(&mut self, name: &str, by: ApplyContext) {
-        let Some(staging) = self.stagings.remove(name) else { return };
+    /// The board after its backlog, and whether it has no conflict.
+    fn conclude(
+        &mut self,
+        staging: &Staging,
+        Terms { bans, hidden, .. }: &Terms,
+        staged: BoardState,
+        is_undo: bool,
+        by: ApplyContext,
+    ) -> (BoardState, bool) {
+        let mut begun = Settled::new(staged.clone(), &self.names);
+        // A board that merges has followed this log, in which a moderator may have overruled a ban.
+        let followed = if staging.merges { bans } else { &Bans::default() };
+        begun.impose(followed, (bans, hidden), by);
+        let (board, mut conflicts) = begun.into_parts();
+
+        let (names, sanctions) = (std::mem::take(&mut self.names), (bans.clone(), hidden.clone()));
+        let mut rerun = Rerun::new(&staged.id, Some(board), names, sanctions, staging.merges);
+        for (then, command) in staging.backlog() {
+            sim::probe("a restored board gets a change that came meanwhile");
+            if let Ok(logged) = Logged::decode(command) {
+                conflicts.extend(rerun.redo(&logged.command.action, logged.version, *then).1);
+            }
+        }
+        let (board, names) = rerun.into_parts();
+        self.names = names;
+
+        let settle = |board| {
+            let mut settled = Settled::new(board, &self.names);
+            settled.advance_by(&self.bans, by);
+            settled
+        };
+        let mut restored = settle(board.expect("no deletion reaches the board"));
+        let live = self.boards.get(&staged.id).cloned().map(settle);
+        let (live, mut seals) = (live.as_ref().map(Settled::board), Seals::default());
+        seals.note(staged.view(&self.names));
+        live.into_iter().for_each(|live| seals.note(live));
+        restored.check_seals(&seals, live);
+        if let Some(live) = live {
+            // An undo may be that of a hiding, so it may show what it had ranked from the start.
+            let mut wanted = Vec::new();
+            if is_undo {
+                wanted = Settled::new(staged, &self.names).shown_rows(self, live);
+                wanted.sort_unstable();
+            }
+            let shown = restored.shown_rows(self, live).into_iter();
+            conflicts.extend(shown.filter(|it| wanted.binary_search(it).is_err()));
+        }
+        let (board, of_seals) = restored.into_parts();
+        (board, conflicts.is_empty() && of_seals.is_empty())
+    }
+
+    fn take_staging(&mut self, name: &str, by: ApplyContext) -> Option<Staging> {
+        let staging = self.stagings.remove(name)?;
         if !staging.backlog().is_empty() {
             self.last_removal = by.index; // Its parts may have had a player who is erased.
         }
         self.collector.request_collection();
-        drop_in_background(staging);
+        Some(staging)
     }
 
-    /// Keeps what the staged boards need of an action, and ends the restores that cannot go on.
+    fn drop_staging(&mut self, name: &str, by: ApplyContext) {
+        self.take_staging(name, by).into_iter().for_each(drop_in_background);
+    }
+
+    /// Keeps what the staged boards need of a command, and ends the restores that cannot go on.
     pub(super) fn update_stagings(
         &mut self,
-        action: &Action<'_>,
+        command: &Command<'_>,
         outcomes: &Outcomes,
         by: ApplyContext,
     ) {
-        let mut ended = Vec::new();
+        let (action, mut ended) = (&command.action, Vec::new());
         for (name, staging) in &mut self.stagings {
-            for change in later_changes(
-                name,
-                staging.merges,
-                (&self.bans, &self.hidden),
-                self.boards.get(name),
-                action,
-                outcomes,
-            ) {
-                staging.defer(by, &Command::from(change).encode(Version::V6));
-            }
+            let (live, sanctions) = (self.boards.get(name), (&self.bans, &self.hidden));
+            let goes_on = match staging.terms {
+                Some(_) => defer((name, staging), live, (command, outcomes), by),
+                None => legacy::defer((name, staging), sanctions, live, (action, outcomes), by),
+            };
             let is_deleted = outcomes.as_slice() == [Ok(Applied::BoardDeleted)]
                 && action.board() == Some(name.as_str());
-            if is_deleted || staging.exceeds_limits(by.now) {
+            if !goes_on || is_deleted || staging.exceeds_limits(by.now) {
                 ended.push(name.clone());
             }
         }
@@ -140,6 +194,34 @@ impl Leaderboard {
             self.drop_staging(name.as_str(), by);
         }
     }
+}
+
+/// Keeps what the staged board needs of a command. Returns false if the restore must end.
+fn defer(
+    (name, staging): (&BoardId, &mut Staging),
+    live: Option<&BoardState>,
+    (command, outcomes): (&Command<'_>, &Outcomes),
+    by: ApplyContext,
+) -> bool {
+    let Some(action) = counted_part(name, staging.merges, live, &command.action, outcomes) else {
+        return true;
+    };
+    if outcomes.as_slice() == [Ok(Applied::BoardCreated)] {
+        return !staging.replaces; // Then the last step says that the board exists.
+    }
+    let is_for_what_was_seen = matches!(action, Action::SetScore { .. })
+        || action.board().is_some() && matches!(command.condition, Condition::OneOf(_));
+    let mut keep = |action| staging.defer(by, &Command::from(action).encode(Version::V7));
+    match action {
+        // One by one, so that each fits into a record of a snapshot.
+        Action::Submit { board, season, scores } => {
+            scores
+                .into_iter()
+                .for_each(|it| keep(Action::Submit { board, season, scores: vec![it] }));
+        }
+        action => keep(action),
+    }
+    !is_for_what_was_seen
 }
 
 #[cfg(test)]

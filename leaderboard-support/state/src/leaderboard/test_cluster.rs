@@ -8,7 +8,7 @@ use crate::board::{Seal, SeasonAction, Submission};
 use crate::calendar::Window;
 use crate::log::model::Presence;
 use crate::model::{
-    ALL_TIME_ONLY, Action, Command, DetachedBoard, Outcome, Refusal, RestoreStep, Version,
+    ALL_TIME_ONLY, Action, Command, EntryId, Outcome, Refusal, RestoreStep, Version,
 };
 use crate::rules::{Operator, Ranking, Rules, RulesChange, SeasonName};
 use crate::types::{BoardId, Score};
@@ -60,7 +60,7 @@ impl Cluster {
     }
 
     pub(super) fn parts(&self, name: &str) -> Vec<Vec<u8>> {
-        DetachedBoard::copy(&self.state, &id("b"), false).unwrap().parts(&id(name))
+        self.state.board_at(&id("b"), EntryId::default()).unwrap().parts(&id(name))
     }
 
     pub(super) fn step(&mut self, board: &str, step: RestoreStep<'_>) -> Outcome {
@@ -74,12 +74,20 @@ impl Cluster {
         parts: &[Vec<u8>],
         merges: bool,
     ) -> Result<RestoreStep<'static>, Refusal> {
-        self.step(board, RestoreStep::Begin { replaces: merges, merges, forces: false })?;
+        self.step(
+            board,
+            RestoreStep::Begin {
+                replaces: merges,
+                merges,
+                forces: false,
+                backlog_bytes_max: Some(1 << 20),
+            },
+        )?;
         let id = LogIndex(self.index);
         for (number, bytes) in (0..).zip(parts) {
             self.step(board, RestoreStep::Part { id, number, bytes })?;
         }
-        Ok(RestoreStep::Finish { id, parts: parts.len() as u64 })
+        Ok(RestoreStep::Finish { id, parts: parts.len() as u64, undo: None })
     }
 
     pub(super) fn list(&self, board: &str) -> Option<Listing> {
@@ -135,7 +143,7 @@ pub(super) fn any_action() -> impl Strategy<Value = Action<'static>> {
     (0..22, 0..PLAYERS.len(), 0..3_usize).prop_map(|(kind, player, other)| {
         let (player, season) = (PLAYERS[player], SEASONS[other]);
         match kind {
-            0 => Action::Ban { player },
+            0 => Action::Ban { player, reason: None, keeps_scores: other == 0 },
             1 => Action::Unban { player },
             2 => Action::RemovePlayer { board: None, player },
             3 => Action::RenamePlayer { player, to: PLAYERS[other + 2] },

@@ -16,7 +16,7 @@
 //! | text, number, number | if 128 is added to the byte above, the [`Provenance`]: the name of the key or an empty text, the import or 0, its offset plus 1 or 0 | from 6 |
 //! | text | if 64 is added to it, the display name that a token claims | from 6 |
 //!
-//! | bytes | then, by the kind | in version 6, and in |
+//! | bytes | then, by the kind | from version 6 on, and in |
 //! |---|---|---|
 //! | text, text, 8 | 1, *vote*: the board, the player, the change of the score | 1, in a [layout of its own](super::command) |
 //! | text, text, number | 2, *submit*: the board, the season or an empty text, how many scores follow | 1 to 3 |
@@ -37,13 +37,15 @@
 //! | text | 16, *ban*; 17, *lift a ban*: the player | 5 |
 //! | | 18, *raise the version* | |
 //! | text, 1 | 19, *restore*: the board; 0 to begin, 1 for a part, 2 to finish, 3 to cancel | |
-//! | 1, 1, 1 | *begin*: whether it replaces, merges, forces | |
+//! | 1, 1, 1, 8 | *begin*: whether it replaces, merges, forces; from version 7, the most bytes of its backlog | |
 //! | number, number, number and bytes | the id; unless it cancels, the number of earlier parts; of a *part*, its length and its bytes | |
+//! | bytes | from version 7, only if it *finishes* an undo: its [record](super::undo) | |
 //! | text, text | 20, *hide a player*: the player, the reason; 21, *unhide*: without a reason | |
 //! | text, text, text, text | 22, *hide scores*: the board, the season or an empty text, the player, the reason; 23, *unhide*: without a reason | |
 //! | text, text | 24, *set a display name*: the player, the name or an empty text | |
 //! | zone | 25, *renew a time zone* | |
 //! | text | 26, *note* | |
+//! | text, text, 1 | from version 7: 27, *ban on terms*: the player, the reason or an empty text, 1 if it keeps the scores | |
 //!
 //! No bytes follow. [`Version`] says how the versions differ in meaning.
 
@@ -54,7 +56,7 @@ use raft_state_machine::LogIndex;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::condition::Condition;
-use super::model::{Action, Command, Presence, Provenance};
+use super::model::{Action, Command, Presence, Provenance, RestoreStep};
 use crate::board_rules::RulesChange;
 use crate::encoding::codec::{self, DecodeError, Reader};
 use crate::extra_rules::ExtraRulesChange;
@@ -99,6 +101,7 @@ pub(crate) mod kind {
     pub(crate) const SET_DISPLAY_NAME: u8 = 24;
     pub(crate) const RENEW_ZONE: u8 = 25;
     pub(crate) const NOTE: u8 = 26;
+    pub(crate) const BAN_ON_TERMS: u8 = 27;
 }
 
 pub(crate) const PRESENCES: [Presence; 3] = [Presence::Present, Presence::Either, Presence::Absent];
@@ -116,6 +119,7 @@ pub(crate) const fn has_kind(version: u8, kind: u8) -> bool {
             | (4, TRIM_KEYS)
             | (5, SET_BOARD | END_SEASON..=UNBAN)
             | (6, VOTE..=NOTE)
+            | (7, VOTE..=BAN_ON_TERMS)
     )
 }
 
@@ -263,6 +267,10 @@ fn fingerprint(action: &Action<'_>, version: Version, request: &[u8]) -> u128 {
         // The offsets are not the client's, and another node may find others.
         Action::SetBoard { rules: RulesChange { zone: Some(zone), .. }, .. } => {
             &request[..request.len() - zone.as_ref().map_or(0, Zone::transition_bytes)]
+        }
+        // Nor is the room for the backlog.
+        Action::Restore { step: RestoreStep::Begin { backlog_bytes_max: Some(_), .. }, .. } => {
+            &request[..request.len() - size_of::<u64>()]
         }
         // A request that version 3 can carry may have been decided in that version. It lacks the
         // last two bytes.

@@ -7,6 +7,7 @@ use std::num::NonZeroU64;
 use raft_state_machine::{LogIndex, Timestamp};
 
 use super::condition::Condition;
+use super::undo::UndoRecord;
 use crate::board::{SeasonAction, Submission};
 use crate::board_rules::RulesChange;
 use crate::encoding::digest::Mark;
@@ -95,9 +96,10 @@ pub enum Action<'a> {
     RemoveFromSeason { board: &'a str, season: &'a str, player: &'a str },
     /// Gives a player another name on all boards.
     RenamePlayer { player: &'a str, to: &'a str },
-    /// Removes a player from all open rankings, and refuses the player's scores. From version 6
-    /// on, it also hides the player in the seasons that wait for their automatic seal.
-    Ban { player: &'a str },
+    /// Refuses a player's scores. If it keeps the scores, it hides them in all unsealed rankings.
+    /// Otherwise it removes them from the open ones and, from version 6 on, hides them in the seasons
+    /// that wait for their automatic seal.
+    Ban { player: &'a str, reason: Option<&'a str>, keeps_scores: bool },
     /// Lifts a ban.
     Unban { player: &'a str },
     /// Ends the seasons that are over, and begins the next ones.
@@ -134,13 +136,14 @@ pub enum Action<'a> {
 #[expect(missing_docs, reason = "each variant describes its fields")]
 pub enum RestoreStep<'a> {
     /// Begins a restore, in place of any other of this board. Only with `replaces` may the board
-    /// exist. With `merges`, its changes from now on also go to the restored board. Only with
-    /// `forces` may a later change conflict with the restored board.
-    Begin { replaces: bool, merges: bool, forces: bool },
+    /// exist. With `merges`, its scores from now on also go to the restored board. Only with
+    /// `forces` may the restored board have conflicts. The proposer has admitted `backlog_bytes_max`
+    /// of memory for the changes that come meanwhile; versions before 7 lack this.
+    Begin { replaces: bool, merges: bool, forces: bool, backlog_bytes_max: Option<u64> },
     /// Adds a part of the board. Their numbers begin at 0.
     Part { id: LogIndex, number: u64, bytes: &'a [u8] },
-    /// Makes the board visible, if it has so many parts.
-    Finish { id: LogIndex, parts: u64 },
+    /// Makes the board visible, if it has so many parts. From version 7 on, an undo has a record.
+    Finish { id: LogIndex, parts: u64, undo: Option<UndoRecord<'a>> },
     /// Drops the parts.
     Cancel { id: LogIndex },
 }
@@ -157,6 +160,12 @@ pub enum Presence {
 }
 
 impl<'a> Action<'a> {
+    /// The ban that all versions from 5 on have: it removes the scores, and has no reason.
+    #[must_use]
+    pub const fn plain_ban(player: &'a str) -> Self {
+        Self::Ban { player, reason: None, keeps_scores: false }
+    }
+
     /// The board that the action is about, if it is only one.
     #[must_use]
     pub const fn board(&self) -> Option<&'a str> {
@@ -196,7 +205,7 @@ impl<'a> Action<'a> {
             | Self::RemovePlayer { player, .. }
             | Self::RemoveFromSeason { player, .. }
             | Self::RenamePlayer { player, .. }
-            | Self::Ban { player }
+            | Self::Ban { player, .. }
             | Self::Unban { player }
             | Self::HidePlayer { player, .. }
             | Self::UnhidePlayer { player }
@@ -211,6 +220,9 @@ impl<'a> Action<'a> {
     #[must_use]
     pub fn version_needed(&self) -> Version {
         match self {
+            Self::Restore { step: RestoreStep::Finish { undo: Some(_), .. }, .. }
+            | Self::Ban { reason: Some(_), .. }
+            | Self::Ban { keeps_scores: true, .. } => Version::V7,
             Self::Restore { .. }
             | Self::Submit { season: Some(ALL_TIME_ONLY), .. }
             | Self::SetBoard { rules: RulesChange { zone: Some(_), .. }, .. }

@@ -73,7 +73,7 @@ impl AdminChange<'_> {
             Self::Season { board, season, action } => {
                 Action::ChangeSeason { board, season, action }
             }
-            Self::Ban { player } => Action::Ban { player },
+            Self::Ban { player } => Action::plain_ban(player),
             Self::Unban { player } => Action::Unban { player },
         };
         Command::from_released(action, key, condition, veto).encode_as(Version::V5)
@@ -105,7 +105,7 @@ impl<'a> AdminCommand<'a> {
             Action::ChangeSeason { board, season, action } => {
                 AdminChange::Season { board, season, action }
             }
-            Action::Ban { player } => AdminChange::Ban { player },
+            Action::Ban { player, .. } => AdminChange::Ban { player },
             Action::Unban { player } => AdminChange::Unban { player },
             _ => return Err(DecodeError::UnknownKind(bytes[1])),
         };

@@ -8,8 +8,8 @@ use std::time::Duration;
 use raft_state_machine::{LogIndex, LogPosition, Term, Timestamp};
 
 use super::source::Source;
-use super::{VERSION_1, VERSION_3, VERSION_4, VERSION_5, VERSION_6, VERSION_7};
-use crate::bans::Bans;
+use super::{VERSION_1, VERSION_3, VERSION_4, VERSION_5, VERSION_6, VERSION_7, VERSION_8};
+use crate::bans::{Ban, Bans};
 use crate::board::{ApplyContext, BoardState, Effects, Seal, SeasonEnd, SeasonKind, SeasonState};
 use crate::board_rules;
 use crate::board_time::BoardTime;
@@ -26,7 +26,7 @@ use crate::ranking::names::{DisplayName, Names};
 use crate::ranking::standings::{Record, Row, Scope, Standings, StandingsBuilder};
 use crate::reply::Outcome;
 use crate::rules::{Rules, RulesChange, SeasonName};
-use crate::staging::{Staging, Stagings};
+use crate::staging::{Staging, Stagings, Terms};
 use crate::types::{self, BoardId};
 use crate::version::Version;
 use crate::zone::Zone;
@@ -123,7 +123,7 @@ impl<'a> Decoder<'a> {
     /// Reads the state before the digest.
     pub(super) fn decode_state(&mut self) -> Result<Leaderboard, DecodeError> {
         self.version = match self.source.read_record(Reader::u8)? {
-            version @ VERSION_1..=VERSION_7 => version,
+            version @ VERSION_1..=VERSION_8 => version,
             version => return Err(DecodeError::UnknownVersion(version)),
         };
         let has_time = self.version >= VERSION_3;
@@ -149,12 +149,9 @@ impl<'a> Decoder<'a> {
         }
         let mut bans = Bans::default();
         if self.version >= VERSION_5 {
-            let players = self.decode_names()?;
-            if !players.iter().all(|player| bans.insert(player)) {
-                return Err(DecodeError::Damaged("there are too many bans"));
-            }
+            bans = self.decode_bans()?;
             if self.version == VERSION_5
-                && players.is_empty()
+                && bans.len() == 0
                 && boards.values().all(|board| !board.version.extends_boards())
             {
                 return Err(DecodeError::Damaged("nothing needs their version"));
@@ -170,12 +167,23 @@ impl<'a> Decoder<'a> {
         Ok(state)
     }
 
-    /// Reads the hidden players, and the display names.
-    fn decode_players(&mut self) -> Result<HiddenPlayers, DecodeError> {
-        let (mut hidden, mut last) = (HiddenPlayers::default(), String::new());
-        if self.version < VERSION_6 {
-            return Ok(hidden);
+    fn decode_bans(&mut self) -> Result<Bans, DecodeError> {
+        let (mut bans, mut last, has_terms) =
+            (Bans::default(), String::new(), self.version >= VERSION_8);
+        for _ in 0..self.source.read_record(Reader::u64)? {
+            let (ban, player) = self.source.read_record(|it| {
+                let player = read_next_name(it, &mut last)?;
+                Ok((if has_terms { Ban::read(it)? } else { Ban::default() }, player))
+            })?;
+            if !bans.insert(player, ban) {
+                return Err(DecodeError::Damaged("there are too many bans"));
+            }
         }
+        Ok(bans)
+    }
+
+    fn decode_hidden_players(&mut self) -> Result<HiddenPlayers, DecodeError> {
+        let (mut hidden, mut last) = (HiddenPlayers::default(), String::new());
         for _ in 0..self.source.read_record(Reader::u64)? {
             let (player, hiding) = self
                 .source
@@ -184,7 +192,15 @@ impl<'a> Decoder<'a> {
                 return Err(DecodeError::Damaged("there are too many hidden players"));
             }
         }
-        last.clear();
+        Ok(hidden)
+    }
+
+    /// Reads the hidden players, and the display names.
+    fn decode_players(&mut self) -> Result<HiddenPlayers, DecodeError> {
+        if self.version < VERSION_6 {
+            return Ok(HiddenPlayers::default());
+        }
+        let (hidden, mut last) = (self.decode_hidden_players()?, String::new());
         for _ in 0..self.source.read_record(Reader::u64)? {
             let (player, name) = self
                 .source
@@ -207,6 +223,13 @@ impl<'a> Decoder<'a> {
         }
         for _ in 0..self.source.read_record(Reader::u64)? {
             let (name, mut staging) = self.source.read_record(Staging::read_head)?;
+            if self.version >= VERSION_8 && self.source.read_record(Reader::read_bool)? {
+                staging.terms = Some(Terms {
+                    backlog_bytes_max: self.source.read_record(Reader::u64)?,
+                    bans: self.decode_bans()?,
+                    hidden: self.decode_hidden_players()?,
+                });
+            }
             staging.board = (staging.parts > 0).then(|| self.decode_board()).transpose()?;
             for _ in 0..self.source.read_record(Reader::u64)? {
                 self.source.read_record(|it| {
@@ -222,7 +245,7 @@ impl<'a> Decoder<'a> {
             }
         }
         self.scores = scores;
-        if stagings.is_empty() { Err(INVALID) } else { Ok(stagings) }
+        if stagings.is_empty() && self.version == VERSION_7 { Err(INVALID) } else { Ok(stagings) }
     }
 
     fn decode_keys(&mut self, limits: Limits) -> Result<IdempotencyTable, DecodeError> {
@@ -252,9 +275,10 @@ impl<'a> Decoder<'a> {
             keys.derive_history(LogIndex(0)); // For the timeline; the watermarks do not count yet.
             return Ok((Version::BASE, LogIndex(0)));
         }
+        let expected = if self.version >= VERSION_8 { Version::V7 } else { Version::V6 };
         self.source.read_record(|reader| {
             let commands = Version::new(reader.u8()?);
-            if commands <= Version::BASE || commands > Version::NEWEST {
+            if commands != expected {
                 return Err(DecodeError::UnknownVersion(commands.get()));
             }
             let raised_at = LogIndex(reader.u64()?);

@@ -80,7 +80,7 @@ enum BackupCommand {
     /// Back up the cluster continuously into a directory, the archive
     #[command(after_help = follow::HELP)]
     Follow(follow::FollowArgs),
-    /// List what administrators have changed, or one player's scores
+    /// List what administrators have changed, or the scores of a board or a player
     #[command(after_help = history::HELP)]
     History(history::HistoryArgs),
     /// Bring one board back into a running cluster, or undo a change of it

@@ -72,6 +72,14 @@ impl PointArgs {
     pub(crate) fn get(self) -> Option<Point> {
         self.at.or(self.before.map(Point::previous))
     }
+
+    /// The entry that `--before` names.
+    pub(crate) const fn entry_after(self) -> Option<u64> {
+        match self.before {
+            Some(Point::Index(index)) => Some(index),
+            _ => None,
+        }
+    }
 }
 
 /// An entry for people.

@@ -20,7 +20,7 @@ const ENTRIES_PER_TICK: u64 = 64;
 /// Sees the commands of a replay.
 pub(crate) trait Observer {
     /// The command is applied next.
-    fn before(&mut self, _state: &Leaderboard, _logged: &Logged<'_>) {}
+    fn before(&mut self, _state: &Leaderboard, _entry: EntryId, _logged: &Logged<'_>) {}
 
     fn applied(
         &mut self,
@@ -87,13 +87,14 @@ impl Replay {
         load().map_err(|why| source.damaged_base(base, &why))
     }
 
-    /// Goes on to the end of the source. After a gap, the next base replaces the state.
-    pub(crate) fn run_to_end(
+    /// Goes on to this entry, or to the end of the source. After a gap, the next base replaces the state.
+    pub(crate) fn run_through(
         &mut self,
         source: &Source,
+        index: u64,
         observer: &mut dyn Observer,
     ) -> Result<(), Failure> {
-        for span in &source.manifest.spans {
+        for span in source.manifest.spans.iter().take_while(|it| it.start.index <= index) {
             if span.start.index > self.last.index {
                 let base = source.manifest.first_base_in(span);
                 let next = base.map(|it| Self::load(source, it)).transpose()?;
@@ -109,7 +110,7 @@ impl Replay {
                 let Some(next) = next else { continue };
                 *self = next;
             }
-            self.run(source, span, span.end.index, Some(observer))?;
+            self.run(source, span, span.end.index.min(index), Some(observer))?;
         }
         Ok(())
     }
@@ -153,7 +154,7 @@ impl Replay {
         match observer.and_then(|it| Some((it, Logged::decode(&entry.command).ok()?))) {
             None => drop(self.state.apply_entry(&entry)),
             Some((observer, logged)) => {
-                observer.before(&self.state, &logged);
+                observer.before(&self.state, id, &logged);
                 let response = self.state.apply_entry(&entry);
                 observer.applied(&self.state, id, &logged, &response)?;
             }

@@ -40,7 +40,7 @@ fn state_at(index: u64) -> Leaderboard {
     state
 }
 
-fn open(disk: &SimDisk, keep: u64) -> io::Result<Writer> {
+pub(crate) fn open(disk: &SimDisk, keep: u64) -> io::Result<Writer> {
     let [keep, base_interval] = [keep, 4].map(Duration::from_secs);
     Writer::open(Path::new("a"), Arc::new(disk.for_this_life()), Retention { keep, base_interval })
 }
@@ -58,11 +58,18 @@ fn store(writer: &mut Writer, index: u64) -> io::Result<()> {
 }
 
 fn take_base(writer: &mut Writer, index: u64) -> io::Result<()> {
-    let now = id(index).time_ms;
+    write_base(writer, id(index), &state_at(index))
+}
+
+pub(crate) fn write_base(
+    writer: &mut Writer,
+    last: EntryId,
+    state: &Leaderboard,
+) -> io::Result<()> {
     let head =
-        Head { cluster: "c".to_owned(), position: id(index).position(), taken: Timestamp(now) };
+        Head { cluster: "c".to_owned(), position: last.position(), taken: Timestamp(last.time_ms) };
     let (mut base, mut bytes) = (writer.begin_base()?, Vec::new());
-    backup::write(&head, &state_at(index).capture(), &mut bytes)?;
+    backup::write(&head, &state.capture(), &mut bytes)?;
     base.write(&bytes)?;
     writer.add_base(base.finish()?)
 }
@@ -78,7 +85,7 @@ fn filled(keep: u64) -> SimDisk {
     disk
 }
 
-fn source(disk: &SimDisk) -> Result<Source, String> {
+pub(crate) fn source(disk: &SimDisk) -> Result<Source, String> {
     Source::of_archive(Path::new("a"), Files::Disk(Arc::new(disk.clone())))
         .map(|it| it.without_expired(&disk.names()))
         .map_err(|it| it.to_string())

@@ -1,15 +1,18 @@
 //! Administrative changes in words, for the nodes' logs and for the history of a backup.
 
+use std::ops::RangeInclusive;
+
 use leaderboard_app_state::board::Board;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::model::{
-    ALL_TIME_ONLY, Action, Applied, Command, Outcome, Refusal, Response, SeasonAction, Zone,
+    ALL_TIME_ONLY, Action, Applied, Command, Outcome, Refusal, Response, RestoreStep, SeasonAction,
+    UndoRecord, Zone,
 };
 use leaderboard_app_state::types::{BoardId, Score};
 use serde_json::{Map, Value, json};
 
 use crate::output::table::format_timestamp;
-use crate::output::text::{pluralize, quote_if_needed as quote};
+use crate::output::text::{list_some, pluralize, quote_if_needed as quote};
 use crate::scores::style::ScoreStyle;
 
 /// A board before or after a change.
@@ -29,10 +32,7 @@ impl Summary {
     }
 
     fn of(board: Board<'_>) -> Self {
-        let zone = json!({ "time_zone": board.zone().map(Zone::name) });
-        let rules = [json!(board.rules()), json!(board.extra_rules()), zone];
-        let rules = rules.iter().filter_map(Value::as_object).flat_map(Map::clone).collect();
-        Self { players: board.all_time().len(), rules }
+        Self { players: board.all_time().len(), rules: rules_of(board) }
     }
 
     fn changes_since(&self, before: &Self) -> Vec<String> {
@@ -45,6 +45,27 @@ impl Summary {
         changes.extend((removed > 0).then(|| format!("removed {}", pluralize(removed, "player"))));
         changes
     }
+}
+
+/// All rules of a board, by the names that they have in the API.
+pub(crate) fn rules_of(board: Board<'_>) -> Map<String, Value> {
+    let zone = json!({ "time_zone": board.zone().map(Zone::name) });
+    let rules = [json!(board.rules()), json!(board.extra_rules()), zone];
+    rules.iter().filter_map(Value::as_object).flat_map(Map::clone).collect()
+}
+
+/// The record of the undo that this action has completed, if it has.
+pub(crate) fn undo_record<'a>(action: &Action<'a>, response: &Response) -> Option<UndoRecord<'a>> {
+    match (action, response.outcome()) {
+        (Action::Restore { step: RestoreStep::Finish { undo, .. }, .. }, Ok(_)) => *undo,
+        _ => None,
+    }
+}
+
+/// An index or a range, as `--undo` takes it.
+pub(crate) fn format_item(item: RangeInclusive<u64>) -> String {
+    let (first, last) = item.into_inner();
+    if first == last { first.to_string() } else { format!("{first}..{last}") }
 }
 
 pub(crate) fn board_of<'s>(state: &'s Leaderboard, action: &Action<'_>) -> Option<Board<'s>> {
@@ -78,8 +99,16 @@ pub(crate) fn describe(
         (Action::DeleteBoard { .. }, Ok(_)) => format!("deleted the board, with {}", had?),
         (Action::Restore { .. }, Ok(Applied::BoardCreated)) => {
             let instead = had.map(|it| format!(" in place of {it}")).unwrap_or_default();
+            let undone = undo_record(action, response)
+                .map(|it| {
+                    format!(
+                        ", and undid {}",
+                        list_some(it.items().map(format_item), it.items().count())
+                    )
+                })
+                .unwrap_or_default();
             format!(
-                "restored the board, with {}{instead}",
+                "restored the board, with {}{instead}{undone}",
                 pluralize(board?.all_time().len(), "player")
             )
         }
@@ -129,12 +158,17 @@ fn describe_moderation(
         (Action::RemovePlayer { .. }, Ok(Applied::PlayerRemoved(count))) => {
             format!("erased {player} from {}", boards(count))
         }
-        (Action::RemovePlayer { .. }, Err(Refusal::UnknownPlayer | Refusal::UnknownBoard)) => {
+        (Action::RemovePlayer { board: None, .. }, Err(Refusal::UnknownPlayer)) => {
             format!("erased {player}, who had no score")
         }
+        (Action::RemovePlayer { .. }, Err(Refusal::UnknownBoard)) => {
+            format!("removed {player}, while the board was gone")
+        }
         (Action::RenamePlayer { to, .. }, Ok(_)) => format!("renamed {player} to {}", quote(to)),
-        (Action::Ban { .. }, Ok(Applied::Banned(count))) => {
-            format!("banned {player}, who was on {}", boards(count))
+        (Action::Ban { reason, keeps_scores, .. }, Ok(Applied::Banned(count))) => {
+            let kept = if *keeps_scores { ", and kept the scores" } else { "" };
+            let reason = reason.map(|it| format!(": {it:?}")).unwrap_or_default();
+            format!("banned {player}, who was on {}{kept}{reason}", boards(count))
         }
         (Action::Unban { .. }, Ok(_)) => format!("lifted the ban of {player}"),
         (Action::HidePlayer { reason, .. }, Ok(_)) => format!("hid {player}: {reason:?}"),

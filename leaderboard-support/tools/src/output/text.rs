@@ -85,6 +85,18 @@ pub(crate) fn pluralize(number: u64, what: &str) -> String {
     format!("{number} {what}{}", if number == 1 { "" } else { "s" })
 }
 
+/// How many things a line of text lists.
+pub(crate) const LISTED_MAX: usize = 10;
+
+/// The first of `count` things, and the number of the others.
+pub(crate) fn list_some(things: impl IntoIterator<Item = String>, count: usize) -> String {
+    let listed: Vec<_> = things.into_iter().take(LISTED_MAX).collect();
+    match count.saturating_sub(listed.len()) {
+        0 => listed.join(", "),
+        more => format!("{} and {more} more", listed.join(", ")),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

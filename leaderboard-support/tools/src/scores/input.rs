@@ -26,7 +26,7 @@ pub(crate) fn confirm(name: &str, warning: &str) -> Result<(), Failure> {
 }
 
 /// Whether a person can answer a question.
-pub(super) fn is_interactive() -> bool {
+pub(crate) fn is_interactive() -> bool {
     console::is_terminal(&io::stdin())
 }
 

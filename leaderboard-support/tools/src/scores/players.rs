@@ -171,20 +171,22 @@ enum PlayersCommand {
     Unhide(TargetArgs),
     /// List the hidden players. `seasons review` also lists single hidden scores
     Hidden,
-    /// Remove a player from all open rankings for good, and refuse further scores. Asks first if
-    /// standard input is a terminal
+    /// Refuse a player's scores, and remove those in open rankings for good, unless they are to be
+    /// kept. Asks before it removes, if standard input is a terminal
     #[command(after_help = BAN_HELP)]
     Ban {
         /// Id of the player
         #[arg(value_name = "PLAYER", value_parser = parse_name)]
         player: String,
+        #[command(flatten)]
+        terms: bans::Terms,
         /// Don't ask for confirmation
         #[arg(short, long)]
         yes: bool,
         #[command(flatten)]
         id: NewIdArgs,
     },
-    /// Lift a ban. The removed scores do not come back
+    /// Lift a ban. The scores that it has kept come back
     Unban {
         /// Id of the player
         #[arg(value_name = "PLAYER", value_parser = parse_name)]
@@ -232,7 +234,9 @@ pub(crate) async fn players(args: &PlayersArgs) -> Result<(), Failure> {
         PlayersCommand::Hide { target, reason } => target.hide(client, reason, output).await,
         PlayersCommand::Unhide(target) => target.unhide(client, output).await,
         PlayersCommand::Hidden => hiding::list(client, output).await,
-        PlayersCommand::Ban { player, yes, .. } => bans::ban(client, player, *yes, output).await,
+        PlayersCommand::Ban { player, terms, yes, .. } => {
+            bans::ban(client, player, terms, *yes, output).await
+        }
         PlayersCommand::Unban { player } => bans::unban(client, player, output).await,
         PlayersCommand::Bans => bans::list(client, output).await,
     }

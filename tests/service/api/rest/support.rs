@@ -88,6 +88,25 @@ async fn banned_winner_is_hidden_or_warned_of() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn ban_that_keeps_scores_has_reason_and_time_and_is_lifted_exactly() {
+    let (server, client) = start(None).await;
+    let top = async |client: Endpoint| client.get("/v1/boards/b/top").await.json()["rows"].take();
+    let before = top(client).await;
+    let bad = client.put("/v1/bans/ann", &json!({ "keep_scores": true, "reason": "" })).await;
+    bad.assert_problem(422, "out_of_range", "not_applied", "never");
+    client.put("/v1/bans/ann", &json!({ "keep_scores": true, "reason": "bot" })).await;
+    client.post_json("/v1/snapshots", "").await;
+    let server = Server::start_in(server.stop().await, |_| {}).await;
+    let client = server.client;
+    assert_eq!(column(&top(client).await, "player"), json!(["u9", "bea"]));
+    let ban = client.get("/v1/bans").await.json()["bans"]["ann"].take();
+    assert!(ban["reason"] == "bot" && ban["time_ms"].is_u64(), "{ban}");
+    assert_eq!(client.get("/v1/players/ann").await.json()["ban"], ban);
+    client.delete("/v1/bans/ann").await;
+    assert_eq!(top(client).await, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn display_name_reaches_cached_pages_and_resumed_streams() {
     let (server, client) = start(None).await;
     let (top, stream) = ("/v1/boards/b/top?n=1", "/v1/boards/b/stream?n=1");

@@ -1,19 +1,15 @@
 //! A continuous backup on a machine with faults of its own, and an operator who undoes mistakes
 //! with it.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::fs;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use futures_util::future::select;
 use leaderboard_app::cli::run_embedded;
 use leaderboard_app::leaderboard::Leaderboard;
 use leaderboard_app_state::backup::Head;
 use raft_testkit::Machine;
 use raft_wal::sim::Fault;
-use serde_json::Value;
 
 use crate::cluster::{Cluster, endpoints};
 use crate::credentials::BACKUP_KEY;
@@ -21,33 +17,21 @@ use crate::kinds::Kind;
 use crate::oracles::LIVENESS_BOUND;
 use crate::site::{RunContext, Violation};
 
+/// How many mistakes the operator tries to undo, before the faults of the archive's machine begin.
+const UNDOS: usize = 5;
+
 pub(crate) struct Archive<'a> {
     site: &'a RunContext,
     cluster: &'a Cluster,
     machine: Machine,
     keep: &'static str,
-    undo: RefCell<Undo>,
-}
-
-/// The invariants of the board `undo`, on which each player scores once.
-#[derive(Default)]
-struct Undo {
-    has_board: bool,
-    /// The players with an acknowledged score, and whether they are hidden. Those of whom that is
-    /// not known are left out.
-    acknowledged: BTreeMap<String, bool>,
-    /// A deletion may have counted that no restore is known to have undone.
-    may_be_deleted: bool,
-    /// A restore has warned of a gap, or was interrupted before it could.
-    may_lack_scores: bool,
-    is_import_undone: bool,
 }
 
 impl<'a> Archive<'a> {
     pub(crate) fn new(site: &'a RunContext, cluster: &'a Cluster) -> Self {
         let machine = site.world.machine(&format!("vault-{}", cluster.name));
         let keep = if site.one_in(3) { "10s" } else { "1d" };
-        Self { site, cluster, machine, keep, undo: RefCell::default() }
+        Self { site, cluster, machine, keep }
     }
 
     /// With several endpoints, a command learns an index for its idempotency key before it writes.
@@ -71,18 +55,17 @@ impl<'a> Archive<'a> {
         }));
     }
 
-    /// Under faults, few runs would get as far as a base and a board to undo a mistake on.
+    /// Under faults, few runs would get as far as a base.
     pub(crate) async fn prepare(&self) {
         self.start(&self.balancers());
         self.site.world.sleep(Duration::from_secs(1)).await;
-        let line = "boards create undo --operator sum --season one";
-        let created = self.try_command(&self.site.office, line).await;
-        self.undo.borrow_mut().has_board = created.is_some();
     }
 
     pub(crate) async fn run_with_faults(&self, until: Duration) -> Result<(), Violation> {
         let (site, disk) = (self.site, self.machine.disk());
-        self.make_and_undo_mistake().await;
+        for _ in 0..UNDOS {
+            self.undo_mistake().await;
+        }
         while site.world.now() < until {
             match site.random_in(0..=3) {
                 0 => disk.inject(Fault::Full, site.random_in(0..=20)),
@@ -102,89 +85,24 @@ impl<'a> Archive<'a> {
             } else {
                 self.balancers()
             });
+            self.undo_mistake().await;
         }
         Ok(())
     }
 
-    /// The output of a command that succeeds in time.
-    async fn try_command(&self, machine: &Machine, line: &str) -> Option<String> {
-        let line = format!("{line} --endpoints {}", self.balancers());
-        let ended = self.site.run_command_for(machine, &line, Duration::from_secs(15)).await?;
-        (ended.exit_code == 0).then_some(ended.output)
-    }
-
-    async fn make_and_undo_mistake(&self) {
-        let office = &self.site.office;
-        if !self.undo.borrow().has_board {
-            return;
-        }
-        let play = async {
-            for player in (0..).map(|number| format!("{}{number}", self.cluster.name)) {
-                if self.try_command(office, &format!("submit undo {player} 1")).await.is_some() {
-                    self.undo.borrow_mut().acknowledged.insert(player, false);
-                }
-                self.toggle_hiding().await;
-                self.site.sleep_random(20..=320).await;
-            }
-        };
-        let operate = async {
-            self.site.sleep_random(500..=2000).await;
-            if self.site.one_in(3) { self.undo_deletion().await } else { self.undo_import().await }
-        };
-        select(Box::pin(play), Box::pin(operate)).await;
-    }
-
-    /// Hides a player or a score, or shows it again.
-    async fn toggle_hiding(&self) -> Option<()> {
-        // The same few, so that some return. The others show a lost score.
-        let player = format!("{}{}", self.cluster.name, self.site.random_in(0..=3));
-        let scope = if player.ends_with(['0', '2']) { "" } else { "/boards/undo" };
-        let path = format!("/v1{scope}/hidden/{player}");
-        let endpoint = self.site.pick(&self.cluster.balancers.borrow())?.http_ip_address();
-        let was_hidden = self.undo.borrow_mut().acknowledged.remove(&player)?;
-        let (method, body) =
-            if was_hidden { ("DELETE", "") } else { ("PUT", r#"{"reason":"odd"}"#) };
-        let history = self.cluster.history.clone();
-        let request =
-            async move { history.try_request(method, &endpoint, &path, body.to_owned()).await };
-        if self.site.office.spawn(request).await? {
-            self.undo.borrow_mut().acknowledged.insert(player, !was_hidden);
-        }
-        Some(())
-    }
-
-    async fn undo_deletion(&self) -> Option<()> {
-        self.undo.borrow_mut().may_be_deleted = true;
-        self.try_command(&self.site.office, "boards delete undo").await?;
-        self.site.sleep_random(100..=3200).await;
-        let output = self.try_command(&self.machine, "backup restore-board /archive undo").await;
-        let mut undo = self.undo.borrow_mut();
-        undo.may_lack_scores = output.as_ref().is_none_or(|it| it.contains("is missing"));
-        undo.may_be_deleted = output.is_none();
-        output.map(|_| self.site.count_event(Kind::UndoDeletion))
-    }
-
-    async fn undo_import(&self) -> Option<()> {
-        let file = format!("wrong-{}.csv", self.cluster.name);
-        fs::write(self.site.files.path().join(&file), "player,score\nwrong,1\n").ok()?;
-        self.try_command(&self.site.office, &format!("import undo $FILES/{file} --all-time-only"))
-            .await?;
-        self.site.sleep_random(800..=3200).await;
-        let history = self
-            .site
-            .run_command(&self.machine, "backup history /archive --board undo -o json")
-            .await;
-        let lines: Vec<Value> = serde_json::from_str(&history.output).ok()?;
-        let index =
-            &lines.iter().find(|it| it["change"] == "imported 1 score for all time only")?["index"];
-        self.try_command(
-            &self.machine,
-            &format!("backup restore-board /archive undo --undo {index} --replace"),
-        )
-        .await?;
-        self.undo.borrow_mut().is_import_undone = true;
-        self.site.count_event(Kind::UndoImport);
-        Some(())
+    /// Takes a recent write of the clients for a mistake, and undoes it while they go on.
+    async fn undo_mistake(&self) -> Option<()> {
+        let (site, history) = (self.site, &self.cluster.history);
+        site.sleep_random(200..=2000).await;
+        let undo = history.begin_undo(site.one_in(3), site.one_in(2))?;
+        let line = format!(
+            "backup restore-board /archive {} --endpoints {}",
+            undo.arguments,
+            self.balancers()
+        );
+        let ended = site.run_command_for(&self.machine, &line, Duration::from_secs(15)).await?;
+        let kind = if undo.is_of_deletion { Kind::UndoDeletion } else { Kind::UndoChange };
+        history.end_undo(&undo, &ended.output).then(|| site.count_event(kind))
     }
 
     /// The indexes that the archive claims to have.
@@ -228,7 +146,7 @@ impl<'a> Archive<'a> {
         Ok(ranges.last().map(|it| *it.end()))
     }
 
-    /// Without faults the backup catches up, and no undo has lost or doubled a score.
+    /// Without faults the backup catches up.
     pub(crate) async fn check_after_faults(&self) -> Result<(), Violation> {
         let (site, deadline) = (self.site, self.site.world.now() + LIVENESS_BOUND);
         let leader = site.last_leader(&self.cluster.nodes());
@@ -237,47 +155,13 @@ impl<'a> Archive<'a> {
             self.machine.kill();
             let last = self.check_random_state().await?;
             self.start(&self.balancers());
-            if last >= goal && self.check_undo().await? {
+            if last >= goal {
                 return Ok(());
             }
             if site.world.now() > deadline {
-                return Err(format!(
-                    "liveness: the archive has {last:?} of {goal:?} entries, or an export fails"
-                ));
+                return Err(format!("liveness: the archive has {last:?} of {goal:?} entries"));
             }
             site.world.sleep(Duration::from_secs(3)).await;
-        }
-    }
-
-    /// False if the cluster does not answer.
-    async fn check_undo(&self) -> Result<bool, Violation> {
-        let line = format!("export undo --endpoints {}", self.balancers());
-        let export = self.site.run_command(&self.site.observer, &line).await;
-        let Undo { acknowledged, may_be_deleted, may_lack_scores, is_import_undone, .. } =
-            &*self.undo.borrow();
-        let is_absent = export.output.contains("There is no board");
-        if export.exit_code != 0 && (!is_absent || *may_be_deleted || acknowledged.is_empty()) {
-            return Ok(is_absent);
-        }
-        let scores: BTreeMap<_, _> =
-            export.output.lines().skip(1).filter_map(|it| it.split_once(',')).collect();
-        for (player, is_hidden) in acknowledged.iter().filter(|_| !may_lack_scores) {
-            match (is_hidden, scores.contains_key(player.as_str())) {
-                (false, false) => {
-                    return Err(format!("undo: the acknowledged score of {player} is lost"));
-                }
-                (true, true) => return Err(format!("undo: {player} is no longer hidden")),
-                (true, false)
-                    if *is_import_undone || self.site.has_happened(Kind::UndoDeletion) =>
-                {
-                    self.site.count_event(Kind::UndoKeepsHiding);
-                }
-                _ => {}
-            }
-        }
-        match scores.into_iter().find(|it| it.1 != "1" || *is_import_undone && it.0 == "wrong") {
-            Some((player, score)) => Err(format!("undo: {player} has {score} which is too much")),
-            None => Ok(true),
         }
     }
 }

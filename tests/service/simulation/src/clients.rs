@@ -4,7 +4,7 @@
 //! `workload` retries the operations of `choices`, `api` and `answers` translate them to and from
 //! HTTP, and `connection` sends them. `check` compares the history with `model`, by the
 //! linearizability checker of `raft-sim`, and `stamps` checks the times of the rows in it.
-//! `reads` and `stream` add reads to that history. `tally` and `browse` have oracles of their own.
+//! `reads` and `stream` add reads to that history, and `undo` restores. `tally` and `browse` have oracles of their own.
 
 mod answers;
 mod api;
@@ -20,6 +20,7 @@ mod stream;
 mod tally;
 #[cfg(test)]
 mod tests;
+mod undo;
 mod workload;
 
 use std::cell::RefCell;

@@ -195,10 +195,8 @@ kinds! {
         ArchiveCheck,
         /// A deleted board is restored while clients write to it.
         UndoDeletion,
-        /// An import is undone while clients write to its board.
-        UndoImport,
-        /// A row is still hidden after an undo.
-        UndoKeepsHiding,
+        /// Another change is undone while clients write to its board.
+        UndoChange,
         /// A cluster of one node has grown.
         GrowFromOne,
         /// The node that began alone loses its disk.

@@ -1,6 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::board::SeasonAction;
 use crate::leaderboard::test_cluster::*;
 use crate::log::model::ALL_TIME_ONLY;
 
@@ -37,7 +38,7 @@ fn incomplete_superseded_or_abandoned_restore_shows_nothing() {
     assert_eq!(cluster.step("copy", part(1)), Ok(Applied::Done), "a repetition");
     assert_eq!(cluster.step("copy", part(3)), Err(Refusal::RestoreEnded));
     assert_eq!(
-        cluster.step("copy", RestoreStep::Finish { id, parts: 5 }),
+        cluster.step("copy", RestoreStep::Finish { id, parts: 5, undo: None }),
         Err(Refusal::RestoreEnded)
     );
     cluster.stage("copy", &parts[..2], false).unwrap();
@@ -54,7 +55,7 @@ fn players_erased_or_banned_during_restore_do_not_come_back() {
     cluster.apply(Action::DeleteBoard { board: "b" }).unwrap();
     let finish = cluster.stage("b", &parts, false).unwrap();
     cluster.apply(Action::RemovePlayer { board: None, player: "ann" }).unwrap_err();
-    cluster.apply(Action::Ban { player: "bea" }).unwrap();
+    cluster.apply(Action::plain_ban("bea")).unwrap();
     cluster.step("b", finish).unwrap();
     for ((_, seal, rows), before) in cluster.list("b").unwrap().into_iter().zip(before) {
         assert_eq!((seal, rows.len()), (before.1, if seal.is_some() { 3 } else { 1 }));
@@ -72,10 +73,52 @@ fn new_name_neither_lifts_ban_nor_merges_two_players() {
     other.apply(Action::RenamePlayer { player: "ann", to: "cat" }).unwrap();
     assert_eq!(other.step("copy", finish), Err(Refusal::RestoreEnded));
 
-    cluster.apply(Action::Ban { player: "ann" }).unwrap();
+    cluster.apply(Action::plain_ban("ann")).unwrap();
     cluster.apply(Action::RenamePlayer { player: "ann", to: "eve" }).unwrap();
     cluster.step("copy", finish).unwrap();
     assert_eq!(cluster.list("copy").unwrap()[0].2.len(), 2);
+}
+
+#[test]
+fn backlog_counts_as_used_from_the_start_and_ends_restore_when_full() {
+    let mut cluster = Cluster::new();
+    let before = cluster.state.footprint().boards;
+    let backlog_bytes_max = Some(1000);
+    let begin =
+        RestoreStep::Begin { replaces: true, merges: true, forces: true, backlog_bytes_max };
+    cluster.step("b", begin).unwrap();
+    let admitted = cluster.state.footprint().boards;
+    assert_eq!(admitted, before + 1000);
+    for _ in 0..10 {
+        cluster.apply(submit("ann", 0, None)).unwrap();
+        assert!(cluster.state.footprint().boards <= admitted);
+    }
+    assert!(cluster.state.stagings.is_empty());
+}
+
+#[test]
+fn correction_during_upload_ends_restore() {
+    let mut cluster = Cluster::new();
+    let finish = cluster.stage("b", &cluster.parts("b"), true).unwrap();
+    let score = submit("ann", 7, None).scores()[0];
+    cluster.apply(Action::SetScore { board: "b", season: None, score }).unwrap();
+    assert_eq!(cluster.step("b", finish), Err(Refusal::RestoreEnded));
+}
+
+#[test]
+fn last_step_refuses_board_that_lacks_a_seal_or_a_hiding() {
+    let hide = Action::HideScores { board: "b", season: None, player: "ann", reason: "why" };
+    let seal = [SeasonAction::End, SeasonAction::Seal].map(|it| change_season("summer", it));
+    for later in [&[hide][..], &seal] {
+        let mut cluster = Cluster::new();
+        let parts = cluster.parts("b");
+        for action in later {
+            cluster.apply(action.clone()).unwrap();
+        }
+        let (before, finish) = (cluster.list("b"), cluster.stage("b", &parts, true).unwrap());
+        assert_eq!(cluster.step("b", finish), Err(Refusal::RestoreEnded));
+        assert_eq!(cluster.list("b"), before);
+    }
 }
 
 #[test]
@@ -123,7 +166,17 @@ proptest! {
 fn hiding_by_alias_spares_earlier_season_of_restored_board() {
     let mut cluster = Cluster::new();
     let (before, parts) = (cluster.list("b"), cluster.parts("b"));
-    cluster.step("b", RestoreStep::Begin { replaces: true, merges: false, forces: false }).unwrap();
+    cluster
+        .step(
+            "b",
+            RestoreStep::Begin {
+                replaces: true,
+                merges: false,
+                forces: false,
+                backlog_bytes_max: Some(1 << 20),
+            },
+        )
+        .unwrap();
     let id = LogIndex(cluster.index);
     for (number, bytes) in (0..).zip(&parts) {
         cluster.step("b", RestoreStep::Part { id, number, bytes }).unwrap();
@@ -138,6 +191,6 @@ fn hiding_by_alias_spares_earlier_season_of_restored_board() {
             reason: "why",
         })
         .unwrap();
-    cluster.step("b", RestoreStep::Finish { id, parts: parts.len() as u64 }).unwrap();
+    cluster.step("b", RestoreStep::Finish { id, parts: parts.len() as u64, undo: None }).unwrap();
     assert_eq!(cluster.list("b"), before);
 }

@@ -33,7 +33,8 @@ impl<'a> Action<'a> {
             Self::RemoveFromSeason { .. } => kind::REMOVE_FROM_SEASON,
             Self::TrimKeys { .. } => kind::TRIM_KEYS,
             Self::ChangeSeason { action, .. } => kind::END_SEASON + *action as u8,
-            Self::Ban { .. } => kind::BAN,
+            Self::Ban { reason: None, keeps_scores: false, .. } => kind::BAN,
+            Self::Ban { .. } => kind::BAN_ON_TERMS,
             Self::Unban { .. } => kind::UNBAN,
             Self::RaiseVersion => kind::RAISE_VERSION,
             Self::Restore { .. } => kind::RESTORE,
@@ -90,8 +91,12 @@ impl<'a> Action<'a> {
                 bytes.put_u64_le(count);
             }
             Self::ChangeSeason { board, season, .. } => put_names(bytes, [board, season]),
-            Self::Ban { player } | Self::Unban { player } | Self::UnhidePlayer { player } => {
-                put_names(bytes, [player]);
+            Self::Ban { player, reason: None, keeps_scores: false }
+            | Self::Unban { player }
+            | Self::UnhidePlayer { player } => put_names(bytes, [player]),
+            Self::Ban { player, reason, keeps_scores } => {
+                put_names(bytes, [player, reason.unwrap_or_default()]);
+                bytes.put_u8(keeps_scores.into());
             }
             Self::HidePlayer { player, reason } => put_names(bytes, [player, reason]),
             Self::HideScores { board, season, player, reason } => {
@@ -107,7 +112,7 @@ impl<'a> Action<'a> {
             Self::Note { text } => put_names(bytes, [text]),
             Self::Restore { board, step } => {
                 put_names(bytes, [board]);
-                restore::put_step(bytes, step);
+                restore::put_step(bytes, step, version);
             }
         }
     }
@@ -161,18 +166,23 @@ impl<'a> Action<'a> {
                 season: read_name(reader)?,
                 action: SeasonAction::ALL[usize::from(kind - kind::END_SEASON)],
             },
-            kind::BAN => Self::Ban { player: read_name(reader)? },
+            kind::BAN => Self::plain_ban(read_name(reader)?),
             kind::UNBAN => Self::Unban { player: read_name(reader)? },
-            kind => Self::read_of_version_6(kind, reader)?,
+            kind => Self::read_from_version_6(kind, version, reader)?,
         })
     }
 
-    fn read_of_version_6(kind: u8, reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
+    fn read_from_version_6(
+        kind: u8,
+        version: Version,
+        reader: &mut Reader<'a>,
+    ) -> Result<Self, DecodeError> {
         Ok(match kind {
             kind::RAISE_VERSION => Self::RaiseVersion,
-            kind::RESTORE => {
-                Self::Restore { board: read_name(reader)?, step: restore::read_step(reader)? }
-            }
+            kind::RESTORE => Self::Restore {
+                board: read_name(reader)?,
+                step: restore::read_step(reader, version)?,
+            },
             kind::HIDE_PLAYER => Self::HidePlayer {
                 player: read_name(reader)?,
                 reason: reader.read_line(REASON_BYTES_MAX)?,
@@ -197,6 +207,11 @@ impl<'a> Action<'a> {
                 zone: Zone::read(reader)?.ok_or(DecodeError::Damaged("a time zone has no name"))?,
             },
             kind::NOTE => Self::Note { text: reader.read_line(u8::MAX.into())? },
+            kind::BAN_ON_TERMS => Self::Ban {
+                player: read_name(reader)?,
+                reason: reader.read_optional_line(REASON_BYTES_MAX)?,
+                keeps_scores: reader.read_bool()?,
+            },
             kind => return Err(DecodeError::UnknownKind(kind)),
         })
     }

@@ -56,6 +56,28 @@ impl<'a> Scores<'a> {
         self.standings.record_of(self.names.name_store(), self.names.number_of(player)?)
     }
 
+    /// The score of a player, even a hidden one. O(1).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn score_of(self, player: &str) -> Option<Score> {
+        Some(self.standings.player_place(self.names.number_of(player)?)?.score)
+    }
+
+    /// Whether the player has a row that is not hidden. O(1).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn ranks(self, player: &str) -> bool {
+        let is_ranked =
+            |it| self.standings.player_place(it).is_some() && !self.standings.is_hidden(it);
+        self.names.number_of(player).is_some_and(is_ranked)
+    }
+
+    /// The ranked and the hidden records, in the order of their places.
+    #[doc(hidden)]
+    pub fn all_records(self) -> impl Iterator<Item = Record<'a>> {
+        self.standings.all_records(self.names.name_store())
+    }
+
     /// The records of [`Scores::rows_at`].
     #[doc(hidden)]
     pub fn records_at(self, position: u64) -> impl Iterator<Item = Record<'a>> {

@@ -1,8 +1,9 @@
-//! `leaderboard backup history`: what administrators have changed, or one player's scores. It
-//! replays the log, because only the state can tell what a command did.
+//! `leaderboard backup history`: what administrators have changed, or the scores of a board or
+//! of a player. It replays the log, because only the state can tell what a command did.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -12,13 +13,16 @@ use leaderboard_app_state::model::{
     ALL_TIME_ONLY, Action, Applied, EntryId, Logged, Outcome, Refusal, Response,
 };
 use raft_grpc::LogIndex;
+use serde::Serialize;
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::archive::point::{Point, format_gap};
 use crate::archive::replay::{Observer, Replay};
 use crate::archive::source::Source;
 use crate::audit::changes::{
-    Summary, board_of, describe, describe_automatic_seal, format_score, is_routine,
+    Summary, board_of, describe, describe_automatic_seal, format_item, format_score, is_routine,
+    undo_record,
 };
 use crate::exit::{FAILED, Failure};
 use crate::output::table::{format_table, format_timestamp, or_dash};
@@ -34,7 +38,9 @@ Times are in UTC. An import has one line. `restore-board --undo` takes the INDEX
 
 Examples:
   leaderboard backup history /backups/archive --since 2026-12-29T12:00:00Z
-  leaderboard backup history /backups/archive --board monza --player ann";
+  leaderboard backup history /backups/archive --board monza --player ann
+  leaderboard backup history /backups/archive --board monza --scores -o json \\
+      --since 2026-12-29T12:00:00Z --until 2026-12-29T12:10:00Z";
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct HistoryArgs {
@@ -44,6 +50,12 @@ pub(super) struct HistoryArgs {
     /// Begin at this time or index, which is also faster
     #[arg(long, value_name = "TIME|INDEX")]
     since: Option<Point>,
+    /// End after this time or index
+    #[arg(long, value_name = "TIME|INDEX")]
+    until: Option<Point>,
+    /// List the scores that have counted, each with its player and metadata, in place of the changes
+    #[arg(long)]
+    scores: bool,
     /// Leave out the other boards
     #[arg(long, value_name = "NAME", value_parser = parse_name)]
     board: Option<String>,
@@ -55,6 +67,13 @@ pub(super) struct HistoryArgs {
     output: Output,
 }
 
+impl HistoryArgs {
+    fn includes(&self, entry: EntryId) -> bool {
+        self.since.is_none_or(|it| !it.previous().includes(entry))
+            && self.until.is_none_or(|it| it.includes(entry))
+    }
+}
+
 pub(super) fn run(args: &HistoryArgs) -> Result<(), Failure> {
     let source = Source::open(&args.dir)?;
     source.last_index()?;
@@ -62,11 +81,14 @@ pub(super) fn run(args: &HistoryArgs) -> Result<(), Failure> {
     let since = earlier.and_then(|it| source.resolve(Some(it)).ok()).unwrap_or(0);
     let base = bases.iter().rfind(|it| it.index <= since).unwrap_or(&bases[0]);
     let mut history = History { args, lines: Vec::new(), imports: BTreeMap::new(), before: None };
-    let replayed = Replay::at(&source, base.index)?.run_to_end(&source, &mut history);
-    let lines =
-        history.lines.iter().filter(|it| !earlier.is_some_and(|point| point.includes(it.entry)));
+    let end = args.until.and_then(|it| source.resolve(Some(it)).ok()).unwrap_or(u64::MAX);
+    let replayed = Replay::at(&source, base.index)?.run_through(&source, end, &mut history);
+    let lines = history.lines.iter().filter(|it| args.includes(it.entry));
     match args.output {
-        Output::Json => print_json(&lines.map(Line::to_json).collect::<Value>()),
+        Output::Json => {
+            let lines = Vec::from_iter(lines.map(Line::to_json));
+            print_json(&serde_json::to_string(&lines).expect("all keys are text"));
+        }
         Output::Text => print_line(&format_table(
             &["TIME", "INDEX", "KEY", "BOARD", "CHANGE"],
             &Vec::from_iter(lines.map(Line::to_row)),
@@ -80,23 +102,80 @@ struct Line {
     key: Option<String>,
     board: Option<String>,
     change: String,
+    details: Details,
+}
+
+/// More of a line, for programs.
+enum Details {
+    None,
+    Score { player: String, score: i64, metadata: Option<String>, has_counted: bool },
+    Undo(Vec<RangeInclusive<u64>>),
+}
+
+impl Details {
+    fn of_score(Submission { player, score, metadata }: &Submission<'_>, outcome: Outcome) -> Self {
+        let (player, metadata) = ((*player).to_owned(), metadata.map(str::to_owned));
+        Self::Score { player, score: score.get(), metadata, has_counted: outcome.is_ok() }
+    }
+}
+
+#[derive(Serialize)]
+struct LineJson<'a> {
+    time: String,
+    index: u64,
+    key: Option<&'a str>,
+    board: Option<&'a str>,
+    change: &'a str,
+    #[serde(flatten)]
+    score: Option<ScoreJson<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    undone: Option<Vec<Value>>,
+}
+
+#[derive(Serialize)]
+struct ScoreJson<'a> {
+    player: &'a str,
+    score: i64,
+    metadata: Option<&'a RawValue>,
+    counted: bool,
 }
 
 impl Line {
     fn to_row(&self) -> Vec<String> {
-        let Self { entry, key, board, change } = self;
+        let Self { entry, key, board, change, details } = self;
+        let change = match details {
+            Details::Score { metadata: Some(metadata), .. } => format!("{change}; {metadata}"),
+            _ => change.clone(),
+        };
         vec![
             format_timestamp(entry.time_ms),
             entry.index.to_string(),
             or_dash(key.as_ref()),
             or_dash(board.as_ref()),
-            change.clone(),
+            change,
         ]
     }
 
-    fn to_json(&self) -> Value {
-        let Self { entry: EntryId { index, time_ms, .. }, key, board, change } = self;
-        json!({ "time": format_timestamp(*time_ms), "index": index, "key": key, "board": board, "change": change })
+    fn to_json(&self) -> LineJson<'_> {
+        let Self { entry, key, board, change, details } = self;
+        let (mut score, mut undone) = (None, None);
+        match details {
+            Details::None => {}
+            Details::Score { player, score: value, metadata, has_counted } => {
+                let metadata = metadata.as_deref().and_then(|it| serde_json::from_str(it).ok());
+                score = Some(ScoreJson { player, score: *value, metadata, counted: *has_counted });
+            }
+            Details::Undo(items) => {
+                let item = |it: &RangeInclusive<u64>| match it.start() == it.end() {
+                    true => json!(it.start()),
+                    false => json!(format_item(it.clone())),
+                };
+                undone = Some(items.iter().map(item).collect());
+            }
+        }
+        let (time, key, board) =
+            (format_timestamp(entry.time_ms), key.as_deref(), board.as_deref());
+        LineJson { time, index: entry.index, key, board, change, score, undone }
     }
 }
 
@@ -110,7 +189,7 @@ struct History<'a> {
 }
 
 impl Observer for History<'_> {
-    fn before(&mut self, state: &Leaderboard, logged: &Logged<'_>) {
+    fn before(&mut self, state: &Leaderboard, _: EntryId, logged: &Logged<'_>) {
         self.before = Summary::before(state, &logged.command.action);
     }
 
@@ -133,24 +212,33 @@ impl Observer for History<'_> {
             return Ok(());
         }
         let board = || action.board().map(str::to_owned);
-        let line = |change| Line {
+        let line = |change, details| Line {
             entry,
             key: provenance.key_name.map(str::to_owned),
             board: board(),
             change,
+            details,
         };
         let (outcomes, player) = (response.outcomes.as_slice(), self.args.player.as_deref());
         if !matches!(action, Action::Vote { .. } | Action::Submit { .. }) {
-            if player.map_or(!is_routine(&logged.command), |it| names_player(action, it)) {
-                self.lines
-                    .extend(describe(self.before.as_ref(), state, action, response).map(line));
+            if !self.args.scores
+                && player.map_or(!is_routine(&logged.command), |it| names_player(action, it))
+                && let Some(change) = describe(self.before.as_ref(), state, action, response)
+            {
+                let undone = undo_record(action, response).map(|it| it.items().collect());
+                self.lines.push(line(change, undone.map_or(Details::None, Details::Undo)));
             }
-        } else if let Some(player) = player {
-            let scores = action.scores();
-            let own = scores.iter().zip(outcomes.iter().cycle()).filter(|it| it.0.player == player);
-            self.lines.extend(own.map(|(score, outcome)| {
-                line(describe_score(board_of(state, action), score, *outcome))
-            }));
+        } else if self.args.scores || player.is_some() {
+            let (scores, board) = (action.scores(), board_of(state, action));
+            let listed = if self.args.includes(entry) { &*scores } else { &[] };
+            for (score, &outcome) in listed.iter().zip(outcomes.iter().cycle()) {
+                if player.is_none_or(|it| it == score.player)
+                    && (outcome.is_ok() || !self.args.scores)
+                {
+                    let details = Details::of_score(score, outcome);
+                    self.lines.push(line(describe_score(board, score, outcome), details));
+                }
+            }
         } else if let Some(import) = provenance.import
             && outcomes.iter().any(Result::is_ok)
         {
@@ -158,7 +246,7 @@ impl Observer for History<'_> {
                 self.imports.remove(&(import, board()));
             }
             let (at, scores) = self.imports.entry((import, board())).or_insert_with(|| {
-                self.lines.push(line(String::new()));
+                self.lines.push(line(String::new(), Details::None));
                 (self.lines.len() - 1, 0)
             });
             *scores += outcomes.iter().flatten().count() as u64;
@@ -169,7 +257,7 @@ impl Observer for History<'_> {
             };
             self.lines[*at].change = format!("imported {}{only}", pluralize(*scores, "score"));
         }
-        if player.is_none() {
+        if player.is_none() && !self.args.scores {
             self.add_automatic_seals(state, entry, action);
         }
         if self.lines.len() > LINES_MAX {
@@ -191,7 +279,8 @@ impl History<'_> {
             let board = seal.board.id().as_str();
             if self.args.board.as_deref().is_none_or(|wanted| wanted == board) {
                 let change = describe_automatic_seal(seal.season.name());
-                self.lines.push(Line { entry, key: None, board: Some(board.to_owned()), change });
+                let (board, details) = (Some(board.to_owned()), Details::None);
+                self.lines.push(Line { entry, key: None, board, change, details });
             }
         }
     }

@@ -217,8 +217,8 @@ fn report_command_version(views: &[&ClusterView]) -> Option<String> {
         let (version, node) = (view.command_version?, view.outdated_members.first()?);
         Some(match Version::new(version) < Version::NEWEST {
             true => format!(
-                "the cluster writes commands of version {version}, which cannot refuse late copies \
-                 of requests, until node {node} is upgraded or removed"
+                "the cluster writes commands of version {version}, and lacks what later ones can do, \
+                 until node {node} is upgraded or removed"
             ),
             false => format!(
                 "node {node} last ran a program that does not know commands of version {version}: \

@@ -183,7 +183,9 @@ impl CommandField {
             Action::RenamePlayer { player, to } => {
                 Self::RenamePlayer { player: player.into(), to: to.into(), key }
             }
-            Action::Ban { player } => Self::Ban { player: player.into(), lifted: false, key },
+            Action::Ban { player, reason: None, keeps_scores: false } => {
+                Self::Ban { player: player.into(), lifted: false, key }
+            }
             Action::Unban { player } => Self::Ban { player: player.into(), lifted: true, key },
             Action::Restore { board, step } => {
                 Self::Restore { board: board.into(), step: format_step(step), key }
@@ -207,6 +209,10 @@ impl CommandField {
             Action::HidePlayer { reason, .. } => {
                 ("hide_player", vec![player, ("reason", Some(reason))])
             }
+            Action::Ban { reason, keeps_scores, .. } => (
+                if keeps_scores { "ban_and_keep" } else { "ban" },
+                vec![player, ("reason", reason)],
+            ),
             Action::UnhidePlayer { .. } => ("unhide_player", vec![player]),
             Action::HideScores { season, reason, .. } => {
                 ("hide_scores", vec![board, ("season", season), player, ("reason", Some(reason))])

@@ -162,7 +162,10 @@ impl Import<'_> {
         self.check_reading_unchanged(&self.done.target, &place.hash).await?;
         let said = match self.send_with_retries(request, &place.idempotency_key()).await {
             Err(RequestError::Refused(refusal)) if refusal.code == "season_over" => {
-                return Err(self.give_up_after_season_end(rows));
+                return Err(self.give_up(rows, "the season was not open", "open"));
+            }
+            Err(RequestError::Refused(refusal)) if refusal.code == "unknown_board" => {
+                return Err(self.give_up(rows, "the board was gone", "restored"));
             }
             Err(request_error) if request_error.is_key_expired() => {
                 return Err(self.give_up_after_key_expiry(rows));
@@ -185,9 +188,9 @@ impl Import<'_> {
         self.note.as_deref().map_or(Ok(()), |note| self.done.write(note))
     }
 
-    /// The failure for a batch that the season has refused. Another key is not chosen silently: a
+    /// The failure for a batch whose refusal is recorded. Another key is not chosen silently: a
     /// repetition of the command would choose one too, and count the rows twice.
-    fn give_up_after_season_end(&mut self, rows: &[Row]) -> Failure {
+    fn give_up(&mut self, rows: &[Row], why: &str, remedy: &str) -> Failure {
         self.is_refused_for_good = true;
         if let Some(note) = self.note.as_ref().filter(|_| self.done.place.rows == 0) {
             // Otherwise the same --from-line would continue with the refused key.
@@ -195,8 +198,8 @@ impl Import<'_> {
         }
         let line = rows.first().map_or(1, |row| row.line);
         let message = format!(
-            "the season was not open for the rows from line {line} on, and the same command always \
-             gets this refusal. When it is open, import them with --from-line {line}, unless you have \
+            "{why} for the rows from line {line} on, and the same command always \
+             gets this refusal. When it is {remedy}, import them with --from-line {line}, unless you have \
              done so already"
         );
         Failure { exit_code: FAILED, message }
@@ -315,7 +318,11 @@ impl Import<'_> {
             Err(RequestError::Refused(refusal)) if refusal.code == "idempotency_key_reused" => {
                 Ok(true)
             }
-            Err(RequestError::Refused(refusal)) if refusal.code == "season_over" => Ok(false),
+            Err(RequestError::Refused(refusal))
+                if ["season_over", "unknown_board"].contains(&&*refusal.code) =>
+            {
+                Ok(false)
+            }
             Err(request_error) => Err(request_error.into_failure(self.client.guessing)),
             Ok(_) => Err(unexpected_response()),
         }

@@ -1,5 +1,6 @@
 //! `leaderboard players ban`, `unban` and `bans`.
 
+use clap::Args;
 use http::Method;
 use serde::Deserialize;
 use serde_json::json;
@@ -19,6 +20,16 @@ use crate::scores::standing::{hide_command, player_label};
 
 /// How many scores the question lists, so that it fits on a screen.
 const LISTED_MAX: usize = 15;
+
+#[derive(Clone, Debug, Args)]
+pub(super) struct Terms {
+    /// Only hide the scores, so that `players unban` brings them back
+    #[arg(long)]
+    keep_scores: bool,
+    /// Why, in one line that only staff see
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
+}
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -43,17 +54,24 @@ struct Bans {
 pub(super) async fn ban(
     client: &Client,
     player: &str,
+    Terms { keep_scores, reason }: &Terms,
     yes: bool,
     output: Output,
 ) -> Result<(), Failure> {
-    if !yes && is_interactive() {
+    if !yes && !keep_scores && is_interactive() {
         confirm_ban(client, player).await?;
     }
-    let answer = send(client, Method::PUT, &ban_path(player), None, player).await?;
+    // Older nodes take no body.
+    let body = match reason {
+        Some(reason) => Some(json!({ "keep_scores": keep_scores, "reason": reason })),
+        None => keep_scores.then(|| json!({ "keep_scores": true })),
+    };
+    let answer = send(client, Method::PUT, &ban_path(player), body, player).await?;
     let BanEffects { boards, hidden_in, still_ranked_in } = from_json(answer.clone())?;
     let boards = pluralize(boards, "board");
-    report(output, &answer, &format!("{player} is banned, and removed from {boards}"));
-    if output == Output::Text {
+    let fate = if *keep_scores { "hidden on" } else { "removed from" };
+    report(output, &answer, &format!("{player} is banned, and {fate} {boards}"));
+    if output == Output::Text && !keep_scores {
         for Place { board, season, rank } in hidden_in {
             print_line(&sanitize(&format!(
                 "{player} is hidden in season {season} of {board}, which waits for its seal, and \
@@ -86,7 +104,9 @@ async fn confirm_ban(client: &Client, player: &str) -> Result<(), Failure> {
             print_progress("There are more scores: `leaderboard players show` lists all.");
         }
     }
-    print_progress("`leaderboard players hide` deletes nothing, and can be undone.");
+    print_progress(
+        "With --keep-scores, a ban deletes nothing, and can be undone. So can `leaderboard players hide`.",
+    );
     ask_to_type(player, "Type the player's id to go on:")
 }
 

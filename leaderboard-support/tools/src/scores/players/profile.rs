@@ -18,9 +18,28 @@ pub(super) struct Profile {
     player: String,
     pub(super) display_name: Option<String>,
     banned: bool,
+    ban: Option<Ban>,
     hidden: Option<Hiding>,
     pub(super) scores: Vec<ProfileScore>,
     pub(super) next: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Ban {
+    keep_scores: bool,
+    reason: Option<String>,
+    time_ms: Option<u64>,
+}
+
+impl Ban {
+    fn describe(&self) -> Option<String> {
+        let (since, fate) = (
+            format_timestamp(self.time_ms?),
+            if self.keep_scores { "keeps" } else { "has removed" },
+        );
+        let reason = self.reason.as_ref().map(|it| format!(": {it:?}")).unwrap_or_default();
+        Some(format!("the ban of {since} {fate} the scores{reason}"))
+    }
 }
 
 #[derive(Deserialize)]
@@ -57,6 +76,7 @@ pub(super) async fn show(client: &Client, player: &str, output: Output) -> Resul
         (true, Some(hiding)) => format!(" is banned, and hidden {}", hiding.describe()),
     };
     print_line(&(player_label(&profile.player, profile.display_name.as_deref()) + &standing));
+    profile.ban.as_ref().and_then(Ban::describe).iter().for_each(|line| print_line(line));
     match &*profile.scores {
         [] => print_line("no scores"),
         scores => print_line(&scores_table(scores)),

@@ -186,7 +186,7 @@ impl History {
     ) -> Request<Full<Bytes>> {
         let (method, path, body) =
             method_path_and_body(call, &self.board_name(call.board), &self.prefix);
-        let Operation { action, condition } = &call.operation;
+        let Operation { action, condition, .. } = &call.operation;
         let if_match = match condition {
             Some(Condition::Board(tag, _) | Condition::Row(tag, _)) => Some(tag.clone()),
             Some(Condition::Score(_)) | None => None,

@@ -5,6 +5,7 @@ mod board;
 mod players;
 mod rare_cases;
 mod table;
+mod undo;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -94,6 +95,10 @@ pub(super) enum Action {
     SetName(Player, Option<Name>),
     Hide(Extent, Player),
     Unhide(Extent, Player),
+    /// An operator restores the board without the last mistake.
+    Undo {
+        is_forced: bool,
+    },
     ReadTop(Option<Season>),
     ReadPlayer(Option<Season>, Player),
     ReadView(Option<Season>, View),
@@ -170,6 +175,7 @@ impl Action {
             Self::SetName(..) => "set_name",
             Self::Hide(..) => "hide",
             Self::Unhide(..) => "unhide",
+            Self::Undo { .. } => "undo",
             Self::ReadProfile(_) => "read_profile",
             Self::ReadSeasonRank(_) => "season_rank",
             Self::Review(_) => "review",
@@ -188,6 +194,8 @@ impl Action {
 pub(super) struct Operation {
     pub(super) action: Action,
     pub(super) condition: Option<Condition>,
+    /// Whether an operator undoes it later.
+    pub(super) is_mistake: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -221,7 +229,7 @@ impl Operation {
 
 impl From<Action> for Operation {
     fn from(action: Action) -> Self {
-        Self { action, condition: None }
+        Self { action, condition: None, is_mistake: false }
     }
 }
 
@@ -229,6 +237,9 @@ impl fmt::Debug for Operation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(condition) = &self.condition {
             write!(f, "if {condition:?}: ")?;
+        }
+        if self.is_mistake {
+            f.write_str("by mistake: ")?;
         }
         self.action.fmt(f)
     }
@@ -290,6 +301,7 @@ pub(super) struct State {
     /// `None` while the board does not exist.
     pub(super) board: Option<Board>,
     pub(super) players: Players,
+    pub(super) without_mistake: Option<Board>,
 }
 
 /// One board.
@@ -325,7 +337,10 @@ impl Model for BoardModel {
     }
 
     fn changes_nothing(&self, operation: &Operation, answer: Option<&Answer>) -> bool {
-        operation.is_read() || matches!(answer, Some(Answer::Refused(_)))
+        // A removal that finds nobody may still reach a board that is restored later.
+        let removes =
+            matches!(operation.action, Action::RemoveEverywhere(_) | Action::Remove(None, _));
+        operation.is_read() || !removes && matches!(answer, Some(Answer::Refused(_)))
     }
 }
 
@@ -335,6 +350,9 @@ impl Model for BoardModel {
 /// the scores differ from those that came with the tag, and may fail otherwise. For the condition
 /// on a row, `stamps` checks that a failure has a cause.
 pub(super) fn step(state: &State, operation: &Operation, answer: Option<&Answer>) -> Option<State> {
+    if let Action::Undo { is_forced } = operation.action {
+        return state.undone(is_forced);
+    }
     let (mut after, action) = (state.clone(), &operation.action);
     if let Some(condition) = &operation.condition {
         let applies = state.board.is_some() || matches!(action, Action::Create(_) | Action::Put(_));
@@ -349,6 +367,11 @@ pub(super) fn step(state: &State, operation: &Operation, answer: Option<&Answer>
         }
     }
     let expected = apply(&mut after, action);
+    if operation.is_mistake {
+        after.without_mistake.clone_from(&state.board);
+    } else if !operation.is_read() {
+        after.follow(action, &expected);
+    }
     answer.is_none_or(|answer| *answer == expected).then_some(after)
 }
 

@@ -67,6 +67,7 @@ fn may_score(record: &Record, player: Player) -> bool {
         | Action::Claim(it, ..)
         | Action::Correct(_, it, _)
         | Action::Rename(_, it) => it == player,
+        Action::Undo { .. } => true,
         Action::Batch(ref rows) => rows.iter().any(|it| it.0 == player),
         _ => false,
     }

@@ -115,7 +115,7 @@ impl Client {
         });
         let action = Action::Correct(season, row.player, score);
         if !self.history.is_stopped() {
-            self.write(board, Operation { action, condition }).await;
+            self.write(board, Operation { condition, ..action.into() }).await;
             self.read(board, review).await;
         }
     }

@@ -1,14 +1,14 @@
 //! The steps of the model that a campaign must reach, because the workload seldom meets them.
 
 use super::table::Table;
-use super::{Action as A, Condition, Operation, State};
+use super::{Action as A, Condition, Operation, PLAYERS, State};
 
 /// Each case, and whether this successful operation is one.
 pub(super) fn rare_cases(
     before: &State,
-    Operation { action, condition }: &Operation,
+    Operation { action, condition, .. }: &Operation,
     after: &State,
-) -> [(&'static str, bool); 12] {
+) -> [(&'static str, bool); 13] {
     let any = |test: &dyn Fn(&Table, &Table) -> bool| {
         let [old, new] =
             [before, after].map(|it| it.board.iter().flat_map(|it| it.tables.values()));
@@ -35,6 +35,11 @@ pub(super) fn rare_cases(
         ("a hidden row is renamed", matches!(*action, A::Rename(it, _) if returns(it))),
         ("a hidden row is erased", matches!(*action, A::RemoveEverywhere(it) if is_hidden(it))),
         ("a lifted ban shows a row", matches!(*action, A::Unban(it) if returns(it))),
+        (
+            "an undo keeps a row hidden",
+            matches!(action, A::Undo { .. })
+                && (0..PLAYERS).any(|it| any(&|_, new| hides(new, it))),
+        ),
         ("a token sets a name", matches!(action, A::Claim(..)) && before.players != after.players),
         ("a token loses to a name", matches!(*action, A::Claim(it, _, to) if name(it) != Some(to))),
         ("the tag of a row matches", matches!(condition, Some(Condition::Row(..)))),

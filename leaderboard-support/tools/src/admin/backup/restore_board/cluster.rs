@@ -1,0 +1,186 @@
+//! The running cluster that gets a board, over HTTP.
+
+use std::path::Path;
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use bytes::Bytes;
+use http::Method;
+use leaderboard_app_http::routes;
+use leaderboard_app_state::backup::Head;
+use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::model::{EntryId, LogBatch, RestoreStep};
+use leaderboard_app_state::types::BoardId;
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use super::plan::{LAG, Site, StepError};
+use super::rebuild::failure;
+use crate::admin::backup::log_reader::{LogReader, ReadError};
+use crate::archive::source::Source;
+use crate::client::download::SILENCE_MAX;
+use crate::client::failover::RetryPolicy;
+use crate::client::keyed_write::KeyedWrite;
+use crate::client::request_error::RequestError;
+use crate::client::{Client, next_frame, parse_response};
+use crate::exit::Failure;
+use crate::output::progress;
+use crate::scores::requests::{board_path, new_idempotency_key, unexpected_response};
+
+/// For how long a step is repeated, as through an election.
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_millis(200);
+
+pub(super) struct Cluster<'a> {
+    client: Client,
+    reader: LogReader,
+    source: &'a Path,
+    /// The source for the next use, if it is open.
+    opened: Option<Source>,
+    /// The name of the restored board.
+    name: &'a BoardId,
+    /// Its id, if the source is of this cluster.
+    own: Option<u128>,
+}
+
+impl<'a> Cluster<'a> {
+    /// Finds out whose the source is, and gives a backup that runs a moment to reach the present.
+    pub(super) async fn connect(
+        client: Client,
+        path: &'a Path,
+        name: &'a BoardId,
+    ) -> Result<Self, Failure> {
+        let mut source = Source::open(path)?;
+        let view = client.with_purpose(&routes::RESTORE_BOARD).fetch_any_view().await?.0;
+        let own =
+            source.manifest.cluster.filter(|id| view.cluster_id == Some(format!("{id:032x}")));
+        // Mistaken for another cluster, it would not be asked for what the source lacks.
+        if own != source.manifest.cluster && (view.commit_index == 0 || view.is_unconfirmed) {
+            let message = "the first endpoint does not know its cluster yet: try again, or put another one first in --endpoints";
+            return Err(failure(message.to_owned()));
+        }
+        let deadline = Instant::now() + 3 * LAG;
+        while own.is_some()
+            && source.is_archive()
+            && source.manifest.last_index() < Some(view.commit_index)
+            && Instant::now() < deadline
+        {
+            sleep(PAUSE).await;
+            source = Source::open(path)?;
+        }
+        let reader = LogReader::new(&client);
+        Ok(Self { client, reader, source: path, opened: Some(source), name, own })
+    }
+
+    pub(super) async fn has_board(&self) -> Result<bool, Failure> {
+        match self.request(&Method::GET, "", None, STEP_TIMEOUT).await {
+            Err(RequestError::Refused(refusal)) if refusal.code == "unknown_board" => Ok(false),
+            found => found.map(|_| true).map_err(|it| it.into_failure(self.client.guessing)),
+        }
+    }
+
+    async fn request(
+        &self,
+        method: &Method,
+        suffix: &str,
+        body: Option<Bytes>,
+        within: Duration,
+    ) -> Result<Value, RequestError> {
+        let (path, key) = (board_path(self.name.as_str()) + suffix, new_idempotency_key());
+        let write = body.is_some().then(|| KeyedWrite::new(&key));
+        let send = |endpoint, limit| {
+            self.client.request_raw(endpoint, method, &path, body.clone(), write.as_ref(), limit)
+        };
+        parse_response(&self.persist(send, within).await?)
+    }
+
+    async fn persist<'s, T, F: Future<Output = Result<T, RequestError>>>(
+        &'s self,
+        send: impl Fn(&'s str, Duration) -> F + Copy,
+        within: Duration,
+    ) -> Result<T, RequestError> {
+        let (policy, deadline) = (RetryPolicy::UntilAnswered, Instant::now() + within);
+        loop {
+            match self.client.try_endpoints(policy, send).await {
+                Err(error) if policy.should_retry(&error) && Instant::now() < deadline => {
+                    sleep(PAUSE).await;
+                }
+                answer => return answer,
+            }
+        }
+    }
+
+    async fn fetch_backup(&self, endpoint: &str, limit: Duration) -> Result<Vec<u8>, RequestError> {
+        let mut body =
+            self.client.open_stream(endpoint, "/v1/backup", None, limit).await?.into_body();
+        let (bar, mut bytes) = (progress::byte_progress_bar("comparing", None), Vec::new());
+        while let Some(piece) = next_frame(&mut body, SILENCE_MAX).await? {
+            bytes.extend_from_slice(&piece);
+            bar.inc(piece.len() as u64);
+        }
+        Ok(bytes)
+    }
+}
+
+impl Site for Cluster<'_> {
+    async fn source(&mut self, after: Duration) -> Result<Source, Failure> {
+        sleep(after).await;
+        self.opened.take().map_or_else(|| Source::open(self.source), Ok)
+    }
+
+    fn is_own(&self) -> bool {
+        self.own.is_some()
+    }
+
+    async fn read_log(&mut self, after: EntryId) -> Result<LogBatch, Failure> {
+        let deadline = Instant::now() + STEP_TIMEOUT;
+        loop {
+            match self.reader.read(self.own.map(|id| (id, after)), false).await {
+                Ok(batch) => return Ok(batch),
+                Err(ReadError::Unavailable(_)) if Instant::now() < deadline => {}
+                Err(ReadError::Unavailable(message)) => return Err(failure(message)),
+                Err(ReadError::Refused(failure)) => return Err(failure),
+            }
+        }
+    }
+
+    async fn download(&mut self) -> Result<(Leaderboard, EntryId), Failure> {
+        let bytes =
+            self.persist(|endpoint, limit| self.fetch_backup(endpoint, limit), STEP_TIMEOUT).await;
+        let bytes = &mut &*bytes.map_err(|it| it.into_failure(self.client.guessing))?;
+        let unreadable =
+            |why: String| failure(format!("cannot read the state of the cluster: {why}"));
+        let head = Head::read(bytes).map_err(|why| unreadable(why.to_string()))?;
+        let state = Leaderboard::from_snapshot(bytes).map_err(|why| unreadable(why.to_string()))?;
+        Ok((state, EntryId::new(head.position, head.taken)))
+    }
+
+    async fn step(&mut self, step: RestoreStep<'_>) -> Result<u64, StepError> {
+        let base64 = |bytes| BASE64_STANDARD.encode(bytes);
+        let body = match step {
+            RestoreStep::Begin { replaces, merges, forces, .. } => {
+                json!({ "step": "begin", "replace": replaces, "merge": merges, "force": forces })
+            }
+            RestoreStep::Part { id, number, bytes } => {
+                json!({ "step": "part", "id": id.0, "parts": number, "data": base64(bytes) })
+            }
+            RestoreStep::Finish { id, parts, undo } => {
+                let record = base64(undo.map(|it| it.as_bytes()).unwrap_or_default());
+                json!({ "step": "finish", "id": id.0, "parts": parts, "data": record })
+            }
+            RestoreStep::Cancel { id } => json!({ "step": "cancel", "id": id.0 }),
+        };
+        let within = if matches!(step, RestoreStep::Cancel { .. }) {
+            self.client.timeout
+        } else {
+            STEP_TIMEOUT
+        };
+        match self.request(&Method::POST, "/restore", Some(body.to_string().into()), within).await {
+            Ok(done) => Ok(done["index"].as_u64().ok_or_else(unexpected_response)?),
+            Err(error) if matches!(&error, RequestError::Refused(it) if it.code == "condition_failed") => {
+                Err(StepError::Ended(failure(error.reason())))
+            }
+            Err(error) => Err(StepError::Failed(failure(error.reason()))),
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! The comparison of a restored board with a live one: the preview, and the conflicts that only the
+//! command can find.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+
+use leaderboard_app_state::board::{Board, Season};
+use leaderboard_app_state::model::Record;
+use leaderboard_app_state::ranking::standings::Scores;
+use leaderboard_app_state::rules::{Operator, Order, Rules};
+use leaderboard_app_state::types::Score;
+
+use super::conflicts::{Conflicts, Kind, place};
+use super::mistake::Mistake;
+use crate::audit::changes::{format_score, rules_of};
+use crate::output::text::{pluralize, quote_if_needed as quote};
+
+/// How many rows of the top, and how many losers, a preview shows.
+const SHOWN: usize = 5;
+
+/// Whether nobody could tell the boards apart, except by entity tags.
+pub(super) fn is_same(live: Board<'_>, restored: Board<'_>) -> bool {
+    fn head(it: Season<'_>) -> impl PartialEq {
+        (it.name(), it.is_open(), it.until(), it.seal())
+    }
+    fn row(it: Record<'_>) -> impl PartialEq {
+        (it.row.name(), it.place.score, it.row.metadata, it.time, it.hidden_by)
+    }
+    rules_of(live) == rules_of(restored)
+        && live.seasons().map(head).eq(restored.seasons().map(head))
+        && (live.rankings().zip(restored.rankings()))
+            .all(|(old, new)| old.1.all_records().map(row).eq(new.1.all_records().map(row)))
+}
+
+/// Finds the rules that differ, although the mistake has not changed them.
+pub(super) fn check_rules(
+    live: Board<'_>,
+    restored: Board<'_>,
+    mistake: &Mistake,
+    to: &mut Conflicts,
+) {
+    for (name, change) in changed_rules(live, restored) {
+        if !mistake.names_rule(&name) {
+            to.add(Kind::RuleChanged, || change);
+        }
+    }
+}
+
+fn changed_rules(live: Board<'_>, restored: Board<'_>) -> Vec<(String, String)> {
+    let new = rules_of(restored);
+    let changed = rules_of(live).into_iter().filter(|(name, old)| new[name] != *old);
+    changed
+        .map(|(name, old)| (name.clone(), format!("{name} {} in place of {old}", new[&name])))
+        .collect()
+}
+
+/// Finds the scores that an undo would cost, although they are no part of the mistake.
+pub(super) fn check_losses(
+    live: Board<'_>,
+    restored: Board<'_>,
+    mistake: &Mistake,
+    to: &mut Conflicts,
+) {
+    // A seal answers for all its rows.
+    for (season, old) in live.rankings().filter(|it| it.0.is_none_or(|it| it.seal().is_none())) {
+        let Some(new) = restored.counterpart(season) else {
+            // The scores of an open one have counted in the season that is open instead.
+            if let Some(season) = season.filter(|it| !it.is_open() && !old.is_empty()) {
+                to.add(Kind::SeasonLost, || quote(season.name()));
+            }
+            continue;
+        };
+        for row in old.all_records() {
+            let is_lost = new
+                .score_of(row.player)
+                .is_none_or(|it| has_less(live.rules(), it, row.place.score));
+            if is_lost && !mistake.names_player(row.player) {
+                to.add(Kind::Loss, || place(Some(row.player), season.map(Season::name)));
+            }
+        }
+    }
+}
+
+/// Whether a row lacks something that another has. A sum that lacks a part is smaller, whichever end is the best.
+fn has_less(rules: &Rules, one: Score, other: Score) -> bool {
+    match rules.operator {
+        Operator::Sum => one.get().abs() < other.get().abs(),
+        Operator::Min => one > other,
+        Operator::Max => one < other,
+        _ => lead(rules, other, one) > 0,
+    }
+}
+
+/// By how much one score is better than another.
+fn lead(rules: &Rules, one: Score, other: Score) -> i64 {
+    if rules.order == Order::Desc { one.get() - other.get() } else { other.get() - one.get() }
+}
+
+/// Finds the players who were unhidden, and whom a board of the past ranks better than a moderator has left them.
+pub(super) fn check_unhidden(
+    live: Board<'_>,
+    restored: Board<'_>,
+    players: &BTreeSet<String>,
+    to: &mut Conflicts,
+) {
+    for (season, new) in restored.rankings() {
+        let Some(old) = live.counterpart(season) else { continue };
+        for player in players.iter().filter(|it| new.ranks(it)) {
+            let scores = new.score_of(player).zip(old.score_of(player));
+            if scores.is_none_or(|(new, old)| lead(live.rules(), new, old) > 0) {
+                to.add(Kind::Uncorrected, || place(Some(player), season.map(Season::name)));
+            }
+        }
+    }
+}
+
+/// What would change, in lines for people.
+pub(super) fn preview(live: Option<Board<'_>>, restored: Board<'_>) -> String {
+    let mut text = String::new();
+    for (season, new) in restored.rankings() {
+        let name =
+            season.map_or("all time".to_owned(), |it| format!("season {}", quote(it.name())));
+        let rows = describe_rows(live.and_then(|it| it.counterpart(season)), new);
+        let live_seal = live.zip(season).and_then(|(live, it)| live.season(it.name())?.seal());
+        let is_newly_sealed = season.and_then(Season::seal).is_some_and(|it| Some(it) != live_seal);
+        if rows.is_some() || season.is_none() {
+            let _ = writeln!(text, "{name}: {}", rows.as_deref().unwrap_or("no score changes"));
+        }
+        if (season.is_none() || is_newly_sealed) && !new.is_empty() {
+            let top = new.rows_at(0).take(SHOWN).map(|it| {
+                let player = it.name().map_or("(erased)".to_owned(), quote);
+                format!("{}. {player} {}", it.rank, format_score(Some(restored), it.place.score))
+            });
+            let label = if is_newly_sealed {
+                format!("sealed top of {name}")
+            } else {
+                "new top".to_owned()
+            };
+            let _ = writeln!(text, "  {label}: {}", Vec::from_iter(top).join(", "));
+        }
+        if let Some(losers) =
+            live.filter(|_| season.is_none()).and_then(|it| describe_losers(it, restored))
+        {
+            let _ = writeln!(text, "  loses most: {losers}");
+        }
+    }
+    let Some(live) = live else { return text };
+    for season in live.seasons().filter(|it| restored.counterpart(Some(*it)).is_none()) {
+        let rows = pluralize(season.scores().len(), "row");
+        let _ = writeln!(text, "season {}: goes, with {rows}", quote(season.name()));
+    }
+    for (_, change) in changed_rules(live, restored) {
+        let _ = writeln!(text, "rule: {change}");
+    }
+    text
+}
+
+/// `None` if no row comes, goes, gets another score, or is hidden or shown.
+fn describe_rows(old: Option<Scores<'_>>, new: Scores<'_>) -> Option<String> {
+    let (mut kept, mut changed, mut removed) = (0, 0, 0);
+    for row in old.into_iter().flat_map(Scores::all_records) {
+        let Some(score) = new.score_of(row.player) else {
+            removed += 1;
+            continue;
+        };
+        kept += 1;
+        changed +=
+            u64::from(score != row.place.score || new.ranks(row.player) == row.hidden_by.any());
+    }
+    let added = new.len() + new.hidden_len() - kept;
+    (added + changed + removed > 0)
+        .then(|| format!("{} added, {changed} changed, {removed} removed", pluralize(added, "row")))
+}
+
+/// The ranked players whose scores of all time get worse by most. One who goes counts as if the score were 0.
+fn describe_losers(live: Board<'_>, restored: Board<'_>) -> Option<String> {
+    let mut losers: Vec<(i64, &str, Score, Option<Score>)> = Vec::new();
+    for row in live.all_time().rows_at(0) {
+        let (old, new) = (row.place.score, restored.all_time().score_of(row.player));
+        let loss = new.map_or(old.get().abs().max(1), |new| lead(live.rules(), old, new));
+        let rank = losers.partition_point(|it| it.0 >= loss);
+        if loss > 0 && rank < SHOWN {
+            losers.insert(rank, (loss, row.player, old, new));
+            losers.truncate(SHOWN);
+        }
+    }
+    let words = losers.iter().map(|&(_, player, old, new)| {
+        let new = new.map_or("none".to_owned(), |it| format_score(Some(restored), it));
+        format!("{} from {} to {new}", quote(player), format_score(Some(live), old))
+    });
+    (!losers.is_empty()).then(|| Vec::from_iter(words).join(", "))
+}

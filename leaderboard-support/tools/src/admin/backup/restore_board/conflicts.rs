@@ -1,0 +1,147 @@
+//! What stands against a restore, in words: each kind with its players, seasons or rules, and the way on.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use leaderboard_app_state::model::{Conflict, Harm};
+
+use crate::output::text::{LISTED_MAX, list_some, quote_if_needed as quote};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    Harm(Harm),
+    /// A player who is no part of the mistake loses a score.
+    Loss,
+    SeasonLost,
+    RuleChanged,
+    /// A board of the past has a score that a moderator has corrected before showing it again.
+    Uncorrected,
+    /// The entries that go are not quite those that the operator has seen in the history.
+    Extent,
+}
+
+impl Kind {
+    /// What would happen, and what can be done about it.
+    const fn words(self) -> (&'static str, &'static str) {
+        match self {
+            Self::Harm(Harm::SealChanged) => (
+                "these seals would change or go",
+                "If prizes were paid by them, correct single scores with `players set` instead; --force accepts it.",
+            ),
+            Self::Harm(Harm::SealUnreviewed) => (
+                "these seasons would be sealed at once, with ranks that nobody could review",
+                "Hide those who must not win with `players hide`, and then add --force. --dry-run shows their top.",
+            ),
+            Self::Harm(Harm::Shown) => (
+                "these hidden or banned players would be ranked",
+                "Hide them on all boards first with `players hide`, after `players name` if the cluster does not know them; --force ranks them.",
+            ),
+            Self::Harm(Harm::Refused) => (
+                "the restored board refuses these later scores or changes",
+                "--force leaves them out.",
+            ),
+            Self::Harm(Harm::SeasonClosed) => (
+                "later scores were for these seasons, which are not open on the restored board",
+                "--force counts them in the rankings that are open.",
+            ),
+            Self::Harm(Harm::Corrected) => (
+                "these corrections were made for other scores than the restored board has",
+                "Add their entries to --undo to drop them; --force makes them anyway.",
+            ),
+            Self::Harm(Harm::Conditional) => (
+                "these changes were made on condition that the board is as it was with the mistake",
+                "Add their entries to --undo to drop them; --force makes them anyway.",
+            ),
+            Self::Harm(Harm::Displaced) => (
+                "the restored board has players whose ids were later given to others",
+                "--force removes the earlier owners.",
+            ),
+            Self::Loss => (
+                "these players would lose scores, although the mistake does not name them",
+                "--force accepts that; or look at a copy first, with --as.",
+            ),
+            Self::SeasonLost => (
+                "these ended seasons would go, with their scores",
+                "Save them with `export --season`, and add --force.",
+            ),
+            Self::RuleChanged => (
+                "the restored board has other rules",
+                "Add --force, and then set those that should stay with `boards set`.",
+            ),
+            Self::Uncorrected => (
+                "these players were unhidden later with a lesser score, and would be ranked with the earlier one",
+                "Hide them first with `players hide`, and correct them after the restore; --force ranks them.",
+            ),
+            Self::Extent => (
+                "the undo takes more or less than the history shows for its entries",
+                "`backup history` has the first index of an import, if the archive reaches back that far; --force goes on as it is.",
+            ),
+        }
+    }
+}
+
+/// For each kind, the number of cases and the first ones.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Conflicts(BTreeMap<Kind, (usize, Vec<String>)>);
+
+impl Conflicts {
+    pub(super) fn add(&mut self, kind: Kind, case: impl FnOnce() -> String) {
+        let (count, cases) = self.0.entry(kind).or_default();
+        *count += 1;
+        if cases.len() < LISTED_MAX {
+            cases.push(case());
+        }
+    }
+
+    /// Adds what the state machine has found, perhaps at an entry.
+    pub(super) fn add_all(
+        &mut self,
+        found: impl IntoIterator<Item = Conflict>,
+        entry: Option<u64>,
+    ) {
+        for Conflict { harm, player, season, .. } in found {
+            self.add(Kind::Harm(harm), || {
+                match (place(player.as_deref(), season.as_deref()), entry) {
+                    (place, None) => place,
+                    (place, Some(entry)) if place.is_empty() => format!("entry {entry}"),
+                    (place, Some(entry)) => format!("{place} (entry {entry})"),
+                }
+            });
+        }
+    }
+
+    /// Takes out the conflicts of the kinds for which `is_taken` holds.
+    pub(super) fn split_off(&mut self, is_taken: impl Fn(Kind) -> bool) -> Self {
+        let (taken, kept) = std::mem::take(&mut self.0).into_iter().partition(|it| is_taken(it.0));
+        self.0 = kept;
+        Self(taken)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    #[cfg(test)]
+    pub(super) fn kinds(&self) -> impl Iterator<Item = Kind> {
+        self.0.keys().copied()
+    }
+
+    /// A line for each kind, without the way on.
+    pub(super) fn lines(&self) -> impl Iterator<Item = String> {
+        self.0.iter().map(|(kind, (count, cases))| {
+            format!("{}: {}", kind.words().0, list_some(cases.iter().cloned(), *count))
+        })
+    }
+}
+
+impl fmt::Display for Conflicts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut kinds = self.0.keys().zip(self.lines());
+        kinds.try_for_each(|(kind, line)| writeln!(f, "conflict: {line}\n  {}", kind.words().1))
+    }
+}
+
+/// A player, a season, or a player's row in a season.
+pub(super) fn place(player: Option<&str>, season: Option<&str>) -> String {
+    Vec::from_iter(player.into_iter().chain(season).map(quote)).join(" in ")
+}

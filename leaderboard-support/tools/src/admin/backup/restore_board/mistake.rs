@@ -1,0 +1,117 @@
+//! What the entries of an undo name. The board may differ in that, and needs a reason for all else.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::num::NonZeroU64;
+
+use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::model::{Action, Provenance};
+use serde_json::{Map, Value};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::output::text::pluralize;
+
+/// Each of a pair changes with the other.
+const TWIN_RULES: [[&str; 2]; 2] =
+    [["season", "season_until_ms"], ["time_zone", "utc_offset_minutes"]];
+
+#[derive(Debug, Default)]
+pub(super) struct Mistake {
+    pub(super) scores: u64,
+    pub(super) entries: u64,
+    /// By their hashes, because an import can have millions.
+    players: HashSet<u64>,
+    /// The players whose ban or hiding is undone.
+    pardoned: BTreeSet<String>,
+    rules: BTreeSet<String>,
+    /// The imports whose further parts are undone too, each with the offset that comes next.
+    imports: BTreeMap<NonZeroU64, u64>,
+}
+
+impl Mistake {
+    /// Adds an action that has counted, with so many scores.
+    pub(super) fn add(&mut self, action: &Action<'_>, scores: u64) {
+        (self.entries, self.scores) = (self.entries + 1, self.scores + scores);
+        let submitted = action.scores();
+        let players = submitted.iter().map(|it| it.player).chain(action.player());
+        self.players.extend(players.map(|it| xxh3_64(it.as_bytes())));
+        if let Action::Ban { player, .. }
+        | Action::HidePlayer { player, .. }
+        | Action::HideScores { player, .. } = *action
+        {
+            self.pardoned.insert(player.to_owned());
+        }
+    }
+
+    /// Adds the rules that an entry has changed.
+    pub(super) fn add_rules(&mut self, before: &Map<String, Value>, after: &Map<String, Value>) {
+        for (name, _) in after.iter().filter(|(name, value)| before.get(*name) != Some(value)) {
+            let twins = TWIN_RULES.iter().filter(|pair| pair.contains(&name.as_str())).flatten();
+            self.rules.extend(twins.map(|it| (*it).to_owned()).chain([name.clone()]));
+        }
+    }
+
+    pub(super) fn rename(&mut self, player: &str, to: &str) {
+        if self.players.remove(&xxh3_64(player.as_bytes())) {
+            self.players.insert(xxh3_64(to.as_bytes()));
+        }
+        // A ban may stay with the old id.
+        if self.pardoned.contains(player) {
+            self.pardoned.insert(to.to_owned());
+        }
+    }
+
+    pub(super) fn names_player(&self, player: &str) -> bool {
+        self.players.contains(&xxh3_64(player.as_bytes()))
+    }
+
+    pub(super) fn names_rule(&self, rule: &str) -> bool {
+        self.rules.contains(rule)
+    }
+
+    pub(super) fn pardons(&self, player: &str) -> bool {
+        self.pardoned.contains(player)
+    }
+
+    pub(super) fn has_import(&self) -> bool {
+        !self.imports.is_empty()
+    }
+
+    /// A player whose ban or hiding is undone but holds for the cluster, and the command that lifts it.
+    pub(super) fn unlifted(
+        &self,
+        first: &Leaderboard,
+        second: &Leaderboard,
+    ) -> Option<(&str, &'static str)> {
+        self.pardoned.iter().find_map(|it| {
+            let keeps_scores = |state: &Leaderboard| state.ban_of(it).map(|ban| ban.keeps_scores);
+            let is_banned = first.is_banned(it) && keeps_scores(first) != keeps_scores(second);
+            let is_hidden = first.hiding_of(it).is_some() && second.hiding_of(it).is_none();
+            (is_banned || is_hidden).then_some((&**it, if is_banned { "unban" } else { "unhide" }))
+        })
+    }
+
+    /// Whether an entry with `counted` scores is a part of an import that is undone, and if so what is
+    /// wrong with that. An import goes whole: the offsets show missing parts even if the source lacks them.
+    pub(super) fn continue_import(
+        &mut self,
+        Provenance { import, import_offset, .. }: Provenance<'_>,
+        counted: u64,
+        is_listed: bool,
+    ) -> Option<Result<(), String>> {
+        let import = import.filter(|_| counted > 0)?;
+        let undone = self.imports.remove(&import).filter(|_| import_offset != Some(0));
+        let undone = undone.or(is_listed.then_some(0))?;
+        let offset = import_offset.unwrap_or(undone);
+        self.imports.insert(import, offset.saturating_add(counted));
+        Some(if offset > undone {
+            let missed = pluralize(offset - undone, "score");
+            Err(format!("is of an import that began earlier, and {missed} of it would stay"))
+        } else if offset < undone {
+            Err("is of another run of the import, and goes too".to_owned())
+        } else if undone == 0 && import_offset.is_none() {
+            Err("has no Import-Offset, so earlier parts may stay".to_owned())
+        } else {
+            Ok(())
+        })
+    }
+}

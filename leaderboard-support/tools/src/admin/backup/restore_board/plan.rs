@@ -1,0 +1,282 @@
+//! The plan of a restore: both runs of the log up to the cluster's present, and what follows from them.
+
+use std::time::Duration;
+
+use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::model::{EntryId, Harm, LogBatch, RestoreStep, Seals, Settled};
+use leaderboard_app_state::types::BoardId;
+
+use super::compare::{check_rules, is_same, preview};
+use super::conflicts::{Conflicts, Kind};
+use super::rebuild::{Goal, Rebuild, Undos, failure};
+use crate::archive::replay::{Observer as _, Replay};
+use crate::archive::source::Source;
+use crate::exit::Failure;
+use crate::output::text::pluralize;
+
+/// A long replay leaves the command behind the log that the nodes keep, so it looks at the archive again.
+const ROUNDS: usize = 3;
+
+/// A backup that runs has the latest changes after this time.
+pub(super) const LAG: Duration = Duration::from_secs(1);
+
+/// The first pass finds the undos after the mistake, and the second those that they reach back to.
+/// One more is for an undo that ends meanwhile.
+const PASSES_MAX: usize = 4;
+
+/// The cluster that gets the board, and the source.
+pub(super) trait Site {
+    /// Opens the source, as it is after this time.
+    async fn source(&mut self, after: Duration) -> Result<Source, Failure>;
+
+    /// Whether the source is of this cluster.
+    fn is_own(&self) -> bool;
+
+    /// The entries of its own cluster after this one or, if the nodes lack them, a batch that begins later.
+    async fn read_log(&mut self, after: EntryId) -> Result<LogBatch, Failure>;
+
+    /// The state of the cluster, with its last entry and the time.
+    async fn download(&mut self) -> Result<(Leaderboard, EntryId), Failure>;
+
+    /// Returns the index of the step.
+    async fn step(&mut self, step: RestoreStep<'_>) -> Result<u64, StepError>;
+}
+
+pub(super) enum StepError {
+    /// The nodes have ended the restore, and nothing has changed.
+    Ended(Failure),
+    Failed(Failure),
+}
+
+/// What the operator asks for.
+pub(super) struct Request {
+    pub(super) board: BoardId,
+    /// The name of the restored board.
+    pub(super) name: BoardId,
+    pub(super) goal: Goal,
+}
+
+/// What a restore would do now.
+pub(super) struct Plan<'a> {
+    pub(super) restored: Settled<'a>,
+    /// The board that it replaces.
+    live: Option<Settled<'a>>,
+    /// These need `--force`.
+    pub(super) conflicts: Conflicts,
+    pub(super) notes: Vec<String>,
+    /// Whether the scores of the cluster must go on counting for the restored board.
+    pub(super) merges: bool,
+    pub(super) record: Option<Vec<u8>>,
+    /// As in "is restored …".
+    pub(super) summary: String,
+    pub(super) has_import: bool,
+}
+
+impl Plan<'_> {
+    pub(super) const fn replaces(&self) -> bool {
+        self.live.is_some()
+    }
+
+    /// Whether it is an undo that would leave the board as it is.
+    pub(super) fn changes_nothing(&self) -> bool {
+        self.merges
+            && self.live.as_ref().is_some_and(|it| is_same(it.board(), self.restored.board()))
+    }
+
+    pub(super) fn preview(&self) -> String {
+        preview(self.live.as_ref().map(Settled::board), self.restored.board())
+    }
+}
+
+/// Both runs, and the state of the cluster if the first run cannot reach that.
+pub(super) struct Runs<'a> {
+    request: &'a Request,
+    first: Replay,
+    rebuild: Rebuild,
+    downloaded: Option<(Leaderboard, EntryId)>,
+    is_own: bool,
+    /// No entry has come between the last one and this time.
+    now_ms: u64,
+}
+
+impl<'a> Runs<'a> {
+    /// Runs up to the present of the cluster.
+    pub(super) async fn start(request: &'a Request, site: &mut impl Site) -> Result<Self, Failure> {
+        let source = site.source(Duration::ZERO).await?;
+        let (rebuild, first) =
+            Rebuild::begin(&source, &request.board, &request.goal, Undos::new())?;
+        let mut runs =
+            Self { request, first, rebuild, downloaded: None, is_own: site.is_own(), now_ms: 0 };
+        runs.update_from(site, source).await.map(|()| runs)
+    }
+
+    /// Goes on to the present of the cluster.
+    pub(super) async fn update(&mut self, site: &mut impl Site) -> Result<(), Failure> {
+        let source = site.source(Duration::ZERO).await?;
+        self.update_from(site, source).await
+    }
+
+    async fn update_from(
+        &mut self,
+        site: &mut impl Site,
+        mut source: Source,
+    ) -> Result<(), Failure> {
+        for _ in 0..PASSES_MAX {
+            let mut gap = None;
+            for round in 0..if source.is_archive() { ROUNDS } else { 1 } {
+                if round > 0 {
+                    source = site.source(LAG).await?;
+                }
+                self.first.run_through(&source, u64::MAX, &mut self.rebuild)?;
+                gap = if self.is_own { self.read_log(site, u64::MAX).await? } else { None };
+                if gap.is_none() {
+                    break;
+                }
+            }
+            if self.rebuild.is_outdated {
+                let Request { board, goal, .. } = self.request;
+                let undos = std::mem::take(&mut self.rebuild.undos);
+                source = site.source(Duration::ZERO).await?;
+                (self.rebuild, self.first) = Rebuild::begin(&source, board, goal, undos)?;
+                continue;
+            }
+            gap.map_or(Ok(()), |to| self.rebuild.gap(self.first.last, to))?;
+            self.downloaded = None;
+            self.check_gaps()?;
+            if gap.is_some() || !self.is_own {
+                self.downloaded = Some(site.download().await?);
+            }
+            return Ok(());
+        }
+        Err(failure("other undos of this board end all the time: try again after them".to_owned()))
+    }
+
+    /// Goes on to the first step of the restore, from which the nodes continue. Returns false if it must
+    /// look at the source again for that.
+    pub(super) async fn reach(
+        &mut self,
+        site: &mut impl Site,
+        begin: u64,
+    ) -> Result<bool, Failure> {
+        if self.downloaded.is_some() {
+            return Ok(true);
+        }
+        Ok(self.read_log(site, begin).await?.is_none() && !self.rebuild.is_outdated)
+    }
+
+    /// Whether a restore of the same board has begun after this one.
+    pub(super) fn has_successor(&self, begin: u64) -> bool {
+        self.is_same_board() && self.rebuild.last_begin > begin
+    }
+
+    /// Follows the log of the cluster up to an index, or to its end. Returns the end of a gap that prevents that.
+    async fn read_log(
+        &mut self,
+        site: &mut impl Site,
+        through: u64,
+    ) -> Result<Option<EntryId>, Failure> {
+        loop {
+            let batch = site.read_log(self.first.last).await?;
+            if batch.previous != self.first.last {
+                return Ok(Some(batch.previous));
+            }
+            for entry in batch.entries.into_iter().take_while(|it| it.0.index <= through) {
+                self.first.apply(entry, Some(&mut self.rebuild))?;
+            }
+            self.now_ms = self.first.last.time_ms;
+            if self.first.last.index >= through {
+                return Ok(None);
+            }
+            if let Some(now_ms) = batch.complete_at_ms.filter(|_| through == u64::MAX) {
+                self.now_ms = self.now_ms.max(now_ms);
+                return Ok(None);
+            }
+        }
+    }
+
+    pub(super) const fn name(&self) -> &BoardId {
+        &self.request.name
+    }
+
+    fn is_same_board(&self) -> bool {
+        self.is_own && self.request.name == self.request.board
+    }
+
+    fn check_gaps(&self) -> Result<(), Failure> {
+        match (self.rebuild.gaps.first(), &self.request.goal) {
+            (Some(gap), Goal::Undo(_)) if self.is_same_board() => Err(failure(format!(
+                "{gap}, and its scores would be lost. To accept that, use --before; or make a copy with --as"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn plan(&self) -> Result<Plan<'_>, Failure> {
+        let (Self { first, rebuild, .. }, Request { board, name, goal }) = (self, self.request);
+        let at = EntryId { time_ms: self.now_ms.max(first.last.time_ms), ..first.last };
+        let (cluster, now) =
+            self.downloaded.as_ref().map_or((&first.state, at), |it| (&it.0, it.1));
+        let mut restored = rebuild.settle(first, at)?;
+        if self.downloaded.is_some() {
+            restored.move_to(cluster, now);
+        }
+        restored.advance(cluster, now);
+
+        // First with the board as the log has left it. That is the live one, unless this makes a copy,
+        // or the log is another or has a gap at its end.
+        let is_live = self.downloaded.is_none() && name == board;
+        let (mut conflicts, mut seals) = (rebuild.conflicts.clone(), rebuild.seals.clone());
+        let (original, live) = (first.state.board_at(board, at), cluster.board_at(name, now));
+        if let Some(original) = &original {
+            seals.note(original.board());
+            rebuild.compare(&restored, &first.state, original, &mut conflicts);
+        }
+        let live_board = live.as_ref().map(Settled::board);
+        live_board.filter(|_| self.is_same_board()).into_iter().for_each(|it| seals.note(it));
+        restored.check_seals(&seals, live_board.filter(|_| self.is_same_board()));
+        conflicts.add_all(restored.take_conflicts(), None);
+        // A copy takes nothing away from its original, but anybody can read it.
+        let is_copy = self.is_own && name != board;
+        let shows = |kind| matches!(kind, Kind::Harm(Harm::Shown) | Kind::Uncorrected);
+        let mut notes = Vec::from_iter(conflicts.split_off(|kind| is_copy && !shows(kind)).lines());
+
+        if let Some(live) = live_board {
+            if !self.is_same_board() {
+                let mut seals = Seals::default();
+                [restored.board(), live].into_iter().for_each(|it| seals.note(it));
+                restored.check_seals(&seals, Some(live));
+                conflicts.add_all(restored.take_conflicts(), None);
+            }
+            if !is_live {
+                conflicts.add_all(restored.shown_rows(cluster, live), None);
+            }
+            if !(is_live && matches!(goal, Goal::Undo(_))) {
+                check_rules(live, restored.board(), &rebuild.mistake, &mut conflicts);
+            }
+        }
+
+        notes.extend(rebuild.notes().chain(rebuild.gaps.iter().map(|gap| {
+            format!("{gap}: the board lacks its changes, so repeat its erasures after the restore")
+        })));
+        if !self.is_own {
+            notes.push(
+                "This source does not know of later erasures: repeat them after the restore."
+                    .to_owned(),
+            );
+        }
+        let merges = is_live && !matches!(goal, Goal::At { .. });
+        let has_records = merges && cluster.command_version().records_undos_and_bans();
+        let players = pluralize(restored.board().all_time().len(), "player");
+        let seasons = pluralize(restored.board().seasons().count() as u64, "season");
+        Ok(Plan {
+            summary: format!("{}: {players}, {seasons}", rebuild.describe()),
+            record: if has_records { rebuild.record() } else { None },
+            has_import: rebuild.mistake.has_import(),
+            restored,
+            live,
+            conflicts,
+            notes,
+            merges,
+        })
+    }
+}

@@ -1,0 +1,81 @@
+//! The search for the last moment at which a source has a board. It replays no entry twice.
+
+use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::model::{Action, Applied, EntryId, Logged, Response};
+use leaderboard_app_state::types::BoardId;
+
+use crate::archive::replay::{Observer, Replay};
+use crate::archive::source::Source;
+use crate::exit::Failure;
+
+/// Notes the last deletion of a board that has counted.
+struct Deletions<'a> {
+    board: &'a BoardId,
+    last: Option<u64>,
+}
+
+impl Observer for Deletions<'_> {
+    fn applied(
+        &mut self,
+        _: &Leaderboard,
+        entry: EntryId,
+        logged: &Logged<'_>,
+        response: &Response,
+    ) -> Result<(), Failure> {
+        let deletes = !response.replayed && response.outcome() == Ok(Applied::BoardDeleted);
+        if deletes && logged.command.action.board() == Some(self.board.as_str()) {
+            self.last = Some(entry.index);
+        }
+        Ok(())
+    }
+
+    fn gap(&mut self, _: EntryId, _: EntryId) -> Result<(), Failure> {
+        Ok(())
+    }
+}
+
+/// The last state that has the board.
+pub(super) fn last_state_with(source: &Source, board: &BoardId) -> Result<Replay, Failure> {
+    let mut next_base = None;
+    for base in source.manifest.bases.iter().rev() {
+        let span = source.manifest.span_with(base.index);
+        let reach = span.map_or(base.index, |it| it.end.index);
+        let end = next_base.map_or(reach, |next| reach.min(next));
+        // The next base lacks the board. If the log leads there, only a deletion can be the cause.
+        if next_base.replace(base.index) == Some(end)
+            && !has_deletion(source, board, base.index, end)?
+        {
+            continue;
+        }
+        let (mut replay, mut deletions) =
+            (Replay::at(source, base.index)?, Deletions { board, last: None });
+        span.map_or(Ok(()), |span| replay.run(source, span, end, Some(&mut deletions)))?;
+        if replay.state.board(board).is_some() {
+            return Ok(replay);
+        }
+        if let Some(deletion) = deletions.last {
+            drop(replay);
+            return Replay::at(source, deletion - 1);
+        }
+    }
+    source.last_index()?;
+    Err(source.failure(format!("it has no board {board}\n{}", source.describe())))
+}
+
+/// Whether an entry in this part of a span asks to delete the board. Reading is faster than a replay.
+fn has_deletion(
+    source: &Source,
+    board: &BoardId,
+    after: u64,
+    through: u64,
+) -> Result<bool, Failure> {
+    let Some(span) = source.manifest.span_with(after) else { return Ok(false) };
+    let deletes =
+        |it: Logged<'_>| it.command.action == Action::DeleteBoard { board: board.as_str() };
+    for (_, entry) in (after..through).zip(source.entries(span, after)) {
+        if Logged::decode(&entry?.1).is_ok_and(deletes) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

@@ -1,0 +1,209 @@
+//! The specification of a restore, against random logs and without a network: **either the result is
+//! the plain replay without the mistake, or the restore is refused for a true reason and nothing has
+//! changed.** The command's code and the nodes' state machine are the real ones.
+//!
+//! `UNDO_CASES=100000 cargo test --lib restore_board -- --nocapture` runs more cases, and counts the
+//! refusals. `UNDO_SEED` runs one.
+
+mod oracle;
+mod world;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::FutureExt as _;
+use leaderboard_app_state::model::{Action, Harm};
+
+use super::conflicts::Kind;
+use super::plan::{Request, Runs};
+use super::rebuild::Goal;
+use super::selection::Selection;
+use super::upload::{Consent, Ending, restore};
+use crate::archive::point::Point;
+use crate::exit::Failure;
+use crate::output::console::capture;
+use oracle::{Listing, Replayed, harms, list, replay_without};
+use world::{Decided, World, board};
+
+type Counts = BTreeMap<String, u64>;
+
+#[test]
+fn restore_is_plain_replay_without_mistake_or_refused_for_true_reason() {
+    let number = |name| std::env::var(name).ok().map(|it| it.parse::<u64>().unwrap());
+    let seeds = number("UNDO_SEED").map_or(0..number("UNDO_CASES").unwrap_or(400), |it| it..it + 1);
+    let mut counts = Counts::new();
+    for seed in seeds.clone() {
+        let mut world = World::new(seed);
+        for _ in 0..3 {
+            world.play(25);
+            let outcome =
+                if world.rng.u8(..6) == 0 { go_back(&mut world) } else { undo(&mut world) };
+            let outcome = outcome.unwrap_or_else(|why| panic!("{world}\nseed {seed}: {why}"));
+            *counts.entry(outcome.clone()).or_default() += 1;
+            if outcome == "at: restored" {
+                break;
+            }
+        }
+    }
+    println!("{counts:#?}");
+    for rare in
+        ["restored", "restored after another undo", "restored at a later attempt", "at: restored"]
+    {
+        assert!(seeds.end - seeds.start == 1 || counts.contains_key(rare), "{rare}");
+    }
+}
+
+fn run(world: &mut World, goal: Goal) -> Result<Ending, Failure> {
+    let request = Request { board: board(), name: board(), goal };
+    let consent = Consent { replaces: world.state.board(&board()).is_some(), forces: false };
+    world.archive();
+    let command = async {
+        let mut runs = Runs::start(&request, world).await?;
+        restore(&mut runs, world, consent, |_| Ok(())).await
+    };
+    capture(command).now_or_never().expect("nothing waits").0
+}
+
+fn check(holds: bool, why: impl FnOnce() -> String) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(why()) }
+}
+
+/// Restores a moment of the past, which must do no harm.
+fn go_back(world: &mut World) -> Result<String, String> {
+    let point = Point::Index(world.rng.u64(2..=world.log.len() as u64));
+    let Ok(Ending::Restored(_)) = run(world, Goal::At { point, mistake: None }) else {
+        return Ok("at: refused".to_owned());
+    };
+    let (before, after) = (&world.replaced, list(&world.state).expect("it is restored"));
+    let mut found = harms(before.as_ref(), &after, &world.seals_before_restore);
+    found.retain(|it| !matches!(it.0, Kind::Loss | Kind::SeasonLost));
+    let state = &world.state;
+    let is_out = |player: &str| state.is_banned(player) || state.hiding_of(player).is_some();
+    let shows = after.rankings.values().filter(|it| it.is_open).flat_map(|it| &it.rows);
+    let shown = shows.filter(|it| it.is_ranked && is_out(&it.player)).count();
+    check(found.is_empty() && shown == 0, || format!("{point}: {found:?}, {shown} shown"))?;
+    Ok("at: restored".to_owned())
+}
+
+fn last_deletion(world: &World) -> Option<u64> {
+    world.log.iter().rfind(|it| it.deleted.is_some()).map(Decided::index)
+}
+
+/// A goal, and the entries that it means.
+fn draw_mistake(world: &mut World) -> Option<(Goal, BTreeSet<u64>)> {
+    let deletion = last_deletion(world).filter(|_| world.state.board(&board()).is_none());
+    if let Some(deletion) = deletion.filter(|_| world.rng.bool()) {
+        return Some((Goal::Last, [deletion].into()));
+    }
+    let candidates: Vec<_> =
+        world.log[2..].iter().filter(|it| it.can_be_undone()).map(Decided::index).collect();
+    let (one, other) = (*world.rng.choice(&candidates)?, *world.rng.choice(&candidates)?);
+    let mut items = vec![one..=one];
+    match world.rng.u8(..6) {
+        0 => items.push(other..=other),
+        1 => items = vec![one.min(other)..=one.max(other)],
+        _ => {}
+    }
+    items.extend(deletion.map(|it| it..=it));
+    let selection = Selection::from_iter(items);
+    let (mut meant, mut import) = (BTreeSet::new(), None);
+    for entry in world.log.iter().filter(|it| !it.response.replayed) {
+        let (index, own_import) = (entry.index(), entry.logged().command.provenance.import);
+        if selection.entries.contains(&index) && entry.outcome_counts() {
+            import = own_import.or(import);
+        }
+        if selection.has(index, entry.has_scores()) || own_import.is_some() && own_import == import
+        {
+            meant.insert(index);
+        }
+    }
+    Some((Goal::Undo(selection), meant))
+}
+
+fn undo(world: &mut World) -> Result<String, String> {
+    let Some((goal, mut mistake)) = draw_mistake(world) else { return Ok("no mistake".to_owned()) };
+    let (said, attempts_before) = (format!("{goal:?}"), world.begins);
+    let is_last = matches!(goal, Goal::Last);
+    let ending = run(world, goal);
+    if is_last {
+        mistake = last_deletion(world).into_iter().collect(); // There may be a later one by now.
+    }
+    let mut inherited = BTreeSet::new();
+    for (index, undone) in world.undos.iter().rev() {
+        if !mistake.contains(index) && !inherited.contains(index) {
+            inherited.extend(undone);
+        }
+    }
+    let is_restored = matches!(ending, Ok(Ending::Restored(_)));
+    let plain = replay_without(
+        &world.log[..world.log.len() - usize::from(is_restored)],
+        &inherited,
+        &mistake,
+    );
+    let outcome = match ending {
+        Ok(Ending::Restored(restored)) => {
+            let (earlier, attempts) = (world.undos.len(), world.begins - attempts_before);
+            world.undos.push((restored.index, mistake));
+            check_result(world, world.replaced.as_ref(), &plain, is_last).map(|()| {
+                match (earlier, attempts) {
+                    (_, 2..) => "restored at a later attempt".to_owned(),
+                    (1.., _) => "restored after another undo".to_owned(),
+                    _ => "restored".to_owned(),
+                }
+            })
+        }
+        Ok(Ending::Needless) => check_result(world, list(&world.state).as_ref(), &plain, is_last)
+            .map(|()| "needless".to_owned()),
+        Ok(Ending::Refused(conflicts)) => {
+            let found = plain.conflicts(list(&world.state).as_ref(), &world.seals);
+            // After a refusal, the second run is on a course that no plain replay takes.
+            let is_true = |kind| plain.has_refusal || found.contains(&kind);
+            let first = conflicts.kinds().next().expect("it is a reason");
+            check(conflicts.kinds().all(is_true), || format!("{conflicts}is not among {found:?}"))
+                .map(|()| format!("refused: {first:?}"))
+        }
+        Err(Failure { message, .. }) => {
+            check_failure(world, &plain, &message).map(|it| format!("failed: {it}"))
+        }
+    };
+    outcome.map_err(|why| format!("{said}: {why}"))
+}
+
+fn check_result(
+    world: &World,
+    replaced: Option<&Listing>,
+    plain: &Replayed,
+    is_last: bool,
+) -> Result<(), String> {
+    let (live, expected) = (list(&world.state), list(&plain.state));
+    let mut found = plain.conflicts(replaced, &world.seals_before_restore);
+    // Automatic seals wait while the board is gone, so a moderator may have emptied the season since.
+    if plain.was_deleted && found.remove(&Kind::Harm(Harm::SealUnreviewed)) {
+        return Ok(());
+    }
+    // These may be true or not; and from its first step on, the board competes like any other.
+    found.retain(|it| !matches!(it, Kind::Extent | Kind::Harm(Harm::Conditional)));
+    found.retain(|it| *it != Kind::RuleChanged || !plain.changes_rules);
+    if world.has_played_during_upload || is_last {
+        found.retain(|it| !matches!(it, Kind::Loss | Kind::SeasonLost | Kind::RuleChanged));
+    }
+    check(!plain.has_refusal && found.is_empty(), || {
+        format!("silent harm: {found:?}, {}", plain.has_refusal)
+    })?;
+    check(live == expected, || format!("the board is\n{live:?}\nand not\n{expected:?}"))
+}
+
+fn check_failure(world: &World, plain: &Replayed, message: &str) -> Result<&'static str, String> {
+    let is_decision = |it: &Decided| {
+        !matches!(it.logged().command.action, Action::Restore { .. }) && !it.has_scores()
+    };
+    let reasons = [
+        ("deleted or restored later", plain.has_obstacle),
+        ("still holds", plain.has_unlifted(&world.state)),
+        ("there is no board", plain.state.board(&board()).is_none()),
+        ("created meanwhile", world.state.board(&board()).is_some()),
+        ("exists", world.state.board(&board()).is_some()),
+        ("has ended the restore", world.log.iter().rev().take(30).any(is_decision)),
+    ];
+    let reason = reasons.iter().find(|it| message.contains(it.0) && it.1);
+    reason.map(|it| it.0).ok_or_else(|| format!("no true reason: {message}"))
+}

@@ -1,0 +1,335 @@
+//! The plain replay: a new state machine gets the entries that have counted, without the mistake. It
+//! shares no code with the second run of the command.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::log::condition::Condition;
+use leaderboard_app_state::model::{Action, Applied, Command, Harm, Outcome, Refusal, Version};
+use serde_json::{Map, Value};
+
+use super::world::{Decided, apply, board};
+use crate::admin::backup::restore_board::conflicts::Kind;
+use crate::audit::changes::rules_of;
+
+/// All that a client can see of the board.
+#[derive(Clone, PartialEq)]
+pub(super) struct Listing {
+    rules: Map<String, Value>,
+    /// By their seasons.
+    pub(super) rankings: BTreeMap<String, Ranking>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Ranking {
+    pub(super) is_open: bool,
+    seal: Option<u128>,
+    pub(super) rows: Vec<Row>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Row {
+    pub(super) player: String,
+    score: i64,
+    pub(super) is_ranked: bool,
+    /// Its metadata, its time, and why it is hidden.
+    rest: String,
+}
+
+impl Listing {
+    pub(super) fn seals(&self) -> impl Iterator<Item = (&str, Option<u128>)> {
+        self.rankings.iter().map(|(name, it)| (&**name, it.seal))
+    }
+}
+
+impl fmt::Debug for Listing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{}", Value::from(self.rules.clone()))?;
+        self.rankings.iter().try_for_each(|(name, Ranking { is_open, seal, rows })| {
+            writeln!(f, "  {name}, open: {is_open}, seal: {seal:x?}")?;
+            rows.iter().try_for_each(|it| writeln!(f, "    {} {} {}", it.player, it.score, it.rest))
+        })
+    }
+}
+
+impl Ranking {
+    fn row(&self, player: &str) -> Option<&Row> {
+        self.rows.iter().find(|it| it.player == player)
+    }
+
+    fn has_ranks(&self) -> bool {
+        self.rows.iter().any(|it| it.is_ranked)
+    }
+}
+
+pub(super) fn list(state: &Leaderboard) -> Option<Listing> {
+    let board = state.board(&board())?;
+    let rankings = board.rankings().map(|(season, scores)| {
+        let rows = scores.all_records().map(|it| Row {
+            player: it.name().unwrap_or_default().to_owned(),
+            score: it.place.score.get(),
+            is_ranked: !it.hidden_by.any(),
+            rest: format!("{:?} {:?} {:?}", it.metadata, it.time, it.hidden_by),
+        });
+        let seal = season.and_then(|it| it.seal()).map(|it| it.digest.get());
+        let ranking =
+            Ranking { is_open: season.is_none_or(|it| it.is_open()), seal, rows: rows.collect() };
+        (season.map_or("all", |it| it.name()).to_owned(), ranking)
+    });
+    Some(Listing { rules: rules_of(board), rankings: rankings.collect() })
+}
+
+/// The seals that the cluster has made.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Seals {
+    latest: BTreeMap<String, Option<u128>>,
+    all: BTreeSet<u128>,
+}
+
+impl Seals {
+    pub(super) fn note<'a>(&mut self, seasons: impl Iterator<Item = (&'a str, Option<u128>)>) {
+        for (name, seal) in seasons {
+            self.latest.insert(name.to_owned(), seal);
+            self.all.extend(seal);
+        }
+    }
+}
+
+/// How a board is worse than the one that it replaces, each with the player, season or rule.
+pub(super) fn harms(
+    old: Option<&Listing>,
+    new: &Listing,
+    seals: &Seals,
+) -> BTreeSet<(Kind, String)> {
+    let mut found = old.map(|old| harms_to_rows_and_rules(old, new)).unwrap_or_default();
+    for (name, ranking) in &new.rankings {
+        if seals.latest.get(name).is_some_and(|it| it.is_some() && *it != ranking.seal) {
+            found.insert((Kind::Harm(Harm::SealChanged), name.clone()));
+        } else if ranking.seal.is_some_and(|it| !seals.all.contains(&it)) && ranking.has_ranks() {
+            found.insert((Kind::Harm(Harm::SealUnreviewed), name.clone()));
+        }
+    }
+    for (name, ranking) in old.iter().flat_map(|it| &it.rankings) {
+        if ranking.seal.is_some() && ranking.has_ranks() && !new.rankings.contains_key(name) {
+            found.insert((Kind::Harm(Harm::SealChanged), name.clone()));
+        }
+    }
+    found
+}
+
+fn harms_to_rows_and_rules(old: &Listing, new: &Listing) -> BTreeSet<(Kind, String)> {
+    let rules = old.rules.iter().filter(|(name, value)| new.rules[*name] != **value);
+    let mut found: BTreeSet<_> = rules.map(|it| (Kind::RuleChanged, it.0.clone())).collect();
+    let is_less = |new: i64, old_score: i64| match (
+        old.rules["operator"].as_str(),
+        old.rules["order"] == "asc",
+    ) {
+        (Some("sum"), _) | (Some("best" | "latest" | "first"), false) => new < old_score,
+        _ => new > old_score,
+    };
+    for (name, ranking) in &old.rankings {
+        let Some(other) = new.rankings.get(name) else {
+            if !ranking.is_open && ranking.seal.is_none() && ranking.has_ranks() {
+                found.insert((Kind::SeasonLost, name.clone()));
+            }
+            continue;
+        };
+        for row in &ranking.rows {
+            let counterpart = other.row(&row.player);
+            if !row.is_ranked && counterpart.is_some_and(|it| it.is_ranked) {
+                found.insert((Kind::Harm(Harm::Shown), row.player.clone()));
+            }
+            if ranking.seal.is_none() && counterpart.is_none_or(|it| is_less(it.score, row.score)) {
+                found.insert((Kind::Loss, row.player.clone()));
+            }
+        }
+    }
+    found
+}
+
+#[derive(Default)]
+pub(super) struct Replayed {
+    pub(super) state: Leaderboard,
+    /// Whether something that has counted is refused, and that matters.
+    pub(super) has_refusal: bool,
+    /// Whether the board was deleted or replaced after the mistake, by an entry that stays.
+    pub(super) has_obstacle: bool,
+    pub(super) was_deleted: bool,
+    found: BTreeSet<Kind>,
+    /// The players of the mistake; those whose ban or hiding it is; and whether it is about rules.
+    players: BTreeSet<String>,
+    pardoned: BTreeSet<String>,
+    pub(super) changes_rules: bool,
+}
+
+/// Replays the log without the `mistake`, and without what earlier undos have left out.
+pub(super) fn replay_without(
+    log: &[Decided],
+    inherited: &BTreeSet<u64>,
+    mistake: &BTreeSet<u64>,
+) -> Replayed {
+    let (mut plain, left_out) = (Replayed::default(), inherited | mistake);
+    for entry in log {
+        let (command, index) = (entry.logged().command, entry.index());
+        let is_later = left_out.first().is_some_and(|it| *it < index);
+        if entry.outcome_counts() {
+            plain.note(entry, &command.action, mistake.contains(&index));
+        }
+        if let Some(deleted) = entry.deleted.as_ref().filter(|_| left_out.contains(&index)) {
+            plain.run(entry, Action::Turn);
+            let found =
+                list(&plain.state).map(|it| plain.harms(Some(deleted), &it, &Seals::default()));
+            let of_rows =
+                found.into_iter().flatten().filter(|it| *it != Kind::Harm(Harm::SealChanged));
+            let of_rows =
+                Vec::from_iter(of_rows.filter(|it| *it != Kind::Harm(Harm::SealUnreviewed)));
+            plain.found.extend(of_rows.into_iter().filter(|_| !inherited.contains(&index)));
+            plain.was_deleted = true;
+        }
+        if !left_out.contains(&index) && !entry.response.replayed {
+            plain.has_obstacle |= is_later && entry.deleted.is_some();
+            if is_later
+                && entry.outcome_counts()
+                && entry.is_own()
+                && command.condition != Condition::Always
+            {
+                plain.found.insert(Kind::Harm(Harm::Conditional));
+            }
+            plain.follow(entry, command.action);
+        }
+        if !entry.is_turn_due {
+            plain.run(entry, Action::Turn);
+        }
+    }
+    plain
+}
+
+impl Replayed {
+    fn run(&mut self, entry: &Decided, action: Action<'_>) -> Vec<Outcome> {
+        let command = Command::from(action).encode(Version::NEWEST);
+        apply(&mut self.state, entry.id, command).outcomes.as_slice().to_vec()
+    }
+
+    fn note(&mut self, entry: &Decided, action: &Action<'_>, is_mistake: bool) {
+        if let Action::RenamePlayer { player, to } = *action {
+            if self.players.remove(player) {
+                self.players.insert(to.to_owned());
+            }
+            if self.pardoned.contains(player) {
+                self.pardoned.insert(to.to_owned());
+            }
+        }
+        if !is_mistake {
+            return;
+        }
+        let scores = action.scores();
+        self.players
+            .extend(scores.iter().map(|it| it.player).chain(action.player()).map(str::to_owned));
+        match *action {
+            Action::Ban { player, .. }
+            | Action::HidePlayer { player, .. }
+            | Action::HideScores { player, .. } => {
+                self.pardoned.insert(player.to_owned());
+            }
+            Action::SetBoard { .. } | Action::ChangeSeason { .. } | Action::Restore { .. } => {
+                self.changes_rules = true
+            }
+            _ => {}
+        }
+        // A batch, a part of an import, or the entry at which a seal was due.
+        if scores.len() > 1 || scores.len() == 1 && entry.has_sealed {
+            self.found.insert(Kind::Extent);
+        }
+    }
+
+    fn follow(&mut self, entry: &Decided, mut action: Action<'_>) {
+        let first = entry.response.outcomes.as_slice();
+        let counts = match (&mut action, first[0]) {
+            (action, _) if action.board() == Some("other") => false,
+            (Action::Submit { scores, .. }, _) => {
+                *scores =
+                    scores.iter().zip(first).filter(|it| it.1.is_ok()).map(|it| *it.0).collect();
+                !scores.is_empty()
+            }
+            (Action::RemovePlayer { board: None, .. }, Err(Refusal::UnknownPlayer))
+            | (Action::RemovePlayer { .. }, Err(Refusal::UnknownBoard)) => true,
+            (Action::SetBoard { .. }, Ok(Applied::BoardCreated)) => {
+                self.state.board(&board()).is_none()
+            }
+            (Action::Restore { .. }, _) => false,
+            (_, outcome) => outcome.is_ok(),
+        };
+        if !counts {
+            return;
+        }
+        if let Action::HidePlayer { player, .. } = action {
+            // The cluster may know the player from another board.
+            self.run(entry, Action::SetDisplayName { player, name: Some("known") });
+        }
+        let second = self.run(entry, action.clone());
+        match (&action, first[0], second[0]) {
+            (&Action::RenamePlayer { player, to }, _, Err(Refusal::UnknownPlayer)) => {
+                self.rename_elsewhere(entry, player, to)
+            }
+            (
+                Action::SetScore { .. },
+                Ok(Applied::Improved(a) | Applied::NotImproved(a)),
+                Ok(Applied::Improved(b) | Applied::NotImproved(b)),
+            ) => {
+                if a.previous != b.previous && b.previous != Some(b.score) {
+                    self.found.insert(Kind::Harm(Harm::Corrected));
+                }
+            }
+            (Action::RemovePlayer { .. }, ..)
+            | (_, _, Err(Refusal::UnknownPlayer | Refusal::NotHidden | Refusal::NotBanned)) => {}
+            _ => self.has_refusal |= second.iter().any(Result::is_err),
+        }
+    }
+
+    /// The player has rows only on another board, or only because of the mistake.
+    fn rename_elsewhere(&mut self, entry: &Decided, player: &str, to: &str) {
+        if player == to {
+            return;
+        }
+        let has_row = |it: &Listing| it.rankings.values().any(|it| it.row(to).is_some());
+        self.has_refusal |= list(&self.state).is_some_and(|it| has_row(&it));
+        if self.state.hiding_of(player).is_some() {
+            self.run(entry, Action::UnhidePlayer { player });
+            self.run(entry, Action::SetDisplayName { player: to, name: Some("known") });
+            self.run(entry, Action::HidePlayer { player: to, reason: "why" });
+        }
+        if self.state.ban_of(player).is_some_and(|it| it.keeps_scores) {
+            self.run(entry, Action::Unban { player });
+            self.run(entry, Action::Ban { player: to, reason: None, keeps_scores: true });
+        }
+    }
+
+    pub(super) fn has_unlifted(&self, cluster: &Leaderboard) -> bool {
+        self.pardoned.iter().any(|it| cluster.is_banned(it) || cluster.hiding_of(it).is_some())
+    }
+
+    /// The harms that the mistake does not explain.
+    fn harms(&self, old: Option<&Listing>, new: &Listing, seals: &Seals) -> BTreeSet<Kind> {
+        let mut found = harms(old, new, seals);
+        for (name, ranking) in &new.rankings {
+            let Some(other) = old.and_then(|it| it.rankings.get(name)) else { continue };
+            let is_new = |it: &&Row| it.is_ranked && other.row(&it.player).is_none();
+            let banned =
+                ranking.rows.iter().filter(is_new).filter(|it| self.state.is_banned(&it.player));
+            found.extend(banned.map(|it| (Kind::Harm(Harm::Shown), it.player.clone())));
+        }
+        let is_explained = |(kind, name): &(Kind, String)| match kind {
+            Kind::Loss => self.players.contains(name),
+            Kind::Harm(Harm::Shown) => self.pardoned.contains(name),
+            _ => false,
+        };
+        found.into_iter().filter(|it| !is_explained(it)).map(|it| it.0).collect()
+    }
+
+    /// All that could stand against replacing the `live` board by that of this replay.
+    pub(super) fn conflicts(&self, live: Option<&Listing>, seals: &Seals) -> BTreeSet<Kind> {
+        let harms = list(&self.state).map(|new| self.harms(live, &new, seals));
+        harms.into_iter().flatten().chain(self.found.iter().copied()).collect()
+    }
+}

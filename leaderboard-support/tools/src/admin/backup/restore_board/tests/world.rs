@@ -1,0 +1,450 @@
+//! A cluster of one state machine, whose log is drawn from all actions, and its archive.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::num::NonZeroU64;
+use std::time::Duration;
+
+use bytes::Bytes;
+use fastrand::Rng;
+use leaderboard_app_state::board::{Board, Submission};
+use leaderboard_app_state::calendar::Window;
+use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::log::condition::Condition;
+use leaderboard_app_state::model::{
+    ALL_TIME_ONLY, Action, Applied, Command, EntryId, LogBatch, Logged, Outcome, Presence, Refusal,
+    Response, RestoreStep, RulesChange, SeasonAction, Version, Zone,
+};
+use leaderboard_app_state::rules::{Bounds, Operator, Order, SeasonName};
+use leaderboard_app_state::types::{BoardId, Score};
+use raft_grpc::{AppliedEntry, LogIndex, Timestamp};
+use raft_wal::sim::SimDisk;
+
+use super::oracle::{Listing, Seals, list};
+use crate::admin::backup::restore_board::plan::{Site, StepError};
+use crate::admin::backup::restore_board::rebuild::failure;
+use crate::archive::source::Source;
+use crate::archive::tests::{open, source, write_base};
+use crate::exit::Failure;
+
+const PLAYERS: [&str; 5] = ["ann", "bea", "cat", "dan", "eve"];
+const SEASONS: [&str; 3] = ["spring", "summer", "autumn"];
+const DAY: u64 = 86_400_000;
+const KINDS: u8 = 24;
+
+pub(super) fn board() -> BoardId {
+    BoardId::new("b").unwrap()
+}
+
+pub(super) fn apply(state: &mut Leaderboard, id: EntryId, command: Bytes) -> Response {
+    state.apply_entry(&AppliedEntry::new(id.position(), Timestamp(id.time_ms), command))
+}
+
+/// An entry, and what the cluster has made of it.
+pub(super) struct Decided {
+    pub(super) id: EntryId,
+    bytes: Bytes,
+    pub(super) response: Response,
+    /// Whether a season of the board is over, and still waits for an entry that ends it.
+    pub(super) is_turn_due: bool,
+    pub(super) has_sealed: bool,
+    /// The board before an entry that has deleted it.
+    pub(super) deleted: Option<Listing>,
+}
+
+impl Decided {
+    pub(super) const fn index(&self) -> u64 {
+        self.id.index
+    }
+
+    pub(super) fn logged(&self) -> Logged<'_> {
+        Logged::decode(&self.bytes).unwrap()
+    }
+
+    pub(super) fn outcome(&self) -> Outcome {
+        if self.response.replayed { Err(Refusal::KeyReused) } else { self.response.outcome() }
+    }
+
+    pub(super) fn outcome_counts(&self) -> bool {
+        !self.response.replayed && self.response.outcomes.as_slice().iter().any(Result::is_ok)
+    }
+
+    pub(super) fn is_own(&self) -> bool {
+        self.logged().command.action.board() == Some("b")
+    }
+
+    pub(super) fn has_scores(&self) -> bool {
+        self.is_own()
+            && matches!(self.logged().command.action, Action::Vote { .. } | Action::Submit { .. })
+    }
+
+    pub(super) fn can_be_undone(&self) -> bool {
+        match self.logged().command.action {
+            Action::Restore { .. } => self.outcome() == Ok(Applied::BoardCreated),
+            Action::Ban { .. } | Action::HidePlayer { .. } => self.outcome_counts(),
+            _ => self.is_own() && !self.response.replayed,
+        }
+    }
+}
+
+pub(super) struct World {
+    pub(super) rng: Rng,
+    /// The kinds of actions that this case draws, so that some cases are calm.
+    kinds: Vec<u8>,
+    first_rules: RulesChange,
+    pub(super) state: Leaderboard,
+    pub(super) log: Vec<Decided>,
+    now: u64,
+    disk: SimDisk,
+    /// The undos that have counted, each with its entries.
+    pub(super) undos: Vec<(u64, BTreeSet<u64>)>,
+    pub(super) seals: Seals,
+    pub(super) seals_before_restore: Seals,
+    /// The board before the last restore.
+    pub(super) replaced: Option<Listing>,
+    pub(super) begins: u64,
+    pub(super) has_played_during_upload: bool,
+}
+
+impl World {
+    pub(super) fn new(seed: u64) -> Self {
+        let mut rng = Rng::with_seed(seed);
+        let share = rng.u8(1..=5);
+        let mut kinds: Vec<_> = (0..KINDS).filter(|_| rng.u8(..6) < share).collect();
+        kinds.extend(std::iter::repeat_n(0, 2 + kinds.len() / 3));
+        let mut first_rules = RulesChange::default();
+        (0..rng.usize(..5)).for_each(|_| change_rule(&mut rng, &mut first_rules, DAY));
+        let operators = [
+            Operator::Sum,
+            Operator::Sum,
+            Operator::Best,
+            Operator::Latest,
+            Operator::First,
+            Operator::Min,
+        ];
+        first_rules.basic.operator = rng.choice(operators);
+        first_rules.basic.order = rng.choice([Order::Desc, Order::Asc]);
+        first_rules.extra.season_until_ms = None;
+        let mut world = Self {
+            rng,
+            kinds,
+            first_rules: first_rules.clone(),
+            state: Leaderboard::default(),
+            log: Vec::new(),
+            now: 9 * DAY - 20_000,
+            disk: SimDisk::new(seed),
+            undos: Vec::new(),
+            seals: Seals::default(),
+            seals_before_restore: Seals::default(),
+            replaced: None,
+            begins: 0,
+            has_played_during_upload: false,
+        };
+        world.propose(Action::RaiseVersion).unwrap();
+        world
+            .propose(Action::SetBoard {
+                board: "b",
+                presence: Presence::Absent,
+                rules: first_rules,
+            })
+            .unwrap();
+        world
+            .propose(Action::SetBoard {
+                board: "other",
+                presence: Presence::Absent,
+                rules: RulesChange::default(),
+            })
+            .unwrap();
+        world
+    }
+
+    fn propose<'a>(&mut self, command: impl Into<Command<'a>>) -> Outcome {
+        self.append(command.into().encode(Version::NEWEST))
+    }
+
+    fn append(&mut self, bytes: Bytes) -> Outcome {
+        let id = EntryId { index: self.log.len() as u64 + 1, term: 1, time_ms: self.now };
+        let action = Logged::decode(&bytes).unwrap().command.action;
+        let deletes = matches!(action, Action::DeleteBoard { .. });
+        let before = deletes.then(|| list(&self.turned())).flatten();
+        let response = apply(&mut self.state, id, bytes.clone());
+        let deleted = before.filter(|_| self.state.board(&board()).is_none());
+        deleted.iter().for_each(|it| self.seals.note(it.seals()));
+        self.seals.note(
+            self.state
+                .board(&board())
+                .into_iter()
+                .flat_map(Board::seasons)
+                .map(|it| (it.name(), it.seal().map(|it| it.digest.get()))),
+        );
+        let is_turn_due = self.is_turn_due();
+        let has_sealed = self.state.new_seals(&Action::Turn, LogIndex(id.index)).next().is_some();
+        self.log.push(Decided { id, bytes, response, is_turn_due, has_sealed, deleted });
+        self.log[self.log.len() - 1].response.outcome()
+    }
+
+    /// The state after an entry that ends the seasons which are over.
+    fn turned(&self) -> Leaderboard {
+        let mut state = self.state.clone();
+        let id = EntryId { index: self.log.len() as u64 + 1, term: 1, time_ms: self.now };
+        apply(&mut state, id, Command::from(Action::Turn).encode(Version::NEWEST));
+        state
+    }
+
+    fn is_turn_due(&self) -> bool {
+        self.state.next_turn().is_some_and(|it| it.0 <= self.now)
+            && self.turned().next_turn() != self.state.next_turn()
+    }
+
+    /// Appends up to so many requests. At the end, the leader has ended the seasons that are over.
+    pub(super) fn play(&mut self, most: usize) {
+        for _ in 0..self.rng.usize(..=most) {
+            self.now += if self.rng.u8(..30) == 0 { DAY } else { self.rng.u64(..2500) };
+            if self.rng.u8(..4) > 0 {
+                self.turn_if_due();
+            }
+            self.request();
+        }
+        self.turn_if_due();
+    }
+
+    fn turn_if_due(&mut self) {
+        if self.is_turn_due() {
+            self.propose(Action::Turn).unwrap();
+        }
+    }
+
+    fn request(&mut self) {
+        let kind = *self.rng.choice(&self.kinds).unwrap();
+        let keyed = self.log.iter().filter(|it| it.logged().command.key.is_some());
+        if let (22, Some(earlier)) = (kind, self.rng.choice(Vec::from_iter(keyed))) {
+            let _ = self.append(earlier.bytes.clone());
+            return;
+        }
+        let (key, import) =
+            (format!("k{}", self.log.len()), NonZeroU64::new(self.log.len() as u64));
+        let mut command = Command::from(self.draw_action(kind));
+        if kind == 23 {
+            let mut offset = 0;
+            for _ in 0..2 {
+                command.action = self.draw_action(1);
+                (command.provenance.import, command.provenance.import_offset) =
+                    (import, Some(offset));
+                let _ = self.propose(command.clone());
+                offset += self.log[self.log.len() - 1]
+                    .response
+                    .outcomes
+                    .as_slice()
+                    .iter()
+                    .flatten()
+                    .count() as u64;
+            }
+            return;
+        }
+        command.key = self.rng.bool().then_some(&*key);
+        if let Some(live) = self.state.board(&board()).filter(|_| self.kinds.contains(&21)) {
+            command.condition = match (self.rng.u8(..12), &command.action) {
+                (_, Action::SetTime { .. }) => Condition::Always, // Its route takes none.
+                (0, _) => Condition::OneOf(Vec::new()),
+                (1, action) if action.board() == Some("b") => Condition::OneOf(vec![live.digest()]),
+                (2..8, Action::SetScore { score, .. }) => {
+                    Condition::OneOf(vec![live.all_time().score_digest(score.player)])
+                }
+                _ => Condition::Always,
+            };
+        }
+        let _ = self.propose(command);
+    }
+
+    fn draw_action(&mut self, kind: u8) -> Action<'static> {
+        let (rng, board) = (&mut self.rng, "b");
+        let [player, to] = [(); 2].map(|()| rng.choice(PLAYERS).unwrap());
+        let name = rng.choice(SEASONS).unwrap();
+        let season = rng.choice([name, name, "current", "day"]).unwrap();
+        let some_season = rng.bool().then_some(season);
+        let mut draw = |player| Submission {
+            player,
+            score: Score::new(rng.i64(1..30)).unwrap(),
+            metadata: rng.choice([None, None, Some("1"), Some("[1,2]")]).unwrap(),
+        };
+        let (score, second) = (draw(player), draw(to));
+        match kind {
+            1 => Action::Submit { board, season: None, scores: vec![score, second] },
+            2 => Action::Submit {
+                board,
+                season: rng.choice([name, ALL_TIME_ONLY]),
+                scores: vec![score],
+            },
+            3 => Action::Submit { board: "other", season: None, scores: vec![score] },
+            4 => Action::Vote { board, player, delta: score.score },
+            5 | 6 => {
+                let mut rules = RulesChange::default();
+                change_rule(rng, &mut rules, self.now);
+                Action::SetBoard { board, presence: Presence::Present, rules }
+            }
+            7 if self.state.board(&self::board()).is_none() => Action::SetBoard {
+                board,
+                presence: Presence::Either,
+                rules: self.first_rules.clone(),
+            },
+            7 if rng.u8(..3) == 0 => Action::DeleteBoard { board },
+            8 | 9 => {
+                let action = rng
+                    .choice([SeasonAction::End, SeasonAction::Seal, SeasonAction::Reopen])
+                    .unwrap();
+                Action::ChangeSeason { board, season: name, action }
+            }
+            10 => Action::SetScore { board, season: some_season, score },
+            11 => Action::RemovePlayer { board: rng.bool().then_some(board), player },
+            12 => Action::RemoveFromSeason { board, season, player },
+            13 => Action::RenamePlayer { player, to },
+            14 | 15 if rng.u8(..3) > 0 => Action::Unban { player },
+            14 | 15 => Action::Ban { player, reason: None, keeps_scores: kind == 14 },
+            16 if rng.bool() => Action::HidePlayer { player, reason: "why" },
+            16 => Action::UnhidePlayer { player },
+            17 => Action::HideScores { board, season: some_season, player, reason: "why" },
+            18 => Action::UnhideScores { board, season: some_season, player },
+            19 => {
+                Action::SetTime { now: Timestamp(self.now - rng.u64(..2 * DAY)), back: rng.bool() }
+            }
+            20 => rng
+                .choice([
+                    Action::Turn,
+                    Action::Compare { before: None },
+                    Action::Note { text: "note" },
+                    Action::SetDisplayName { player, name: Some(name) },
+                    Action::TrimKeys { through: LogIndex(self.log.len() as u64 / 2), count: 9 },
+                    Action::RenewZone { zone: zone(120) },
+                ])
+                .unwrap(),
+            _ => Action::Submit { board, season: None, scores: vec![score] },
+        }
+    }
+
+    /// Writes an archive with two bases, which ends anywhere.
+    pub(super) fn archive(&mut self) {
+        let end = self.rng.usize(2..=self.log.len());
+        let end = if self.rng.bool() { end } else { self.log.len() };
+        let (second_base, mut state) = (self.rng.usize(2..=end), Leaderboard::default());
+        self.disk = SimDisk::new(1);
+        let mut writer = open(&self.disk, u64::from(u32::MAX)).unwrap();
+        for (from, to) in [(0, 1), (1, second_base), (second_base, end)] {
+            let batch = self.batch(from, to);
+            writer.store(&batch, self.now).unwrap();
+            if to < end || from < second_base {
+                for (id, command) in &batch.entries {
+                    apply(&mut state, *id, command.clone());
+                }
+                write_base(&mut writer, batch.last(), &state).unwrap();
+            }
+        }
+        self.has_played_during_upload = false;
+        self.seals_before_restore = self.seals.clone();
+    }
+
+    fn batch(&self, after: usize, through: usize) -> LogBatch {
+        LogBatch {
+            cluster: 7,
+            previous: after.checked_sub(1).map(|it| self.log[it].id).unwrap_or_default(),
+            entries: self.log[after..through].iter().map(|it| (it.id, it.bytes.clone())).collect(),
+            complete_at_ms: (through == self.log.len()).then_some(self.now),
+        }
+    }
+}
+
+fn zone(minutes: i16) -> Zone {
+    Zone::new("Test/Zone", &[(Timestamp(0), minutes)]).unwrap()
+}
+
+fn change_rule(rng: &mut Rng, rules: &mut RulesChange, now: u64) {
+    let RulesChange { basic, extra, .. } = rules;
+    match rng.u8(..14) {
+        0 => basic.capacity = Some(NonZeroU64::new(rng.u64(..4))),
+        1 => {
+            let max = Score::new(rng.choice([25, 60, 1000]).unwrap()).unwrap();
+            basic.bounds = Some(Bounds { min: Score::default(), max });
+        }
+        2 => basic.metadata_bytes_max = rng.choice([1, 100]),
+        3 | 4 => basic.windows = Some([Window::Day].into_iter().take(rng.usize(..3)).collect()),
+        5..9 => basic.season = Some(SeasonName::new(rng.choice(SEASONS).unwrap()).ok()),
+        9 => basic.seasons_kept = Some(rng.u16(1..4)),
+        10 | 11 => extra.seal_after_seconds = rng.choice([None, Some(3), Some(20)]),
+        12 => extra.season_until_ms = Some(Some(now + 5000)),
+        _ => match rng.u8(..3) {
+            0 => extra.decimals = Some(rng.u8(..3)),
+            1 => basic.operator = Some(Operator::Best),
+            _ => rules.zone = Some(Some(zone(60))),
+        },
+    }
+}
+
+impl Site for World {
+    async fn source(&mut self, _: Duration) -> Result<Source, Failure> {
+        Ok(source(&self.disk).unwrap())
+    }
+
+    fn is_own(&self) -> bool {
+        true
+    }
+
+    async fn read_log(&mut self, after: EntryId) -> Result<LogBatch, Failure> {
+        let after = after.index as usize;
+        let through = self.log.len().min(after + self.rng.usize(1..40));
+        Ok(self.batch(after, through))
+    }
+
+    async fn download(&mut self) -> Result<(Leaderboard, EntryId), Failure> {
+        unreachable!("the cluster keeps its whole log")
+    }
+
+    /// Other requests come before any step. Only a last step that counts may change the board.
+    async fn step(&mut self, mut step: RestoreStep<'_>) -> Result<u64, StepError> {
+        if !matches!(step, RestoreStep::Cancel { .. }) && self.rng.u8(..3) == 0 {
+            self.has_played_during_upload = true;
+            // Not for a whole day, after which the nodes would drop the parts.
+            self.now += self.rng.u64(..2500);
+            (0..self.rng.usize(1..4)).for_each(|_| self.request());
+            self.turn_if_due();
+        }
+        if let RestoreStep::Begin { backlog_bytes_max, .. } = &mut step {
+            (*backlog_bytes_max, self.begins) = (Some(1 << 20), self.begins + 1);
+        }
+        if let RestoreStep::Finish { .. } = step {
+            (self.replaced, self.seals_before_restore) = (list(&self.state), self.seals.clone());
+        }
+        let before = self.state.boards_digest();
+        let outcome = self.propose(Action::Restore { board: "b", step });
+        assert!(
+            outcome == Ok(Applied::BoardCreated) || self.state.boards_digest() == before,
+            "{self}"
+        );
+        match outcome {
+            Ok(_) => Ok(self.log.len() as u64),
+            Err(Refusal::RestoreEnded) => {
+                Err(StepError::Ended(failure("a node has ended the restore".to_owned())))
+            }
+            Err(Refusal::BoardExists) => Err(failure("it exists".to_owned()).into()),
+            Err(refusal) => panic!("{refusal:?}\n{self}"),
+        }
+    }
+}
+
+impl fmt::Display for World {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.log.iter().try_for_each(|it| {
+            let Command { action, condition, .. } = it.logged().command;
+            let action = format!("{action:?}");
+            let words =
+                Vec::from_iter(action.split(", ").filter(|it| !it.ends_with(": None")).take(14));
+            let (time, outcomes) = (it.id.time_ms, it.response.outcomes.as_slice());
+            let said = Vec::from_iter(outcomes.iter().map(|it| it.map(drop)));
+            let replay = if it.response.replayed { " again" } else { "" };
+            writeln!(
+                f,
+                "{} at {time}: {} if {condition:?}: {said:?}{replay}",
+                it.index(),
+                words.join(", ")
+            )
+        })
+    }
+}

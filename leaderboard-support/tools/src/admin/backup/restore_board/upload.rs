@@ -1,0 +1,175 @@
+//! The steps of a restore. **Each later change reaches the board once**: the command follows the log up
+//! to the entry that begins the restore, and from there on the nodes do.
+
+use leaderboard_app_state::model::{RestoreStep, UndoRecord};
+use raft_grpc::LogIndex;
+
+use super::conflicts::Conflicts;
+use super::plan::{Plan, Runs, Site, StepError};
+use super::rebuild::failure;
+use crate::exit::Failure;
+use crate::output::{print_progress, progress};
+
+/// How often a restore begins, if the nodes end it because of what happens meanwhile.
+const ATTEMPTS_MAX: usize = 3;
+
+/// In base64, it must fit into the body of a request.
+const RECORD_BYTES_MAX: usize = 700 << 10;
+
+pub(super) enum Ending {
+    Restored(Restored),
+    /// The undo would change nothing.
+    Needless,
+    Refused(Conflicts),
+}
+
+pub(super) struct Restored {
+    /// That of the last step.
+    pub(super) index: u64,
+    pub(super) has_replaced: bool,
+    pub(super) summary: String,
+    pub(super) has_import: bool,
+    /// The conflicts that `--force` has accepted.
+    pub(super) accepted: Conflicts,
+}
+
+/// What the operator allows.
+#[derive(Clone, Copy)]
+pub(super) struct Consent {
+    pub(super) replaces: bool,
+    pub(super) forces: bool,
+}
+
+impl Consent {
+    /// How a restore with this plan ends before it changes anything, if it does.
+    pub(super) fn ending(self, plan: &Plan<'_>) -> Result<Option<Ending>, Failure> {
+        if plan.replaces() && !self.replaces {
+            return Err(failure(
+                "the board has been created meanwhile: run the command again".to_owned(),
+            ));
+        }
+        if plan.record.as_ref().is_some_and(|it| it.len() > RECORD_BYTES_MAX) {
+            let message = "these are too many indexes for one undo: give a range, or undo half of them at a time";
+            return Err(failure(message.to_owned()));
+        }
+        Ok(if !plan.conflicts.is_empty() && !self.forces {
+            Some(Ending::Refused(plan.conflicts.clone()))
+        } else {
+            plan.changes_nothing().then_some(Ending::Needless)
+        })
+    }
+}
+
+/// Restores the board of these runs, which have reached the present. `review` sees the first plan that
+/// would change anything.
+pub(super) async fn restore(
+    runs: &mut Runs<'_>,
+    site: &mut impl Site,
+    consent: Consent,
+    review: impl FnOnce(&Plan<'_>) -> Result<(), Failure>,
+) -> Result<Ending, Failure> {
+    let (mut review, mut attempts) = (Some(review), 1);
+    loop {
+        let plan = runs.plan()?;
+        if let Some(ending) = consent.ending(&plan)? {
+            return Ok(ending);
+        }
+        review.take().map_or(Ok(()), |review| review(&plan))?;
+        let (replaces, merges, forces) = (plan.replaces(), plan.merges, consent.forces);
+        drop(plan);
+        let begin = RestoreStep::Begin { replaces, merges, forces, backlog_bytes_max: None };
+        let id = site.step(begin).await.map_err(StepError::into_failure)?;
+        let why = match upload(runs, site, Consent { replaces, forces }, LogIndex(id)).await {
+            Ok(ending) => return Ok(ending),
+            Err(StepError::Failed(failure)) => return Err(failure),
+            Err(StepError::Ended(why)) if attempts == ATTEMPTS_MAX => {
+                return Err(nothing_restored(why));
+            }
+            Err(StepError::Ended(why)) => why,
+        };
+        runs.update(site).await.map_err(nothing_restored)?;
+        if runs.has_successor(id) {
+            let message = "another restore of this board has begun: see `leaderboard backup history` when it has ended";
+            return Err(nothing_restored(Failure { message: message.to_owned(), ..why }));
+        }
+        print_progress("the board has changed during the restore, which begins again");
+        attempts += 1;
+    }
+}
+
+/// The steps after the first one.
+async fn upload(
+    runs: &mut Runs<'_>,
+    site: &mut impl Site,
+    consent: Consent,
+    id: LogIndex,
+) -> Result<Ending, StepError> {
+    let (parts, record, restored) = match send_parts(runs, site, consent, id).await {
+        Ok(Ok(sent)) => sent,
+        Ok(Err(ending)) => return cancel(site, id, Ok(ending)).await,
+        Err(StepError::Failed(why)) => {
+            return cancel(site, id, Err(StepError::Failed(nothing_restored(why)))).await;
+        }
+        Err(ended) => return cancel(site, id, Err(ended)).await,
+    };
+    let undo = record.as_deref().map(|it| UndoRecord::new(it).expect("it was just encoded"));
+    match site.step(RestoreStep::Finish { id, parts, undo }).await {
+        Ok(index) => Ok(Ending::Restored(Restored { index, ..restored })),
+        Err(StepError::Failed(mut why)) => {
+            why.message += "\nThe board is restored whole or not at all: `leaderboard backup history` tells which.";
+            Err(StepError::Failed(why))
+        }
+        Err(ended) => Err(ended),
+    }
+}
+
+/// Returns the number of parts, the record, and what the last step will have done; or why there is none.
+async fn send_parts(
+    runs: &mut Runs<'_>,
+    site: &mut impl Site,
+    consent: Consent,
+    id: LogIndex,
+) -> Result<Result<(u64, Option<Vec<u8>>, Restored), Ending>, StepError> {
+    if !runs.reach(site, id.0).await? {
+        return Err(StepError::Ended(failure("the log has moved on too fast".to_owned())));
+    }
+    let (parts, record, restored) = {
+        let plan = runs.plan()?;
+        if let Some(ending) = consent.ending(&plan)? {
+            return Ok(Err(ending));
+        }
+        let (parts, has_replaced) = (plan.restored.parts(runs.name()), plan.replaces());
+        let Plan { summary, has_import, conflicts: accepted, record, .. } = plan;
+        (parts, record, Restored { index: 0, has_replaced, summary, has_import, accepted })
+    };
+    let bar = progress::count_progress_bar("restoring", parts.len() as u64);
+    for (number, bytes) in (0..).zip(&parts) {
+        site.step(RestoreStep::Part { id, number, bytes }).await?;
+        bar.inc(1);
+    }
+    Ok(Ok((parts.len() as u64, record, restored)))
+}
+
+async fn cancel<T>(site: &mut impl Site, id: LogIndex, result: T) -> T {
+    // If this fails, the nodes drop the parts after a while.
+    let _ = site.step(RestoreStep::Cancel { id }).await;
+    result
+}
+
+fn nothing_restored(mut failure: Failure) -> Failure {
+    failure.message += "\nNothing was restored.";
+    failure
+}
+
+impl StepError {
+    fn into_failure(self) -> Failure {
+        let (Self::Ended(failure) | Self::Failed(failure)) = self;
+        failure
+    }
+}
+
+impl From<Failure> for StepError {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
+    }
+}
