@@ -64,7 +64,7 @@ function banAndDelete(profile) {
   const having = (fate) => scores.filter((it) => fateOf(it) === fate);
   const [deleted, staying] = [having("deletes"), having("stays").filter((it) => !isHidden(it))];
   const count = plural(deleted.length, "score", "scores");
-  const [also, reason] = [alsoField("Hide the player there too"), reasonField("Banned")];
+  const [also, reason] = [alsoField("Hide the player there too"), reasonField()];
   return {
     title: phrase`Ban ${whoExactly(profile)}?`,
     body: [
@@ -81,7 +81,8 @@ function banAndDelete(profile) {
     verb: deleted.length > 0 ? `Ban and delete ${count}` : "Ban",
     grave: true,
     async run(write) {
-      const body = reason.body();
+      // Without a reason, it also works while a node runs a release that knows none.
+      const body = reason.isEmpty() && !also.input.checked ? undefined : reason.body();
       const fresh = await readProfile(player);
       if (!fresh.banned && extentOf(fresh) !== extentOf(profile)) {
         pose(banAndDelete(fresh));

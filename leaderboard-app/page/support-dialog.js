@@ -157,7 +157,7 @@ export function reasonField(value = "") {
     if (reason === "") throw invalid("Give a reason, so that your colleagues know why.");
     return JSON.stringify({ ...more, reason });
   };
-  return { node, body };
+  return { node, body, isEmpty: () => text(REASON_BYTES_MAX) === "" };
 }
 
 /** @param {Child} label Of something more that the change can do. */

@@ -82,11 +82,13 @@ pub(crate) fn trials() -> Vec<Trial> {
             "pages with curl are skipped: curl 7.82 or later is missing (LEADERBOARD_NO_SKIP=1 forbids it)"
         );
     }
-    let lacks_redis = !must_not_skip()
-        && std::process::Command::new("redis-server").arg("--version").output().is_err();
-    if lacks_redis {
+    let mut missing = vec!["redis-server", "jq"];
+    missing.retain(|tool| {
+        !must_not_skip() && std::process::Command::new(tool).arg("--version").output().is_err()
+    });
+    for tool in &missing {
         eprintln!(
-            "pages with Redis are skipped: redis-server is missing (LEADERBOARD_NO_SKIP=1 forbids it)"
+            "pages with {tool} are skipped: it is missing (LEADERBOARD_NO_SKIP=1 forbids it)"
         );
     }
     for page in pages {
@@ -97,7 +99,7 @@ pub(crate) fn trials() -> Vec<Trial> {
         if run.peek().is_some() {
             let lacks_tool = run.flat_map(|it| &it.commands).any(|it| {
                 (lacks_curl && it.text.contains("curl "))
-                    || (lacks_redis && it.text.contains("redis-server "))
+                    || missing.iter().any(|tool| it.text.contains(&format!("{tool} ")))
             });
             let name = format!("docs::{}", page.display());
             let trial = Trial::test(name, move || Ok(run::check_page(&repo_root().join(&page))?));

@@ -178,7 +178,7 @@ impl Holds {
             match announced.filter(|version| *version >= Version::BASE) {
                 Some(version) if version >= Version::NEWEST => {}
                 Some(version) if is_voter || link == Link::Connected => {
-                    possible = possible.min(version)
+                    possible = possible.min(version);
                 }
                 None if link == Link::Unreachable => {}
                 version => {

@@ -2,11 +2,10 @@
 //! of the allocator, which keeps freed pages: so they fall as soon as a board is deleted.
 
 use crate::board::{BoardState, Submission};
-use crate::hiding::HIDING_BYTES;
 use crate::leaderboard::Leaderboard;
 use crate::log::model::{Action, Command, RestoreStep};
 use crate::ranking::standings::Standings;
-use crate::staging::Staging;
+use crate::staging::{Staging, sanctions_bytes};
 
 /// An estimate of the memory of the state, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,6 +30,13 @@ pub enum Growth {
 }
 
 impl Leaderboard {
+    /// The memory of the bans and the hidden players, of which each restore keeps a copy.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn sanctions_bytes(&self) -> usize {
+        sanctions_bytes(self.bans(), &self.hidden)
+    }
+
     /// Estimates the memory of the state. The time depends on the number of boards and seasons.
     #[doc(hidden)]
     #[must_use]
@@ -42,8 +48,7 @@ impl Leaderboard {
             + size_of::<BoardState>() * boards.len()
             + rankings.sum::<usize>()
             + self.stagings.values().map(Staging::memory_bytes).sum::<usize>()
-            + self.bans().memory_bytes()
-            + self.hidden.len() * HIDING_BYTES;
+            + self.sanctions_bytes();
         let large_keys = self.keys().batches().large_batch_bytes() as u64;
         Footprint { boards: boards as u64, keys: self.keys().memory_bytes() as u64, large_keys }
     }

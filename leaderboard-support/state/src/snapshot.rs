@@ -96,7 +96,7 @@
 //! |---|---|
 //! | 1, text, 8 | after each banned player: 1 if the ban keeps the scores; its reason or an empty text; its time or 0 |
 //! | 1 | *restore*, before its board: 1 if it began in version 7 of commands or later, and the next row follows |
-//! | 8, bans, hidden players | *restore*: the most bytes of its backlog; the bans and the hidden players at its first step, as above |
+//! | 8, bans, hidden players | *restore*: its reserved bytes; the bans and the hidden players at its first step, as above |
 //!
 //! Version 1 had no rules, no seasons and no metadata: a board had its name and one ranking.
 //!
@@ -321,7 +321,7 @@ impl Captured {
                 out.buffer()?.put_u8(staging.terms.is_some().into());
             }
             if let Some(terms) = &staging.terms {
-                out.buffer()?.put_u64_le(terms.backlog_bytes_max);
+                out.buffer()?.put_u64_le(terms.reserved_bytes);
                 write_bans(&terms.bans, version, out)?;
                 write_hidden_players(&terms.hidden, out)?;
             }

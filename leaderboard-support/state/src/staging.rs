@@ -18,6 +18,7 @@ use crate::hiding::{HIDING_BYTES, HiddenPlayers};
 use crate::ranking::names::Names;
 use crate::ranking::standings::{Record, Standings};
 use crate::types::BoardId;
+use crate::version::Version;
 
 /// The most restores at a time.
 pub(crate) const STAGINGS_MAX: usize = 16;
@@ -39,21 +40,23 @@ pub(crate) type Stagings = BTreeMap<BoardId, Staging>;
 /// What the first step of a restore has fixed.
 #[derive(Clone, Debug)]
 pub(crate) struct Terms {
-    /// This memory counts as used from the start, so a backlog needs no admission as it grows.
-    pub(crate) backlog_bytes_max: u64,
+    /// The memory for the next two fields and the backlog. It counts as used from the start, so a
+    /// backlog needs no admission as it grows.
+    pub(crate) reserved_bytes: u64,
     /// The bans and the hidden players with which the backlog begins.
     pub(crate) bans: Bans,
     pub(crate) hidden: HiddenPlayers,
 }
 
 impl Terms {
-    fn backlog_bytes_max(&self) -> usize {
-        self.backlog_bytes_max.min(BACKLOG_BYTES_MAX as u64) as usize
+    fn fits(&self, backlog_bytes: usize) -> bool {
+        (sanctions_bytes(&self.bans, &self.hidden) + backlog_bytes) as u64 <= self.reserved_bytes
     }
+}
 
-    fn memory_bytes(&self) -> usize {
-        self.backlog_bytes_max() + self.bans.memory_bytes() + self.hidden.len() * HIDING_BYTES
-    }
+/// The memory of these bans and hidden players.
+pub(crate) fn sanctions_bytes(bans: &Bans, hidden: &HiddenPlayers) -> usize {
+    bans.memory_bytes() + hidden.len() * HIDING_BYTES
 }
 
 /// A restore in progress.
@@ -91,16 +94,18 @@ impl Staging {
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.terms.as_ref().map_or(self.backlog_bytes, Terms::memory_bytes)
+        self.terms
+            .as_ref()
+            .map_or(self.backlog_bytes, |it| it.reserved_bytes.min(u32::MAX.into()) as usize)
             + self.rankings().map(Standings::memory_bytes).sum::<usize>()
     }
 
     pub(crate) fn exceeds_limits(&self, now: Timestamp) -> bool {
-        let admitted = self.terms.as_ref().map_or(BACKLOG_BYTES_MAX, Terms::backlog_bytes_max);
         now.0.abs_diff(self.last_step.0)
             > sim::cluster_knob("pause of a restore", IDLE_MS_MAX, 10_000) as u64
             || self.backlog_bytes
-                > sim::cluster_knob("backlog of a restore", BACKLOG_BYTES_MAX, 4096).min(admitted)
+                > sim::cluster_knob("backlog of a restore", BACKLOG_BYTES_MAX, 4096)
+            || self.terms.as_ref().is_some_and(|it| !it.fits(self.backlog_bytes))
     }
 
     pub(crate) fn backlog(&self) -> &[(ApplyContext, Bytes)] {
@@ -113,6 +118,8 @@ impl Staging {
         bytes.extend(command);
         self.backlog_digest.add(&bytes);
         self.backlog_bytes += command.len() + BACKLOG_OVERHEAD_BYTES;
+        // As a snapshot gives it back.
+        let by = ApplyContext::new(by.index, by.now, Version::V6);
         self.backlog.push((by, Bytes::copy_from_slice(command)));
     }
 
@@ -178,8 +185,8 @@ impl Staging {
         self.encode_head(name, &mut bytes);
         bytes.put_u128_le(self.board.as_ref().map(BoardState::digest).unwrap_or_default().get());
         bytes.put_u128_le(self.backlog_digest.get());
-        if let Some(Terms { backlog_bytes_max, bans, hidden }) = &self.terms {
-            bytes.put_u64_le(*backlog_bytes_max);
+        if let Some(Terms { reserved_bytes, bans, hidden }) = &self.terms {
+            bytes.put_u64_le(*reserved_bytes);
             bytes.put_u128_le(bans.digest().and(hidden.digest()).get());
         }
         digest.add(&bytes);

@@ -168,6 +168,7 @@ async fn ban_names_its_effects_before_it_has_them(page: &Page, studio: &Studio) 
     page.wait_for_text("#go", "Ban and delete 3 scores").await?;
     assert_eq!(studio.get("players/u1").await?["banned"], false);
     page.click("#also").await?;
+    page.fill("#reason", "A bot").await?;
     confirm(page).await?;
     page.wait_for("#view:not(:has([data-season=all])) #profile[data-banned]").await?;
     assert_eq!(studio.winners("monza").await?, ["u2", "u3", "u4"]);

@@ -90,10 +90,14 @@ impl Studio {
     }
 
     fn import_part(&self, offset: u64, score: i64) {
+        let headers = ["-H", "Import-Id: one", "-H", &format!("Import-Offset: {offset}")];
+        self.curl(&headers, &format!(r#"{{"player":"ann","score":{score}}}"#));
+    }
+
+    fn curl(&self, options: &[&str], scores: &str) {
         let mut curl = std::process::Command::new("curl");
-        curl.args(["-fs", "-H", "Import-Id: one", "-H", &format!("Import-Offset: {offset}")]);
+        curl.args(options).args(["-fs", "-d", scores]);
         curl.args(["-H", "Content-Type: application/json", "--oauth2-bearer", &self.keys[0]]);
-        curl.args(["-d", &format!(r#"{{"player":"ann","score":{score}}}"#)]);
         let output = curl.arg(format!("{}/v1/boards/b/scores", self.at)).output().unwrap();
         assert!(output.status.success(), "{output:?}");
     }
@@ -164,6 +168,58 @@ fn undo_is_in_history_and_stays_undone_until_it_is_undone_itself() {
     let first = lines.iter().find(|it| it["undone"][0] == import).unwrap();
     studio.ok(&undo(&first["index"]));
     assert!(studio.ok("rank b ann; rank b cat").contains("has 906"));
+}
+
+#[test]
+fn undone_removal_stays_undone_in_the_past_and_can_be_taken_back() {
+    let studio = Studio::open();
+    let past = &studio.change("sealed the season spring")["index"];
+    studio.ok("players remove ann --board b");
+    let removal = &studio.change("removed ann")["index"];
+    studio.ok(&format!("backup restore-board archive b --undo {removal} --replace"));
+    studio.ok(&format!("backup restore-board archive b --at {past} --as copy; rank copy ann"));
+    let undo = studio.change(&format!(
+        "restored the board, with 3 players in place of 2 players, and undid {removal}"
+    ));
+    studio.ok(&format!("backup restore-board archive b --undo {} --replace", undo["index"]));
+    assert!(!studio.contents("b").contains("ann"));
+}
+
+#[test]
+fn batch_goes_without_force_only_if_each_of_its_scores_is_named() {
+    let studio = Studio::open();
+    studio.curl(&[], r#"{"scores":[{"player":"ann","score":700},{"player":"bob","score":700}]}"#);
+    studio.ok("boards set b --capacity 9");
+    studio.change("changed capacity from null to 9");
+    let lines: Value =
+        serde_json::from_str(&studio.ok("backup history archive --player bob -o json")).unwrap();
+    let (index, undo) =
+        (&lines[0]["index"], "backup restore-board archive b --undo-file bad --replace");
+    fs::write(studio.dir.path().join("bad"), format!("{index}\n")).unwrap();
+    studio.fails(undo, 0, 1, "has 2 scores, and all of them go");
+    fs::write(studio.dir.path().join("bad"), format!("{index}\n{index}\n")).unwrap();
+    assert!(studio.ok(undo).contains("without 2 scores"));
+}
+
+#[test]
+fn backup_with_ban_that_is_lifted_by_now_needs_force_and_then_shows_player() {
+    let studio = Studio::open();
+    studio.ok(
+        "players ban ann --keep-scores; backup save b.backup; players unban ann; boards delete b",
+    );
+    studio.fails("backup restore-board b.backup b", 0, 1, "would be ranked: ann");
+    studio.ok("backup restore-board b.backup b --force; rank b ann");
+}
+
+#[test]
+fn row_hidden_on_deleted_board_blocks_undo_until_its_player_is_hidden() {
+    let studio = Studio::open();
+    studio.ok("import b wrong.csv; players hide p1 --board b --reason why; submit b p1 5; boards delete b");
+    let [import, deletion] = ["imported 2501 scores", "deleted the board, with 2502 players"]
+        .map(|it| studio.change(it)["index"].take());
+    let undo = format!("backup restore-board archive b --undo {import},{deletion}");
+    studio.fails(&undo, 0, 1, "would be ranked: p1");
+    studio.ok(&format!("players name p1 One; players hide p1 --reason why; {undo}"));
 }
 
 #[test]

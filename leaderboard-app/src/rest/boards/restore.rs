@@ -34,7 +34,11 @@ pub(super) async fn restore_step(api: Arc<Api>, request: Request) -> Result<Resp
     let bytes = BASE64_STANDARD.decode(params.text("data")?.unwrap_or_default());
     let bytes =
         bytes.map_err(|_| Problem::client_error(Code::WrongType, "`data` must be base64."))?;
-    let step = parse_step(&api, &mut params, &bytes)?;
+    let mut step = parse_step(&mut params, &bytes)?;
+    if let RestoreStep::Begin { merges, reserved_bytes, .. } = &mut step {
+        let sanctions = writing.read_stale(&api).await?.sanctions_bytes() as u64;
+        *reserved_bytes = Some(sanctions + api.memory.backlog_bytes(*merges));
+    }
     let is_compact_json = |text: &str| {
         metadata::validate_and_compact(text).is_ok_and(|it| it.as_deref() == Some(text))
     };
@@ -54,11 +58,7 @@ pub(super) async fn restore_step(api: Arc<Api>, request: Request) -> Result<Resp
     Ok(decided.respond(&RestoreStepDone { index: decided.position().index.0 }))
 }
 
-fn parse_step<'a>(
-    api: &Api,
-    params: &mut Params,
-    bytes: &'a [u8],
-) -> Result<RestoreStep<'a>, Problem> {
+fn parse_step<'a>(params: &mut Params, bytes: &'a [u8]) -> Result<RestoreStep<'a>, Problem> {
     let step = params.text("step")?.ok_or_else(|| params.missing_error("step"))?;
     let replaces = params.boolean("replace")?.unwrap_or(false);
     let merges = params.boolean("merge")?.unwrap_or(false);
@@ -67,10 +67,7 @@ fn parse_step<'a>(
     let id = params.integer("id", 1..=i64::MAX)?.map(|it| LogIndex(it.unsigned_abs()));
     let id = id.ok_or_else(|| params.missing_error("id"));
     match &*step {
-        "begin" => {
-            let backlog_bytes_max = Some(api.memory.backlog_bytes_max(merges));
-            Ok(RestoreStep::Begin { replaces, merges, forces, backlog_bytes_max })
-        }
+        "begin" => Ok(RestoreStep::Begin { replaces, merges, forces, reserved_bytes: None }),
         "part" => Ok(RestoreStep::Part { id: id?, number: parts, bytes }),
         "finish" => {
             let undo = (!bytes.is_empty()).then(|| UndoRecord::new(bytes)).transpose();

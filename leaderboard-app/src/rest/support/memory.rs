@@ -68,7 +68,28 @@ impl Usage {
         self.max_bytes.saturating_sub(self.used_bytes)
     }
 
-    /// Whether there is room for a write, beside others that will need `pending` bytes.
+    /// Whether there is room for an action of so many `bytes`, beside others that will need `pending`.
+    const fn has_room_for(
+        self,
+        action: &Action<'_>,
+        growth: Growth,
+        (bytes, pending): (u64, u64),
+        state: Footprint,
+    ) -> bool {
+        match action {
+            // What it reserves can be large, and other nodes may admit as much at the same time.
+            Action::Restore { step: RestoreStep::Begin { .. }, .. } => {
+                self.has_capacity_for(growth, 2 * (pending + bytes))
+            }
+            // Keys can be trimmed, and must not protect a cheater meanwhile.
+            Action::Ban { .. } | Action::HidePlayer { .. } | Action::HideScores { .. } => {
+                let used_bytes = self.used_bytes.saturating_sub(state.keys - state.large_keys);
+                Self { used_bytes, ..self }.has_capacity_for(growth, pending)
+            }
+            _ => self.has_capacity_for(growth, pending),
+        }
+    }
+
     const fn has_capacity_for(self, growth: Growth, pending: u64) -> bool {
         match growth {
             Growth::None => true,
@@ -210,7 +231,7 @@ impl MemoryBudget {
     }
 
     /// The memory to set aside for the changes that come during a restore, which may include scores.
-    pub(crate) fn backlog_bytes_max(&self, has_scores: bool) -> u64 {
+    pub(crate) fn backlog_bytes(&self, has_scores: bool) -> u64 {
         let wanted =
             if has_scores { BACKLOG_BYTES_MAX as u64 } else { BACKLOG_WITHOUT_SCORES_BYTES };
         wanted.min(self.usage().free_bytes() / BACKLOG_SHARE)
@@ -301,7 +322,12 @@ impl MemoryBudget {
         if usage.full {
             sim::probe("a write meets a full memory");
         }
-        let fits = usage.has_capacity_for(growth, self.pending.load(Relaxed));
+        let fits = usage.has_room_for(
+            &command.action,
+            growth,
+            (bytes, self.pending.load(Relaxed)),
+            footprint,
+        );
         let (what, advice) = if !fits
             && (footprint.keys <= peak_bytes_for_state(footprint.boards)
                 || !self.should_trim_idempotency_keys())
@@ -381,8 +407,8 @@ fn max_growth_bytes(Command { action, claimed_name, .. }: &Command<'_>) -> usize
     let of_claim = claimed_name.map_or(0, |name| LINE_BYTES + name.len());
     of_claim
         + match *action {
-            Action::Restore { step: RestoreStep::Begin { backlog_bytes_max, .. }, .. } => {
-                BOARD_BYTES + backlog_bytes_max.unwrap_or_default() as usize
+            Action::Restore { step: RestoreStep::Begin { reserved_bytes, .. }, .. } => {
+                BOARD_BYTES + reserved_bytes.unwrap_or_default() as usize
             }
             Action::Ban { .. }
             | Action::HidePlayer { .. }

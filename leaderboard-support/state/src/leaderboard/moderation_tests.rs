@@ -261,7 +261,7 @@ fn restore_to_before_a_hiding_keeps_the_score_hidden() {
                 replaces: true,
                 merges: false,
                 forces: false,
-                backlog_bytes_max: Some(1 << 20),
+                reserved_bytes: Some(1 << 20),
             },
         )
         .unwrap();
@@ -365,7 +365,10 @@ fn ban_that_keeps_scores_hides_them_until_it_is_lifted() {
     let unhide = Action::UnhideScores { board: "b", season: None, player: "ann" };
     assert_eq!(cluster.apply(unhide), Err(Refusal::NotHidden));
     let board = cluster.state.board(&id("b")).unwrap();
-    let ranked = board.rankings().filter(|it| it.1.ranks("ann")).map(|it| it.0.map(|it| it.name()));
+    let ranked = board
+        .rankings()
+        .filter(|it| it.1.ranks("ann"))
+        .map(|it| it.0.map(crate::board::Season::name));
     assert_eq!(Vec::from_iter(ranked), [Some("spring")], "only the sealed season");
     cluster.apply(Action::Unban { player: "ann" }).unwrap();
     assert_eq!(cluster.list("b"), before);

@@ -81,7 +81,9 @@ impl Rerun {
 
     /// Takes over the bans and hidden players of the first run, after a part of the log that is missing.
     pub fn resynchronize(&mut self, first: &Leaderboard, entry: EntryId) -> Vec<Conflict> {
-        let (board, conflicts) = self.settle(first, entry).map(Settled::into_parts).unzip();
+        let mut settled = self.settle(first, entry);
+        settled.iter_mut().for_each(|it| it.move_to(first, entry));
+        let (board, conflicts) = settled.map(Settled::into_parts).unzip();
         self.state.boards.extend(board.map(|board| (self.id.clone(), board)));
         (self.state.bans, self.state.hidden) = (first.bans.clone(), first.hidden.clone());
         conflicts.unwrap_or_default()

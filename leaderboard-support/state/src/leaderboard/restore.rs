@@ -7,6 +7,8 @@
 
 mod legacy;
 
+use std::collections::BTreeSet;
+
 use raft_env::sim;
 use raft_state_machine::LogIndex;
 
@@ -37,7 +39,7 @@ impl Leaderboard {
             return Err(Refusal::RestoreEnded);
         }
         match step {
-            RestoreStep::Begin { replaces, merges, forces, backlog_bytes_max } => {
+            RestoreStep::Begin { replaces, merges, forces, reserved_bytes } => {
                 self.check_vacant(name, replaces)?;
                 self.drop_staging(name, by);
                 if self.stagings.len() >= STAGINGS_MAX {
@@ -45,11 +47,8 @@ impl Leaderboard {
                 }
                 let name = BoardId::new(name).expect("it was checked when it was read");
                 let (bans, hidden) = (self.bans.clone(), self.hidden.clone());
-                let terms = backlog_bytes_max.map(|backlog_bytes_max| Terms {
-                    backlog_bytes_max,
-                    bans,
-                    hidden,
-                });
+                let terms =
+                    reserved_bytes.map(|reserved_bytes| Terms { reserved_bytes, bans, hidden });
                 self.stagings.insert(name, Staging::new([replaces, merges, forces], terms, by));
             }
             RestoreStep::Part { id, number, bytes } => {
@@ -123,9 +122,15 @@ impl Leaderboard {
 
         let (names, sanctions) = (std::mem::take(&mut self.names), (bans.clone(), hidden.clone()));
         let mut rerun = Rerun::new(&staged.id, Some(board), names, sanctions, staging.merges);
+        let mut sanctioned = BTreeSet::new();
         for (then, command) in staging.backlog() {
             sim::probe("a restored board gets a change that came meanwhile");
             if let Ok(logged) = Logged::decode(command) {
+                if let Action::Ban { player, .. } | Action::HideScores { player, .. } =
+                    logged.command.action
+                {
+                    sanctioned.insert(player);
+                }
                 conflicts.extend(rerun.redo(&logged.command.action, logged.version, *then).1);
             }
         }
@@ -148,6 +153,7 @@ impl Leaderboard {
             let mut wanted = Vec::new();
             if is_undo {
                 wanted = Settled::new(staged, &self.names).shown_rows(self, live);
+                wanted.retain(|it| !it.player.as_deref().is_some_and(|it| sanctioned.contains(it)));
                 wanted.sort_unstable();
             }
             let shown = restored.shown_rows(self, live).into_iter();

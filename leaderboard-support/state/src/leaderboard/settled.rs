@@ -137,13 +137,23 @@ impl<'a> Settled<'a> {
         staging::parts(&self.board, self.names, name)
     }
 
-    /// Applies the bans and hidden players of a cluster whose log the board has not followed.
+    /// Applies the bans and hidden players of a cluster whose log the board has not followed. Nothing
+    /// would ever lift a ban that the cluster does not have, so its rows are shown.
     pub fn move_to(&mut self, cluster: &Leaderboard, entry: EntryId) {
-        self.impose(&Bans::default(), (&cluster.bans, &cluster.hidden), cluster.context_at(entry));
+        let (Leaderboard { bans, hidden, .. }, by) = (cluster, cluster.context_at(entry));
+        self.impose(&Bans::default(), (bans, hidden), by);
+        self.board.match_hidden_players(self.names, hidden, by, |player, it| {
+            let was_hidden = it.any();
+            it.ban &= bans.contains(player);
+            if was_hidden && !it.any() {
+                self.conflicts.push(Conflict::new(Harm::Shown, Some(player), None));
+            }
+        });
+        self.conflicts.dedup();
     }
 
     /// Applies these bans, apart from those that the board has `followed`, and these hidden players.
-    /// No row that a ban hides is shown: the ban may be that of an earlier id, or of another cluster.
+    /// No row that a ban hides is shown: the ban may be that of an earlier id.
     pub(super) fn impose(
         &mut self,
         followed: &Bans,
@@ -181,7 +191,7 @@ impl<'a> Settled<'a> {
         self.board.adopt_seals(|season| known.by_season.get(season).copied());
         let (board, conflicts) = (self.board.view(self.names), &mut self.conflicts);
         let mut report = |harm, season: Season<'_>| {
-            conflicts.push(Conflict::new(harm, None, Some(season.name())))
+            conflicts.push(Conflict::new(harm, None, Some(season.name())));
         };
         for season in board.seasons() {
             match (known.by_season.get(season.name()), season.seal()) {

@@ -80,7 +80,7 @@ impl Cluster {
                 replaces: merges,
                 merges,
                 forces: false,
-                backlog_bytes_max: Some(1 << 20),
+                reserved_bytes: Some(1 << 20),
             },
         )?;
         let id = LogIndex(self.index);

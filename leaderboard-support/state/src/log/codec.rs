@@ -37,7 +37,7 @@
 //! | text | 16, *ban*; 17, *lift a ban*: the player | 5 |
 //! | | 18, *raise the version* | |
 //! | text, 1 | 19, *restore*: the board; 0 to begin, 1 for a part, 2 to finish, 3 to cancel | |
-//! | 1, 1, 1, 8 | *begin*: whether it replaces, merges, forces; from version 7, the most bytes of its backlog | |
+//! | 1, 1, 1, 8 | *begin*: whether it replaces, merges, forces; from version 7, its reserved bytes | |
 //! | number, number, number and bytes | the id; unless it cancels, the number of earlier parts; of a *part*, its length and its bytes | |
 //! | bytes | from version 7, only if it *finishes* an undo: its [record](super::undo) | |
 //! | text, text | 20, *hide a player*: the player, the reason; 21, *unhide*: without a reason | |
@@ -268,8 +268,8 @@ fn fingerprint(action: &Action<'_>, version: Version, request: &[u8]) -> u128 {
         Action::SetBoard { rules: RulesChange { zone: Some(zone), .. }, .. } => {
             &request[..request.len() - zone.as_ref().map_or(0, Zone::transition_bytes)]
         }
-        // Nor is the room for the backlog.
-        Action::Restore { step: RestoreStep::Begin { backlog_bytes_max: Some(_), .. }, .. } => {
+        // Nor is the reserved memory.
+        Action::Restore { step: RestoreStep::Begin { reserved_bytes: Some(_), .. }, .. } => {
             &request[..request.len() - size_of::<u64>()]
         }
         // A request that version 3 can carry may have been decided in that version. It lacks the

@@ -137,9 +137,9 @@ pub enum Action<'a> {
 pub enum RestoreStep<'a> {
     /// Begins a restore, in place of any other of this board. Only with `replaces` may the board
     /// exist. With `merges`, its scores from now on also go to the restored board. Only with
-    /// `forces` may the restored board have conflicts. The proposer has admitted `backlog_bytes_max`
-    /// of memory for the changes that come meanwhile; versions before 7 lack this.
-    Begin { replaces: bool, merges: bool, forces: bool, backlog_bytes_max: Option<u64> },
+    /// `forces` may the restored board have conflicts. The proposer has admitted `reserved_bytes`
+    /// of memory for all that the nodes keep besides the parts; versions before 7 lack this.
+    Begin { replaces: bool, merges: bool, forces: bool, reserved_bytes: Option<u64> },
     /// Adds a part of the board. Their numbers begin at 0.
     Part { id: LogIndex, number: u64, bytes: &'a [u8] },
     /// Makes the board visible, if it has so many parts. From version 7 on, an undo has a record.

@@ -225,7 +225,7 @@ impl<'a> Decoder<'a> {
             let (name, mut staging) = self.source.read_record(Staging::read_head)?;
             if self.version >= VERSION_8 && self.source.read_record(Reader::read_bool)? {
                 staging.terms = Some(Terms {
-                    backlog_bytes_max: self.source.read_record(Reader::u64)?,
+                    reserved_bytes: self.source.read_record(Reader::u64)?,
                     bans: self.decode_bans()?,
                     hidden: self.decode_hidden_players()?,
                 });

@@ -163,3 +163,37 @@ async fn keys_of_deletions_are_bounded_and_stop_no_node() {
     send_ok(server.client, "PUT /v1/bans/a", None).await;
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bans_and_abandoned_restores_stay_within_the_limit() {
+    let server = Server::start_in(tempfile::tempdir().unwrap(), set_memory_limit).await;
+    let client = server.client;
+    let ban = async |number| {
+        send(client, &format!(r#"PUT /v1/bans/p{number} {{"reason":"{:0200}"}}"#, 0), None).await
+    };
+    for number in 0..100 {
+        assert_eq!(ban(number).await.status, StatusCode::OK);
+    }
+    let begin = async |board| {
+        let request = format!(
+            r#"POST /v1/boards/{board}/restore {{"step":"begin","replace":true,"merge":true}}"#
+        );
+        send(client, &request, None).await.status
+    };
+    send_ok(client, "PUT /v1/boards/b {}", None).await;
+    assert_eq!(begin("b".to_owned()).await, StatusCode::OK);
+    let begun = futures_util::future::join_all((0..15).map(|it| begin(format!("c{it}")))).await;
+    assert!(begun.contains(&StatusCode::INSUFFICIENT_STORAGE), "{begun:?}");
+    let scores = json!({ "scores": vec![json!({ "player": "ann", "score": 1 }); 1000] });
+    for _ in 0..20 {
+        send_ok(client, &format!("POST /v1/boards/b/scores {scores}"), None).await;
+    }
+    let mut number = 100;
+    while ban(number).await.status == StatusCode::OK {
+        number += 1;
+        assert!(number < 2000, "the bans have no bound");
+    }
+    let used = client.get("/v1/cluster").await.json()["memory"]["used_bytes"].as_u64().unwrap();
+    assert!(used < LIMIT + LIMIT / 4, "{used}");
+    server.stop().await;
+}

@@ -83,9 +83,8 @@ fn new_name_neither_lifts_ban_nor_merges_two_players() {
 fn backlog_counts_as_used_from_the_start_and_ends_restore_when_full() {
     let mut cluster = Cluster::new();
     let before = cluster.state.footprint().boards;
-    let backlog_bytes_max = Some(1000);
-    let begin =
-        RestoreStep::Begin { replaces: true, merges: true, forces: true, backlog_bytes_max };
+    let reserved_bytes = Some(1000);
+    let begin = RestoreStep::Begin { replaces: true, merges: true, forces: true, reserved_bytes };
     cluster.step("b", begin).unwrap();
     let admitted = cluster.state.footprint().boards;
     assert_eq!(admitted, before + 1000);
@@ -173,7 +172,7 @@ fn hiding_by_alias_spares_earlier_season_of_restored_board() {
                 replaces: true,
                 merges: false,
                 forces: false,
-                backlog_bytes_max: Some(1 << 20),
+                reserved_bytes: Some(1 << 20),
             },
         )
         .unwrap();

@@ -11,10 +11,10 @@ use crate::version::Version;
 pub(super) fn put_step(to: &mut Vec<u8>, step: RestoreStep<'_>, version: Version) {
     let mut put = |numbers: &[u64]| numbers.iter().for_each(|&it| codec::put_varint(to, it));
     match step {
-        RestoreStep::Begin { replaces, merges, forces, backlog_bytes_max } => {
+        RestoreStep::Begin { replaces, merges, forces, reserved_bytes } => {
             put(&[0, replaces.into(), merges.into(), forces.into()]);
             if version.records_undos_and_bans() {
-                to.put_u64_le(backlog_bytes_max.unwrap_or_default());
+                to.put_u64_le(reserved_bytes.unwrap_or_default());
             }
         }
         RestoreStep::Part { id, number, bytes } => {
@@ -39,7 +39,7 @@ pub(super) fn read_step<'a>(
             replaces: reader.read_bool()?,
             merges: reader.read_bool()?,
             forces: reader.read_bool()?,
-            backlog_bytes_max: has_records.then(|| reader.u64()).transpose()?,
+            reserved_bytes: has_records.then(|| reader.u64()).transpose()?,
         },
         1 => RestoreStep::Part {
             id: LogIndex(reader.varint()?),

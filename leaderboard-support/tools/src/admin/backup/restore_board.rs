@@ -156,7 +156,9 @@ fn tell(text: &str) {
 }
 
 fn needless(name: &BoardId) -> String {
-    format!("this undo would change nothing, so {name} stays as it is")
+    format!(
+        "this undo would change nothing, so {name} stays as it is. If a later mistake covers this one, undo both together"
+    )
 }
 
 fn describe_plan(name: &BoardId, plan: &Plan<'_>) -> String {

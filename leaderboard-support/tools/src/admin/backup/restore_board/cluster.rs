@@ -9,7 +9,7 @@ use http::Method;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::backup::Head;
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{EntryId, LogBatch, RestoreStep};
+use leaderboard_app_state::model::{EntryId, LogBatch, RestoreStep, UndoRecord};
 use leaderboard_app_state::types::BoardId;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -165,7 +165,7 @@ impl Site for Cluster<'_> {
                 json!({ "step": "part", "id": id.0, "parts": number, "data": base64(bytes) })
             }
             RestoreStep::Finish { id, parts, undo } => {
-                let record = base64(undo.map(|it| it.as_bytes()).unwrap_or_default());
+                let record = base64(undo.map(UndoRecord::as_bytes).unwrap_or_default());
                 json!({ "step": "finish", "id": id.0, "parts": parts, "data": record })
             }
             RestoreStep::Cancel { id } => json!({ "step": "cancel", "id": id.0 }),

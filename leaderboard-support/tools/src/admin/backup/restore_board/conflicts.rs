@@ -34,7 +34,7 @@ impl Kind {
             ),
             Self::Harm(Harm::Shown) => (
                 "these hidden or banned players would be ranked",
-                "Hide them on all boards first with `players hide`, after `players name` if the cluster does not know them; --force ranks them.",
+                "Ban them with --keep-scores, or hide them on all boards with `players hide`, after `players name` if the cluster does not know them; --force ranks them.",
             ),
             Self::Harm(Harm::Refused) => (
                 "the restored board refuses these later scores or changes",
@@ -74,7 +74,7 @@ impl Kind {
             ),
             Self::Extent => (
                 "the undo takes more or less than the history shows for its entries",
-                "`backup history` has the first index of an import, if the archive reaches back that far; --force goes on as it is.",
+                "Give the first index of an import, which `backup history` has, and that of a batch once for each of its scores; --force goes on as it is.",
             ),
         }
     }

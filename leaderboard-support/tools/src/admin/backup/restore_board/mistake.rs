@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::num::NonZeroU64;
 
+use leaderboard_app_state::board::Board;
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{Action, Provenance};
+use leaderboard_app_state::model::{Action, HiddenBy, Provenance};
+use raft_grpc::Timestamp;
 use serde_json::{Map, Value};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -14,31 +16,63 @@ use crate::output::text::pluralize;
 const TWIN_RULES: [[&str; 2]; 2] =
     [["season", "season_until_ms"], ["time_zone", "utc_offset_minutes"]];
 
+/// The bans and hidings of one player that are undone.
+#[derive(Clone, Debug, Default)]
+struct Pardon {
+    ban: bool,
+    player: bool,
+    /// When the scores were hidden.
+    scores: Vec<Timestamp>,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Mistake {
     pub(super) scores: u64,
     pub(super) entries: u64,
     /// By their hashes, because an import can have millions.
     players: HashSet<u64>,
-    /// The players whose ban or hiding is undone.
-    pardoned: BTreeSet<String>,
+    pardons: BTreeMap<String, Pardon>,
     rules: BTreeSet<String>,
     /// The imports whose further parts are undone too, each with the offset that comes next.
     imports: BTreeMap<NonZeroU64, u64>,
 }
 
 impl Mistake {
-    /// Adds an action that has counted, with so many scores.
-    pub(super) fn add(&mut self, action: &Action<'_>, scores: u64) {
+    /// Adds an action that has counted, with so many scores, and has left the board so.
+    pub(super) fn add(&mut self, action: &Action<'_>, scores: u64, board: Option<Board<'_>>) {
         (self.entries, self.scores) = (self.entries + 1, self.scores + scores);
         let submitted = action.scores();
         let players = submitted.iter().map(|it| it.player).chain(action.player());
         self.players.extend(players.map(|it| xxh3_64(it.as_bytes())));
-        if let Action::Ban { player, .. }
-        | Action::HidePlayer { player, .. }
-        | Action::HideScores { player, .. } = *action
-        {
-            self.pardoned.insert(player.to_owned());
+        let Some(player) = action.player() else { return };
+        match action {
+            Action::Ban { .. } => self.pardon(player).ban = true,
+            Action::HidePlayer { .. } => self.pardon(player).player = true,
+            Action::HideScores { .. } => {
+                let rows = board
+                    .into_iter()
+                    .flat_map(Board::rankings)
+                    .filter_map(|it| it.1.record_of(player));
+                let latest = rows.filter_map(|it| it.hidden_by.score).map(|it| it.time).max();
+                self.pardon(player).scores.extend(latest);
+            }
+            _ => {}
+        }
+    }
+
+    fn pardon(&mut self, player: &str) -> &mut Pardon {
+        self.pardons.entry(player.to_owned()).or_default()
+    }
+
+    /// Adds the players whose rows a restore has brought or changed.
+    pub(super) fn add_restore(&mut self, without: Board<'_>, with: Board<'_>) {
+        for (season, scores) in with.rankings() {
+            let other = without.counterpart(season);
+            let rows = scores.all_records();
+            let changed = rows.filter(|row| {
+                other.and_then(|it| it.score_of(row.player)) != Some(row.place.score)
+            });
+            self.players.extend(changed.map(|it| xxh3_64(it.player.as_bytes())));
         }
     }
 
@@ -55,8 +89,8 @@ impl Mistake {
             self.players.insert(xxh3_64(to.as_bytes()));
         }
         // A ban may stay with the old id.
-        if self.pardoned.contains(player) {
-            self.pardoned.insert(to.to_owned());
+        if let Some(pardon) = self.pardons.get(player) {
+            self.pardons.insert(to.to_owned(), pardon.clone());
         }
     }
 
@@ -68,8 +102,13 @@ impl Mistake {
         self.rules.contains(rule)
     }
 
-    pub(super) fn pardons(&self, player: &str) -> bool {
-        self.pardoned.contains(player)
+    /// Whether all that hides this row of a player is undone.
+    pub(super) fn pardons(&self, player: &str, by: &HiddenBy) -> bool {
+        self.pardons.get(player).is_some_and(|it| {
+            let is_of_score =
+                by.score.as_ref().is_none_or(|hiding| it.scores.contains(&hiding.time));
+            by.any() && (it.ban || !by.ban) && (it.player || !by.player) && is_of_score
+        })
     }
 
     pub(super) fn has_import(&self) -> bool {
@@ -82,7 +121,7 @@ impl Mistake {
         first: &Leaderboard,
         second: &Leaderboard,
     ) -> Option<(&str, &'static str)> {
-        self.pardoned.iter().find_map(|it| {
+        self.pardons.keys().find_map(|it| {
             let keeps_scores = |state: &Leaderboard| state.ban_of(it).map(|ban| ban.keeps_scores);
             let is_banned = first.is_banned(it) && keeps_scores(first) != keeps_scores(second);
             let is_hidden = first.hiding_of(it).is_some() && second.hiding_of(it).is_none();

@@ -229,8 +229,10 @@ impl<'a> Runs<'a> {
         let (original, live) = (first.state.board_at(board, at), cluster.board_at(name, now));
         if let Some(original) = &original {
             seals.note(original.board());
-            rebuild.compare(&restored, &first.state, original, &mut conflicts);
+            let shown = rebuild.compare(&restored, &first.state, original, &mut conflicts);
+            conflicts.add_all(shown, None);
         }
+        conflicts.add_all(rebuild.still_shown(restored.board()), None);
         let live_board = live.as_ref().map(Settled::board);
         live_board.filter(|_| self.is_same_board()).into_iter().for_each(|it| seals.note(it));
         restored.check_seals(&seals, live_board.filter(|_| self.is_same_board()));

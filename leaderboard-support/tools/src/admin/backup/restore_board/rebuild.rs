@@ -1,16 +1,17 @@
 //! Watches the first run of the log, and gives the second run all but the mistake.
 
+mod outcome;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::model::{
-    Action, Applied, EntryId, Logged, Rerun, Response, RestoreStep, Seals, Settled, UndoRecord,
+    Action, Applied, Conflict, EntryId, Logged, Rerun, Response, RestoreStep, Seals,
 };
 use leaderboard_app_state::types::BoardId;
 use raft_grpc::LogIndex;
 use serde_json::{Map, Value};
 
-use super::compare::{check_losses, check_rules, check_unhidden};
 use super::conflicts::{Conflicts, Kind};
 use super::mistake::Mistake;
 use super::search::last_state_with;
@@ -20,7 +21,6 @@ use crate::archive::replay::{Observer, Replay};
 use crate::archive::source::Source;
 use crate::audit::changes::{rules_of, undo_record};
 use crate::exit::{FAILED, Failure};
-use crate::output::text::{list_some, pluralize, quote_if_needed as quote};
 
 /// The board that is wanted.
 #[derive(Clone, Debug)]
@@ -69,7 +69,9 @@ pub(super) struct Rebuild {
     unhidden: BTreeSet<String>,
     rules_before: Option<Map<String, Value>>,
     /// The conflicts with the board that the current entry may delete.
-    at_deletion: Option<(Conflicts, Seals)>,
+    at_deletion: Option<(Conflicts, Seals, Vec<Conflict>)>,
+    /// The rows that the second run has ranked while a board, which is deleted now, hid them.
+    shown: Vec<Conflict>,
     deleted_at: Option<EntryId>,
     /// The first step of the latest restore of the board.
     pub(super) last_begin: u64,
@@ -87,26 +89,24 @@ impl Rebuild {
         goal: &Goal,
         undos: Undos,
     ) -> Result<(Self, Replay), Failure> {
-        let (mut own, mut inherited) = (Selection::default(), Selection::default());
-        let (replay, start) = match goal {
-            Goal::Last => (last_state_with(source, id)?, None),
-            Goal::At { point, .. } => (Replay::at(source, source.resolve(Some(*point))?)?, None),
-            Goal::Undo(selection) => {
-                own = selection.clone();
-                let (first, mut cause) = (own.first().unwrap_or(1) - 1, None);
-                let mut start = first;
-                // The latest first, because an undo can itself be undone.
-                for (index, (began, named)) in undos.iter().rev() {
-                    if *index > start && !own.has(*index, false) && !inherited.has(*index, false) {
-                        inherited.extend(named.items());
-                        if *began < start {
-                            (start, cause) = (*began, Some(index));
-                        }
-                    }
+        let own =
+            if let Goal::Undo(selection) = goal { selection.clone() } else { Selection::default() };
+        let first = own.first().map(|it| it - 1);
+        let (mut inherited, mut start, mut cause) = (Selection::default(), first, None);
+        // The latest first, because an undo can itself be undone.
+        for (index, (began, named)) in undos.iter().rev() {
+            if Some(*index) > start && !own.has(*index, false) && !inherited.has(*index, false) {
+                inherited.extend(named.items());
+                if Some(*began) < start {
+                    (start, cause) = (Some(*began), Some(index));
                 }
-                let replay = Replay::at(source, start.min(source.last_index()?));
-                (replay.map_err(|it| explain_early_start(it, cause))?, Some(start))
             }
+        }
+        let replay = match (goal, start) {
+            (_, Some(start)) => Replay::at(source, start.min(source.last_index()?))
+                .map_err(|it| explain_early_start(it, cause))?,
+            (Goal::At { point, .. }, None) => Replay::at(source, source.resolve(Some(*point))?)?,
+            (_, None) => last_state_with(source, id)?,
         };
         let mut rebuild = Self {
             id: id.clone(),
@@ -130,6 +130,7 @@ impl Rebuild {
             unhidden: BTreeSet::new(),
             rules_before: None,
             at_deletion: None,
+            shown: Vec::new(),
             deleted_at: None,
             last_begin: 0,
         };
@@ -147,111 +148,8 @@ impl Rebuild {
 
     fn fork(&mut self, first: &Leaderboard) {
         self.second = Some(Rerun::fork(first, &self.id, !matches!(self.goal, Goal::At { .. })));
-        (self.seals, self.conflicts) = Default::default();
+        (self.seals, self.conflicts, self.shown) = Default::default();
         first.board(&self.id).into_iter().for_each(|it| self.seals.note(it));
-    }
-
-    /// The board of the second run, under the bans and hidden players of the first.
-    ///
-    /// # Errors
-    /// If the goal cannot be reached, not even by force.
-    pub(super) fn settle(&self, first: &Replay, now: EntryId) -> Result<Settled<'_>, Failure> {
-        let id = &self.id;
-        if let Some(last) = self.own.last().filter(|it| *it > first.last.index) {
-            return Err(failure(format!(
-                "there is no entry {last}: the log ends at {}",
-                first.last.index
-            )));
-        }
-        if !self.unmatched.is_empty() {
-            let entries =
-                list_some(self.unmatched.iter().map(u64::to_string), self.unmatched.len());
-            return Err(failure(format!(
-                "these entries are neither changes of {id} nor bans or hidings, or only repeat an earlier request: {entries}\n\
-                 Take the indexes from `leaderboard backup history`. An erasure or a new id cannot be undone."
-            )));
-        }
-        if let Some(entry) = self.obstacle {
-            return Err(failure(format!(
-                "{id} was deleted or restored later, at {}. To go on as if that had not happened, add {} to --undo. \
-                 If it was an undo by release 0.1.2, also add the indexes that it has undone, or those mistakes come back",
-                format_moment(entry),
-                entry.index
-            )));
-        }
-        let second = self.second.as_ref();
-        if let Some((player, lift)) =
-            second.and_then(|it| self.mistake.unlifted(&first.state, it.state()))
-        {
-            return Err(failure(format!(
-                "the ban or hiding of {0} still holds, on all boards: lift it first with `leaderboard players {lift} {0}`",
-                quote(player)
-            )));
-        }
-        let settled = second.and_then(|it| it.settle(&first.state, now));
-        settled.ok_or_else(|| failure(format!("without these entries, there is no board {id}")))
-    }
-
-    /// Compares the restored board with the one that the first run has, or had until its deletion.
-    pub(super) fn compare(
-        &self,
-        restored: &Settled<'_>,
-        cluster: &Leaderboard,
-        live: &Settled<'_>,
-        to: &mut Conflicts,
-    ) {
-        let shown = restored.shown_rows(cluster, live.board()).into_iter();
-        to.add_all(
-            shown.filter(|it| !it.player.as_deref().is_some_and(|it| self.mistake.pardons(it))),
-            None,
-        );
-        match self.goal {
-            Goal::Last => {}
-            Goal::At { .. } => check_unhidden(live.board(), restored.board(), &self.unhidden, to),
-            Goal::Undo(_) => {
-                check_losses(live.board(), restored.board(), &self.mistake, to);
-                check_rules(live.board(), restored.board(), &self.mistake, to);
-            }
-        }
-    }
-
-    /// The record for the log, if the board is what the state machine makes of it without some entries.
-    pub(super) fn record(&self) -> Option<Vec<u8>> {
-        let deletion = self.deleted_at.map(|it| it.index);
-        match self.goal {
-            _ if !self.gaps.is_empty() => None,
-            Goal::Last => deletion.map(|it| UndoRecord::encode(it - 1, [it..=it].into_iter())),
-            Goal::At { .. } => None,
-            Goal::Undo(_) => Some(UndoRecord::encode(self.start, self.own.items())),
-        }
-    }
-
-    /// What the restored board is, as in "is restored …".
-    pub(super) fn describe(&self) -> String {
-        let Mistake { scores, entries, .. } = self.mistake;
-        match (&self.goal, self.deleted_at) {
-            (Goal::Undo(_), _) if scores > 0 => format!("without {}", pluralize(scores, "score")),
-            (Goal::Undo(_), _) => format!("without {}", pluralize(entries, "change")),
-            (_, Some(deletion)) => format!("as of its deletion at {}", format_moment(deletion)),
-            (_, None) => format!("as of {}", format_moment(self.forked_at)),
-        }
-    }
-
-    /// What an operator may not expect.
-    pub(super) fn notes(&self) -> impl Iterator<Item = String> {
-        let spared = (self.spared > 0).then(|| {
-            format!(
-                "a range takes only scores: to undo any of the {} in it, add its index",
-                pluralize(self.spared, "other change")
-            )
-        });
-        let redone = self.undos.keys().filter(|it| self.own.has(**it, false));
-        let redone = redone.map(|it| {
-            format!(
-                "entry {it} is an undo: what it has undone comes back, unless that is listed too"
-            )
-        });
-        spared.into_iter().chain(redone)
     }
 
     /// Whether the operator has named this entry. If so, it becomes part of the mistake.
@@ -288,7 +186,9 @@ impl Rebuild {
         self.unmatched.remove(&index);
         let surprise = match &import {
             Some(import) => import.clone().err(),
-            None if is_listed && !is_in_range => unexpected_scores(first, action, index, scores),
+            None if is_listed && !is_in_range => {
+                unexpected_scores(first, action, (index, self.own.mentions(index)), scores)
+            }
             None => None,
         };
         if let Some(surprise) = surprise {
@@ -298,7 +198,12 @@ impl Rebuild {
             self.own.entries.insert(index);
         }
         if has_counted {
-            self.mistake.add(action, scores);
+            self.mistake.add(action, scores, first.board(&self.id));
+        }
+        if let (Action::Restore { .. }, Some(with)) = (action, first.board(&self.id))
+            && let Some(without) = self.second.as_ref().and_then(Rerun::board)
+        {
+            self.mistake.add_restore(without, with);
         }
         self.name_changed_rules(first);
         true
@@ -330,15 +235,15 @@ impl Rebuild {
         }
         if let Some(record) = undo_record(action, response).filter(|_| is_own) {
             let known = self.undos.insert(entry.index, (record.start(), record.items().collect()));
-            self.is_outdated |= known.is_none() && matches!(self.goal, Goal::Undo(_));
+            self.is_outdated |= known.is_none() && !matches!(self.goal, Goal::Last);
         }
         match (action, response.outcome()) {
             (_, Err(_)) => {}
             (Action::Restore { step: RestoreStep::Begin { .. }, .. }, _) if is_own => {
-                self.last_begin = entry.index
+                self.last_begin = entry.index;
             }
             (Action::DeleteBoard { .. }, _) if is_own => {
-                (self.conflicts, self.seals) =
+                (self.conflicts, self.seals, self.shown) =
                     self.at_deletion.take().expect("it is set before a deletion");
             }
             (Action::UnhideScores { player, .. }, _) if is_own => {
@@ -349,31 +254,15 @@ impl Rebuild {
             }
             (Action::RenamePlayer { player, to }, _) => {
                 self.mistake.rename(player, to);
+                for row in self.shown.iter_mut().filter(|it| it.player.as_deref() == Some(player)) {
+                    row.player = Some((*to).to_owned());
+                }
                 if self.unhidden.remove(*player) {
                     self.unhidden.insert((*to).to_owned());
                 }
             }
             _ => {}
         }
-    }
-
-    /// The conflicts and seals if this entry deletes the board, after which nothing can be compared with it.
-    fn compare_before_deletion(
-        &self,
-        first: &Leaderboard,
-        entry: EntryId,
-    ) -> Option<(Conflicts, Seals)> {
-        let (mut conflicts, mut seals) = (self.conflicts.clone(), self.seals.clone());
-        let live = first.board_at(&self.id, entry)?;
-        seals.note(live.board());
-        // The board has come back since, and is compared at the end.
-        if !self.inherited.has(entry.index, false)
-            && let Some(mut restored) = self.second.as_ref().and_then(|it| it.settle(first, entry))
-        {
-            restored.advance(first, entry);
-            self.compare(&restored, first, &live, &mut conflicts);
-        }
-        Some((conflicts, seals))
     }
 }
 
@@ -482,7 +371,7 @@ const fn is_sanction(action: &Action<'_>) -> bool {
 fn unexpected_scores(
     first: &Leaderboard,
     action: &Action<'_>,
-    index: u64,
+    (index, mentions): (u64, u64),
     scores: u64,
 ) -> Option<String> {
     match scores {
@@ -493,7 +382,7 @@ fn unexpected_scores(
                 "is a player's score, which goes, while its automatic seal stays".to_owned()
             })
         }
-        _ => Some(format!("has {scores} scores, and all of them go")),
+        _ => (mentions < scores).then(|| format!("has {scores} scores, and all of them go")),
     }
 }
 

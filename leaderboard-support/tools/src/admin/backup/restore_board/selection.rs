@@ -75,6 +75,8 @@ fn parse_items(bytes: &[u8]) -> Result<Vec<Item>, String> {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Selection {
     pub(super) entries: BTreeSet<u64>,
+    /// How often an entry is named again.
+    repeats: BTreeMap<u64, u64>,
     /// The last index of each range, by its first. No two overlap.
     ranges: BTreeMap<u64, u64>,
 }
@@ -86,6 +88,11 @@ impl Selection {
 
     pub(super) fn last(&self) -> Option<u64> {
         self.entries.last().into_iter().chain(self.ranges.values().next_back()).max().copied()
+    }
+
+    /// How often this entry is named. A list of scores has the index of a batch once for each.
+    pub(super) fn mentions(&self, index: u64) -> u64 {
+        u64::from(self.entries.contains(&index)) + self.repeats.get(&index).unwrap_or(&0)
     }
 
     pub(super) fn has_in_range(&self, index: u64) -> bool {
@@ -107,7 +114,9 @@ impl Extend<Item> for Selection {
     fn extend<I: IntoIterator<Item = Item>>(&mut self, items: I) {
         for (mut first, mut last) in items.into_iter().map(Item::into_inner) {
             if first == last {
-                self.entries.insert(first);
+                if !self.entries.insert(first) {
+                    *self.repeats.entry(first).or_default() += 1;
+                }
                 continue;
             }
             while let Some((&from, &to)) = self.ranges.range(..=last).next_back()

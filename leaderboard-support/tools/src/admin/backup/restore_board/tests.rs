@@ -151,10 +151,12 @@ fn undo(world: &mut World) -> Result<String, String> {
                 }
             })
         }
+        // It has decided that at its first step.
+        Ok(Ending::Needless) if world.has_played_during_upload => Ok("needless".to_owned()),
         Ok(Ending::Needless) => check_result(world, list(&world.state).as_ref(), &plain, is_last)
             .map(|()| "needless".to_owned()),
         Ok(Ending::Refused(conflicts)) => {
-            let found = plain.conflicts(list(&world.state).as_ref(), &world.seals);
+            let found = plain.possible_conflicts(list(&world.state).as_ref(), &world.seals);
             // After a refusal, the second run is on a course that no plain replay takes.
             let is_true = |kind| plain.has_refusal || found.contains(&kind);
             let first = conflicts.kinds().next().expect("it is a reason");

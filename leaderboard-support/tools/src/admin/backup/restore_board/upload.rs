@@ -77,7 +77,7 @@ pub(super) async fn restore(
         review.take().map_or(Ok(()), |review| review(&plan))?;
         let (replaces, merges, forces) = (plan.replaces(), plan.merges, consent.forces);
         drop(plan);
-        let begin = RestoreStep::Begin { replaces, merges, forces, backlog_bytes_max: None };
+        let begin = RestoreStep::Begin { replaces, merges, forces, reserved_bytes: None };
         let id = site.step(begin).await.map_err(StepError::into_failure)?;
         let why = match upload(runs, site, Consent { replaces, forces }, LogIndex(id)).await {
             Ok(ending) => return Ok(ending),

@@ -1,6 +1,6 @@
 //! An undo: from its mistake on, the state has the board a second time, as it would be without that.
 
-use super::table::Table;
+use super::table::{Entry, Table};
 use super::{Action, Answer, Board, Extent, State};
 
 impl State {
@@ -12,7 +12,7 @@ impl State {
         match (action, answer) {
             (&Action::RemoveEverywhere(player), _)
             | (&Action::Remove(None, player), Answer::Refused("unknown_board")) => {
-                board.erase(player)
+                board.erase(player);
             }
             (_, Answer::Refused(_) | Answer::Created) | (Action::SetName(..), _) => {}
             // No undo gets past that.
@@ -64,7 +64,7 @@ fn harms(live: &Board, restored: &Board) -> bool {
     live.tables.iter().any(|(season, old)| {
         let new = restored.tables.get(season);
         let ranks = |it: &Table| Vec::from_iter(it.shown().map(|it| it.score));
-        let is_shown = |player| new.and_then(|it| it.get(player)).is_some_and(|it| it.is_shown());
+        let is_shown = |player| new.and_then(|it| it.get(player)).is_some_and(Entry::is_shown);
         old.is_sealed && ranks(old) != new.filter(|it| it.is_sealed).map(ranks).unwrap_or_default()
             || old.entries.iter().any(|it| !it.is_shown() && is_shown(it.player))
     })

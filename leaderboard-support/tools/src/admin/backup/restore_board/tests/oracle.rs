@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use leaderboard_app_state::board::Season;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::condition::Condition;
 use leaderboard_app_state::model::{Action, Applied, Command, Harm, Outcome, Refusal, Version};
@@ -33,6 +34,8 @@ pub(super) struct Row {
     pub(super) player: String,
     score: i64,
     pub(super) is_ranked: bool,
+    /// Whether a ban hides it, its player is hidden, its score is.
+    causes: [bool; 3],
     /// Its metadata, its time, and why it is hidden.
     rest: String,
 }
@@ -70,11 +73,12 @@ pub(super) fn list(state: &Leaderboard) -> Option<Listing> {
             player: it.name().unwrap_or_default().to_owned(),
             score: it.place.score.get(),
             is_ranked: !it.hidden_by.any(),
+            causes: [it.hidden_by.ban, it.hidden_by.player, it.hidden_by.score.is_some()],
             rest: format!("{:?} {:?} {:?}", it.metadata, it.time, it.hidden_by),
         });
-        let seal = season.and_then(|it| it.seal()).map(|it| it.digest.get());
+        let seal = season.and_then(Season::seal).map(|it| it.digest.get());
         let ranking =
-            Ranking { is_open: season.is_none_or(|it| it.is_open()), seal, rows: rows.collect() };
+            Ranking { is_open: season.is_none_or(Season::is_open), seal, rows: rows.collect() };
         (season.map_or("all", |it| it.name()).to_owned(), ranking)
     });
     Some(Listing { rules: rules_of(board), rankings: rankings.collect() })
@@ -138,7 +142,10 @@ fn harms_to_rows_and_rules(old: &Listing, new: &Listing) -> BTreeSet<(Kind, Stri
         for row in &ranking.rows {
             let counterpart = other.row(&row.player);
             if !row.is_ranked && counterpart.is_some_and(|it| it.is_ranked) {
-                found.insert((Kind::Harm(Harm::Shown), row.player.clone()));
+                let causes = (0..3).filter(|it| row.causes[*it]);
+                found.extend(
+                    causes.map(|it| (Kind::Harm(Harm::Shown), format!("{}{it}", row.player))),
+                );
             }
             if ranking.seal.is_none() && counterpart.is_none_or(|it| is_less(it.score, row.score)) {
                 found.insert((Kind::Loss, row.player.clone()));
@@ -157,7 +164,7 @@ pub(super) struct Replayed {
     pub(super) has_obstacle: bool,
     pub(super) was_deleted: bool,
     found: BTreeSet<Kind>,
-    /// The players of the mistake; those whose ban or hiding it is; and whether it is about rules.
+    /// The players of the mistake; those whose ban or hiding it is, each with the number of that cause; and whether it is about rules.
     players: BTreeSet<String>,
     pardoned: BTreeSet<String>,
     pub(super) changes_rules: bool,
@@ -216,8 +223,10 @@ impl Replayed {
             if self.players.remove(player) {
                 self.players.insert(to.to_owned());
             }
-            if self.pardoned.contains(player) {
-                self.pardoned.insert(to.to_owned());
+            for cause in 0..3 {
+                if self.pardoned.contains(&format!("{player}{cause}")) {
+                    self.pardoned.insert(format!("{to}{cause}"));
+                }
             }
         }
         if !is_mistake {
@@ -227,15 +236,21 @@ impl Replayed {
         self.players
             .extend(scores.iter().map(|it| it.player).chain(action.player()).map(str::to_owned));
         match *action {
-            Action::Ban { player, .. }
-            | Action::HidePlayer { player, .. }
-            | Action::HideScores { player, .. } => {
-                self.pardoned.insert(player.to_owned());
-            }
+            Action::Ban { player, .. } => self.pardoned.extend([format!("{player}0")]),
+            Action::HidePlayer { player, .. } => self.pardoned.extend([format!("{player}1")]),
+            Action::HideScores { player, .. } => self.pardoned.extend([format!("{player}2")]),
             Action::SetBoard { .. } | Action::ChangeSeason { .. } | Action::Restore { .. } => {
-                self.changes_rules = true
+                self.changes_rules = true;
             }
             _ => {}
+        }
+        if let (Action::Restore { .. }, Some(restored)) = (action, &entry.restored) {
+            let without = list(&self.state);
+            for (name, ranking) in &restored.rankings {
+                let score = |player| Some(without.as_ref()?.rankings.get(name)?.row(player)?.score);
+                let changed = ranking.rows.iter().filter(|it| score(&it.player) != Some(it.score));
+                self.players.extend(changed.map(|it| it.player.clone()));
+            }
         }
         // A batch, a part of an import, or the entry at which a seal was due.
         if scores.len() > 1 || scores.len() == 1 && entry.has_sealed {
@@ -270,7 +285,7 @@ impl Replayed {
         let second = self.run(entry, action.clone());
         match (&action, first[0], second[0]) {
             (&Action::RenamePlayer { player, to }, _, Err(Refusal::UnknownPlayer)) => {
-                self.rename_elsewhere(entry, player, to)
+                self.rename_elsewhere(entry, player, to);
             }
             (
                 Action::SetScore { .. },
@@ -306,7 +321,10 @@ impl Replayed {
     }
 
     pub(super) fn has_unlifted(&self, cluster: &Leaderboard) -> bool {
-        self.pardoned.iter().any(|it| cluster.is_banned(it) || cluster.hiding_of(it).is_some())
+        self.pardoned
+            .iter()
+            .map(|it| &it[..it.len() - 1])
+            .any(|it| cluster.is_banned(it) || cluster.hiding_of(it).is_some())
     }
 
     /// The harms that the mistake does not explain.
@@ -327,9 +345,21 @@ impl Replayed {
         found.into_iter().filter(|it| !is_explained(it)).map(|it| it.0).collect()
     }
 
-    /// All that could stand against replacing the `live` board by that of this replay.
+    /// All that stands against replacing the `live` board by that of this replay.
     pub(super) fn conflicts(&self, live: Option<&Listing>, seals: &Seals) -> BTreeSet<Kind> {
         let harms = list(&self.state).map(|new| self.harms(live, &new, seals));
         harms.into_iter().flatten().chain(self.found.iter().copied()).collect()
+    }
+
+    /// The same, and what may be a reason although the mistake seems to explain it: a player can have
+    /// two hidden scores.
+    pub(super) fn possible_conflicts(
+        &self,
+        live: Option<&Listing>,
+        seals: &Seals,
+    ) -> BTreeSet<Kind> {
+        let has_scores = self.pardoned.iter().any(|it| it.ends_with('2'));
+        &self.conflicts(live, seals)
+            | &has_scores.then_some(Kind::Harm(Harm::Shown)).into_iter().collect()
     }
 }

@@ -50,6 +50,8 @@ pub(super) struct Decided {
     pub(super) has_sealed: bool,
     /// The board before an entry that has deleted it.
     pub(super) deleted: Option<Listing>,
+    /// The board after an entry that has restored it.
+    pub(super) restored: Option<Listing>,
 }
 
 impl Decided {
@@ -178,8 +180,10 @@ impl World {
                 .map(|it| (it.name(), it.seal().map(|it| it.digest.get()))),
         );
         let is_turn_due = self.is_turn_due();
+        let restored =
+            (response.outcome() == Ok(Applied::BoardCreated)).then(|| list(&self.state)).flatten();
         let has_sealed = self.state.new_seals(&Action::Turn, LogIndex(id.index)).next().is_some();
-        self.log.push(Decided { id, bytes, response, is_turn_due, has_sealed, deleted });
+        self.log.push(Decided { id, bytes, response, is_turn_due, has_sealed, deleted, restored });
         self.log[self.log.len() - 1].response.outcome()
     }
 
@@ -406,8 +410,8 @@ impl Site for World {
             (0..self.rng.usize(1..4)).for_each(|_| self.request());
             self.turn_if_due();
         }
-        if let RestoreStep::Begin { backlog_bytes_max, .. } = &mut step {
-            (*backlog_bytes_max, self.begins) = (Some(1 << 20), self.begins + 1);
+        if let RestoreStep::Begin { reserved_bytes, .. } = &mut step {
+            (*reserved_bytes, self.begins) = (Some(1 << 20), self.begins + 1);
         }
         if let RestoreStep::Finish { .. } = step {
             (self.replaced, self.seals_before_restore) = (list(&self.state), self.seals.clone());
