@@ -44,7 +44,7 @@ METHODS = [
     ("hide_player", "PUT /v1/hidden/{player}", "Hides a player on all boards."),
     ("unhide_player", "DELETE /v1/hidden/{player}", "Shows a hidden player again."),
     ("hidden_players", "GET /v1/hidden", "Lists the hidden players."),
-    ("ban", "PUT /v1/bans/{player}", "Refuses a player's scores. Deletes those in open rankings, or keeps them."),
+    ("ban", "PUT /v1/bans/{player}", "Refuses new scores. Deletes those in open rankings, or keeps them."),
     ("unban", "DELETE /v1/bans/{player}", "Lifts a ban."),
     ("bans", "GET /v1/bans", "Lists the banned players."),
     ("rename_player", f"PATCH {PLAYER}", "Gives a player another id on all boards."),
@@ -195,7 +195,7 @@ def read_method(api: Schema, name: str, request: str, summary: str) -> Method:
         body = content(operation["requestBody"])
         for field, schema in body["properties"].items():
             own = f"new_{field}" if field in in_path else field
-            arguments.append(Argument(own, field, schema, "body", field in body["required"]))
+            arguments.append(Argument(own, field, schema, "body", field in body.get("required", [])))
     if verb == "GET" or route.endswith(":batchGet"):
         options = {"consistency": ref("Consistency"), "min_index": INTEGER}
     else:

@@ -361,12 +361,15 @@ export class Leaderboard {
         cursor?: string;
     }): Promise<HiddenPlayers>;
     /**
-     * Deletes a player's scores in open rankings, and refuses new scores.
+     * Refuses new scores. Deletes those in open rankings, or keeps them.
      * @param {string} player
-     * @param {WriteOptions & Condition} [options]
+     * @param {WriteOptions & Condition & { keepScores?: boolean, reason?: string }} [options]
      * @returns {Promise<Banned>}
      */
-    ban(player: string, options?: WriteOptions & Condition): Promise<Banned>;
+    ban(player: string, { keepScores, reason, ...options }?: WriteOptions & Condition & {
+        keepScores?: boolean;
+        reason?: string;
+    }): Promise<Banned>;
     /**
      * Lifts a ban.
      * @param {string} player
@@ -744,6 +747,11 @@ export type FoundPlayers = {
     players: Array<FoundPlayer>;
     more: boolean;
 };
+export type Ban = {
+    keep_scores: boolean;
+    reason?: string;
+    time_ms?: number;
+};
 export type ProfileScore = {
     board: string;
     season: string;
@@ -768,6 +776,7 @@ export type Profile = {
     hidden: Hiding | null;
     scores: Array<ProfileScore>;
     next: string | null;
+    ban?: Ban;
     display_name?: string;
 };
 export type RemovedPlayer = {
@@ -809,6 +818,7 @@ export type Unbanned = {
 export type Bans = {
     players: Array<string>;
     next: string | null;
+    bans?: Record<string, any>;
     display_names?: Record<string, any>;
 };
 export type RenamedPlayer = {

@@ -835,13 +835,13 @@ export class Leaderboard {
   }
 
   /**
-   * Deletes a player's scores in open rankings, and refuses new scores.
+   * Refuses new scores. Deletes those in open rankings, or keeps them.
    * @param {string} player
-   * @param {WriteOptions & Condition} [options]
+   * @param {WriteOptions & Condition & { keepScores?: boolean, reason?: string }} [options]
    * @returns {Promise<Banned>}
    */
-  async ban(player, options = {}) {
-    return this.#call("PUT", "/v1/bans/{player}", { ...options, player });
+  async ban(player, { keepScores, reason, ...options } = {}) {
+    return this.#call("PUT", "/v1/bans/{player}", { ...options, player, body: { keep_scores: keepScores, reason } });
   }
 
   /**
@@ -1323,14 +1323,15 @@ function rejectOnAbort(signal) {
 /** @typedef {{ player: string, display_name: string | null }} NamedPlayer */
 /** @typedef {{ player: string, banned: boolean, hidden: boolean, display_name?: string }} FoundPlayer */
 /** @typedef {{ players: Array<FoundPlayer>, more: boolean }} FoundPlayers */
+/** @typedef {{ keep_scores: boolean, reason?: string, time_ms?: number }} Ban */
 /**
  * @typedef {{ board: string, season: string, of: number, state: "open" | "ended" | "sealed", format: "number" | "time",
  *   decimals: number, rank: number, player: string | null, score: number, hidden_by: Array<"player" | "score" | "ban">, etag:
  *   string, display_name?: string, hiding?: Hiding, metadata?: any, seal_at_ms?: number, time_ms?: number }} ProfileScore
  */
 /**
- * @typedef {{ player: string, banned: boolean, hidden: Hiding | null, scores: Array<ProfileScore>, next: string | null,
- *   display_name?: string }} Profile
+ * @typedef {{ player: string, banned: boolean, hidden: Hiding | null, scores: Array<ProfileScore>, next: string | null, ban?:
+ *   Ban, display_name?: string }} Profile
  */
 /** @typedef {{ player: string, boards: number }} RemovedPlayer */
 /** @typedef {{ player: string, scores: number }} ScoresHidden */
@@ -1340,6 +1341,9 @@ function rejectOnAbort(signal) {
 /** @typedef {{ board: string, season: string, rank: number }} EndedRank */
 /** @typedef {{ player: string, boards: number, hidden_in?: Array<EndedRank>, still_ranked_in?: Array<EndedRank> }} Banned */
 /** @typedef {{ player: string }} Unbanned */
-/** @typedef {{ players: Array<string>, next: string | null, display_names?: Record<string, any> }} Bans */
+/**
+ * @typedef {{ players: Array<string>, next: string | null, bans?: Record<string, any>, display_names?: Record<string, any> }}
+ *   Bans
+ */
 /** @typedef {{ player: string, boards: number }} RenamedPlayer */
 // #endregion

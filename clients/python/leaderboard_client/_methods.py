@@ -521,11 +521,22 @@ class Methods:
         return cast(HiddenPlayers, answer)
 
     def ban(
-        self, player: str, *, key: str | None = None, since: int | None = None, if_match: str | None = None
+        self,
+        player: str,
+        *,
+        keep_scores: bool | None = None,
+        reason: str | None = None,
+        key: str | None = None,
+        since: int | None = None,
+        if_match: str | None = None,
     ) -> Banned:
-        """Deletes a player's scores in open rankings, and refuses new scores."""
+        """Refuses new scores. Deletes those in open rankings, or keeps them."""
         answer = self.request(
-            "PUT", "/v1/bans/{player}", {"player": player}, **given(key=key, since=since, if_match=if_match)
+            "PUT",
+            "/v1/bans/{player}",
+            {"player": player},
+            without_none({"keep_scores": keep_scores, "reason": reason}),
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(Banned, answer)
 
@@ -1072,11 +1083,22 @@ class AsyncMethods:
         return cast(HiddenPlayers, answer)
 
     async def ban(
-        self, player: str, *, key: str | None = None, since: int | None = None, if_match: str | None = None
+        self,
+        player: str,
+        *,
+        keep_scores: bool | None = None,
+        reason: str | None = None,
+        key: str | None = None,
+        since: int | None = None,
+        if_match: str | None = None,
     ) -> Banned:
-        """Deletes a player's scores in open rankings, and refuses new scores."""
+        """Refuses new scores. Deletes those in open rankings, or keeps them."""
         answer = await self.request(
-            "PUT", "/v1/bans/{player}", {"player": player}, **given(key=key, since=since, if_match=if_match)
+            "PUT",
+            "/v1/bans/{player}",
+            {"player": player},
+            without_none({"keep_scores": keep_scores, "reason": reason}),
+            **given(key=key, since=since, if_match=if_match),
         )
         return cast(Banned, answer)
 

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypedDict, overload
 __all__ = [
     "Among",
     "Around",
+    "Ban",
     "Banned",
     "Bans",
     "BatchReason",
@@ -451,6 +452,15 @@ class FoundPlayers(TypedDict):
     more: bool
 
 
+class _Ban(TypedDict, total=False):
+    reason: str
+    time_ms: int
+
+
+class Ban(_Ban):
+    keep_scores: bool
+
+
 class _ProfileScore(TypedDict, total=False):
     display_name: str
     hiding: Hiding
@@ -474,6 +484,7 @@ class ProfileScore(_ProfileScore):
 
 
 class _Profile(TypedDict, total=False):
+    ban: Ban
     display_name: str
 
 
@@ -536,6 +547,7 @@ class Unbanned(TypedDict):
 
 
 class _Bans(TypedDict, total=False):
+    bans: dict[str, Any]
     display_names: dict[str, Any]
 
 

@@ -165,6 +165,7 @@ proptest! {
 fn hiding_by_alias_spares_earlier_season_of_restored_board() {
     let mut cluster = Cluster::new();
     let (before, parts) = (cluster.list("b"), cluster.parts("b"));
+    cluster.apply(set_season("autumn")).unwrap();
     cluster
         .step(
             "b",
@@ -180,7 +181,6 @@ fn hiding_by_alias_spares_earlier_season_of_restored_board() {
     for (number, bytes) in (0..).zip(&parts) {
         cluster.step("b", RestoreStep::Part { id, number, bytes }).unwrap();
     }
-    cluster.apply(set_season("autumn")).unwrap();
     cluster.apply(submit("ann", 1, None)).unwrap();
     cluster
         .apply(Action::HideScores {
