@@ -110,7 +110,7 @@ async fn wrongly_banned_player_gets_same_rank_back(page: &Page, studio: &Studio)
     confirm(page).await?;
     assert_eq!(studio.winners("monza").await?, ["u1", "u2", "u4"]);
     page.click("#views [href$=banned]").await?;
-    page.wait_for_text("#players > [data-player=u3]", "Reported by a rival").await?;
+    page.wait_for_text("#players > [data-player=u3] q", "Reported by a rival").await?;
     check_looks(page, "banned").await?;
     page.click("[data-action=unban]").await?;
     confirm(page).await?;

@@ -223,6 +223,57 @@ fn row_hidden_on_deleted_board_blocks_undo_until_its_player_is_hidden() {
 }
 
 #[test]
+fn hidden_row_that_the_board_has_lost_since_still_blocks_undo() {
+    for (loss, line) in [
+        ("players remove p1 --board b", "removed p1"),
+        (
+            "backup restore-board archive b --before X --replace",
+            "restored the board, with 3 players in place of 2502 players",
+        ),
+    ] {
+        let studio = Studio::open();
+        studio.ok("import b wrong.csv; players hide p1 --board b --reason why; submit b p1 5");
+        let import = studio.change("imported 2501 scores")["index"].to_string();
+        studio.ok(&loss.replace('X', &import));
+        let undo = format!(
+            "backup restore-board archive b --undo {import},{} --replace",
+            studio.change(line)["index"]
+        );
+        studio.fails(&undo, 0, 1, "would be ranked: p1");
+    }
+}
+
+#[test]
+fn index_in_a_file_takes_no_whole_import() {
+    let studio = Studio::open();
+    studio.ok("import b wrong.csv");
+    fs::write(
+        studio.dir.path().join("bad"),
+        studio.change("imported 2501 scores")["index"].to_string(),
+    )
+    .unwrap();
+    studio.fails(
+        "backup restore-board archive b --undo-file bad --replace",
+        0,
+        1,
+        "has 1000 scores",
+    );
+}
+
+#[test]
+fn seal_of_deleted_board_binds_although_a_new_board_has_its_season() {
+    let studio = Studio::open();
+    let index = &studio.change("created the board")["index"];
+    studio.ok("boards delete b; boards set b --operator sum --season spring");
+    studio.fails(
+        &format!("backup restore-board archive b --at {index} --replace"),
+        0,
+        1,
+        "or go: spring",
+    );
+}
+
+#[test]
 fn range_takes_scores_of_its_board_and_leaves_moderation() {
     let studio = Studio::open();
     studio.ok("submit b ann 700; submit default ann 7; players hide cat --board b --reason why; submit b bob 700");

@@ -78,9 +78,7 @@ impl Usage {
     ) -> bool {
         match action {
             // What it reserves can be large, and other nodes may admit as much at the same time.
-            Action::Restore { step: RestoreStep::Begin { .. }, .. } => {
-                self.has_capacity_for(growth, 2 * (pending + bytes))
-            }
+            _ if begins_restore(action) => self.has_capacity_for(growth, 2 * (pending + bytes)),
             // Keys can be trimmed, and must not protect a cheater meanwhile.
             Action::Ban { .. } | Action::HidePlayer { .. } | Action::HideScores { .. } => {
                 let used_bytes = self.used_bytes.saturating_sub(state.keys - state.large_keys);
@@ -328,7 +326,9 @@ impl MemoryBudget {
             (bytes, self.pending.load(Relaxed)),
             footprint,
         );
-        let (what, advice) = if !fits
+        let (what, advice) = if !fits && begins_restore(&command.action) {
+            NO_ROOM_FOR_RESTORE
+        } else if !fits
             && (footprint.keys <= peak_bytes_for_state(footprint.boards)
                 || !self.should_trim_idempotency_keys())
         {
@@ -386,6 +386,14 @@ impl MemoryBudget {
     }
 }
 
+const fn begins_restore(action: &Action<'_>) -> bool {
+    matches!(action, Action::Restore { step: RestoreStep::Begin { .. }, .. })
+}
+
+const NO_ROOM_FOR_RESTORE: (&str, &str) = (
+    "boards, and the room that a restore needs for later changes and a copy of the bans,",
+    "End other restores, delete a board",
+);
 const TRY_LATER: &str = "Try later, when old ones have been dropped";
 
 fn memory_full(usage: Usage, what: &str, advice: &str) -> Problem {

@@ -69,18 +69,24 @@ impl Conflict {
 /// The seals that a board has had. They bind a restore also after their season or their board has gone.
 #[derive(Clone, Debug, Default)]
 pub struct Seals {
-    by_season: BTreeMap<String, Seal>,
+    /// Each with the entry that created its board.
+    by_season: BTreeMap<String, (Seal, LogIndex)>,
     digests: BTreeSet<u128>,
 }
 
 impl Seals {
+    fn of(&self, season: &str) -> Option<Seal> {
+        self.by_season.get(season).map(|it| it.0)
+    }
+
     /// Notes the seasons of the board as it is now.
     pub fn note(&mut self, board: Board<'_>) {
         for season in board.seasons() {
             if let Some(seal) = season.seal() {
-                self.by_season.insert(season.name().to_owned(), seal);
+                self.by_season.insert(season.name().to_owned(), (seal, board.created()));
                 self.digests.insert(seal.digest.get());
-            } else {
+            } else if self.by_season.get(season.name()).is_some_and(|it| it.1 == board.created()) {
+                // A board that was created again lifts no seal of the one before.
                 self.by_season.remove(season.name());
             }
         }
@@ -188,14 +194,14 @@ impl<'a> Settled<'a> {
 
     /// Compares the seals with the known ones, which must include those of `live`.
     pub fn check_seals(&mut self, known: &Seals, live: Option<Board<'_>>) {
-        self.board.adopt_seals(|season| known.by_season.get(season).copied());
+        self.board.adopt_seals(|season| known.of(season));
         let (board, conflicts) = (self.board.view(self.names), &mut self.conflicts);
         let mut report = |harm, season: Season<'_>| {
             conflicts.push(Conflict::new(harm, None, Some(season.name())));
         };
         for season in board.seasons() {
-            match (known.by_season.get(season.name()), season.seal()) {
-                (Some(&known), own) if own != Some(known) => report(Harm::SealChanged, season),
+            match (known.of(season.name()), season.seal()) {
+                (Some(known), own) if own != Some(known) => report(Harm::SealChanged, season),
                 (_, Some(own))
                     if !known.digests.contains(&own.digest.get())
                         && !season.scores().is_empty() =>

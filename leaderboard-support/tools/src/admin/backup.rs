@@ -147,7 +147,7 @@ struct RestoreArgs {
 pub(crate) async fn backup(args: &BackupArgs) -> Result<(), Failure> {
     match &args.what {
         BackupCommand::Follow(args) => follow::run(args).await,
-        BackupCommand::History(args) => history::run(args),
+        BackupCommand::History(args) => history::run(args).await,
         BackupCommand::RestoreBoard(args) => restore_board::run(args).await,
         BackupCommand::Save { file, data_dir: Some(dir), point, .. } if point.get().is_none() => {
             save_offline(file, |to| save_from_data_dir(dir, to))

@@ -186,7 +186,7 @@ enum PlayersCommand {
         #[command(flatten)]
         id: NewIdArgs,
     },
-    /// Lift a ban. The scores that it has kept come back
+    /// Lift a ban. The scores that it has kept come back, except in seasons that were sealed meanwhile
     Unban {
         /// Id of the player
         #[arg(value_name = "PLAYER", value_parser = parse_name)]

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 use leaderboard_app_state::board::{Board, Submission};
@@ -16,8 +17,10 @@ use raft_grpc::LogIndex;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
 
-use crate::archive::point::{Point, format_gap};
+use crate::archive::manifest::Span;
+use crate::archive::point::{Point, format_gap, format_moment};
 use crate::archive::replay::{Observer, Replay};
 use crate::archive::source::Source;
 use crate::audit::changes::{
@@ -32,6 +35,9 @@ use crate::scores::input::parse_name;
 
 /// All lines are in memory, because a later part of an import changes its line.
 const LINES_MAX: usize = 1_000_000;
+
+/// The manifest of a backup that runs has the present after this time.
+const LAG_MAX: Duration = Duration::from_secs(4);
 
 pub(super) const HELP: &str = "\
 Times are in UTC. An import has one line. `restore-board --undo` takes the INDEX.
@@ -74,8 +80,30 @@ impl HistoryArgs {
     }
 }
 
-pub(super) fn run(args: &HistoryArgs) -> Result<(), Failure> {
-    let source = Source::open(&args.dir)?;
+/// Gives a backup that runs a moment to reach `--until`, and warns if the list would end earlier.
+async fn open_source(args: &HistoryArgs) -> Result<Source, Failure> {
+    let deadline = Instant::now() + LAG_MAX;
+    loop {
+        let source = Source::open(&args.dir)?;
+        let end = source.manifest.spans.last().map(Span::last_moment);
+        let Some(end) =
+            end.filter(|it| args.until.is_some_and(|until| until.previous().includes(*it)))
+        else {
+            return Ok(source);
+        };
+        if !source.is_archive() || Instant::now() >= deadline {
+            print_progress(&format!(
+                "warning: the list ends before --until, at {}",
+                format_moment(end)
+            ));
+            return Ok(source);
+        }
+        sleep(LAG_MAX / 20).await;
+    }
+}
+
+pub(super) async fn run(args: &HistoryArgs) -> Result<(), Failure> {
+    let source = open_source(args).await?;
     source.last_index()?;
     let (bases, earlier) = (&source.manifest.bases, args.since.map(Point::previous));
     let since = earlier.and_then(|it| source.resolve(Some(it)).ok()).unwrap_or(0);

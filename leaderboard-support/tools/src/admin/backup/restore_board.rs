@@ -22,7 +22,8 @@ mod selection;
 mod tests;
 mod upload;
 
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use leaderboard_app_state::types::BoardId;
@@ -31,7 +32,7 @@ use crate::archive::point::PointArgs;
 use crate::client::args::EndpointArgs;
 use crate::exit::{BAD_USAGE, FAILED, Failure};
 use crate::output::escape::sanitize;
-use crate::output::{print_line, print_progress};
+use crate::output::{console, print_line, print_progress};
 use crate::scores::input::{confirm, is_interactive};
 use cluster::Cluster;
 use plan::{Plan, Request, Runs, Site as _};
@@ -66,7 +67,8 @@ pub(super) struct RestoreBoardArgs {
     /// leaves out the board's scores in that range
     #[arg(long, value_name = "INDEX,…", value_delimiter = ',', conflicts_with = "point", value_parser = parse_item)]
     undo: Vec<Item>,
-    /// The same for the indexes and ranges in this file; `-` is standard input
+    /// Leave out the scores and changes with the indexes and ranges in this file; `-` is standard
+    /// input. No index there stands for a whole import
     #[arg(long, value_name = "FILE", conflicts_with = "point")]
     undo_file: Option<PathBuf>,
     #[command(flatten)]
@@ -77,7 +79,7 @@ pub(super) struct RestoreBoardArgs {
     /// Go on although later scores, rules, seals or hidings conflict with the restored board
     #[arg(long)]
     force: bool,
-    /// Show what would change, and each conflict; change nothing
+    /// Show what would change, and each conflict; change nothing. The exit code is 0 also with conflicts
     #[arg(long)]
     dry_run: bool,
     /// Don't ask on a terminal before --replace
@@ -95,7 +97,7 @@ impl RestoreBoardArgs {
     fn request(&self) -> Result<Request, Failure> {
         let mut selection = Selection::from_iter(self.undo.iter().cloned());
         selection
-            .extend(self.undo_file.as_deref().map(read_items).transpose()?.unwrap_or_default());
+            .add_file(self.undo_file.as_deref().map(read_items).transpose()?.unwrap_or_default());
         let goal = match self.point.get() {
             Some(point) => Goal::At { point, mistake: self.point.entry_after() },
             None if selection.first().is_none() => Goal::Last,
@@ -126,7 +128,7 @@ pub(super) async fn run(args: &RestoreBoardArgs) -> Result<(), Failure> {
     let review = |plan: &Plan<'_>| {
         if !(plan.replaces() && !args.yes && is_interactive()) {
             tell(&plan.notes.join("\n"));
-            return Ok(());
+            return Ok(false);
         }
         tell(&describe_plan(name, plan));
         plan.conflicts.lines().for_each(|it| tell(&format!("conflict: {it}")));
@@ -137,6 +139,7 @@ pub(super) async fn run(args: &RestoreBoardArgs) -> Result<(), Failure> {
                 false => "This overwrites the board, with all scores that it has now.",
             },
         )
+        .map(|()| true)
     };
     match upload::restore(&mut runs, &mut cluster, Consent { replaces, forces: args.force }, review)
         .await?
@@ -157,7 +160,7 @@ fn tell(text: &str) {
 
 fn needless(name: &BoardId) -> String {
     format!(
-        "this undo would change nothing, so {name} stays as it is. If a later mistake covers this one, undo both together"
+        "this undo would change nothing, so {name} stays as it is. It is not recorded either: should a later mistake only cover this one, undo both together"
     )
 }
 
@@ -202,6 +205,8 @@ fn check_replacement(
                 "the board {name} exists: add --replace to overwrite it, or choose another name with --as"
             ),
         ),
+        _ if !args.yes && !args.dry_run && args.undo_file.as_deref() == Some(Path::new("-")) && console::is_terminal(&io::stderr()) => (BAD_USAGE,
+            "standard input has the indexes, so nobody can answer the question: look with --dry-run, and then add --yes".to_owned()),
         Goal::Undo(_) if !is_own && name == board => (
             BAD_USAGE,
             format!(

@@ -6,6 +6,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::change::{report, send};
+use super::hiding::warn_of_sealed_scores;
 use super::profile::{Profile, player_path, scores_table};
 use crate::client::Client;
 use crate::exit::Failure;
@@ -113,6 +114,10 @@ async fn confirm_ban(client: &Client, player: &str) -> Result<(), Failure> {
 pub(super) async fn unban(client: &Client, player: &str, output: Output) -> Result<(), Failure> {
     let answer = send(client, Method::DELETE, &ban_path(player), None, player).await?;
     report(output, &answer, &format!("{player} may submit scores again"));
+    // A player who has nothing else is unknown from now on.
+    if fetch_optional::<Profile>(client, &player_path(player)).await.is_ok_and(|it| it.is_some()) {
+        warn_of_sealed_scores(client, player).await;
+    }
     Ok(())
 }
 

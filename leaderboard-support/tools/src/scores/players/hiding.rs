@@ -22,6 +22,8 @@ use crate::scores::requests::{
 /// How many sealed rows a message lists.
 const SEALED_MAX: usize = 5;
 
+const HIDDEN_AT_SEAL: &str = "these scores were hidden at their seal, and stay hidden";
+
 /// A player, or some of the player's rows.
 #[derive(Clone, Debug, Args)]
 pub(super) struct TargetArgs {
@@ -50,6 +52,14 @@ struct HiddenPlayer {
     time_ms: u64,
 }
 
+/// Lists a player's scores that a seal has hidden for good.
+pub(super) async fn warn_of_sealed_scores(client: &Client, player: &str) {
+    let target = TargetArgs { player: player.to_owned(), board: None, season: None };
+    let mut scores = target.fetch_scores(client).await;
+    scores.retain(|it| it.is_sealed() && it.is_hidden());
+    target.warn_of_sealed(HIDDEN_AT_SEAL, scores);
+}
+
 impl TargetArgs {
     pub(super) async fn hide(
         &self,
@@ -72,12 +82,12 @@ impl TargetArgs {
         report(output, &answer, &format!("{} is unhidden {}", self.player, self.extent(&answer)));
         let hidden = self.fetch_scores(client).await.into_iter().filter(ProfileScore::is_hidden);
         let (sealed, scores): (Vec<_>, Vec<_>) = hidden.partition(ProfileScore::is_sealed);
-        self.warn_of_sealed("these scores were hidden at their seal, and stay hidden", sealed);
+        self.warn_of_sealed(HIDDEN_AT_SEAL, sealed);
         // A row can be hidden for several causes, and this has lifted only one.
         if !scores.is_empty() {
             print_progress(&format!(
                 "These scores stay hidden. `players unhide` lifts (player) without --board, and \
-                 (score) and (ban) with it:\n{}",
+                 (score) with it. `players unban` lifts (ban), and so does --board unless the ban keeps the scores:\n{}",
                 scores_table(&scores)
             ));
         }

@@ -26,11 +26,11 @@ impl Kind {
         match self {
             Self::Harm(Harm::SealChanged) => (
                 "these seals would change or go",
-                "If prizes were paid by them, correct single scores with `players set` instead; --force accepts it.",
+                "If prizes were paid by them, correct only the scores of all time, with `players set`; --force accepts it.",
             ),
             Self::Harm(Harm::SealUnreviewed) => (
                 "these seasons would be sealed at once, with ranks that nobody could review",
-                "Hide those who must not win with `players hide`, and then add --force. --dry-run shows their top.",
+                "--dry-run shows their top. Keep those out who must not win with `players ban --keep-scores`, and then add --force.",
             ),
             Self::Harm(Harm::Shown) => (
                 "these hidden or banned players would be ranked",
@@ -66,7 +66,7 @@ impl Kind {
             ),
             Self::RuleChanged => (
                 "the restored board has other rules",
-                "Add --force, and then set those that should stay with `boards set`.",
+                "--force takes them. Then `boards set` can change all but operator, order and ranking; to keep those, restore with --as.",
             ),
             Self::Uncorrected => (
                 "these players were unhidden later with a lesser score, and would be ranked with the earlier one",
@@ -74,7 +74,7 @@ impl Kind {
             ),
             Self::Extent => (
                 "the undo takes more or less than the history shows for its entries",
-                "Give the first index of an import, which `backup history` has, and that of a batch once for each of its scores; --force goes on as it is.",
+                "For a whole import, give --undo its index in `backup history`. For all scores of a batch, have its index in --undo-file once for each, as `history --scores` has; --force goes on as it is.",
             ),
         }
     }

@@ -1,5 +1,6 @@
 //! The plan of a restore: both runs of the log up to the cluster's present, and what follows from them.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use leaderboard_app_state::leaderboard::Leaderboard;
@@ -227,12 +228,13 @@ impl<'a> Runs<'a> {
         let is_live = self.downloaded.is_none() && name == board;
         let (mut conflicts, mut seals) = (rebuild.conflicts.clone(), rebuild.seals.clone());
         let (original, live) = (first.state.board_at(board, at), cluster.board_at(name, now));
+        let mut shown = BTreeSet::from_iter(rebuild.still_shown(restored.board()));
         if let Some(original) = &original {
             seals.note(original.board());
-            let shown = rebuild.compare(&restored, &first.state, original, &mut conflicts);
-            conflicts.add_all(shown, None);
+            rebuild.compare(&restored, original, &mut conflicts);
+            shown.extend(rebuild.shown_rows(&restored, &first.state, original));
         }
-        conflicts.add_all(rebuild.still_shown(restored.board()), None);
+        conflicts.add_all(shown, None);
         let live_board = live.as_ref().map(Settled::board);
         live_board.filter(|_| self.is_same_board()).into_iter().for_each(|it| seals.note(it));
         restored.check_seals(&seals, live_board.filter(|_| self.is_same_board()));

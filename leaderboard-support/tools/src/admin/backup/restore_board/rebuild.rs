@@ -21,6 +21,7 @@ use crate::archive::replay::{Observer, Replay};
 use crate::archive::source::Source;
 use crate::audit::changes::{rules_of, undo_record};
 use crate::exit::{FAILED, Failure};
+use crate::output::text::{list_some, quote_if_needed as quote};
 
 /// The board that is wanted.
 #[derive(Clone, Debug)]
@@ -67,10 +68,12 @@ pub(super) struct Rebuild {
     gap_end: (u64, bool),
     /// The players who were unhidden since a moment of the past, or a score of whom was.
     unhidden: BTreeSet<String>,
+    /// Those who were removed from the board since then.
+    removed: Vec<String>,
     rules_before: Option<Map<String, Value>>,
-    /// The conflicts with the board that the current entry may delete.
-    at_deletion: Option<(Conflicts, Seals, Vec<Conflict>)>,
-    /// The rows that the second run has ranked while a board, which is deleted now, hid them.
+    /// What a comparison has found before the current entry, which may destroy the evidence.
+    evidence: Option<(Conflicts, Seals, Vec<Conflict>)>,
+    /// The rows that the second run has ranked while the first hid them, before it lost them.
     shown: Vec<Conflict>,
     deleted_at: Option<EntryId>,
     /// The first step of the latest restore of the board.
@@ -128,8 +131,9 @@ impl Rebuild {
             gaps: Vec::new(),
             gap_end: (replay.last.index, false),
             unhidden: BTreeSet::new(),
+            removed: Vec::new(),
             rules_before: None,
-            at_deletion: None,
+            evidence: None,
             shown: Vec::new(),
             deleted_at: None,
             last_begin: 0,
@@ -174,8 +178,15 @@ impl Rebuild {
         let is_listed = self.own.entries.contains(&index) && (is_own || is_sanction(action));
         let scores = outcomes.iter().flatten().count().min(action.scores().len()) as u64;
         let provenance = logged.command.provenance;
-        let import =
-            is_own.then(|| self.mistake.continue_import(provenance, scores, is_listed)).flatten();
+        let import = is_own
+            .then(|| {
+                self.mistake.continue_import(
+                    provenance,
+                    scores,
+                    is_listed && self.own.mentions(index) == 0,
+                )
+            })
+            .flatten();
         let is_in_range = is_own && self.own.has_in_range(index);
         if !(is_listed || import.is_some() || is_in_range && is_submission(action)) {
             let is_step =
@@ -228,6 +239,9 @@ impl Rebuild {
         response: &Response,
     ) {
         let is_own = self.is_own(action);
+        if let Some(evidence) = self.evidence.take().filter(|_| response.outcome().is_ok()) {
+            (self.conflicts, self.seals, self.shown) = evidence;
+        }
         let has_seals =
             first.new_seals(action, LogIndex(entry.index)).any(|it| *it.board.id() == self.id);
         if has_seals || is_own && matches!(action, Action::Restore { .. }) {
@@ -241,10 +255,6 @@ impl Rebuild {
             (_, Err(_)) => {}
             (Action::Restore { step: RestoreStep::Begin { .. }, .. }, _) if is_own => {
                 self.last_begin = entry.index;
-            }
-            (Action::DeleteBoard { .. }, _) if is_own => {
-                (self.conflicts, self.seals, self.shown) =
-                    self.at_deletion.take().expect("it is set before a deletion");
             }
             (Action::UnhideScores { player, .. }, _) if is_own => {
                 self.unhidden.insert((*player).to_owned());
@@ -283,10 +293,17 @@ impl Observer for Rebuild {
         self.rules_before = None;
         if self.is_own(action) && !is_submission(action) {
             self.rules_before = first.board(&self.id).map(rules_of);
-            if matches!(action, Action::DeleteBoard { .. }) {
-                self.at_deletion = self.compare_before_deletion(first, entry);
-            }
         }
+        let replaces_board = self.is_own(action)
+            && matches!(
+                action,
+                Action::DeleteBoard { .. }
+                    | Action::Restore { step: RestoreStep::Finish { undo: None, .. }, .. }
+            );
+        let is_named = self.own.entries.contains(&entry.index) && !is_submission(action);
+        self.evidence = (replaces_board || is_named)
+            .then(|| self.compare_before(first, entry, replaces_board))
+            .flatten();
     }
 
     fn applied(
@@ -338,8 +355,21 @@ impl Observer for Rebuild {
         }
         let second = self.second.as_mut().expect("it has begun before this entry");
         if is_left_out {
+            if let Action::HideScores { player, .. } | Action::HidePlayer { player, .. } = *action {
+                self.unhidden.insert(player.to_owned());
+            }
             second.skip(first, entry);
         } else {
+            if let (Goal::At { .. }, Action::RemovePlayer { board: Some(_), player }) =
+                (&self.goal, action)
+                && is_own
+                && response.outcome().is_ok()
+                && second
+                    .board()
+                    .is_some_and(|it| it.rankings().any(|it| it.1.score_of(player).is_some()))
+            {
+                self.removed.push((*player).to_owned());
+            }
             self.conflicts.add_all(second.follow(first, entry, logged, response), Some(index));
         }
         Ok(())
@@ -382,7 +412,11 @@ fn unexpected_scores(
                 "is a player's score, which goes, while its automatic seal stays".to_owned()
             })
         }
-        _ => (mentions < scores).then(|| format!("has {scores} scores, and all of them go")),
+        _ => (mentions < scores).then(|| {
+            let players =
+                list_some(action.scores().iter().map(|it| quote(it.player)), action.scores().len());
+            format!("has {scores} scores, and all of them go ({players})")
+        }),
     }
 }
 

@@ -75,8 +75,8 @@ fn parse_items(bytes: &[u8]) -> Result<Vec<Item>, String> {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Selection {
     pub(super) entries: BTreeSet<u64>,
-    /// How often an entry is named again.
-    repeats: BTreeMap<u64, u64>,
+    /// How often a file names each entry. A list of scores has the index of a batch once for each.
+    mentions: BTreeMap<u64, u64>,
     /// The last index of each range, by its first. No two overlap.
     ranges: BTreeMap<u64, u64>,
 }
@@ -90,9 +90,16 @@ impl Selection {
         self.entries.last().into_iter().chain(self.ranges.values().next_back()).max().copied()
     }
 
-    /// How often this entry is named. A list of scores has the index of a batch once for each.
+    /// Adds the items of a file. They mean scores, so none stands for a whole import.
+    pub(super) fn add_file(&mut self, items: Vec<Item>) {
+        for item in items.iter().filter(|it| it.start() == it.end()) {
+            *self.mentions.entry(*item.start()).or_default() += 1;
+        }
+        self.extend(items);
+    }
+
     pub(super) fn mentions(&self, index: u64) -> u64 {
-        u64::from(self.entries.contains(&index)) + self.repeats.get(&index).unwrap_or(&0)
+        self.mentions.get(&index).copied().unwrap_or_default()
     }
 
     pub(super) fn has_in_range(&self, index: u64) -> bool {
@@ -114,9 +121,7 @@ impl Extend<Item> for Selection {
     fn extend<I: IntoIterator<Item = Item>>(&mut self, items: I) {
         for (mut first, mut last) in items.into_iter().map(Item::into_inner) {
             if first == last {
-                if !self.entries.insert(first) {
-                    *self.repeats.entry(first).or_default() += 1;
-                }
+                self.entries.insert(first);
                 continue;
             }
             while let Some((&from, &to)) = self.ranges.range(..=last).next_back()

@@ -58,7 +58,7 @@ fn run(world: &mut World, goal: Goal) -> Result<Ending, Failure> {
     world.archive();
     let command = async {
         let mut runs = Runs::start(&request, world).await?;
-        restore(&mut runs, world, consent, |_| Ok(())).await
+        restore(&mut runs, world, consent, |_| Ok(false)).await
     };
     capture(command).now_or_never().expect("nothing waits").0
 }

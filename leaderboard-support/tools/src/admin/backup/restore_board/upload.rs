@@ -61,12 +61,12 @@ impl Consent {
 }
 
 /// Restores the board of these runs, which have reached the present. `review` sees the first plan that
-/// would change anything.
+/// would change anything, and returns whether it has waited for a person.
 pub(super) async fn restore(
     runs: &mut Runs<'_>,
     site: &mut impl Site,
     consent: Consent,
-    review: impl FnOnce(&Plan<'_>) -> Result<(), Failure>,
+    review: impl FnOnce(&Plan<'_>) -> Result<bool, Failure>,
 ) -> Result<Ending, Failure> {
     let (mut review, mut attempts) = (Some(review), 1);
     loop {
@@ -74,9 +74,13 @@ pub(super) async fn restore(
         if let Some(ending) = consent.ending(&plan)? {
             return Ok(ending);
         }
-        review.take().map_or(Ok(()), |review| review(&plan))?;
+        let has_waited = review.take().map_or(Ok(false), |review| review(&plan))?;
         let (replaces, merges, forces) = (plan.replaces(), plan.merges, consent.forces);
         drop(plan);
+        if has_waited {
+            runs.update(site).await?;
+            continue;
+        }
         let begin = RestoreStep::Begin { replaces, merges, forces, reserved_bytes: None };
         let id = site.step(begin).await.map_err(StepError::into_failure)?;
         let why = match upload(runs, site, Consent { replaces, forces }, LogIndex(id)).await {

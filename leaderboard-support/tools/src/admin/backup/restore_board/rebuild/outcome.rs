@@ -56,14 +56,7 @@ impl Rebuild {
     }
 
     /// Compares the restored board with the one that the first run has, or had until its deletion.
-    /// Returns the rows that it would show.
-    pub(crate) fn compare(
-        &self,
-        restored: &Settled<'_>,
-        cluster: &Leaderboard,
-        live: &Settled<'_>,
-        to: &mut Conflicts,
-    ) -> Vec<Conflict> {
+    pub(crate) fn compare(&self, restored: &Settled<'_>, live: &Settled<'_>, to: &mut Conflicts) {
         match self.goal {
             Goal::Last => {}
             Goal::At { .. } => check_unhidden(live.board(), restored.board(), &self.unhidden, to),
@@ -72,6 +65,15 @@ impl Rebuild {
                 check_rules(live.board(), restored.board(), &self.mistake, to);
             }
         }
+    }
+
+    /// The rows that it would show, unless the mistake is what hides them.
+    pub(crate) fn shown_rows(
+        &self,
+        restored: &Settled<'_>,
+        cluster: &Leaderboard,
+        live: &Settled<'_>,
+    ) -> Vec<Conflict> {
         let mut shown = restored.shown_rows(cluster, live.board());
         shown.retain(|it| {
             !row_of(live.board(), it)
@@ -80,7 +82,7 @@ impl Rebuild {
         shown
     }
 
-    /// The rows that a deleted board has hidden, and that the restored one still ranks.
+    /// The rows that the first run has hidden and lost, and that the restored one still ranks.
     pub(crate) fn still_shown(&self, restored: Board<'_>) -> impl Iterator<Item = Conflict> {
         self.shown
             .iter()
@@ -124,24 +126,37 @@ impl Rebuild {
                 "entry {it} is an undo: what it has undone comes back, unless that is listed too"
             )
         });
-        spared.into_iter().chain(redone)
+        let removed = (!self.removed.is_empty()).then(|| {
+            let players = list_some(self.removed.iter().map(|it| quote(it)), self.removed.len());
+            format!("these players were removed later, and stay out: {players}")
+        });
+        spared.into_iter().chain(redone).chain(removed)
     }
 
-    /// The conflicts, seals and shown rows if this entry deletes the board, after which nothing can be compared with it.
-    pub(super) fn compare_before_deletion(
+    /// The conflicts, seals and shown rows before an entry that the second run may not get. The first
+    /// run can lose rows by it, or its whole board, and with them the reason for a conflict.
+    pub(super) fn compare_before(
         &self,
         first: &Leaderboard,
         entry: EntryId,
+        replaces_board: bool,
     ) -> Option<(Conflicts, Seals, Vec<Conflict>)> {
         let (mut conflicts, mut seals) = (self.conflicts.clone(), self.seals.clone());
         let (live, mut shown) = (first.board_at(&self.id, entry)?, self.shown.clone());
-        seals.note(live.board());
-        // The board has come back since, and is compared at the end.
+        if replaces_board {
+            seals.note(live.board());
+        }
+        // What an earlier undo has brought back is compared at the end.
         if !self.inherited.has(entry.index, false)
             && let Some(mut restored) = self.second.as_ref().and_then(|it| it.settle(first, entry))
         {
             restored.advance(first, entry);
-            shown.extend(self.compare(&restored, first, &live, &mut conflicts));
+            shown.extend(self.shown_rows(&restored, first, &live));
+            shown.sort_unstable();
+            shown.dedup();
+            if replaces_board {
+                self.compare(&restored, &live, &mut conflicts);
+            }
         }
         Some((conflicts, seals, shown))
     }

@@ -168,6 +168,9 @@ pub(super) struct Replayed {
     players: BTreeSet<String>,
     pardoned: BTreeSet<String>,
     pub(super) changes_rules: bool,
+    /// Whether the mistake is more than scores.
+    is_decision: bool,
+    has_hidden_row: bool,
 }
 
 /// Replays the log without the `mistake`, and without what earlier undos have left out.
@@ -187,11 +190,8 @@ pub(super) fn replay_without(
             plain.run(entry, Action::Turn);
             let found =
                 list(&plain.state).map(|it| plain.harms(Some(deleted), &it, &Seals::default()));
-            let of_rows =
-                found.into_iter().flatten().filter(|it| *it != Kind::Harm(Harm::SealChanged));
-            let of_rows =
-                Vec::from_iter(of_rows.filter(|it| *it != Kind::Harm(Harm::SealUnreviewed)));
-            plain.found.extend(of_rows.into_iter().filter(|_| !inherited.contains(&index)));
+            let found = found.into_iter().flatten().filter(|it| !matches!(it, Kind::Harm(_)));
+            plain.found.extend(found.filter(|_| !inherited.contains(&index)));
             plain.was_deleted = true;
         }
         if !left_out.contains(&index) && !entry.response.replayed {
@@ -229,9 +229,11 @@ impl Replayed {
                 }
             }
         }
+        self.has_hidden_row |= matches!(action, Action::HideScores { .. } | Action::Ban { .. });
         if !is_mistake {
             return;
         }
+        self.is_decision |= !entry.has_scores();
         let scores = action.scores();
         self.players
             .extend(scores.iter().map(|it| it.player).chain(action.player()).map(str::to_owned));
@@ -351,15 +353,14 @@ impl Replayed {
         harms.into_iter().flatten().chain(self.found.iter().copied()).collect()
     }
 
-    /// The same, and what may be a reason although the mistake seems to explain it: a player can have
-    /// two hidden scores.
+    /// The same, and what may be a reason besides: a row was hidden, and the mistake is a decision by
+    /// which the cluster may have lost it.
     pub(super) fn possible_conflicts(
         &self,
         live: Option<&Listing>,
         seals: &Seals,
     ) -> BTreeSet<Kind> {
-        let has_scores = self.pardoned.iter().any(|it| it.ends_with('2'));
-        &self.conflicts(live, seals)
-            | &has_scores.then_some(Kind::Harm(Harm::Shown)).into_iter().collect()
+        let shown = (self.has_hidden_row && self.is_decision).then_some(Kind::Harm(Harm::Shown));
+        self.conflicts(live, seals).into_iter().chain(shown).collect()
     }
 }
