@@ -176,12 +176,21 @@ fn check_result(
     plain: &Replayed,
     is_last: bool,
 ) -> Result<(), String> {
-    let (live, expected) = (list(&world.state), list(&plain.state));
-    let mut found = plain.conflicts(replaced, &world.seals_before_restore);
-    // Automatic seals wait while the board is gone, so a moderator may have emptied the season since.
-    if plain.was_deleted && found.remove(&Kind::Harm(Harm::SealUnreviewed)) {
-        return Ok(());
+    let (mut live, expected) = (list(&world.state), list(&plain.state));
+    if let Some(live) = live.as_ref().filter(|_| plain.has_sealed_while_gone) {
+        // Automatic seals wait while the board is gone, so only its seals can be judged.
+        let mut found = harms(replaced, live, &world.seals_before_restore);
+        found.retain(|it| matches!(it.0, Kind::Harm(Harm::SealChanged | Harm::SealUnreviewed)));
+        return check(found.is_empty(), || format!("silent harm: {found:?}"));
     }
+    // A refused entry lets time pass on the live board, but not on the one that is being uploaded. So
+    // that may discard its oldest season later.
+    if let (Some(live), Some(expected), true) =
+        (&mut live, &expected, world.has_played_during_upload)
+    {
+        live.rankings.retain(|name, it| it.seal.is_none() || expected.rankings.contains_key(name));
+    }
+    let mut found = plain.conflicts(replaced, &world.seals_before_restore);
     // These may be true or not; and from its first step on, the board competes like any other.
     found.retain(|it| !matches!(it, Kind::Extent | Kind::Harm(Harm::Conditional)));
     found.retain(|it| *it != Kind::RuleChanged || !plain.changes_rules);

@@ -25,7 +25,7 @@ pub(super) struct Listing {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Ranking {
     pub(super) is_open: bool,
-    seal: Option<u128>,
+    pub(super) seal: Option<u128>,
     pub(super) rows: Vec<Row>,
 }
 
@@ -162,7 +162,8 @@ pub(super) struct Replayed {
     pub(super) has_refusal: bool,
     /// Whether the board was deleted or replaced after the mistake, by an entry that stays.
     pub(super) has_obstacle: bool,
-    pub(super) was_deleted: bool,
+    /// Whether it has sealed a season while the cluster did not have the board.
+    pub(super) has_sealed_while_gone: bool,
     found: BTreeSet<Kind>,
     /// The players of the mistake; those whose ban or hiding it is, each with the number of that cause; and whether it is about rules.
     players: BTreeSet<String>,
@@ -180,7 +181,11 @@ pub(super) fn replay_without(
     mistake: &BTreeSet<u64>,
 ) -> Replayed {
     let (mut plain, left_out) = (Replayed::default(), inherited | mistake);
+    let mut is_gone = false;
     for entry in log {
+        is_gone = entry.deleted.is_some() && entry.restored.is_none()
+            || is_gone && entry.restored.is_none();
+        let seals_before = is_gone.then(|| plain.seals());
         let (command, index) = (entry.logged().command, entry.index());
         let is_later = left_out.first().is_some_and(|it| *it < index);
         if entry.outcome_counts() {
@@ -192,7 +197,6 @@ pub(super) fn replay_without(
                 list(&plain.state).map(|it| plain.harms(Some(deleted), &it, &Seals::default()));
             let found = found.into_iter().flatten().filter(|it| !matches!(it, Kind::Harm(_)));
             plain.found.extend(found.filter(|_| !inherited.contains(&index)));
-            plain.was_deleted = true;
         }
         if !left_out.contains(&index) && !entry.response.replayed {
             plain.has_obstacle |= is_later && entry.deleted.is_some();
@@ -208,11 +212,17 @@ pub(super) fn replay_without(
         if !entry.is_turn_due {
             plain.run(entry, Action::Turn);
         }
+        plain.has_sealed_while_gone |= seals_before.is_some_and(|it| !plain.seals().is_subset(&it));
     }
     plain
 }
 
 impl Replayed {
+    fn seals(&self) -> BTreeSet<u128> {
+        let seasons = self.state.board(&board()).into_iter().flat_map(|it| it.seasons());
+        seasons.filter_map(|it| Some(it.seal()?.digest.get())).collect()
+    }
+
     fn run(&mut self, entry: &Decided, action: Action<'_>) -> Vec<Outcome> {
         let command = Command::from(action).encode(Version::NEWEST);
         apply(&mut self.state, entry.id, command).outcomes.as_slice().to_vec()
@@ -354,13 +364,15 @@ impl Replayed {
     }
 
     /// The same, and what may be a reason besides: a row was hidden, and the mistake is a decision by
-    /// which the cluster may have lost it.
+    /// which the cluster may have lost it; or a seal has waited for the board.
     pub(super) fn possible_conflicts(
         &self,
         live: Option<&Listing>,
         seals: &Seals,
     ) -> BTreeSet<Kind> {
         let shown = (self.has_hidden_row && self.is_decision).then_some(Kind::Harm(Harm::Shown));
-        self.conflicts(live, seals).into_iter().chain(shown).collect()
+        let waited = [Harm::SealChanged, Harm::SealUnreviewed].map(Kind::Harm);
+        let waited = waited.into_iter().filter(|_| self.has_sealed_while_gone);
+        self.conflicts(live, seals).into_iter().chain(shown).chain(waited).collect()
     }
 }
