@@ -114,8 +114,8 @@ groups:
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: No continuous backup is up to date, so a mistake could cost the newest scores
-          action: Start `leaderboard backup follow`, or read its log. Check its disk and its API key.
+          summary: No continuous backup is up to date and healthy, so a mistake could cost scores, or erased names could stay
+          action: Run `leaderboard status`, which says why. Start `leaderboard backup follow`, or read its log.
 
       # An average, so that a link which keeps failing and returning counts too.
       - alert: LeaderboardLinkDown

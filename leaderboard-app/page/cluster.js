@@ -33,8 +33,19 @@ export function verdict() {
   const names = (some) => some.map((n) => node(n.id)).join(" and ");
   const missing = nodes.filter((n) => n.votes && !n.serves);
   if (missing.length > 0) return `Scores count without ${names(missing)}`;
-  const ill = nodes.filter((n) => n.member && (n.trouble || n.state === "down"));
-  return ill.length === 0 ? "All is well" : `Scores count, but ${names(ill)} needs a look`;
+  const { findings, onlyFrom } = cluster.view;
+  if (findings.some((f) => f.kind !== "note")) return "Scores count, but something needs a look";
+  return onlyFrom === undefined ? "All is well" : `${node(onlyFrom)} sees no problem`;
+}
+
+/** When the continuous backup last told any node that it is healthy. */
+export function backup() {
+  if (cluster.view === null) return "";
+  const { docs, onlyFrom } = cluster.view;
+  const age = Math.min(...docs.map((d) => d.backup_age_seconds ?? Infinity));
+  const whom = onlyFrom === undefined ? "" : ` to ${node(onlyFrom)}`;
+  if (age === Infinity) return `No healthy backup has reported${whom}`;
+  return `The backup reported healthy${whom} ${duration(1000 * age)} ago`;
 }
 
 /** How many nodes more it can bear to lose, where some are lost. */
@@ -102,8 +113,13 @@ function picture(answer) {
   const sorted = [...nodes.values()].sort(byId);
   for (const n of sorted) n.serves = serves(n, leader);
   const all = votes(members, sorted);
-  const { balancer } = answer;
-  return { at: Date.now(), nodes: sorted, docs, leader, last, commit, votes: all, balancer };
+  // Without a balancer's verdict on all nodes, there is only that of one node on what it sees.
+  const { balancer, findings = teller?.findings ?? [] } = answer;
+  const onlyFrom = answer.findings === undefined && members.length > 1 ? teller.node : undefined;
+  return {
+    at: Date.now(), nodes: sorted, docs, leader, last, commit, votes: all, balancer, findings,
+    onlyFrom,
+  };
 }
 
 function learnIds(answering) {
@@ -159,23 +175,8 @@ function fromItself({ address, healthy, since_ms: since, cluster: doc }, commit)
   const lag = Math.max(0, commit - doc.applied_index);
   const state = role === "pre-candidate" ? "candidate" : role;
   const up = healthy ? since : undefined;
-  const wrong = trouble(healthy, doc);
-  return { id, address, state, role, lag, up, note: wrong, trouble: wrong, ...numbers(doc) };
-}
-
-function trouble(healthy, { log, stall, memory, links = [] }) {
-  const lines = [
-    stall === "apply" && "Its state machine hangs.",
-    stall && stall !== "apply" && "It leads, but cannot commit.",
-    links.some((link) => link.stalled) && "Its large messages get lost: check the MTU.",
-    memory?.full && "Its memory is full: new players are refused.",
-    healthy === false && "Not ready yet: the balancer passes it over.",
-    log?.space === "low" && "Its disk is nearly full: entries wait for room.",
-    log?.missing && "Its log files are missing: save a backup before you stop it.",
-    log?.limping && "It has lost entries, and waits for the others to fill them up again.",
-    log?.damages > log?.repairs && "Some of its log is damaged, and not repaired yet.",
-  ];
-  return lines.filter(Boolean).join(" ");
+  const note = healthy === false ? "Not ready yet: the balancer passes it over." : "";
+  return { id, address, state, role, lag, up, note, ...numbers(doc) };
 }
 
 const numbers = (doc) => ({
@@ -186,16 +187,11 @@ const numbers = (doc) => ({
   snapshot: doc?.snapshot_index,
   digest: doc?.digest,
   sync: doc?.log?.longest_sync_ms,
-  votedFor: doc && votedFor(doc),
+  memory: doc?.memory,
+  build: doc?.build,
   follows: doc?.leader,
   links: doc?.links ?? [],
 });
-
-/** Whom a node has given its vote of this term, if it still remembers. */
-function votedFor({ node: id, term, role, events = [] }) {
-  const vote = events.findLast((e) => e.event === "voted" && e.term === term);
-  return vote?.candidate ?? (role === "leader" || role === "candidate" ? id : undefined);
-}
 
 function fromSilence(id, { address, error, healthy, foreign, since_ms: since }) {
   const doc = lastSeen.get(id);

@@ -34,13 +34,14 @@ function drawNode(item, n, end, commit) {
   setText(part("node-note"), n.note);
   const facts = {
     term: number(n.term),
-    vote: known(n.votedFor) ? node(n.votedFor) : "–",
     last: number(n.last),
     commit: number(n.commit),
     applied: number(n.applied),
     lag: number(n.lag),
     snapshot: number(n.snapshot),
     sync: n.sync === undefined ? "–" : `${number(n.sync)} ms`,
+    memory: n.memory ? `${size(n.memory.used_bytes)} of ${size(n.memory.max_bytes)}` : "–",
+    version: n.build ? `${n.build.version}+${n.build.commit}` : "–",
     up: n.up === undefined ? "–" : duration(n.up),
   };
   for (const [name, value] of Object.entries(facts)) {
@@ -51,6 +52,12 @@ function drawNode(item, n, end, commit) {
   drawTape(part("tape"), { commit, ...n }, end);
   part("tape").hidden = n.last === undefined || n.last === null;
   part("facts").hidden = n.term === undefined;
+}
+
+function size(bytes) {
+  const mebibytes = bytes / 2 ** 20;
+  if (mebibytes < 1024) return `${number(Math.round(mebibytes))}\u00a0MiB`;
+  return `${number(Math.round(mebibytes / 102.4) / 10)}\u00a0GiB`;
 }
 
 /** The end of the log, one cell for each entry, so that a node that lags is seen to lag. */

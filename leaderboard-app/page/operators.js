@@ -13,6 +13,7 @@
 //                                  is only seen through another node seen, unknown; with
 //                                  data-term, data-commit, data-applied, and [data-order] buttons:
 //                                  transfer, promote, remove
+//   #findings > li                 a line for each problem or note of `leaderboard status`
 //   #disputes > li                 a line for each node that sees the cluster differently
 //   #digest[data-state]            same, differ: whether nodes hold the same data
 //   #events > li[data-kind]        what happened, the newest first: leader, vote, down, up, member,
@@ -26,7 +27,7 @@
 //                                  down; with data-cut, data-leads, and [data-harm] buttons: kill,
 //                                  pause, resume, cut, reconnect, restart
 
-import { cluster, pollCluster, reserve, summary, verdict } from "./cluster.js";
+import { backup, cluster, pollCluster, reserve, summary, verdict } from "./cluster.js";
 import { mark } from "./drill.js";
 import * as key from "./key.js";
 import { drawNodes } from "./nodes.js";
@@ -35,7 +36,7 @@ import { drawScene, play } from "./scene.js";
 import { poller } from "./service.js";
 import { drawStatus } from "./status.js";
 import { learn } from "./timeline.js";
-import { $, duration, number, plural, setData, setText } from "./words.js";
+import { $, duration, number, plural, setData, setLines, setText } from "./words.js";
 
 const EVERY_MS = 500;
 
@@ -61,6 +62,10 @@ function drawState() {
   const differ = $("digest").dataset.state === "differ";
   setText($("now-title"), differ ? "The nodes do not hold the same data" : verdict());
   setText($("summary"), summary() + reserve());
+  setText($("backup-state"), backup() || "\u00a0");
+  const findings = cluster.current ? cluster.view.findings : [];
+  setLines($("findings"), findings.map((f) => f.text.replace(/`(.*?)`/g, "“$1”")));
+  $("findings").hidden = findings.length === 0;
   setData($("cluster"), { stale: cluster.current ? null : "true" });
 }
 

@@ -67,7 +67,7 @@ const words = {
   promoting: ({ learner, timestamp_ms: at }) => [`vote-${at}`, "member",
     `${node(learner)} has caught up, and becomes a voter`],
   compacted: ({ index, by }, who) => [`cut-${by}-${index}`, "snapshot",
-    `${who} took a snapshot up to entry ${number(index)}`],
+    `${who} took a snapshot, and dropped its log up to entry ${number(index)}`],
   snapshot_fetched: ({ index, from, bytes, by }, who) => [`fetch-${by}-${index}`, "snapshot",
     `${who} got a snapshot from ${node(from)}`, plural(bytes, "byte", "bytes")],
   snapshot_installed: ({ index, by }, who) => [`install-${by}-${index}`, "snapshot",

@@ -260,6 +260,7 @@ impl Node {
             http_address,
             cluster_id: OnceLock::new(),
             erasure: Erasure::new(raft.clone(), data_dir.clone()),
+            health: std::sync::Mutex::default(),
             pages: PageCache::default(),
             summaries: summary::SummaryCache::new(raft.clone()),
         });

@@ -1,15 +1,19 @@
 //! The real disk: a directory of this machine, locked against other processes.
 
 use std::collections::BTreeMap;
-use std::fs::{self, DirBuilder, File, Metadata, OpenOptions};
+use std::fs::{DirBuilder, File, Metadata};
 use std::io::{self, Read};
-use std::os::unix::fs::{DirBuilderExt as _, FileExt, MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rustix::fs::{FlockOperation, flock};
+use rustix::fd::AsFd;
+use rustix::fs::{
+    AtFlags, CWD, Dir, FileType, FlockOperation, Mode, OFlags, flock, openat, renameat, statat,
+    unlinkat,
+};
 use rustix::io::Errno;
 
 use crate::disk::{Disk, DiskFile};
@@ -34,12 +38,16 @@ const GROUP_MODE: u32 = 0o060;
 /// It holds an exclusive `flock` on `LOCK` as long as it lives. The system releases the lock when
 /// the process ends, however it ends.
 ///
+/// The directory is the one that was opened, whatever its path means later. While the path leads
+/// elsewhere, as after a move or a mount, no file is [in place](Disk::is_in_place), and creating,
+/// renaming and removing fail with [`NotFound`](io::ErrorKind::NotFound).
+///
 /// A new directory and new files are private to their owner. If the group may read `LOCK`, it may
 /// read new files too, as far as the umask allows.
 #[derive(Debug)]
 pub struct FileDisk {
     dir: PathBuf,
-    /// Stays open, because syncing it makes names durable.
+    /// All names are looked up in it.
     directory: File,
     lock: File,
     /// The mode of new files.
@@ -55,21 +63,23 @@ fn inode_of(metadata: &Metadata) -> Inode {
     (metadata.dev(), metadata.ino())
 }
 
-/// The inode at this path. On Linux it asks for no timestamps: once they were read, the next write
+/// The inode at this path below `dir`. On Linux it asks for no timestamps: once they were read, the next write
 /// must store a finer one (multigrain timestamps), so every commit would dirty the inode.
-fn inode_at(path: &Path) -> io::Result<Inode> {
+fn inode_at(dir: impl AsFd, path: &Path) -> io::Result<Inode> {
     #[cfg(target_os = "linux")]
     {
-        use rustix::fs::{AtFlags, CWD, StatxFlags, makedev, statx};
+        use rustix::fs::{StatxFlags, makedev, statx};
         // Asking for the number of links makes NFS check its cached attributes.
-        if let Ok(found) = statx(CWD, path, AtFlags::empty(), StatxFlags::INO | StatxFlags::NLINK)
+        if let Ok(found) = statx(&dir, path, AtFlags::empty(), StatxFlags::INO | StatxFlags::NLINK)
             && found.stx_mask & StatxFlags::INO.bits() != 0
         {
             return Ok((makedev(found.stx_dev_major, found.stx_dev_minor), found.stx_ino));
         }
     }
     // Also after an error: old kernels and some sandboxes refuse `statx`.
-    fs::metadata(path).map(|found| inode_of(&found))
+    let found = statat(dir, path, AtFlags::empty())?;
+    #[allow(clippy::unnecessary_cast, reason = "the types differ between systems")]
+    Ok((found.st_dev as u64, found.st_ino as u64))
 }
 
 /// Opens a directory like [`FileDisk::open`], or the simulated disk for it in a simulation.
@@ -87,19 +97,28 @@ impl FileDisk {
         let failed = |doing| DiskError::context(doing, &dir.display().to_string());
         create_dir_durably(dir, DIRECTORY_MODE).map_err(failed("create"))?;
         // An earlier run may have created it, and ended before its name was durable.
-        sync_parent(dir).map_err(failed("sync the parent of"))?;
+        sync_parent(dir).map_err(explain_directory_sync).map_err(failed("sync the parent of"))?;
         let directory = File::open(dir).map_err(failed("open"))?;
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(false).mode(FILE_MODE);
-        let path = dir.join(LOCK_FILE);
-        if !path.exists() {
+        let name = Path::new(LOCK_FILE);
+        if inode_at(&directory, name).is_err() {
             disable_copy_on_write(&directory);
         }
-        let lock = options.open(&path);
-        let lock = lock.map_err(DiskError::context("open", &path.display().to_string()))?;
+        let lock = open_at(&directory, name, OFlags::RDWR | OFlags::CREATE, FILE_MODE);
+        let lock =
+            lock.map_err(DiskError::context("open", &dir.join(name).display().to_string()))?;
         wait_for_lock(&lock, dir)?;
-        let mode = FILE_MODE | (lock.metadata().map_err(failed("open"))?.mode() & GROUP_MODE);
-        Ok(Self { dir: dir.to_owned(), directory, lock, mode, written: Mutex::default() })
+        let metadata = lock.metadata().map_err(failed("open"))?;
+        let mode = FILE_MODE | (metadata.mode() & GROUP_MODE);
+        let written = Mutex::new(BTreeMap::from([(LOCK_FILE.to_owned(), inode_of(&metadata))]));
+        Ok(Self { dir: dir.to_owned(), directory, lock, mode, written })
+    }
+
+    /// The directory, for a change of its names.
+    fn directory_in_place(&self) -> io::Result<&File> {
+        if inode_at(CWD, &self.dir)? == inode_at(&self.directory, Path::new("."))? {
+            return Ok(&self.directory);
+        }
+        Err(io::Error::new(io::ErrorKind::NotFound, "another directory has taken its place"))
     }
 
     fn written_inodes(&self) -> MutexGuard<'_, BTreeMap<String, Inode>> {
@@ -161,14 +180,19 @@ pub(crate) fn descriptors_max() -> usize {
 
 /// Opens a regular file for reading, and refuses others: opening a pipe would wait for a writer.
 pub(crate) fn open_regular(path: &Path) -> io::Result<File> {
-    open_regular_with(OpenOptions::new().read(true), path)
+    open_regular_at(CWD, path, OFlags::RDONLY)
 }
 
-fn open_regular_with(options: &OpenOptions, path: &Path) -> io::Result<File> {
-    if !fs::metadata(path)?.is_file() {
+fn open_regular_at(dir: impl AsFd, path: &Path, flags: OFlags) -> io::Result<File> {
+    if !FileType::from_raw_mode(statat(&dir, path, AtFlags::empty())?.st_mode).is_file() {
         return Err(io::Error::other("it is no regular file"));
     }
-    options.open(path)
+    open_at(dir, path, flags, 0)
+}
+
+fn open_at(dir: impl AsFd, path: &Path, flags: OFlags, mode: u32) -> io::Result<File> {
+    let open = || openat(&dir, path, flags | OFlags::CLOEXEC, Mode::from_raw_mode(mode as _));
+    Ok(rustix::io::retry_on_intr(open)?.into())
 }
 
 /// Creates a directory with its parents, and makes each new name durable in the directory above it.
@@ -180,7 +204,7 @@ fn create_dir_durably(dir: &Path, mode: u32) -> io::Result<()> {
     create_dir_durably(parent_of(dir), 0o777)?;
     let created = DirBuilder::new().mode(mode).create(dir);
     // Another process may have created it at the same time; the lock decides who owns it.
-    if dir.is_dir() { sync_parent(dir) } else { created }
+    if dir.is_dir() { sync_parent(dir).map_err(explain_directory_sync) } else { created }
 }
 
 fn parent_of(dir: &Path) -> &Path {
@@ -189,6 +213,18 @@ fn parent_of(dir: &Path) -> &Path {
         Some(_) => Path::new("."),
         None => dir, // The root is its own parent.
     }
+}
+
+/// Some network shares and FUSE file systems answer a sync of a directory with a bare "invalid argument".
+fn explain_directory_sync(error: io::Error) -> io::Error {
+    if !matches!(Errno::from_io_error(&error), Some(Errno::INVAL | Errno::NOTSUP | Errno::NOSYS)) {
+        return error;
+    }
+    let why = format!(
+        "this file system cannot sync a directory ({error}), so a crash could lose whole files: \
+         choose another one, such as ext4, XFS or NFS"
+    );
+    io::Error::new(error.kind(), why)
 }
 
 /// Makes the name of a directory durable.
@@ -213,10 +249,16 @@ fn sync_file_system_of(_dir: &Path) -> io::Result<()> {
 }
 
 pub(crate) fn list_file_names(dir: &Path) -> io::Result<Vec<String>> {
+    list_names(Dir::new(open_at(CWD, dir, OFlags::RDONLY | OFlags::DIRECTORY, 0)?)?)
+}
+
+fn list_names(dir: Dir) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
-    for file in fs::read_dir(dir)? {
+    for file in dir {
         // A name that is not text is not one of our files.
-        names.extend(file?.file_name().into_string());
+        let file = file?;
+        let name = file.file_name().to_str().ok().filter(|name| ![".", ".."].contains(name));
+        names.extend(name.map(str::to_owned));
     }
     Ok(names)
 }
@@ -235,26 +277,27 @@ impl Drop for FileDisk {
 
 impl Disk for FileDisk {
     fn list(&self) -> io::Result<Vec<String>> {
-        list_file_names(&self.dir)
+        list_names(Dir::read_from(&self.directory)?)
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).create_new(true).mode(self.mode);
-        self.track_inode_for_writing(name, options.open(self.dir.join(name))?)
+        let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL;
+        let file = open_at(self.directory_in_place()?, Path::new(name), flags, self.mode)?;
+        self.track_inode_for_writing(name, file)
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        Ok(Box::new(RealFile(open_regular(&self.dir.join(name))?)))
+        Ok(Box::new(RealFile(open_regular_at(&self.directory, Path::new(name), OFlags::RDONLY)?)))
     }
 
     fn open_to_write(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        let options = OpenOptions::new().read(true).write(true).to_owned();
-        self.track_inode_for_writing(name, open_regular_with(&options, &self.dir.join(name))?)
+        let file = open_regular_at(self.directory_in_place()?, Path::new(name), OFlags::RDWR)?;
+        self.track_inode_for_writing(name, file)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        fs::rename(self.dir.join(from), self.dir.join(to))?;
+        let directory = self.directory_in_place()?;
+        renameat(directory, from, directory, to)?;
         let mut written = self.written_inodes();
         match written.remove(from) {
             Some(inode) => written.insert(to.to_owned(), inode),
@@ -264,21 +307,23 @@ impl Disk for FileDisk {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
+        let directory = self.directory_in_place()?;
         self.written_inodes().remove(name);
-        fs::remove_file(self.dir.join(name))
+        Ok(unlinkat(directory, name, AtFlags::empty())?)
     }
 
     fn is_in_place(&self, name: &str) -> bool {
         // By its path, as the next start looks for it: the open directory may have moved.
-        match inode_at(&self.dir.join(name)) {
-            Ok(found) => self.written_inodes().get(name).is_none_or(|known| *known == found),
-            // A disk that fails says so at the next write.
-            Err(error) => !is_not_found(&error),
-        }
+        let is_same = inode_at(CWD, &self.dir.join(name)).and_then(|found| {
+            let known = self.written_inodes().get(name).copied();
+            Ok(found == known.map_or_else(|| inode_at(&self.directory, Path::new(name)), Ok)?)
+        });
+        // A disk that fails says so at the next write.
+        is_same.unwrap_or_else(|error| !is_not_found(&error))
     }
 
     fn sync_directory(&self) -> io::Result<()> {
-        self.directory.sync_all()
+        self.directory.sync_all().map_err(explain_directory_sync)
     }
 
     fn random(&self) -> io::Result<u64> {
@@ -311,6 +356,8 @@ impl DiskFile for RealFile {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     #[test]
@@ -336,6 +383,26 @@ mod tests {
         assert!(!disk.is_in_place("log"));
         fs::remove_file(&log).unwrap();
         assert!(!disk.is_in_place("log"));
+    }
+
+    #[test]
+    fn replaced_directory_changes_neither_until_it_is_back() {
+        let parent = tempfile::tempdir().unwrap();
+        let [dir, away, other] = ["dir", "away", "other"].map(|name| parent.path().join(name));
+        let disk = FileDisk::open(&dir).unwrap();
+        fs::write(dir.join("old"), "own").unwrap();
+        fs::rename(&dir, &away).unwrap();
+        drop(FileDisk::open(&dir).unwrap());
+        fs::write(dir.join("old"), "foreign").unwrap();
+        let changes = [disk.create("new").map(drop), disk.rename("old", "new"), disk.remove("old")];
+        assert_eq!(changes.map(|it| it.unwrap_err().kind()), [io::ErrorKind::NotFound; 3]);
+        assert!(!disk.is_in_place("old") && !disk.is_in_place(LOCK_FILE));
+        assert_eq!(disk.open("old").unwrap().bytes().unwrap(), 3);
+        assert_eq!([&dir, &away].map(|it| list_file_names(it).unwrap().len()), [2, 2]);
+        fs::rename(&dir, &other).unwrap();
+        fs::rename(&away, &dir).unwrap();
+        assert!(disk.is_in_place("old") && disk.is_in_place(LOCK_FILE));
+        disk.remove("old").unwrap();
     }
 
     /// A process that is being started has a copy of every open file for a moment, also of the

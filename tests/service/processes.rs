@@ -100,6 +100,9 @@ fn stored_data_trials() -> Vec<Trial> {
         trial("release_0_1_2_archive_restores_whole", |cluster, _| {
             Box::pin(released::archive_restores_whole(cluster, "0.1.2"))
         }),
+        trial("release_0_1_2_archive_is_followed_on", |cluster, _| {
+            Box::pin(released::archive_is_followed_on(cluster, "0.1.2"))
+        }),
         trial("release_0_1_2_interrupted_undo_finishes", |cluster, _| {
             Box::pin(released::interrupted_undo_finishes(cluster, "0.1.2"))
         }),

@@ -313,8 +313,11 @@ impl Feed {
     /// The changes from the list at `from` to the step, or a bookmark if there are none.
     async fn catch_up(&self, from: LogIndex, step: &Step) -> Bytes {
         let changes = match self.read_state().await {
-            Ok(state) => self.cached_catch_up_message(&state, from, step),
-            Err(_) => Some(step.resync_message(ResyncReason::TooOld)),
+            // The changes since then could name the erased person as gone.
+            Ok(state) if state.last_erasure() <= from => {
+                self.cached_catch_up_message(&state, from, step)
+            }
+            _ => Some(step.resync_message(ResyncReason::TooOld)),
         };
         match changes {
             Some(message) => message,

@@ -3,7 +3,8 @@
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use std::{fs, io};
 
@@ -19,6 +20,9 @@ const INTERVAL: Duration = Duration::from_secs(12 * 60 * 60);
 /// The time limit of each step: a snapshot of millions of players takes a while.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
+/// For how long after a purge the log in memory is still served, so that a backup gets no gap.
+const BACKUP_GRACE: Duration = Duration::from_secs(30);
+
 /// A removal, as [`Leaderboard::last_removal`] returns it: it grows when there are names to erase.
 type Removal = (u64, LogIndex);
 
@@ -28,11 +32,21 @@ pub(crate) struct Erasure {
     data_dir: PathBuf,
     /// The last removal whose player is no longer on the disk.
     done: Mutex<Removal>,
+    /// The snapshot from which the node has started. Any entry up to it may be an erasure.
+    started_from: LogIndex,
+    withheld: Arc<AtomicU64>,
 }
 
 impl Erasure {
-    pub(crate) const fn new(raft: RaftHandle<Leaderboard>, data_dir: PathBuf) -> Self {
-        Self { raft, data_dir, done: Mutex::new((0, LogIndex(0))) }
+    pub(crate) fn new(raft: RaftHandle<Leaderboard>, data_dir: PathBuf) -> Self {
+        let started_from = raft.status().raft.snapshot.map_or(LogIndex(0), |it| it.position.index);
+        let done = Mutex::new((0, LogIndex(0)));
+        Self { raft, data_dir, done, started_from, withheld: Arc::default() }
+    }
+
+    /// The last entry that no client may read any more, although the node may have it in memory.
+    pub(crate) fn withheld(&self) -> LogIndex {
+        LogIndex(self.withheld.load(Ordering::Relaxed))
     }
 
     /// Erases removed persons from time to time, until the node stops.
@@ -83,18 +97,22 @@ impl Erasure {
     /// Takes a second snapshot, because the node keeps two, and deletes the log before both.
     async fn purge_log(&self, timeout: Duration) -> Result<SnapshotId, String> {
         let raft = &self.raft;
+        let (version, erasure) = {
+            let state = raft.read_within(Consistency::Stale, timeout).await.map_err(error_text)?;
+            (state.command_version(), state.last_erasure().max(self.started_from))
+        };
         // It needs a newer entry, and this one changes nothing.
-        let version = raft
-            .read_within(Consistency::Stale, timeout)
-            .await
-            .map_err(error_text)?
-            .command_version();
         let turn = Command::from(Action::Turn).encode(version);
         let entry = raft.propose_within(turn, timeout).await.map_err(error_text)?;
         let applied = Consistency::AtLeast(entry.position.index);
         drop(raft.read_within(applied, timeout).await.map_err(error_text)?);
         let snapshot = raft.snapshot(timeout).await.map_err(error_text)?;
         raft.forget(timeout).await.map_err(error_text)?;
+        let withheld = Arc::clone(&self.withheld);
+        tokio::spawn(async move {
+            tokio::time::sleep(BACKUP_GRACE).await;
+            withheld.fetch_max(erasure.0, Ordering::Relaxed);
+        });
         Ok(snapshot)
     }
 

@@ -8,9 +8,11 @@ use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use leaderboard_app_http::address::NodeAddress;
+use leaderboard_app_http::health::view::{ClusterView, most_authoritative_view};
+use leaderboard_app_http::health::{Finding, HealthCheck, report_unconfirmed_balancer};
 use leaderboard_app_http::routes::BalancerPath;
 use leaderboard_app_http::{recorder, routes};
-use serde::Serialize;
+use serde::{Deserialize as _, Serialize};
 use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
@@ -39,7 +41,7 @@ pub(crate) struct StatusHandler {
     probe_timeout: Duration,
     has_launcher: bool,
     slow_start: Duration,
-    overview: Mutex<Option<CachedOverview>>,
+    overview: Mutex<(Option<CachedOverview>, HealthCheck)>,
 }
 
 /// An overview, and the API key that fetched it: nodes might refuse the request with another key.
@@ -62,6 +64,8 @@ struct StatusDocument {
 #[derive(Serialize)]
 struct Overview {
     nodes: Vec<NodeOverview>,
+    /// What `leaderboard status` says.
+    findings: Vec<Finding>,
     balancer: BalancerStatus,
 }
 
@@ -142,7 +146,7 @@ impl StatusHandler {
             probe_timeout: config.probe_timeout,
             slow_start: config.slow_start,
             has_launcher: config.launcher.is_some(),
-            overview: Mutex::new(None),
+            overview: Mutex::default(),
         }
     }
 
@@ -209,7 +213,7 @@ impl StatusHandler {
         forwarder: &Forwarder,
         key: Option<&HeaderValue>,
     ) -> Bytes {
-        let mut last = self.overview.lock().await;
+        let (last, health) = &mut *self.overview.lock().await;
         if let Some(made) = &*last
             && made.at.elapsed() < OVERVIEW_AGE_MAX
             && made.with.as_ref() == key
@@ -227,6 +231,12 @@ impl StatusHandler {
         }
         let mut said: Vec<_> = asked.join_all().await;
         said.sort_by_key(|(index, _)| *index);
+        let balancer = self.balancer_status(forwarder);
+        let is_unconfirmed = balancer.cluster_id.is_some() && !balancer.cluster_confirmed;
+        let findings = health.next_round(
+            member_views(said.iter().flat_map(|(_, said)| said)),
+            Vec::from_iter(is_unconfirmed.then(report_unconfirmed_balancer)),
+        );
         let nodes = all.iter().zip(said).map(|(node, (_, said))| {
             let now = node.status_report(self.slow_start);
             NodeOverview {
@@ -239,9 +249,7 @@ impl StatusHandler {
                 cluster: said.ok(),
             }
         });
-        let overview =
-            Overview { nodes: nodes.collect(), balancer: self.balancer_status(forwarder) };
-        let overview = encode(&overview);
+        let overview = encode(&Overview { nodes: nodes.collect(), findings, balancer });
         let (at, with) = (Instant::now(), key.cloned());
         *last = Some(CachedOverview { at, with, overview: overview.clone() });
         overview
@@ -270,6 +278,14 @@ impl StatusHandler {
             },
         }
     }
+}
+
+/// One view of each member: the balancer may know a node by two addresses, or one that was removed.
+fn member_views<'a>(said: impl Iterator<Item = &'a Value>) -> Vec<ClusterView> {
+    let views: Vec<_> = said.filter_map(|it| ClusterView::deserialize(it).ok()).collect();
+    let members = most_authoritative_view(&views).into_iter().flat_map(|it| &it.members);
+    let view_of = |id| most_authoritative_view(views.iter().filter(|it| it.node == id));
+    members.filter_map(|member| view_of(member.id)).cloned().collect()
 }
 
 /// Requests `GET /v1/cluster` from a node, which must belong to `cluster` if that is given.

@@ -10,6 +10,7 @@
 //! | [`address`], [`connector`], [`pool`], [`socket`] | connections to a node |
 //! | [`byte_size`], [`duration`], [`hex`], [`integer`], [`threads`] | values of options and parameters |
 //! | [`recorder`], [`build_info`] | metrics, and the version that they name |
+//! | `health` | the verdict on a cluster, for `status` and the page |
 //!
 //! The items that this page shows keep working. Hidden items are for the leaderboard's crates alone.
 
@@ -23,8 +24,12 @@ pub mod connection;
 pub mod connector;
 pub mod consistency;
 pub mod duration;
+#[doc(hidden)]
+pub mod escape;
 pub mod etag;
 pub mod headers;
+#[doc(hidden)]
+pub mod health;
 pub mod hex;
 pub mod integer;
 pub mod keyed_hash;

@@ -63,6 +63,8 @@ pub struct Leaderboard {
     restores: u64,
     /// The last entry that this node has applied since then which removed a player's name.
     last_removal: LogIndex,
+    /// The last such entry that erased a person.
+    last_erasure: LogIndex,
     /// The last such entry that changed a display name.
     last_display_name: LogIndex,
     auditor: Option<Arc<dyn audit::Auditor>>,
@@ -121,6 +123,7 @@ impl Leaderboard {
             restores,
             last_removal,
             hidden: HiddenPlayers::default(),
+            last_erasure: LogIndex(0),
             last_display_name: LogIndex(0),
             auditor: None,
             restore_bytes_max: u64::MAX,
@@ -237,6 +240,12 @@ impl Leaderboard {
     #[doc(hidden)]
     pub const fn last_removal(&self) -> (u64, LogIndex) {
         (self.restores, self.last_removal)
+    }
+
+    /// The last entry that erased a person, of those that this node has applied since it restored a snapshot.
+    #[doc(hidden)]
+    pub const fn last_erasure(&self) -> LogIndex {
+        self.last_erasure
     }
 
     /// Whether this node's state agrees with that of the other nodes.

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, IF_NONE_MATCH};
 use http::request::Builder;
 use http::uri::PathAndQuery;
-use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::client::legacy;
@@ -235,6 +235,25 @@ impl Client {
         let body = body.unwrap_or_default();
         with_timeout(limit, async {
             read_response(self.send(endpoint, path, request, body).await?).await
+        })
+        .await
+    }
+
+    /// Sends a `GET` with this header, and returns the headers of the answer too.
+    pub(crate) async fn get_with_headers(
+        &self,
+        endpoint: &str,
+        path: &str,
+        header: Option<(HeaderName, &str)>,
+        limit: Duration,
+    ) -> Result<(HeaderMap, Bytes), RequestError> {
+        let mut request = Request::builder().header("request-timeout", timeout_header(limit));
+        if let Some((name, value)) = header {
+            request = request.header(name, value);
+        }
+        with_timeout(limit, async {
+            let answer = self.send(endpoint, path, request, Bytes::new()).await?;
+            Ok((answer.headers().clone(), read_response(answer).await?))
         })
         .await
     }

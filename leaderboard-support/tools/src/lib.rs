@@ -9,6 +9,7 @@
 //! | [`offline`] | commands for files: logs, certificates, manual pages |
 //! | [`launcher`] | `leaderboard cluster`, which supervises a cluster's processes on one machine |
 //! | [`output`], [`exit`] | what commands print, and their exit codes |
+//! | `time_input` | the forms of a time and of a period, which all options share |
 //! | [`peers`], [`hostname`], [`data_home`] | options and set-up that the tools share with the servers |
 //!
 //! The items that this page shows keep working. Hidden items are for the leaderboard's crates alone.
@@ -26,6 +27,7 @@ pub mod offline;
 pub mod output;
 pub mod peers;
 mod scores;
+mod time_input;
 
 pub use command::ClientCommand;
 // No tool uses these modules. They are re-exported because their paths here are released.

@@ -1,9 +1,9 @@
 //! What commands print: lines, tables and progress bars.
 
 use clap::ValueEnum;
+pub(crate) use leaderboard_app_http::escape;
 
 pub mod console;
-pub(crate) mod escape;
 pub(crate) mod progress;
 pub(crate) mod table;
 pub(crate) mod text;

@@ -4,6 +4,7 @@
 
 mod balancer;
 mod connections;
+mod erasure;
 mod hostile;
 mod rest;
 mod server;

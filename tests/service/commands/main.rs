@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking, its helpers too")]
 
 mod admin;
+mod archive;
 mod closed_output;
 mod data_dir;
 mod embedded;

@@ -43,6 +43,7 @@ const CASES: &[(&str, &str, Case)] = cases! {
     "writes fail with `disk_full`" => status_reports_full_disk,
     "new players get `memory_full`" => status_reports_memory_limit_but_allows_restart,
     "the archive does not grow" => status_reports_stopped_backup_but_allows_restart,
+    "the archive is damaged, or does not expire" => status_reports_unhealthy_backup,
     "an upgrade is not complete" => status_notes_mixed_versions,
     "the same `APPLIED`, but different `DIGEST`" => status_reports_diverged_state,
     "two nodes lead" => status_reports_two_clusters,
@@ -329,6 +330,12 @@ async fn status_reports_stopped_backup_but_allows_restart(
     let (succeeds, said) = run_command(&["status", "--wait", "30s"], &[at]).await?;
     assert!(succeeds, "{said}");
     Ok(())
+}
+
+async fn status_reports_unhealthy_backup(lab: &mut ProxiedCluster, text: &str) -> Result<()> {
+    let trouble = json!({ "kind": "damaged", "age_seconds": 0 });
+    let at = mock_cluster(lab, |view| view["backup_trouble"] = trouble.clone()).await?;
+    wait_for_status_text(text, &[at]).await
 }
 
 async fn status_notes_mixed_versions(lab: &mut ProxiedCluster, text: &str) -> Result<()> {

@@ -27,7 +27,7 @@ use service_tests::Result;
 use service_tests::client::Client;
 use service_tests::cluster::Cluster;
 use service_tests::polling::Polling;
-use service_tests::program::command_under;
+use service_tests::program::{ChildProcess, command_under, leaderboard_command};
 use tempfile::TempDir;
 
 const NODES: [usize; 3] = [1, 2, 3];
@@ -60,6 +60,26 @@ pub(crate) async fn archive_restores_whole(cluster: &mut Cluster, release: &str)
     run(command_under(&[]).args(["backup", "save", "--archive"]).args([&archive, &last]))?;
     restore(cluster, &last).await?;
     check_whole(cluster, &answers).await
+}
+
+/// The archive follows the cluster that wrote it, and a pause of months costs it nothing.
+pub(crate) async fn archive_is_followed_on(cluster: &mut Cluster, release: &str) -> Result<()> {
+    let files = unpack(release)?;
+    let (answers, archive) = (read_answers(files.path())?, files.path().join("archive"));
+    replace_directories(cluster, files.path()).await?;
+    NODES.iter().try_for_each(|&id| cluster.restart(id))?;
+    cluster.run_command(&["status", "--wait", "30s"], &NODES).await?;
+    let mut follow = leaderboard_command(&["backup", "follow"]);
+    follow.arg(&archive).arg(format!("--endpoints={}", cluster.address_of(1)));
+    let mut backup = ChildProcess::start(follow);
+    backup.wait_for_log("took a base backup");
+    drop(backup);
+    let verified = run(command_under(&[]).args(["backup", "verify"]).arg(&archive))?;
+    assert!(!verified.contains("missing"), "{verified}");
+    let digests = answers["archive"]["digests"].as_object().ok_or("answers.json lacks digests")?;
+    digests
+        .iter()
+        .try_for_each(|(index, digest)| check_digest("--archive", &archive, index, digest))
 }
 
 pub(crate) async fn interrupted_undo_finishes(cluster: &mut Cluster, release: &str) -> Result<()> {
@@ -122,7 +142,7 @@ async fn restore(cluster: &mut Cluster, backup: &Path) -> Result<()> {
 fn check_digest(option: &str, source: &Path, index: &str, digest: &Value) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let saved = run(command_under(&[])
-        .args(["backup", "save", "--at", index, option])
+        .args(["backup", "save", "--with-erased", "--at", index, option])
         .args([source, &dir.path().join("state")]))?;
     assert!(saved.contains(digest.as_str().ok_or("a digest is no text")?), "{digest}: {saved}");
     Ok(())

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use http::HeaderValue;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use leaderboard_app_http::body::{Request, Response};
-use leaderboard_app_http::headers::CONSISTENCY;
+use leaderboard_app_http::headers::{CONSISTENCY, RAFT_DIRECTORIES};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::backup::{self, Head};
@@ -55,6 +55,7 @@ pub(crate) async fn backup(api: Arc<Api>, request: Request) -> Result<Response, 
     set_position_headers(&mut response, position);
     let headers = response.headers_mut();
     headers.insert(CONSISTENCY, level.header_value());
+    headers.insert(RAFT_DIRECTORIES, api.directories());
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
     let name = format!("attachment; filename=\"leaderboard-{}.backup\"", position.index.0);
     headers.insert(CONTENT_DISPOSITION, name.parse().expect("digits are fit for a header"));

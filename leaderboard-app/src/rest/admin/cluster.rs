@@ -8,10 +8,13 @@ use http::StatusCode;
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::build_info::Build;
 use leaderboard_app_http::headers::RAFT_INDEX;
+use leaderboard_app_http::health::Finding;
+use leaderboard_app_http::health::view::{ClusterView, TroubleView};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::agreement::Difference;
 use leaderboard_app_state::model::Version;
+use raft_env::sync::lock;
 use raft_grpc::{
     Consistency, Joining, LogIndex, LogPosition, LogStatus, MissingLog, NodeId, NodeStatus,
     QueueDepths, RoleKind, Space, Stall,
@@ -51,6 +54,8 @@ struct Cluster {
     build: Build,
     /// The version of commands that the cluster writes. It rises when no member runs an older program.
     command_version: u8,
+    /// The newest version of commands that this node knows.
+    command_version_max: u8,
     /// The members that have announced an older version of commands than this node knows.
     outdated_members: Vec<u64>,
     node: u64,
@@ -74,6 +79,10 @@ struct Cluster {
     /// How long ago a continuous backup last told this node that it is up to date; `null` if none has
     /// since the node's start. It tells only one node at a time.
     backup_age_seconds: Option<u64>,
+    /// Set if its last report to this node was that it is not healthy.
+    backup_trouble: Option<TroubleView>,
+    /// The problems that `leaderboard status` finds in this view alone. A balancer's `/lb/cluster` has those of all nodes.
+    findings: Vec<Finding>,
     log: Log,
     /// The disk with the data directory, if the system reports it.
     disk: Option<Disk>,
@@ -222,15 +231,22 @@ struct Link {
 /// leader.
 pub(crate) async fn get_cluster(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     Params::from_query(request.uri().query(), &[])?;
-    let Summary { applied, digest, difference, ahead, commands } =
-        api.summaries.current_or_cached().await;
+    let mut cluster = describe_cluster(&api, api.summaries.current_or_cached().await);
+    let view =
+        serde_json::from_value::<ClusterView>(json!(cluster)).expect("a view is a part of it");
+    cluster.findings = lock(&api.health).next_round(vec![view], Vec::new());
+    Ok(json(&cluster))
+}
+
+fn describe_cluster(api: &Api, summary: Summary) -> Cluster {
+    let Summary { applied, digest, difference, ahead, commands } = summary;
     let status = api.raft.status();
     let raft = &status.raft;
     // The published status may be a moment older than the state machine.
     let commit = raft.commit.max(applied.index);
     let addresses = api.raft.addresses();
     let members =
-        raft.membership.nodes().map(|id| member_status(&api, &status, &addresses, id)).collect();
+        raft.membership.nodes().map(|id| member_status(api, &status, &addresses, id)).collect();
     let is_outdated = |id: &NodeId| {
         let announced = addresses.get(id).and_then(|it| member_metadata::command_version(&it.1));
         announced.is_some_and(|version| version < Version::NEWEST)
@@ -244,7 +260,7 @@ pub(crate) async fn get_cluster(api: Arc<Api>, request: Request) -> Result<Respo
         dropped: link.dropped,
         clock_ahead_seconds: link.clock_ahead_seconds,
     });
-    Ok(json(&Cluster {
+    Cluster {
         node: raft.id.get(),
         role: raft.role.to_string(),
         leader: raft.leader.map(NodeId::get),
@@ -270,17 +286,20 @@ pub(crate) async fn get_cluster(api: Arc<Api>, request: Request) -> Result<Respo
         }),
         build: Build::current(),
         command_version: commands.get(),
+        command_version_max: Version::NEWEST.get(),
         outdated_members: raft.membership.nodes().filter(is_outdated).map(NodeId::get).collect(),
         links: links.collect(),
         boards_ahead_seconds: ahead.as_secs(),
         backup_age_seconds: api.backup_monitor.age().map(|it| it.as_secs()),
+        backup_trouble: api.backup_monitor.trouble(),
+        findings: Vec::new(),
         log: Log::from_status(&status.log, api.raft.missing_log(), applied),
         disk: api.disk.latest().map(Disk::from),
         memory: api.memory.usage(),
         queues: Queues::from_depths(&status.queues),
-        events: events::recent_events(&api),
+        events: events::recent_events(api),
         cluster: status.cluster,
-    }))
+    }
 }
 
 /// A single node records no names.
@@ -469,6 +488,7 @@ impl Cluster {
             applied_index: 411,
             snapshot_index: 342,
             command_version: Version::NEWEST.get(),
+            command_version_max: Version::NEWEST.get(),
             outdated_members: Vec::new(),
             digest: "caf1000b47cd0fd1a1d7fcd4b1d9ca11".to_owned(),
             diverged: None,
@@ -476,6 +496,8 @@ impl Cluster {
             links: vec![link(2), link(3)],
             boards_ahead_seconds: 0,
             backup_age_seconds: Some(0),
+            backup_trouble: None,
+            findings: Vec::new(),
             log: Log {
                 space: "ample",
                 limping: false,

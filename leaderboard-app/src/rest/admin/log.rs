@@ -6,6 +6,8 @@ use bytes::Bytes;
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use leaderboard_app_http::body::{Body, Request, Response};
+use leaderboard_app_http::headers::{BACKUP_TROUBLE, RAFT_DIRECTORIES};
+use leaderboard_app_http::health::BackupTrouble;
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::model::{EntryId, LogBatch};
@@ -32,7 +34,8 @@ pub(crate) async fn read_log(api: Arc<Api>, request: Request) -> Result<Response
         .map_err(Problem::from_read_error)?
         .applied();
     let bytes = sim::knob("bytes in a batch of the log", BATCH_BYTES, 500) as u64;
-    let read = match api.raft.committed_entries(after.unwrap_or(applied.index), bytes).await {
+    let start = after.filter(|it| *it >= api.erasure.withheld()).unwrap_or(applied.index);
+    let read = match api.raft.committed_entries(start, bytes).await {
         Err(EntriesError::Compacted { .. } | EntriesError::Ahead { .. }) => {
             api.raft.committed_entries(applied.index, bytes).await
         }
@@ -53,11 +56,15 @@ pub(crate) async fn read_log(api: Arc<Api>, request: Request) -> Result<Response
         complete_at_ms: entries.last().is_none_or(|it| it.index == commit).then_some(now.0),
         entries: entries.into_iter().map(id_and_command).collect(),
     };
-    if is_current && after == Some(previous.index) {
+    let trouble = request.headers().get(BACKUP_TROUBLE);
+    if let Some(trouble) = trouble.and_then(|it| BackupTrouble::from_name(it.to_str().ok()?)) {
+        api.backup_monitor.report_trouble(trouble);
+    } else if is_current && after == Some(previous.index) {
         api.backup_monitor.report(now);
     }
     let mut response = Response::new(Body::from(batch.encode()));
     set_position_headers(&mut response, applied);
+    response.headers_mut().insert(RAFT_DIRECTORIES, api.directories());
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
     Ok(response)
 }
@@ -72,10 +79,11 @@ pub(crate) fn add_to_openapi(document: &mut Document) {
         .operation(&routes::READ_LOG, "readLog", "Read committed entries")
         .with_description(
             "For `leaderboard backup follow`; a key with the scope `backup` is enough. The answer names the entry \
-             that it follows. If the node lacks the entry `after`, that is one at the end of its log.",
+             that it follows. If the node lacks the entry `after`, or has purged an erasure after it, that is one at the end of its log.",
         )
         .query("after", "The index of the last entry that the caller has.", &json!({ "type": "integer", "minimum": 0, "maximum": i64::MAX }))
         .query("current", "Reports that the caller's backup is up to date.", &json!({ "type": "boolean" }))
+        .header("Backup-Trouble", "Reports why the caller's archive cannot be relied on. Other values are ignored.", &json!({ "type": "string", "examples": BackupTrouble::ALL.map(BackupTrouble::name) }))
         .streaming_read()
         .media_response(MEDIA_TYPE, "Up to about 1 MiB of entries, with a checksum")
         .finish();

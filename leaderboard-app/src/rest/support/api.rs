@@ -1,13 +1,14 @@
 //! The state that all handlers share.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use http::HeaderValue;
+use leaderboard_app_http::health::HealthCheck;
 use leaderboard_app_http::page_cache::PageCache;
 use leaderboard_app_state::leaderboard::Leaderboard;
-use raft_grpc::{NodeId, RaftHandle};
+use raft_grpc::{DirectoryId, NodeId, RaftHandle};
 use tokio::sync::{Semaphore, watch};
 
 use super::backup_monitor::BackupMonitor;
@@ -50,6 +51,7 @@ pub(crate) struct Api {
     pub(crate) cluster_id: OnceLock<HeaderValue>,
     /// Erases removed persons from the disk.
     pub(crate) erasure: Erasure,
+    pub(crate) health: Mutex<HealthCheck>,
     pub(crate) pages: PageCache,
     pub(crate) summaries: summary::SummaryCache,
 }
@@ -64,6 +66,16 @@ impl Api {
             let id = format_id(self.raft.status().cluster_id?.get());
             Some(self.cluster_id.get_or_init(|| id.try_into().expect("hexadecimal digits")))
         })
+    }
+
+    /// The value of the header `Raft-Directories`. The log of a single node does not name its directory.
+    pub(crate) fn directories(&self) -> HeaderValue {
+        let status = self.raft.status();
+        let members = &status.raft.membership;
+        let named = members.nodes().filter_map(|id| members.directory(id)).map(DirectoryId::get);
+        let ids = BTreeSet::from_iter(named.chain([status.incarnation]));
+        let ids = Vec::from_iter(ids.into_iter().map(format_id));
+        ids.join(",").try_into().expect("hexadecimal digits and commas")
     }
 }
 

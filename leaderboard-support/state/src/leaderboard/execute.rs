@@ -109,6 +109,10 @@ impl Leaderboard {
             self.last_removal = by.index;
             self.collector.on_player_removed();
         }
+        // Also without a row: the log has the name, be it only in this entry.
+        if let Action::RemovePlayer { board: None, .. } = action {
+            (self.last_removal, self.last_erasure) = (by.index, by.index);
+        }
         Outcomes::Single(outcome)
     }
 

@@ -8,13 +8,16 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use leaderboard_app_state::backup::Head;
 use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::model::EntryId;
 use leaderboard_app_state::snapshot::{self, Contents};
 use raft_grpc::{
     Backup, Inspector, NodeConfig, NodeId, RescueError, rescue_backup, restore_backup,
 };
 
-use crate::archive::point::{Point, PointArgs};
+use crate::archive::erasures::{apply_later_erasures, unknown_after};
+use crate::archive::point::PointArgs;
 use crate::archive::replay::Replay;
+use crate::archive::scrub;
 use crate::archive::source::Source;
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
@@ -105,7 +108,7 @@ enum BackupCommand {
         #[arg(long, value_name = "DIR", conflicts_with_all = ["stale", "data_dir"])]
         archive: Option<PathBuf>,
         #[command(flatten)]
-        point: PointArgs,
+        past: PastArgs,
         #[command(flatten)]
         endpoints: EndpointArgs,
     },
@@ -122,10 +125,39 @@ enum BackupCommand {
         #[arg(value_name = "FILE")]
         file: PathBuf,
         #[command(flatten)]
-        point: PointArgs,
+        past: PastArgs,
         #[command(flatten)]
         node: RestoreArgs,
     },
+}
+
+/// A past state of the whole cluster.
+#[derive(Clone, Copy, Debug, Args)]
+struct PastArgs {
+    #[command(flatten)]
+    point: PointArgs,
+    /// Keep the players who were erased after that moment; they are left out otherwise
+    #[arg(long, requires = "point")]
+    with_erased: bool,
+}
+
+impl PastArgs {
+    fn is_given(self) -> bool {
+        self.point.get().is_some()
+    }
+
+    fn replay(self, dir: &Path) -> Result<Replay, Failure> {
+        let source = Source::open(dir)?;
+        let mut replay = Replay::at(&source, source.resolve(self.point.get())?)?;
+        if self.with_erased {
+            tell(
+                "This state has the players who were erased later: repeat those erasures after a restore.",
+            );
+        } else {
+            apply_later_erasures(&source, &mut replay).iter().for_each(|it| tell(it));
+        }
+        Ok(replay)
+    }
 }
 
 #[derive(Clone, Debug, Args)]
@@ -149,14 +181,14 @@ pub(crate) async fn backup(args: &BackupArgs) -> Result<(), Failure> {
         BackupCommand::Follow(args) => follow::run(args).await,
         BackupCommand::History(args) => history::run(args).await,
         BackupCommand::RestoreBoard(args) => restore_board::run(args).await,
-        BackupCommand::Save { file, data_dir: Some(dir), point, .. } if point.get().is_none() => {
+        BackupCommand::Save { file, data_dir: Some(dir), past, .. } if !past.is_given() => {
             save_offline(file, |to| save_from_data_dir(dir, to))
         }
-        BackupCommand::Save { file, data_dir: Some(dir), point, .. }
-        | BackupCommand::Save { file, archive: Some(dir), point, .. } => save_offline(file, |to| {
-            replay(dir, point.get()).and_then(|it| write_file(to, |file| it.write(file)))
+        BackupCommand::Save { file, data_dir: Some(dir), past, .. }
+        | BackupCommand::Save { file, archive: Some(dir), past, .. } => save_offline(file, |to| {
+            past.replay(dir).and_then(|it| write_file(to, |file| it.write(file)))
         }),
-        BackupCommand::Save { point, .. } if point.get().is_some() => {
+        BackupCommand::Save { past, .. } if past.is_given() => {
             let message =
                 "a running cluster has only its current state: add --archive or --data-dir"
                     .to_owned();
@@ -170,20 +202,20 @@ pub(crate) async fn backup(args: &BackupArgs) -> Result<(), Failure> {
             }
             save(&client, file, *stale).await.map_err(|error| error.into_failure(client.guessing))
         }
-        BackupCommand::Verify { file } if file.is_dir() => {
-            let source = Source::open(file)?;
-            source.last_index().and_then(|_| source.verify_from(0))?;
-            print_line(&format!("undamaged; {}", source.describe()));
-            Ok(())
-        }
+        BackupCommand::Verify { file } if file.is_dir() => verify_archive(file),
         BackupCommand::Verify { file } => verify(file).map(|about| print_line(&about)),
-        BackupCommand::Restore { file, point, node } => restore(file, point.get(), node),
+        BackupCommand::Restore { file, past, node } => restore(file, *past, node),
     }
 }
 
-fn replay(dir: &Path, point: Option<Point>) -> Result<Replay, Failure> {
-    let source = Source::open(dir)?;
-    Replay::at(&source, source.resolve(point)?)
+fn verify_archive(dir: &Path) -> Result<(), Failure> {
+    let mut source = Source::open(dir)?;
+    source.last_index()?;
+    while let Err(damage) = scrub::verify(&source) {
+        source = source.reopen_after_expiry().ok_or(damage)?;
+    }
+    print_line(&format!("undamaged; {}", source.describe()));
+    Ok(())
 }
 
 fn save_offline(
@@ -285,15 +317,15 @@ fn save_from_data_dir(dir: &Path, to: &Path) -> Result<(), Failure> {
 }
 
 /// A backup that is known to be whole.
-fn open_backup(file: &Path, point: Option<Point>) -> Result<Box<dyn Read>, Failure> {
+fn open_backup(file: &Path, past: PastArgs) -> Result<Box<dyn Read>, Failure> {
     let failed = |error: io::Error| file_failure(file, &error);
     if file == Path::new("-") {
         let message = "restore reads the backup twice, so it must be a file".to_owned();
         return Err(Failure { exit_code: BAD_USAGE, message });
     }
-    if point.is_some() {
+    if past.is_given() {
         let mut bytes = Vec::new();
-        replay(file, point)?.write(&mut bytes).map_err(failed)?;
+        past.replay(file)?.write(&mut bytes).map_err(failed)?;
         return Ok(Box::new(io::Cursor::new(bytes)));
     }
     if file.is_dir() {
@@ -307,8 +339,8 @@ fn open_backup(file: &Path, point: Option<Point>) -> Result<Box<dyn Read>, Failu
     Ok(Box::new(BufReader::new(File::open(file).map_err(failed)?)))
 }
 
-fn restore(file: &Path, point: Option<Point>, args: &RestoreArgs) -> Result<(), Failure> {
-    let mut from = open_backup(file, point)?;
+fn restore(file: &Path, past: PastArgs, args: &RestoreArgs) -> Result<(), Failure> {
+    let mut from = open_backup(file, past)?;
     let head = Head::read(&mut from).map_err(|error| file_failure(file, &error))?;
     let usage = |message: String| Failure { exit_code: BAD_USAGE, message };
     if args.cluster == head.cluster {
@@ -329,10 +361,18 @@ fn restore(file: &Path, point: Option<Point>, args: &RestoreArgs) -> Result<(), 
         Failure { exit_code, message: error.to_string() }
     })?;
     print_line(&format!("{} is ready for node {}", args.data_dir.display(), args.id.get()));
+    if !past.is_given() {
+        tell(&unknown_after(EntryId::new(head.position, head.taken)));
+    }
     let others: Vec<String> =
         config.peers.keys().filter(|id| **id != args.id).map(ToString::to_string).collect();
     if !others.is_empty() {
         tell(&format!("Do the same for {} before you start any of them.", others.join(" and ")));
+        if past.is_given() && !past.with_erased {
+            tell(
+                "The source must get no erasure meanwhile, or the nodes refuse each other. If it may, restore them all from one file of `backup save`.",
+            );
+        }
     }
     Ok(())
 }

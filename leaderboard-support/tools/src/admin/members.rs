@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use http::Method;
 use leaderboard_app_http::address::NodeAddress;
+use leaderboard_app_http::health::view::format_add_command;
 use leaderboard_app_http::routes;
 use serde_json::{Value, json};
 
@@ -14,7 +15,6 @@ use crate::client::args::{EndpointArgs, parse_host_port, parse_node_id};
 use crate::client::request_error::RequestError;
 use crate::client::view::{ClusterView, MemberView, Refusal};
 use crate::exit::{BAD_USAGE, FAILED, Failure};
-use crate::output::escape::sanitize;
 use crate::output::table::{format_table, or_dash};
 use crate::output::{Output, console, print_line, print_progress};
 
@@ -174,13 +174,6 @@ fn member_rows(view: &ClusterView) -> Vec<Vec<String>> {
         ]
     };
     view.members.iter().map(row).collect()
-}
-
-/// The command that adds a node, with placeholders for the addresses that are not known.
-pub(crate) fn format_add_command(id: u64, known: Option<&MemberView>) -> String {
-    let raft = known.and_then(|it| it.raft.as_deref()).unwrap_or("RAFT");
-    let http = known.and_then(|it| it.http.as_deref()).unwrap_or("HTTP");
-    sanitize(&format!("`leaderboard members add {id} {raft} {http}`"))
 }
 
 async fn add(

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::join_all;
+use leaderboard_app_http::health::{Finding, Severity, diagnose, report_unconfirmed_balancer};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -15,10 +16,6 @@ use crate::client::view::ClusterView;
 use crate::exit::{FAILED, Failure};
 use crate::output::table::{format_table, or_dash};
 use crate::output::{Output, console, print_line, print_progress};
-
-mod network;
-mod problems;
-use problems::{Finding, Severity, diagnose};
 
 pub(crate) const STATUS_HELP: &str = "\
 Without --endpoints, shows all members of the cluster; with it, exactly these nodes.
@@ -208,9 +205,7 @@ impl StatusPoll {
         let silent = self.lines.iter().filter(|line| line.said.is_err()).count();
         let text = format!("{silent} of {} do not answer", self.lines.len());
         let mut found = Vec::from_iter((silent > 0).then(|| Severity::Lasting.to_finding(text)));
-        let text = "the balancer refuses writes, because too few of its nodes answer: start them, \
-            or take outdated addresses out of its --nodes";
-        found.extend(self.refuses_writes.then(|| Severity::Temporary.to_finding(text.to_owned())));
+        found.extend(self.refuses_writes.then(report_unconfirmed_balancer));
         found.extend(diagnose(&Vec::from_iter(&self.views), &Vec::from_iter(&before.views)));
         if found.iter().all(|it| matches!(it.kind, Severity::Note | Severity::AllowsRestart)) {
             found.extend(survey::members_without_view(&self.views).iter().map(|member| {

@@ -4,19 +4,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use http::Method;
+pub(crate) use leaderboard_app_http::health::view::most_authoritative_view;
 
 use crate::client::Client;
 use crate::client::view::{ClusterView, MemberView};
 
 /// The time limit for a member that the user has not named: a firewall may be in the way.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The most reliable view: that of the newest leader, or else any.
-pub(crate) fn most_authoritative_view<'a>(
-    views: impl IntoIterator<Item = &'a ClusterView>,
-) -> Option<&'a ClusterView> {
-    views.into_iter().max_by_key(|view| (view.is_leader(), view.term))
-}
 
 /// The members that have no view among these.
 pub(crate) fn members_without_view(views: &[ClusterView]) -> Vec<&MemberView> {

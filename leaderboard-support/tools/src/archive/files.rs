@@ -27,6 +27,18 @@ pub(super) fn parse_segment_name(name: &str) -> Option<EntryId> {
     (segment_name(id) == name).then_some(id)
 }
 
+const SET_ASIDE: &str = ".unlisted-";
+
+/// The name of a segment that no reader must take for a part of the log.
+pub(super) fn set_aside_name(segment: &str, number: u64) -> String {
+    format!("{segment}{SET_ASIDE}{number}")
+}
+
+pub(super) fn is_set_aside(name: &str) -> bool {
+    let parts = name.split_once(SET_ASIDE);
+    parts.is_some_and(|it| parse_segment_name(it.0).is_some() && it.1.parse::<u64>().is_ok())
+}
+
 /// A directory to read. A real [`Disk`] would need its lock.
 #[derive(Clone)]
 pub(super) enum Files {

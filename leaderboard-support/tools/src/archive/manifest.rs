@@ -1,6 +1,7 @@
 //! The file `ARCHIVE`: what an archive has. It is replaced atomically, and has the same line twice:
 //! the XXH3 of the rest in 16 hexadecimal digits, the version 1, and JSON, with spaces between.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read as _, Write as _};
 use std::ops::RangeInclusive;
 
@@ -9,13 +10,17 @@ use raft_env::Disk;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::files::{Files, Sequential};
+use super::files::{Files, Sequential, parse_base_name, parse_segment_name};
 
 pub(super) const FILE: &str = "ARCHIVE";
 pub(super) const TEMPORARY_FILE: &str = "ARCHIVE.tmp";
 const VERSION: &str = "1 ";
 const BYTES_MAX: u64 = 64 << 20;
 
+/// A restored cluster skips so many indexes.
+pub(crate) const RESTORED_INDEX_MIN: u64 = 1 << 32;
+
+/// Release 0.1.2 ignores and drops the fields that have a default.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Manifest {
     /// The id of the cluster.
@@ -27,6 +32,35 @@ pub(crate) struct Manifest {
     pub(super) log_bytes_since_base: u64,
     /// The timestamps that entries had before the cluster's time had reached them.
     pub(super) stamped_ahead: Vec<RangeInclusive<u64>>,
+    #[serde(default)]
+    pub(crate) directories: Directories,
+    #[serde(default)]
+    pub(super) retention: Retention,
+    /// The files that nothing needs, each with the time on the archive's clock at which it is deleted.
+    #[serde(default)]
+    pub(super) leftovers: BTreeMap<String, u64>,
+}
+
+/// The ids of the data directories of a restored cluster. Two restores of one file differ in nothing else.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Directories(pub(crate) BTreeSet<u128>);
+
+impl Directories {
+    /// Whether both are known, and have no member in common.
+    pub(crate) fn excludes(&self, other: &Self) -> bool {
+        !self.0.is_empty() && !other.0.is_empty() && self.0.is_disjoint(&other.0)
+    }
+}
+
+/// For how long an archive keeps a moment.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Retention {
+    /// 0 if it was never recorded.
+    pub(super) keep_ms: u64,
+    /// The archive's clock, which only advances by time that a backup has seen pass.
+    pub(super) clock_ms: u64,
+    /// Until this time on that clock, it has promised to keep its latest moment.
+    pub(super) until_ms: u64,
 }
 
 /// A part of the log without a gap.
@@ -57,30 +91,27 @@ pub(crate) struct Base {
     pub(super) bytes: u64,
     /// The digest of its state, so that no other backup passes for it.
     pub(super) digest: Option<u128>,
+    /// The archive's clock when it was added.
+    #[serde(default)]
+    pub(super) added_ms: u64,
+    /// Until this time on that clock, the archive keeps the moments *before* this base.
+    #[serde(default)]
+    pub(super) until_ms: u64,
 }
 
 impl Manifest {
-    pub(super) fn read(files: &Files) -> io::Result<Self> {
-        let mut bytes = Vec::new();
-        files.open(FILE)?.take(BYTES_MAX).read_to_end(&mut bytes)?;
-        let text = String::from_utf8_lossy(&bytes);
-        let mut copies = text.lines().filter_map(|line| line.split_once(' '));
-        let (_, line) = copies.find(|(sum, line)| *sum == checksum(line)).ok_or_else(|| {
+    /// The manifest, and its line in the file.
+    pub(super) fn read(files: &Files) -> io::Result<(Self, String)> {
+        let line = read_line(files)?.ok_or_else(|| {
             io::Error::other("the file ARCHIVE is damaged. The last good moment is that of the newest file base-….backup, which is an ordinary backup")
         })?;
         let newer =
             || io::Error::other("a later release has written this archive: upgrade this program");
-        Ok(serde_json::from_str(line.strip_prefix(VERSION).ok_or_else(newer)?)?)
+        Ok((serde_json::from_str(line.strip_prefix(VERSION).ok_or_else(newer)?)?, line))
     }
 
-    pub(super) fn write(&self, disk: &dyn Disk) -> io::Result<()> {
-        let line = format!("{VERSION}{}", serde_json::to_string(self)?);
-        let mut file = Sequential::create(disk, TEMPORARY_FILE)?;
-        // With two line ends, no damaged byte joins the copies.
-        file.write_all(format!("{} {line}\n\n", checksum(&line)).repeat(2).as_bytes())?;
-        file.flush()?;
-        disk.rename(TEMPORARY_FILE, FILE)?;
-        disk.sync_directory()
+    pub(super) fn encode(&self) -> String {
+        format!("{VERSION}{}", serde_json::to_string(self).expect("all keys are text"))
     }
 
     /// Drops the oldest bases, which must not be all, and the log that only they need.
@@ -101,6 +132,16 @@ impl Manifest {
         }
     }
 
+    /// Whether this is a base or a segment that the manifest lacks.
+    pub(super) fn lacks_file(&self, name: &str) -> bool {
+        let lacks = |start: EntryId| {
+            !self.spans.iter().any(|it| (it.start.index..it.end.index).contains(&start.index))
+        };
+        parse_segment_name(name).is_some_and(lacks)
+            || parse_base_name(name)
+                .is_some_and(|index| self.bases.iter().all(|it| it.index != index))
+    }
+
     pub(crate) fn span_with(&self, index: u64) -> Option<&Span> {
         self.spans.iter().find(|it| it.has(index))
     }
@@ -115,6 +156,24 @@ impl Manifest {
         let base = self.bases.last()?.index;
         Some(self.span_with(base).map_or(base, |span| span.end.index))
     }
+}
+
+/// The line in the file, without its checksum; `None` if both copies are damaged.
+pub(super) fn read_line(files: &Files) -> io::Result<Option<String>> {
+    let mut bytes = Vec::new();
+    files.open(FILE)?.take(BYTES_MAX).read_to_end(&mut bytes)?;
+    let text = String::from_utf8_lossy(&bytes);
+    let mut copies = text.lines().filter_map(|line| line.split_once(' '));
+    Ok(copies.find(|(sum, line)| *sum == checksum(line)).map(|(_, line)| line.to_owned()))
+}
+
+pub(super) fn write_line(disk: &dyn Disk, line: &str) -> io::Result<()> {
+    let mut file = Sequential::create(disk, TEMPORARY_FILE)?;
+    // With two line ends, no damaged byte joins the copies.
+    file.write_all(format!("{} {line}\n\n", checksum(line)).repeat(2).as_bytes())?;
+    file.flush()?;
+    disk.rename(TEMPORARY_FILE, FILE)?;
+    disk.sync_directory()
 }
 
 fn checksum(line: &str) -> String {

@@ -5,10 +5,9 @@ use std::str::FromStr;
 
 use clap::Args;
 use leaderboard_app_state::model::EntryId;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::output::table::format_timestamp;
+use crate::time_input::{TIME_FORMS, parse_time};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Point {
@@ -35,16 +34,11 @@ impl Point {
 }
 
 impl FromStr for Point {
-    type Err = &'static str;
+    type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let time = || {
-            let nanos = OffsetDateTime::parse(text, &Rfc3339).ok()?.unix_timestamp_nanos();
-            u64::try_from(nanos / 1_000_000).ok().map(Self::Time)
-        };
-        text.parse().ok().map(Self::Index).or_else(time).ok_or(
-            "give an index from `backup history`, or a time with its zone, such as 2026-12-29T14:02:00Z or 2026-12-29T15:02:00+01:00",
-        )
+        (text.parse().ok().map(Self::Index).or_else(|| parse_time(text).map(Self::Time)))
+            .ok_or_else(|| format!("give an index from `backup history`; or {TIME_FORMS}"))
     }
 }
 
@@ -80,6 +74,15 @@ impl PointArgs {
             _ => None,
         }
     }
+}
+
+/// Whether a number could be a time of this century: seconds or a finer unit since 1970, or the digits
+/// of a date.
+pub(super) fn looks_like_time(number: u64) -> bool {
+    let is_unix = |unit: u64| (1_500_000_000..4_100_000_000).contains(&(number / unit));
+    let is_date = |clock: u64| (20_170_000..21_000_000).contains(&(number / clock));
+    [1, 1000, 1_000_000, 1_000_000_000].into_iter().any(is_unix)
+        || [1, 10_000, 1_000_000].into_iter().any(is_date)
 }
 
 /// An entry for people.

@@ -38,6 +38,7 @@ pub(crate) trait Observer {
 }
 
 /// The state of the cluster after an entry.
+#[derive(Clone)]
 pub(crate) struct Replay {
     pub(crate) state: Leaderboard,
     pub(crate) last: EntryId,

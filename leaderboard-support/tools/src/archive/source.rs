@@ -7,6 +7,7 @@ use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use indicatif::ProgressBar;
 use leaderboard_app_state::backup::Head;
 use leaderboard_app_state::model::{EntryId, LogBatch};
 use leaderboard_app_state::snapshot;
@@ -14,9 +15,9 @@ use raft_grpc::{Entry, Inspector, LogPosition, Payload, Timestamp};
 use raft_wal::inspect::Recovered;
 
 use super::files::{Files, base_name, parse_base_name, parse_segment_name, segment_name};
-use super::manifest::{self, Base, Manifest, Span};
-use super::point::{Point, format_gap, format_moment};
-use crate::exit::{FAILED, Failure};
+use super::manifest::{self, Base, Manifest, RESTORED_INDEX_MIN, Span};
+use super::point::{Point, format_gap, format_moment, looks_like_time};
+use crate::exit::{BAD_USAGE, FAILED, Failure};
 use crate::output::progress;
 
 pub(crate) type Entries<'a> = Box<dyn Iterator<Item = Result<(EntryId, Bytes), Failure>> + 'a>;
@@ -25,6 +26,7 @@ pub(crate) struct Source {
     pub(crate) path: PathBuf,
     pub(crate) manifest: Manifest,
     store: Store,
+    shows_progress: bool,
 }
 
 enum Store {
@@ -42,7 +44,8 @@ impl Source {
             let files = Files::at(path);
             let names = files.list()?;
             if names.iter().any(|it| it == manifest::FILE) {
-                Ok(Self::of_archive(path, files)?.without_expired(&names))
+                let manifest = Manifest::read(&files)?.0;
+                Ok(Self::of_archive(path, files, manifest)?.without_expired(&names))
             } else if names.iter().any(|it| parse_segment_name(it).is_some()) {
                 Err(io::Error::other(
                     "the file ARCHIVE is missing. The last good moment is that of the newest file base-….backup, which is an ordinary backup",
@@ -51,23 +54,36 @@ impl Source {
                 Self::of_node(path)
             }
         };
-        open().map_err(|why| failure(path, why))
+        open().map(|it| Self { shows_progress: true, ..it }).map_err(|why| failure(path, why))
     }
 
-    pub(super) fn of_archive(path: &Path, files: Files) -> io::Result<Self> {
-        // In this order, so that the list has all segments that the manifest needs.
-        let (manifest, segments) = (Manifest::read(&files)?, files.segments()?);
-        Ok(Self { path: path.to_owned(), manifest, store: Store::Archive { files, segments } })
+    /// The archive as it is now, if its oldest part has expired since it was opened. That explains a
+    /// missing file.
+    pub(crate) fn reopen_after_expiry(&self) -> Option<Self> {
+        let start = |it: &Self| it.manifest.bases.first().map(|it| it.index);
+        let now = self.is_archive().then(|| Self::open(&self.path).ok())??;
+        (now.manifest.cluster == self.manifest.cluster && start(&now) > start(self)).then_some(now)
+    }
+
+    fn new(path: &Path, manifest: Manifest, store: Store) -> Self {
+        Self { path: path.to_owned(), manifest, store, shows_progress: false }
+    }
+
+    /// The segments are listed after the manifest was read, so the list has all that it needs.
+    pub(super) fn of_archive(path: &Path, files: Files, manifest: Manifest) -> io::Result<Self> {
+        let segments = files.segments()?;
+        Ok(Self::new(path, manifest, Store::Archive { files, segments }))
     }
 
     /// On a full disk the manifest may still list the oldest bases and their log, which the writer
-    /// has deleted to make room. A base that is missing while its log is there counts as damage.
+    /// has deleted to make room. Any other loss counts as damage: a base without its log, or files that were not due.
     pub(super) fn without_expired(mut self, names: &[String]) -> Self {
         let Store::Archive { segments, .. } = &self.store else { return self };
         let Manifest { bases, spans, .. } = &self.manifest;
         let oldest = names.iter().filter_map(|it| parse_base_name(it)).min();
         let expired = bases.iter().position(|it| Some(it.index) == oldest).unwrap_or(0);
-        if expired > 0 && spans.first().is_some_and(|it| !segments.contains(&it.start)) {
+        let lacks_log = spans.first().is_some_and(|it| !segments.contains(&it.start));
+        if expired > 0 && lacks_log && self.manifest.may_have_expired_before(&bases[expired]) {
             tracing::warn!(
                 "the files before entry {} were deleted, as the backup does on a full disk",
                 bases[expired].index
@@ -83,10 +99,10 @@ impl Source {
             index: position.index.0,
             taken_ms: taken.0,
             bytes: path.metadata()?.len(),
-            digest: None,
+            ..Base::default()
         };
         let manifest = Manifest { bases: vec![base], ..Manifest::default() };
-        Ok(Self { path: path.to_owned(), manifest, store: Store::File })
+        Ok(Self::new(path, manifest, Store::File))
     }
 
     fn of_node(path: &Path) -> io::Result<Self> {
@@ -114,11 +130,11 @@ impl Source {
             bases: empty
                 .into_iter()
                 .chain(held)
-                .map(|(index, taken_ms, bytes)| Base { index, taken_ms, bytes, digest: None })
+                .map(|(index, taken_ms, bytes)| Base { index, taken_ms, bytes, ..Base::default() })
                 .collect(),
             ..Manifest::default()
         };
-        Ok(Self { path: path.to_owned(), manifest, store: Store::Node(Box::new(node)) })
+        Ok(Self::new(path, manifest, Store::Node(Box::new(node))))
     }
 
     pub(crate) const fn is_archive(&self) -> bool {
@@ -168,31 +184,50 @@ impl Source {
         if head.position.index.0 != base.index {
             return Err(io::Error::other(OTHER_BASE));
         }
-        Ok((head, progress::byte_progress_bar("reading", Some(base.bytes)).wrap_read(snapshot)))
+        let bar = match self.shows_progress {
+            true => progress::byte_progress_bar("reading", Some(base.bytes)),
+            false => ProgressBar::hidden(),
+        };
+        Ok((head, bar.wrap_read(snapshot)))
     }
 
-    /// Reads the bases and the log from this index on, in little memory.
-    pub(crate) fn verify_from(&self, index: u64) -> Result<(), Failure> {
-        for span in self.manifest.spans.iter().filter(|it| it.end.index > index) {
-            self.entries(span, index.max(span.start.index)).try_for_each(|it| it.map(drop))?;
-        }
-        self.manifest.bases.iter().filter(|it| it.index >= index).try_for_each(|base| {
-            let checked = self.open_base(base).and_then(|(_, mut it)| snapshot::check(&mut it));
-            checked
-                .and_then(|it| check_digest(base, it.digest.get()))
-                .map_err(|why| self.damaged_base(base, &why))
-        })
+    pub(super) fn verify_base(&self, base: &Base) -> Result<(), Failure> {
+        let checked = self.open_base(base).and_then(|(_, mut it)| snapshot::check(&mut it));
+        checked
+            .and_then(|it| check_digest(base, it.digest.get()))
+            .map_err(|why| self.damaged_base(base, &why))
     }
 
     pub(super) fn damaged_base(&self, base: &Base, why: &io::Error) -> Failure {
-        self.failure(format!("the base backup of entry {}: {why}", base.index))
+        let file =
+            if self.is_archive() { format!(", {}", base_name(base.index)) } else { String::new() };
+        self.failure(format!("the base backup of entry {}{file}: {why}", base.index))
+    }
+
+    /// Refuses a number that looks like a time, and is far from the indexes of this source.
+    pub(crate) fn check_point(&self, point: Point) -> Result<(), Failure> {
+        const FAR: u64 = 1_000_000;
+        let (Point::Index(number), Some(last)) = (point, self.manifest.last_index()) else {
+            return Ok(());
+        };
+        let is_far = number.saturating_sub(last) > FAR
+            || last >= RESTORED_INDEX_MIN && number < RESTORED_INDEX_MIN - FAR;
+        if !(is_far && looks_like_time(number)) {
+            return Ok(());
+        }
+        let why = format!(
+            "a bare number is an index, and this one is far from all that it has. Write a time as \
+             2026-12-29T14:02:00Z, or seconds since 1970 with an @ before them\n{}",
+            self.describe()
+        );
+        Err(Failure { exit_code: BAD_USAGE, ..self.failure(why) })
     }
 
     /// The index of the last entry at this point, or at all.
     pub(crate) fn resolve(&self, point: Option<Point>) -> Result<u64, Failure> {
         let (point, time) = match point {
             None => return self.last_index(),
-            Some(Point::Index(index)) => return Ok(index),
+            Some(point @ Point::Index(index)) => return self.check_point(point).map(|()| index),
             Some(point @ Point::Time(time)) => (point, time),
         };
         let has_it = |it: &&Span| {

@@ -1,9 +1,12 @@
+mod retention;
+
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use leaderboard_app_http::health::BackupTrouble;
 use leaderboard_app_state::backup::{self, Head};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::model::{Action, Command, EntryId, LogBatch, Version};
@@ -12,10 +15,12 @@ use raft_grpc::{AppliedEntry, Timestamp};
 use raft_wal::sim::{Fault, FaultRule, SimDisk};
 
 use super::files::{Files, base_name, segment_name};
+use super::manifest::{Directories, Manifest};
 use super::point::Point;
 use super::replay::Replay;
+use super::scrub::verify;
 use super::source::Source;
-use super::writer::{Retention, Writer};
+use super::writer::{Clocks, Options, Writer};
 
 /// The log has an entry for each second, and the archive a base for every fourth.
 const LAST: u64 = 15;
@@ -41,8 +46,28 @@ fn state_at(index: u64) -> Leaderboard {
 }
 
 pub(crate) fn open(disk: &SimDisk, keep: u64) -> io::Result<Writer> {
-    let [keep, base_interval] = [keep, 4].map(Duration::from_secs);
-    Writer::open(Path::new("a"), Arc::new(disk.for_this_life()), Retention { keep, base_interval })
+    open_with(disk, options(Some(keep)))
+}
+
+fn options(keep: Option<u64>) -> Options {
+    let (keep, base_interval) = (keep.map(Duration::from_secs), Duration::from_secs(4));
+    Options { keep, expires_now: false, base_interval }
+}
+
+fn open_with(disk: &SimDisk, options: Options) -> io::Result<Writer> {
+    let mut writer = Writer::open(Path::new("a"), Arc::new(disk.for_this_life()), options)?;
+    run_scrub(&mut writer).map(|()| writer)
+}
+
+fn run_scrub(writer: &mut Writer) -> io::Result<()> {
+    let scrub = writer.begin_scrub()?;
+    scrub.find_damage(0).map(|damage| writer.end_scrub(&scrub, damage))
+}
+
+/// For a writer that was opened at the time 0, and a wall clock that is right.
+pub(crate) fn store_at(writer: &mut Writer, batch: &LogBatch, now_ms: u64) -> io::Result<()> {
+    let clocks = Clocks { wall_ms: now_ms, uptime: Duration::from_millis(now_ms) };
+    writer.store(batch, Directories::default(), clocks)
 }
 
 fn store(writer: &mut Writer, index: u64) -> io::Result<()> {
@@ -53,7 +78,7 @@ fn store(writer: &mut Writer, index: u64) -> io::Result<()> {
         entries: vec![entry(index)],
         complete_at_ms: Some(now),
     };
-    writer.store(&batch, now)?;
+    store_at(writer, &batch, now)?;
     if writer.progress().is_base_due { take_base(writer, index) } else { Ok(()) }
 }
 
@@ -86,7 +111,8 @@ fn filled(keep: u64) -> SimDisk {
 }
 
 pub(crate) fn source(disk: &SimDisk) -> Result<Source, String> {
-    Source::of_archive(Path::new("a"), Files::Disk(Arc::new(disk.clone())))
+    let files = Files::Disk(Arc::new(disk.clone()));
+    (Manifest::read(&files).and_then(|it| Source::of_archive(Path::new("a"), files, it.0)))
         .map(|it| it.without_expired(&disk.names()))
         .map_err(|it| it.to_string())
 }
@@ -123,11 +149,11 @@ fn archive_has_each_moment_of_its_retention_and_no_older_file() {
 #[test]
 fn expiry_on_full_disk_leaves_whole_archive() {
     let disk = filled(100);
-    let mut writer = open(&disk, 5).unwrap();
+    let mut writer = open_with(&disk, Options { expires_now: true, ..options(Some(5)) }).unwrap();
     disk.inject(Fault::Full, 0);
     store(&mut writer, LAST + 1).unwrap_err();
     assert!(!disk.names().contains(&base_name(1)));
-    source(&disk).unwrap().verify_from(0).unwrap();
+    verify(&source(&disk).unwrap()).unwrap();
     assert_eq!(restore(&disk, Some(Point::Index(9))), Ok(9));
     assert!(restore(&disk, Some(Point::Index(8))).unwrap_err().contains("(entry 9) to"));
 }
@@ -150,14 +176,15 @@ fn base_that_manifest_lacks_expires_no_other() {
 fn oldest_base_missing_beside_its_log_is_damage() {
     let disk = filled(100);
     disk.take(&base_name(1));
-    assert!(source(&disk).unwrap().verify_from(0).is_err());
+    assert!(verify(&source(&disk).unwrap()).is_err());
 }
 
 #[test]
-fn clock_that_jumps_ahead_deletes_nothing() {
+fn clocks_that_all_jump_ahead_delete_nothing() {
     let disk = filled(100);
-    let batch = LogBatch { cluster: 7, previous: id(LAST), ..LogBatch::default() };
-    open(&disk, 100).unwrap().store(&batch, u64::MAX).unwrap();
+    let complete_at_ms = Some(u64::MAX);
+    let batch = LogBatch { cluster: 7, previous: id(LAST), complete_at_ms, entries: Vec::new() };
+    store_at(&mut open(&disk, 100).unwrap(), &batch, u64::MAX).unwrap();
     assert_eq!(restore(&disk, Some(Point::Index(1))), Ok(1));
 }
 
@@ -180,7 +207,7 @@ fn fault_at_any_disk_operation_loses_no_stored_entry() {
             assert!(end(&writer) >= stored as u64, "{fault:?} after {after}");
             (end(&writer) + 1..=LAST + 1).for_each(|index| store(&mut writer, index).unwrap());
             disk.crash();
-            source(&disk).unwrap().verify_from(0).unwrap();
+            verify(&source(&disk).unwrap()).unwrap();
             assert_eq!(restore(&disk, None), Ok(LAST + 1), "{fault:?} after {after}");
         }
     }
@@ -197,7 +224,7 @@ fn damaged_or_cut_file_gives_right_state_or_last_good_moment() {
             damaged.truncate(if cuts { at } else { bytes.len() });
             disk.put(&name, damaged);
             assert!(
-                name == "ARCHIVE" || source(&disk).unwrap().verify_from(0).is_err(),
+                name == "ARCHIVE" || verify(&source(&disk).unwrap()).is_err(),
                 "{name} at {at}"
             );
             match restore(&disk, None) {
@@ -241,7 +268,96 @@ fn time_while_log_was_ahead_is_refused() {
     let disk = filled(100);
     let entries = vec![(EntryId { time_ms: 900_000, ..id(LAST + 1) }, entry(LAST + 1).1)];
     let batch = LogBatch { cluster: 7, previous: id(LAST), entries, complete_at_ms: Some(20_000) };
-    open(&disk, 100).unwrap().store(&batch, 20_000).unwrap();
+    store_at(&mut open(&disk, 100).unwrap(), &batch, 20_000).unwrap();
     assert!(restore(&disk, Some(Point::Time(19_000))).unwrap_err().contains("a clock was ahead"));
     assert_eq!(restore(&disk, Some(Point::Time(14_500))), Ok(14));
+}
+
+fn scrub(writer: &mut Writer) -> Option<BackupTrouble> {
+    run_scrub(writer).unwrap();
+    writer.progress().trouble
+}
+
+#[test]
+fn damaged_old_base_is_trouble_and_its_moments_keep_the_base_before() {
+    let disk = SimDisk::new(1);
+    let mut writer = open(&disk, 20).unwrap();
+    (1..=LAST).for_each(|index| store(&mut writer, index).unwrap());
+    assert_eq!(scrub(&mut writer), None);
+    disk.put(&base_name(5), Vec::new());
+    assert_eq!(scrub(&mut writer), Some(BackupTrouble::Damaged));
+    (LAST + 1..=28).for_each(|index| store(&mut writer, index).unwrap());
+    assert_eq!(restore(&disk, Some(Point::Index(8))), Ok(8));
+    store(&mut writer, 29).unwrap();
+    assert_eq!(scrub(&mut writer), None);
+}
+
+#[test]
+fn damage_counts_although_base_expires_under_scrub() {
+    let disk = SimDisk::new(1);
+    let mut writer = open(&disk, 12).unwrap();
+    (1..=LAST).for_each(|index| store(&mut writer, index).unwrap());
+    let scrub = writer.begin_scrub().unwrap();
+    (LAST + 1..=18).for_each(|index| store(&mut writer, index).unwrap());
+    writer.end_scrub(&scrub, scrub.find_damage(0).unwrap());
+    assert!(!disk.names().contains(&base_name(1)) && writer.progress().trouble.is_none());
+    disk.take(&segment_name(id(9)));
+    writer.end_scrub(&scrub, scrub.find_damage(0).unwrap());
+    assert_eq!(writer.progress().trouble, Some(BackupTrouble::Damaged));
+}
+
+#[test]
+fn base_or_expiry_that_is_overdue_is_trouble() {
+    let idle = |writer: &mut Writer, wall_ms, uptime| {
+        let complete_at_ms = Some(wall_ms);
+        let batch =
+            LogBatch { cluster: 7, previous: id(LAST), complete_at_ms, entries: Vec::new() };
+        let clocks = Clocks { wall_ms, uptime: Duration::from_secs(uptime) };
+        writer.store(&batch, Directories::default(), clocks).unwrap();
+        writer.progress().trouble
+    };
+    let disk = filled(100);
+    let mut writer = open(&disk, 100).unwrap();
+    assert_eq!(idle(&mut writer, 20_000, 0), None);
+    assert_eq!(idle(&mut writer, 50_000, 30), Some(BackupTrouble::BaseOverdue));
+    let mut writer = open_with(&disk, options(None)).unwrap();
+    assert_eq!(idle(&mut writer, 200_000, 0), Some(BackupTrouble::ExpiryOverdue));
+    assert_eq!(restore(&disk, Some(Point::Index(1))), Ok(1));
+    let mut writer = open_with(&disk, Options { expires_now: true, ..options(None) }).unwrap();
+    assert_eq!(idle(&mut writer, 200_000, 0), None);
+    assert!(!disk.names().contains(&base_name(9)));
+}
+
+#[test]
+fn outdated_manifest_costs_no_file_until_retention_has_passed() {
+    let disk = SimDisk::new(1);
+    let mut writer = open(&disk, 30).unwrap();
+    (1..=6).for_each(|index| store(&mut writer, index).unwrap());
+    let outdated = disk.read("ARCHIVE").unwrap();
+    (7..=LAST).for_each(|index| store(&mut writer, index).unwrap());
+    disk.put("ARCHIVE", outdated.clone());
+    assert!(store(&mut writer, LAST + 1).unwrap_err().to_string().contains("another archive"));
+    assert_eq!(disk.read("ARCHIVE"), Some(outdated));
+
+    let later = [segment_name(id(13)), base_name(13)].map(|it| disk.read(&it));
+    let count = || disk.names().iter().filter(|it| later.contains(&disk.read(it))).count();
+    let mut writer = open(&disk, 30).unwrap();
+    (20..30).for_each(|index| store(&mut writer, index).unwrap());
+    assert_eq!(count(), 2);
+    store(&mut writer, 30).unwrap();
+    assert_eq!(count(), 0);
+}
+
+#[test]
+fn archive_without_recorded_retention_loses_nothing_to_shorter_keep() {
+    let disk = filled(100);
+    let mut manifest = source(&disk).unwrap().manifest;
+    manifest.retention = Default::default();
+    manifest.bases.iter_mut().for_each(|it| (it.added_ms, it.until_ms) = (0, 0));
+    super::manifest::write_line(&disk, &manifest.encode()).unwrap();
+    let batch = LogBatch { cluster: 7, previous: id(LAST), ..LogBatch::default() };
+    let clocks = Clocks { wall_ms: 16_000, uptime: Duration::from_secs(1) };
+    open(&disk, 1).unwrap().store(&batch, Directories::default(), clocks).unwrap();
+    assert_eq!(restore(&disk, Some(Point::Index(1))), Ok(1));
+    assert!(source(&disk).unwrap().manifest.describe_shortening().is_some());
 }

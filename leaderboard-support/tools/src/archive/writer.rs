@@ -1,22 +1,26 @@
-//! Adds to an archive, and deletes what is older than its retention. All of this blocks. After an
-//! error, any call can be repeated.
+//! Adds to an archive. All of this blocks. After an error, any call can be repeated.
 
+mod expiry;
+
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use leaderboard_app_http::health::BackupTrouble;
 use leaderboard_app_state::backup::Head;
 use leaderboard_app_state::board_time::AHEAD_MAX;
 use leaderboard_app_state::model::{EntryId, LogBatch};
 use leaderboard_app_state::snapshot;
 use raft_env::{Disk, sim};
 
-use super::files::{
-    Files, Sequential, base_name, parse_base_name, parse_segment_name, segment_name,
-};
-use super::manifest::{self, Base, Manifest, Span};
+use super::directory::Directory;
+use super::files::{Files, Sequential, base_name, segment_name};
+use super::manifest::{Base, Directories, Manifest, Retention, Span};
 use super::point::format_gap;
+use super::retention::millis;
+use super::scrub::{Damage, Scrub};
 use super::source::Source;
 
 const SEGMENT_BYTES: usize = 64 << 20;
@@ -27,12 +31,28 @@ const LOG_BYTES_PER_BASE: u64 = 1 << 30;
 /// How often the manifest records that nothing has happened.
 const IDLE_INTERVAL_MS: u64 = 2000;
 
+/// A base that is due is overdue after this time. If the archive has a base, it gets the time between
+/// two bases on top, but no more than [`BASE_DELAY_MAX`].
+const BASE_DELAY_MIN: Duration = Duration::from_secs(20);
+const BASE_DELAY_MAX: Duration = Duration::from_secs(3600);
+
 const INCOMPLETE_BASE: &str = "base.incomplete";
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Retention {
-    pub(crate) keep: Duration,
+pub(crate) struct Options {
+    /// `None` keeps the retention that the archive has.
+    pub(crate) keep: Option<Duration>,
+    /// Trust the wall clocks once, and delete what is older than the retention.
+    pub(crate) expires_now: bool,
     pub(crate) base_interval: Duration,
+}
+
+/// The clocks of this machine.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Clocks {
+    pub(crate) wall_ms: u64,
+    /// Monotonic, since the archive was opened.
+    pub(crate) uptime: Duration,
 }
 
 /// How far an archive has got.
@@ -43,11 +63,12 @@ pub(crate) struct Progress {
     /// Whether the state at its end can be restored.
     pub(crate) has_base: bool,
     pub(crate) is_base_due: bool,
+    pub(crate) trouble: Option<BackupTrouble>,
 }
 
 pub(crate) struct Writer {
-    disk: Arc<dyn Disk>,
-    retention: Retention,
+    directory: Directory,
+    options: Options,
     /// Names only what is durable, but may be ahead of its file.
     manifest: Manifest,
     /// When its file was written; `None` if that lacks entries or a base.
@@ -57,44 +78,62 @@ pub(crate) struct Writer {
     segment: Option<(String, Sequential)>,
     /// The last base, or the log after it, is damaged.
     is_damaged: bool,
-    /// The later one of this machine's time and the cluster's.
+    /// What the last scrub has found.
+    damage: Vec<Damage>,
+    /// The last base that an earlier process has written, until a scrub has read them all.
+    unverified_base: Option<u64>,
+    /// The leftovers of which the log has said that they cannot be deleted.
+    stuck: BTreeSet<String>,
+    uptime: Duration,
+    /// The uptime since which a base is due.
+    base_due: Option<Duration>,
+    /// The later one of this machine's time and the cluster's, and the earlier one.
     now_ms: u64,
+    earlier_now_ms: u64,
 }
 
 impl Writer {
-    pub(crate) fn open(path: &Path, disk: Arc<dyn Disk>, retention: Retention) -> io::Result<Self> {
-        disk.sync_directory()?; // A killed process may have left names that are not durable.
-        let (mut manifest, mut is_damaged, names) = (Manifest::default(), false, disk.list()?);
-        if names.iter().any(|it| it == manifest::FILE) {
-            let source = Source::of_archive(path, Files::Disk(Arc::clone(&disk)))?;
-            if let Some(Err(damage)) =
-                source.manifest.bases.last().map(|it| source.verify_from(it.index))
-            {
-                tracing::error!("{} A new base backup follows.", damage.message);
-                is_damaged = true;
-            }
-            manifest = source.manifest;
-        } else if names
-            .iter()
-            .all(|it| ["LOCK", "lost+found", manifest::TEMPORARY_FILE].contains(&it.as_str()))
-        {
-            manifest.write(&*disk)?;
-        } else {
-            let why = "it has files, but not ARCHIVE: choose a new or empty directory";
-            return Err(io::Error::new(io::ErrorKind::AlreadyExists, why));
+    pub(crate) fn open(path: &Path, disk: Arc<dyn Disk>, options: Options) -> io::Result<Self> {
+        let (directory, manifest) = Directory::open(path, disk)?;
+        let source = Source::of_archive(path, directory.files(), manifest)?;
+        let mut manifest = source.without_expired(&directory.disk.list()?).manifest;
+        manifest.set_keep(options.keep);
+        tracing::info!("the archive keeps each moment for {}", manifest.describe_keep());
+        if let Some(warning) = manifest.describe_shortening().filter(|_| !options.expires_now) {
+            tracing::warn!("{warning}");
         }
-        let writer = Self {
-            disk,
-            retention,
+        let mut writer = Self {
+            directory,
+            options,
             saved_base: manifest.bases.last().map(|it| it.index),
             manifest,
             saved_ms: None,
             segment: None,
-            is_damaged,
+            is_damaged: false,
+            damage: Vec::new(),
+            unverified_base: None,
+            stuck: BTreeSet::new(),
+            uptime: Duration::ZERO,
+            base_due: None,
             now_ms: 0,
+            earlier_now_ms: 0,
         };
+        if let Some(last) = writer.saved_base {
+            let scrub = writer.begin_scrub()?;
+            writer.end_scrub(&scrub, scrub.find_damage(last)?);
+            writer.unverified_base = Some(last);
+        }
         let _ = writer.abandon_base(); // There may be none.
-        writer.remove_unlisted_files().map(|()| writer)
+        writer.set_aside_later_segments()?;
+        writer.adopt_unlisted_files().map(|()| writer)
+    }
+
+    fn disk(&self) -> &dyn Disk {
+        &*self.directory.disk
+    }
+
+    pub(crate) const fn directories(&self) -> &Directories {
+        &self.manifest.directories
     }
 
     pub(crate) fn progress(&self) -> Progress {
@@ -102,20 +141,37 @@ impl Writer {
         let Some(span) = spans.last() else { return Progress::default() };
         let base = bases.last().filter(|it| it.index >= span.start.index && !self.is_damaged);
         let is_old = |it: &Base| {
-            Duration::from_millis(self.now_ms.abs_diff(it.taken_ms)) >= self.retention.base_interval
+            self.now_ms.abs_diff(it.taken_ms) >= millis(self.options.base_interval)
                 || *log_bytes_since_base > LOG_BYTES_PER_BASE.max(it.bytes)
         };
-        let is_base_due = self.now_ms > 0 && base.is_none_or(is_old);
-        Progress { end: cluster.zip(Some(span.end)), has_base: base.is_some(), is_base_due }
+        let (has_base, is_base_due) = (base.is_some(), self.now_ms > 0 && base.is_none_or(is_old));
+        let (end, trouble) = (cluster.zip(Some(span.end)), self.trouble(has_base));
+        Progress { end, has_base, is_base_due, trouble }
+    }
+
+    fn trouble(&self, has_base: bool) -> Option<BackupTrouble> {
+        let interval = self.options.base_interval;
+        let delay = if has_base { interval.min(BASE_DELAY_MAX) } else { Duration::ZERO };
+        if self.is_damaged || self.damage.iter().any(|it| it.concerns(&self.manifest)) {
+            Some(BackupTrouble::Damaged)
+        } else if self.base_due.is_some_and(|since| self.uptime > since + BASE_DELAY_MIN + delay) {
+            Some(BackupTrouble::BaseOverdue)
+        } else {
+            let is_overdue = self.manifest.is_expiry_overdue(self.earlier_now_ms, interval);
+            is_overdue.then_some(BackupTrouble::ExpiryOverdue)
+        }
     }
 
     /// Makes a batch of the archive's own log durable. One that begins after its end leaves a gap.
-    pub(crate) fn store(&mut self, batch: &LogBatch, wall_clock_ms: u64) -> io::Result<()> {
-        let cluster_ms = batch.complete_at_ms.unwrap_or(batch.last().time_ms);
-        self.now_ms = wall_clock_ms.max(cluster_ms);
-        self.allow_for_wrong_clocks(batch);
-        // First, because it may make room. One clock that is wrong must not delete anything.
-        self.expire(wall_clock_ms.min(cluster_ms))?;
+    pub(crate) fn store(
+        &mut self,
+        batch: &LogBatch,
+        directories: Directories,
+        clocks: Clocks,
+    ) -> io::Result<()> {
+        self.read_clocks(batch, clocks);
+        self.directory.check()?;
+        self.expire()?; // First, because it may make room.
         let before = self.manifest.spans.last().copied();
         let continued = before.filter(|it| it.end == batch.previous);
         if continued.is_none() {
@@ -132,16 +188,29 @@ impl Writer {
             tracing::error!("the backup fell too far behind: {gap}. A new base backup follows");
         }
         let start = continued.map_or(batch.previous, |it| it.start);
-        let complete_at_ms = batch.complete_at_ms.map_or(0, |it| it.min(wall_clock_ms));
+        let complete_at_ms = batch.complete_at_ms.map_or(0, |it| it.min(clocks.wall_ms));
         self.manifest.spans.push(Span { start, end: batch.last(), complete_at_ms });
-        self.manifest.cluster = Some(batch.cluster);
+        (self.manifest.cluster, self.manifest.directories) = (Some(batch.cluster), directories);
         self.save()
+    }
+
+    fn read_clocks(&mut self, batch: &LogBatch, Clocks { wall_ms, uptime }: Clocks) {
+        let cluster_ms = batch.complete_at_ms.unwrap_or(batch.last().time_ms);
+        (self.now_ms, self.earlier_now_ms) = (wall_ms.max(cluster_ms), wall_ms.min(cluster_ms));
+        self.manifest.advance_clock(uptime.saturating_sub(self.uptime));
+        self.uptime = uptime;
+        self.allow_for_wrong_clocks(batch);
+        if self.options.expires_now && batch.complete_at_ms.is_some() {
+            self.manifest.expire_now(self.earlier_now_ms);
+            (self.options.expires_now, self.saved_ms) = (false, None);
+        }
+        self.base_due = self.progress().is_base_due.then(|| self.base_due.unwrap_or(uptime));
     }
 
     fn allow_for_wrong_clocks(&mut self, batch: &LogBatch) {
         let Some(now) = batch.complete_at_ms else { return };
         let Manifest { bases, spans, stamped_ahead, .. } = &mut self.manifest;
-        // Otherwise a base from the future would never expire.
+        // Otherwise a base from the future would misstate how far back the archive reaches.
         for base in bases {
             base.taken_ms = base.taken_ms.min(self.now_ms.max(batch.last().time_ms));
         }
@@ -159,14 +228,15 @@ impl Writer {
             Some(open) => open,
             None => {
                 let name = segment_name(batch.previous);
-                let file = Sequential::create(&*self.disk, &name)?;
-                self.disk.sync_directory()?;
+                let file = Sequential::create(self.disk(), &name)?;
+                self.disk().sync_directory()?;
                 (name, file)
             }
         };
         let bytes = batch.encode();
         file.write_all(&bytes).and_then(|()| file.flush())?;
-        if !self.disk.is_in_place(&name) {
+        if !self.disk().is_in_place(&name) {
+            self.directory.check()?;
             self.is_damaged = true;
             return Err(io::Error::other(format!("{name} was deleted or replaced")));
         }
@@ -177,76 +247,70 @@ impl Writer {
 
     fn save(&mut self) -> io::Result<()> {
         if self.saved_ms.is_none_or(|it| it.abs_diff(self.now_ms) >= IDLE_INTERVAL_MS) {
-            let base = self.manifest.bases.last();
-            self.is_damaged |= base.is_some_and(|it| !self.disk.is_in_place(&base_name(it.index)));
-            self.manifest.write(&*self.disk)?;
-            (self.saved_ms, self.saved_base) = (Some(self.now_ms), base.map(|it| it.index));
+            let base = self.manifest.bases.last().map(|it| it.index);
+            if base.is_some_and(|it| !self.disk().is_in_place(&base_name(it))) {
+                self.directory.check()?;
+                self.is_damaged = true;
+            }
+            self.directory.save(&self.manifest)?;
+            (self.saved_ms, self.saved_base) = (Some(self.now_ms), base);
         }
         Ok(())
     }
 
     /// The file for a base that is requested next.
     pub(crate) fn begin_base(&mut self) -> io::Result<NewBase> {
+        self.directory.check()?;
         self.segment = None; // The log before the base can then be deleted on its own.
-        let file = Sequential::create(&*self.disk, INCOMPLETE_BASE)?;
-        Ok(NewBase { file, files: Files::Disk(Arc::clone(&self.disk)) })
+        let file = Sequential::create(self.disk(), INCOMPLETE_BASE)?;
+        Ok(NewBase { file, files: self.directory.files() })
     }
 
     pub(crate) fn add_base(&mut self, base: Base) -> io::Result<()> {
         if self.manifest.bases.last().is_some_and(|it| it.index > base.index) {
             return Err(io::Error::other("it is older than the one before"));
         }
-        self.disk.rename(INCOMPLETE_BASE, &base_name(base.index))?;
-        self.disk.sync_directory()?;
-        self.manifest.bases.push(Base { taken_ms: self.now_ms, ..base });
+        self.directory.check()?;
+        self.disk().rename(INCOMPLETE_BASE, &base_name(base.index))?;
+        self.disk().sync_directory()?;
+        let Retention { clock_ms, until_ms, .. } = self.manifest.retention;
+        self.manifest.bases.push(Base {
+            taken_ms: self.now_ms,
+            added_ms: clock_ms,
+            until_ms,
+            ..base
+        });
+        self.base_due = None;
         (self.manifest.log_bytes_since_base, self.is_damaged, self.saved_ms) = (0, false, None);
         self.save()
     }
 
-    pub(crate) fn abandon_base(&self) -> io::Result<()> {
-        self.disk.remove(INCOMPLETE_BASE)
+    pub(crate) fn abandon_base(&mut self) -> io::Result<()> {
+        self.directory.check()?;
+        self.disk().remove(INCOMPLETE_BASE)
     }
 
-    /// Keeps the newest base that is older than the retention, and all after it.
-    fn expire(&mut self, now_ms: u64) -> io::Result<()> {
-        let is_old = |it: &&Base| {
-            Duration::from_millis(now_ms.saturating_sub(it.taken_ms)) >= self.retention.keep
-                && Some(it.index) <= self.saved_base
-        };
-        let expired = self.manifest.bases.iter().take_while(is_old).count().saturating_sub(1);
-        if expired == 0 || self.is_damaged {
-            return Ok(());
-        }
-        sim::probe("an archive deletes an old base");
-        let segments = Files::Disk(Arc::clone(&self.disk)).segments()?;
-        self.manifest.expire(expired, &segments);
-        (self.segment, self.saved_ms) = (None, None);
-        // On a full disk, the files must go before the manifest can say so.
-        match self.save() {
-            Err(error)
-                if !matches!(
-                    error.kind(),
-                    io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-                ) =>
-            {
-                Err(error)
-            }
-            _ => self.remove_unlisted_files(),
-        }
+    pub(crate) fn begin_scrub(&mut self) -> io::Result<Scrub> {
+        self.directory.check()?;
+        let (path, files) = (self.directory.path.clone(), self.directory.files());
+        Ok(Scrub { path, files, manifest: self.manifest.clone() })
     }
 
-    fn remove_unlisted_files(&self) -> io::Result<()> {
-        let Manifest { spans, bases, .. } = &self.manifest;
-        let is_unlisted = |name: &&String| {
-            let lacks = |start: EntryId| {
-                !spans.iter().any(|it| (it.start.index..it.end.index).contains(&start.index))
-            };
-            parse_segment_name(name).is_some_and(lacks)
-                || parse_base_name(name)
-                    .is_some_and(|index| bases.iter().all(|it| it.index != index))
-        };
-        self.disk.list()?.iter().filter(is_unlisted).try_for_each(|name| self.disk.remove(name))?;
-        self.disk.sync_directory()
+    pub(crate) fn end_scrub(&mut self, scrub: &Scrub, mut damage: Vec<Damage>) {
+        damage.retain(|it| it.concerns(&self.manifest));
+        // A base that has come meanwhile may have replaced the damaged one.
+        let last = |it: &Manifest| it.bases.last().map(|it| (it.index, it.added_ms));
+        if let Some((index, _)) =
+            last(&self.manifest).filter(|it| Some(*it) == last(&scrub.manifest))
+        {
+            self.is_damaged |= damage.iter().any(|it| it.index >= index);
+        }
+        let known = BTreeSet::from_iter(self.damage.iter().map(|it| (it.index, it.is_base)));
+        for new in damage.iter().filter(|it| !known.contains(&(it.index, it.is_base))) {
+            let then = if self.is_damaged { " A new base backup follows." } else { "" };
+            tracing::error!("{}{then}", new.message);
+        }
+        (self.damage, self.unverified_base) = (damage, None);
     }
 }
 
@@ -267,6 +331,6 @@ impl NewBase {
         let mut file = self.files.open(INCOMPLETE_BASE)?;
         let (index, digest) =
             (Head::read(&mut file)?.position.index.0, snapshot::check(&mut file)?.digest);
-        Ok(Base { index, taken_ms: 0, bytes: self.file.offset, digest: Some(digest.get()) })
+        Ok(Base { index, bytes: self.file.offset, digest: Some(digest.get()), ..Base::default() })
     }
 }

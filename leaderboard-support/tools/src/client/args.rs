@@ -10,6 +10,7 @@ use leaderboard_app_http::protection::{Authorities, HOW_TO_NAME_ONE};
 
 use super::{ApiKey, Client};
 use crate::exit::{BAD_USAGE, FAILED, Failure};
+use crate::time_input::parse_period;
 
 /// Addresses of `leaderboard cluster`: its balancer, then its nodes.
 const DEFAULT_ENDPOINTS: [&str; 4] =
@@ -95,8 +96,9 @@ pub(crate) fn parse_node_id(text: &str) -> Result<u64, String> {
 }
 
 pub(crate) fn parse_duration_arg(text: &str) -> Result<Duration, String> {
-    parse_duration(text)
-        .ok_or_else(|| "expected a whole number of ms, s or m, as in 30s".to_owned())
+    let longest = Duration::from_secs(60 * u64::from(u32::MAX));
+    (parse_duration(text).or_else(|| parse_period(text)).filter(|it| *it <= longest))
+        .ok_or_else(|| "expected a whole number of ms, s, m or h, as in 30s".to_owned())
 }
 
 fn parse_timeout(text: &str) -> Result<Duration, String> {

@@ -68,7 +68,12 @@ impl<'a> PartialFile<'a> {
         fs::rename(&incomplete, file).map_err(failed)?;
         let parent = file.parent().filter(|parent| !parent.as_os_str().is_empty());
         let parent = File::open(parent.unwrap_or(Path::new(".")));
-        parent.and_then(|dir| dir.sync_all()).map_err(failed)?;
+        parent.and_then(|dir| dir.sync_all()).map_err(|error| {
+            failed(io::Error::other(format!(
+                "the file is complete, but a crash could still lose it: cannot sync its directory \
+                 ({error}). Some network shares can't; save to a local disk, and copy the file"
+            )))
+        })?;
         print_line(&format!("{}: {about}", file.display()));
         Ok(())
     }

@@ -65,7 +65,8 @@ Example:
   leaderboard players rename alice alicia";
 
 const REMOVE_HELP: &str = "\
-Without --board, removes the player from all boards and all of their seasons.
+Without --board, erases the player from all boards and all of their seasons. If there
+is no such player, the command fails, but the name is still erased from the log.
 
 Examples:
   leaderboard players remove alice

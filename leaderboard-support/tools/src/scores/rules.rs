@@ -3,12 +3,12 @@
 use clap::Args;
 use leaderboard_app_state::types::Score;
 use serde_json::{Map, Value, json};
-use time::{Date, Month};
 
 use super::score_input::ScoreInput;
 use super::style::ScoreStyle;
 use crate::exit::{BAD_USAGE, Failure};
 use crate::output::table::{format_table, format_timestamp};
+use crate::time_input::{PERIOD_FORMS, TIME_FORMS, parse_offset, parse_period, parse_time};
 
 /// Options for a board's rules. The nodes check the values, so that newer nodes can accept more.
 #[derive(Clone, Debug, Args)]
@@ -37,7 +37,7 @@ pub(super) struct RulesArgs {
     /// removes the time
     #[arg(long, value_name = "TIME", value_parser = parse_end_time)]
     season_until: Option<Value>,
-    /// Seal each season this long after its end (s, m, h, d), which makes its ranks final. Also
+    /// Seal each season this long after its end (s, m, h, d, w, mo, y), which makes its ranks final. Also
     /// applies to seasons that have already ended; `never` turns it off
     #[arg(long, value_name = "DURATION", value_parser = parse_grace_period)]
     seal_after: Option<Value>,
@@ -206,56 +206,16 @@ fn parse_bounds(text: &str) -> Result<Bounds, &'static str> {
 }
 
 /// Seconds, or `null`.
-fn parse_grace_period(text: &str) -> Result<Value, &'static str> {
+fn parse_grace_period(text: &str) -> Result<Value, String> {
     if text == "never" {
         return Ok(Value::Null);
     }
-    let units = [('s', 1), ('m', 60), ('h', 3600), ('d', 86_400)];
-    let seconds = units.into_iter().find_map(|(unit, seconds)| {
-        Some(u64::from(text.strip_suffix(unit)?.parse::<u32>().ok()?) * seconds)
-    });
-    seconds.map(Value::from).ok_or("expected a whole number of s, m, h or d, as in 1h; or never")
+    let seconds = parse_period(text).map(|it| it.as_secs().into());
+    seconds.ok_or_else(|| format!("expected {PERIOD_FORMS}; or never"))
 }
 
-/// A field of a date or a time.
-fn two_digits(text: &str) -> Option<u8> {
-    text.parse().ok().filter(|_| text.len() == 2 && !text.starts_with('+'))
-}
-
-/// Minutes east of UTC.
-fn parse_offset(text: &str) -> Result<i64, &'static str> {
-    let parse = || {
-        let digits = text.strip_prefix(['+', '-'])?;
-        let (hours, minutes) = digits.split_once(':').or(digits.split_at_checked(2))?;
-        let hours = two_digits(hours).filter(|hours| *hours < 24)?;
-        let size = i64::from(hours) * 60 + i64::from(two_digits(minutes).filter(|it| *it < 60)?);
-        Some(if text.starts_with('-') { -size } else { size })
-    };
-    let minutes = if matches!(text, "Z" | "UTC") { Some(0) } else { parse() };
-    minutes.ok_or("expected an offset from UTC, as in +09:00 or -03:30")
-}
-
-/// Milliseconds since 1970, or `null`. The offset is required: the zones of this machine, of the
-/// board and of UTC would all be plausible.
-fn parse_end_time(text: &str) -> Result<Value, &'static str> {
-    let parse = || {
-        let (date, rest) = text.split_once(['T', ' '])?;
-        let (clock, offset) = rest.split_at(rest.find(['+', '-', 'Z', 'U'])?);
-        let [year, month, day] = *date.split('-').collect::<Vec<_>>() else { return None };
-        let month = Month::try_from(two_digits(month)?).ok()?;
-        let date = Date::from_calendar_date(year.parse().ok()?, month, two_digits(day)?).ok()?;
-        let (clock, fraction) = clock.trim().split_once('.').unwrap_or((clock.trim(), ""));
-        let digits = fraction.bytes().all(|it| it.is_ascii_digit()).then_some(fraction)?;
-        let milliseconds: i64 = format!("{digits:0<3.3}").parse().ok()?;
-        let clock = clock.split(':').map(two_digits);
-        let time = match *clock.collect::<Option<Vec<_>>>()? {
-            [hour, minute] if milliseconds == 0 => date.with_hms(hour, minute, 0),
-            [hour, minute, second] => date.with_hms(hour, minute, second),
-            _ => return None,
-        };
-        let seconds = time.ok()?.assume_utc().unix_timestamp() - parse_offset(offset).ok()? * 60;
-        u64::try_from(seconds * 1000 + milliseconds).ok().map(Value::from)
-    };
-    let time = if text == "never" { Some(Value::Null) } else { parse() };
-    time.ok_or("expected a date, a time and its offset from UTC, as in '2030-12-31 18:00 +09:00' or 2030-12-31T09:00Z; or never")
+/// Milliseconds since 1970, or `null`.
+fn parse_end_time(text: &str) -> Result<Value, String> {
+    let time = if text == "never" { Some(Value::Null) } else { parse_time(text).map(Value::from) };
+    time.ok_or_else(|| format!("expected {TIME_FORMS}; or never"))
 }

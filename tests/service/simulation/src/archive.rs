@@ -125,7 +125,7 @@ impl<'a> Archive<'a> {
         let saved = site
             .run_command(
                 &self.machine,
-                &format!("backup save $FILES/past --archive /archive --at {index}"),
+                &format!("backup save $FILES/past --archive /archive --at {index} --with-erased"),
             )
             .await;
         let file = site.files.path().join("past");

@@ -1,27 +1,31 @@
-//! `leaderboard backup follow`: the continuous backup. One loop copies the log, and another takes
-//! base backups, so that the log never waits for a long download.
+//! `leaderboard backup follow`: the continuous backup. One loop copies the log, one takes base
+//! backups and one looks for damage, so that the log never waits for long work.
 
 use std::convert::Infallible;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
 use leaderboard_app_http::duration::parse_duration;
+use leaderboard_app_http::health::BackupTrouble;
+use leaderboard_app_state::model::EntryId;
 use raft_env::sync::lock;
 use raft_wal::{FileDisk, OpenError};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::log_reader::{LogReader, ReadError};
-use crate::archive::writer::{Progress, Retention, Writer};
+use super::log_reader::{LogReader, ReadError, Report, directories_in};
+use crate::archive::directory::Refusal;
+use crate::archive::writer::{Clocks, Options, Progress, Writer};
 use crate::client::args::EndpointArgs;
 use crate::client::download::{SILENCE_MAX, file_failure};
 use crate::client::failover::RetryPolicy;
 use crate::client::request_error::RequestError;
 use crate::client::{Client, next_frame};
 use crate::exit::{FAILED, Failure, REFUSED_FOR_SAFETY};
+use crate::time_input::{PERIOD_FORMS, parse_period};
 
 /// The pause after the end of the log, and after a failure.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -32,68 +36,111 @@ const BASE_PAUSE_MAX: Duration = Duration::from_secs(600);
 /// How often a lasting failure is logged.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 
+/// Writes that fail for so long are reported to the nodes.
+const UNWRITABLE_TIME: Duration = Duration::from_secs(3);
+
+/// The pause between two scrubs is so many times as long as a scrub, and no shorter than the minimum.
+const SCRUB_PAUSE_FACTOR: u32 = 100;
+const SCRUB_PAUSE_MIN: Duration = Duration::from_secs(10);
+
 pub(super) const HELP: &str = "\
 Runs until it is stopped, about a second behind the cluster, and continues where
 it was. It needs a key with the scope backup, if the cluster has keys.
 
+A duration is a number of s, m (minutes), h, d, w, mo (months) or y.
+
 Example:
-  leaderboard backup follow /backups/archive --endpoints 10.0.0.9:8080
+  leaderboard backup follow /backups/archive --keep 6mo --endpoints 10.0.0.9:8080
 
 Exit codes: 0 stopped, 1 failed, 2 bad usage, 3 the directory is the archive of
-another cluster, or has other files.";
+another cluster, has other files, or was replaced by another archive.";
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct FollowArgs {
     /// Directory of the archive; it is created if it is missing
     #[arg(value_name = "DIR")]
     dir: PathBuf,
-    /// How far back the archive reaches (s, m, h, d); what is older is deleted
-    #[arg(long, env = "LEADERBOARD_KEEP", value_name = "DURATION", default_value = "7d", value_parser = parse_period)]
-    keep: Duration,
-    /// Time between two base backups (s, m, h, d)
-    #[arg(long, env = "LEADERBOARD_BASE_INTERVAL", value_name = "DURATION", default_value = "1d", value_parser = parse_period)]
+    /// How far back the archive reaches; what is older is deleted. The archive records it, and a new
+    /// one has 7d. A shorter one deletes nothing early
+    #[arg(long, env = "LEADERBOARD_KEEP", value_name = "DURATION", value_parser = parse_positive_period)]
+    keep: Option<Duration>,
+    /// Delete at once what is older than --keep, by the clocks of this machine and of the cluster
+    #[arg(long)]
+    expire_now: bool,
+    /// Time between two base backups
+    #[arg(long, env = "LEADERBOARD_BASE_INTERVAL", value_name = "DURATION", default_value = "1d", value_parser = parse_positive_period)]
     base_interval: Duration,
     #[command(flatten)]
     endpoints: EndpointArgs,
 }
 
-fn parse_period(text: &str) -> Result<Duration, &'static str> {
-    let of_unit = |(unit, minutes)| {
-        Some(parse_duration(&format!("{}m", text.strip_suffix(unit)?))? * minutes)
-    };
-    let period =
-        [('h', 60), ('d', 24 * 60)].into_iter().find_map(of_unit).or_else(|| parse_duration(text));
-    period.filter(|it| it.as_secs() > 0).ok_or("give a whole number with s, m, h or d, such as 7d")
+fn parse_positive_period(text: &str) -> Result<Duration, String> {
+    // `ms` is released.
+    let period = parse_period(text).or_else(|| parse_duration(text));
+    period.filter(|it| it.as_secs() > 0).ok_or_else(|| format!("give {PERIOD_FORMS}"))
 }
 
 pub(super) async fn run(args: &FollowArgs) -> Result<(), Failure> {
     let (client, dir) = (args.endpoints.client()?, args.dir.clone());
-    let retention = Retention { keep: args.keep, base_interval: args.base_interval };
+    let FollowArgs { keep, expire_now: expires_now, base_interval, .. } = *args;
+    let options = Options { keep, expires_now, base_interval };
     let opened = blocking(move || {
         let real = || match FileDisk::open(&dir) {
             Ok(disk) => Ok(Arc::new(disk) as _),
             Err(OpenError::Locked { .. }) => Err(io::Error::other("another process writes to it")),
             Err(error) => Err(io::Error::other(error)),
         };
-        Writer::open(&dir, raft_env::disk(&dir).map_or_else(real, Ok)?, retention)
+        Writer::open(&dir, raft_env::disk(&dir).map_or_else(real, Ok)?, options)
     });
-    let writer = opened.await.map_err(|error| {
-        let exit_code =
-            if error.kind() == io::ErrorKind::AlreadyExists { REFUSED_FOR_SAFETY } else { FAILED };
-        Failure { exit_code, ..file_failure(&args.dir, &error) }
-    })?;
+    let writer = opened.await.map_err(|error| archive_failure(&args.dir, &error))?;
+    let reader = LogReader::new(&client, writer.directories().clone());
     let progress = watch::Sender::new(writer.progress());
     let follower = Follower { client, progress, writer: Arc::new(Mutex::new(writer)) };
     tokio::select! {
-        failure = follower.copy_log() => Err(failure),
+        failure = follower.copy_log(reader, &args.dir) => Err(failure),
         never = follower.take_bases() => match never {},
+        never = follower.scrub() => match never {},
     }
+}
+
+fn archive_failure(dir: &Path, error: &io::Error) -> Failure {
+    let exit_code = if Refusal::of(error).is_some() { REFUSED_FOR_SAFETY } else { FAILED };
+    Failure { exit_code, ..file_failure(dir, error) }
 }
 
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     raft_env::task::spawn_blocking(work).await?
+}
+
+/// Logs that all is well once, and what is wrong once a minute.
+#[derive(Default)]
+struct HealthLog {
+    warned: Option<Instant>,
+    is_told: bool,
+}
+
+impl HealthLog {
+    fn tell(&mut self, report: Report, end: Option<(u128, EntryId)>) {
+        match report {
+            Report::Current if !self.is_told => {
+                tracing::info!(entry = end.map(|it| it.1.index), "the backup is up to date");
+                *self = Self { warned: None, is_told: true };
+            }
+            Report::Trouble(it) => {
+                self.warn(&format!("the backup is not healthy: {}", it.advice()));
+            }
+            _ => {}
+        }
+    }
+
+    fn warn(&mut self, text: &str) {
+        if self.warned.is_none_or(|it| it.elapsed() >= REMINDER_INTERVAL) {
+            tracing::warn!("{text}");
+            *self = Self { warned: Some(Instant::now()), is_told: false };
+        }
+    }
 }
 
 struct Follower {
@@ -117,38 +164,72 @@ impl Follower {
         blocking(work).await
     }
 
-    async fn copy_log(&self) -> Failure {
-        let (mut reader, mut is_at_end) = (LogReader::new(&self.client), false);
-        let (mut warned, mut is_told) = (None::<Instant>, false);
+    async fn copy_log(&self, mut reader: LogReader, dir: &Path) -> Failure {
+        let (opened, mut log, mut is_at_end) = (Instant::now(), HealthLog::default(), false);
+        // Why writes fail, and from when on the nodes hear of it.
+        let mut failing = None::<(BackupTrouble, Instant)>;
         loop {
-            let Progress { end, has_base, .. } = *self.progress.borrow();
-            if is_at_end && has_base && !std::mem::replace(&mut is_told, true) {
-                tracing::info!(entry = end.map(|it| it.1.index), "the backup is up to date");
-                warned = None;
+            let Progress { end, has_base, trouble, .. } = *self.progress.borrow();
+            let lasting = failing.filter(|it| it.1 <= Instant::now()).map(|it| it.0);
+            let report = match lasting.or(trouble) {
+                Some(trouble) => Report::Trouble(trouble),
+                None if is_at_end && has_base => Report::Current,
+                None => Report::Nothing,
+            };
+            if is_at_end {
+                log.tell(report, end);
             }
-            let copied = match reader.read(end, is_at_end && has_base).await {
+            let copied = match reader.read(end, report).await {
                 Err(ReadError::Refused(failure)) => return failure,
                 Err(ReadError::Unavailable(why)) => Err(format!("cannot read the log: {why}")),
                 Ok(batch) => {
-                    let now = raft_env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default();
-                    let is_last = batch.complete_at_ms.is_some();
-                    let stored =
-                        self.write(move |it| it.store(&batch, now.as_millis() as u64)).await;
+                    let wall =
+                        raft_env::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default();
+                    let clocks =
+                        Clocks { wall_ms: wall.as_millis() as u64, uptime: opened.elapsed() };
+                    let (is_last, ids) =
+                        (batch.complete_at_ms.is_some(), reader.directories.clone());
+                    let stored = self.write(move |it| it.store(&batch, ids, clocks)).await;
+                    failing = match stored.as_ref().map_err(|error| (error, Refusal::of(error))) {
+                        Ok(()) => None,
+                        Err((_, Some(Refusal::Displaced(_)))) => {
+                            Some((BackupTrouble::Displaced, Instant::now()))
+                        }
+                        Err((error, Some(_))) => return archive_failure(dir, error),
+                        Err(_) => {
+                            let from = failing.map_or(Instant::now() + UNWRITABLE_TIME, |it| it.1);
+                            Some((BackupTrouble::Unwritable, from))
+                        }
+                    };
                     stored
                         .map(|()| is_last)
                         .map_err(|why| format!("cannot write the archive: {why}"))
                 }
             };
             is_at_end = copied == Ok(true);
-            if let Err(why) = &copied
-                && warned.is_none_or(|it| it.elapsed() >= REMINDER_INTERVAL)
-            {
-                tracing::warn!("{why}; trying again");
-                (warned, is_told) = (Some(Instant::now()), false);
+            if let Err(why) = &copied {
+                log.warn(&format!("{why}; trying again"));
             }
             if copied != Ok(false) {
                 sleep(INTERVAL).await;
             }
+        }
+    }
+
+    async fn scrub(&self) -> Infallible {
+        loop {
+            let begun = Instant::now();
+            // If the directory cannot be read, the other loops say so.
+            if let Ok(scrub) = self.write(Writer::begin_scrub).await
+                && let Ok((damage, scrub)) = blocking(|| Ok((scrub.find_damage(0)?, scrub))).await
+            {
+                let end = move |it: &mut Writer| {
+                    it.end_scrub(&scrub, damage);
+                    Ok(())
+                };
+                let _ = self.write(end).await;
+            }
+            sleep(SCRUB_PAUSE_MIN.max(SCRUB_PAUSE_FACTOR * begun.elapsed())).await;
         }
     }
 
@@ -168,7 +249,7 @@ impl Follower {
                         "cannot take a base backup: {}; trying again in {pause:?}",
                         error.reason()
                     );
-                    let _ = self.write(|it| it.abandon_base()).await; // There may be no file.
+                    let _ = self.write(Writer::abandon_base).await; // There may be no file.
                     sleep(pause).await;
                     pause = BASE_PAUSE_MAX.min(2 * pause);
                 }
@@ -190,7 +271,17 @@ impl Follower {
             RequestError::Failed(Failure { exit_code: FAILED, message: why.to_string() })
         };
         let mut file = self.write(Writer::begin_base).await.map_err(failed)?;
-        let mut body = client.open_stream(endpoint, "/v1/backup", None, limit).await?.into_body();
+        let (head, mut body) =
+            client.open_stream(endpoint, "/v1/backup", None, limit).await?.into_parts();
+        let directories = directories_in(&head.headers);
+        if self
+            .write(move |it| Ok(it.directories().excludes(&directories)))
+            .await
+            .map_err(failed)?
+        {
+            let why = "it belongs to another restore of the same backup";
+            return Err(RequestError::NotSent(why.to_owned()));
+        }
         while let Some(piece) = next_frame(&mut body, SILENCE_MAX).await? {
             file = blocking(move || file.write(&piece).map(|()| file)).await.map_err(failed)?;
         }

@@ -1,9 +1,10 @@
 //! `leaderboard backup history`: what administrators have changed, or the scores of a board or
 //! of a player. It replays the log, because only the state can tell what a command did.
 
+mod lines;
+
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
-use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -14,9 +15,6 @@ use leaderboard_app_state::model::{
     ALL_TIME_ONLY, Action, Applied, EntryId, Logged, Outcome, Refusal, Response,
 };
 use raft_grpc::LogIndex;
-use serde::Serialize;
-use serde_json::value::RawValue;
-use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::archive::manifest::Span;
@@ -24,17 +22,16 @@ use crate::archive::point::{Point, format_gap, format_moment};
 use crate::archive::replay::{Observer, Replay};
 use crate::archive::source::Source;
 use crate::audit::changes::{
-    Summary, board_of, describe, describe_automatic_seal, format_item, format_score, is_routine,
-    undo_record,
+    Summary, board_of, describe, describe_automatic_seal, format_score, is_routine, undo_record,
 };
-use crate::exit::{FAILED, Failure};
-use crate::output::table::{format_table, format_timestamp, or_dash};
+use crate::exit::Failure;
 use crate::output::text::{pluralize, quote_if_needed as quote};
-use crate::output::{Output, print_json, print_line, print_progress};
+use crate::output::{Output, print_progress};
 use crate::scores::input::parse_name;
+use lines::{Details, Line, Printer};
 
-/// All lines are in memory, because a later part of an import changes its line.
-const LINES_MAX: usize = 1_000_000;
+/// So many lines wait in memory, because a later part of an import changes its line.
+const BLOCK_LINES: usize = 10_000;
 
 /// The manifest of a backup that runs has the present after this time.
 const LAG_MAX: Duration = Duration::from_secs(4);
@@ -85,6 +82,7 @@ async fn open_source(args: &HistoryArgs) -> Result<Source, Failure> {
     let deadline = Instant::now() + LAG_MAX;
     loop {
         let source = Source::open(&args.dir)?;
+        args.since.into_iter().chain(args.until).try_for_each(|it| source.check_point(it))?;
         let end = source.manifest.spans.last().map(Span::last_moment);
         let Some(end) =
             end.filter(|it| args.until.is_some_and(|until| until.previous().includes(*it)))
@@ -103,115 +101,58 @@ async fn open_source(args: &HistoryArgs) -> Result<Source, Failure> {
 }
 
 pub(super) async fn run(args: &HistoryArgs) -> Result<(), Failure> {
-    let source = open_source(args).await?;
+    let mut source = open_source(args).await?;
     source.last_index()?;
-    let (bases, earlier) = (&source.manifest.bases, args.since.map(Point::previous));
-    let since = earlier.and_then(|it| source.resolve(Some(it)).ok()).unwrap_or(0);
-    let base = bases.iter().rfind(|it| it.index <= since).unwrap_or(&bases[0]);
-    let mut history = History { args, lines: Vec::new(), imports: BTreeMap::new(), before: None };
-    let end = args.until.and_then(|it| source.resolve(Some(it)).ok()).unwrap_or(u64::MAX);
-    let replayed = Replay::at(&source, base.index)?.run_through(&source, end, &mut history);
-    let lines = history.lines.iter().filter(|it| args.includes(it.entry));
-    match args.output {
-        Output::Json => {
-            let lines = Vec::from_iter(lines.map(Line::to_json));
-            print_json(&serde_json::to_string(&lines).expect("all keys are text"));
+    let mut history = History {
+        args,
+        printer: Printer::new(args.output),
+        lines: Vec::new(),
+        imports: BTreeMap::new(),
+        knows_board: false,
+        before: None,
+    };
+    let mut replay = None;
+    let listed = loop {
+        let listed = history.list(&source, &mut replay);
+        match listed.is_err().then(|| source.reopen_after_expiry()).flatten() {
+            Some(newer) => source = newer,
+            None => break listed,
         }
-        Output::Text => print_line(&format_table(
-            &["TIME", "INDEX", "KEY", "BOARD", "CHANGE"],
-            &Vec::from_iter(lines.map(Line::to_row)),
-        )),
+        print_progress("warning: the oldest part of the archive has expired meanwhile");
+    };
+    if replay.is_some() {
+        history.print_block(true);
     }
-    replayed
-}
-
-struct Line {
-    entry: EntryId,
-    key: Option<String>,
-    board: Option<String>,
-    change: String,
-    details: Details,
-}
-
-/// More of a line, for programs.
-enum Details {
-    None,
-    Score { player: String, score: i64, metadata: Option<String>, has_counted: bool },
-    Undo(Vec<RangeInclusive<u64>>),
-}
-
-impl Details {
-    fn of_score(Submission { player, score, metadata }: &Submission<'_>, outcome: Outcome) -> Self {
-        let (player, metadata) = ((*player).to_owned(), metadata.map(str::to_owned));
-        Self::Score { player, score: score.get(), metadata, has_counted: outcome.is_ok() }
+    if let Some(board) = args.board.as_deref().filter(|_| listed.is_ok() && !history.knows_board) {
+        print_progress(&format!("warning: there was no board {} in that time", quote(board)));
     }
-}
-
-#[derive(Serialize)]
-struct LineJson<'a> {
-    time: String,
-    index: u64,
-    key: Option<&'a str>,
-    board: Option<&'a str>,
-    change: &'a str,
-    #[serde(flatten)]
-    score: Option<ScoreJson<'a>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    undone: Option<Vec<Value>>,
-}
-
-#[derive(Serialize)]
-struct ScoreJson<'a> {
-    player: &'a str,
-    score: i64,
-    metadata: Option<&'a RawValue>,
-    counted: bool,
-}
-
-impl Line {
-    fn to_row(&self) -> Vec<String> {
-        let Self { entry, key, board, change, details } = self;
-        let change = match details {
-            Details::Score { metadata: Some(metadata), .. } => format!("{change}; {metadata}"),
-            _ => change.clone(),
-        };
-        vec![
-            format_timestamp(entry.time_ms),
-            entry.index.to_string(),
-            or_dash(key.as_ref()),
-            or_dash(board.as_ref()),
-            change,
-        ]
+    let end = source.manifest.spans.last().map(Span::last_moment);
+    if let Some(end) =
+        end.filter(|it| args.since.is_some_and(|since| since.previous().includes(*it)))
+    {
+        print_progress(&format!(
+            "warning: the list ends before --since, at {}",
+            format_moment(end)
+        ));
     }
+    listed
+}
 
-    fn to_json(&self) -> LineJson<'_> {
-        let Self { entry, key, board, change, details } = self;
-        let (mut score, mut undone) = (None, None);
-        match details {
-            Details::None => {}
-            Details::Score { player, score: value, metadata, has_counted } => {
-                let metadata = metadata.as_deref().and_then(|it| serde_json::from_str(it).ok());
-                score = Some(ScoreJson { player, score: *value, metadata, counted: *has_counted });
-            }
-            Details::Undo(items) => {
-                let item = |it: &RangeInclusive<u64>| match it.start() == it.end() {
-                    true => json!(it.start()),
-                    false => json!(format_item(it.clone())),
-                };
-                undone = Some(items.iter().map(item).collect());
-            }
-        }
-        let (time, key, board) =
-            (format_timestamp(entry.time_ms), key.as_deref(), board.as_deref());
-        LineJson { time, index: entry.index, key, board, change, score, undone }
-    }
+#[derive(Default)]
+struct Import {
+    /// The place of its line in this block, and the scores in it.
+    line: Option<(usize, u64)>,
+    is_continued: bool,
 }
 
 struct History<'a> {
     args: &'a HistoryArgs,
+    printer: Printer,
     lines: Vec<Line>,
-    /// The line of each import into a board, and its scores so far.
-    imports: BTreeMap<(NonZeroU64, Option<String>), (usize, u64)>,
+    /// The imports into each board in this block of lines, and in the one before.
+    imports: BTreeMap<(NonZeroU64, Option<String>), Import>,
+    /// Whether the board of `--board` has existed, or was named.
+    knows_board: bool,
     /// The board of the current command, before it.
     before: Option<Summary>,
 }
@@ -239,6 +180,7 @@ impl Observer for History<'_> {
         {
             return Ok(());
         }
+        self.knows_board |= action.board().is_some();
         let board = || action.board().map(str::to_owned);
         let line = |change, details| Line {
             entry,
@@ -273,7 +215,8 @@ impl Observer for History<'_> {
             if provenance.import_offset == Some(0) {
                 self.imports.remove(&(import, board()));
             }
-            let (at, scores) = self.imports.entry((import, board())).or_insert_with(|| {
+            let import = self.imports.entry((import, board())).or_default();
+            let (at, scores) = import.line.get_or_insert_with(|| {
                 self.lines.push(line(String::new(), Details::None));
                 (self.lines.len() - 1, 0)
             });
@@ -283,14 +226,14 @@ impl Observer for History<'_> {
             } else {
                 ""
             };
-            self.lines[*at].change = format!("imported {}{only}", pluralize(*scores, "score"));
+            let what = if import.is_continued { "more score" } else { "score" };
+            self.lines[*at].change = format!("imported {}{only}", pluralize(*scores, what));
         }
         if player.is_none() && !self.args.scores {
             self.add_automatic_seals(state, entry, action);
         }
-        if self.lines.len() > LINES_MAX {
-            let message = format!("there is more: go on with --since {}", entry.index + 1);
-            return Err(Failure { exit_code: FAILED, message });
+        if self.lines.len() >= BLOCK_LINES {
+            self.print_block(false);
         }
         Ok(())
     }
@@ -302,6 +245,33 @@ impl Observer for History<'_> {
 }
 
 impl History<'_> {
+    /// Goes on from `replay`, or begins at the last base before `--since`.
+    fn list(&mut self, source: &Source, replay: &mut Option<Replay>) -> Result<(), Failure> {
+        let resolve = |point: Option<Point>| source.resolve(Some(point?)).ok();
+        let replay = match replay {
+            Some(replay) => replay,
+            None => {
+                let (bases, since) = (&source.manifest.bases, self.args.since.map(Point::previous));
+                let since = resolve(since).unwrap_or(0);
+                let base = bases.iter().rfind(|it| it.index <= since).unwrap_or(&bases[0]);
+                replay.insert(Replay::at(source, base.index)?)
+            }
+        };
+        let wanted = self.args.board.as_deref();
+        self.knows_board |= replay.state.boards().any(|it| Some(it.id().as_str()) == wanted);
+        replay.run_through(source, resolve(self.args.until).unwrap_or(u64::MAX), self)
+    }
+
+    fn print_block(&mut self, is_last: bool) {
+        self.lines.retain(|it| self.args.includes(it.entry));
+        self.printer.print(&self.lines, is_last);
+        self.lines.clear();
+        self.imports.retain(|_, import| {
+            import.is_continued = true;
+            import.line.take().is_some()
+        });
+    }
+
     fn add_automatic_seals(&mut self, state: &Leaderboard, entry: EntryId, action: &Action<'_>) {
         for seal in state.new_seals(action, LogIndex(entry.index)).filter(|it| it.is_automatic) {
             let board = seal.board.id().as_str();

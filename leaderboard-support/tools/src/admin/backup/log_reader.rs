@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
-use http::{Method, StatusCode};
+use http::{HeaderMap, StatusCode};
+use leaderboard_app_http::headers::{BACKUP_TROUBLE, RAFT_DIRECTORIES};
+use leaderboard_app_http::health::BackupTrouble;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::model::{EntryId, LogBatch};
 
+use crate::archive::manifest::{Directories, RESTORED_INDEX_MIN};
 use crate::client::Client;
 use crate::client::request_error::RequestError;
 use crate::exit::{FAILED, Failure, REFUSED_FOR_SAFETY};
@@ -25,14 +28,24 @@ pub(super) enum ReadError {
     Refused(Failure),
 }
 
+/// What a request tells the nodes about the caller's archive.
+#[derive(Clone, Copy)]
+pub(super) enum Report {
+    Nothing,
+    Current,
+    Trouble(BackupTrouble),
+}
+
 pub(super) struct LogReader {
     client: Client,
     endpoint: usize,
+    /// Those of the cluster that has sent the last batch.
+    pub(super) directories: Directories,
 }
 
 impl LogReader {
-    pub(super) fn new(client: &Client) -> Self {
-        Self { client: client.with_pool_size(1), endpoint: 0 }
+    pub(super) fn new(client: &Client, directories: Directories) -> Self {
+        Self { client: client.with_pool_size(1), endpoint: 0, directories }
     }
 
     /// The entries after this one of this cluster. If no node has them any more, or without `after`,
@@ -40,14 +53,16 @@ impl LogReader {
     pub(super) async fn read(
         &mut self,
         after: Option<(u128, EntryId)>,
-        is_current: bool,
+        report: Report,
     ) -> Result<LogBatch, ReadError> {
         let (mut later, mut error) = (None, None);
         let (mut left, mut limit) = (self.client.endpoints.len().max(ATTEMPTS_MIN), FIRST_TIMEOUT);
         loop {
-            match self.ask(after, is_current, limit).await {
-                Ok(batch) if after.is_none_or(|it| it.1 == batch.previous) => return Ok(batch),
-                Ok(batch) => later = Some(batch),
+            match self.ask(after, report, limit).await {
+                Ok(answer) if after.is_none_or(|it| it.1 == answer.0.previous) => {
+                    return Ok(self.accept(answer));
+                }
+                Ok(answer) => later = Some(answer),
                 Err(ReadError::Refused(_)) if error.is_some() => {}
                 Err(why) => error = Some(why),
             }
@@ -55,18 +70,31 @@ impl LogReader {
             (left, limit) = (left - 1, self.client.timeout);
             if left == 0 {
                 return later
+                    .map(|answer| self.accept(answer))
                     .ok_or_else(|| error.expect("each attempt has left a batch or an error"));
             }
             tokio::time::sleep(PAUSE).await;
         }
     }
 
+    fn accept(&mut self, (batch, directories): (LogBatch, Directories)) -> LogBatch {
+        // Any other cluster has an id of its own, and a node of 0.1.2 names no directories.
+        if batch.last().index >= RESTORED_INDEX_MIN && !directories.0.is_empty() {
+            self.directories = directories;
+        }
+        batch
+    }
+
     async fn ask(
         &self,
         after: Option<(u128, EntryId)>,
-        is_current: bool,
+        report: Report,
         limit: Duration,
-    ) -> Result<LogBatch, ReadError> {
+    ) -> Result<(LogBatch, Directories), ReadError> {
+        let (is_current, trouble) = match report {
+            Report::Trouble(it) => (false, Some((BACKUP_TROUBLE, it.name()))),
+            _ => (matches!(report, Report::Current), None),
+        };
         let (client, path) = match after {
             None => (self.client.clone(), "/v1/log".to_owned()),
             Some((id, last)) => (
@@ -85,8 +113,8 @@ impl LogReader {
                 "has the log of another cluster than this archive. Correct --endpoints; a new or restored cluster needs a new archive",
             )
         };
-        let answer = client.request_raw(endpoint, &Method::GET, &path, None, None, limit).await;
-        let bytes = answer.map_err(|error| match error {
+        let answer = client.get_with_headers(endpoint, &path, trouble, limit).await;
+        let (headers, bytes) = answer.map_err(|error| match error {
             RequestError::Refused(it) if it.code == "wrong_cluster" => other_cluster(),
             RequestError::Refused(it) if matches!(it.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) => {
                 let scopes = routes::READ_LOG.scopes().expect("the log has all data");
@@ -95,18 +123,26 @@ impl LogReader {
             other => unavailable(other.reason()),
         })?;
         let batch = LogBatch::read(&mut &*bytes).map_err(|why| unavailable(why.to_string()))?;
-        if after.is_none_or(|it| may_continue(it, &batch)) {
-            Ok(batch)
+        let directories = directories_in(&headers);
+        let is_stranger = self.directories.excludes(&directories);
+        if after.is_none_or(|it| may_continue(it, &batch, is_stranger)) {
+            Ok((batch, directories))
         } else {
             Err(other_cluster())
         }
     }
 }
 
-/// Two restores of one backup have the same id, and so has a lone node that has lost entries.
-fn may_continue((cluster, last): (u128, EntryId), batch: &LogBatch) -> bool {
+pub(super) fn directories_in(headers: &HeaderMap) -> Directories {
+    let ids = headers.get(RAFT_DIRECTORIES).and_then(|it| it.to_str().ok()).unwrap_or_default();
+    Directories(ids.split(',').filter_map(|it| u128::from_str_radix(it, 16).ok()).collect())
+}
+
+/// Two restores of one backup have the same id, and so has a lone node that has lost entries. Across a
+/// gap no entry can be compared, so the cluster must still have a member that it had before.
+fn may_continue((cluster, last): (u128, EntryId), batch: &LogBatch, is_stranger: bool) -> bool {
     let EntryId { index, term, time_ms } = batch.previous;
     cluster == batch.cluster
         && (batch.previous == last
-            || index > last.index && term >= last.term && time_ms >= last.time_ms)
+            || !is_stranger && index > last.index && term >= last.term && time_ms >= last.time_ms)
 }

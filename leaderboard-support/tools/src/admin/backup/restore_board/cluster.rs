@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::plan::{LAG, Site, StepError};
 use super::rebuild::failure;
-use crate::admin::backup::log_reader::{LogReader, ReadError};
+use crate::admin::backup::log_reader::{LogReader, ReadError, Report};
 use crate::archive::source::Source;
 use crate::client::download::SILENCE_MAX;
 use crate::client::failover::RetryPolicy;
@@ -68,7 +68,7 @@ impl<'a> Cluster<'a> {
             sleep(PAUSE).await;
             source = Source::open(path)?;
         }
-        let reader = LogReader::new(&client);
+        let reader = LogReader::new(&client, source.manifest.directories.clone());
         Ok(Self { client, reader, source: path, opened: Some(source), name, own })
     }
 
@@ -135,7 +135,7 @@ impl Site for Cluster<'_> {
     async fn read_log(&mut self, after: EntryId) -> Result<LogBatch, Failure> {
         let deadline = Instant::now() + STEP_TIMEOUT;
         loop {
-            match self.reader.read(self.own.map(|id| (id, after)), false).await {
+            match self.reader.read(self.own.map(|id| (id, after)), Report::Nothing).await {
                 Ok(batch) => return Ok(batch),
                 Err(ReadError::Unavailable(_)) if Instant::now() < deadline => {}
                 Err(ReadError::Unavailable(message)) => return Err(failure(message)),

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use leaderboard_app_state::board::Season;
+use leaderboard_app_state::board::{Board, Season};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::log::condition::Condition;
 use leaderboard_app_state::model::{Action, Applied, Command, Harm, Outcome, Refusal, Version};
@@ -219,7 +219,7 @@ pub(super) fn replay_without(
 
 impl Replayed {
     fn seals(&self) -> BTreeSet<u128> {
-        let seasons = self.state.board(&board()).into_iter().flat_map(|it| it.seasons());
+        let seasons = self.state.board(&board()).into_iter().flat_map(Board::seasons);
         seasons.filter_map(|it| Some(it.seal()?.digest.get())).collect()
     }
 

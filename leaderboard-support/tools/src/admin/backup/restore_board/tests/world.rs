@@ -24,7 +24,7 @@ use super::oracle::{Listing, Seals, list};
 use crate::admin::backup::restore_board::plan::{Site, StepError};
 use crate::admin::backup::restore_board::rebuild::failure;
 use crate::archive::source::Source;
-use crate::archive::tests::{open, source, write_base};
+use crate::archive::tests::{open, source, store_at, write_base};
 use crate::exit::Failure;
 
 const PLAYERS: [&str; 5] = ["ann", "bea", "cat", "dan", "eve"];
@@ -334,7 +334,7 @@ impl World {
         let mut writer = open(&self.disk, u64::from(u32::MAX)).unwrap();
         for (from, to) in [(0, 1), (1, second_base), (second_base, end)] {
             let batch = self.batch(from, to);
-            writer.store(&batch, self.now).unwrap();
+            store_at(&mut writer, &batch, self.now).unwrap();
             if to < end || from < second_base {
                 for (id, command) in &batch.entries {
                     apply(&mut state, *id, command.clone());

@@ -3,14 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use leaderboard_app_http::duration::format_duration;
-use leaderboard_app_state::model::Version;
-
-use super::network;
-use crate::admin::members::format_add_command;
-use crate::admin::survey::most_authoritative_view;
-use crate::client::view::ClusterView;
-use crate::output::escape::sanitize;
+use super::finding::{Finding, Severity};
+use super::view::{ClusterView, LinkView, format_add_command, most_authoritative_view};
+use super::{backup, network};
+use crate::duration::format_duration;
+use crate::escape::sanitize;
 
 /// Clocks that differ by more than this are reported.
 const APART_MAX_SECONDS: u64 = 1;
@@ -18,40 +15,11 @@ const APART_MAX_SECONDS: u64 = 1;
 /// How far the time of the boards may be ahead of the clocks without a warning.
 const AHEAD_MAX_SECONDS: u64 = 10;
 
-/// A continuous backup that has not been up to date for longer has stopped.
-const BACKUP_AGE_MAX_SECONDS: u64 = 30;
-
 /// A disk is nearly full with less free space than this, and than a tenth of its size.
 const ROOM_BYTES: u64 = 1 << 30;
 
-/// A problem of the cluster, or a note.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Finding {
-    pub(super) text: String,
-    pub(super) kind: Severity,
-}
-
-/// The effect of a finding on the exit code, and on `--wait`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Severity {
-    /// No problem, but worth knowing.
-    Note,
-    /// A problem that may pass: an election, or news that has not arrived yet.
-    Temporary,
-    /// A problem that needs the operator.
-    Lasting,
-    /// A problem that a rolling restart may cure, so for `--wait` it is only a note.
-    AllowsRestart,
-}
-
-impl Severity {
-    pub(super) const fn to_finding(self, text: String) -> Finding {
-        Finding { text, kind: self }
-    }
-}
-
 /// All findings. `before` has the views of the same nodes from a moment ago.
-pub(super) fn diagnose(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<Finding> {
+pub fn diagnose(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<Finding> {
     // A node that waits to be added, or whose log is missing, has no leader and no links and stands
     // still, which needs no further words. With another cluster name it could not be added.
     let name = most_authoritative_view(views.iter().copied()).map(|view| &view.cluster);
@@ -83,8 +51,7 @@ pub(super) fn diagnose(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<F
     }
     found.extend(report_memory_full(&active).map(|text| Severity::AllowsRestart.to_finding(text)));
     found.extend(
-        report_stopped_backup(views, reference)
-            .map(|text| Severity::AllowsRestart.to_finding(text)),
+        backup::report(views, reference).map(|text| Severity::AllowsRestart.to_finding(text)),
     );
     found.extend(report_command_version(&active).map(|text| Severity::Note.to_finding(text)));
     found.extend(report_version_skew(&active).map(|text| Severity::Note.to_finding(text)));
@@ -101,16 +68,11 @@ pub(super) fn diagnose(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<F
     found
 }
 
-/// A backup reports to one node at a time, so only all members together can tell.
-fn report_stopped_backup(views: &[&ClusterView], reference: &ClusterView) -> Option<String> {
-    let age = views.iter().filter_map(|view| view.backup_age_seconds).min()?;
-    let knows_all = reference.members.iter().all(|it| views.iter().any(|view| view.node == it.id));
-    (knows_all && age > BACKUP_AGE_MAX_SECONDS).then(|| {
-        format!(
-            "the continuous backup has stopped, or is behind, since {}: start `leaderboard backup follow`, or read its log",
-            format_duration(Duration::from_secs(age))
-        )
-    })
+/// For a balancer that has not confirmed its cluster.
+pub fn report_unconfirmed_balancer() -> Finding {
+    let text = "the balancer refuses writes, because too few of its nodes answer: start them, \
+        or take outdated addresses out of its --nodes";
+    Severity::Temporary.to_finding(text.to_owned())
 }
 
 /// The commands that add a node which waits for that.
@@ -215,7 +177,8 @@ fn report_memory_full(views: &[&ClusterView]) -> impl Iterator<Item = String> {
 fn report_command_version(views: &[&ClusterView]) -> Option<String> {
     views.iter().find_map(|view| {
         let (version, node) = (view.command_version?, view.outdated_members.first()?);
-        Some(match Version::new(version) < Version::NEWEST {
+        // The one release that names outdated members, but not its own maximum, knows version 6.
+        Some(match version < view.command_version_max.unwrap_or(6) {
             true => format!(
                 "the cluster writes commands of version {version}, and lacks what later ones can do, \
                  until node {node} is upgraded or removed"
@@ -395,7 +358,7 @@ fn report_disk_space(view: &ClusterView) -> Option<String> {
 
 /// Clocks that differ from those of most nodes, as the reference sees them.
 fn report_clock_skew(reference: &ClusterView) -> Vec<String> {
-    let known = |link: &crate::client::view::LinkView| Some((link.id, link.clock_ahead_seconds?));
+    let known = |link: &LinkView| Some((link.id, link.clock_ahead_seconds?));
     let mut clocks: Vec<(u64, i64)> = reference.links.iter().filter_map(known).collect();
     clocks.retain(|(id, _)| reference.member(*id).is_some());
     clocks.push((reference.node, 0));

@@ -1,7 +1,7 @@
 //! Members that are gone, and links between members that do not work.
 
-use crate::client::view::{ClusterView, LinkView, MemberView};
-use crate::output::escape::sanitize;
+use super::view::{ClusterView, LinkView, MemberView};
+use crate::escape::sanitize;
 
 /// The reports of the other nodes on their links to this member, and of its leader on its answers.
 pub(super) fn link_faults(

@@ -174,3 +174,19 @@ fn divergence_is_blamed_only_against_a_majority_in_any_order() {
         }
     }
 }
+
+#[test]
+fn newest_report_of_backup_decides() {
+    let current = |age: u64| json!({ "backup_age_seconds": age });
+    let trouble = |age: u64| json!({ "backup_trouble": { "kind": "damaged", "age_seconds": age } });
+    for (reports, words) in [
+        ([current(5), trouble(0), json!({})], Some("is damaged")),
+        ([current(0), trouble(5), json!({})], None),
+        ([current(90), trouble(40), json!({})], Some("has stopped")),
+        ([json!({}), trouble(40), json!({})], Some("has stopped")),
+    ] {
+        let found = problem_texts(&reports);
+        assert_eq!(found.len(), words.iter().len(), "{found:?}");
+        assert!(words.is_none_or(|it| found[0].contains(it)), "{found:?}");
+    }
+}

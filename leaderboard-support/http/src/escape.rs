@@ -2,12 +2,12 @@
 
 /// Replaces control characters in text from another process or a player, so that it can neither
 /// control the terminal nor reverse the order of what follows.
-pub(crate) fn sanitize(text: &str) -> String {
+pub fn sanitize(text: &str) -> String {
     text.chars().map(|c| if c.is_control() || is_invisible(c) { '\u{fffd}' } else { c }).collect()
 }
 
 /// A name as one word of a suggested command. Players choose names, and people paste the command.
-pub(crate) fn quote_for_shell(name: &str) -> String {
+pub fn quote_for_shell(name: &str) -> String {
     if name.chars().all(|c| c.is_alphanumeric() || "-_.:@/+".contains(c)) {
         return name.to_owned();
     }
@@ -22,7 +22,7 @@ pub(crate) fn quote_for_shell(name: &str) -> String {
 
 /// The same JSON, with escapes for the characters that [`sanitize`] replaces. JSON itself demands
 /// them only below U+0020.
-pub(crate) fn escape_json(json: &str) -> String {
+pub fn escape_json(json: &str) -> String {
     let mut escaped = String::with_capacity(json.len());
     for c in json.chars() {
         match c >= ' ' && c.is_control() || is_invisible(c) {

@@ -1,0 +1,42 @@
+//! The one verdict on a cluster: [`diagnose`] makes findings of the nodes' views. `leaderboard status`
+//! prints them, and nodes and balancers send them to the page.
+
+mod backup;
+mod finding;
+mod network;
+mod problems;
+pub mod view;
+
+use std::time::Duration;
+
+pub use backup::BackupTrouble;
+pub use finding::{Finding, Severity};
+pub use problems::{diagnose, report_unconfirmed_balancer};
+use tokio::time::Instant;
+use view::ClusterView;
+
+/// Nodes answer at different moments, so a temporary problem counts only after this time.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
+
+/// Diagnoses a cluster again and again.
+#[derive(Debug, Default)]
+pub struct HealthCheck {
+    before: Vec<ClusterView>,
+    /// Since when each round has had a temporary problem.
+    unsettled: Option<Instant>,
+}
+
+impl HealthCheck {
+    /// The findings in these views, after those that the caller has `found` itself.
+    pub fn next_round(&mut self, views: Vec<ClusterView>, mut found: Vec<Finding>) -> Vec<Finding> {
+        found.extend(diagnose(&Vec::from_iter(&views), &Vec::from_iter(&self.before)));
+        self.before = views;
+        let is_temporary = |it: &Finding| it.kind == Severity::Temporary;
+        self.unsettled =
+            found.iter().any(is_temporary).then(|| self.unsettled.unwrap_or_else(Instant::now));
+        if self.unsettled.is_some_and(|since| since.elapsed() < SETTLE_TIME) {
+            found.retain(|it| !is_temporary(it));
+        }
+        found
+    }
+}

@@ -1,0 +1,90 @@
+//! The directory that a backup has opened and locked, and its manifest. Nothing is changed while the
+//! path leads elsewhere, and no manifest is replaced that this process has neither read nor written.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use raft_env::Disk;
+
+use super::files::Files;
+use super::manifest::{self, Manifest};
+
+const LOCK_FILE: &str = "LOCK";
+
+/// Why a directory is not written to.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Refusal {
+    /// It may come back.
+    #[error("{} is no longer the directory that the backup has opened: it was unmounted, moved or deleted. Put it back; or restart the backup to begin a new archive", .0.display())]
+    Displaced(PathBuf),
+    #[error(
+        "another archive has taken the place of the one that the backup has opened, as when a share is mounted late; or its file LOCK was removed. Nothing was changed: start the backup again to continue the archive that is there now. Delete any that it has begun below a mount point, where it would keep erased names"
+    )]
+    Replaced,
+    #[error("it has files, but not ARCHIVE: choose a new or empty directory")]
+    NoArchive,
+}
+
+impl Refusal {
+    pub(crate) fn of(error: &io::Error) -> Option<&Self> {
+        error.get_ref()?.downcast_ref()
+    }
+}
+
+pub(super) struct Directory {
+    pub(super) path: PathBuf,
+    pub(super) disk: Arc<dyn Disk>,
+    /// What the manifest's file may have: after a failed write, the old line or the new one.
+    lines: Vec<String>,
+}
+
+impl Directory {
+    /// Reads the manifest, or writes one into an empty directory.
+    pub(super) fn open(path: &Path, disk: Arc<dyn Disk>) -> io::Result<(Self, Manifest)> {
+        disk.sync_directory()?; // A killed process may have left names that are not durable.
+        let names = disk.list()?;
+        let mut directory = Self { path: path.to_owned(), disk, lines: Vec::new() };
+        if names.iter().any(|it| it == manifest::FILE) {
+            let (manifest, line) = Manifest::read(&directory.files())?;
+            directory.lines.push(line);
+            return Ok((directory, manifest));
+        }
+        let harmless = [LOCK_FILE, "lost+found", manifest::TEMPORARY_FILE];
+        if !names.iter().all(|it| harmless.contains(&it.as_str())) {
+            return Err(io::Error::other(Refusal::NoArchive));
+        }
+        directory.save(&Manifest::default())?;
+        tracing::info!("began a new archive in {}", path.display());
+        Ok((directory, Manifest::default()))
+    }
+
+    pub(super) fn files(&self) -> Files {
+        Files::Disk(Arc::clone(&self.disk))
+    }
+
+    /// Fails with a [`Refusal`] unless the directory and its manifest are still the own ones.
+    pub(super) fn check(&mut self) -> io::Result<()> {
+        let is_in_place = || self.disk.is_in_place(LOCK_FILE);
+        if !is_in_place() {
+            // The own directory may have come back just now.
+            let has_archive = self.path.join(manifest::FILE).exists() && !is_in_place();
+            let displaced = Refusal::Displaced(self.path.clone());
+            return Err(io::Error::other(if has_archive { Refusal::Replaced } else { displaced }));
+        }
+        match manifest::read_line(&self.files()) {
+            Ok(Some(line)) if self.lines.contains(&line) => self.lines = vec![line],
+            Ok(Some(_)) => return Err(io::Error::other(Refusal::Replaced)),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            // The next save repairs it.
+            _ => self.lines.clear(),
+        }
+        Ok(())
+    }
+
+    pub(super) fn save(&mut self, manifest: &Manifest) -> io::Result<()> {
+        let line = manifest.encode();
+        self.lines.push(line.clone());
+        manifest::write_line(&*self.disk, &line)
+    }
+}

@@ -1,0 +1,153 @@
+//! Takes the persons who were erased later out of a past state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::model::{Action, Command, EntryId, Logged, Refusal, Response};
+use raft_grpc::{AppliedEntry, Timestamp};
+
+use super::manifest::Span;
+use super::point::{format_gap, format_moment};
+use super::replay::{Observer, Replay};
+use super::source::Source;
+use crate::exit::Failure;
+use crate::output::text::pluralize;
+
+/// What a source knows of the erasures after a state. It names players by their ids in that state.
+#[derive(Default)]
+struct LaterErasures {
+    erased: BTreeSet<String>,
+    /// The ids that were erased after their players had got other ones.
+    vacated: BTreeSet<String>,
+    /// The players whose last ban was lifted. The list of bans outlasts an erasure.
+    unbanned: BTreeSet<String>,
+    /// For each id that a rename has touched: its player, if the state has them.
+    owners: BTreeMap<String, Option<String>>,
+    /// For each id that a rename has taken: those who had it before, and had lost their rows.
+    earlier_owners: BTreeMap<String, Vec<String>>,
+    /// Why some erasures may be unknown.
+    blind_spots: Vec<String>,
+}
+
+/// Applies the later erasures that the source has. Returns what to tell the operator, also of those
+/// that it cannot know.
+pub(crate) fn apply_later_erasures(source: &Source, past: &mut Replay) -> Vec<String> {
+    let found = LaterErasures::find(source, past.clone());
+    let mut count = 0;
+    for player in &found.erased {
+        let was_there = apply(past, Action::RemovePlayer { board: None, player });
+        let was_banned = found.unbanned.contains(player) && apply(past, Action::Unban { player });
+        count += u64::from(was_there || was_banned);
+    }
+    let mut notes = Vec::new();
+    if count > 0 {
+        let players = pluralize(count, "player");
+        notes.push(format!("Left out {players} erased later; --with-erased keeps them."));
+    }
+    let is_back = |id: &&String| past.state.find_players(id).players.contains(&id.as_str());
+    if let count @ 1.. = found.vacated.iter().filter(is_back).count() as u64 {
+        let ids = pluralize(count, "id") + if count == 1 { " that was" } else { " that were" };
+        notes.push(format!(
+            "warning: this state has {ids} erased after a rename: repeat the renames, which `backup history` lists"
+        ));
+    }
+    for why in &found.blind_spots {
+        notes.push(format!("warning: {why}: repeat its renames and erasures after a restore"));
+    }
+    notes.push(unknown_after(source.manifest.spans.last().map_or(past.last, Span::last_moment)));
+    notes
+}
+
+/// Returns whether it has changed the state.
+fn apply(Replay { state, last, .. }: &mut Replay, action: Action<'_>) -> bool {
+    let command = Command::from(action).encode(state.command_version());
+    let entry = AppliedEntry::new(last.position(), Timestamp(last.time_ms), command);
+    state.apply_entry(&entry).outcome().is_ok()
+}
+
+/// Says that a source ends here.
+pub(crate) fn unknown_after(end: EntryId) -> String {
+    let end = format_moment(end);
+    format!(
+        "This source may not know of erasures after {end}: repeat them in the restored cluster."
+    )
+}
+
+impl LaterErasures {
+    /// Replays the rest of the source, because only the state can tell whether a rename took effect.
+    fn find(source: &Source, mut replay: Replay) -> Self {
+        let mut found = Self::default();
+        while let Err(failure) = replay.run_through(source, u64::MAX, &mut found) {
+            let (last, why) = (replay.last, failure.message.lines().next().unwrap_or_default());
+            let mut later = source.manifest.bases.iter().filter(|it| it.index > last.index);
+            let next = later.find_map(|it| Replay::at(source, it.index).ok());
+            let end = next.as_ref().map_or("its end".to_owned(), |it| format_moment(it.last));
+            found.blind_spots.push(format!(
+                "the log from {} to {end} cannot be read ({why})",
+                format_moment(last)
+            ));
+            let Some(next) = next else { break };
+            replay = next;
+        }
+        found
+    }
+
+    fn owner(&self, id: &str) -> Option<String> {
+        self.owners.get(id).cloned().unwrap_or_else(|| Some(id.to_owned()))
+    }
+
+    fn rename(&mut self, from: &str, to: &str) {
+        let (player, earlier) = (self.owner(from), self.owner(to));
+        self.earlier_owners.entry(to.to_owned()).or_default().extend(earlier);
+        self.owners.extend([(from.to_owned(), None), (to.to_owned(), player)]);
+    }
+
+    fn erase(&mut self, id: &str) {
+        let owner = self.owner(id);
+        if owner.as_deref() != Some(id) {
+            self.vacated.insert(id.to_owned());
+        }
+        self.erased
+            .extend(owner.into_iter().chain(self.earlier_owners.remove(id).unwrap_or_default()));
+    }
+}
+
+impl Observer for LaterErasures {
+    fn applied(
+        &mut self,
+        _: &Leaderboard,
+        _: EntryId,
+        logged: &Logged<'_>,
+        response: &Response,
+    ) -> Result<(), Failure> {
+        match (&logged.command.action, response.outcomes.as_slice()) {
+            _ if response.replayed => {}
+            (
+                Action::RemovePlayer { board: None, player },
+                [Ok(_) | Err(Refusal::UnknownPlayer)],
+            ) => {
+                self.erase(player);
+            }
+            (Action::RenamePlayer { player, to }, [Ok(_)]) if player != to => {
+                self.rename(player, to)
+            }
+            (Action::Unban { player }, [Ok(_)]) => {
+                self.unbanned.extend(self.owner(player).into_iter().chain([(*player).to_owned()]));
+            }
+            (Action::Ban { player, .. }, [Ok(_)]) => drop(self.unbanned.remove(*player)),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn gap(&mut self, from: EntryId, to: EntryId) -> Result<(), Failure> {
+        self.blind_spots.push(format_gap(from, to));
+        Ok(())
+    }
+
+    fn undecided(&mut self, _: EntryId, logged: &Logged<'_>) {
+        if let Action::RemovePlayer { board: None, player } = logged.command.action {
+            self.erase(player);
+        }
+    }
+}

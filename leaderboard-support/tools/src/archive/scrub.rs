@@ -1,0 +1,69 @@
+//! Finds damage before a restore does. It reads whole files, so it runs beside the writer.
+
+use std::io;
+use std::iter::successors;
+use std::path::PathBuf;
+
+use super::files::Files;
+use super::manifest::{Manifest, Span};
+use super::source::Source;
+use crate::exit::{FAILED, Failure};
+
+/// An archive as it was at one moment.
+pub(crate) struct Scrub {
+    pub(super) path: PathBuf,
+    pub(super) files: Files,
+    pub(super) manifest: Manifest,
+}
+
+/// A damaged file.
+#[derive(Debug)]
+pub(crate) struct Damage {
+    /// The index of the base, or that after which the log cannot be read.
+    pub(super) index: u64,
+    pub(super) is_base: bool,
+    pub(super) message: String,
+}
+
+impl Damage {
+    /// Whether the archive still has that part. It may have expired under the scrub.
+    pub(super) fn concerns(&self, manifest: &Manifest) -> bool {
+        match self.is_base {
+            true => manifest.bases.iter().any(|it| it.index == self.index),
+            false => manifest.span_with(self.index).is_some(),
+        }
+    }
+}
+
+impl Scrub {
+    /// Reads the bases and the log from this index on.
+    pub(crate) fn find_damage(&self, from: u64) -> io::Result<Vec<Damage>> {
+        let source = Source::of_archive(&self.path, self.files.clone(), self.manifest.clone())?;
+        Ok(find_damage(&source, from).collect())
+    }
+}
+
+/// Reads the whole source, in little memory, and fails at its first damage.
+pub(crate) fn verify(source: &Source) -> Result<(), Failure> {
+    let first = find_damage(source, 0).next();
+    first.map_or(Ok(()), |it| Err(Failure { exit_code: FAILED, message: it.message }))
+}
+
+fn find_damage(source: &Source, from: u64) -> impl Iterator<Item = Damage> {
+    let Manifest { spans, bases, .. } = &source.manifest;
+    let in_log = spans.iter().flat_map(move |span| {
+        // After damage, a restore can only begin again at a base.
+        let next_base = |it: &Damage| bases.iter().find(|base| base.index > it.index);
+        let first = find_log_damage(source, span, from.max(span.start.index));
+        successors(first, move |it| find_log_damage(source, span, next_base(it)?.index))
+    });
+    in_log.chain(bases.iter().filter(move |it| it.index >= from).filter_map(|base| {
+        let message = source.verify_base(base).err()?.message;
+        Some(Damage { index: base.index, is_base: true, message })
+    }))
+}
+
+fn find_log_damage(source: &Source, span: &Span, mut index: u64) -> Option<Damage> {
+    let read = source.entries(span, index).try_for_each(|entry| entry.map(|it| index = it.0.index));
+    read.err().map(|it| Damage { index, is_base: false, message: it.message })
+}

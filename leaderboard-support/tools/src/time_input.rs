@@ -1,0 +1,119 @@
+//! Times and periods as people type them. All options take the same forms.
+
+use std::time::Duration;
+
+use time::format_description::well_known::Rfc3339;
+use time::{Date, Month, OffsetDateTime};
+
+pub(crate) const TIME_FORMS: &str = "a date, a time and its offset from UTC, as in \
+    '2030-12-31 18:00 +09:00' or 2030-12-31T09:00Z, or seconds since 1970, as in @1924938000";
+
+pub(crate) const PERIOD_FORMS: &str =
+    "a whole number of s, m (minutes), h, d, w, mo (months) or y, as in 7d";
+
+const DAY: u64 = 86_400;
+
+/// In seconds. A month and a year are as long as the longest in the calendar, so that nothing expires early.
+const UNITS: [(&str, u64); 7] = [
+    ("s", 1),
+    ("m", 60),
+    ("h", 3600),
+    ("d", DAY),
+    ("w", 7 * DAY),
+    ("mo", 31 * DAY),
+    ("y", 366 * DAY),
+];
+
+pub(crate) fn parse_period(text: &str) -> Option<Duration> {
+    UNITS.into_iter().find_map(|(unit, seconds)| {
+        let count: u32 = text.strip_suffix(unit)?.parse().ok()?;
+        Some(Duration::from_secs(u64::from(count) * seconds))
+    })
+}
+
+/// Milliseconds since 1970. The offset is required: the zones of this machine, of a board and of UTC
+/// would all be plausible.
+pub(crate) fn parse_time(text: &str) -> Option<u64> {
+    if let Some(seconds) = text.strip_prefix('@') {
+        let (seconds, milliseconds) = split_fraction(seconds)?;
+        return seconds.parse::<u64>().ok()?.checked_mul(1000)?.checked_add(milliseconds.into());
+    }
+    let time = OffsetDateTime::parse(text, &Rfc3339).ok().or_else(|| parse_leniently(text))?;
+    u64::try_from(time.unix_timestamp_nanos() / 1_000_000).ok()
+}
+
+/// Also without seconds, with spaces, and with the offsets and the comma that `date` prints.
+fn parse_leniently(text: &str) -> Option<OffsetDateTime> {
+    let (date, rest) = text.split_once(['T', ' '])?;
+    let (clock, offset) = rest.split_at(rest.find(['+', '-', 'Z', 'U'])?);
+    let [year, month, day] = *date.split('-').collect::<Vec<_>>() else { return None };
+    let month = Month::try_from(two_digits(month)?).ok()?;
+    let date = Date::from_calendar_date(year.parse().ok()?, month, two_digits(day)?).ok()?;
+    let (clock, milliseconds) = split_fraction(clock.trim())?;
+    let time = match *clock.split(':').map(two_digits).collect::<Option<Vec<_>>>()? {
+        [hour, minute] if milliseconds == 0 => date.with_hms(hour, minute, 0),
+        [hour, minute, second] => date.with_hms_milli(hour, minute, second, milliseconds),
+        _ => return None,
+    };
+    time.ok()?.assume_utc().checked_sub(time::Duration::minutes(parse_offset(offset).ok()?))
+}
+
+/// What comes before a decimal fraction of a second, and its milliseconds.
+fn split_fraction(text: &str) -> Option<(&str, u16)> {
+    let (whole, fraction) = text.split_once(['.', ',']).unwrap_or((text, ""));
+    let digits = fraction.bytes().all(|it| it.is_ascii_digit()).then_some(fraction)?;
+    Some((whole, format!("{digits:0<3.3}").parse().ok()?))
+}
+
+/// A field of a date or a time.
+fn two_digits(text: &str) -> Option<u8> {
+    text.parse().ok().filter(|_| text.len() == 2 && !text.starts_with('+'))
+}
+
+/// Minutes east of UTC.
+pub(crate) fn parse_offset(text: &str) -> Result<i64, &'static str> {
+    let parse = || {
+        let digits = text.strip_prefix(['+', '-'])?;
+        let (hours, minutes) = digits.split_once(':').or(digits.split_at_checked(2))?;
+        let hours = two_digits(hours).filter(|hours| *hours < 24)?;
+        let size = i64::from(hours) * 60 + i64::from(two_digits(minutes).filter(|it| *it < 60)?);
+        Some(if text.starts_with('-') { -size } else { size })
+    };
+    let minutes = if matches!(text, "Z" | "UTC") { Some(0) } else { parse() };
+    minutes.ok_or("expected an offset from UTC, as in +09:00 or -03:30")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_in_any_form_is_the_same_moment() {
+        for text in [
+            "2030-12-31T09:00:00Z",
+            "2030-12-31t09:00:00z",
+            "2030-12-31T09:00Z",
+            "2030-12-31 18:00 +09:00",
+            "2030-12-31T18:00:00+0900",
+            "2030-12-31T05:30:00,000999999-03:30",
+            "2030-12-31 09:00:00 UTC",
+            "@1924938000",
+        ] {
+            assert_eq!(parse_time(text), Some(1_924_938_000_000), "{text}");
+        }
+        assert_eq!(parse_time("@1.5"), Some(1500));
+        for text in
+            ["1924938000", "2030-12-31", "2030-12-31 09:00", "1969-01-01 00:00Z", "@", "@-1"]
+        {
+            assert_eq!(parse_time(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn period_tells_minutes_from_months() {
+        let days = |text| parse_period(text).map(|it| it.as_secs() as f64 / DAY as f64);
+        let expected = [0.25, 14.0, 186.0, 366.0].map(Some);
+        assert_eq!(["360m", "2w", "6mo", "1y"].map(days), expected);
+        assert_eq!(["6", "1.5d", "-1d", "6M", "1d2h"].map(days), [None; 5]);
+    }
+}

@@ -1,0 +1,230 @@
+//! Erases a person in random histories, and searches the bytes of every disk and every answer for the
+//! name. The times are those of the table in `docs/protection.md`. `SEED=7` runs other histories.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use fastrand::Rng;
+use http_body_util::BodyExt as _;
+use leaderboard_app::cli::run_embedded;
+use raft_testkit::{Machine, World};
+use serde_json::json;
+use service_tests::client::{Client, Endpoint, request};
+use service_tests::worlds::seed;
+use tokio::time::{sleep, timeout};
+
+/// In the person's ids, display name, metadata and reasons, and nowhere else.
+const MARK: &str = "Zaphod";
+const BOARDS: [&str; 2] = ["a", "b"];
+const BACKUP: &str = "backup follow /archive --keep 8s --base-interval 4s";
+
+fn has_mark(bytes: &[u8]) -> bool {
+    bytes.windows(MARK.len()).any(|it| it == MARK.as_bytes())
+}
+
+fn marked_files(machine: &Machine) -> Vec<String> {
+    let disk = machine.disk();
+    disk.names().into_iter().filter(|it| has_mark(&disk.read(it).unwrap())).collect()
+}
+
+struct Studio {
+    world: World,
+    nodes: [Machine; 3],
+    /// Has the archive, and runs the balancer and the commands.
+    vault: Machine,
+    /// Sends the requests.
+    front: Machine,
+}
+
+impl Studio {
+    fn new(world: World) -> Self {
+        let (nodes, [vault, front]) = (
+            ["n1", "n2", "n3"].map(|it| world.machine(it)),
+            ["vault", "front"].map(|it| world.machine(it)),
+        );
+        let studio = Self { world, nodes, vault, front };
+        (0..3).for_each(|it| studio.start_node(it));
+        let nodes = studio.endpoints();
+        serve(
+            &studio.vault,
+            &format!("balancer --listen 0.0.0.0:80 --no-api-keys --nodes {nodes}"),
+        );
+        serve(&studio.vault, &format!("{BACKUP} --endpoints {nodes}"));
+        studio
+    }
+
+    fn endpoints(&self) -> String {
+        self.nodes.each_ref().map(|it| format!("{}:80", it.ip())).join(",")
+    }
+
+    fn start_node(&self, at: usize) {
+        let peers = [0, 1, 2].map(|it| format!("{}={}:70", it + 1, self.nodes[it].ip())).join(",");
+        let line = format!(
+            "node --id {} --peers {peers} --http 0.0.0.0:80 --raft 0.0.0.0:70 --data-dir /data \
+             --no-api-keys --insecure-peers --segment-bytes 64KiB --election-timeout 1s \
+             --heartbeat-interval 250ms",
+            at + 1
+        );
+        serve(&self.nodes[at], &line);
+    }
+
+    async fn run(&self, line: &str) -> String {
+        let words = line.split(' ').map(str::to_owned).collect();
+        let ended = self.vault.spawn(run_embedded(words, std::future::pending())).await.unwrap();
+        assert_eq!(ended.exit_code, 0, "{line}: {}", ended.output);
+        ended.output
+    }
+
+    async fn command(&self, line: &str) {
+        self.run(&format!("{line} --endpoints {}", self.endpoints())).await;
+    }
+
+    /// Returns the index of a write that has succeeded.
+    async fn send(&self, line: String, body: serde_json::Value) -> Option<u64> {
+        let to = Endpoint(SocketAddr::new(self.vault.ip(), 80));
+        let send = async move {
+            let (method, target) = line.split_once(' ').unwrap();
+            let body = if body.is_null() { String::new() } else { body.to_string() };
+            let answer =
+                to.send(method, target, &[("content-type", "application/json")], body).await;
+            assert!(![400, 405, 415].contains(&answer.status.as_u16()), "{line}: {answer:?}");
+            answer.status.is_success().then(|| answer.raft_index())
+        };
+        self.front.spawn(send).await.unwrap()
+    }
+
+    /// Returns the person's last id.
+    async fn play(&self, rng: &mut Rng) -> String {
+        let mut id = format!("{MARK}-0");
+        for step in 1..rng.u32(3..30) {
+            let (board, score) = (rng.choice(BOARDS).unwrap(), rng.u8(..100));
+            let (at, none) = (format!("/v1/boards/{board}"), json!(null));
+            let (line, body) = match rng.u8(..16) {
+                0 => (format!("DELETE {at}"), none),
+                1 => (
+                    format!("PUT {at}"),
+                    json!({ "capacity": rng.u8(1..4), "season": format!("s{step}") }),
+                ),
+                2 => (format!("POST {at}/seasons/s{}:seal", rng.u32(..step)), none),
+                3 => (
+                    format!("PUT /v1/players/{id}/name"),
+                    json!({ "display_name": format!("{MARK} B.") }),
+                ),
+                4 => {
+                    (format!("PUT /v1/hidden/{id}"), json!({ "reason": format!("{MARK} cheats") }))
+                }
+                5 => (format!("DELETE {at}/players/{id}"), none),
+                6 => (
+                    format!("PATCH /v1/players/{id}"),
+                    json!({ "player": format!("{MARK}-{step}") }),
+                ),
+                7 => {
+                    self.command("snapshot").await;
+                    continue;
+                }
+                8..=10 => (
+                    format!("POST {at}/scores"),
+                    json!({ "player": format!("p{step}"), "score": score }),
+                ),
+                _ => (
+                    format!("POST {at}/scores"),
+                    json!({ "player": id, "score": score, "metadata": { "by": MARK } }),
+                ),
+            };
+            let is_rename = line.starts_with("PATCH");
+            if self.send(line, body).await.is_some() && is_rename {
+                id = format!("{MARK}-{step}");
+            }
+        }
+        id
+    }
+
+    /// The requests to the nodes and the balancer whose answers have the name.
+    async fn marked_answers(&self, targets: Vec<String>) -> Vec<String> {
+        let servers = self.nodes.iter().chain([&self.vault]).map(|it| SocketAddr::new(it.ip(), 80));
+        let ask = |to| targets.iter().map(move |it| marked_answer(to, it.clone()));
+        let asked = futures_util::future::join_all(Vec::from_iter(servers.flat_map(ask)));
+        self.front.spawn(asked).await.unwrap().into_iter().flatten().collect()
+    }
+}
+
+fn serve(machine: &Machine, line: &str) {
+    let words = line.split_whitespace().map(str::to_owned).collect();
+    drop(machine.spawn(async {
+        let ended = run_embedded(words, std::future::pending()).await;
+        panic!("{ended:?}");
+    }));
+}
+
+async fn marked_answer(to: SocketAddr, target: String) -> Option<String> {
+    // A node sends only two backups and a few exports at a time.
+    let mut answer = loop {
+        match Client::new().open(to, request("GET", &target, &[], "")).await.unwrap() {
+            busy if [429, 503].contains(&busy.status().as_u16()) => {
+                sleep(Duration::from_millis(50)).await;
+            }
+            answer => break answer,
+        }
+    };
+    assert!([200, 404].contains(&answer.status().as_u16()), "{target}: {answer:?}");
+    let mut bytes = Vec::new();
+    while let Ok(Some(frame)) = timeout(Duration::from_millis(300), answer.frame()).await {
+        bytes.extend(frame.unwrap().into_data().unwrap_or_default());
+    }
+    has_mark(&bytes).then(|| format!("{to}{target}"))
+}
+
+fn reads(before: &[u64]) -> Vec<String> {
+    let mut targets = Vec::from(
+        ["/v1/backup", "/v1/hidden", "/v1/bans", "/v1/cluster", "/metrics"].map(str::to_owned),
+    );
+    for board in BOARDS {
+        let resumed = before.iter().map(|it| format!("/stream?last_event_id={it}"));
+        let plain = ["/top", "/export", "/seasons", "/stream"].map(str::to_owned);
+        targets.extend(resumed.chain(plain).map(|it| format!("/v1/boards/{board}{it}")));
+    }
+    targets
+}
+
+async fn erase_and_search(world: World, seed: u64) {
+    let (studio, rng) = (Studio::new(world), &mut Rng::with_seed(seed));
+    studio.command("status --wait 30s").await;
+    studio.world.sleep(Duration::from_secs(2)).await;
+    for board in BOARDS {
+        studio.command(&format!("boards set {board} --season s0")).await;
+    }
+    let score = json!({ "player": format!("{MARK}-0"), "score": 50 });
+    let first = studio.send("POST /v1/boards/a/scores".to_owned(), score).await.unwrap();
+    assert!(!studio.marked_answers(reads(&[])).await.is_empty(), "the search finds a name");
+    let id = studio.play(rng).await;
+    let last =
+        studio.send("POST /add_vote".to_owned(), json!({ "player": "other" })).await.unwrap();
+    studio.marked_answers(reads(&[first])).await; // Fills the caches.
+    studio.send(format!("DELETE /v1/players/{id}"), json!(null)).await; // There may be no row.
+    if rng.u8(..3) == 0 {
+        let node = rng.usize(..3);
+        if rng.bool() {
+            studio.command("snapshot").await;
+        }
+        studio.nodes[node].power_off();
+        studio.start_node(node);
+    }
+    studio.command("status --wait 30s").await;
+    let none: [String; 0] = [];
+    assert_eq!(studio.marked_answers(reads(&[first, last])).await, none, "seed {seed}");
+
+    studio.command("snapshot").await;
+    assert_eq!(Vec::from_iter(studio.nodes.iter().flat_map(marked_files)), none, "seed {seed}");
+    studio.world.sleep(Duration::from_secs(8 + 2 * 4)).await;
+    assert_eq!(marked_files(&studio.vault), none, "seed {seed}");
+    studio.world.sleep(Duration::from_secs(15)).await;
+    let log = (0..=last + 1).map(|it| format!("/v1/log?after={it}")).collect();
+    assert_eq!(studio.marked_answers(log).await, none, "seed {seed}");
+}
+
+#[test]
+fn erased_name_leaves_every_disk_and_answer_in_its_time() {
+    for seed in (0..6).map(|it| 6 * seed() + it) {
+        World::run(seed, async |world| erase_and_search(world, seed).await);
+    }
+}
