@@ -9,7 +9,7 @@ pub mod view;
 
 use std::time::Duration;
 
-pub use backup::BackupTrouble;
+pub use backup::{BACKUP_TROUBLE_TIME, BackupTrouble};
 pub use finding::{Finding, Severity};
 pub use problems::{diagnose, report_unconfirmed_balancer};
 use tokio::time::Instant;

@@ -24,7 +24,25 @@ fn has_mark(bytes: &[u8]) -> bool {
 
 fn marked_files(machine: &Machine) -> Vec<String> {
     let disk = machine.disk();
-    disk.names().into_iter().filter(|it| has_mark(&disk.read(it).unwrap())).collect()
+    let is_marked = |name: &String| {
+        let bytes = disk.read(name).unwrap();
+        has_mark(&bytes) || has_mark(&unscrambled(bytes))
+    };
+    disk.names().into_iter().filter(is_marked).collect()
+}
+
+/// Takes any file for a segment, as in `raft-wal/FORMAT.md`. So it also finds what no reader would replay.
+fn unscrambled(mut bytes: Vec<u8>) -> Vec<u8> {
+    let Some(salt) = bytes.get(24..32) else { return bytes };
+    let salt = u64::from_le_bytes(salt.try_into().unwrap());
+    for (number, sector) in (0_u64..).zip(bytes.chunks_mut(512)) {
+        let x = salt.wrapping_add(number.wrapping_mul(0x9E37_79B9_7F4A_7C15));
+        let x = (x ^ (x >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
+        let x = (x ^ (x >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
+        let mask = (x ^ (x >> 31)).to_le_bytes();
+        sector.iter_mut().zip(mask.iter().cycle()).for_each(|(byte, mask)| *byte ^= mask);
+    }
+    bytes
 }
 
 struct Studio {
@@ -196,6 +214,8 @@ async fn erase_and_search(world: World, seed: u64) {
     let score = json!({ "player": format!("{MARK}-0"), "score": 50 });
     let first = studio.send("POST /v1/boards/a/scores".to_owned(), score).await.unwrap();
     assert!(!studio.marked_answers(reads(&[])).await.is_empty(), "the search finds a name");
+    let mut files = studio.nodes.iter().flat_map(marked_files);
+    assert!(files.any(|it| it.starts_with("segment-")), "the search sees into a log");
     let id = studio.play(rng).await;
     let last =
         studio.send("POST /add_vote".to_owned(), json!({ "player": "other" })).await.unwrap();

@@ -264,7 +264,7 @@ fn rule_flags_are_parsed_or_refused_with_example() {
         ("boards set b --utc-offset 9", 2, "+09:00"),
         ("boards set b --season-until 2130-12-31T18:00", 2, "offset"),
         ("boards set b --season-until 2130-02-30T18:00Z", 2, "a date"),
-        ("boards set b --seal-after 1w", 2, "1h"),
+        ("boards set b --seal-after 1x", 2, "7d"),
         ("boards set b --bounds 5", 2, "0..100"),
         ("seasons seal b a --yes", 1, "has ended"),
         ("submit b ann 1 --season week", 1, "own name"),

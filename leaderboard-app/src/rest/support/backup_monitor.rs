@@ -4,8 +4,8 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use leaderboard_app_http::health::BackupTrouble;
 use leaderboard_app_http::health::view::TroubleView;
+use leaderboard_app_http::health::{BACKUP_TROUBLE_TIME, BackupTrouble};
 use metrics::Gauge;
 use raft_env::sync::lock;
 use raft_grpc::Timestamp;
@@ -29,8 +29,12 @@ impl BackupMonitor {
     }
 
     pub(crate) fn report(&self, now: Timestamp) {
+        let mut trouble = lock(&self.trouble);
+        if trouble.is_some_and(|it| it.1.elapsed() < BACKUP_TROUBLE_TIME) {
+            return;
+        }
+        *trouble = None;
         *lock(&self.reported) = Some(Instant::now());
-        *lock(&self.trouble) = None;
         self.gauge.set(Duration::from_millis(now.0));
     }
 

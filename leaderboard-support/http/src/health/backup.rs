@@ -8,6 +8,9 @@ use crate::duration::format_duration;
 /// A backup that has not reported for longer has stopped.
 const AGE_MAX_SECONDS: u64 = 30;
 
+/// A backup repeats its trouble twice a second. For so long, no report of another backup covers it.
+pub const BACKUP_TROUBLE_TIME: Duration = Duration::from_secs(3);
+
 /// Why the archive of a backup that runs cannot be relied on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BackupTrouble {
@@ -41,7 +44,7 @@ impl BackupTrouble {
         match self {
             Self::Displaced => {
                 "the directory of its archive was unmounted, moved or deleted. Put it back; or \
-                 restart the backup to begin a new archive"
+                 restart the backup, which continues the archive that it finds, or begins a new one"
             }
             Self::Unwritable => "it cannot write its archive. Check its disk, and read its log",
             Self::Damaged => {
@@ -66,7 +69,8 @@ pub(super) fn report(views: &[&ClusterView], reference: &ClusterView) -> Option<
     let current = views.iter().filter_map(|view| view.backup_age_seconds).min();
     let troubles = views.iter().filter_map(|view| view.backup_trouble.as_ref());
     let trouble = troubles.min_by_key(|it| it.age_seconds);
-    let trouble = trouble.filter(|it| current.is_none_or(|current| it.age_seconds < current));
+    let outdated_at = current.map_or(u64::MAX, |it| it.max(BACKUP_TROUBLE_TIME.as_secs()));
+    let trouble = trouble.filter(|it| it.age_seconds < outdated_at);
     if let Some(trouble) = trouble.filter(|it| it.age_seconds <= AGE_MAX_SECONDS) {
         let why = BackupTrouble::from_name(&trouble.kind).map_or("read its log", |it| it.advice());
         return Some(format!("the continuous backup is not healthy: {why}"));

@@ -16,7 +16,7 @@ const LOCK_FILE: &str = "LOCK";
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Refusal {
     /// It may come back.
-    #[error("{} is no longer the directory that the backup has opened: it was unmounted, moved or deleted. Put it back; or restart the backup to begin a new archive", .0.display())]
+    #[error("{} is no longer the directory that the backup has opened: it was unmounted, moved or deleted. Put it back; or restart the backup, which continues the archive that it finds, or begins a new one", .0.display())]
     Displaced(PathBuf),
     #[error(
         "another archive has taken the place of the one that the backup has opened, as when a share is mounted late; or its file LOCK was removed. Nothing was changed: start the backup again to continue the archive that is there now. Delete any that it has begun below a mount point, where it would keep erased names"

@@ -201,7 +201,15 @@ impl Source {
     pub(super) fn damaged_base(&self, base: &Base, why: &io::Error) -> Failure {
         let file =
             if self.is_archive() { format!(", {}", base_name(base.index)) } else { String::new() };
-        self.failure(format!("the base backup of entry {}{file}: {why}", base.index))
+        let later = self.describe_next_base(base.index);
+        self.failure(format!("the base backup of entry {}{file}: {why}{later}", base.index))
+    }
+
+    /// The line that says where damage at this entry ends, if it does.
+    fn describe_next_base(&self, index: u64) -> String {
+        let next = self.manifest.bases.iter().find(|it| it.index > index);
+        next.map(|it| format!("\nFrom entry {} on, no restore needs this part.", it.index))
+            .unwrap_or_default()
     }
 
     /// Refuses a number that looks like a time, and is far from the indexes of this source.
@@ -335,8 +343,10 @@ impl SegmentReader<'_> {
                 other.insert((name, file))
             }
         };
-        let batch = LogBatch::read(file)
-            .map_err(|why| format!("{name} is damaged, or the file after it is missing: {why}"))?;
+        let batch = LogBatch::read(file).map_err(|why| match segment_name(self.last) {
+            next if next == *name => format!("{name} is damaged: {why}"),
+            next => format!("{name} is damaged, or {next} is missing: {why}"),
+        })?;
         if (Some(batch.cluster), batch.previous) != (self.source.manifest.cluster, self.last)
             || batch.entries.is_empty()
         {
@@ -358,10 +368,7 @@ impl Iterator for SegmentReader<'_> {
             && let Err(why) = self.read_batch()
         {
             let last = format_moment(self.last);
-            let later = self.source.manifest.bases.iter().find(|it| it.index > self.last.index);
-            let later = later
-                .map(|it| format!("\nFrom entry {} on, no restore needs this part.", it.index));
-            let why = why + &later.unwrap_or_default();
+            let why = why + &self.source.describe_next_base(self.last.index);
             return Some(Err(self
                 .source
                 .failure(format!("{why}\n`backup save --archive --at` can save the last good moment before that, {last}."))));

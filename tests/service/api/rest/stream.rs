@@ -215,7 +215,7 @@ async fn write_until_stopped(
         }
         let player = format!("p{}", number * 7 % 23);
         let change = match number % 5 {
-            4 => Change::RemovePlayer { board: None, player: &player },
+            4 => Change::RemovePlayer { board: Some("default"), player: &player },
             _ => submit("default", &player, number * 31 % 17 - 4),
         };
         let command = change.encode(None);

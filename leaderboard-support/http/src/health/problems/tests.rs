@@ -182,6 +182,7 @@ fn newest_report_of_backup_decides() {
     for (reports, words) in [
         ([current(5), trouble(0), json!({})], Some("is damaged")),
         ([current(0), trouble(5), json!({})], None),
+        ([current(0), trouble(1), json!({})], Some("is damaged")),
         ([current(90), trouble(40), json!({})], Some("has stopped")),
         ([json!({}), trouble(40), json!({})], Some("has stopped")),
     ] {

@@ -64,7 +64,8 @@ pub(super) struct FollowArgs {
     /// one has 7d. A shorter one deletes nothing early
     #[arg(long, env = "LEADERBOARD_KEEP", value_name = "DURATION", value_parser = parse_positive_period)]
     keep: Option<Duration>,
-    /// Delete at once what is older than --keep, by the clocks of this machine and of the cluster
+    /// Delete at once what precedes the newest base backup that is older than --keep, by the clocks
+    /// of this machine and of the cluster
     #[arg(long)]
     expire_now: bool,
     /// Time between two base backups
@@ -77,7 +78,9 @@ pub(super) struct FollowArgs {
 fn parse_positive_period(text: &str) -> Result<Duration, String> {
     // `ms` is released.
     let period = parse_period(text).or_else(|| parse_duration(text));
-    period.filter(|it| it.as_secs() > 0).ok_or_else(|| format!("give {PERIOD_FORMS}"))
+    period
+        .filter(|it| it.as_secs() > 0)
+        .ok_or_else(|| format!("give 1s or more, as {PERIOD_FORMS}"))
 }
 
 pub(super) async fn run(args: &FollowArgs) -> Result<(), Failure> {

@@ -17,6 +17,7 @@ use raft_env::{Disk, DiskFile};
 use raft_wal::sim::{Fault, SimDisk};
 
 use super::{entry, options, restore, run_scrub, source, state_at, write_base};
+use crate::archive::files::base_name;
 use crate::archive::manifest::Directories;
 use crate::archive::point::Point;
 use crate::archive::writer::{Clocks, Options, Writer};
@@ -188,9 +189,10 @@ impl World {
         {
             return;
         }
-        let Ok(saved) = source(&self.disks[*directory].fork(1)).map(|it| it.manifest) else {
-            return;
-        };
+        let disk = &self.disks[*directory];
+        let Ok(mut saved) = source(&disk.fork(1)).map(|it| it.manifest) else { return };
+        // On a full disk, an expired base goes before the manifest says so.
+        saved.bases.retain(|it| disk.names().contains(&base_name(it.index)));
         // A longer retention counts once it is recorded.
         for span in saved.spans.iter().filter(|_| saved.retention.keep_ms == 1000 * *keep) {
             for index in saved.first_base_in(span).map_or(u64::MAX, |it| it.index)..=span.end.index
