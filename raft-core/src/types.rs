@@ -113,7 +113,10 @@ impl DirectoryId {
         }
     }
 
-    pub(crate) const fn is_restored(self) -> bool {
+    /// Whether this is the id of a history that was restored from a backup.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_restored(self) -> bool {
         self.get() & Self::KIND == Self::RESTORED
     }
 

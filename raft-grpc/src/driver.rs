@@ -1,6 +1,7 @@
 //! The driver: the task that owns the node. Nothing else accesses the node, so it needs no lock.
 
-use std::sync::Arc;
+use std::io;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use members::update_connections;
@@ -35,6 +36,7 @@ mod bootstrap;
 mod event_log;
 mod founding;
 pub(crate) mod full_disk;
+mod history;
 mod members;
 mod quiescence;
 mod requests;
@@ -44,6 +46,7 @@ mod watchdog;
 pub(crate) use bootstrap::Bootstrap;
 pub(crate) use event_log::EventLogger;
 pub(crate) use founding::Founder;
+pub(crate) use history::Inheritance;
 pub(crate) use quiescence::{BusyGroups, Quiescence};
 pub(crate) use watchdog::Watchdog;
 
@@ -77,9 +80,12 @@ pub(crate) struct Driver {
     pub(crate) shutdown_grace: Duration,
     pub(crate) event_logger: EventLogger,
     pub(crate) bootstrap: Bootstrap,
-    /// Only the groups of a host have these two.
+    /// Only the groups of a host have these four.
     pub(crate) founder: Option<Founder>,
     pub(crate) quiescence: Option<Quiescence>,
+    pub(crate) inheritance: Option<Arc<Inheritance>>,
+    /// Why the disk of the host has failed, once it has.
+    pub(crate) disk_failure: Option<Arc<OnceLock<String>>>,
     pub(crate) watchdog: Watchdog,
     pub(crate) workers: Workers,
     pub(crate) state: DriverState,
@@ -265,6 +271,18 @@ impl Driver {
     /// The bootstrap precedes the timer, because it decides whether the node may campaign. The
     /// duties of a leader follow the timer, which may have changed the node's role.
     fn run_periodic_duties(&mut self, now: Moment) -> Result<(), Fatal> {
+        if let Some(why) = self.disk_failure.as_ref().and_then(|it| it.get()) {
+            let source = io::Error::other(format!("the disk of all groups has failed: {why}"));
+            return Err(Fatal::Disk(WalError::Disk {
+                doing: "use",
+                file: "the directory".into(),
+                source,
+            }));
+        }
+        if now >= self.state.sweep_due {
+            self.stop_if_younger_history()?;
+        }
+        self.settle_inheritance();
         self.poll_bootstrap(now)?;
         if now >= self.node.deadline() {
             self.node.step(now, Input::Timer);
@@ -296,7 +314,7 @@ impl Driver {
                 if self.quiescence.as_mut().is_some_and(|it| it.on_message(now, &envelope)) {
                     self.links.request_heartbeat(self.group);
                 }
-                self.node.receive(now, origin, envelope);
+                self.receive_in_history(now, origin, envelope);
             }
         }
     }
@@ -306,8 +324,11 @@ impl Driver {
         if self.quiescence.as_mut().is_some_and(|it| it.on_notice(now, notice, leader)) {
             self.links.request_heartbeat(self.group);
         }
-        if let Notice::PeerGone(peer) = notice {
-            self.node.step(now, Input::PeerGone(peer));
+        match notice {
+            Notice::PeerGone(peer) => self.node.step(now, Input::PeerGone(peer)),
+            Notice::Unreached(bytes) => self.probe_voters(now, bytes),
+            Notice::Wake => self.state.sweep_due = now,
+            Notice::Resigned(..) | Notice::LeaderSuspected => {}
         }
     }
 
@@ -367,7 +388,8 @@ impl Driver {
 
     /// Carries out the node's output.
     fn dispatch_output(&mut self, now: Moment) {
-        facts::report(|| facts::polled(&self.node));
+        let group = self.quiescence.is_some().then_some(self.group);
+        facts::report_in(group, || facts::polled(&self.node));
         let Output {
             write,
             messages,
@@ -400,12 +422,12 @@ impl Driver {
             self.wal.rewrite((first.0..).map_while(entry).collect());
         }
         for envelope in messages.drain(..) {
-            facts::report(|| facts::sent(&self.node, &envelope));
+            facts::report_in(group, || facts::sent(&self.node, &envelope));
             self.links.send(envelope);
         }
         for outcome in proposals.drain(..) {
             if outcome.fate == raft_core::Fate::Superseded {
-                facts::report(|| facts::Fact::Superseded(outcome.first));
+                facts::report_in(group, || facts::Fact::Superseded(outcome.first));
             }
             self.state.proposals.on_outcome(outcome);
         }

@@ -222,7 +222,7 @@ pub enum StartError {
     GroupDeleted(GroupId),
     /// The log of the group was damaged when it was [deleted](crate::Host::delete_group), so this
     /// host does not know what it has promised in that group.
-    #[error("this host has lost its votes in the group {}; move the group to another host", .0.0)]
+    #[error("this host has lost its votes in the group {}; call `remove_member` for it on another member, and then join again while a majority of the others runs", .0.0)]
     GroupVotesLost(GroupId),
     /// The [`Host`](crate::Host) was shut down.
     #[error("the host was shut down")]
@@ -360,6 +360,16 @@ pub enum Fatal {
     /// founders would.
     #[error("the group exists already on other hosts; start it here with `GroupConfig::join`")]
     GroupExists,
+    /// This host has founded a group that had existed before, with an earlier disk of this host. The
+    /// older history counts; the writes that the younger one has taken are not in it.
+    #[error(
+        "{by} has an older history of this group, from before this host's disk; rescue what was written \
+         here, delete the group here, and start it with `GroupConfig::join`"
+    )]
+    OlderHistory {
+        /// The host that has it.
+        by: NodeId,
+    },
     /// The log has a command that the state machine of this program does not
     /// [know](crate::StateMachine::knows): another node runs a newer version. This node has applied
     /// all entries before it, and a newer version of the program continues there.

@@ -87,6 +87,8 @@ pub(crate) enum Notice {
     Resigned(NodeId, Term),
     /// A request has not reached the leader.
     LeaderSuspected,
+    /// Proposals of a follower have not reached this node, in requests of up to so many bytes.
+    Unreached(u32),
     /// Something has changed that the driver looks at in each turn.
     Wake,
 }

@@ -207,7 +207,7 @@ pub(crate) struct StatusReceivers {
 pub(crate) struct Publisher {
     id: NodeId,
     /// The last entry that was lost from the disk before this start.
-    lost: LogPosition,
+    pub(crate) lost: LogPosition,
     status: watch::Sender<NodeStatus>,
     leadership: watch::Sender<Leadership>,
     chronicle: EventBuffer,

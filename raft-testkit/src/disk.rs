@@ -22,6 +22,7 @@ pub(crate) struct DiskControl {
     /// A task waits for a thread, so that time cannot pass.
     pub(crate) is_hurried: bool,
     pub(crate) is_deleted: bool,
+    pub(crate) lacks_descriptors: bool,
 }
 
 impl Default for DiskControl {
@@ -32,6 +33,7 @@ impl Default for DiskControl {
             has_lost_power: false,
             is_hurried: false,
             is_deleted: false,
+            lacks_descriptors: false,
         }
     }
 }
@@ -55,6 +57,15 @@ impl<T> Timed<T> {
         Err(io::Error::other("the power has failed"))
     }
 
+    fn take_descriptor(&self) -> io::Result<()> {
+        const EMFILE: i32 = 24;
+        if lock(&self.control).lacks_descriptors {
+            Err(io::Error::from_raw_os_error(EMFILE))
+        } else {
+            Ok(())
+        }
+    }
+
     fn simulate_sync_delay(&self) -> io::Result<()> {
         let max = lock(&self.control).sync_time_max;
         let time = max.mul_f64((raft_env::random() % 1024) as f64 / 1024.0);
@@ -74,6 +85,7 @@ impl<T> Timed<T> {
 
 impl Disk for Timed<SimDisk> {
     fn list(&self) -> io::Result<Vec<String>> {
+        self.take_descriptor()?;
         self.inner.list()
     }
 
@@ -82,14 +94,17 @@ impl Disk for Timed<SimDisk> {
         if lock(&self.control).is_deleted {
             return Err(io::ErrorKind::NotFound.into());
         }
+        self.take_descriptor()?;
         Ok(self.wrap_file(self.inner.create(name)?))
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
+        self.take_descriptor()?;
         Ok(self.wrap_file(self.inner.open(name)?))
     }
 
     fn open_to_write(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
+        self.take_descriptor()?;
         Ok(self.wrap_file(self.inner.open_to_write(name)?))
     }
 

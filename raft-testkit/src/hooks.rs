@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use fastrand::Rng;
 use raft_env::sim::Hooks;
-use raft_grpc::Fact;
+use raft_grpc::{Fact, GroupId};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::invariants::{Invariants, NodeDisk};
@@ -47,6 +47,9 @@ pub(crate) struct ProcessHooks {
     world: Rc<WorldHooks>,
     machine: Arc<str>,
     disk: RefCell<NodeDisk>,
+    group_disks: RefCell<BTreeMap<GroupId, NodeDisk>>,
+    /// The group that the next fact concerns.
+    next_group: Cell<Option<GroupId>>,
     seed: u64,
     rng: RefCell<Rng>,
     /// The lowered knobs that the trace has named.
@@ -56,7 +59,8 @@ pub(crate) struct ProcessHooks {
 impl ProcessHooks {
     pub(crate) fn new(world: Rc<WorldHooks>, machine: Arc<str>, disk: NodeDisk, seed: u64) -> Self {
         let rng = Rng::with_seed(seed).into();
-        Self { world, machine, disk: disk.into(), seed, rng, traced_knobs: RefCell::default() }
+        let (group_disks, next_group, traced_knobs) = Default::default();
+        Self { world, machine, disk: disk.into(), group_disks, next_group, seed, rng, traced_knobs }
     }
 
     /// Whether the process is being killed, and only runs its destructors.
@@ -75,7 +79,14 @@ impl ProcessHooks {
 
     fn check(&self, fact: &dyn Any) -> Result<(), String> {
         if let Some(fact) = fact.downcast_ref::<Fact>() {
-            self.world.invariants.borrow_mut().check(fact, &mut self.disk.borrow_mut())?;
+            let (mut whole, mut of_groups) =
+                (self.disk.borrow_mut(), self.group_disks.borrow_mut());
+            let next = if let Fact::InGroup(group) = fact { Some(*group) } else { None };
+            let disk = match self.next_group.replace(next) {
+                Some(group) => of_groups.entry(group).or_insert_with(|| whole.for_group(group)),
+                None => &mut whole,
+            };
+            self.world.invariants.borrow_mut().check(fact, disk)?;
         }
         self.world.observers.borrow_mut().iter_mut().try_for_each(|it| it(&self.machine, fact))
     }

@@ -1,9 +1,11 @@
 //! A user's state machine in many groups, on the real hosts of a [`World`].
 
 mod checks;
+mod faults;
 mod operator;
 mod process;
 mod random_run;
+mod repairs;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -21,7 +23,7 @@ use raft_grpc::{
 use crate::observed::{Journal, Observed};
 use crate::reference::{Boot, Sample};
 use crate::{Machine, World};
-use process::{Program, SimHost};
+use process::{Excuse, Program, SimHost};
 pub use random_run::GroupClient;
 
 const PORT: u16 = 7081;
@@ -42,8 +44,8 @@ pub struct SimHosts<S: StateMachine> {
     program: Rc<Program<S>>,
     /// The voters of the groups that are not deleted.
     voters: RefCell<BTreeMap<GroupId, Vec<NodeId>>>,
-    /// The founders of all groups that there have been.
-    founders: RefCell<BTreeMap<GroupId, Vec<NodeId>>>,
+    /// How many commands the clients of the random run have proposed to each group.
+    proposals: RefCell<BTreeMap<GroupId, u64>>,
     /// The number of Raft messages so far.
     messages: Rc<Cell<u64>>,
 }
@@ -87,8 +89,8 @@ impl<S: StateMachine> SimHosts<S> {
             });
             Ok(())
         });
-        let (voters, founders) = Default::default();
-        Self { world: world.clone(), hosts, program, voters, founders, messages }
+        let (voters, proposals) = Default::default();
+        Self { world: world.clone(), hosts, program, voters, proposals, messages }
     }
 
     fn host(&self, id: NodeId) -> &SimHost<S> {
@@ -141,7 +143,13 @@ impl<S: StateMachine> SimHosts<S> {
             host.machine.stall_threads(None);
             host.machine.set_sync_time(None);
             host.machine.power_off_after(u32::MAX);
-            if host.is_down() {
+            // As a supervisor would, after the errors of the run's own faults.
+            let was_faulty = host.troubles().excuse.take() > Excuse::Nothing;
+            if was_faulty {
+                host.machine.disk().clear_faults();
+                host.machine.disk().set_capacity(None);
+            }
+            if was_faulty || host.is_down() {
                 self.restart(id);
             }
         }
@@ -224,6 +232,11 @@ impl<S: StateMachine> SimHosts<S> {
             ));
         }
         Ok(Sample { id, time: self.world.now(), applied, view })
+    }
+
+    /// The voters that run the group's own history.
+    fn servers(&self, group: GroupId) -> Vec<NodeId> {
+        self.voters(group).into_iter().filter(|&id| !self.host(id).is_stray(group)).collect()
     }
 
     fn journal(&self, group: GroupId) -> Journal {

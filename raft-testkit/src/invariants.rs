@@ -3,6 +3,8 @@
 //! | step | what must hold |
 //! |---|---|
 //! | a node starts | after a power cut, it still knows which entries damage may have taken |
+//! | a node starts | its term, its vote and what it has acknowledged in that term have not gone back |
+//! | a vote leaves | it is the only one of this directory in its term, whatever restarts lie between |
 //! | a message leaves | after a power cut, the disk has its term, its vote, and the entries that it acknowledges |
 //! | a leader commits | a majority has acknowledged the entry; the leader counts only if its disk has it |
 //! | a node leads | its log has all that the leaders of earlier terms have committed |
@@ -16,8 +18,8 @@ use std::sync::{Arc, Mutex};
 use raft_core::{Entry, HardState, Payload, Restored};
 use raft_env::sync::lock;
 use raft_grpc::{
-    DirectoryId, Fact, Inspector, LogIndex, LogPosition, Membership, NodeId, RoleKind, Status,
-    Term, Timestamp,
+    DirectoryId, Fact, GroupId, Inspector, LogIndex, LogPosition, Membership, NodeId, RoleKind,
+    Status, Term, Timestamp,
 };
 use raft_wal::sim::SimDisk;
 use xxhash_rust::xxh3::xxh3_128;
@@ -28,6 +30,24 @@ use crate::disk::DiskControl;
 #[derive(Default)]
 pub(crate) struct Invariants {
     pub(crate) is_enabled: bool,
+    /// For each group of the hosts, and for the nodes that have only one.
+    groups: BTreeMap<Option<GroupId>, GroupRecord>,
+}
+
+impl Invariants {
+    pub(crate) fn check(&mut self, fact: &Fact, disk: &mut NodeDisk) -> Result<(), String> {
+        let record = self.groups.entry(disk.group).or_default();
+        record.is_enabled = self.is_enabled;
+        let checked = record.check(fact, disk);
+        checked.map_err(|why| disk.group.map_or(why.clone(), |group| format!("{why}, in {group}")))
+    }
+}
+
+#[derive(Default)]
+struct GroupRecord {
+    is_enabled: bool,
+    /// By the id of a directory.
+    promises: BTreeMap<u128, Promises>,
     /// The highest acknowledgement by a follower to a leader in a term, and the follower's cluster.
     acknowledged: BTreeMap<(NodeId, NodeId, Term), BTreeMap<Option<DirectoryId>, LogIndex>>,
     committed: BTreeMap<(DirectoryId, LogIndex), Term>,
@@ -39,8 +59,8 @@ pub(crate) struct Invariants {
     copies: BTreeMap<u128, i64>,
 }
 
-impl Invariants {
-    pub(crate) fn check(&mut self, fact: &Fact, disk: &mut NodeDisk) -> Result<(), String> {
+impl GroupRecord {
+    fn check(&mut self, fact: &Fact, disk: &mut NodeDisk) -> Result<(), String> {
         let checked = match fact {
             &Fact::Sent { from, to, term, vote, acknowledges } => {
                 if let Some((index, _)) = acknowledges {
@@ -54,7 +74,15 @@ impl Invariants {
                 }
                 let promise = Promise { term, vote, entry: acknowledges };
                 let kept = if self.is_enabled { disk.keeps(promise) } else { Ok(()) };
+                let earlier = disk.directory.and_then(|it| self.promises.get_mut(&it));
+                let kept = earlier.map_or(Ok(()), |it| it.add(promise)).and(kept);
                 kept.map_err(|why| format!("durability: {from} sends {to} {promise:?}, but {why}"))
+            }
+            &Fact::Recovered { directory, log, joined, hard_state, last, .. } => {
+                disk.begin_log(directory);
+                let tamperings = count_tamperings(&disk.disk);
+                let promises = self.promises.entry(directory).or_default();
+                promises.check_start((log, joined), tamperings, hard_state, last)
             }
             Fact::Polled { status, commit_term, cluster } => {
                 let leadership = self.check_leader(status, *commit_term, *cluster);
@@ -189,6 +217,60 @@ struct Promise {
     entry: Option<(LogIndex, Option<Term>)>,
 }
 
+/// What a directory has promised, through all its starts.
+#[derive(Debug, Default)]
+struct Promises {
+    log: u128,
+    /// How often the test had destroyed synced data at the last start.
+    tamperings: u64,
+    state: HardState,
+    /// In that term.
+    acknowledged: LogIndex,
+}
+
+impl Promises {
+    fn add(&mut self, Promise { term, vote, entry }: Promise) -> Result<(), String> {
+        if term > self.state.term {
+            (self.state, self.acknowledged) = (HardState { term, voted_for: None }, LogIndex(0));
+        }
+        if term < self.state.term {
+            return Ok(());
+        }
+        self.acknowledged = entry.map_or(self.acknowledged, |it| it.0.max(self.acknowledged));
+        match (self.state.voted_for, vote) {
+            (Some(first), Some(second)) if first != second => {
+                return Err(format!("it has voted for {first} in that term"));
+            }
+            _ => self.state.voted_for = self.state.voted_for.or(vote),
+        }
+        Ok(())
+    }
+
+    /// A new log takes over the term and the vote only if it has `joined`: another begins a new history.
+    fn check_start(
+        &mut self,
+        (log, joined): (u128, bool),
+        tamperings: u64,
+        found: HardState,
+        last: LogIndex,
+    ) -> Result<(), String> {
+        if tamperings != self.tamperings || log != self.log && !joined {
+            *self = Self { log, tamperings, ..Self::default() };
+        } else if log != self.log {
+            (self.log, self.acknowledged) = (log, LogIndex(0));
+        }
+        let Self { state, acknowledged, .. } = *self;
+        let has_vote = state.voted_for.is_none() || state.voted_for == found.voted_for;
+        if found.term > state.term || found.term == state.term && has_vote && last >= acknowledged {
+            return Ok(());
+        }
+        Err(format!(
+            "durability: it starts with {found:?} and the entries up to {last}, but it has promised \
+             {state:?} and those up to {acknowledged}"
+        ))
+    }
+}
+
 /// A log as a start would find it.
 #[derive(Debug, Default)]
 struct Durable {
@@ -214,6 +296,9 @@ impl Durable {
 
 /// The disk of one process, and what the checks know of that process.
 pub(crate) struct NodeDisk {
+    /// The group, if the process is a host.
+    group: Option<GroupId>,
+    directory: Option<u128>,
     disk: SimDisk,
     control: Arc<Mutex<DiskControl>>,
     /// How often the test had destroyed synced data when the process started.
@@ -229,6 +314,8 @@ pub(crate) struct NodeDisk {
 impl NodeDisk {
     pub(crate) fn new(disk: SimDisk, control: Arc<Mutex<DiskControl>>) -> Self {
         Self {
+            group: None,
+            directory: None,
             tamperings: count_tamperings(&disk),
             disk,
             control,
@@ -237,6 +324,18 @@ impl NodeDisk {
             commit: None,
             cluster: None,
         }
+    }
+
+    /// The same disk, for one group of a host.
+    pub(crate) fn for_group(&self, group: GroupId) -> Self {
+        let new = Self::new(self.disk.clone(), Arc::clone(&self.control));
+        Self { group: Some(group), tamperings: self.tamperings, ..new }
+    }
+
+    /// A process can start a node, or a group, more than once.
+    fn begin_log(&mut self, directory: u128) {
+        (self.directory, self.durable) = (Some(directory), Durable::default());
+        (self.last_turn, self.commit, self.cluster) = (None, None, None);
     }
 
     fn keeps(&mut self, promise: Promise) -> Result<(), String> {
@@ -267,7 +366,11 @@ impl NodeDisk {
 
     fn recover_after_power_cut(&self) -> Result<Restored, String> {
         let synced = Arc::new(self.disk.after_power_cut(0, |_| false));
-        let recovered = Inspector::on(synced, "data").recover();
+        let inspector = Inspector::on(synced, "data");
+        let recovered = match self.group {
+            Some(group) => inspector.group(group).and_then(Inspector::recover),
+            None => inspector.recover(),
+        };
         let recovered = recovered.map_err(|why| format!("after a power cut it fails: {why}"))?;
         Ok(recovered.ok_or("after a power cut it has no log")?.restored)
     }

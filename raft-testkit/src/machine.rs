@@ -235,6 +235,12 @@ impl Machine {
         self.with_disk_control(|control| control.sync_time_max = max.unwrap_or(SYNC_TIME_MAX));
     }
 
+    /// Lets the process fail to open files, as at its limit of descriptors; or no longer.
+    #[doc(alias = "EMFILE")]
+    pub fn exhaust_descriptors(&self, is_exhausted: bool) {
+        self.with_disk_control(|control| control.lacks_descriptors = is_exhausted);
+    }
+
     fn with_disk_control<T>(&self, change: impl FnOnce(&mut DiskControl) -> T) -> T {
         change(&mut lock(&self.0.hardware.borrow().control))
     }

@@ -186,9 +186,10 @@ impl World {
     ///
     /// - At each vote, acknowledgement and commit, the disk without its unsynced data has what was
     ///   promised. A process whose disk the test damages or deletes is excused.
+    /// - At each start, term and vote have not gone back, and no directory votes twice in a term.
     /// - A command is committed at most as often as it was proposed without the answer "not applied".
     ///
-    /// Each node must run one group, and keep its log on the disk of its machine.
+    /// Each node or host must keep its logs on the disk of its machine.
     pub fn check_invariants(&self) {
         self.0.shared.hooks.invariants.borrow_mut().is_enabled = true;
     }

@@ -40,7 +40,7 @@ const GROUP_MODE: u32 = 0o060;
 ///
 /// The directory is the one that was opened, whatever its path means later. While the path leads
 /// elsewhere, as after a move or a mount, no file is [in place](Disk::is_in_place), and creating,
-/// renaming and removing fail with [`NotFound`](io::ErrorKind::NotFound).
+/// renaming and removing fail.
 ///
 /// A new directory and new files are private to their owner. If the group may read `LOCK`, it may
 /// read new files too, as far as the umask allows.
@@ -118,7 +118,8 @@ impl FileDisk {
         if inode_at(CWD, &self.dir)? == inode_at(&self.directory, Path::new("."))? {
             return Ok(&self.directory);
         }
-        Err(io::Error::new(io::ErrorKind::NotFound, "another directory has taken its place"))
+        // Not `NotFound`, which a removal would take for success.
+        Err(io::Error::new(io::ErrorKind::NotADirectory, "another directory has taken its place"))
     }
 
     fn written_inodes(&self) -> MutexGuard<'_, BTreeMap<String, Inode>> {
@@ -395,7 +396,7 @@ mod tests {
         drop(FileDisk::open(&dir).unwrap());
         fs::write(dir.join("old"), "foreign").unwrap();
         let changes = [disk.create("new").map(drop), disk.rename("old", "new"), disk.remove("old")];
-        assert_eq!(changes.map(|it| it.unwrap_err().kind()), [io::ErrorKind::NotFound; 3]);
+        assert_eq!(changes.map(|it| it.unwrap_err().kind()), [io::ErrorKind::NotADirectory; 3]);
         assert!(!disk.is_in_place("old") && !disk.is_in_place(LOCK_FILE));
         assert_eq!(disk.open("old").unwrap().bytes().unwrap(), 3);
         assert_eq!([&dir, &away].map(|it| list_file_names(it).unwrap().len()), [2, 2]);

@@ -30,7 +30,7 @@ use std::path::Path;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
-use raft_core::GroupId;
+use raft_core::{GroupId, Incarnation, LogPosition, Term};
 use raft_env::sync::lock;
 use raft_env::thread::{self, JoinHandle};
 use rustix::io::Errno;
@@ -311,6 +311,28 @@ impl SharedDisk {
         tombstone::delete(&GroupDisk::whole_directory(&self.shared), group, self.group_view(group))
     }
 
+    /// Replaces a tombstone that [is unknown](Tombstone::is_unknown). `term` and `last` must bound all
+    /// that the node has promised in this group, and `incarnation` that of the deleted log.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    #[doc(hidden)]
+    pub fn repair_tombstone(
+        &self,
+        group: GroupId,
+        (term, last): (Term, LogPosition),
+        incarnation: Incarnation,
+    ) -> Result<(), OpenError> {
+        let directory = GroupDisk::whole_directory(&self.shared);
+        Ok(tombstone::repair(&directory, group, (term, last), incarnation)?)
+    }
+
+    /// Has `tell` called with the reason as soon as the disk fails, on whichever thread notices that.
+    /// It must neither block nor use this disk. Only the first call of this counts.
+    pub fn on_failure(&self, tell: impl Fn(&str) + Send + Sync + 'static) {
+        self.shared.commit.on_failure(Box::new(tell));
+    }
+
     /// Another view of the files of a group. Only the holder of its claim may change them.
     fn group_view(&self, group: GroupId) -> Arc<dyn Disk> {
         Arc::new(GroupDisk::new(&self.shared, group, Arc::new(GroupClaim)))
@@ -414,11 +436,16 @@ impl Shared {
     ///
     /// Nobody may sync the file meanwhile; the logs do not.
     fn checkpoint_file(&self, name: &str) -> io::Result<()> {
-        let file =
-            self.lock_files().mentioned.get(name).map(|mentioned| Arc::clone(&mentioned.file));
-        let Some(file) = file else { return self.commit.check_not_failed() };
-        self.sync_file(|| file.sync())?;
+        if !self.sync_if_journaled(name)? {
+            return self.commit.check_not_failed();
+        }
         self.commit_to_journal(SyncRequest::Settled { file: name.to_owned() })
+    }
+
+    /// Returns whether the journal mentions the file.
+    fn sync_if_journaled(&self, name: &str) -> io::Result<bool> {
+        let file = self.lock_files().mentioned.get(name).map(|it| Arc::clone(&it.file));
+        file.map_or(Ok(false), |file| self.sync_file(|| file.sync()).map(|()| true))
     }
 
     fn sync_file(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {

@@ -51,6 +51,15 @@ impl Node {
         }
     }
 
+    /// Replaces [`Restored::lost`](crate::Restored::lost), which was `assumed`, by what the node has
+    /// lost in the cluster that it now deals with. A loss that the node
+    /// has noticed since stays.
+    pub fn revise_lost(&mut self, assumed: LogPosition, actual: LogPosition) {
+        if self.lost == assumed {
+            self.lost = actual;
+        }
+    }
+
     /// Takes the id of the cluster from the log, as soon as it is certain.
     pub(super) fn learn_cluster_id(&mut self) {
         if self.cluster.is_some() {

@@ -3,7 +3,7 @@
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock};
 
-use raft_core::{DirectoryId, GroupId, LogIndex, LogPosition, Membership, Node, Snapshot};
+use raft_core::{DirectoryId, Entry, GroupId, LogIndex, LogPosition, Membership, Node, Snapshot};
 use raft_env::random;
 use raft_env::task::blocking_send;
 use raft_state_machine::StateMachine;
@@ -18,7 +18,8 @@ use crate::config::NodeConfig;
 use crate::driver::apply::{Applier, ApplyQueue, Machine};
 use crate::driver::snapshots::Snapshots;
 use crate::driver::{
-    Bootstrap, BusyGroups, Driver, DriverState, EventLogger, Founder, Quiescence, Watchdog,
+    Bootstrap, BusyGroups, Driver, DriverState, EventLogger, Founder, Inheritance, Quiescence,
+    Watchdog,
 };
 use crate::error::{Fatal, StartError, catch_panic};
 use crate::inbox::admin::AdminSender;
@@ -93,6 +94,8 @@ pub(crate) struct OnHost {
     /// The directory by which the others know the host.
     pub(crate) directory: Option<DirectoryId>,
     pub(crate) busy_groups: BusyGroups,
+    pub(crate) inheritance: Option<Arc<Inheritance>>,
+    pub(crate) disk_failure: Arc<OnceLock<String>>,
     /// Dropped when the group has stopped.
     pub(crate) registration: Box<dyn Send>,
 }
@@ -166,7 +169,22 @@ impl<'a> GroupStart<'a> {
         tracing::info!(target: LOG_TARGET, node = %id, group = group.0, %dir, "recovered: {report:?}");
         let (configurations, is_empty) = (restored.configurations(), restored.is_new());
         let (lost, snapshot) = (restored.lost, restored.snapshot.clone());
-        facts::report(|| Fact::Started { lost });
+        let inheritance = self.host.as_ref().and_then(|it| it.inheritance.as_ref());
+        let own_loss = inheritance.and_then(|it| it.own_loss.get().copied()).unwrap_or(lost);
+        let in_group = self.host.is_some().then_some(group);
+        facts::report_in(in_group, || Fact::Started { lost: own_loss });
+        facts::report_in(in_group, || Fact::Recovered {
+            directory: host.map_or(identity.incarnation, DirectoryId::get),
+            log: identity.incarnation,
+            joined: report.joined,
+            hard_state: restored.hard_state,
+            last: restored
+                .entries
+                .last()
+                .map_or(restored.base.position, Entry::position)
+                .index
+                .max(lost.index),
+        });
         let mut settings = config.core_config(random());
         settings.group = group;
         (settings.directory, settings.joined) =
@@ -296,7 +314,9 @@ impl RecoveredGroup<'_> {
         let state = DriverState::starting_at(base);
         let (index, is_full) = (applied.subscribe(), state.full_disk.shared_full_flag());
         let endpoint = GroupEndpoint::new(senders, orders.clone(), accepts, base, index, is_full);
-        network.groups.register(group, endpoint);
+        network.groups.register(group, GroupEndpoint { status: Some(status.clone()), ..endpoint });
+        let inheritance = host.as_ref().and_then(|it| it.inheritance.clone());
+        let disk_failure = host.as_ref().map(|it| Arc::clone(&it.disk_failure));
         let (busy_groups, registration) = host.map(|it| (it.busy_groups, it.registration)).unzip();
         let quiescence = (links.detector.as_ref().zip(busy_groups))
             .map(|(detector, busy_groups)| Quiescence::new(detector.subscribe(), busy_groups));
@@ -317,6 +337,8 @@ impl RecoveredGroup<'_> {
             bootstrap,
             founder,
             quiescence,
+            inheritance,
+            disk_failure,
             watchdog: Watchdog::new(config.election_timeout),
             workers: workers.clone(),
             state,

@@ -7,10 +7,10 @@ mod registry;
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use raft_core::{Consistency, GroupId, LogPosition, Membership, NodeId, Timestamp};
+use raft_core::{Consistency, GroupId, Incarnation, LogPosition, Membership, NodeId, Timestamp};
 use raft_state_machine::StateMachine;
 use raft_wal::{GroupFiles, OpenError, SharedDisk, SharedDiskStats};
 use tokio::sync::OnceCell;
@@ -23,10 +23,12 @@ use crate::api::handle::RaftHandle;
 use crate::api::io::NodeIo;
 use crate::api::node::{build_identity, check_config, wal_config};
 use crate::config::{NodeConfig, is_valid_contact};
-use crate::driver::BusyGroups;
+use crate::driver::{BusyGroups, Inheritance};
 use crate::error::{ConfigError, StartError};
+use crate::inbox::Notice;
 use crate::links::failure_detector::KEEPALIVES_PER_TIMEOUT;
 use crate::links::network::Network;
+use crate::support::clock::wall_clock;
 use crate::support::closing::close_with_timeout;
 use crate::support::workers::Workers;
 pub use group_config::GroupConfig;
@@ -84,6 +86,7 @@ pub struct Host {
     workers: Workers,
     registry: Registry,
     busy_groups: BusyGroups,
+    disk_failure: Arc<OnceLock<String>>,
     /// Asks the whole node to stop.
     draining: CancellationToken,
     closed: OnceCell<()>,
@@ -134,7 +137,29 @@ impl Host {
         let network = Network::new(&identity, ingress.local_addr(), Some((disk, has_joined)));
         let (registry, busy_groups, draining, closed) = Default::default();
         network.serve(ingress, CancellationToken::clone(&draining));
-        Ok(Self { config, network, workers, registry, busy_groups, draining, closed })
+        let disk_failure = Arc::default();
+        let host = Self {
+            config,
+            network,
+            workers,
+            registry,
+            busy_groups,
+            disk_failure,
+            draining,
+            closed,
+        };
+        host.end_groups_with_disk().map(|()| host)
+    }
+
+    /// An idle group would not notice that the disk has failed, and would go on leading.
+    fn end_groups_with_disk(&self) -> Result<(), StartError> {
+        let (failure, groups) =
+            (Arc::clone(&self.disk_failure), Arc::downgrade(&self.network.groups));
+        self.disk()?.on_failure(move |why| {
+            failure.get_or_init(|| why.to_owned());
+            groups.upgrade().iter().for_each(|it| it.notify_all(Notice::Wake));
+        });
+        Ok(())
     }
 
     /// [`start_group_with`](Self::start_group_with) for a group on all hosts. Its founders are the
@@ -196,16 +221,17 @@ impl Host {
         let label = self.registry.label(group, config.labelled_groups_max);
         let mut wal = wal_config(config, group, members_until_added(config));
         wal.metrics_label = label.value();
-        let open: OpenLog = Box::new(move |on_completion| {
-            let tombstone = log.tombstone()?;
-            if let Some(founders) = founders.as_ref().filter(|_| tombstone.is_none()) {
-                wal.membership = founders.clone();
-            }
-            log.open(&wal, tombstone, on_completion)
-        });
+        let (log, inheritance) = self.inherit(log, config).await?;
+        if let Some(founders) = founders.filter(|_| inheritance.is_none()) {
+            wal.membership = founders;
+        }
+        let inherited = inheritance.clone();
+        let open: OpenLog = Box::new(move |done| log.open(&wal, inherited.as_deref(), done));
         let host = Some(OnHost {
             directory: self.network.identity.directory_id(),
             busy_groups: self.busy_groups.clone(),
+            inheritance,
+            disk_failure: Arc::clone(&self.disk_failure),
             registration: Box::new(registration),
         });
         let (workers, stop_tokens) = (&self.workers, slot.stop_tokens.clone());
@@ -220,6 +246,38 @@ impl Host {
             handle: Box::new(handle.clone()),
         });
         Ok((handle, task))
+    }
+
+    /// Reads the tombstone of a group. If that is unknown, the group's members may be able to replace it.
+    async fn inherit(
+        &self,
+        log: GroupLog,
+        config: &NodeConfig,
+    ) -> Result<(GroupLog, Option<Arc<Inheritance>>), StartError> {
+        if !log.shared.was_deleted(log.group) {
+            return Ok((log, None));
+        }
+        let (mut tombstone, mut log) = self.workers.run(|| Ok((log.tombstone(), log))).await?;
+        if matches!(tombstone, Err(StartError::GroupVotesLost(_)))
+            && log.files() == GroupFiles::Deleted
+        {
+            let removal =
+                self.network.inquiries.confirm_removal(log.group, members_until_added(config));
+            let bound = tokio::time::timeout(config.request_timeout, removal).await;
+            let bound = bound.map_err(|_| StartError::GroupVotesLost(log.group))?;
+            let repair = move || {
+                // Each log begins with the time of its creation as its incarnation.
+                log.shared.repair_tombstone(
+                    log.group,
+                    bound,
+                    Incarnation(wall_clock().0 / 1000),
+                )?;
+                Ok((log.tombstone(), log))
+            };
+            (tombstone, log) = self.workers.run(repair).await?;
+        }
+        let inherit = |tombstone| Arc::new(Inheritance { tombstone, own_loss: OnceLock::new() });
+        Ok((log, tombstone?.map(inherit)))
     }
 
     fn founding_members(
@@ -302,7 +360,8 @@ impl Host {
     ///
     /// A tombstone of 1 KiB stays, also if the group never ran here: it is never founded again while
     /// this host can be reached. The host can still [join](GroupConfig::join) it, or
-    /// [restore](Self::restore_group) it, unless its log was [unreadable](StartError::GroupVotesLost).
+    /// [restore](Self::restore_group) it. If its log was [unreadable](StartError::GroupVotesLost), it
+    /// can join only after the group has removed it.
     ///
     /// # Errors
     /// If the disk fails, or the group is started meanwhile.

@@ -52,8 +52,8 @@ impl Bootstrap {
         }
     }
 
-    /// For a group of a host. Only group 0 can belong to a cluster that `start` has bootstrapped
-    /// or `restore_backup` restored, and stops beside another one.
+    /// For a group of a host. Refusals concern a whole connection, so only group 0 heeds them: it may
+    /// belong to a cluster that `start` has bootstrapped, or `restore_backup` restored.
     pub(crate) fn on_host(group: GroupId, now: Moment, joined: bool) -> Self {
         let due = if group.0 == 0 { now } else { Moment::FAR_FUTURE };
         Self { due, ..Self::new(Duration::ZERO, now, false, joined) }
@@ -112,7 +112,7 @@ impl Driver {
             return Ok(());
         }
         self.bootstrap.due = now.after(LATER_INTERVAL);
-        self.stop_if_foreign_cluster(members, &answers)
+        stop_if_refused(members, &answers)
     }
 
     /// Keeps an empty node from campaigning until all initial members are there or the bootstrap
@@ -168,7 +168,7 @@ impl Driver {
     ) -> Option<Joining> {
         // A caller counts only for a node without peers to ask: it may have an outdated address.
         let has_peers = !answers.is_empty() && !self.bootstrap.joined;
-        let is_displaced = !has_peers && self.identity.displaced_by.get().is_some();
+        let is_displaced = !has_peers && self.identity.evidence.has_predecessor(self.group);
         let mut excluded = handshake_refusals(answers)
             .filter(|(_, it)| it.reason != Reason::OtherFounders)
             .peekable();
@@ -180,25 +180,23 @@ impl Driver {
         }
         is_excluded.then_some(Joining::NewMember)
     }
+}
 
-    /// Stops a node that has bootstrapped, or was restored, beside the cluster of its peers.
-    fn stop_if_foreign_cluster(
-        &self,
-        members: &Membership,
-        answers: &[(NodeId, HandshakeResult)],
-    ) -> Result<(), Fatal> {
-        let is_alone = members.voters() == [self.identity.id];
-        let caller = self.identity.displaced_by.get().copied().filter(|_| is_alone);
-        let peer = handshake_refusals(answers).find(|(_, it)| it.reason.is_other_directory());
-        if let Some(by) = caller.or(peer.map(|(by, _)| by)) {
-            return Err(Fatal::LostDirectory { by });
-        }
-        let apart =
-            || handshake_refusals(answers).filter(|(_, it)| it.reason == Reason::OtherCluster);
-        match apart().next().filter(|_| members.is_quorum(|id| apart().any(|(by, _)| by == id))) {
-            Some((by, refused)) => Err(Fatal::NoFounder { by, why: refused.text.clone() }),
-            None => Ok(()),
-        }
+/// Stops a node that has bootstrapped, or was restored, while the other initial members refuse it. A
+/// refusal has no members, so it is no [evidence](super::history) that names a history.
+fn stop_if_refused(
+    members: &Membership,
+    answers: &[(NodeId, HandshakeResult)],
+) -> Result<(), Fatal> {
+    if let Some((by, _)) =
+        handshake_refusals(answers).find(|(_, it)| it.reason.is_other_directory())
+    {
+        return Err(Fatal::LostDirectory { by });
+    }
+    let apart = || handshake_refusals(answers).filter(|(_, it)| it.reason == Reason::OtherCluster);
+    match apart().next().filter(|_| members.is_quorum(|id| apart().any(|(by, _)| by == id))) {
+        Some((by, refused)) => Err(Fatal::NoFounder { by, why: refused.text.clone() }),
+        None => Ok(()),
     }
 }
 

@@ -77,7 +77,7 @@ impl Driver {
         let status = self.node.status();
         founder.has_voted |= status.voted_for.is_some();
         if status.last > LogPosition::ZERO {
-            self.founder = None;
+            (self.founder, self.state.sweep_due) = (None, now); // The sweep looks at the evidence.
             self.identity.lock_admission().on_first_entry(self.group);
             self.publisher.set_founding(None);
             self.publisher.set_joining(None);
@@ -94,7 +94,11 @@ impl Driver {
                 founders: self.node.membership(),
                 answers: &founder.answers,
             };
-            founder.verdict = founding.verdict(now >= founder.patience_ends);
+            // A caller counts too, which this host may not be able to ask.
+            founder.verdict = match self.identity.evidence.has_predecessor(self.group) {
+                true => Verdict::Join(Joining::Replacement),
+                false => founding.verdict(now >= founder.patience_ends),
+            };
         }
         let (verdict, node) = (founder.verdict, self.identity.id);
         let wait = match verdict {

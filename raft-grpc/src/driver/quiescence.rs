@@ -107,6 +107,7 @@ impl Quiescence {
             }
             Notice::PeerGone(peer) => self.disturb(now, peer),
             Notice::LeaderSuspected => return self.suspect_leader(),
+            Notice::Unreached(_) => self.disturbed_at = self.disturbed_at.max(now),
             Notice::Wake => {}
         }
         false
@@ -220,6 +221,7 @@ impl Driver {
             || disk.is_low_on_space()
             || self.state.applied < this.commit
             || self.publisher.is_stalled()
+            || self.watchdog.is_probing()
             || !self.inbox.takes_requests()
             || this.leads.is_some() && self.has_unnamed_member(can_be_named)
     }

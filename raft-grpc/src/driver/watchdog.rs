@@ -13,8 +13,9 @@
 //! | 3 | commit index, for 3 *T* | entries reach a majority, which does not store them | `Commit` | steps down, if the others that have stored more or do not answer are a majority |
 //! | 4 | applied index | a peer has been ahead for *T*, and for as long as it took to get there | `Apply` | transfers leadership to a peer that is ahead |
 //! | 5 | applied index, for 3 *T* | otherwise: the entry may be slow everywhere | `Apply` | stays |
+//! | 6 | a follower's proposals, on their way here | probes show that large packets pass to or from no majority | `Replication` | steps down, if the others that answer heartbeats are a majority |
 //!
-//! Rows 1 to 3 apply only to a leader, and take precedence. In rows 2 and 3 the silent voters may
+//! Rows 1 to 3 and 6 apply only to a leader, and take precedence. In rows 2 and 3 the silent voters may
 //! be down, and each step-down interrupts reads, so a node steps down only once in [`PROBATION`].
 //!
 //! A node that does not lead lets the others campaign first in rows 4 and 5, and for [`PROBATION`]
@@ -49,6 +50,10 @@ const SHARED_STALL_FACTOR: u32 = 3;
 /// entries would get through again.
 const PROBATION: Duration = Duration::from_secs(30);
 
+/// For how long a leader watches its links after a follower's proposals were lost. A stall shows
+/// within a few seconds.
+const PROBING_TIME: Duration = Duration::from_secs(8);
+
 /// Watches the commit index and the applied index of a node.
 #[derive(Debug)]
 pub(crate) struct Watchdog {
@@ -63,6 +68,8 @@ pub(crate) struct Watchdog {
     /// When another node was first seen to have applied what this one waits for.
     overtaken_at: Option<Moment>,
     deposed_at: Option<Moment>,
+    /// When a follower has last reported lost proposals.
+    unreached_at: Option<Moment>,
 }
 
 /// An index that has not moved, though it had a goal.
@@ -101,11 +108,32 @@ impl Watchdog {
             peers_applied: BTreeMap::new(),
             overtaken_at: None,
             deposed_at: None,
+            unreached_at: None,
         }
     }
 
     pub(super) fn record_peer_applied(&mut self, peer: NodeId, index: LogIndex) {
         self.peers_applied.insert(peer, index);
+    }
+
+    pub(super) const fn is_probing(&self) -> bool {
+        self.unreached_at.is_some()
+    }
+
+    /// Row 6: whether a leader that proposals do not reach is to blame.
+    fn is_unreachable(
+        &mut self,
+        now: Moment,
+        status: &Status,
+        loses_packets: impl Fn(NodeId) -> bool,
+    ) -> bool {
+        self.unreached_at
+            .take_if(|at| status.role != RoleKind::Leader || now.since(*at) > PROBING_TIME);
+        let members = &status.membership;
+        self.is_probing()
+            && !members
+                .is_quorum(|id| id == status.id || is_peer_active(status, id) && !loses_packets(id))
+            && members.is_quorum(|id| is_peer_active(status, id))
     }
 
     fn campaign_delay(&self) -> Duration {
@@ -209,7 +237,11 @@ impl Driver {
         let commit_stall = self.watchdog.detect_commit_stall(now, &status, is_link_stalled);
         self.publisher.set_stall(commit_stall.or(apply_stall.is_some().then_some(Stall::Apply)));
 
+        let loses_packets = |id| self.links.loses_large_packets(id);
+        let is_unreachable = self.watchdog.is_unreachable(now, &status, loses_packets);
         match (commit_stall, &apply_stall) {
+            // Row 6.
+            _ if is_unreachable => self.step_down_stalled(now, Stall::Replication),
             // Rows 1 to 3.
             (Some(stall), _) if self.watchdog.should_step_down(stall, now, &status) => {
                 self.step_down_stalled(now, stall);
@@ -222,6 +254,18 @@ impl Driver {
             (_, Some(ApplyStall::Shared) | None) => {}
         }
         self.defer_campaign_if_unfit(now, apply_stall.is_some());
+    }
+
+    /// Row 6: finds out whose links have lost the proposals of a follower.
+    pub(super) fn probe_voters(&mut self, now: Moment, bytes: u32) {
+        if self.node.role().0 == RoleKind::Leader {
+            self.watchdog.unreached_at = Some(now);
+            let members = self.node.membership();
+            members
+                .nodes()
+                .filter(|&id| members.is_voter(id))
+                .for_each(|id| self.links.probe(id, bytes));
+        }
     }
 
     fn step_down_stalled(&mut self, now: Moment, stall: Stall) {

@@ -157,7 +157,7 @@ pub(crate) async fn open_peer_stream(
     .await
 }
 
-async fn connect_to(
+pub(crate) async fn connect_to(
     identity: &Identity,
     peer: NodeId,
     address: &str,

@@ -10,10 +10,11 @@
 //! as many unanswered proposals as there are free places: so a group whose leader does not answer
 //! cannot block the others.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use prost::Message as _;
 use raft_core::{GroupId, NodeId};
 use raft_env::sim;
 use tokio::runtime::Handle;
@@ -31,6 +32,7 @@ use crate::links::connect::{
 use crate::links::convert::answer_from_wire;
 use crate::links::groups::fair_queue::{HasGroup, Receiver, Sender, fair_queue};
 use crate::links::handshake::{Identity, Peer, Refusal, SentUpdates};
+use crate::links::peer::Links;
 use crate::links::wire;
 use crate::links::wire::forward_reply::Content as Reply;
 use crate::links::wire::forward_request::Content as Request;
@@ -51,6 +53,7 @@ const QUEUE_BYTES_MAX: u64 = 16 << 20;
 #[derive(Debug)]
 pub(crate) struct Forwarders {
     identity: Arc<Identity>,
+    links: Arc<Links>,
     tasks: TaskTracker,
     /// The node's runtime: the caller's runtime may end earlier.
     runtime: Handle,
@@ -112,11 +115,13 @@ impl Forwarders {
     /// `stop`.
     pub(crate) fn new(
         identity: &Arc<Identity>,
+        links: &Arc<Links>,
         tasks: &TaskTracker,
         stop: &CancellationToken,
     ) -> Self {
         Self {
             identity: Arc::clone(identity),
+            links: Arc::clone(links),
             tasks: tasks.clone(),
             runtime: Handle::current(),
             stop: stop.clone(),
@@ -131,9 +136,10 @@ impl Forwarders {
                 sim::knob("proposals to forward", QUEUE_PROPOSALS_MAX, 1),
                 QUEUE_BYTES_MAX,
             );
-            let identity = Arc::clone(&self.identity);
+            let (identity, links) = (Arc::clone(&self.identity), Arc::clone(&self.links));
             let backoff = Backoff::new();
-            let task = Forwarder { identity, peer, queue, last_id: 0, backoff };
+            let task =
+                Forwarder { identity, links, peer, queue, last_id: 0, longest_bytes: 0, backoff };
             let stop = self.stop.clone();
             let run = async move { stop.run_until_cancelled(task.run()).await };
             self.tasks.spawn_on(run, &self.runtime);
@@ -163,9 +169,12 @@ impl Forwarders {
 /// The task of one stream. It may be cancelled at any time: dropping a waiter answers it.
 struct Forwarder {
     identity: Arc<Identity>,
+    links: Arc<Links>,
     peer: NodeId,
     queue: Receiver<Outgoing>,
     last_id: u64,
+    /// The longest request on the current stream.
+    longest_bytes: usize,
     backoff: Backoff,
 }
 
@@ -191,6 +200,11 @@ impl Forwarder {
             };
             // The link for Raft messages reports an unreachable peer to the operator.
             tracing::debug!(target: "raft_grpc::forward", %node, "cannot forward to {peer}: {why}");
+            let lost = under_way.waiters.values().map(|it| it.0);
+            let lost = BTreeSet::from_iter(lost.chain(first.as_ref().map(|it| it.group)));
+            if !lost.is_empty() && why.refusal().is_none() {
+                self.links.report_unreached(peer, lost, self.longest_bytes);
+            }
             for (_, waiter) in under_way.waiters.into_values() {
                 sim::probe("a forwarded proposal loses its connection");
                 waiter.answer(Err(Unknown::ConnectionLost.into()));
@@ -208,9 +222,10 @@ impl Forwarder {
     async fn open(&mut self) -> Result<Stream, LinkError> {
         let mut client = connect(&self.identity, self.peer, self.backoff.failures()).await?;
         let (requests, outgoing) = mpsc::channel(1);
-        let hello = Request::Hello(self.identity.hello_message(self.peer));
+        let hello = self.identity.hello_message(self.peer);
+        self.longest_bytes = hello.encoded_len();
         // The queue is empty, so this does not wait.
-        let _ = requests.send(wrap_forward_request(hello)).await;
+        let _ = requests.send(wrap_forward_request(Request::Hello(hello))).await;
         with_handshake_timeout(async {
             let replies = client.forward(ReceiverStream::new(outgoing)).await?;
             let mut replies = replies.into_inner();
@@ -286,6 +301,7 @@ impl Forwarder {
             let may_send = |group| under_way.has_capacity_for(group);
             next = if full { None } else { self.queue.try_recv_matching(may_send) };
         }
+        self.longest_bytes = self.longest_bytes.max(bytes as usize);
         frame
     }
 

@@ -2,7 +2,7 @@
 //! before anything that it sends can change any state.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use raft_core::{
@@ -20,11 +20,13 @@ use crate::links::convert::{decode_node_id, decode_raw_directory_id, directory_i
 use crate::links::receipts::RECEIPTS;
 use crate::links::wire;
 
+mod evidence;
 mod members;
 mod refusal;
 mod sessions;
 mod updates;
 
+use evidence::Evidence;
 pub(crate) use refusal::{Reason, Refusal};
 pub(crate) use sessions::{Process, Session, Sessions};
 pub(crate) use updates::{ReceivedUpdates, SentUpdates};
@@ -67,8 +69,7 @@ pub(crate) struct Identity {
     changes: watch::Sender<()>,
     /// The groups that were to bootstrap, each with the node that adds it to a cluster instead.
     added_by: Mutex<BTreeMap<GroupId, NodeId>>,
-    /// The first refused caller whose cluster has another node with this node's number.
-    pub(crate) displaced_by: OnceLock<NodeId>,
+    pub(crate) evidence: Evidence,
 }
 
 /// The node at the other end of an accepted stream.
@@ -129,7 +130,7 @@ impl Identity {
             admission: Mutex::new(Admission::with_directory(id, DirectoryId::new(incarnation))),
             changes: watch::Sender::new(()),
             added_by: Mutex::default(),
-            displaced_by: OnceLock::new(),
+            evidence: Evidence::default(),
         }
     }
 
@@ -191,6 +192,11 @@ impl Identity {
 
     fn groups_to_wire(&self, to: NodeId) -> Vec<wire::GroupMembers> {
         let mut groups = self.lock_admission().greeting(self.directory_id()).groups;
+        // Whatever does not fit comes with a later attempt.
+        if groups.len() > GREETED_GROUPS_MAX {
+            let first = random() as usize % groups.len();
+            groups.rotate_left(first);
+        }
         // A learner's log may not have this node yet, so it admits this node only by the greeting.
         groups.sort_by_key(|it| (!it.membership.contains(to), it.membership.is_voter(to)));
         groups.into_iter().take(GREETED_GROUPS_MAX).map(Into::into).collect()
@@ -232,11 +238,8 @@ impl Identity {
         if (id, hello.life) == (self.id, self.life) {
             return Err(Reason::Itself.with("it has called itself"));
         }
-        self.check_admission(&peer, Direction::Inbound).inspect_err(|why| {
-            if why.reason == Reason::Displaced {
-                let _ = self.displaced_by.set(id); // The first one stays.
-            }
-        })?;
+        self.evidence.note_caller(id, &hello.members);
+        self.check_admission(&peer, Direction::Inbound)?;
         let (session, is_first) = self.sessions.open(peer)?;
         self.record_peer(&session.peer, hello.members.clone(), Direction::Inbound);
         if is_first {
@@ -270,6 +273,7 @@ impl Identity {
         let groups = groups.filter(|members| members.membership.is_some()).map(TryInto::try_into);
         let mut groups: Vec<GroupMembers> = groups.collect::<Result<_, _>>()?;
         groups.sort_by_key(|it| it.group);
+        self.note_evidence(id, &groups);
         let named = groups.iter().filter(|it| it.membership.directory(id) == directory);
         let member_since = named.map(|it| it.index).max().unwrap_or_default();
         let process = Process { id, directory, life, member_since };
@@ -298,7 +302,16 @@ impl Identity {
         let verdict = match (self.is_host(), direction) {
             (false, Direction::Inbound) => admission.admit(greeting, met),
             (false, Direction::Outbound) => admission.admit_called(greeting, met),
-            (true, Direction::Inbound) => admission.admit_to_any_group(greeting, met),
+            (true, Direction::Inbound) => match admission.admit_to_any_group(greeting, met) {
+                // Row 2 refuses a voter that has deleted another backup, and joins. Once this host has
+                // found it at its address, it needs the connection to be named.
+                Err(NotAdmitted::Stranger)
+                    if met.is_some() && met == process.directory && admission.is_member(id) =>
+                {
+                    Ok(())
+                }
+                verdict => verdict,
+            },
             (true, Direction::Outbound) => match admission.admit_to_any_group(greeting, met) {
                 Err(NotAdmitted::NeverMet | NotAdmitted::Stranger) => Ok(()),
                 verdict => verdict,

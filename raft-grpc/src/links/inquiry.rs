@@ -1,4 +1,5 @@
-//! Inquiries: before a group is founded, each founder asks every host that it knows about that group.
+//! Inquiries: before a group is founded, each founder asks every host that it knows, or that has
+//! called it, about that group.
 //!
 //! A founder's own log exists before it asks. So of two hosts that would found the same group apart,
 //! at least one learns of the other.
@@ -10,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use raft_core::{DirectoryId, GroupId, Membership, NodeId};
+use raft_core::{DirectoryId, GroupId, LogIndex, LogPosition, Membership, NodeId, Term};
 use raft_env::sync::lock;
 use raft_wal::{GroupFiles, SharedDisk};
 use tokio::sync::Notify;
@@ -20,7 +21,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use crate::inbox::Notice;
-use crate::links::connect::{LinkError, connect, with_handshake_timeout};
+use crate::links::connect::{KEEPALIVE_TIMEOUT, LinkError, connect_to, with_handshake_timeout};
 use crate::links::convert::{decode_node_id, decode_raw_directory_id, directory_id_to_wire};
 use crate::links::groups::dispatch::Groups;
 use crate::links::handshake::Identity;
@@ -28,6 +29,7 @@ use crate::links::wire;
 use crate::links::wire::inquiry_reply::State as WireState;
 use crate::links::wire::raft_client::RaftClient;
 pub(crate) use answers::{Answer, GroupState, Witness};
+use answers::{Bound, bound_after_removal};
 
 /// The most groups in one request.
 const GROUPS_MAX: usize = 4096;
@@ -132,8 +134,16 @@ impl Inquiries {
         }
         let known = |&group: &u64| {
             let (state, membership) = self.own_state(GroupId(group), disk.as_deref())?;
-            let membership = membership.map(Into::into);
-            Some(wire::inquiry_reply::Group { group, state: state.into(), membership })
+            let bound = membership.as_ref().and_then(|it| self.own_bound(GroupId(group), it));
+            let (term, last) = bound.unwrap_or_default();
+            Some(wire::inquiry_reply::Group {
+                group,
+                state: state.into(),
+                membership: membership.map(Into::into),
+                term: term.0,
+                last_term: last.term.0,
+                last_index: last.index.0,
+            })
         };
         let groups = request.groups.iter().filter_map(known).collect();
         self.ask_back(caller, &request.groups);
@@ -164,6 +174,31 @@ impl Inquiries {
                 GroupFiles::Deleted => Some((WireState::Deleted, None)),
                 _ => Some((WireState::Stopped, None)),
             },
+        }
+    }
+
+    /// The term and the last entry, if these members are known to be committed.
+    fn own_bound(&self, group: GroupId, members: &Membership) -> Option<Bound> {
+        let status = self.groups.endpoint(group)?.status.clone()?;
+        let raft = &status.borrow().raft;
+        let is_committed = raft.membership == *members && raft.commit >= raft.membership_index;
+        is_committed.then_some((raft.term, raft.last))
+    }
+
+    /// For a host that has lost its promises in a group: waits until a majority confirms that the group
+    /// has removed it, and returns their highest term and last entry. These bound all promises that
+    /// still matter. Only a stale leader or candidate can count the host as a member, and it has neither.
+    pub(crate) async fn confirm_removal(
+        self: &Arc<Self>,
+        group: GroupId,
+        own: Membership,
+    ) -> Bound {
+        let inquiry = self.begin(group, own);
+        loop {
+            if let Some(bound) = bound_after_removal(self.identity.id, &inquiry.answers()) {
+                return bound;
+            }
+            tokio::time::sleep(PAUSES.0).await;
         }
     }
 
@@ -209,7 +244,13 @@ impl Inquiries {
     ) -> Result<wire::InquiryReply, LinkError> {
         let mut client = match kept.take() {
             Some(client) => client,
-            None => connect(&self.identity, host, failures).await?,
+            None => {
+                let identity = &self.identity;
+                let address = identity.address_of(host, failures);
+                let address = address.or_else(|| identity.evidence.callers().remove(&host));
+                connect_to(identity, host, &address.ok_or(LinkError::NoAddress)?, KEEPALIVE_TIMEOUT)
+                    .await?
+            }
         };
         let request = wire::InquiryRequest {
             cluster: self.identity.cluster.clone(),
@@ -240,9 +281,10 @@ impl Inquiries {
             let Some(open) = state.open.get_mut(&group).filter(|it| it.number == number) else {
                 continue;
             };
-            let told = states.remove(&group).unwrap_or_else(|| unlisted.clone());
+            let (told, bound) = states.remove(&group).unwrap_or_else(|| (unlisted.clone(), None));
             let before = open.answers.get(&host);
             let answer = before.cloned().unwrap_or_default().updated(told, witness, &open.founders);
+            let answer = Answer { bound, ..answer };
             if before != Some(&answer) {
                 open.answers.insert(host, answer);
                 drop(state);
@@ -256,7 +298,7 @@ impl Inquiries {
         &self,
         host: NodeId,
         reply: wire::InquiryReply,
-    ) -> Option<(Witness, BTreeMap<GroupId, GroupState>)> {
+    ) -> Option<(Witness, BTreeMap<GroupId, (GroupState, Option<Bound>)>)> {
         let directory = |bytes: &[u8]| DirectoryId::new(decode_raw_directory_id(bytes).ok()?);
         let (own, theirs) = (self.identity.directory_id(), directory(&reply.directory)?);
         let was_other = self.identity.book.directory(host).is_some_and(|met| met != theirs);
@@ -274,7 +316,8 @@ impl Inquiries {
                 // A state of a later release forbids a founding too.
                 WireState::Stopped | WireState::Unspecified => GroupState::Stopped,
             };
-            Some((GroupId(told.group), state))
+            let last = LogPosition::new(Term(told.last_term), LogIndex(told.last_index));
+            Some((GroupId(told.group), (state, (told.term > 0).then_some((Term(told.term), last)))))
         };
         Some((witness, reply.groups.into_iter().map(state).collect::<Option<_>>()?))
     }
@@ -290,7 +333,8 @@ impl Inquiry {
     /// The answer of each other known host. Hosts that have become known are asked from now on.
     pub(crate) fn answers(&self) -> BTreeMap<NodeId, Answer> {
         let Inquiries { identity, state, tasks, stop, .. } = &*self.inquiries;
-        let hosts = identity.book.ids().into_iter().filter(|&id| id != identity.id);
+        let hosts = identity.book.ids().into_iter().chain(identity.evidence.callers().into_keys());
+        let hosts = hosts.filter(|&id| id != identity.id);
         let State { open, pollers, .. } = &mut *lock(state);
         let mut answers = open.get(&self.group).map(|it| it.answers.clone()).unwrap_or_default();
         for host in hosts {

@@ -72,10 +72,12 @@ impl Network {
     ) -> Arc<Self> {
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
         let groups = Arc::default();
+        identity.evidence.wake_by(&groups);
+        let links = Links::start(identity, &groups, &tasks, &stop);
         Arc::new(Self {
             identity: Arc::clone(identity),
-            links: Links::start(identity, &groups, &tasks, &stop),
-            forwarders: Arc::new(Forwarders::new(identity, &tasks, &stop)),
+            forwarders: Arc::new(Forwarders::new(identity, &links, &tasks, &stop)),
+            links,
             inquiries: Inquiries::new(identity, &groups, disk, &tasks, &stop),
             groups,
             local_addr,

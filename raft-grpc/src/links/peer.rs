@@ -11,6 +11,7 @@ mod bulk;
 mod lane;
 mod linger;
 mod members;
+mod probe;
 mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -444,7 +445,8 @@ impl LinkTask {
                     let applied = self.progress_to_wire(&frame.envelopes);
                     let resignations = self.take_resignations();
                     let clock_ms = wall_clock().0;
-                    Request::Frame(wire::Frame { clock_ms, applied, resignations, ..frame })
+                    let probe = state.next_probe();
+                    Request::Frame(wire::Frame { clock_ms, applied, resignations, probe, ..frame })
                 }
                 Due::Addresses => {
                     let members = self.identity.book.to_wire();

@@ -292,14 +292,16 @@ impl MessageStream {
                 }
             };
             self.links.on_frame(peer, frame.clock_ms);
-            if frame.envelopes.is_empty() {
+            frame.probe.iter().for_each(|probe| self.links.on_probe(peer, probe));
+            // Padding comes on the connection for entries, which has no keepalives.
+            if frame.envelopes.is_empty() && frame.probe.is_none_or(|it| it.padding.is_empty()) {
                 keepalives.get_or_insert_with(|| self.visit.begin_keepalives());
             }
             // Only the stream of urgent messages has clocks.
             if let Some(detector) = self.links.detector.as_ref().filter(|_| frame.clock_ms > 0) {
                 detector.on_frame(peer, std::mem::take(&mut is_first));
             }
-            updates.record(frame.groups)?;
+            updates.record(&self.identity, &self.visit.peer, frame.groups)?;
             for wire::frame::Applied { group, index, is_full } in frame.applied {
                 let progress = Progress { applied: LogIndex(index), is_full };
                 self.groups.report_progress(GroupId(group), peer, progress);
@@ -404,7 +406,7 @@ impl ProposalStream {
             let why = format!("at most {FRAME_PROPOSALS_MAX} proposals fit into a frame");
             return Err(Status::invalid_argument(why));
         }
-        self.updates.record(groups)?;
+        self.updates.record(&self.identity, &self.visit.peer, groups)?;
         for wire::Proposal { id, command, group } in proposals {
             // There is space: it was checked before the frame was received, and nothing else sends
             // to this queue.

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use raft_core::{
-    AppendOutcome, DirectoryId, Entry, Envelope, LogIndex, LogPosition, Message, Node, NodeId,
-    Status, Term, Timestamp,
+    AppendOutcome, DirectoryId, Entry, Envelope, GroupId, HardState, LogIndex, LogPosition,
+    Message, Node, NodeId, Status, Term, Timestamp,
 };
 use raft_env::sim::observe;
 
@@ -14,6 +14,13 @@ use raft_env::sim::observe;
 pub enum Fact {
     /// The node starts. It must remember that its disk may have `lost` the entries up to here.
     Started { lost: LogPosition },
+    /// The next fact of this process concerns this group of a host.
+    InGroup(GroupId),
+    /// The node has read the log with the id `log`, in the `directory` by which the others know it. It
+    /// must have kept its promises: the `last` entry may be one that it knows to be lost. A new log that
+    /// has `joined` its group must keep those of its predecessors in the directory.
+    #[non_exhaustive]
+    Recovered { directory: u128, log: u128, joined: bool, hard_state: HardState, last: LogIndex },
     /// A message leaves. Its `term` must be durable, and so must the `vote` that it casts, and the
     /// entries up to the one that it `acknowledges`, whose term is given unless it is compacted.
     Sent {
@@ -41,6 +48,15 @@ pub enum Fact {
 #[inline]
 pub(crate) fn report(fact: impl FnOnce() -> Fact) {
     if raft_env::is_simulated() {
+        observe(&fact());
+    }
+}
+
+/// The same for a group of a host, if there is one.
+#[inline]
+pub(crate) fn report_in(group: Option<GroupId>, fact: impl FnOnce() -> Fact) {
+    if raft_env::is_simulated() {
+        group.iter().for_each(|it| observe(&Fact::InGroup(*it)));
         observe(&fact());
     }
 }

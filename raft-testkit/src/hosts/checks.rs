@@ -59,7 +59,8 @@ impl<S: StateMachine> SimHosts<S> {
     }
 
     fn statuses(&self, group: GroupId) -> BTreeMap<NodeId, NodeStatus> {
-        self.hosts().into_iter().filter_map(|id| Some((id, self.status(id, group)?))).collect()
+        let hosts = self.hosts().into_iter().filter(|&id| !self.host(id).is_stray(group));
+        hosts.filter_map(|id| Some((id, self.status(id, group)?))).collect()
     }
 
     /// Waits until no group sends any message. Then cuts the power of a host, and asserts that its
@@ -109,7 +110,7 @@ impl<S: StateMachine> SimHosts<S> {
     pub(super) fn fail(&self, symptom: &str) -> ! {
         self.assert_no_failure();
         let mut views = String::new();
-        for &group in self.founders.borrow().keys() {
+        for &group in self.program.founders.borrow().keys() {
             for (id, NodeStatus { raft, joining, founding, .. }) in self.statuses(group) {
                 let raft_grpc::Status { role, leader, last, commit, membership, .. } = raft;
                 // Writing into a string never fails.

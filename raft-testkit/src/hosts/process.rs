@@ -1,15 +1,16 @@
 //! The program on each simulated host: it starts the groups that are assigned to the host.
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use raft_grpc::{
-    DirectoryId, Fatal, GroupConfig, GroupId, Host, NodeConfig, RaftHandle, StartError,
+    DirectoryId, Fatal, GroupConfig, GroupId, Host, NodeConfig, NodeId, RaftHandle, StartError,
     StateMachine,
 };
 
+use super::address_of;
 use crate::Machine;
 use crate::observed::{Journal, Observed};
 use crate::reference::Boot;
@@ -20,6 +21,8 @@ type Make<S> = dyn FnMut(GroupId, &Boot) -> S;
 pub(super) struct Program<S> {
     pub(super) make: RefCell<Box<Make<S>>>,
     pub(super) journals: RefCell<BTreeMap<GroupId, Journal>>,
+    /// The founders of all groups that there have been.
+    pub(super) founders: RefCell<BTreeMap<GroupId, Vec<NodeId>>>,
     /// The id with which each group was first seen.
     pub(super) ids: RefCell<BTreeMap<GroupId, DirectoryId>>,
     /// The first error of a host or a group.
@@ -28,8 +31,8 @@ pub(super) struct Program<S> {
 
 impl<S> Program<S> {
     pub(super) fn new(make: impl FnMut(GroupId, &Boot) -> S + 'static) -> Self {
-        let (journals, ids, failure) = Default::default();
-        Self { make: RefCell::new(Box::new(make)), journals, ids, failure }
+        let (journals, founders, ids, failure) = Default::default();
+        Self { make: RefCell::new(Box::new(make)), journals, founders, ids, failure }
     }
 
     pub(super) fn journal(&self, group: GroupId) -> Journal {
@@ -43,8 +46,34 @@ pub(super) struct SimHost<S> {
     shared: Rc<Shared<S>>,
 }
 
+/// The errors that an injected fault explains.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Excuse {
+    #[default]
+    Nothing,
+    /// A host or a group does not start.
+    Starts,
+    /// A group may also end.
+    All,
+}
+
+/// What the operator has done to a host.
+#[derive(Default)]
+pub(super) struct Troubles {
+    pub(super) excuse: Cell<Excuse>,
+    /// Whether a group has failed since the boot, with an excuse.
+    pub(super) has_failed: Cell<bool>,
+    /// Whether it boots with only itself in `peers`.
+    pub(super) knows_nobody: Cell<bool>,
+    /// The groups of which it may run another history. They have no clients, and no checks.
+    pub(super) strays: RefCell<BTreeSet<GroupId>>,
+}
+
 struct Shared<S> {
     config: NodeConfig,
+    troubles: Troubles,
+    /// The hosts whose addresses this process was told.
+    known: RefCell<BTreeSet<NodeId>>,
     program: Rc<Program<S>>,
     assigned: RefCell<BTreeMap<GroupId, Assignment>>,
     /// Weak, so that the host ends with its process. The cell is empty while it starts.
@@ -58,8 +87,35 @@ struct Assignment {
 
 impl<S: StateMachine> SimHost<S> {
     pub(super) fn new(machine: Machine, config: NodeConfig, program: &Rc<Program<S>>) -> Self {
-        let (program, (assigned, life)) = (Rc::clone(program), Default::default());
-        Self { machine, shared: Rc::new(Shared { config, program, assigned, life }) }
+        let (program, (troubles, known, assigned, life)) = (Rc::clone(program), Default::default());
+        Self {
+            machine,
+            shared: Rc::new(Shared { config, troubles, known, program, assigned, life }),
+        }
+    }
+
+    pub(super) fn troubles(&self) -> &Troubles {
+        &self.shared.troubles
+    }
+
+    pub(super) fn excuse(&self, excuse: Excuse) {
+        self.troubles().excuse.update(|before| before.max(excuse));
+    }
+
+    pub(super) fn is_stray(&self, group: GroupId) -> bool {
+        self.troubles().strays.borrow().contains(&group)
+    }
+
+    pub(super) fn peer_count(&self) -> usize {
+        self.shared.config.peers.len()
+    }
+
+    /// Tells the host these addresses, if it runs.
+    pub(super) async fn introduce(&self, peers: &[NodeId]) {
+        if let Some(host) = self.running() {
+            let (shared, peers) = (Rc::clone(&self.shared), peers.to_vec());
+            self.machine.spawn(async move { shared.introduce(&host, &peers) }).await;
+        }
     }
 
     pub(super) fn boot(&self) {
@@ -71,10 +127,16 @@ impl<S: StateMachine> SimHost<S> {
         let (shared, life, disk) =
             (Rc::clone(&self.shared), Rc::new(OnceCell::new()), self.state_disk());
         shared.life.replace(Rc::downgrade(&life));
+        let mut config = shared.config.clone();
+        config.peers.retain(|id, _| *id == shared.config.id || !shared.troubles.knows_nobody.get());
+        shared.known.replace(config.peers.keys().copied().collect());
+        shared.troubles.has_failed.set(false);
         self.machine.spawn(async move {
-            let host = match Host::start(shared.config.clone()).await {
+            let host = match Host::start(config).await {
                 Ok(host) => life.get_or_init(|| Rc::new(host)),
-                Err(error) => return shared.fail(&format!("does not start: {error}")),
+                Err(error) => {
+                    return shared.fail(Excuse::Starts, &format!("does not start: {error}"));
+                }
             };
             let groups: Vec<GroupId> = shared.assigned.borrow().keys().copied().collect();
             let runs =
@@ -98,6 +160,19 @@ impl<S: StateMachine> SimHost<S> {
         if let Some(host) = self.running() {
             let (shared, disk) = (Rc::clone(&self.shared), self.state_disk());
             self.machine.spawn(async move { shared.run_group(&host, group, disk).await });
+        }
+    }
+
+    /// Stops all groups that run, and starts all that are assigned.
+    pub(super) fn restart_groups(&self) {
+        let Some(host) = self.running() else { return };
+        for &group in self.shared.assigned.borrow().keys() {
+            let (shared, host, disk) =
+                (Rc::clone(&self.shared), Rc::clone(&host), self.state_disk());
+            self.machine.spawn(async move {
+                host.stop_group(group).await;
+                shared.run_group(&host, group, disk).await;
+            });
         }
     }
 
@@ -127,7 +202,13 @@ impl<S: StateMachine> Shared<S> {
         };
         let boot = Boot { id: self.config.id, disk: Arc::clone(&disk), has_lost_power };
         let state = self.program.make.borrow_mut()(group, &boot);
-        let state = Observed::new(boot.id, state, self.program.journal(group));
+        let is_stray = self.troubles.strays.borrow().contains(&group);
+        let journal = if is_stray { Journal::default() } else { self.program.journal(group) };
+        let state = Observed::new(boot.id, state, journal);
+        let founders = self.program.founders.borrow().get(&group).cloned().unwrap_or_default();
+        if founders.contains(&boot.id) {
+            self.introduce(host, &founders);
+        }
         match host.start_group_with(group, config, state).await {
             Ok((_, task)) => match task.wait().await {
                 Ok(()) => {}
@@ -138,15 +219,29 @@ impl<S: StateMachine> Shared<S> {
                         .and_modify(|it| it.config = GroupConfig::join());
                     Box::pin(self.run_group(host, group, disk)).await;
                 }
-                Err(error) => self.fail(&format!("has stopped {group}: {error}")),
+                Err(
+                    Fatal::OlderHistory { .. }
+                    | Fatal::LostDirectory { .. }
+                    | Fatal::NoFounder { .. },
+                ) if is_stray => {}
+                Err(error) => self.fail(Excuse::All, &format!("has stopped {group}: {error}")),
             },
             Err(StartError::GroupRuns(_)) => {}
-            Err(error) => self.fail(&format!("does not start {group}: {error}")),
+            Err(error) => self.fail(Excuse::Starts, &format!("does not start {group}: {error}")),
         }
     }
 
-    fn fail(&self, what: &str) {
+    fn introduce(&self, host: &Host, peers: &[NodeId]) {
+        for &id in peers.iter().filter(|id| self.known.borrow_mut().insert(**id)) {
+            host.add_peer(id, &address_of(id)).expect("the address has a port");
+        }
+    }
+
+    fn fail(&self, needs: Excuse, what: &str) {
         tracing::error!("{what}");
+        if self.troubles.excuse.get() >= needs {
+            return self.troubles.has_failed.set(true);
+        }
         self.program.failure.get_or_init(|| format!("{} {what}", self.config.id));
     }
 }

@@ -14,7 +14,7 @@ use raft_grpc::{
 };
 
 use super::SimHosts;
-use crate::Link;
+use super::faults::{HostFault, LASTING};
 
 const CLIENTS: u64 = 3;
 
@@ -54,6 +54,7 @@ impl<S: StateMachine> GroupClient<'_, S> {
     /// As [`SimHosts::propose`].
     pub async fn propose(&self, command: impl Into<Bytes>) -> Result<Applied, ProposeError> {
         let id = self.next_host().await.ok_or(NotApplied::ShuttingDown)?;
+        *self.hosts.proposals.borrow_mut().entry(self.group).or_default() += 1;
         let answer =
             self.hosts.world.timeout(CLIENT_TIMEOUT, self.hosts.propose(id, self.group, command));
         answer.await.unwrap_or(Err(Unknown::Timeout.into()))
@@ -75,16 +76,21 @@ impl<S: StateMachine> GroupClient<'_, S> {
 
     async fn next_host(&self) -> Option<NodeId> {
         self.hosts.sleep_ms(1..60).await;
-        self.hosts.pick(&self.hosts.voters(self.group))
+        self.hosts.pick(&self.hosts.servers(self.group))
     }
 }
 
 impl<S: StateMachine> SimHosts<S> {
     /// Random fault injection: lets three clients run `session` again and again for this time,
-    /// while hosts lose their power, are killed, paused and cut off, and disks and state machines are
-    /// slow. Meanwhile groups are founded, moved, stopped, restored and deleted. Between the faults,
-    /// a disk is [replaced](Self::replace_disk) or full, a group is founded twice, or the host of
-    /// idle groups dies. At the end it [checks](Self::assert_agreement) all groups.
+    /// while hosts lose their power, are killed, paused and cut off, state machines hang, and disks
+    /// are slow, full, fail or are [replaced](Self::replace_disk). Meanwhile groups are founded, moved,
+    /// stopped, restored and deleted. In between, files are damaged, a group is founded twice, the host
+    /// of idle groups dies, or a fault lasts until each group has taken a write. It checks the
+    /// [invariants](crate::World::check_invariants) all the time, and [all groups](Self::assert_agreement)
+    /// at the end.
+    ///
+    /// If a state machine has a file whose name begins with `state`, no disk fills or fails, and no
+    /// number is used twice.
     ///
     /// # Panics
     /// If a check fails, a group stops with an error, or there are fewer than three hosts.
@@ -96,6 +102,7 @@ impl<S: StateMachine> SimHosts<S> {
         session: impl AsyncFn(&GroupClient<'_, S>),
     ) {
         assert!(self.hosts.len() >= 3, "the random run needs three hosts or more");
+        self.world.check_invariants();
         let (end, are_clients_paused) = (self.world.now() + time, Cell::new(false));
         let client = async |_| loop {
             if let Some(group) = self.pick(&self.groups()).filter(|_| !are_clients_paused.get()) {
@@ -106,7 +113,7 @@ impl<S: StateMachine> SimHosts<S> {
         };
         let rounds = async {
             while self.world.now() < end {
-                if self.groups().len() < GROUPS.start || self.random_in(0..3) > 0 {
+                if self.groups().len() < GROUPS.start || self.random_in(0..5) > 1 {
                     join(self.inject_faults(), self.operate()).await;
                 } else {
                     self.assert_agreement(view).await;
@@ -119,23 +126,28 @@ impl<S: StateMachine> SimHosts<S> {
     }
 
     fn unused_group(&self) -> GroupId {
-        GroupId(self.founders.borrow().last_key_value().map_or(0, |(last, _)| last.0 + 1))
+        GroupId(self.program.founders.borrow().last_key_value().map_or(0, |(last, _)| last.0 + 1))
+    }
+
+    /// Whether all groups of this host have other voters.
+    fn is_redundant(&self, id: NodeId) -> bool {
+        self.groups_of(id).into_iter().all(|group| self.voters(group).len() > 2)
     }
 
     /// Mostly three hosts, sometimes one.
     fn random_voters(&self) -> Vec<NodeId> {
         let mut hosts = self.hosts();
         fastrand::Rng::with_seed(self.world.random()).shuffle(&mut hosts);
-        hosts.truncate(if self.random_in(0..5) == 0 { 1 } else { 3 });
+        hosts.truncate(if self.random_in(0..4) == 0 { 1 } else { 3 });
         hosts
     }
 
-    fn random_host(&self) -> NodeId {
+    pub(super) fn random_host(&self) -> NodeId {
         self.random_voters()[0]
     }
 
     async fn operate(&self) {
-        let (groups, voters, action) = (self.groups(), self.random_voters(), self.random_in(0..10));
+        let (groups, voters, action) = (self.groups(), self.random_voters(), self.random_in(0..13));
         let has_room = groups.len() < GROUPS.end;
         let Some(group) = self.pick(&groups).filter(|_| groups.len() >= GROUPS.start) else {
             return self.found_beside_bystander(&voters).await;
@@ -155,6 +167,8 @@ impl<S: StateMachine> SimHosts<S> {
                     self.stop_on(id, group).await; // Its log stays, and may be added again.
                 }
             }
+            6 if !self.has_state_files() => self.restore_in_place(group, &voters).await,
+            7 | 8 if self.is_redundant(voters[0]) => self.replace_disk_with(voters[0], false).await,
             _ => self.move_group(group, &voters).await,
         }
     }
@@ -170,16 +184,37 @@ impl<S: StateMachine> SimHosts<S> {
         self.stop_on(bystander, group).await;
     }
 
-    /// What needs the other hosts: without them, a group can be founded again.
+    /// A repair is complete if the group can lose its leader.
+    async fn kill_leader(&self, group: GroupId) {
+        let leader =
+            self.voters(group).into_iter().find_map(|id| self.status(id, group)?.raft.leader);
+        if let Some(leader) = leader {
+            self.hold_fault(leader, HostFault::PowerCut).await;
+        }
+    }
+
+    /// What begins with healthy hosts, and has no other faults beside it.
     async fn run_drill(&self, are_clients_paused: &Cell<bool>) {
-        let id = self.random_host();
-        let is_redundant = |group| self.voters(group) != [id];
-        match self.random_in(0..6) {
-            0 | 1 if self.groups().into_iter().all(is_redundant) => self.replace_disk(id).await,
-            2 => {
+        let Some(group) = self.pick(&self.groups()) else { return };
+        let id = self.pick(&self.voters(group)).unwrap_or_else(|| self.random_host());
+        match self.random_in(0..14) {
+            0 | 1 if self.is_redundant(id) => {
+                self.replace_disk(id).await;
+                self.kill_leader(group).await;
+            }
+            4 | 5 if self.is_redundant(id) => {
+                self.damage_disk(id, group).await;
+                self.kill_leader(group).await;
+            }
+            6 | 7 if !self.has_state_files() => {
+                self.restore_in_place(group, &self.random_voters()).await;
+                self.kill_leader(group).await;
+            }
+            8..=11 => self.hold_fault(id, self.pick(LASTING).unwrap_or(HostFault::PowerCut)).await,
+            2 if self.hosts.values().all(|it| it.peer_count() == self.hosts.len()) => {
                 self.found_twice(self.unused_group(), [(); 2].map(|()| self.random_voters())).await;
             }
-            3 if !self.machine(id).disk().names().iter().any(|name| name.starts_with("state")) => {
+            3 if !self.has_state_files() => {
                 tracing::info!("the disk of {id} is full");
                 let disk = self.machine(id).disk();
                 disk.set_capacity(Some(disk.used_bytes() + self.random_in(0..4096)));
@@ -191,58 +226,6 @@ impl<S: StateMachine> SimHosts<S> {
                 self.assert_idle_groups_fail_over(id).await;
                 are_clients_paused.set(false);
                 self.heal();
-            }
-        }
-    }
-
-    /// Ends with healthy hosts.
-    async fn inject_faults(&self) {
-        for _ in 0..self.random_in(0..4) {
-            self.sleep_ms(1..400).await;
-            self.inject_fault();
-        }
-        self.sleep_ms(1..800).await;
-        self.heal();
-    }
-
-    fn inject_fault(&self) {
-        let id = self.random_host();
-        let (machine, other) = (self.machine(id), self.machine(self.random_host()));
-        let others = || self.hosts().into_iter().filter(|&it| it != id).map(|it| self.machine(it));
-        let log = |fault: &str| tracing::info!("{id} {fault}");
-        match self.random_in(0..12) {
-            0 | 1 => {
-                log("loses its power");
-                machine.power_off();
-            }
-            2 => {
-                log("and all others lose their power");
-                others().chain([machine]).for_each(|it| it.power_off());
-            }
-            3 | 4 => {
-                log("will lose its power while it writes");
-                machine.power_off_after(self.random_in(0..40) as u32);
-            }
-            5 => self.restart(id),
-            6 | 7 => {
-                log("is cut off");
-                others().for_each(|it| self.world.cut(&machine, &it));
-            }
-            8 => {
-                log(&format!("does not reach {other:?}"));
-                self.world.set_link(&machine, &other, Link::CUT);
-            }
-            9 => {
-                log("is paused");
-                machine.pause();
-            }
-            10 => {
-                log("has state machines that hang");
-                machine.stall_threads(Some("apply"));
-            }
-            _ => {
-                log("has a slow disk");
-                machine.set_sync_time(Some(Duration::from_millis(200)));
             }
         }
     }

@@ -50,9 +50,12 @@ pub(super) struct GroupCommit {
     batch_bytes_max: u64,
 }
 
+type Listener = Box<dyn Fn(&str) + Send + Sync>;
+
 struct State {
     /// Why nothing is written any more, after a failure.
     failed: Option<String>,
+    listener: Option<Listener>,
     queue: VecDeque<SyncRequest>,
     /// The number of requests so far, and how many of them are durable.
     queued: u64,
@@ -72,6 +75,7 @@ impl GroupCommit {
     pub(super) fn new(batch_bytes_max: u64) -> Self {
         let state = State {
             failed: None,
+            listener: None,
             queue: VecDeque::new(),
             queued: 0,
             durable: 0,
@@ -96,8 +100,16 @@ impl GroupCommit {
 
     /// Ends all writing, with the reason.
     pub(super) fn poison(&self, why: &io::Error) {
-        lock(&self.state).failed.get_or_insert_with(|| why.to_string());
+        lock(&self.state).fail(why);
         self.changed.notify_all();
+    }
+
+    pub(super) fn on_failure(&self, listener: Listener) {
+        let State { failed, listener: first, .. } = &mut *lock(&self.state);
+        if first.is_none() {
+            failed.iter().for_each(|why| listener(why));
+            *first = Some(listener);
+        }
     }
 
     pub(super) fn count_file_sync(&self) {
@@ -167,6 +179,13 @@ impl GroupCommit {
 }
 
 impl State {
+    fn fail(&mut self, why: &io::Error) {
+        if self.failed.is_none() {
+            let why = self.failed.insert(why.to_string());
+            self.listener.iter().for_each(|tell| tell(why));
+        }
+    }
+
     fn check_not_failed(&self) -> io::Result<()> {
         match &self.failed {
             None => Ok(()),
@@ -196,9 +215,7 @@ impl State {
                 self.stats.syncs += 1;
                 self.stats.bytes += batch.iter().map(SyncRequest::encoded_len).sum::<u64>();
             }
-            Err(error) => {
-                self.failed.get_or_insert_with(|| error.to_string());
-            }
+            Err(error) => self.fail(&error),
         }
     }
 }

@@ -10,6 +10,7 @@ use raft_env::sync::{lock, unless_locked};
 
 use super::Shared;
 use crate::disk::DiskFile;
+use crate::error::is_disk_full;
 use crate::file_disk::descriptors_max;
 
 /// A file that is open for writing, whether or not it has a descriptor at the moment.
@@ -90,20 +91,24 @@ impl Descriptor {
         }
         let name = self.name().filter(|name| shared.disk.is_in_place(name));
         let file = shared.disk.open_to_write(&name.ok_or(io::ErrorKind::NotFound)?)?;
-        shared.descriptors.add(self);
+        shared.descriptors.add(self, shared);
         act(&**state.file.insert(file))
     }
 
     /// Closes the file unless it was used lately, and returns whether it did.
-    fn close_if_cold(&self) -> bool {
+    fn close_if_cold(&self, shared: &Shared) -> bool {
         let Some(mut state) = unless_locked(self.state.try_lock()) else { return false };
         // A file without a name could not be opened again.
         if std::mem::take(&mut state.was_used) || self.name().is_none() {
             return false;
         }
         // The system reports a later failure to write the file only to open descriptors.
-        if state.is_dirty {
-            let _ = state.sync(); // The next sync returns the error.
+        // If there was no space for a new file, only its next sync fails.
+        if state.is_dirty
+            && let Err(error) = state.sync()
+            && !is_disk_full(&error)
+        {
+            shared.commit.poison(&error);
         }
         state.file = None;
         true
@@ -137,12 +142,12 @@ impl OpenDescriptors {
     }
 
     /// Notes a file that was just opened, and closes another one if there are too many.
-    pub(super) fn add(&self, file: &Arc<Descriptor>) {
+    pub(super) fn add(&self, file: &Arc<Descriptor>, shared: &Shared) {
         lock(&self.files).push_back(Arc::downgrade(file));
         // The first round may only clear the marks of use.
         for _ in 0..2 * self.count_max {
             let Some(next) = self.take_if_too_many() else { return };
-            if next.upgrade().is_some_and(|file| !file.close_if_cold()) {
+            if next.upgrade().is_some_and(|file| !file.close_if_cold(shared)) {
                 lock(&self.files).push_back(next);
             }
         }

@@ -128,12 +128,16 @@ impl Disk for GroupDisk {
         files.names.insert(name.clone());
         files.open.insert(name, Arc::clone(&file));
         drop(files);
-        self.shared.descriptors.add(&file);
+        self.shared.descriptors.add(&file, &self.shared);
         Ok(Box::new(GroupFile::new(&self.shared, file, &self.claim)))
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        self.shared.disk.open(&self.physical_name(name))
+        let name = self.physical_name(name);
+        // If the system has failed to write the file, only the journal has the good copy, and only a
+        // sync tells. A reader would take the hole for the end of the log.
+        self.shared.sync_if_journaled(&name)?;
+        self.shared.disk.open(&name)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {

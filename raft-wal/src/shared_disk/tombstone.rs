@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
-use raft_core::{GroupId, HardState, Incarnation, LogIndex, LogPosition, NodeId, Restored, Term};
+use raft_core::{
+    DirectoryId, GroupId, HardState, Incarnation, LogIndex, LogPosition, NodeId, Restored, Term,
+};
 
 use super::group::GroupNames;
 use crate::disk::{Disk, NamedFile, remove, sync_directory};
@@ -23,8 +25,13 @@ const MAGIC: &[u8; 8] = b"RAFTTOMB";
 const AT_CRC: usize = 8;
 const AT_FIELDS: usize = 16;
 
+/// How many histories of a group a tombstone tells apart. They fill its sector.
+const HISTORIES_MAX: usize = 12;
+const FIELDS_BEFORE_HISTORIES: usize = 10;
+
 /// What a node must remember of a deleted log, to take part in its group again: a new log has to
-/// begin with this vote and a later incarnation, and with `last` as [lost](Restored::lost).
+/// begin with this vote and a later incarnation, and with [`last_in`](Self::last_in) its
+/// history as [lost](Restored::lost).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Tombstone {
@@ -38,8 +45,13 @@ pub struct Tombstone {
     /// The disk epoch of the log.
     pub incarnation: Incarnation,
     /// Whether the log or the tombstone was too damaged to tell. The other fields mean nothing
-    /// then, and this directory must never take part in the group again.
+    /// then, and this directory must not take part in the group until the group has removed it.
     pub is_unknown: bool,
+    /// The last entry in each history, by its cluster id, the newest history first. A restore under
+    /// the same number begins another one, whose terms and indexes mean nothing in the first.
+    histories: [Option<(DirectoryId, LogPosition)>; HISTORIES_MAX],
+    /// The last entry whose history is not known.
+    last_in_any: LogPosition,
 }
 
 impl Tombstone {
@@ -49,34 +61,73 @@ impl Tombstone {
         index_max: LogIndex(0),
         incarnation: Incarnation(0),
         is_unknown: true,
+        histories: [None; HISTORIES_MAX],
+        last_in_any: LogPosition::ZERO,
     };
 
+    /// The last entry that the node may have acknowledged in the history with this cluster id, or in
+    /// any history.
+    #[must_use]
+    pub fn last_in(&self, cluster: Option<DirectoryId>) -> LogPosition {
+        let histories = self.histories.iter().flatten();
+        let meant = histories.filter(|it| cluster.is_none_or(|cluster| it.0 == cluster));
+        meant.map(|it| it.1).fold(self.last_in_any, LogPosition::max)
+    }
+
+    fn add_to_history(&mut self, cluster: DirectoryId, last: LogPosition) {
+        let is_own = |it: &Option<(DirectoryId, _)>| it.is_some_and(|it| it.0 == cluster);
+        let place = self.histories.iter().position(is_own).unwrap_or(HISTORIES_MAX - 1);
+        self.histories[..=place].rotate_right(1);
+        match self.histories[0].replace((cluster, last)) {
+            Some((id, before)) if id == cluster => self.histories[0] = Some((id, before.max(last))),
+            Some((_, oldest)) => self.last_in_any = self.last_in_any.max(oldest),
+            None => {}
+        }
+    }
+
     /// Adds the promises of a later log.
-    fn with_log(self, log: &Restored) -> Self {
+    fn with_log(mut self, log: &Restored) -> Self {
         let last = log.entries.last().map_or(log.base.position, raft_core::Entry::position);
         let index_max =
             if log.hard_state.term > last.term { last.index.next() } else { last.index };
-        let order = |state: &HardState| (state.term, state.voted_for.is_some());
         // A longer log has all that was committed of the earlier one, or belongs to a restored group,
         // whose terms may be lower.
-        let earlier = if last.index > self.last.index { last } else { self.last };
+        let unless_longer =
+            |it: LogPosition| if last.index > it.index { LogPosition::ZERO } else { it };
+        self.last_in_any = unless_longer(self.last_in_any);
+        let mut configurations = log.configurations().into_iter();
+        let unnamed = match configurations.find_map(|(at, it)| Some((at, it.cluster()?))) {
+            Some((named_at, cluster)) => {
+                self.add_to_history(cluster, last.max(log.lost));
+                // If the id was never committed, the entries before it are in a history with another.
+                let before = log.entries.iter().take_while(|it| it.index < named_at).last();
+                before.map_or(LogPosition::ZERO, raft_core::Entry::position)
+            }
+            None => last.max(log.lost),
+        };
         Self {
-            hard_state: std::cmp::max_by_key(self.hard_state, log.hard_state, order),
-            last: earlier.max(last).max(log.lost),
+            hard_state: later_of(self.hard_state, log.hard_state),
+            last: unless_longer(self.last).max(last).max(log.lost),
             index_max: self.index_max.max(index_max).max(log.lost.index),
             incarnation: self.incarnation.max(log.incarnation),
-            is_unknown: self.is_unknown,
+            last_in_any: self.last_in_any.max(unnamed),
+            ..self
         }
     }
 
     fn encode(&self) -> [u8; SECTOR_BYTES] {
-        let Self { hard_state, last, index_max, incarnation, is_unknown } = *self;
+        let Self { hard_state, last, index_max, incarnation, is_unknown, histories, last_in_any } =
+            *self;
         let (term, vote) = (hard_state.term.0, hard_state.voted_for.map_or(0, NodeId::get));
         let fields =
             [term, vote, last.term.0, last.index.0, incarnation.0, is_unknown.into(), index_max.0];
+        let histories = histories.into_iter().flatten().flat_map(|(cluster, last)| {
+            [cluster.get() as u64, (cluster.get() >> 64) as u64, last.term.0, last.index.0]
+        });
+        let fields = fields.into_iter().chain([1, last_in_any.term.0, last_in_any.index.0]);
         let mut copy = [0; SECTOR_BYTES];
         copy[..AT_CRC].copy_from_slice(MAGIC);
-        for (at, field) in (AT_FIELDS..).step_by(8).zip(fields) {
+        for (at, field) in (AT_FIELDS..).step_by(8).zip(fields.chain(histories)) {
             put_u64(&mut copy, at, field);
         }
         let crc = crc32c::crc32c(&copy[AT_FIELDS..]);
@@ -86,16 +137,33 @@ impl Tombstone {
 
     fn decode(copy: &[u8]) -> Option<Self> {
         let field = |number: usize| u64_at(copy, AT_FIELDS + 8 * number);
+        let position = |number| LogPosition::new(Term(field(number)), LogIndex(field(number + 1)));
+        let history = |place| {
+            let at = FIELDS_BEFORE_HISTORIES + 4 * place;
+            let cluster = u128::from(field(at)) | u128::from(field(at + 1)) << 64;
+            Some((DirectoryId::new(cluster)?, position(at + 2)))
+        };
         let is_whole =
             copy.starts_with(MAGIC) && u32_at(copy, AT_CRC) == crc32c::crc32c(&copy[AT_FIELDS..]);
         is_whole.then(|| Self {
             hard_state: HardState { term: Term(field(0)), voted_for: NodeId::new(field(1)) },
-            last: LogPosition::new(Term(field(2)), LogIndex(field(3))),
+            last: position(2),
             incarnation: Incarnation(field(4)),
             is_unknown: field(5) != 0,
             index_max: LogIndex(field(6)),
+            // Release 0.1.2 told no histories apart.
+            last_in_any: position(if field(7) == 0 { 2 } else { 8 }),
+            histories: std::array::from_fn(history),
         })
     }
+}
+
+/// A state that keeps the promises of both. Two histories may have other votes in one term.
+fn later_of(one: HardState, other: HardState) -> HardState {
+    if one.term == other.term && one.voted_for.zip(other.voted_for).is_some_and(|it| it.0 != it.1) {
+        return HardState { term: Term(one.term.0.saturating_add(1)), voted_for: None };
+    }
+    std::cmp::max_by_key(one, other, |it| (it.term, it.voted_for.is_some()))
 }
 
 fn file_name(stage: &str, group: GroupId) -> String {
@@ -130,7 +198,11 @@ pub(super) fn delete(
     let names = log.list().map_err(DiskError::context("list", "the directory"))?;
     let deleting = file_name(DELETING, group);
     // An earlier attempt may have removed a part of the log.
-    if directory.open(&deleting).is_err() {
+    let has_begun = match directory.open(&deleting) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => false,
+        opened => opened.map(|_| true).map_err(DiskError::context("open", &deleting))?,
+    };
+    if !has_begun {
         let earlier = match read(directory, group) {
             Err(OpenError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => None,
             earlier => Some(earlier?),
@@ -141,15 +213,42 @@ pub(super) fn delete(
             Err(OpenError::Corrupt { .. }) => Tombstone::UNKNOWN,
             Err(error) => return Err(error),
         };
-        let temporary = file_name(TEMPORARY, group);
-        remove(directory, &temporary)?;
-        let mut file = NamedFile::create(directory, temporary)?;
-        file.write(&[tombstone.encode(); 2].concat(), 0)?;
-        file.sync()?;
-        file.rename(directory, deleting)?;
+        write(directory, group, &tombstone, deleting)?;
     }
     sync_directory(directory)?;
     Ok(remove_files(directory, group, &names)?)
+}
+
+fn write(
+    directory: &dyn Disk,
+    group: GroupId,
+    tombstone: &Tombstone,
+    name: String,
+) -> Result<(), DiskError> {
+    let temporary = file_name(TEMPORARY, group);
+    remove(directory, &temporary)?;
+    let mut file = NamedFile::create(directory, temporary)?;
+    file.write(&[tombstone.encode(); 2].concat(), 0)?;
+    file.sync()?;
+    file.rename(directory, name)
+}
+
+pub(super) fn repair(
+    directory: &dyn Disk,
+    group: GroupId,
+    (term, last): (Term, LogPosition),
+    incarnation: Incarnation,
+) -> Result<(), DiskError> {
+    let tombstone = Tombstone {
+        hard_state: HardState { term, voted_for: None },
+        last,
+        last_in_any: last,
+        index_max: last.index.next(),
+        incarnation,
+        ..Tombstone::default()
+    };
+    write(directory, group, &tombstone, file_name(DELETED, group))?;
+    sync_directory(directory)
 }
 
 /// Finishes the deletions that the end of the last run has interrupted.
@@ -180,4 +279,27 @@ fn remove_files(directory: &dyn Disk, group: GroupId, names: &[String]) -> Resul
     let renamed = directory.rename(&deleting, &file_name(DELETED, group));
     renamed.map_err(DiskError::context("rename", &deleting))?;
     sync_directory(directory)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tombstone_with_many_histories_keeps_each_promise() {
+        let cluster = |number: u64| DirectoryId::new(u128::from(number) << 70 | 1);
+        let last = |number: u64| LogPosition::new(Term(number), LogIndex(100 - number));
+        let mut tombstone = Tombstone::default();
+        for number in 1..=14 {
+            tombstone.add_to_history(cluster(number).unwrap(), last(number));
+        }
+        tombstone.add_to_history(cluster(9).unwrap(), last(1));
+        let read = Tombstone::decode(&tombstone.encode()).unwrap();
+        assert_eq!(read, tombstone);
+        for number in 1..=14 {
+            // The two oldest count in every history.
+            assert_eq!(read.last_in(cluster(number)), last(number.max(2)));
+        }
+        assert_eq!((read.last_in(None), read.last_in(cluster(99))), (last(14), last(2)));
+    }
 }

@@ -4,6 +4,7 @@ mod damage;
 mod failover;
 mod group_life;
 mod groups;
+mod host_faults;
 mod loading;
 mod members;
 mod network;

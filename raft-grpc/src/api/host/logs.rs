@@ -14,6 +14,7 @@ use raft_wal::{
 
 use crate::api::backup::{has_log_error, write_initial_log};
 use crate::api::group::OnCompletion;
+use crate::driver::Inheritance;
 use crate::error::StartError;
 
 /// The length of a log's first segment after a start. Later ones grow with its traffic.
@@ -49,10 +50,12 @@ impl GroupLog {
     pub(super) fn open(
         &self,
         config: &WalConfig,
-        tombstone: Option<Tombstone>,
+        inheritance: Option<&Inheritance>,
         on_completion: OnCompletion,
     ) -> Result<Opened, StartError> {
-        let Some(tombstone) = tombstone else { return Ok(self.open_wal(config, on_completion)?) };
+        let Some(inheritance @ Inheritance { tombstone, .. }) = inheritance else {
+            return Ok(self.open_wal(config, on_completion)?);
+        };
         let mut config = config.clone();
         let later = Incarnation(tombstone.incarnation.0.saturating_add(1));
         config.first_incarnation = config.first_incarnation.max(later);
@@ -70,7 +73,9 @@ impl GroupLog {
         wal.close().map_err(OpenError::from)?;
         let mut opened = self.open_wal(&config, on_completion)?;
         if report.joined {
-            opened.restored.lost = restored.lost.max(opened.restored.lost).max(tombstone.last);
+            inheritance.own_loss.get_or_init(|| restored.lost.max(opened.restored.lost));
+            opened.restored.lost =
+                inheritance.lost_in(None).unwrap_or_default().max(opened.restored.lost);
         }
         Ok(opened)
     }

@@ -18,6 +18,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use crate::inbox::admin::AdminSender;
 use crate::inbox::pending::{CommandLimits, Proposal};
 use crate::inbox::{Frame, Notice, Progress, Senders};
+use crate::status::NodeStatus;
 use crate::support::queue::Sender;
 use crate::telemetry::meters::undelivered_messages_counter;
 
@@ -44,6 +45,7 @@ pub(crate) struct GroupEndpoint {
     pub(crate) proposals: Sender<Proposal>,
     pub(crate) orders: AdminSender,
     pub(crate) accepts: CommandLimits,
+    pub(crate) status: Option<watch::Receiver<NodeStatus>>,
     /// Whether the inbox had no space for the last messages.
     pub(crate) is_behind: AtomicBool,
 }
@@ -150,6 +152,7 @@ impl GroupEndpoint {
             proposals,
             orders,
             accepts,
+            status: None,
             is_behind,
         }
     }
@@ -232,6 +235,7 @@ mod tests {
             proposals,
             orders,
             accepts: CommandLimits { command_bytes_max: 1, knows: |_| true },
+            status: None,
             is_behind,
         };
         groups.register(GroupId(group), endpoint);

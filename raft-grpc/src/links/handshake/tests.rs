@@ -194,8 +194,8 @@ async fn stream_of_removed_node_ends_after_grace_period() {
     assert_eq!(again.directory(id(3)), None, "a new member with its number is another node");
     commit_membership(&three, 2, &membership_with_ids(&[&one, &two, &three]));
     assert_eq!(
-        (try_handshake(&two, &three), two.displaced_by.get()),
-        (Err(Reason::NonMember), None)
+        (try_handshake(&two, &three), two.evidence.has_predecessor(GROUP)),
+        (Err(Reason::NonMember), false)
     );
     let begin = tokio::time::Instant::now();
     assert_eq!((refused.await.reason, begin.elapsed()), (Reason::NonMember, GOAWAY));

@@ -39,10 +39,16 @@ impl SentUpdates {
 pub(crate) struct ReceivedUpdates(BTreeMap<GroupId, GroupMembers>);
 
 impl ReceivedUpdates {
-    pub(crate) fn record(&mut self, updates: Vec<wire::GroupMembers>) -> Result<(), Status> {
+    pub(crate) fn record(
+        &mut self,
+        identity: &Identity,
+        peer: &Peer,
+        updates: Vec<wire::GroupMembers>,
+    ) -> Result<(), Status> {
         for update in updates {
             let update = GroupMembers::try_from(update)
                 .map_err(|why| Status::invalid_argument(format!("malformed members: {why}")))?;
+            identity.note_evidence(peer.process.id, std::slice::from_ref(&update));
             self.0.insert(update.group, update);
         }
         match self.0.len() {

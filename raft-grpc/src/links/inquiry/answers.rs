@@ -1,6 +1,11 @@
 //! What a founder has learnt from one host. Evidence that a group exists is never forgotten.
 
-use raft_core::{DirectoryId, Membership};
+use std::collections::BTreeMap;
+
+use raft_core::{DirectoryId, LogPosition, Membership, NodeId, Term};
+
+/// A term, and the last entry of a log.
+pub(super) type Bound = (Term, LogPosition);
 
 /// What a host has of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,6 +44,8 @@ pub(crate) struct Answer {
     pub(crate) is_cofounder: bool,
     /// It has answered from two directories.
     pub(crate) is_replaced: bool,
+    /// From its last answer, if it knew that the members in that are committed.
+    pub(crate) bound: Option<Bound>,
 }
 
 impl Answer {
@@ -73,6 +80,27 @@ impl Answer {
                 ..now
             })
         });
-        Self { state: if is_kept { self.state } else { told }, witness, is_cofounder, is_replaced }
+        let state = if is_kept { self.state } else { told };
+        Self { state, witness, is_cofounder, is_replaced, bound: None }
     }
+}
+
+/// The highest bounds of the hosts whose latest members lack `own`, if they are a majority of these
+/// members. A later change would have reached one of them.
+pub(super) fn bound_after_removal(
+    own: NodeId,
+    answers: &BTreeMap<NodeId, Answer>,
+) -> Option<Bound> {
+    answers.values().find_map(|answer| {
+        let GroupState::Exists(members) = &answer.state else { return None };
+        let bound_of = |id| {
+            let theirs = answers.get(&id).filter(|it| it.state == answer.state)?;
+            let is_member = members.directory(id) == Some(theirs.witness?.directory);
+            theirs.bound.filter(|_| is_member)
+        };
+        let is_removed = !members.contains(own) && members.is_quorum(|id| bound_of(id).is_some());
+        let highest =
+            members.nodes().filter_map(bound_of).reduce(|a, b| (a.0.max(b.0), a.1.max(b.1)));
+        highest.filter(|_| is_removed)
+    })
 }

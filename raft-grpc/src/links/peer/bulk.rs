@@ -11,6 +11,7 @@ use super::linger::Linger;
 use super::{LinkTask, Request, race_with_stream_end, wrap_peer_request};
 use crate::links::connect::{BULK_KEEPALIVE_TIMEOUT, LinkError};
 use crate::links::handshake::SentUpdates;
+use crate::links::wire;
 
 /// How long the connection for snapshot chunks stays open without any chunk.
 const PIECES_IDLE: Duration = Duration::from_secs(10);
@@ -49,14 +50,21 @@ impl LinkTask {
             // A message leaves the queue only when the stream has space for it.
             let next = async {
                 let room = requests.reserve().await.map_err(|_| LinkError::Closed)?;
-                Ok::<_, LinkError>((
-                    room,
-                    linger.next(&mut self.queue).await.ok_or(LinkError::Closed)?,
-                ))
+                let next = tokio::select! {
+                    biased;
+                    messages = linger.next(&mut self.queue) => Ok(messages.ok_or(LinkError::Closed)?),
+                    padding = state.probes.padding() => Err(padding),
+                };
+                Ok::<_, LinkError>((room, next))
             };
-            let (room, (notice, first)) = race_with_stream_end(&mut replies, timer, next).await??;
+            let (room, next) = race_with_stream_end(&mut replies, timer, next).await??;
             // The frame may take long to arrive, so it has no clock.
-            let frame = self.fill_frame(notice.into_iter().chain([first]), &mut updates);
+            let frame = match next {
+                Ok((notice, first)) => {
+                    self.fill_frame(notice.into_iter().chain([first]), &mut updates)
+                }
+                Err(padding) => wire::Frame { probe: Some(padding), ..wire::Frame::default() },
+            };
             room.send(wrap_peer_request(Request::Frame(frame)));
         }
     }

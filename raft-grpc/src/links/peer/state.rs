@@ -11,6 +11,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::HandshakeResult;
+use super::probe::Probes;
 use crate::links::handshake::Refusal;
 use crate::links::receipts::ReceiptTimer;
 use crate::telemetry::meters::dropped_messages_counter;
@@ -34,6 +35,7 @@ pub(super) struct LinkState {
     pub(super) entries: ReceiptTimer,
     pub(super) pieces: ReceiptTimer,
     pub(super) stalled_at: Mutex<Option<Instant>>,
+    pub(super) probes: Probes,
     /// Ends the pause before the next attempt, because that is now likely to succeed.
     pub(super) wake: Notify,
     /// Asks for a frame, with or without messages.
@@ -56,6 +58,7 @@ impl LinkState {
             entries: ReceiptTimer::default(),
             pieces: ReceiptTimer::default(),
             stalled_at: Mutex::default(),
+            probes: Probes::default(),
             wake: Notify::new(),
             keepalive: Notify::new(),
             resignations: Mutex::default(),

@@ -136,6 +136,14 @@ pub mod inquiry_reply {
         /// With FOUNDING and EXISTS.
         #[prost(message, optional, tag = "3")]
         pub membership: ::core::option::Option<super::Membership>,
+        /// With EXISTS, if the callee knows that these members are committed: its term, and the term and
+        /// the index of its last entry. Otherwise 0.
+        #[prost(uint64, tag = "4")]
+        pub term: u64,
+        #[prost(uint64, tag = "5")]
+        pub last_term: u64,
+        #[prost(uint64, tag = "6")]
+        pub last_index: u64,
     }
     #[derive(
         Clone,
@@ -247,9 +255,28 @@ pub struct Frame {
     /// answers with a heartbeat; a follower that only wants that sends the term 0.
     #[prost(message, repeated, tag = "5")]
     pub resignations: ::prost::alloc::vec::Vec<frame::Resignation>,
+    #[prost(message, optional, tag = "6")]
+    pub probe: ::core::option::Option<frame::Probe>,
 }
 /// Nested message and enum types in `Frame`.
 pub mod frame {
+    /// Finds out whether large packets get through, after forwarded proposals were lost.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Probe {
+        /// The sender's proposals for these groups have not reached the receiver. As their leader, it asks
+        /// all voters for padding.
+        #[prost(uint64, repeated, tag = "1")]
+        pub unreached_groups: ::prost::alloc::vec::Vec<u64>,
+        /// The length of what was lost. Without groups, it asks for so much padding.
+        #[prost(uint32, tag = "2")]
+        pub bytes: u32,
+        /// The answer to that, on the connection for entries.
+        #[prost(bytes = "bytes", tag = "3")]
+        pub padding: ::prost::bytes::Bytes,
+        /// Large data of the sender does not reach the receiver.
+        #[prost(bool, tag = "4")]
+        pub is_stalled: bool,
+    }
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Resignation {
         #[prost(uint64, tag = "1")]
@@ -1520,4 +1547,4 @@ pub mod raft_server {
 }
 /// The CRC-32C of `proto/raft.proto`.
 #[cfg(test)]
-pub(crate) const CHECKSUM: u32 = 554959720;
+pub(crate) const CHECKSUM: u32 = 4049543688;

@@ -28,6 +28,37 @@ fn leader_losing_large_packets_steps_down_and_reports_links() {
     });
 }
 
+#[test]
+fn leader_that_large_proposals_of_followers_do_not_reach_steps_down() {
+    for is_one_way in [false, true] {
+        simulate(move || {
+            let cluster = Cluster::start_new(3);
+            let (old, follower) = (cluster.leader(), cluster.follower());
+            assert_eq!(cluster.propose(follower, 1), Ok(1));
+            cluster.set_links(Link::with_mtu(1450), |from, to| {
+                to == old || from == old && !is_one_way
+            });
+            let write = || block_on(cluster.node(follower).submit(vec![0; 3000].into()));
+            assert!((0..6).any(|_| write().is_ok()));
+            assert_ne!(cluster.leader(), old);
+        });
+    }
+}
+
+#[test]
+fn follower_whose_own_links_lose_large_packets_causes_no_election() {
+    simulate(|| {
+        let cluster = Cluster::start_new(3);
+        let (leader, follower) = (cluster.leader(), cluster.follower());
+        let before = term(&cluster, leader);
+        cluster.set_links(Link::with_mtu(1450), |from, to| from == follower || to == follower);
+        for _ in 0..4 {
+            block_on(cluster.node(follower).submit(vec![0; 3000].into())).unwrap_err();
+        }
+        assert_eq!((cluster.leader(), term(&cluster, leader)), (leader, before));
+    });
+}
+
 /// Each link is closed and opened again while it stalls, so they need not stall at the same moment.
 #[test]
 fn leader_with_alternating_link_stalls_steps_down() {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use raft_core::{GroupId, HardState, LogIndex, LogPosition, Restored, Term, Write};
 use raft_wal::inspect::Inspector;
-use raft_wal::sim::{Fault, SimDisk};
+use raft_wal::sim::{Fault, FaultRule, Operation, SimDisk};
 use raft_wal::{
     GroupFiles, JOURNAL_HALF_BYTES_MIN, Log, OpenedLog, SEGMENT_BYTES_MIN, SharedDisk, WalConfig,
 };
@@ -38,6 +38,26 @@ fn fill(shared: &SharedDisk, group: u64) {
 
 fn is_whole(log: &Restored) -> bool {
     (log.hard_state, log.entries.len() as u64) == (vote(), ENTRIES)
+}
+
+#[test]
+fn failed_sync_of_idle_file_fails_whole_disk_and_loses_nothing() {
+    let disk = SimDisk::new(1);
+    let (shared, (tell, told)) = (open_shared(&disk), std::sync::mpsc::channel());
+    shared.on_failure(move |why| drop(tell.send(why.to_owned())));
+    fill(&shared, 7);
+    disk.add_fault(FaultRule::new(Fault::Error).on(&[Operation::Sync]).files("group-7."));
+    // Only the journal has the entries for sure, until so many files push theirs out.
+    let other = shared.group(GroupId(8)).unwrap();
+    let files = Vec::from_iter((0..5000).map_while(|it| other.create(&it.to_string()).ok()));
+    disk.forget_cache();
+    let config = configure(config(), |it| it.group = GroupId(7));
+    assert!(Log::open(shared.group(GroupId(7)).unwrap(), &config).is_err());
+    assert!(told.try_recv().is_ok());
+
+    drop((files, other));
+    disk.crash();
+    assert!(is_whole(&open_log(&open_shared(&disk), 7).restored));
 }
 
 #[test]

@@ -1,0 +1,102 @@
+//! What peers have shown of histories that may be older than this node's. It counts whether or not the
+//! peer was admitted, and whether or not the group runs here yet.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
+
+use raft_core::{DirectoryId, GroupId, GroupMembers, NodeId};
+use raft_env::sync::lock;
+
+use super::Identity;
+use super::members::cluster_id_of;
+use crate::config::is_valid_contact;
+use crate::inbox::Notice;
+use crate::links::groups::dispatch::Groups;
+use crate::links::wire;
+
+const SIGHTINGS_MAX: usize = 1 << 18;
+const CALLERS_MAX: usize = 1024;
+
+#[derive(Debug, Default)]
+pub(crate) struct Evidence {
+    sightings: Mutex<BTreeMap<(GroupId, NodeId), Sighting>>,
+    /// The addresses of the nodes that have called. The address book has only those that were admitted.
+    callers: Mutex<BTreeMap<NodeId, String>>,
+    groups: OnceLock<Weak<Groups>>,
+}
+
+/// A history of a group in which this node's number occurs, but not its directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Sighting {
+    /// The node that has it.
+    pub(crate) by: NodeId,
+    pub(crate) cluster: DirectoryId,
+    /// Another directory with this node's number has taken part. If not, the number is only listed.
+    pub(crate) has_predecessor: bool,
+}
+
+impl Evidence {
+    /// From now on, new evidence wakes its group.
+    pub(crate) fn wake_by(&self, groups: &Arc<Groups>) {
+        self.groups.get_or_init(|| Arc::downgrade(groups));
+    }
+
+    pub(crate) fn sightings(&self, group: GroupId) -> Vec<Sighting> {
+        let Some(first) = NodeId::new(1) else { return Vec::new() };
+        let sightings = lock(&self.sightings);
+        sightings.range((group, first)..).take_while(|it| it.0.0 == group).map(|it| *it.1).collect()
+    }
+
+    pub(crate) fn has_predecessor(&self, group: GroupId) -> bool {
+        self.sightings(group).iter().any(|it| it.has_predecessor)
+    }
+
+    pub(crate) fn callers(&self) -> BTreeMap<NodeId, String> {
+        lock(&self.callers).clone()
+    }
+
+    pub(super) fn note_caller(&self, id: NodeId, members: &[wire::Member]) {
+        let own =
+            members.iter().find(|it| it.node == id.get() && is_valid_contact(&it.address, ""));
+        let mut callers = lock(&self.callers);
+        if let Some(own) = own.filter(|_| callers.len() < CALLERS_MAX || callers.contains_key(&id))
+        {
+            callers.insert(id, own.address.clone());
+        }
+    }
+}
+
+impl Identity {
+    /// Notes what a peer says of its logs. That replaces what it has said of them before.
+    pub(super) fn note_evidence(&self, by: NodeId, logs: &[GroupMembers]) {
+        let own = self.directory_id();
+        let predecessor =
+            |log: &GroupMembers| log.membership.directory(self.id).filter(|it| Some(*it) != own);
+        // A few are enough, and each costs a hash for every log.
+        let predecessors = BTreeSet::from_iter(logs.iter().filter_map(predecessor));
+        let sighting = |log: &GroupMembers| {
+            let cluster = log.cluster.or(log.membership.cluster())?;
+            // A group that has moved away still has the id that its first leader gave it.
+            let has_founded =
+                |it: &DirectoryId| cluster_id_of(it.get(), log.group) == Some(cluster);
+            let has_predecessor =
+                predecessor(log).is_some() || predecessors.iter().take(4).any(has_founded);
+            let is_listed = log.cluster.is_some()
+                && log.membership.contains(self.id)
+                && log.membership.directory(self.id).is_none();
+            (has_predecessor || is_listed).then_some(Sighting { by, cluster, has_predecessor })
+        };
+        let mut sightings = lock(&self.evidence.sightings);
+        let groups = self.evidence.groups.get().and_then(Weak::upgrade);
+        for log in logs.iter().filter(|_| by != self.id) {
+            let before = sightings.remove(&(log.group, by));
+            let Some(new) = sighting(log).filter(|_| sightings.len() < SIGHTINGS_MAX) else {
+                continue;
+            };
+            sightings.insert((log.group, by), new);
+            if before != Some(new) {
+                groups.iter().for_each(|it| it.notify(log.group, Notice::Wake));
+            }
+        }
+    }
+}

@@ -1,0 +1,252 @@
+//! Restores, new disks and damage, and the repairs that the guide has for them. Each step is repeated
+//! until it succeeds.
+
+use std::convert::Infallible;
+use std::io::Cursor;
+
+use raft_grpc::{
+    Consistency, GroupConfig, GroupId, Host, LogPosition, NodeId, RaftHandle, ReadError,
+    StateMachine, Timestamp,
+};
+use raft_wal::sim::Damage;
+
+use super::process::Excuse;
+use super::{SimHosts, TRY_TIME};
+use crate::observed::{Journal, Observed};
+
+#[derive(Clone)]
+struct Backup {
+    position: LogPosition,
+    timestamp: Timestamp,
+    bytes: Vec<u8>,
+}
+
+impl<S: StateMachine> SimHosts<S> {
+    /// Makes a backup of the group `from`, and restores it as the new group `to` on these hosts.
+    ///
+    /// # Panics
+    /// If a step takes more than a minute, or the backup cannot be written.
+    pub async fn restore(&self, from: GroupId, to: GroupId, voters: &[NodeId]) {
+        tracing::info!("{from} is restored as {to} on {voters:?}");
+        let backup = self.back_up(from).await;
+        self.begin_history(from, to, &backup);
+        for &id in voters {
+            self.restore_on(id, to, voters, &backup).await;
+        }
+        self.voters.borrow_mut().insert(to, voters.to_vec());
+        self.await_service(to).await;
+    }
+
+    /// Deletes a group, and restores it under its own number. Of three voters, one gets another backup
+    /// first, and then joins.
+    pub(super) async fn restore_in_place(&self, group: GroupId, voters: &[NodeId]) {
+        tracing::info!("{group} is restored under its own number on {voters:?}");
+        let mut backups = vec![self.back_up(group).await];
+        let old = self.voters(group);
+        for _ in (0..2).filter(|_| old.len() > 1) {
+            let transfer = async |it: RaftHandle<Observed<S>>| {
+                it.transfer_leadership(None, TRY_TIME).await.map(drop)
+            };
+            self.order(&format!("transfer {group}"), group, &old, transfer).await;
+        }
+        backups.push(self.back_up(group).await);
+        let (meant, other) =
+            (backups.swap_remove(usize::from(self.random_in(0..4) == 0)), &backups[0]);
+        let stray = voters.get(2).copied().filter(|_| meant.position != other.position);
+        self.voters.borrow_mut().remove(&group);
+        for id in self.hosts() {
+            self.delete_on(id, group).await;
+        }
+        self.begin_history(group, group, &meant);
+        stray.iter().for_each(|&id| self.set_stray(id, group));
+        for &id in voters {
+            self.restore_on(id, group, voters, if Some(id) == stray { other } else { &meant })
+                .await;
+        }
+        self.voters.borrow_mut().insert(group, voters.to_vec());
+        self.await_service(group).await;
+        if let Some(id) = stray {
+            self.delete_and_join(id, group).await;
+            let read =
+                async || Some(self.query(id, group, Consistency::Linearizable, |_| ()).await);
+            self.retry(&format!("read {group} at {id}, which had another backup"), read).await;
+        }
+    }
+
+    async fn back_up(&self, group: GroupId) -> Backup {
+        let backup = async |node: RaftHandle<Observed<S>>| {
+            let raft_grpc::Backup { position, timestamp, state, .. } = node.backup().await?;
+            let write = move || {
+                let mut bytes = Vec::new();
+                state.write(&mut bytes).expect("the capture writes its state");
+                Backup { position, timestamp, bytes }
+            };
+            Ok::<_, ReadError>(
+                raft_env::task::spawn_blocking(write).await.expect("it does not panic"),
+            )
+        };
+        let backup = async || self.call_group(self.pick(&self.voters(group))?, group, backup).await;
+        self.retry(&format!("back up {group}"), backup).await
+    }
+
+    /// From now on the checks of `to` know the commands in this backup of `from`, and no others.
+    fn begin_history(&self, from: GroupId, to: GroupId, backup: &Backup) {
+        self.assert_no_failure();
+        let (mut commands, journal) =
+            (self.journal(from).lock_records().commands.clone(), Journal::default());
+        commands.retain(|index, _| *index <= backup.position.index);
+        journal.lock_records().commands = commands;
+        // Each reference has files of its own.
+        journal.lock_records().references = self.journal(to).lock_records().references;
+        self.program.journals.borrow_mut().insert(to, journal);
+        self.program.founders.borrow_mut().insert(to, Vec::new());
+        self.program.ids.borrow_mut().remove(&to);
+    }
+
+    async fn restore_on(&self, id: NodeId, group: GroupId, voters: &[NodeId], backup: &Backup) {
+        let (members, Backup { position, timestamp, bytes }) = (voters.to_vec(), backup.clone());
+        let restore = async move |host: &Host| {
+            host.delete_group(group).await?; // An earlier attempt may have been interrupted.
+            host.restore_group(group, members, position, timestamp, Cursor::new(bytes)).await
+        };
+        let attempt = async || {
+            self.host(id).introduce(voters).await;
+            self.call(id, restore.clone()).await
+        };
+        self.retry(&format!("restore {group} on {id}"), attempt).await;
+        self.host(id).assign(group, GroupConfig::join());
+    }
+
+    fn set_stray(&self, id: NodeId, group: GroupId) {
+        self.host(id).troubles().strays.borrow_mut().insert(group);
+    }
+
+    /// Returns when the group runs there again, if the host is one of its voters.
+    async fn delete_and_join(&self, id: NodeId, group: GroupId) {
+        self.delete_on(id, group).await;
+        self.host(id).troubles().strays.borrow_mut().remove(&group);
+        if self.voters(group).contains(&id) {
+            self.host(id).assign(group, GroupConfig::join());
+            let runs = async || self.status(id, group).map(Ok::<_, Infallible>);
+            self.retry(&format!("join {group} on {id}"), runs).await;
+        }
+    }
+
+    /// Gives a host an empty disk. Like a program with an old configuration, it then tries to found
+    /// all groups that it has ever founded, also those that have moved or are deleted. Afterwards it
+    /// is removed from its groups, and added again.
+    ///
+    /// # Panics
+    /// If a step takes more than a minute, as when the other voters of a group are no majority.
+    pub async fn replace_disk(&self, id: NodeId) {
+        self.replace_disk_with(id, self.host(id).peer_count() == self.hosts.len()).await;
+    }
+
+    /// Unless the host `can_ask` all others, it may found a group again that it had founded alone. That
+    /// history must end once the voters of the older one reach it.
+    pub(super) async fn replace_disk_with(&self, id: NodeId, can_ask: bool) {
+        tracing::info!("{id} gets an empty disk");
+        let (host, mut founded) = (self.host(id), self.program.founders.borrow().clone());
+        let others = self.hosts.iter().filter(|it| *it.0 != id);
+        let files: Vec<String> = others.flat_map(|(_, host)| host.machine.disk().names()).collect();
+        // Nothing can keep a group from being founded again if only this disk had a trace of it.
+        let has_trace = |GroupId(number)| {
+            [format!("group-{number}.IDENTITY"), format!("deleted-{number}")]
+                .iter()
+                .any(|it| files.contains(it))
+        };
+        founded.retain(|&group, founders| founders.contains(&id) && has_trace(group));
+        host.machine.wipe();
+        let strays =
+            Vec::from_iter(founded.iter().filter(|it| !can_ask && it.1.len() == 1).map(|it| *it.0));
+        strays.iter().for_each(|&group| self.set_stray(id, group));
+        for (&group, founders) in &founded {
+            host.assign(group, GroupConfig::found(founders.iter().copied()));
+        }
+        host.troubles().knows_nobody.set(!can_ask && self.random_in(0..3) > 0);
+        self.restart(id);
+        self.sleep_ms(1000..2000).await;
+        for &group in founded.keys() {
+            self.assert_one_history(group);
+            let is_voter = self.voters(group).contains(&id);
+            if strays.contains(&group) && is_voter {
+                let has_ended = async || match self.status(id, group) {
+                    Some(it) if it.raft.last > LogPosition::ZERO => Some(Err(it.cluster_id)),
+                    _ => Some(Ok(())),
+                };
+                self.retry(&format!("end the younger history of {group} on {id}"), has_ended).await;
+            }
+            if strays.contains(&group) || !is_voter {
+                self.delete_and_join(id, group).await;
+            }
+        }
+        for group in self.groups_of(id) {
+            self.remove_voter(id, group).await;
+            self.add_voter(id, group).await;
+        }
+        host.troubles().knows_nobody.set(false);
+    }
+
+    /// Damages files of a stopped host whose groups all have other voters, and repairs what does not start.
+    pub(super) async fn damage_disk(&self, id: NodeId, group: GroupId) {
+        let (host, disk) = (self.host(id), self.machine(id).disk());
+        host.machine.kill();
+        let prefix = format!("group-{}.", group.0);
+        let names = disk.names();
+        let own =
+            Vec::from_iter(names.iter().filter(|it| it.starts_with(&prefix)).map(String::as_str));
+        let (identity, kind) = (format!("{prefix}IDENTITY"), self.random_in(0..5));
+        let name = match kind {
+            0 => "JOURNAL",
+            1 => &identity,
+            _ => self.pick(&own).unwrap_or(&identity),
+        };
+        let bytes = disk.read(name).map_or(0, |it| it.len() as u64);
+        let damage = match kind {
+            1 => Damage::Zeros { at: 0, bytes },
+            // Most of a segment is still empty.
+            _ => Damage::random(bytes.min(16 << 10), self.world.random()),
+        };
+        tracing::info!("{name} of {id} gets {damage:?}");
+        disk.damage(name, &damage);
+        host.excuse(Excuse::Starts);
+        self.restart(id);
+        self.sleep_ms(1000..1500).await;
+        host.troubles().excuse.take();
+        if host.is_down() {
+            return self.replace_disk(id).await;
+        }
+        for group in self.groups_of(id).into_iter().filter(|&it| self.status(id, it).is_none()) {
+            self.remove_voter(id, group).await;
+            self.delete_and_join(id, group).await;
+            self.add_voter(id, group).await;
+        }
+    }
+
+    pub(super) fn groups_of(&self, id: NodeId) -> Vec<GroupId> {
+        self.groups().into_iter().filter(|&group| self.voters(group).contains(&id)).collect()
+    }
+
+    fn other_voters(&self, id: NodeId, group: GroupId) -> Vec<NodeId> {
+        self.voters(group).into_iter().filter(|&it| it != id).collect()
+    }
+
+    async fn remove_voter(&self, id: NodeId, group: GroupId) {
+        let remove =
+            async move |node: RaftHandle<Observed<S>>| node.remove_member(id, TRY_TIME).await;
+        self.order(
+            &format!("remove {id} from {group}"),
+            group,
+            &self.other_voters(id, group),
+            remove,
+        )
+        .await;
+    }
+
+    async fn add_voter(&self, id: NodeId, group: GroupId) {
+        let voters = self.voters(group);
+        let add = async move |node: RaftHandle<Observed<S>>| node.move_to(&voters, TRY_TIME).await;
+        self.order(&format!("add {id} to {group}"), group, &self.other_voters(id, group), add)
+            .await;
+    }
+}

@@ -1,0 +1,287 @@
+//! New disks, wrong backups and failing disks on hosts. Each repair of the guide ends with the leader
+//! killed, and a write accepted.
+
+use std::io::Cursor;
+use std::time::Duration;
+
+use node_tests::simulated::{
+    Cluster, Node, RunningHost, advance_time, block_on, id, simulate, wait_for, wait_until, world,
+};
+use raft_grpc::{
+    Consistency, Fatal, FoundingWait, GroupConfig, GroupId, LogPosition, NodeConfig, StartError,
+    Timestamp,
+};
+use raft_testkit::Link;
+use raft_wal::sim::{Fault, FaultRule};
+
+const GROUP: u64 = 7;
+const ALL: [usize; 3] = [1, 2, 3];
+
+type Backup = (LogPosition, Timestamp, Vec<u8>);
+
+fn start_hosts<const N: usize>(cluster: &Cluster) -> [RunningHost; N] {
+    world().check_invariants();
+    std::array::from_fn(|place| RunningHost::start(cluster, place + 1))
+}
+
+/// `nodes` are those of the hosts 1 to 3. The repaired one must be needed for the next election.
+fn assert_survives_leader(cluster: &Cluster, nodes: &[Node; 3], repaired: usize, sum: u64) {
+    wait_until("a read", || nodes[repaired - 1].read(Consistency::Linearizable) == Ok(sum));
+    let mut leader =
+        wait_for("a leader", || nodes[repaired - 1].status().raft.leader).get() as usize;
+    if leader == repaired {
+        leader =
+            nodes[repaired - 1].transfer_leadership(id(repaired % 3 + 1)).unwrap().get() as usize;
+    }
+    cluster.machine(leader).power_off();
+    wait_until("a new leader", || nodes[repaired - 1].read(Consistency::Linearizable).is_ok());
+    assert_eq!(nodes[repaired - 1].propose(1), Ok(sum + 1));
+}
+
+fn add_again(member: &Node, number: usize) {
+    wait_until("the removal", || member.remove_member(id(number)).is_ok());
+    wait_until("the move", || member.move_to(&ALL).is_ok());
+}
+
+fn back_up(node: &Node) -> Backup {
+    node.call(async |it, _| {
+        let (backup, mut bytes) = (it.backup().await.unwrap(), Vec::new());
+        backup.state.write(&mut bytes).unwrap();
+        (backup.position, backup.timestamp, bytes)
+    })
+}
+
+fn restore(host: &RunningHost, (position, timestamp, bytes): Backup) {
+    let voters = ALL.map(id);
+    host.call(async move |it| {
+        it.restore_group(GroupId(GROUP), voters, position, timestamp, Cursor::new(bytes)).await
+    })
+    .unwrap();
+}
+
+/// The group 1 on the hosts 4 to 6, and two backups of it. The second has later terms.
+fn two_backups(hosts: &[RunningHost; 6]) -> [Backup; 2] {
+    let source = [3, 4, 5].map(|place| hosts[place].found(1, &[4, 5, 6]));
+    source[0].propose(5).unwrap();
+    let earlier = back_up(&source[0]);
+    for number in [4, 5, 6] {
+        source[0].transfer_leadership(id(number)).unwrap();
+    }
+    source[0].propose(1).unwrap();
+    [earlier, back_up(&source[0])]
+}
+
+/// Host 1 knows only itself. It has founded the group alone, and moved it to these voters.
+fn grown_group(voters: &[usize]) -> (Cluster, [RunningHost; 4], Vec<Node>) {
+    let alone = |it: &mut NodeConfig| {
+        if it.id == id(1) {
+            it.peers.retain(|peer, _| *peer == id(1));
+        }
+    };
+    let cluster = Cluster::new(4).with_config(alone);
+    let hosts = start_hosts::<4>(&cluster);
+    let first = hosts[0].found(GROUP, &[1]);
+    first.propose(5).unwrap();
+    (2..=4).for_each(|number| introduce(&cluster, &hosts[0], number));
+    let others = voters.iter().filter(|it| **it > 1).map(|it| hosts[it - 1].join(GROUP)).collect();
+    first.move_to(voters).unwrap();
+    (cluster, hosts, others)
+}
+
+fn introduce(cluster: &Cluster, host: &RunningHost, number: usize) {
+    let address = cluster.address(number);
+    host.call(async move |it| it.add_peer(id(number), &address)).unwrap();
+}
+
+fn wipe(cluster: &Cluster, number: usize) -> RunningHost {
+    cluster.machine(number).wipe();
+    RunningHost::start(cluster, number)
+}
+
+#[test]
+fn host_with_new_disk_founds_nothing_that_its_callers_have() {
+    simulate(|| {
+        let (cluster, _hosts, others) = grown_group(&ALL);
+        let host = wipe(&cluster, 1);
+        advance_time(Duration::from_secs(5));
+        assert!(matches!(host.found(GROUP, &[1]).wait_for_exit(), Err(Fatal::GroupExists)));
+        let nodes = [host.join(GROUP), others[0].clone(), others[1].clone()];
+        add_again(&nodes[1], 1);
+        assert_survives_leader(&cluster, &nodes, 1, 5);
+    });
+}
+
+#[test]
+fn younger_history_stops_when_older_one_reaches_it() {
+    for has_grown in [false, true] {
+        simulate(move || {
+            let (cluster, hosts, others) = grown_group(&ALL);
+            cluster.set_links(Link::CUT, |from, to| [2, 3].contains(&from) != [2, 3].contains(&to));
+            hosts[3].call(async |it| it.close().await);
+            let (host, fourth) = (wipe(&cluster, 1), wipe(&cluster, 4));
+            let younger = host.found(GROUP, &[1]);
+            assert_eq!(younger.propose(100), Ok(100));
+            if has_grown {
+                introduce(&cluster, &host, 4);
+                let _joined = fourth.join(GROUP);
+                younger.move_to(&[1, 4]).unwrap();
+            }
+            advance_time(Duration::from_secs(5));
+            world().heal();
+            assert!(matches!(younger.wait_for_exit(), Err(Fatal::OlderHistory { .. })));
+            assert!(matches!(host.join(GROUP).wait_for_exit(), Err(Fatal::OlderHistory { .. })));
+            [&host, &fourth].iter().for_each(|it| it.delete_group(GROUP));
+            let nodes = [host.join(GROUP), others[0].clone(), others[1].clone()];
+            add_again(&nodes[1], 1);
+            assert_survives_leader(&cluster, &nodes, 1, 5);
+        });
+    }
+}
+
+#[test]
+fn younger_history_stops_although_older_one_has_moved_away() {
+    simulate(|| {
+        let (cluster, hosts, _others) = grown_group(&[2, 3, 4]);
+        let shared = [0, 1, 2].map(|place| hosts[place].found(8, &ALL));
+        shared[0].propose(1).unwrap();
+        cluster.isolate(1);
+        let younger = wipe(&cluster, 1).found(GROUP, &[1]);
+        assert_eq!(younger.propose(100), Ok(100));
+        world().heal();
+        assert!(matches!(younger.wait_for_exit(), Err(Fatal::OlderHistory { .. })));
+    });
+}
+
+#[test]
+fn voter_with_other_backup_joins_and_votes() {
+    for (meant, sum) in [(0, 5), (1, 6)] {
+        simulate(move || {
+            let cluster = Cluster::new(6);
+            let hosts = start_hosts::<6>(&cluster);
+            let backups = two_backups(&hosts);
+            for (host, backup) in hosts.iter().zip([meant, meant, 1 - meant]) {
+                restore(host, backups[backup].clone());
+            }
+            let mut nodes = [0, 1, 2].map(|place| hosts[place].join(GROUP));
+            wait_until("a read", || nodes[0].read(Consistency::Linearizable) == Ok(sum));
+            hosts[2].delete_group(GROUP);
+            nodes[2] = hosts[2].join(GROUP);
+            assert_survives_leader(&cluster, &nodes, 3, sum);
+        });
+    }
+}
+
+#[test]
+fn voter_that_was_not_restored_deletes_restores_and_votes() {
+    simulate(|| {
+        let cluster = Cluster::new(6);
+        let hosts = start_hosts::<6>(&cluster);
+        let [backup, _] = two_backups(&hosts);
+        hosts[..2].iter().for_each(|host| restore(host, backup.clone()));
+        let mut nodes = [hosts[0].join(GROUP), hosts[1].join(GROUP), hosts[2].found(GROUP, &ALL)];
+        wait_until("the wait", || {
+            matches!(nodes[2].status().founding, Some(FoundingWait::Exists(_)))
+        });
+        hosts[2].delete_group(GROUP);
+        restore(&hosts[2], backup);
+        nodes[2] = hosts[2].join(GROUP);
+        assert_survives_leader(&cluster, &nodes, 3, 5);
+    });
+}
+
+#[test]
+fn founder_with_wrong_list_starts_again_and_votes() {
+    simulate(|| {
+        let cluster = Cluster::new(5);
+        let hosts = start_hosts::<5>(&cluster);
+        let wrong = hosts[2].found(GROUP, &[3, 4, 5]);
+        let [one, two] = [0, 1].map(|place| hosts[place].found(GROUP, &ALL));
+        advance_time(Duration::from_secs(5));
+        wrong.shutdown();
+        let nodes = [one, two, hosts[2].found(GROUP, &ALL)];
+        assert_survives_leader(&cluster, &nodes, 3, 0);
+    });
+}
+
+#[test]
+fn host_with_unreadable_log_returns_only_after_its_removal() {
+    simulate(|| {
+        let cluster = Cluster::new(3);
+        let [one, two, three] = start_hosts::<3>(&cluster);
+        let mut nodes = [&one, &two, &three].map(|host| host.found(GROUP, &ALL));
+        nodes[0].propose(5).unwrap();
+        three.stop();
+        let zeros = raft_wal::sim::Damage::Zeros { at: 0, bytes: 8192 };
+        assert!(cluster.machine(3).disk().damage("group-7.IDENTITY", &zeros));
+        let three = RunningHost::start(&cluster, 3);
+        let join = || three.try_start_group_with(GROUP, GroupConfig::join());
+        assert!(join().is_err());
+        three.delete_group(GROUP);
+        assert!(matches!(join(), Err(StartError::GroupVotesLost(_))));
+        nodes[0].remove_member(id(3)).unwrap();
+        nodes[2] = join().unwrap();
+        assert!(nodes[2].status().log.limping_until.is_some());
+        nodes[0].move_to(&ALL).unwrap();
+        assert_survives_leader(&cluster, &nodes, 3, 5);
+    });
+}
+
+#[test]
+fn failed_disk_ends_idle_groups() {
+    simulate(|| {
+        let cluster = Cluster::new(1);
+        let [host] = start_hosts(&cluster);
+        let groups = [1, 2, 3].map(|group| host.found(group, &[1]));
+        groups.iter().for_each(|it| assert_eq!(it.propose(1), Ok(1)));
+        advance_time(Duration::from_secs(5));
+        cluster.machine(1).disk().add_fault(FaultRule::new(Fault::Error).always());
+        groups[0].propose(1).unwrap_err();
+        advance_time(Duration::from_millis(500));
+        assert!(groups.iter().all(|it| matches!(it.exit_result(), Some(Err(Fatal::Disk(_))))));
+    });
+}
+
+/// These three state a known limit, which comes from the files that each group has.
+mod known_limits {
+    use super::*;
+
+    fn lone_group() -> (Cluster, RunningHost, Node) {
+        let cluster = Cluster::new(1);
+        let host = RunningHost::start(&cluster, 1);
+        let node = host.found(GROUP, &[1]);
+        node.propose(1).unwrap();
+        (cluster, host, node)
+    }
+
+    #[test]
+    fn lone_writes_take_many_times_their_size() {
+        simulate(|| {
+            let (cluster, _host, node) = lone_group();
+            let before = cluster.machine(1).disk().used_bytes();
+            for _ in 0..200 {
+                block_on(node.submit(vec![0; 64].into())).unwrap();
+            }
+            assert!(cluster.machine(1).disk().used_bytes() - before > 8 * 200 * 64);
+        });
+    }
+
+    #[test]
+    fn full_host_cannot_delete_group() {
+        simulate(|| {
+            let (cluster, host, _node) = lone_group();
+            let disk = cluster.machine(1).disk();
+            disk.set_capacity(Some(disk.used_bytes()));
+            assert!(host.call(async |it| it.delete_group(GroupId(GROUP)).await).is_err());
+        });
+    }
+
+    #[test]
+    fn moment_without_descriptors_ends_group() {
+        simulate(|| {
+            let (cluster, _host, node) = lone_group();
+            cluster.machine(1).exhaust_descriptors(true);
+            assert!((0..1000).any(|_| node.propose(1).is_err()));
+            assert!(matches!(node.wait_for_exit(), Err(Fatal::Disk(_))));
+        });
+    }
+}
