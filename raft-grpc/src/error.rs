@@ -363,8 +363,9 @@ pub enum Fatal {
     /// This host has founded a group that had existed before, with an earlier disk of this host. The
     /// older history counts; the writes that the younger one has taken are not in it.
     #[error(
-        "{by} has an older history of this group, from before this host's disk; rescue what was written \
-         here, delete the group here, and start it with `GroupConfig::join`"
+        "{by} has an older history of this group, from before this host's disk. If {by} is left over from \
+         an earlier cluster, stop it and start the group again; otherwise rescue what was written here, \
+         delete the group here, and start it with `GroupConfig::join`"
     )]
     OlderHistory {
         /// The host that has it.

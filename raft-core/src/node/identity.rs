@@ -52,7 +52,7 @@ impl Node {
     }
 
     /// Replaces [`Restored::lost`](crate::Restored::lost), which was `assumed`, by what the node has
-    /// lost in the cluster that it now deals with. A loss that the node
+    /// lost in the cluster that it now deals with. A later loss that the node
     /// has noticed since stays.
     pub fn revise_lost(&mut self, assumed: LogPosition, actual: LogPosition) {
         if self.lost == assumed {

@@ -39,16 +39,17 @@ impl Driver {
         // An operator has chosen a history that was joined or restored. An empty log has none yet.
         let is_empty = self.node.status().last == LogPosition::ZERO;
         let is_founded_here = !self.bootstrap.joined && !own.is_restored() && !is_empty;
-        // Unlike the number of a group, the name of a cluster is often used again on purpose. So a node
-        // that is left over from the old one cannot stop a cluster that has had several members.
-        let is_established =
-            !self.identity.is_host() && (!is_alone || members.directory(id).is_some());
+        // The name of a cluster is often used again on purpose, and group 0 with it. So a node that is left
+        // over from the old cluster cannot stop one that has had several members.
+        let is_first = self.group.0 == 0;
+        let is_established = is_first && (!is_alone || members.directory(id).is_some());
         if !is_founded_here || is_established {
             return Ok(());
         }
         let mut sightings = self.identity.evidence.sightings(self.group).into_iter();
-        match sightings.find(|it| it.cluster != own && (it.has_predecessor || is_alone)) {
-            Some(older) if self.group.0 == 0 => Err(Fatal::LostDirectory { by: older.by }),
+        // A new lone node that a cluster merely lists was meant to join it.
+        match sightings.find(|it| it.cluster != own && (it.has_predecessor || is_first)) {
+            Some(older) if is_first => Err(Fatal::LostDirectory { by: older.by }),
             Some(older) => Err(Fatal::OlderHistory { by: older.by }),
             None => Ok(()),
         }

@@ -16,7 +16,7 @@
 //! | 6 | a follower's proposals, on their way here | probes show that large packets pass to or from no majority | `Replication` | steps down, if the others that answer heartbeats are a majority |
 //!
 //! Rows 1 to 3 and 6 apply only to a leader, and take precedence. In rows 2 and 3 the silent voters may
-//! be down, and each step-down interrupts reads, so a node steps down only once in [`PROBATION`].
+//! be down, in row 6 all links may be bad, and each step-down interrupts reads, so a node steps down only once in [`PROBATION`].
 //!
 //! A node that does not lead lets the others campaign first in rows 4 and 5, and for [`PROBATION`]
 //! after it has stepped down.
@@ -131,6 +131,7 @@ impl Watchdog {
             .take_if(|at| status.role != RoleKind::Leader || now.since(*at) > PROBING_TIME);
         let members = &status.membership;
         self.is_probing()
+            && self.probation_start(now).is_none()
             && !members
                 .is_quorum(|id| id == status.id || is_peer_active(status, id) && !loses_packets(id))
             && members.is_quorum(|id| is_peer_active(status, id))

@@ -28,6 +28,7 @@ use crate::links::handshake::Identity;
 use crate::links::wire;
 use crate::links::wire::inquiry_reply::State as WireState;
 use crate::links::wire::raft_client::RaftClient;
+use crate::status::NodeStatus;
 pub(crate) use answers::{Answer, GroupState, Witness};
 use answers::{Bound, bound_after_removal};
 
@@ -177,12 +178,12 @@ impl Inquiries {
         }
     }
 
-    /// The term and the last entry, if these members are known to be committed.
+    /// The term and the last entry, if these members are known to be committed, and no entries are lost.
     fn own_bound(&self, group: GroupId, members: &Membership) -> Option<Bound> {
         let status = self.groups.endpoint(group)?.status.clone()?;
-        let raft = &status.borrow().raft;
+        let NodeStatus { raft, log, .. } = &*status.borrow();
         let is_committed = raft.membership == *members && raft.commit >= raft.membership_index;
-        is_committed.then_some((raft.term, raft.last))
+        (is_committed && log.limping_until.is_none()).then_some((raft.term, raft.last))
     }
 
     /// For a host that has lost its promises in a group: waits until a majority confirms that the group

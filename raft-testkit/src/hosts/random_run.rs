@@ -129,9 +129,13 @@ impl<S: StateMachine> SimHosts<S> {
         GroupId(self.program.founders.borrow().last_key_value().map_or(0, |(last, _)| last.0 + 1))
     }
 
-    /// Whether all groups of this host have other voters.
+    /// Whether all groups of this host have a majority without it. A founder counts once it has entries.
     fn is_redundant(&self, id: NodeId) -> bool {
-        self.groups_of(id).into_iter().all(|group| self.voters(group).len() > 2)
+        self.groups_of(id).into_iter().all(|group| {
+            let has_entries =
+                |it: &NodeId| self.status(*it, group).is_some_and(|it| it.raft.commit.0 > 0);
+            self.voters(group).iter().filter(|it| **it != id && has_entries(it)).count() >= 2
+        })
     }
 
     /// Mostly three hosts, sometimes one.

@@ -92,11 +92,10 @@ impl Tombstone {
             if log.hard_state.term > last.term { last.index.next() } else { last.index };
         // A longer log has all that was committed of the earlier one, or belongs to a restored group,
         // whose terms may be lower.
-        let unless_longer =
-            |it: LogPosition| if last.index > it.index { LogPosition::ZERO } else { it };
-        self.last_in_any = unless_longer(self.last_in_any);
-        let mut configurations = log.configurations().into_iter();
-        let unnamed = match configurations.find_map(|(at, it)| Some((at, it.cluster()?))) {
+        let earlier = if last.index > self.last.index { last } else { self.last };
+        let configurations = log.configurations();
+        let named = configurations.iter().find_map(|(at, it)| Some((*at, it.cluster()?)));
+        let unnamed = match named {
             Some((named_at, cluster)) => {
                 self.add_to_history(cluster, last.max(log.lost));
                 // If the id was never committed, the entries before it are in a history with another.
@@ -105,9 +104,14 @@ impl Tombstone {
             }
             None => last.max(log.lost),
         };
+        // A sole member promises nothing to others, and its id never changes.
+        let mut before_name = configurations.iter().take_while(|it| it.1.cluster().is_none());
+        let was_alone = before_name.all(|it| it.1.nodes().count() == 1);
+        let unnamed =
+            if was_alone && log.lost == LogPosition::ZERO { LogPosition::ZERO } else { unnamed };
         Self {
             hard_state: later_of(self.hard_state, log.hard_state),
-            last: unless_longer(self.last).max(last).max(log.lost),
+            last: earlier.max(last).max(log.lost),
             index_max: self.index_max.max(index_max).max(log.lost.index),
             incarnation: self.incarnation.max(log.incarnation),
             last_in_any: self.last_in_any.max(unnamed),

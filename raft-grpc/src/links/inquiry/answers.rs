@@ -1,6 +1,6 @@
 //! What a founder has learnt from one host. Evidence that a group exists is never forgotten.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raft_core::{DirectoryId, LogPosition, Membership, NodeId, Term};
 
@@ -86,11 +86,18 @@ impl Answer {
 }
 
 /// The highest bounds of the hosts whose latest members lack `own`, if they are a majority of these
-/// members. A later change would have reached one of them.
+/// members. A later change would have reached one of them. With two histories, nobody knows which is meant.
 pub(super) fn bound_after_removal(
     own: NodeId,
     answers: &BTreeMap<NodeId, Answer>,
 ) -> Option<Bound> {
+    let clusters = answers.values().filter_map(|answer| match &answer.state {
+        GroupState::Exists(members) => members.cluster(),
+        _ => None,
+    });
+    if BTreeSet::from_iter(clusters).len() > 1 {
+        return None;
+    }
     answers.values().find_map(|answer| {
         let GroupState::Exists(members) = &answer.state else { return None };
         let bound_of = |id| {

@@ -153,6 +153,36 @@ fn younger_history_stops_although_older_one_has_moved_away() {
 }
 
 #[test]
+fn leftover_host_stops_no_group_0_of_new_cluster() {
+    simulate(|| {
+        let cluster = Cluster::new(4);
+        let hosts = start_hosts::<4>(&cluster);
+        hosts.each_ref().map(|host| host.found(0, &[1, 2, 3, 4]))[0].propose(5).unwrap();
+        advance_time(Duration::from_secs(1));
+        (1..=4).for_each(|number| cluster.machine(number).power_off());
+        let nodes = ALL.map(|number| wipe(&cluster, number).found(0, &ALL));
+        wait_until("a write", || nodes[0].propose(0) == Ok(0));
+        let _leftover = RunningHost::start(&cluster, 4).join(0);
+        advance_time(Duration::from_secs(10));
+        assert_eq!(nodes.each_ref().map(|it| it.propose(0)), [Ok(0), Ok(0), Ok(0)]);
+    });
+}
+
+#[test]
+fn restore_that_lists_host_does_not_stop_its_lone_group() {
+    simulate(|| {
+        let cluster = Cluster::new(6);
+        let hosts = start_hosts::<6>(&cluster);
+        let ([backup, _], lone) = (two_backups(&hosts), hosts[0].found(GROUP, &[1]));
+        assert_eq!(lone.propose(1), Ok(1));
+        hosts[1..3].iter().for_each(|host| restore(host, backup.clone()));
+        let _restored = [hosts[1].join(GROUP), hosts[2].join(GROUP)];
+        advance_time(Duration::from_secs(10));
+        assert_eq!(lone.propose(1), Ok(2));
+    });
+}
+
+#[test]
 fn voter_with_other_backup_joins_and_votes() {
     for (meant, sum) in [(0, 5), (1, 6)] {
         simulate(move || {
