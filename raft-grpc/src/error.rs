@@ -222,7 +222,7 @@ pub enum StartError {
     GroupDeleted(GroupId),
     /// The log of the group was damaged when it was [deleted](crate::Host::delete_group), so this
     /// host does not know what it has promised in that group.
-    #[error("this host has lost its votes in the group {}; call `remove_member` for it on another member, and then join again while a majority of the others runs", .0.0)]
+    #[error("this host has lost its votes in the group {}; call `remove_member` for it on another member, also if it is a learner, and then join again while a majority of the others runs", .0.0)]
     GroupVotesLost(GroupId),
     /// The [`Host`](crate::Host) was shut down.
     #[error("the host was shut down")]
@@ -365,7 +365,8 @@ pub enum Fatal {
     #[error(
         "{by} has an older history of this group, from before this host's disk. If {by} is left over from \
          an earlier cluster, stop it and start the group again; otherwise rescue what was written here, \
-         delete the group here, and start it with `GroupConfig::join`"
+         delete the group here, start it with `GroupConfig::join`, and only then remove this host \
+         from the older group and add it again"
     )]
     OlderHistory {
         /// The host that has it.

@@ -99,8 +99,11 @@ impl Tombstone {
             Some((named_at, cluster)) => {
                 self.add_to_history(cluster, last.max(log.lost));
                 // If the id was never committed, the entries before it are in a history with another.
-                let before = log.entries.iter().take_while(|it| it.index < named_at).last();
-                before.map_or(LogPosition::ZERO, raft_core::Entry::position)
+                // A later configuration shows that it was.
+                let is_committed = configurations.iter().any(|it| it.0 > named_at);
+                let mut before =
+                    log.entries.iter().filter(|it| it.index < named_at && !is_committed);
+                before.next_back().map_or(LogPosition::ZERO, raft_core::Entry::position)
             }
             None => last.max(log.lost),
         };

@@ -95,7 +95,8 @@ pub(super) fn bound_after_removal(
         GroupState::Exists(members) => members.cluster(),
         _ => None,
     });
-    if BTreeSet::from_iter(clusters).len() > 1 {
+    let is_pending = answers.values().any(|it| it.state == GroupState::Pending);
+    if is_pending || BTreeSet::from_iter(clusters).len() > 1 {
         return None;
     }
     answers.values().find_map(|answer| {
