@@ -78,6 +78,18 @@ impl<S: StateMachine> SimHosts<S> {
         self.heal();
     }
 
+    /// Fails one sync of a group's files, which the journal has spared until they are closed or renamed.
+    pub(super) async fn fail_late_sync(&self, id: NodeId, group: GroupId) {
+        tracing::info!("a sync of {group} will fail on {id}");
+        let rule = FaultRule::new(Fault::Error).on(&[Operation::Sync]);
+        self.host(id).excuse(Excuse::All);
+        self.machine(id).disk().add_fault(rule.files(&format!("group-{}.", group.0)));
+        self.sleep_ms(200..600).await;
+        self.restart_groups_on_faulty_disks().await;
+        self.heal();
+        self.await_service(group).await;
+    }
+
     /// A program may start a group again without its host, after the system has dropped its cache.
     async fn restart_groups_on_faulty_disks(&self) {
         let faulty = self.hosts.iter().filter(|it| it.1.troubles().excuse.get() == Excuse::All);
@@ -95,7 +107,7 @@ impl<S: StateMachine> SimHosts<S> {
         names.into_iter().any(|name| name.starts_with("state"))
     }
 
-    fn inject(&self, id: NodeId, fault: HostFault) {
+    pub(super) fn inject(&self, id: NodeId, fault: HostFault) {
         let (host, machine, disk) = (self.host(id), self.machine(id), self.machine(id).disk());
         let others = || self.hosts().into_iter().filter(|&it| it != id).map(|it| self.machine(it));
         tracing::info!("{id} gets the fault {fault:?}");

@@ -188,6 +188,16 @@ impl<S: StateMachine> SimHosts<S> {
         self.stop_on(bystander, group).await;
     }
 
+    /// A group grows from one host, which then gets a new disk, and cannot ask the others.
+    async fn grow_and_lose_founder(&self, id: NodeId) {
+        let (group, mut voters) = (self.unused_group(), self.hosts());
+        voters.sort_by_key(|it| *it != id);
+        self.found(group, &[id]).await;
+        self.move_group(group, &voters[..3]).await;
+        self.replace_disk_with(id, false).await;
+        self.kill_leader(group).await;
+    }
+
     /// A repair is complete if the group can lose its leader.
     async fn kill_leader(&self, group: GroupId) {
         let leader =
@@ -201,7 +211,13 @@ impl<S: StateMachine> SimHosts<S> {
     async fn run_drill(&self, are_clients_paused: &Cell<bool>) {
         let Some(group) = self.pick(&self.groups()) else { return };
         let id = self.pick(&self.voters(group)).unwrap_or_else(|| self.random_host());
-        match self.random_in(0..14) {
+        match self.random_in(0..20) {
+            14..=16 if !self.has_state_files() => {
+                for id in self.voters(group) {
+                    self.fail_late_sync(id, group).await;
+                }
+            }
+            17 | 18 if self.is_redundant(id) => self.grow_and_lose_founder(id).await,
             0 | 1 if self.is_redundant(id) => {
                 self.replace_disk(id).await;
                 self.kill_leader(group).await;
@@ -210,7 +226,7 @@ impl<S: StateMachine> SimHosts<S> {
                 self.damage_disk(id, group).await;
                 self.kill_leader(group).await;
             }
-            6 | 7 if !self.has_state_files() => {
+            6 | 7 | 19 if !self.has_state_files() => {
                 self.restore_in_place(group, &self.random_voters()).await;
                 self.kill_leader(group).await;
             }

@@ -10,6 +10,7 @@ use raft_grpc::{
 };
 use raft_wal::sim::Damage;
 
+use super::faults::HostFault;
 use super::process::Excuse;
 use super::{SimHosts, TRY_TIME};
 use crate::observed::{Journal, Observed};
@@ -43,12 +44,15 @@ impl<S: StateMachine> SimHosts<S> {
         tracing::info!("{group} is restored under its own number on {voters:?}");
         let mut backups = vec![self.back_up(group).await];
         let old = self.voters(group);
-        for _ in (0..2).filter(|_| old.len() > 1) {
+        // The restored group begins in the term after its backup's, so one transfer makes the terms meet.
+        let transfers = if old.len() > 1 { self.pick(&[0, 1, 1, 2]).unwrap_or(1) } else { 0 };
+        for _ in 0..transfers {
             let transfer = async |it: RaftHandle<Observed<S>>| {
                 it.transfer_leadership(None, TRY_TIME).await.map(drop)
             };
             self.order(&format!("transfer {group}"), group, &old, transfer).await;
         }
+        self.sleep_ms(0..3000).await;
         backups.push(self.back_up(group).await);
         let (meant, other) =
             (backups.swap_remove(usize::from(self.random_in(0..4) == 0)), &backups[0]);
@@ -164,8 +168,12 @@ impl<S: StateMachine> SimHosts<S> {
             host.assign(group, GroupConfig::found(founders.iter().copied()));
         }
         host.troubles().knows_nobody.set(!can_ask && self.random_in(0..3) > 0);
+        if !can_ask && self.random_in(0..2) == 0 {
+            self.inject(id, HostFault::CutOff);
+        }
         self.restart(id);
         self.sleep_ms(1000..2000).await;
+        self.world.heal();
         for &group in founded.keys() {
             self.assert_one_history(group);
             let is_voter = self.voters(group).contains(&id);

@@ -59,14 +59,15 @@ fn restore(host: &RunningHost, (position, timestamp, bytes): Backup) {
     .unwrap();
 }
 
-/// The group 1 on the hosts 4 to 6, and two backups of it. The second has later terms.
+/// The group 1 on the hosts 4 to 6, and two backups of it. The second is from the next term, in which a
+/// restore of the first begins too.
 fn two_backups(hosts: &[RunningHost; 6]) -> [Backup; 2] {
     let source = [3, 4, 5].map(|place| hosts[place].found(1, &[4, 5, 6]));
     source[0].propose(5).unwrap();
     let earlier = back_up(&source[0]);
-    for number in [4, 5, 6] {
-        source[0].transfer_leadership(id(number)).unwrap();
-    }
+    let leader = source[0].status().raft.leader.unwrap().get() as usize;
+    source[0].transfer_leadership(id(4 + leader % 3)).unwrap();
+    (0..30).for_each(|_| assert_eq!(source[0].propose(0), Ok(5)));
     source[0].propose(1).unwrap();
     [earlier, back_up(&source[0])]
 }
