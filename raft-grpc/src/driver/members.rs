@@ -42,7 +42,15 @@ impl Driver {
 
     /// These members, with the cluster id and the directory ids that can be recorded now.
     pub(super) fn with_directory_ids(&self, members: &Membership) -> Membership {
-        self.identity.add_directory_ids(self.group, members, self.node.cluster_id())
+        let named = self.identity.add_directory_ids(self.group, members, self.node.cluster_id());
+        if !self.identity.is_host() {
+            return named;
+        }
+        // For its other groups, a host may still have the connection of a learner's dead predecessor.
+        let peers = self.node.status().peers;
+        let has_answered = |id| peers.iter().any(|it| it.id == id && it.match_index.0 > 0);
+        let certain = named.nodes().filter(|&id| members.is_voter(id) || has_answered(id));
+        members.named(named.cluster(), certain.filter_map(|id| Some((id, named.directory(id)?))))
     }
 }
 

@@ -80,12 +80,20 @@ impl<S: StateMachine> SimHosts<S> {
 
     /// Fails one sync of a group's files, which the journal has spared until they are closed or renamed.
     pub(super) async fn fail_late_sync(&self, id: NodeId, group: GroupId) {
+        self.world.set_least_knob(Some("open files of groups"));
+        self.restart(id);
+        self.sleep_ms(500..1000).await;
+        self.world.set_least_knob(None);
         tracing::info!("a sync of {group} will fail on {id}");
         let rule = FaultRule::new(Fault::Error).on(&[Operation::Sync]);
         self.host(id).excuse(Excuse::All);
         self.machine(id).disk().add_fault(rule.files(&format!("group-{}.", group.0)));
-        self.sleep_ms(200..600).await;
-        self.restart_groups_on_faulty_disks().await;
+        let config = self.stop_on(id, group).await;
+        self.host(id).restart_groups(); // Their files push those of the stopped group out.
+        self.sleep_ms(20..200).await;
+        self.machine(id).disk().forget_cache();
+        config.into_iter().for_each(|config| self.host(id).assign(group, config));
+        self.sleep_ms(100..300).await;
         self.heal();
         self.await_service(group).await;
     }

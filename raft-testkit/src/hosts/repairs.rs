@@ -45,14 +45,14 @@ impl<S: StateMachine> SimHosts<S> {
         let mut backups = vec![self.back_up(group).await];
         let old = self.voters(group);
         // The restored group begins in the term after its backup's, so one transfer makes the terms meet.
-        let transfers = if old.len() > 1 { self.pick(&[0, 1, 1, 2]).unwrap_or(1) } else { 0 };
+        let transfers = if old.len() > 1 { self.pick(&[0, 1, 1, 1, 2]).unwrap_or(1) } else { 0 };
         for _ in 0..transfers {
             let transfer = async |it: RaftHandle<Observed<S>>| {
                 it.transfer_leadership(None, TRY_TIME).await.map(drop)
             };
             self.order(&format!("transfer {group}"), group, &old, transfer).await;
         }
-        self.sleep_ms(0..3000).await;
+        self.sleep_ms(1000..4000).await;
         backups.push(self.back_up(group).await);
         let (meant, other) =
             (backups.swap_remove(usize::from(self.random_in(0..4) == 0)), &backups[0]);

@@ -154,6 +154,29 @@ fn younger_history_stops_although_older_one_has_moved_away() {
 }
 
 #[test]
+fn learner_is_not_taken_for_its_predecessor_whose_connection_lingers() {
+    simulate(|| {
+        let cluster = Cluster::new(3);
+        let hosts = start_hosts::<3>(&cluster);
+        let [mut nodes, other] =
+            [GROUP, 8].map(|group| hosts.each_ref().map(|it| it.found(group, &ALL)));
+        other[0].propose(1).unwrap();
+        nodes[0].transfer_leadership(id(1)).unwrap();
+        nodes[0].propose(5).unwrap();
+        cluster.isolate(3);
+        nodes[2] = wipe(&cluster, 3).join(GROUP);
+        nodes[0].remove_member(id(3)).unwrap();
+        let voters = ALL.map(id);
+        let moved =
+            nodes[0].spawn(async move |it| it.move_to(&voters, Duration::from_secs(20)).await);
+        advance_time(Duration::from_millis(200));
+        world().heal();
+        block_on(moved).unwrap();
+        assert_survives_leader(&cluster, &nodes, 3, 5);
+    });
+}
+
+#[test]
 fn leftover_host_stops_no_group_0_of_new_cluster() {
     simulate(|| {
         let cluster = Cluster::new(4);
