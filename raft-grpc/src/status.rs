@@ -9,6 +9,7 @@ use raft_wal::{Space, Wal, WalStats};
 use tokio::sync::watch;
 
 use crate::inbox::QueueDepths;
+use crate::links::groups::dispatch::StatusSource;
 use crate::links::handshake::Identity;
 use crate::links::peer::Links;
 use crate::links::peer::PeerLink;
@@ -193,6 +194,13 @@ pub(crate) struct Leadership {
     /// Whether its log excludes this node, and no leader has sent entries for [`REMOVED_AFTER`].
     /// Answers to its requests do not count.
     pub(crate) is_gone: bool,
+}
+
+impl StatusSource for watch::Receiver<NodeStatus> {
+    fn unless_limping(&self) -> Option<Status> {
+        let status = self.borrow();
+        status.log.limping_until.is_none().then(|| status.raft.clone())
+    }
 }
 
 /// The receivers of the status, the leader and the events.

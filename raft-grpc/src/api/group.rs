@@ -314,7 +314,9 @@ impl RecoveredGroup<'_> {
         let state = DriverState::starting_at(base);
         let (index, is_full) = (applied.subscribe(), state.full_disk.shared_full_flag());
         let endpoint = GroupEndpoint::new(senders, orders.clone(), accepts, base, index, is_full);
-        network.groups.register(group, GroupEndpoint { status: Some(status.clone()), ..endpoint });
+        network
+            .groups
+            .register(group, GroupEndpoint { status: Some(Box::new(status.clone())), ..endpoint });
         let inheritance = host.as_ref().and_then(|it| it.inheritance.clone());
         let disk_failure = host.as_ref().map(|it| Arc::clone(&it.disk_failure));
         let (busy_groups, registration) = host.map(|it| (it.busy_groups, it.registration)).unzip();

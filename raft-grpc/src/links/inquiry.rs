@@ -28,9 +28,11 @@ use crate::links::handshake::Identity;
 use crate::links::wire;
 use crate::links::wire::inquiry_reply::State as WireState;
 use crate::links::wire::raft_client::RaftClient;
-use crate::status::NodeStatus;
 pub(crate) use answers::{Answer, GroupState, Witness};
 use answers::{Bound, bound_after_removal};
+
+/// What a host has said of a group.
+type Told = (GroupState, Option<Bound>);
 
 /// The most groups in one request.
 const GROUPS_MAX: usize = 4096;
@@ -180,10 +182,9 @@ impl Inquiries {
 
     /// The term and the last entry, if these members are known to be committed, and no entries are lost.
     fn own_bound(&self, group: GroupId, members: &Membership) -> Option<Bound> {
-        let status = self.groups.endpoint(group)?.status.clone()?;
-        let NodeStatus { raft, log, .. } = &*status.borrow();
+        let raft = self.groups.endpoint(group)?.status.as_ref()?.unless_limping()?;
         let is_committed = raft.membership == *members && raft.commit >= raft.membership_index;
-        (is_committed && log.limping_until.is_none()).then_some((raft.term, raft.last))
+        is_committed.then_some((raft.term, raft.last))
     }
 
     /// For a host that has lost its promises in a group: waits until a majority confirms that the group
@@ -299,7 +300,7 @@ impl Inquiries {
         &self,
         host: NodeId,
         reply: wire::InquiryReply,
-    ) -> Option<(Witness, BTreeMap<GroupId, (GroupState, Option<Bound>)>)> {
+    ) -> Option<(Witness, BTreeMap<GroupId, Told>)> {
         let directory = |bytes: &[u8]| DirectoryId::new(decode_raw_directory_id(bytes).ok()?);
         let (own, theirs) = (self.identity.directory_id(), directory(&reply.directory)?);
         let was_other = self.identity.book.directory(host).is_some_and(|met| met != theirs);

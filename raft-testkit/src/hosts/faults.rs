@@ -126,7 +126,7 @@ impl<S: StateMachine> SimHosts<S> {
             F::Restart => self.restart(id),
             F::CutOff => others().for_each(|it| self.world.cut(&machine, &it)),
             F::OneWayCut => {
-                self.world.set_link(&machine, &self.machine(self.random_host()), Link::CUT)
+                self.world.set_link(&machine, &self.machine(self.random_host()), Link::CUT);
             }
             F::LargePacketsLost => others().for_each(|it| {
                 self.world.set_link(&machine, &it, Link::with_mtu(200));

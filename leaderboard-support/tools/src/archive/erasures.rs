@@ -129,7 +129,7 @@ impl Observer for LaterErasures {
                 self.erase(player);
             }
             (Action::RenamePlayer { player, to }, [Ok(_)]) if player != to => {
-                self.rename(player, to)
+                self.rename(player, to);
             }
             (Action::Unban { player }, [Ok(_)]) => {
                 self.unbanned.extend(self.owner(player).into_iter().chain([(*player).to_owned()]));

@@ -11,14 +11,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use raft_core::{Envelope, GroupId, LogIndex, NodeId, Origin};
+use raft_core::{Envelope, GroupId, LogIndex, NodeId, Origin, Status};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::inbox::admin::AdminSender;
 use crate::inbox::pending::{CommandLimits, Proposal};
 use crate::inbox::{Frame, Notice, Progress, Senders};
-use crate::status::NodeStatus;
 use crate::support::queue::Sender;
 use crate::telemetry::meters::undelivered_messages_counter;
 
@@ -29,6 +28,12 @@ const INBOX_TIMEOUT: Duration = Duration::from_millis(10);
 #[derive(Debug, Default)]
 pub(crate) struct Groups {
     endpoints: RwLock<BTreeMap<GroupId, Arc<GroupEndpoint>>>,
+}
+
+/// Reads the status of a group for other nodes.
+pub(crate) trait StatusSource: std::fmt::Debug + Send + Sync {
+    /// `None` while the log lacks entries that it has had.
+    fn unless_limping(&self) -> Option<Status>;
 }
 
 /// The queues of one group for everything that other nodes send to it.
@@ -45,7 +50,7 @@ pub(crate) struct GroupEndpoint {
     pub(crate) proposals: Sender<Proposal>,
     pub(crate) orders: AdminSender,
     pub(crate) accepts: CommandLimits,
-    pub(crate) status: Option<watch::Receiver<NodeStatus>>,
+    pub(crate) status: Option<Box<dyn StatusSource>>,
     /// Whether the inbox had no space for the last messages.
     pub(crate) is_behind: AtomicBool,
 }

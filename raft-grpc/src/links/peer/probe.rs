@@ -3,17 +3,15 @@
 //! it in a small frame, and it exchanges padding with all voters.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use raft_core::{GroupId, NodeId};
 use raft_env::sync::lock;
-use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::Links;
-use super::state::LinkState;
+use super::state::{LinkState, ProbeState, Probes};
 use crate::inbox::Notice;
 use crate::links::wire::frame::Probe;
 
@@ -26,31 +24,12 @@ const INTERVAL: Duration = Duration::from_secs(4);
 /// So many groups in a report keep its frame small. The next report has others.
 const GROUPS_MAX: usize = 16;
 
-/// The probes of one link.
-#[derive(Debug, Default)]
-pub(super) struct Probes {
-    /// Spares the frames of a link that was never probed the lock.
-    is_used: AtomicBool,
-    state: Mutex<State>,
-    is_padding_due: Notify,
-}
-
-#[derive(Debug, Default)]
-struct State {
-    unreached_groups: BTreeSet<GroupId>,
-    /// The length for the next report or request.
-    bytes: u32,
-    is_request_due: bool,
-    padded_at: Option<Instant>,
-    peer_stalled_at: Option<Instant>,
-}
-
 fn is_recent(at: Option<Instant>) -> bool {
     at.is_some_and(|at| at.elapsed() < INTERVAL)
 }
 
 impl Probes {
-    fn update(&self, bytes: u32, change: impl FnOnce(&mut State)) {
+    fn update(&self, bytes: u32, change: impl FnOnce(&mut ProbeState)) {
         let state = &mut lock(&self.state);
         state.bytes = bytes.min(PADDING_BYTES_MAX);
         change(state);
@@ -89,7 +68,7 @@ impl Links {
     pub(crate) fn report_unreached(&self, leader: NodeId, groups: BTreeSet<GroupId>, bytes: usize) {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
         self.with_state(leader, |link| {
-            link.probes.update(bytes, |it| it.unreached_groups.extend(groups))
+            link.probes.update(bytes, |it| it.unreached_groups.extend(groups));
         });
     }
 

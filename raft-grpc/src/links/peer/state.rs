@@ -1,6 +1,6 @@
 //! The state of a link, shared by the tasks of its connections.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -11,7 +11,6 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::HandshakeResult;
-use super::probe::Probes;
 use crate::links::handshake::Refusal;
 use crate::links::receipts::ReceiptTimer;
 use crate::telemetry::meters::dropped_messages_counter;
@@ -42,6 +41,25 @@ pub(super) struct LinkState {
     pub(super) keepalive: Notify,
     /// For the next frame.
     pub(super) resignations: Mutex<BTreeMap<GroupId, Term>>,
+}
+
+/// The [probes](super::probe) of one link.
+#[derive(Debug, Default)]
+pub(super) struct Probes {
+    /// Spares the frames of a link that was never probed the lock.
+    pub(super) is_used: AtomicBool,
+    pub(super) state: Mutex<ProbeState>,
+    pub(super) is_padding_due: Notify,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct ProbeState {
+    pub(super) unreached_groups: BTreeSet<GroupId>,
+    /// The length for the next report or request.
+    pub(super) bytes: u32,
+    pub(super) is_request_due: bool,
+    pub(super) padded_at: Option<Instant>,
+    pub(super) peer_stalled_at: Option<Instant>,
 }
 
 impl LinkState {
