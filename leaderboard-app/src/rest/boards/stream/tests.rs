@@ -151,7 +151,7 @@ async fn resumed_subscriber_gets_delta_from_own_index() {
     let feed = Feed::new(subscription(), node.raft.clone(), &node.raft.read_stale()).unwrap();
     let mut changes = None;
     let between = node.submit_score("z", 5).await;
-    let gone = node.propose(&Change::RemovePlayer { board: None, player: "z" }).await;
+    let gone = node.propose(&Change::RemovePlayer { board: Some("default"), player: "z" }).await;
     assert_eq!(
         feed.publish_if_changed(node.raft.read_stale(), &mut changes),
         Ok(false),
@@ -178,5 +178,9 @@ async fn resumed_subscriber_gets_delta_from_own_index() {
     );
     let useless = feed.message_for_subscriber(ResumePoint::Impossible, &step).await.unwrap();
     assert_eq!(first_line(&useless), "event: resync");
+
+    node.propose(&Change::RemovePlayer { board: None, player: "z" }).await;
+    let erased = feed.message_for_subscriber(ResumePoint::Elsewhere(between), &step).await.unwrap();
+    assert_eq!(first_line(&erased), "event: resync", "a delta would name the erased player");
     node.cluster.shutdown().await.unwrap();
 }
