@@ -104,7 +104,7 @@ pub(crate) fn assert_checker_detects_faults() {
     let fine = [
         r#"7 pwrite64(5</d/spare-0.tmp>, "\0"..., 4096, 0) = 4096"#,
         r#"7 fdatasync(5</d/spare-0.tmp>) = 0"#,
-        r#"7 rename("/d/spare-0.tmp", "/d/segment-1") = 0"#,
+        r#"7 renameat(4</d>, "spare-0.tmp", 4</d>, "segment-1") = 0"#,
         r#"7 fsync(3</d>) = 0"#,
         r#"6 write(1<pipe:[1]>, "submit 1\n", 9) = 9"#,
         r#"7 pwrite64(5</d/segment-1>, "BTCH\"x"..., 1024, 4096 <unfinished ...>"#,

@@ -47,10 +47,10 @@ pub fn segment_changes_from_trace(calls: &[Call]) -> Vec<Change> {
             let file = files.file_id(file);
             pending.push(Pending::new(call, what, bytes, file));
         } else if call.name.starts_with("rename") && call.result == Some(0) {
-            let (from, to) = (call.quoted_arg(0), call.quoted_arg(1));
+            let directory = call.fd_path();
+            let [from, to] = &[0, 1].map(|place| format!("{directory}/{}", call.quoted_arg(place)));
             files.rename(from, to, call.began);
             if is_segment(to) {
-                let directory = Path::new(to).parent().and_then(Path::to_str).unwrap_or_default();
                 let file = files.file_id(directory);
                 files.counts_from[file] = Some(0);
                 pending.push(Pending::new(call, format!("the name {to}"), 0, file));
