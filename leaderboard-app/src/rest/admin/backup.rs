@@ -92,6 +92,7 @@ pub(crate) fn add_to_openapi(document: &mut Document) {
         .with_description("Start a new cluster from it with `leaderboard backup restore`.")
         .streaming_read()
         .with_consistency()
+        .with_directories_header()
         .media_response("application/octet-stream", "The file")
         .finish();
 }

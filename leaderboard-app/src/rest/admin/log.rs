@@ -85,6 +85,7 @@ pub(crate) fn add_to_openapi(document: &mut Document) {
         .query("current", "Reports that the caller's backup is up to date.", &json!({ "type": "boolean" }))
         .header("Backup-Trouble", "Reports why the caller's archive cannot be relied on. Other values are ignored.", &json!({ "type": "string", "examples": BackupTrouble::ALL.map(BackupTrouble::name) }))
         .streaming_read()
+        .with_directories_header()
         .media_response(MEDIA_TYPE, "Up to about 1 MiB of entries, with a checksum")
         .finish();
 }

@@ -240,6 +240,12 @@ impl<'d> Operation<'d> {
         self
     }
 
+    /// The header `Raft-Directories` names the data directories of the members.
+    pub fn with_directories_header(mut self) -> Self {
+        self.headers.push("Raft-Directories");
+        self
+    }
+
     /// The header `Raft-Index` tells how far the node has applied the log.
     pub fn with_index_header(mut self) -> Self {
         self.headers.push("Raft-Index");

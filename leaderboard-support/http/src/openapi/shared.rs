@@ -112,6 +112,7 @@ pub(super) fn headers() -> Value {
         "Raft-Index": header("The log index that the answer reflects.", integer()),
         "Raft-Term": header("The term of that entry.", integer()),
         "Raft-Cluster": header("The id of the cluster, if it is known.", json!({ "type": "string" })),
+        "Raft-Directories": header("The ids of the members' data directories, with commas between.", json!({ "type": "string" })),
         "Export-Rows": header("The number of rows. A file with fewer was cut off.", integer()),
         "Raft-Node": header("Who answered.", integer()),
         "Raft-Leader": header("The leader, if it is known.", integer()),
