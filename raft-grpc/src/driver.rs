@@ -1,19 +1,15 @@
-//! The driver owns the node of one group, and steps it in turns. Nothing else accesses the node, so it
-//! needs no lock. An [event loop](crate::event_loop) gives it its turns.
+//! The driver: the task that owns the node. Nothing else accesses the node, so it needs no lock.
 
-use std::ops::ControlFlow;
-use std::sync::Arc;
+use std::io;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use members::update_connections;
 use raft_core::{
-    Envelope, GroupId, Input, Instant as Moment, LogIndex, Node, Output, RoleKind, Snapshot,
-    SnapshotId,
+    GroupId, Input, Instant as Moment, LogIndex, Node, Output, RoleKind, Snapshot, SnapshotId,
 };
 use raft_env::sim;
 use raft_wal::{Completion, Repair, Wal, WalError};
-use tokio::sync::watch;
-use tokio::time::Instant;
 
 use crate::driver::apply::ApplyQueue;
 use crate::driver::full_disk::DiskSpace;
@@ -21,12 +17,12 @@ use crate::driver::snapshots::Snapshots;
 use crate::error::{Fatal, Unknown};
 use crate::inbox::admin::{Answer, PendingChanges, PendingTransfer};
 use crate::inbox::pending::{PendingProposals, PendingReads};
-use crate::inbox::worker_result::WorkerResult;
-use crate::inbox::{Frame, InputBatch, InputGate, Notice, QueueDepths};
+use crate::inbox::worker_result::{WorkerResult, first_failure};
+use crate::inbox::{Frame, Inbox, InputBatch, InputGate, Notice, QueueDepths};
 use crate::links::handshake::Identity;
 use crate::links::peer::Links;
 use crate::requests::Requests;
-use crate::status::{LinkSample, Publisher};
+use crate::status::Publisher;
 use crate::support::clock::Clock;
 use crate::support::closing::close_with_timeout;
 use crate::support::missing_log::MissingLog;
@@ -41,7 +37,6 @@ mod event_log;
 mod founding;
 pub(crate) mod full_disk;
 mod history;
-mod intake;
 mod members;
 mod quiescence;
 mod requests;
@@ -52,7 +47,6 @@ pub(crate) use bootstrap::Bootstrap;
 pub(crate) use event_log::EventLogger;
 pub(crate) use founding::Founder;
 pub(crate) use history::Inheritance;
-pub(crate) use intake::Intake;
 pub(crate) use quiescence::{BusyGroups, Quiescence};
 pub(crate) use watchdog::Watchdog;
 
@@ -67,27 +61,17 @@ const BACKLOG_BYTES_MAX_FOR_MESSAGES: u64 = 64 << 20;
 /// How often the driver removes requests whose callers have given up.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The longest time without a turn while a timer runs. Waking too early is harmless.
-const SLEEP_MAX: Duration = Duration::from_secs(3600);
-
-/// What the turns of one round share.
-pub(crate) struct Round<'a> {
-    /// Empty between turns.
-    pub(crate) input: &'a mut InputBatch,
-    /// Sent when the round ends, so that each peer gets them in one frame.
-    pub(crate) messages: &'a mut Vec<Envelope>,
-    pub(crate) links: LinkSample<'a>,
-}
-
 /// The owner of the node. It moves all input and output between the node and the queues.
+///
+/// The order of the fields matters if the driver is dropped while it runs: once the inbox is
+/// dropped, the log's thread no longer waits for the driver and can be joined.
 pub(crate) struct Driver {
-    pub(crate) inbox: Intake,
+    pub(crate) inbox: Inbox,
     pub(crate) group: GroupId,
     pub(crate) node: Node,
     pub(crate) clock: Clock,
     pub(crate) wal: Wal,
     pub(crate) apply: ApplyQueue,
-    pub(crate) applied: watch::Receiver<LogIndex>,
     pub(crate) snapshots: Snapshots,
     pub(crate) identity: Arc<Identity>,
     pub(crate) links: Arc<Links>,
@@ -96,10 +80,12 @@ pub(crate) struct Driver {
     pub(crate) shutdown_grace: Duration,
     pub(crate) event_logger: EventLogger,
     pub(crate) bootstrap: Bootstrap,
-    /// Only the groups of a host have these three.
+    /// Only the groups of a host have these four.
     pub(crate) founder: Option<Founder>,
     pub(crate) quiescence: Option<Quiescence>,
     pub(crate) inheritance: Option<Arc<Inheritance>>,
+    /// Why the disk of the host has failed, once it has.
+    pub(crate) disk_failure: Option<Arc<OnceLock<String>>>,
     pub(crate) watchdog: Watchdog,
     pub(crate) workers: Workers,
     pub(crate) state: DriverState,
@@ -109,7 +95,6 @@ pub(crate) struct Driver {
 #[derive(Debug, Default)]
 pub(crate) struct DriverState {
     output: Output,
-    outbox: Vec<Envelope>,
     proposals: PendingProposals,
     reads: PendingReads,
     applied: LogIndex,
@@ -123,8 +108,6 @@ pub(crate) struct DriverState {
     repair: Repair,
     /// Whether to take a snapshot as soon as no other is in progress.
     snapshot_due: bool,
-    /// Whether the snapshot in progress is for the budget of the host.
-    is_trimming: bool,
     /// The callers that wait for the next snapshot, and those that wait for the one in progress.
     wants_snapshot: Vec<Answer<SnapshotId>>,
     awaits_snapshot: Vec<Answer<SnapshotId>>,
@@ -143,60 +126,46 @@ impl DriverState {
 }
 
 impl Driver {
-    /// Takes all queued input, and carries out what follows from it. Returns when the next turn is due
-    /// without further input, or how the node ends.
-    pub(crate) fn turn(
-        &mut self,
-        round: &mut Round<'_>,
-    ) -> ControlFlow<Result<(), Fatal>, Option<Instant>> {
-        let is_stopping = self.inbox.begin_turn(self.backpressure(), round.input);
-        // After the input, or a leader's lease could outlast the promise that a follower takes from it.
-        let (now, instant) = self.clock.read();
-        if let Err(fatal) = self.step_node(now, round.input) {
-            return ControlFlow::Break(Err(fatal));
-        }
-        self.poll_node(now);
-        // Quick commands were applied just now.
-        if self.step_applied(now) {
-            self.advance_snapshots(now);
-            self.poll_node(now);
-        }
-        self.publish(now, &round.links);
-        let is_drained = is_stopping && self.is_drained(now);
-        round.messages.append(&mut self.state.outbox);
-        if is_drained {
-            return ControlFlow::Break(Ok(()));
-        }
-        let due =
-            Some(self.next_deadline(now, &round.links)).filter(|due| *due < Moment::FAR_FUTURE);
-        if self.applied.has_changed().unwrap_or(false) {
-            self.inbox.poke();
-        }
-        self.inbox.end_turn(self.backpressure(), due.is_none());
-        ControlFlow::Continue(due.map(|due| instant + due.since(now).min(SLEEP_MAX)))
+    /// Runs the node until it stops.
+    pub(crate) async fn run(mut self) -> Result<(), Fatal> {
+        let mut turn = InputBatch::default();
+        let mut due = self.clock.now();
+        let end = loop {
+            let deadline = self.clock.wake_instant(due);
+            if let Err(fatal) =
+                self.inbox.next_batch(deadline, self.backpressure(), &mut turn).await
+            {
+                break Err(fatal);
+            }
+            let now = self.clock.now();
+            if let Err(fatal) = self.step_node(now, &mut turn) {
+                break Err(fatal);
+            }
+            self.node.poll(&mut self.state.output);
+            self.dispatch_output(now);
+            self.publish(now);
+            if self.is_drained(now) {
+                break Ok(());
+            }
+            due = self.next_deadline(now);
+        };
+        self.shut_down(end).await
     }
 
-    fn poll_node(&mut self, now: Moment) {
-        self.node.poll(&mut self.state.output);
-        self.dispatch_output(now);
+    fn publish(&mut self, now: Moment) {
+        let (disk, queues) = ((&self.wal, self.apply.is_disk_full()), self.queue_depths());
+        self.publisher.publish(now, &self.node, &self.links, disk, queues);
     }
 
-    fn publish(&mut self, now: Moment, links: &LinkSample<'_>) {
-        let queues = || QueueDepths {
+    fn queue_depths(&self) -> QueueDepths {
+        QueueDepths {
             proposals_in_log: self.state.proposals.len(),
             reads_waiting: self.state.reads.len(),
             ..self.inbox.depths()
-        };
-        self.publisher.publish(
-            now,
-            &self.node,
-            links,
-            (&self.wal, self.apply.is_disk_full()),
-            queues,
-        );
+        }
     }
 
-    fn next_deadline(&mut self, now: Moment, links: &LinkSample<'_>) -> Moment {
+    fn next_deadline(&mut self, now: Moment) -> Moment {
         let give_up_at = self.state.give_up_at.unwrap_or(Moment::FAR_FUTURE);
         let begin_due = self.founder.as_ref().map_or(self.bootstrap.due, |it| it.next_due(now));
         let due = match self.node_deadline(now) {
@@ -204,7 +173,7 @@ impl Driver {
             // Among many busy groups, a turn for the timer would cost more than this.
             None if !self.publisher.slack.is_zero() => {
                 self.publisher.is_urgent = true;
-                self.publish(now, links);
+                self.publish(now);
                 Moment::FAR_FUTURE
             }
             None => self.publisher.next_due(),
@@ -250,6 +219,7 @@ impl Driver {
     fn step_inputs(&mut self, now: Moment, turn: &mut InputBatch) -> Result<(), Fatal> {
         let InputBatch {
             completions,
+            applied,
             frames,
             notices,
             peer_progress,
@@ -270,7 +240,12 @@ impl Driver {
         if is_written {
             trail::log_durable(&self.node);
         }
-        self.step_applied(now);
+        if let Some(index) = applied.take() {
+            trail::log_applied(self.publisher.id(), index);
+            self.node.step(now, Input::Applied(index));
+            self.state.applied = index;
+            self.state.reads.on_applied(index);
+        }
         for result in results.drain(..) {
             self.on_worker_result(now, result)?;
         }
@@ -290,26 +265,20 @@ impl Driver {
         Ok(())
     }
 
-    /// Tells the node how far the state machine is, and returns whether that is news.
-    fn step_applied(&mut self, now: Moment) -> bool {
-        // If the thread has ended, its failure is in the inbox.
-        if !self.applied.has_changed().unwrap_or(false) {
-            return false;
-        }
-        let index = *self.applied.borrow_and_update();
-        trail::log_applied(self.publisher.id(), index);
-        self.node.step(now, Input::Applied(index));
-        self.state.applied = index;
-        self.state.reads.on_applied(index);
-        true
-    }
-
     /// Does what is due by the clock.
     ///
     /// This follows the input, so that a heartbeat that waited in the inbox prevents an election.
     /// The bootstrap precedes the timer, because it decides whether the node may campaign. The
     /// duties of a leader follow the timer, which may have changed the node's role.
     fn run_periodic_duties(&mut self, now: Moment) -> Result<(), Fatal> {
+        if let Some(why) = self.disk_failure.as_ref().and_then(|it| it.get()) {
+            let source = io::Error::other(format!("the disk of all groups has failed: {why}"));
+            return Err(Fatal::Disk(WalError::Disk {
+                doing: "use",
+                file: "the directory".into(),
+                source,
+            }));
+        }
         if now >= self.state.sweep_due {
             self.stop_if_younger_history()?;
         }
@@ -377,11 +346,7 @@ impl Driver {
                     // Another one now would replace the copy before a peer has fetched it.
                     self.state.snapshot_due = !self.state.wants_snapshot.is_empty();
                 }
-                if let Some(input) = self.snapshots.finish_snapshot(cut, &self.node) {
-                    self.node.step(now, input);
-                }
-                self.finish_trim();
-                None
+                self.snapshots.finish_snapshot(cut, &self.node)
             }
             WorkerResult::ChunkRead(order, bytes) => Some(Input::ChunkRead { order, bytes }),
             WorkerResult::ChunkStored(snapshot, bytes) => {
@@ -400,19 +365,8 @@ impl Driver {
         if !self.snapshots.start_writing(&self.node) {
             let newest = self.node.status().snapshot;
             self.complete_snapshot_requests(newest, "there is nothing to keep yet");
-            self.finish_trim();
         }
         self.serve_state_copy_requests(now);
-        self.state.snapshot_due |= !self.state.is_trimming && self.wal.trim_request().is_some();
-    }
-
-    /// Gives the host back what the snapshot that has just ended replaces, if it has asked for that.
-    fn finish_trim(&mut self) {
-        if std::mem::take(&mut self.state.is_trimming)
-            && let Some(bytes) = self.wal.trim_request()
-        {
-            self.wal.trim(self.node.compact_log(bytes));
-        }
     }
 
     /// Has the state copied for peers that have requested a snapshot without content.
@@ -469,7 +423,7 @@ impl Driver {
         }
         for envelope in messages.drain(..) {
             facts::report_in(group, || facts::sent(&self.node, &envelope));
-            self.state.outbox.push(envelope);
+            self.links.send(envelope);
         }
         for outcome in proposals.drain(..) {
             if outcome.fate == raft_core::Fate::Superseded {
@@ -499,8 +453,7 @@ impl Driver {
         self.state.snapshot_due |= std::mem::take(snapshot_due);
         // After everything that was just pushed, so the snapshot reflects it.
         if self.state.snapshot_due && self.snapshots.begin_snapshot(&self.apply) {
-            (self.state.snapshot_due, self.state.is_trimming) =
-                (false, self.wal.trim_request().is_some());
+            self.state.snapshot_due = false;
             self.state.awaits_snapshot.append(&mut self.state.wants_snapshot);
         }
         for outcome in reads.drain(..) {
@@ -524,8 +477,11 @@ impl Driver {
         }
     }
 
-    /// Whether a node that was asked to stop has nothing in flight, or its grace period is over.
+    /// Whether the node was asked to stop and has nothing in flight, or its grace period is over.
     fn is_drained(&mut self, now: Moment) -> bool {
+        if self.inbox.takes_requests() {
+            return false;
+        }
         let give_up_at = *self.state.give_up_at.get_or_insert(now.after(self.shutdown_grace));
         let DriverState { proposals, reads, .. } = &self.state;
         let in_flight = !proposals.is_empty() || !reads.is_empty() || self.requests.in_flight() > 0;
@@ -541,7 +497,8 @@ impl Driver {
             if !leads(&self.node) || self.node.transfer_leadership(now, None).is_err() {
                 return true; // No other node can take over, or this one is not the leader.
             }
-            self.poll_node(now);
+            self.node.poll(&mut self.state.output);
+            self.dispatch_output(now);
         }
         let status = self.node.status();
         let failed = leads(&self.node) && status.transferring_to.is_none();
@@ -549,7 +506,7 @@ impl Driver {
     }
 
     /// Answers all pending requests and closes the log.
-    pub(crate) async fn shut_down(self, end: Result<(), Fatal>) -> Result<(), Fatal> {
+    async fn shut_down(self, end: Result<(), Fatal>) -> Result<(), Fatal> {
         if self.quiescence.is_some() {
             self.links.resign(self.group, self.node.role().1);
         }
@@ -565,7 +522,8 @@ impl Driver {
         } else if let Err(fatal) = &end {
             tracing::error!(node = %publisher.id(), "the node stops: {fatal}");
         }
-        inbox.close();
+        // Nothing receives completions any more, so the log's thread must not wait for the driver.
+        let results = inbox.into_worker_results();
         let DriverState { mut proposals, mut reads, .. } = state;
         proposals.fail_all(&Unknown::ShuttingDown);
         reads.fail_all();
@@ -575,6 +533,6 @@ impl Driver {
             wal.close()
         });
         let closed = closed.await.and_then(|closed| closed.map_err(Fatal::Disk));
-        end.and(closed).and(inbox.first_failure())
+        end.and(closed).and(first_failure(results))
     }
 }

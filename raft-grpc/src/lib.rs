@@ -50,7 +50,6 @@
 //! | `requests` | the caller's side of a request: finding the leader, timeouts, load shedding |
 //! | `status` | what a node publishes about itself |
 //! | `links` | connections to the other nodes: outgoing, incoming, handshake, wire format |
-//! | `event_loop` | the task that gives the drivers of many groups their turns |
 //! | `inbox` | the driver's queues, and the proposals, reads and admin requests that wait in them |
 //! | `config` | the settings of a node, and its TLS certificates |
 //! | `support` | small shared parts: clocks, bounded queues, access to the state machine |
@@ -68,7 +67,6 @@ mod api;
 mod config;
 mod driver;
 mod error;
-mod event_loop;
 #[cfg(any(test, feature = "fuzz"))]
 #[doc(hidden)]
 pub mod fuzz;

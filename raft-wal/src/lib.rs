@@ -43,8 +43,7 @@
 //! | `scrub.rs` | scrubbing: checking old data for corruption |
 //! | `wal.rs`, `background.rs` | [`Wal`]: the writer, group commit, thread pools |
 //! | [`inspect`] | examining a directory without changing it |
-//! | `shared_log.rs`, `shared_log/` | [`SharedLog`]: one log, one sync and one budget for many groups |
-//! | `shared_disk.rs`, `shared_disk/` | [`SharedDisk`]: one directory for the files of several groups |
+//! | `shared_disk.rs`, `shared_disk/` | [`SharedDisk`]: one disk, and one sync, for several logs |
 //! | `file_disk.rs`, [`sim`] | the real disk, and a simulated one with fault injection |
 //!
 //! Deliberately absent: timers that delay a write, retries, memory maps, a choice of durability
@@ -107,7 +106,6 @@ mod report;
 mod scan;
 mod scrub;
 mod shared_disk;
-mod shared_log;
 pub mod sim;
 mod snapshots;
 mod spare;
@@ -128,7 +126,6 @@ pub use shared_disk::tombstone::Tombstone;
 pub use shared_disk::{
     GroupFiles, JOURNAL_HALF_BYTES, JOURNAL_HALF_BYTES_MIN, SharedDisk, SharedDiskStats,
 };
-pub use shared_log::{GroupLog, Plug, SharedLog, SharedLogSummary};
 pub use snapshots::{SnapshotReader, SnapshotStore, SnapshotWriter, snapshot_digest};
 pub use spare::{Spare, SpareJob};
 pub use wal::{Completion, Opened, Space, Wal, WalStats};

@@ -28,7 +28,7 @@ const TEMPORARY_PREFIX: &str = "incomplete-";
 
 /// The newest snapshot and the previous one. The log keeps the entries since the previous one, in
 /// case the newest turns out damaged.
-pub(crate) const SNAPSHOTS_KEPT: usize = 2;
+const SNAPSHOTS_KEPT: usize = 2;
 
 /// The file name of a snapshot: term and index of its last entry, with 20 digits so that names
 /// sort.
@@ -435,11 +435,8 @@ impl SnapshotStore {
         }
         let name = snapshot_name(snapshot.base.position);
         let found = NamedFile::open(self.disk(), &name)
-            .and_then(|file| verify_file(&file, self.shared.directory, pace));
-        let found = match found {
-            Err(error) if error.is_out_of_descriptors() => return None,
-            found => found.unwrap_or_else(|error| Err(error.to_string())),
-        };
+            .and_then(|file| verify_file(&file, self.shared.directory, pace))
+            .unwrap_or_else(|error| Err(error.to_string()));
         let what = match found {
             Ok(found) if found == *snapshot => return None,
             Ok(_) => "it is another snapshot than it was".to_owned(),

@@ -221,8 +221,16 @@ impl LogState {
         }
     }
 
+    /// Sets term and vote. Enforces the rules of §5.2 that no crash may break: terms never
+    /// decrease, and there is one vote per term.
     fn set_hard_state(&mut self, new: HardState) -> Result<(), String> {
-        check_vote(self.hard_state, new)?;
+        let old = self.hard_state;
+        if new.term < old.term {
+            return Err(format!("the term falls from {} to {}", old.term, new.term));
+        }
+        if new.term == old.term && old.voted_for.is_some() && new.voted_for != old.voted_for {
+            return Err(format!("the vote in term {} changes", old.term));
+        }
         self.hard_state = new;
         Ok(())
     }
@@ -241,7 +249,11 @@ impl LogState {
     }
 
     fn append(&mut self, entry: &Entry) -> Result<(), String> {
-        check_continues(self.last, entry)?;
+        let last = self.last_position();
+        // Not `next()`, which saturates: nothing can follow the largest index.
+        if last.index.0.checked_add(1) != Some(entry.index.0) || entry.term < last.term {
+            return Err(format!("the entry {} behind {last}", entry.position()));
+        }
         self.last = entry.position();
         self.terms.push_if_changed(entry.index, entry.term);
         self.timestamps.push_if_changed(entry.index, entry.timestamp);
@@ -251,25 +263,6 @@ impl LogState {
         }
         Ok(())
     }
-}
-
-/// The rules of §5.2 that no crash may break: terms never decrease, and there is one vote per term.
-pub(crate) fn check_vote(old: HardState, new: HardState) -> Result<(), String> {
-    if new.term < old.term {
-        return Err(format!("the term falls from {} to {}", old.term, new.term));
-    }
-    if new.term == old.term && old.voted_for.is_some() && new.voted_for != old.voted_for {
-        return Err(format!("the vote in term {} changes", old.term));
-    }
-    Ok(())
-}
-
-pub(crate) fn check_continues(last: LogPosition, entry: &Entry) -> Result<(), String> {
-    // Not `next()`, which saturates: nothing can follow the largest index.
-    if last.index.0.checked_add(1) != Some(entry.index.0) || entry.term < last.term {
-        return Err(format!("the entry {} behind {last}", entry.position()));
-    }
-    Ok(())
 }
 
 #[cfg(test)]

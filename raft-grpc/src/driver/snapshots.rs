@@ -17,8 +17,7 @@ use tokio::time::Instant;
 
 use crate::driver::apply::ApplyQueue;
 use crate::error::{Fatal, catch_panic};
-use crate::inbox::Inbox;
-use crate::inbox::worker_result::WorkerResult;
+use crate::inbox::worker_result::{ResultSender, WorkerResult};
 use crate::support::saved_state::{Captured, MARKER, is_placeholder_snapshot};
 
 /// The size of the buffer before the snapshot file.
@@ -35,7 +34,7 @@ const NO_SPACE_PAUSE: Duration = Duration::from_millis(500);
 pub(crate) struct Snapshots {
     id: NodeId,
     store: SnapshotStore,
-    results: Arc<Inbox>,
+    results: ResultSender,
     cutting: SnapshotProgress,
     copies: StateCopies,
     /// Tells the threads to stop.
@@ -92,20 +91,16 @@ impl Snapshots {
     pub(crate) fn start(
         id: NodeId,
         store: SnapshotStore,
-        results: Arc<Inbox>,
+        results: ResultSender,
         bytes_per_second_max: u64,
         pool: &Pool,
         seconds: Histogram,
     ) -> Self {
         let cancelled = Arc::new(AtomicBool::new(false));
         let mut pace = RateLimit::new(bytes_per_second_max, Arc::clone(&cancelled));
-        let (store_to_read, read_results) = (store.clone(), Arc::clone(&results));
+        let (store_to_read, read_results) = (store.clone(), results.clone());
         let reading = pool.queue(move |order| {
-            let read = match store_to_read.read_chunk(&order) {
-                // The peer asks again.
-                Err(error) if error.is_shortage() => return ControlFlow::Continue(()),
-                read => read,
-            };
+            let read = store_to_read.read_chunk(&order);
             if let Ok(Some(bytes)) = &read {
                 pace.throttle(bytes.len() as u64);
             }
@@ -113,7 +108,7 @@ impl Snapshots {
             send_result(&read_results, read.map_err(Fatal::Disk));
             ControlFlow::Continue(())
         });
-        let (store_to_write, write_results) = (store.clone(), Arc::clone(&results));
+        let (store_to_write, write_results) = (store.clone(), results.clone());
         let stopping = Arc::clone(&cancelled);
         let storing = pool.queue(move |incoming| {
             let snapshot = match &incoming {
@@ -125,7 +120,7 @@ impl Snapshots {
                 Ok(Some((snapshot, held))) => {
                     send_result(&write_results, Ok(WorkerResult::ChunkStored(snapshot, held)));
                 }
-                Err(error) if error.is_shortage() => {
+                Err(error) if error.is_no_space() => {
                     tracing::warn!(target: "raft_grpc::snapshots", node = %id, "no room for an \
                         incoming snapshot: {error}");
                     cancellable_sleep(&stopping, NO_SPACE_PAUSE);
@@ -238,7 +233,7 @@ impl Snapshots {
             cancelled: Arc::clone(&self.cancelled),
             seconds: self.seconds.clone(),
         };
-        let results = Arc::clone(&self.results);
+        let results = self.results.clone();
         self.cutting = SnapshotProgress::Writing(self.pool.spawn(move || {
             let cut = catch_panic("its capture", || job.run()).and_then(|cut| cut);
             send_result(&results, cut.map(WorkerResult::SnapshotTaken));
@@ -275,8 +270,10 @@ impl Drop for Snapshots {
     }
 }
 
-fn send_result(inbox: &Inbox, outcome: Result<WorkerResult, Fatal>) {
-    inbox.push_result(outcome.unwrap_or_else(WorkerResult::Failed));
+fn send_result(results: &ResultSender, outcome: Result<WorkerResult, Fatal>) {
+    let outcome = outcome.unwrap_or_else(WorkerResult::Failed);
+    // Fails only if the driver has ended, and then the result is not needed.
+    let _ = raft_env::task::blocking_send(results, outcome);
 }
 
 /// The job of writing one snapshot.
@@ -335,7 +332,7 @@ impl SnapshotJob {
                 Ok(Some(snapshot))
             }
             Ok(None) => Ok(None),
-            Err(error) if error.is_shortage() => {
+            Err(error) if error.is_no_space() => {
                 tracing::warn!(target: "raft_grpc::snapshots", node = %id, "no snapshot as of {position}, and the log grows: {error}");
                 Ok(None)
             }

@@ -430,7 +430,7 @@ impl ProposalStream {
         if let Err(why) = endpoint.accepts.check(&command) {
             return waiter.answer(Err(why.into()));
         }
-        match endpoint.inbox.try_push_proposal(Proposal { command, waiter }) {
+        match endpoint.proposals.try_send(Proposal { command, waiter }) {
             Ok(()) => {}
             Err(SendError::Full(proposal)) => proposal.waiter.answer(Err(NotApplied::Busy.into())),
             Err(SendError::Closed(proposal)) => proposal.waiter.reject_for_shutdown(),

@@ -74,8 +74,8 @@ fn promotion_requires_active_learner_with_small_lag() {
 
 #[tokio::test]
 async fn shutdown_reports_unknown_outcome_only_for_started_requests() {
-    let inbox = Inbox::new();
-    let orders = AdminSender::new(Arc::clone(&inbox));
+    let (queue, mut inbox) = mpsc::channel(ORDERS_MAX);
+    let orders = AdminSender::new(queue);
     let deadline = Instant::now() + Duration::from_secs(60);
     let carry_out = |wanted| {
         let orders = orders.clone();
@@ -87,7 +87,7 @@ async fn shutdown_reports_unknown_outcome_only_for_started_requests() {
         [LeaderRequest::Change(MembershipEdit::Remove(id(2), None)), LeaderRequest::Transfer(None)]
             .map(carry_out);
     for _ in &begun {
-        match inbox.next_order().await {
+        match inbox.recv().await.unwrap() {
             AdminRequest::Change(_, answer) => changes.register(position, answer),
             AdminRequest::Transfer(_, answer) => transfer.register(answer),
             AdminRequest::Snapshot(_) | AdminRequest::PurgeLog(_) | AdminRequest::ReadLog(..) => {
@@ -96,11 +96,10 @@ async fn shutdown_reports_unknown_outcome_only_for_started_requests() {
         }
     }
     let waiting = carry_out(LeaderRequest::Change(MembershipEdit::Remove(id(3), None)));
-    while !inbox.has_orders() {
+    while inbox.is_empty() {
         tokio::task::yield_now().await;
     }
-    inbox.close();
-    drop((changes, transfer));
+    drop((inbox, changes, transfer));
     for begun in begun {
         assert_eq!(begun.await.unwrap(), Err(OrderError::Unknown));
     }
@@ -110,12 +109,11 @@ async fn shutdown_reports_unknown_outcome_only_for_started_requests() {
 /// A timeout would tell the operator that the request may still take effect.
 #[tokio::test(start_paused = true)]
 async fn expired_retries_return_last_refusal_not_timeout() {
-    let inbox = Inbox::new();
-    let orders = AdminSender::new(Arc::clone(&inbox));
+    let (queue, mut inbox) = mpsc::channel(ORDERS_MAX);
+    let orders = AdminSender::new(queue);
     let why = || OrderError::NotCaughtUp { id: id(4), lag: Lag::Silent };
     tokio::spawn(async move {
-        loop {
-            let order = inbox.next_order().await;
+        while let Some(order) = inbox.recv().await {
             tokio::time::sleep(Duration::from_millis(10)).await;
             match order {
                 AdminRequest::Change(_, answer) => drop(answer.send(Err(why()))),
@@ -166,14 +164,14 @@ fn transfer_completes_when_any_leader_is_elected() {
 /// The entries are on the disk until then.
 #[tokio::test(start_paused = true)]
 async fn log_purge_retries_until_disk_has_space() {
-    let inbox = Inbox::new();
-    let orders = AdminSender::new(Arc::clone(&inbox));
+    let (queue, mut inbox) = mpsc::channel(ORDERS_MAX);
+    let orders = AdminSender::new(queue);
     for (answers, pauses, end) in
         [(&[false, true][..], 2, Ok(())), (&[false][..], 1, Err(OrderError::Timeout))]
     {
         let driver = async {
             for done in answers {
-                let AdminRequest::PurgeLog(answer) = inbox.next_order().await else {
+                let Some(AdminRequest::PurgeLog(answer)) = inbox.recv().await else {
                     panic!("no order")
                 };
                 answer.send(Ok(*done)).unwrap();
@@ -186,8 +184,8 @@ async fn log_purge_retries_until_disk_has_space() {
 
 #[tokio::test]
 async fn invalid_address_is_rejected_before_queueing() {
-    let inbox = Inbox::new();
-    let orders = AdminSender::new(Arc::clone(&inbox));
+    let (queue, mut inbox) = mpsc::channel(ORDERS_MAX);
+    let orders = AdminSender::new(queue);
     let deadline = Instant::now() + Duration::from_secs(60);
     let note = String::new();
     for (address, note) in [("no port", note), ("there:1", "two\nlines".to_owned())] {
@@ -196,5 +194,5 @@ async fn invalid_address_is_rejected_before_queueing() {
         let end = orders.execute(&LeaderRequest::Change(add), deadline).await;
         assert_eq!(end, Err(OrderError::BadAddress(address)));
     }
-    assert!(!inbox.has_orders());
+    assert!(inbox.try_recv().is_err());
 }

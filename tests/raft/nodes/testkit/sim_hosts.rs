@@ -28,15 +28,11 @@ fn run(seed: u64) {
         let has_leases = seed.is_multiple_of(3);
         let configure = |it: &mut NodeConfig| {
             it.lease_clock_drift_ppm = has_leases.then_some(10_000);
-            if seed % 4 == 1 {
-                (it.log_bytes_max, it.snapshot_after_bytes) = (2 << 10, 1 << 20);
-            }
-            it.segment_bytes = 64 << 10;
             // In two of five runs, each host knows only itself and some others.
             let own = it.id;
             it.peers.retain(|id, _| *id == own || seed % 5 > 1 || world.random().is_multiple_of(3));
         };
-        // A snapshot of this size takes several chunks.
+        // A snapshot of this size takes several chunks, and a few fill the journal.
         let make = |_, _: &_| Counter { padding: 5000, ..Counter::default() };
         let hosts = SimHosts::start_with(&world, 4 + seed / 6 % 2, make, configure);
         let _print = variable("SEED").map(|_| PrintTrace(world.clone()));
