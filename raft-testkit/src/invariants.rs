@@ -217,7 +217,7 @@ struct Promise {
     entry: Option<(LogIndex, Option<Term>)>,
 }
 
-/// What a directory has promised, through all its starts.
+/// The promises of a directory, through all its starts.
 #[derive(Debug, Default)]
 struct Promises {
     log: u128,

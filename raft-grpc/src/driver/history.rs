@@ -17,7 +17,7 @@ use crate::error::Fatal;
 /// The promises of the logs that were deleted before this one.
 pub(crate) struct Inheritance {
     pub(crate) tombstone: Tombstone,
-    /// What this log has lost itself. It is set only if the log joins its group.
+    /// The last entry that this log has lost itself. Set only if the log joins its group.
     pub(crate) own_loss: OnceLock<LogPosition>,
 }
 

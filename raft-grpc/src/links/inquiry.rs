@@ -31,7 +31,7 @@ use crate::links::wire::raft_client::RaftClient;
 pub(crate) use answers::{Answer, GroupState, Witness};
 use answers::{Bound, bound_after_removal};
 
-/// What a host has said of a group.
+/// The answer of a host about one group.
 type Told = (GroupState, Option<Bound>);
 
 /// The most groups in one request.

@@ -59,7 +59,7 @@ pub(super) enum Excuse {
     All,
 }
 
-/// What the operator has done to a host.
+/// The faults that were injected into a host.
 #[derive(Default)]
 pub(super) struct Troubles {
     pub(super) excuse: Cell<Excuse>,

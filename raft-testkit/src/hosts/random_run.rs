@@ -207,7 +207,7 @@ impl<S: StateMachine> SimHosts<S> {
         }
     }
 
-    /// What begins with healthy hosts, and has no other faults beside it.
+    /// A drill begins with healthy hosts, and has no other faults beside it.
     async fn run_drill(&self, are_clients_paused: &Cell<bool>) {
         let Some(group) = self.pick(&self.groups()) else { return };
         let id = self.pick(&self.voters(group)).unwrap_or_else(|| self.random_host());

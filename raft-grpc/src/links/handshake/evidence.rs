@@ -1,4 +1,4 @@
-//! What peers have shown of histories that may be older than this node's. It counts whether or not the
+//! Evidence from peers of histories that may be older than this node's. It counts whether or not the
 //! peer was admitted, and whether or not the group runs here yet.
 
 use std::collections::{BTreeMap, BTreeSet};

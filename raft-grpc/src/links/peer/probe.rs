@@ -44,7 +44,7 @@ impl Probes {
 }
 
 impl LinkState {
-    /// What the next frame of urgent messages says.
+    /// The probe for the next frame of urgent messages.
     pub(super) fn next_probe(&self) -> Option<Probe> {
         if !self.probes.is_used.load(Ordering::Relaxed) {
             return None;
