@@ -241,6 +241,7 @@ impl<'d> Operation<'d> {
     }
 
     /// The header `Raft-Directories` names the data directories of the members.
+    #[doc(hidden)]
     pub fn with_directories_header(mut self) -> Self {
         self.headers.push("Raft-Directories");
         self
