@@ -85,10 +85,21 @@ fn measure(groups: u64, seconds: u64) -> Outcome<()> {
         println!("idle: {:.1} % of a core, {}", 100.0 * share, host.resources()?);
     }
 
-    // The segments of the logs grow with their first writes.
-    for (what, groups) in [("one group", 1), ("all groups, new", groups), ("all groups", groups)] {
-        let writes = ask_all(&mut hosts, &format!("load {groups} {seconds}"))?;
-        println!("{WRITERS} writers in {what}: {}/s; {}", writes / seconds, hosts[0].resources()?);
+    let mut in_one_group = None;
+    let loads = [("one group", 1, false), ("16 groups", 16, false), ("all groups", groups, false)];
+    for (what, groups, is_skewed) in loads.into_iter().chain([("all groups, skewed", groups, true)])
+    {
+        let processor =
+            |hosts: &[Process]| hosts.iter().map(Process::processor_seconds).sum::<Outcome<f64>>();
+        let (before, begin) = (processor(&hosts)?, Instant::now());
+        let writes = ask_all(&mut hosts, &format!("load {groups} {seconds} {is_skewed}"))? as f64;
+        let (rate, micros) =
+            (writes / begin.elapsed().as_secs_f64(), (processor(&hosts)? - before) * 1e6 / writes);
+        let share = rate / *in_one_group.get_or_insert(rate);
+        let resources = hosts[0].resources()?;
+        println!(
+            "{WRITERS} writers in {what}: {rate:.0}/s, {share:.3} of one group, {micros:.0} µs each; {resources}"
+        );
     }
 
     for (signal, what) in [("-STOP", "hangs"), ("-KILL", "is killed")] {
@@ -187,10 +198,11 @@ async fn serve(id: NodeId, groups: u64, dir: &str, peers: BTreeMap<NodeId, Strin
     for line in io::stdin().lines() {
         let answer = match line?.split(' ').collect::<Vec<_>>()[..] {
             ["lead"] => led(nodes.len()).len(),
-            ["load", groups, seconds] => {
+            ["load", groups, seconds, is_skewed] => {
                 let (groups, time) = (groups.parse()?, Duration::from_secs(seconds.parse()?));
                 let (nodes, end) = (led(groups), Instant::now() + time);
                 let writers = (WRITERS * nodes.len() + groups / 2) / groups;
+                let nodes = if is_skewed.parse()? { skew(&nodes) } else { nodes };
                 write(nodes, writers, move |_| Instant::now() < end).await
             }
             _ => write(nodes.clone(), WRITERS, move |done| (done as u64) < groups).await,
@@ -198,6 +210,14 @@ async fn serve(id: NodeId, groups: u64, dir: &str, peers: BTreeMap<NodeId, Strin
         println!("{answer}");
     }
     Ok(())
+}
+
+/// An order in which a tenth of the nodes get nine tenths of the writes.
+fn skew<T: Clone>(nodes: &[T]) -> Vec<T> {
+    let (hot, cold) = nodes.split_at(nodes.len().div_ceil(10));
+    let mut hot = hot.iter().cycle();
+    let with_nine_hot = |cold| Vec::from_iter(hot.by_ref().take(9).chain([cold]).cloned());
+    if cold.is_empty() { nodes.to_vec() } else { cold.iter().flat_map(with_nine_hot).collect() }
 }
 
 /// Writes to one node after the other while `goes_on`, and returns the number of writes.

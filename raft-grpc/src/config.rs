@@ -106,6 +106,12 @@ pub struct NodeConfig {
     /// How many bytes of log entries a node keeps although its snapshot contains them, so that a
     /// node that was away for a while need not fetch the snapshot; 16 MiB unless set.
     pub trailing_bytes_max: u64,
+    /// Log budget of a [`Host`](crate::Host): the bytes of the entries of all groups that run, each counted as
+    /// its command and 48 bytes; 256 MiB unless set. Beyond it the groups with the largest logs take
+    /// snapshots early, and keep fewer entries: see [the guide](crate::guide#the-log-budget). It has no effect on
+    /// [`start`](crate::start).
+    #[doc(alias = "budget")]
+    pub log_bytes_max: u64,
     /// The maximum rate at which a snapshot is read for another node, in bytes per second; 64 MiB
     /// unless set.
     pub snapshot_bytes_per_second_max: u64,
@@ -156,6 +162,7 @@ impl NodeConfig {
             snapshot_after_bytes: 64 << 20,
             snapshot_after_bytes_max: 128 << 20,
             trailing_bytes_max: 16 << 20,
+            log_bytes_max: 256 << 20,
             snapshot_bytes_per_second_max: 64 << 20,
             scrub_interval: Duration::from_secs(60),
             accept_data_loss: false,
@@ -217,6 +224,9 @@ impl NodeConfig {
         if !(1..=COMMAND_BYTES_MAX).contains(&self.command_bytes_max) {
             let value = self.command_bytes_max.to_string();
             return refuse("command_bytes_max", value, "must be between 1 byte and 1 MiB");
+        }
+        if self.log_bytes_max == 0 {
+            return refuse("log_bytes_max", "0".into(), "must be at least one");
         }
         if self.snapshot_bytes_per_second_max == 0 {
             let rule = "must be at least one";

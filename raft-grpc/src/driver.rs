@@ -1,15 +1,19 @@
-//! The driver: the task that owns the node. Nothing else accesses the node, so it needs no lock.
+//! The driver owns the node of one group, and steps it in turns. Nothing else accesses the node, so it
+//! needs no lock. An [event loop](crate::event_loop) gives it its turns.
 
-use std::io;
-use std::sync::{Arc, OnceLock};
+use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::time::Duration;
 
 use members::update_connections;
 use raft_core::{
-    GroupId, Input, Instant as Moment, LogIndex, Node, Output, RoleKind, Snapshot, SnapshotId,
+    Envelope, GroupId, Input, Instant as Moment, LogIndex, Node, Output, RoleKind, Snapshot,
+    SnapshotId,
 };
 use raft_env::sim;
 use raft_wal::{Completion, Repair, Wal, WalError};
+use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::driver::apply::ApplyQueue;
 use crate::driver::full_disk::DiskSpace;
@@ -17,12 +21,12 @@ use crate::driver::snapshots::Snapshots;
 use crate::error::{Fatal, Unknown};
 use crate::inbox::admin::{Answer, PendingChanges, PendingTransfer};
 use crate::inbox::pending::{PendingProposals, PendingReads};
-use crate::inbox::worker_result::{WorkerResult, first_failure};
-use crate::inbox::{Frame, Inbox, InputBatch, InputGate, Notice, QueueDepths};
+use crate::inbox::worker_result::WorkerResult;
+use crate::inbox::{Frame, InputBatch, InputGate, Notice, QueueDepths};
 use crate::links::handshake::Identity;
 use crate::links::peer::Links;
 use crate::requests::Requests;
-use crate::status::Publisher;
+use crate::status::{LinkSample, Publisher};
 use crate::support::clock::Clock;
 use crate::support::closing::close_with_timeout;
 use crate::support::missing_log::MissingLog;
@@ -37,6 +41,7 @@ mod event_log;
 mod founding;
 pub(crate) mod full_disk;
 mod history;
+mod intake;
 mod members;
 mod quiescence;
 mod requests;
@@ -47,6 +52,7 @@ pub(crate) use bootstrap::Bootstrap;
 pub(crate) use event_log::EventLogger;
 pub(crate) use founding::Founder;
 pub(crate) use history::Inheritance;
+pub(crate) use intake::Intake;
 pub(crate) use quiescence::{BusyGroups, Quiescence};
 pub(crate) use watchdog::Watchdog;
 
@@ -61,17 +67,35 @@ const BACKLOG_BYTES_MAX_FOR_MESSAGES: u64 = 64 << 20;
 /// How often the driver removes requests whose callers have given up.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The longest time without a turn while a timer runs. Waking too early is harmless.
+const SLEEP_MAX: Duration = Duration::from_secs(3600);
+
+/// What the turns of one round share.
+pub(crate) struct Round<'a> {
+    /// Empty between turns.
+    pub(crate) input: &'a mut InputBatch,
+    pub(crate) output: &'a mut Box<OutputBatch>,
+    pub(crate) links: LinkSample<'a>,
+}
+
+/// The buffers for the output of a turn. A driver borrows those of its loop, which are in the processor's cache.
+#[derive(Debug, Default)]
+pub(crate) struct OutputBatch {
+    /// Empty between turns.
+    node: Output,
+    /// Sent when the round ends, so that each peer gets them in one frame.
+    pub(crate) messages: Vec<Envelope>,
+}
+
 /// The owner of the node. It moves all input and output between the node and the queues.
-///
-/// The order of the fields matters if the driver is dropped while it runs: once the inbox is
-/// dropped, the log's thread no longer waits for the driver and can be joined.
 pub(crate) struct Driver {
-    pub(crate) inbox: Inbox,
+    pub(crate) inbox: Intake,
     pub(crate) group: GroupId,
     pub(crate) node: Node,
     pub(crate) clock: Clock,
     pub(crate) wal: Wal,
     pub(crate) apply: ApplyQueue,
+    pub(crate) applied: watch::Receiver<LogIndex>,
     pub(crate) snapshots: Snapshots,
     pub(crate) identity: Arc<Identity>,
     pub(crate) links: Arc<Links>,
@@ -80,12 +104,10 @@ pub(crate) struct Driver {
     pub(crate) shutdown_grace: Duration,
     pub(crate) event_logger: EventLogger,
     pub(crate) bootstrap: Bootstrap,
-    /// Only the groups of a host have these four.
+    /// Only the groups of a host have these three.
     pub(crate) founder: Option<Founder>,
     pub(crate) quiescence: Option<Quiescence>,
     pub(crate) inheritance: Option<Arc<Inheritance>>,
-    /// Why the disk of the host has failed, once it has.
-    pub(crate) disk_failure: Option<Arc<OnceLock<String>>>,
     pub(crate) watchdog: Watchdog,
     pub(crate) workers: Workers,
     pub(crate) state: DriverState,
@@ -94,7 +116,7 @@ pub(crate) struct Driver {
 /// The driver's own state.
 #[derive(Debug, Default)]
 pub(crate) struct DriverState {
-    output: Output,
+    output: Box<OutputBatch>,
     proposals: PendingProposals,
     reads: PendingReads,
     applied: LogIndex,
@@ -108,6 +130,8 @@ pub(crate) struct DriverState {
     repair: Repair,
     /// Whether to take a snapshot as soon as no other is in progress.
     snapshot_due: bool,
+    /// Whether the snapshot in progress is for the budget of the host.
+    is_trimming: bool,
     /// The callers that wait for the next snapshot, and those that wait for the one in progress.
     wants_snapshot: Vec<Answer<SnapshotId>>,
     awaits_snapshot: Vec<Answer<SnapshotId>>,
@@ -116,6 +140,8 @@ pub(crate) struct DriverState {
     pub(crate) full_disk: DiskSpace,
     /// When a leader next checks whether its log names the directories of all members.
     naming_due: Moment,
+    /// Whether the connections know that the latest members are committed.
+    are_members_settled: bool,
 }
 
 impl DriverState {
@@ -126,46 +152,69 @@ impl DriverState {
 }
 
 impl Driver {
-    /// Runs the node until it stops.
-    pub(crate) async fn run(mut self) -> Result<(), Fatal> {
-        let mut turn = InputBatch::default();
-        let mut due = self.clock.now();
-        let end = loop {
-            let deadline = self.clock.wake_instant(due);
-            if let Err(fatal) =
-                self.inbox.next_batch(deadline, self.backpressure(), &mut turn).await
-            {
-                break Err(fatal);
-            }
-            let now = self.clock.now();
-            if let Err(fatal) = self.step_node(now, &mut turn) {
-                break Err(fatal);
-            }
-            self.node.poll(&mut self.state.output);
-            self.dispatch_output(now);
-            self.publish(now);
-            if self.is_drained(now) {
-                break Ok(());
-            }
-            due = self.next_deadline(now);
-        };
-        self.shut_down(end).await
+    /// Takes all queued input, and carries out what follows from it. Returns when the next turn is due
+    /// without further input, or how the node ends.
+    pub(crate) fn turn(
+        &mut self,
+        round: &mut Round<'_>,
+    ) -> ControlFlow<Result<(), Fatal>, Option<Instant>> {
+        std::mem::swap(&mut self.state.output, round.output);
+        let outcome = self.run_turn(round);
+        std::mem::swap(&mut self.state.output, round.output);
+        outcome
     }
 
-    fn publish(&mut self, now: Moment) {
-        let (disk, queues) = ((&self.wal, self.apply.is_disk_full()), self.queue_depths());
-        self.publisher.publish(now, &self.node, &self.links, disk, queues);
+    fn run_turn(
+        &mut self,
+        round: &mut Round<'_>,
+    ) -> ControlFlow<Result<(), Fatal>, Option<Instant>> {
+        let is_stopping = self.inbox.begin_turn(self.backpressure(), round.input);
+        // After the input, or a leader's lease could outlast the promise that a follower takes from it.
+        let (now, instant) = self.clock.read();
+        if let Err(fatal) = self.step_node(now, round.input) {
+            self.note_missing_log(&fatal);
+            return ControlFlow::Break(Err(fatal));
+        }
+        self.poll_node(now);
+        // Quick commands were applied just now.
+        if self.step_applied(now) {
+            self.advance_snapshots(now);
+            self.poll_node(now);
+        }
+        self.publish(now, &round.links);
+        if is_stopping && self.is_drained(now) {
+            return ControlFlow::Break(Ok(()));
+        }
+        let due =
+            Some(self.next_deadline(now, &round.links)).filter(|due| *due < Moment::FAR_FUTURE);
+        if self.applied.has_changed().unwrap_or(false) {
+            self.inbox.poke();
+        }
+        self.inbox.end_turn(self.backpressure(), due.is_none());
+        ControlFlow::Continue(due.map(|due| instant + due.since(now).min(SLEEP_MAX)))
     }
 
-    fn queue_depths(&self) -> QueueDepths {
-        QueueDepths {
+    fn poll_node(&mut self, now: Moment) {
+        self.node.poll(&mut self.state.output.node);
+        self.dispatch_output(now);
+    }
+
+    fn publish(&mut self, now: Moment, links: &LinkSample<'_>) {
+        let queues = || QueueDepths {
             proposals_in_log: self.state.proposals.len(),
             reads_waiting: self.state.reads.len(),
             ..self.inbox.depths()
-        }
+        };
+        self.publisher.publish(
+            now,
+            &self.node,
+            links,
+            (&self.wal, self.apply.is_disk_full()),
+            queues,
+        );
     }
 
-    fn next_deadline(&mut self, now: Moment) -> Moment {
+    fn next_deadline(&mut self, now: Moment, links: &LinkSample<'_>) -> Moment {
         let give_up_at = self.state.give_up_at.unwrap_or(Moment::FAR_FUTURE);
         let begin_due = self.founder.as_ref().map_or(self.bootstrap.due, |it| it.next_due(now));
         let due = match self.node_deadline(now) {
@@ -173,7 +222,7 @@ impl Driver {
             // Among many busy groups, a turn for the timer would cost more than this.
             None if !self.publisher.slack.is_zero() => {
                 self.publisher.is_urgent = true;
-                self.publish(now);
+                self.publish(now, links);
                 Moment::FAR_FUTURE
             }
             None => self.publisher.next_due(),
@@ -219,7 +268,6 @@ impl Driver {
     fn step_inputs(&mut self, now: Moment, turn: &mut InputBatch) -> Result<(), Fatal> {
         let InputBatch {
             completions,
-            applied,
             frames,
             notices,
             peer_progress,
@@ -240,12 +288,7 @@ impl Driver {
         if is_written {
             trail::log_durable(&self.node);
         }
-        if let Some(index) = applied.take() {
-            trail::log_applied(self.publisher.id(), index);
-            self.node.step(now, Input::Applied(index));
-            self.state.applied = index;
-            self.state.reads.on_applied(index);
-        }
+        self.step_applied(now);
         for result in results.drain(..) {
             self.on_worker_result(now, result)?;
         }
@@ -265,20 +308,26 @@ impl Driver {
         Ok(())
     }
 
+    /// Tells the node how far the state machine is, and returns whether that is news.
+    fn step_applied(&mut self, now: Moment) -> bool {
+        // If the thread has ended, its failure is in the inbox.
+        if !self.applied.has_changed().unwrap_or(false) {
+            return false;
+        }
+        let index = *self.applied.borrow_and_update();
+        trail::log_applied(self.publisher.id(), index);
+        self.node.step(now, Input::Applied(index));
+        self.state.applied = index;
+        self.state.reads.on_applied(index);
+        true
+    }
+
     /// Does what is due by the clock.
     ///
     /// This follows the input, so that a heartbeat that waited in the inbox prevents an election.
     /// The bootstrap precedes the timer, because it decides whether the node may campaign. The
     /// duties of a leader follow the timer, which may have changed the node's role.
     fn run_periodic_duties(&mut self, now: Moment) -> Result<(), Fatal> {
-        if let Some(why) = self.disk_failure.as_ref().and_then(|it| it.get()) {
-            let source = io::Error::other(format!("the disk of all groups has failed: {why}"));
-            return Err(Fatal::Disk(WalError::Disk {
-                doing: "use",
-                file: "the directory".into(),
-                source,
-            }));
-        }
         if now >= self.state.sweep_due {
             self.stop_if_younger_history()?;
         }
@@ -346,7 +395,11 @@ impl Driver {
                     // Another one now would replace the copy before a peer has fetched it.
                     self.state.snapshot_due = !self.state.wants_snapshot.is_empty();
                 }
-                self.snapshots.finish_snapshot(cut, &self.node)
+                if let Some(input) = self.snapshots.finish_snapshot(cut, &self.node) {
+                    self.node.step(now, input);
+                }
+                self.finish_trim();
+                None
             }
             WorkerResult::ChunkRead(order, bytes) => Some(Input::ChunkRead { order, bytes }),
             WorkerResult::ChunkStored(snapshot, bytes) => {
@@ -365,8 +418,30 @@ impl Driver {
         if !self.snapshots.start_writing(&self.node) {
             let newest = self.node.status().snapshot;
             self.complete_snapshot_requests(newest, "there is nothing to keep yet");
+            self.finish_trim();
         }
         self.serve_state_copy_requests(now);
+        self.state.snapshot_due |= !self.state.is_trimming && self.should_trim();
+    }
+
+    /// A trim waits for a peer that catches up, which would otherwise need one snapshot after the other. It
+    /// waits no longer once the host holds back this group's commands.
+    fn should_trim(&self) -> bool {
+        let is_peer_behind = || {
+            let status = self.node.status();
+            let snapshot = status.snapshot.map_or(LogIndex(0), |it| it.position.index);
+            status.peers.iter().any(|peer| peer.recently_active && peer.match_index < snapshot)
+        };
+        self.wal.trim_request().is_some() && (self.wal.room_bytes() == 0 || !is_peer_behind())
+    }
+
+    /// Gives the host back what the snapshot that has just ended replaces, if it has asked for that.
+    fn finish_trim(&mut self) {
+        if std::mem::take(&mut self.state.is_trimming)
+            && let Some(bytes) = self.wal.trim_request()
+        {
+            self.wal.trim(self.node.compact_log(bytes));
+        }
     }
 
     /// Has the state copied for peers that have requested a snapshot without content.
@@ -390,6 +465,7 @@ impl Driver {
     fn dispatch_output(&mut self, now: Moment) {
         let group = self.quiescence.is_some().then_some(self.group);
         facts::report_in(group, || facts::polled(&self.node));
+        let OutputBatch { node: output, messages: outbox } = &mut *self.state.output;
         let Output {
             write,
             messages,
@@ -403,7 +479,7 @@ impl Driver {
             incoming,
             compacted,
             events: _,
-        } = &mut self.state.output;
+        } = output;
         if let Some(write) = write.take() {
             if write.truncate_from().is_some() {
                 sim::probe("a follower truncates its log");
@@ -423,7 +499,7 @@ impl Driver {
         }
         for envelope in messages.drain(..) {
             facts::report_in(group, || facts::sent(&self.node, &envelope));
-            self.links.send(envelope);
+            outbox.push(envelope);
         }
         for outcome in proposals.drain(..) {
             if outcome.fate == raft_core::Fate::Superseded {
@@ -451,20 +527,27 @@ impl Driver {
             self.state.snapshot_due |= sim::buggify("a snapshot is taken early", 20);
         }
         self.state.snapshot_due |= std::mem::take(snapshot_due);
-        // After everything that was just pushed, so the snapshot reflects it.
-        if self.state.snapshot_due && self.snapshots.begin_snapshot(&self.apply) {
-            self.state.snapshot_due = false;
-            self.state.awaits_snapshot.append(&mut self.state.wants_snapshot);
-        }
         for outcome in reads.drain(..) {
             self.state.reads.on_outcome(outcome, self.state.applied);
+        }
+        // After everything that was just pushed, so the snapshot reflects it.
+        if self.state.snapshot_due && self.snapshots.begin_snapshot(&self.apply) {
+            (self.state.snapshot_due, self.state.is_trimming) = (false, self.should_trim());
+            self.state.awaits_snapshot.append(&mut self.state.wants_snapshot);
         }
         self.dispatch_events(now);
     }
 
     fn dispatch_events(&mut self, now: Moment) {
-        for event in self.state.output.events.drain(..) {
-            update_connections(self.group, &event, &self.node, &self.identity, &self.links);
+        for event in self.state.output.node.events.drain(..) {
+            let settled = &mut self.state.are_members_settled;
+            update_connections(
+                self.group,
+                &event,
+                &self.node,
+                (&self.identity, &self.links),
+                settled,
+            );
             // In this order, so that the caller of a transfer finds the new leader published.
             self.publisher.on_event(&event);
             if let Some(quiescence) = &mut self.quiescence
@@ -477,11 +560,8 @@ impl Driver {
         }
     }
 
-    /// Whether the node was asked to stop and has nothing in flight, or its grace period is over.
+    /// Whether a node that was asked to stop has nothing in flight, or its grace period is over.
     fn is_drained(&mut self, now: Moment) -> bool {
-        if self.inbox.takes_requests() {
-            return false;
-        }
         let give_up_at = *self.state.give_up_at.get_or_insert(now.after(self.shutdown_grace));
         let DriverState { proposals, reads, .. } = &self.state;
         let in_flight = !proposals.is_empty() || !reads.is_empty() || self.requests.in_flight() > 0;
@@ -497,33 +577,36 @@ impl Driver {
             if !leads(&self.node) || self.node.transfer_leadership(now, None).is_err() {
                 return true; // No other node can take over, or this one is not the leader.
             }
-            self.node.poll(&mut self.state.output);
-            self.dispatch_output(now);
+            self.poll_node(now);
         }
         let status = self.node.status();
         let failed = leads(&self.node) && status.transferring_to.is_none();
         failed || status.leader.is_some_and(|leader| leader != status.id)
     }
 
+    /// Call this before any request is refused, so that its caller learns the reason.
+    fn note_missing_log(&mut self, fatal: &Fatal) {
+        let Fatal::Disk(WalError::Missing { file }) = fatal else { return };
+        tracing::error!(node = %self.publisher.id(), "the node acknowledges nothing more: {fatal}. \
+            Its memory may have the last copy of the data: save a backup before you stop it");
+        let (applied, knows) = (self.state.applied, self.requests.accepts.knows);
+        self.requests
+            .missing_log
+            .get_or_init(|| MissingLog::from_node(file, &self.node, applied, knows));
+        self.publisher.publish_missing_log(&self.node);
+    }
+
     /// Answers all pending requests and closes the log.
-    async fn shut_down(self, end: Result<(), Fatal>) -> Result<(), Fatal> {
+    pub(crate) async fn shut_down(self, end: Result<(), Fatal>) -> Result<(), Fatal> {
         if self.quiescence.is_some() {
             self.links.resign(self.group, self.node.role().1);
         }
         drop((self.founder, self.quiescence));
-        let Self { inbox, wal, apply, snapshots, state, mut publisher, node, requests, .. } = self;
-        if let Err(fatal @ Fatal::Disk(WalError::Missing { file })) = &end {
-            tracing::error!(node = %publisher.id(), "the node acknowledges nothing more: {fatal}. \
-                Its memory may have the last copy of the data: save a backup before you stop it");
-            let missing =
-                || MissingLog::from_node(file, &node, state.applied, requests.accepts.knows);
-            requests.missing_log.get_or_init(missing);
-            publisher.publish_missing_log(&node);
-        } else if let Err(fatal) = &end {
+        let Self { inbox, wal, apply, snapshots, state, publisher, requests, .. } = self;
+        if let (Err(fatal), None) = (&end, requests.missing_log.get()) {
             tracing::error!(node = %publisher.id(), "the node stops: {fatal}");
         }
-        // Nothing receives completions any more, so the log's thread must not wait for the driver.
-        let results = inbox.into_worker_results();
+        inbox.close();
         let DriverState { mut proposals, mut reads, .. } = state;
         proposals.fail_all(&Unknown::ShuttingDown);
         reads.fail_all();
@@ -533,6 +616,6 @@ impl Driver {
             wal.close()
         });
         let closed = closed.await.and_then(|closed| closed.map_err(Fatal::Disk));
-        end.and(closed).and(first_failure(results))
+        end.and(closed).and(inbox.first_failure())
     }
 }

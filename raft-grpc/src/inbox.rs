@@ -1,31 +1,27 @@
-//! The driver's input queues. In each turn the driver takes everything that has queued up, so
-//! batches form without a timer.
+//! The driver's input. In each turn the driver takes everything that has queued up, so batches form
+//! without a timer.
 
-use std::pin::Pin;
-use std::time::Duration;
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::{Wake, Waker};
 
 use raft_core::{Envelope, LogIndex, NodeId, Origin, Term};
 use raft_env::sim;
-use raft_wal::{Completion, WalError};
-use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, Sleep, sleep_until};
-use tokio_util::sync::CancellationToken;
-use worker_result::{ResultSender, WorkerResult, result_channel};
+use raft_env::sync::lock;
+use raft_wal::Completion;
+use tokio::sync::Notify;
+use worker_result::WorkerResult;
 
 use crate::error::Fatal;
 use crate::inbox::admin::{AdminRequest, ORDERS_MAX};
 use crate::inbox::pending::{Proposal, ReadWaiter};
-use crate::support::queue::{ByteSize, Receiver, Sender, queue};
+use crate::support::queue::{ByteSize, SendError};
 
 pub(crate) mod admin;
 pub(crate) mod committed;
 pub(crate) mod packing;
 pub(crate) mod pending;
 pub(crate) mod worker_result;
-
-/// Completions of log writes. While this queue is full the log's thread waits, but only briefly:
-/// the driver never waits for the log.
-const COMPLETIONS_MAX: usize = 1024;
 
 /// Frames of messages from peers, each at most 4 MiB. While this queue is full the streams are not
 /// read, and HTTP/2 flow control passes the backpressure to the senders. One turn takes all frames:
@@ -56,10 +52,6 @@ const PROPOSALS_BYTES_MAX: u64 = 32 << 20;
 
 /// Reads that the driver has not taken yet. While this queue is full, new ones are refused as busy.
 const READS_MAX: usize = 8192;
-
-/// The timer is reset only if the deadline moved by at least this much: a deadline comes from
-/// another clock, so each conversion gives a slightly different value.
-const TIMER_STEP: Duration = Duration::from_micros(100);
 
 /// How many bytes of proposals one turn takes, so that no turn takes long.
 const TURN_PROPOSALS_BYTES: u64 = 4 << 20;
@@ -93,39 +85,8 @@ pub(crate) enum Notice {
     Wake,
 }
 
-/// The senders of all queues.
-#[derive(Clone, Debug)]
-pub(crate) struct Senders {
-    pub(crate) completions: mpsc::Sender<Completion>,
-    pub(crate) frames: mpsc::Sender<Frame>,
-    pub(crate) notices: mpsc::Sender<Notice>,
-    pub(crate) peer_progress: mpsc::Sender<(NodeId, Progress)>,
-    pub(crate) proposals: Sender<Proposal>,
-    pub(crate) reads: mpsc::Sender<Read>,
-    pub(crate) results: ResultSender,
-    pub(crate) orders: mpsc::Sender<AdminRequest>,
-}
-
-/// The receivers of all queues.
-pub(crate) struct Inbox {
-    completions: mpsc::Receiver<Completion>,
-    applied: watch::Receiver<LogIndex>,
-    frames: mpsc::Receiver<Frame>,
-    notices: mpsc::Receiver<Notice>,
-    peer_progress: mpsc::Receiver<(NodeId, Progress)>,
-    proposals: Receiver<Proposal>,
-    reads: mpsc::Receiver<Read>,
-    results: mpsc::Receiver<WorkerResult>,
-    orders: mpsc::Receiver<AdminRequest>,
-    /// Asks the inbox to refuse new requests.
-    draining: CancellationToken,
-    takes_requests: bool,
-    timer: Pin<Box<Sleep>>,
-    /// Keeps every channel open, even if no other sender exists at the moment.
-    _peers: (mpsc::Sender<Frame>, mpsc::Sender<Notice>),
-    _requests: (Sender<Proposal>, mpsc::Sender<Read>, mpsc::Sender<AdminRequest>),
-    _results: ResultSender,
-}
+/// How much room each queue of an idle group keeps.
+const ROOM_KEPT: usize = 4;
 
 /// The lengths of a node's queues. All of them are bounded, for backpressure: excess requests are
 /// refused, and excess messages stay unread on the network.
@@ -145,204 +106,298 @@ pub struct QueueDepths {
     pub reads_waiting: usize,
     /// Frames of messages from other nodes, at most 8.
     pub frames: usize,
-    /// Write completions from the thread of the write-ahead log, at most 1024.
+    /// Write completions from the thread of the write-ahead log, at most one for each write.
     #[doc(alias = "completions")]
     pub receipts: usize,
 }
 
-/// Backpressure: which bulk input the driver takes in this turn. It always takes completions,
-/// applied indexes and timers.
-#[derive(Clone, Copy, Debug)]
+/// Backpressure: which bulk input the driver takes. It always takes all other input.
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct InputGate {
     pub(crate) frames: bool,
     pub(crate) proposals: bool,
 }
 
-/// The input of one turn. The buffers are reused.
+/// Input for a driver.
 #[derive(Default)]
 pub(crate) struct InputBatch {
+    /// At most one for each write, which the backlog of the log bounds.
     pub(crate) completions: Vec<Completion>,
-    pub(crate) applied: Option<LogIndex>,
     pub(crate) frames: Vec<Frame>,
     pub(crate) notices: Vec<Notice>,
     pub(crate) peer_progress: Vec<(NodeId, Progress)>,
-    pub(crate) proposals: Vec<Proposal>,
+    pub(crate) proposals: VecDeque<Proposal>,
     pub(crate) reads: Vec<Read>,
+    /// One new snapshot, one chunk for each peer, and the results of storing the requested chunks.
     pub(crate) results: Vec<WorkerResult>,
     pub(crate) orders: Vec<AdminRequest>,
 }
 
-/// Creates the queues.
-pub(crate) fn inbox(
-    applied: watch::Receiver<LogIndex>,
-    draining: CancellationToken,
-) -> (Senders, Inbox) {
-    let (completions_in, completions) =
-        mpsc::channel(sim::knob("queued completions", COMPLETIONS_MAX, 1));
-    let (frames_in, frames) = mpsc::channel(sim::knob("queued frames", FRAMES_MAX, 1));
-    let (notices_in, notices) = mpsc::channel(NOTICES_MAX);
-    let (peer_progress_in, peer_progress) = mpsc::channel(PEER_PROGRESS_MAX);
-    let (proposals_in, proposals) =
-        queue(sim::knob("queued proposals", PROPOSALS_MAX, 1), PROPOSALS_BYTES_MAX);
-    let (reads_in, reads) = mpsc::channel(sim::knob("queued reads", READS_MAX, 2));
-    let (results_in, results) = result_channel();
-    let (orders_in, orders) = mpsc::channel(ORDERS_MAX);
-    let inbox = Inbox {
-        completions,
-        applied,
-        frames,
-        notices,
-        peer_progress,
-        proposals,
-        reads,
-        results,
-        orders,
-        draining,
-        takes_requests: true,
-        timer: Box::pin(sleep_until(Instant::now())),
-        _peers: (frames_in.clone(), notices_in.clone()),
-        _requests: (proposals_in.clone(), reads_in.clone(), orders_in.clone()),
-        _results: results_in.clone(),
-    };
-    let senders = Senders {
-        completions: completions_in,
-        frames: frames_in,
-        notices: notices_in,
-        peer_progress: peer_progress_in,
-        proposals: proposals_in,
-        reads: reads_in,
-        results: results_in,
-        orders: orders_in,
-    };
-    (senders, inbox)
+impl InputBatch {
+    /// Tells the callers of its requests that the node is stopping.
+    pub(crate) fn refuse_requests(&mut self) {
+        self.proposals.drain(..).for_each(|proposal| proposal.waiter.reject_for_shutdown());
+        self.reads.clear();
+        self.orders.clear();
+    }
+}
+
+/// The queues of one driver. Any task or thread may add to them, and none waits.
+pub(crate) struct Inbox {
+    state: Mutex<State>,
+    /// Tells the streams from the peers that there is room for frames again.
+    room: Notify,
+    frames_max: usize,
+    proposals_max: usize,
+    reads_max: usize,
+}
+
+#[derive(Default)]
+struct State {
+    queued: InputBatch,
+    proposal_bytes: u64,
+    gate: InputGate,
+    /// Asks for a turn. `None` until the driver runs.
+    waker: Option<Waker>,
+    /// Whether a turn was asked for, and has not ended.
+    is_scheduled: bool,
+    /// Whether something outside the queues needs a turn.
+    is_poked: bool,
+    refuses_requests: bool,
+    /// Whether the driver has ended.
+    is_closed: bool,
+}
+
+impl State {
+    /// Reports of progress need no turn, because a frame follows.
+    fn needs_turn(&self) -> bool {
+        let InputBatch { completions, frames, notices, proposals, reads, results, orders, .. } =
+            &self.queued;
+        self.is_poked
+            || !(completions.is_empty() && notices.is_empty() && results.is_empty())
+            || !(reads.is_empty() && orders.is_empty())
+            || self.gate.frames && !frames.is_empty()
+            || self.gate.proposals && !proposals.is_empty()
+    }
+}
+
+/// Releases the lock, and asks for a turn if one is needed.
+fn schedule(mut state: MutexGuard<'_, State>) {
+    if !state.is_scheduled
+        && state.needs_turn()
+        && let Some(waker) = &state.waker
+    {
+        waker.wake_by_ref();
+        state.is_scheduled = true;
+    }
 }
 
 impl Inbox {
-    /// Whether the node still takes requests.
-    pub(crate) fn takes_requests(&self) -> bool {
-        self.takes_requests
+    pub(crate) fn new() -> Arc<Self> {
+        Arc::new(Self {
+            state: Mutex::default(),
+            room: Notify::new(),
+            frames_max: sim::knob("queued frames", FRAMES_MAX, 1),
+            proposals_max: sim::knob("queued proposals", PROPOSALS_MAX, 1),
+            reads_max: sim::knob("queued reads", READS_MAX, 2),
+        })
     }
 
-    /// Closes all queues but the one of the worker threads, which may still fail.
-    pub(crate) fn into_worker_results(self) -> mpsc::Receiver<WorkerResult> {
-        self.results
+    /// Adds to a queue that has less than `max` items.
+    fn push<T>(
+        &self,
+        item: T,
+        max: usize,
+        is_closed: impl FnOnce(&State) -> bool,
+        queue: impl FnOnce(&mut InputBatch) -> &mut Vec<T>,
+    ) -> Result<(), SendError<T>> {
+        let mut state = lock(&self.state);
+        if is_closed(&state) {
+            return Err(SendError::Closed(item));
+        }
+        let queue = queue(&mut state.queued);
+        if queue.len() >= max {
+            return Err(SendError::Full(item));
+        }
+        queue.push(item);
+        schedule(state);
+        Ok(())
+    }
+
+    pub(crate) fn push_completion(&self, completion: Completion) {
+        drop(self.push(completion, usize::MAX, |it| it.is_closed, |it| &mut it.completions));
+    }
+
+    /// Also after the end of the driver, which then looks for [failures](Self::first_failure).
+    pub(crate) fn push_result(&self, result: WorkerResult) {
+        drop(self.push(result, usize::MAX, |_| false, |it| &mut it.results));
+    }
+
+    pub(crate) fn notify(&self, notice: Notice) {
+        let _ = self.push(notice, NOTICES_MAX, |it| it.is_closed, |it| &mut it.notices);
+    }
+
+    pub(crate) fn report_progress(&self, peer: NodeId, progress: Progress) {
+        let _ = self.push(
+            (peer, progress),
+            PEER_PROGRESS_MAX,
+            |it| it.is_closed,
+            |it| &mut it.peer_progress,
+        );
+    }
+
+    pub(crate) fn try_push_frame(&self, frame: Frame) -> Result<(), SendError<Frame>> {
+        self.push(frame, self.frames_max, |it| it.is_closed, |it| &mut it.frames)
+    }
+
+    /// Returns when the queue of frames has had room, or is closed.
+    pub(crate) async fn room_for_frame(&self) {
+        let taken = self.room.notified();
+        if lock(&self.state).queued.frames.len() >= self.frames_max {
+            taken.await;
+        }
+    }
+
+    pub(crate) fn try_push_read(&self, read: Read) -> Result<(), SendError<Read>> {
+        self.push(read, self.reads_max, |it| it.refuses_requests, |it| &mut it.reads)
+    }
+
+    fn try_push_order(&self, order: AdminRequest) -> Result<(), SendError<AdminRequest>> {
+        self.push(order, ORDERS_MAX, |it| it.refuses_requests, |it| &mut it.orders)
+    }
+
+    /// A proposal of any size fits into an empty queue, because otherwise it could never be made.
+    pub(crate) fn try_push_proposal(&self, proposal: Proposal) -> Result<(), SendError<Proposal>> {
+        let mut state = lock(&self.state);
+        let (count, bytes) =
+            (state.queued.proposals.len(), state.proposal_bytes + proposal.size_bytes());
+        if state.refuses_requests {
+            return Err(SendError::Closed(proposal));
+        } else if count >= self.proposals_max || count > 0 && bytes > PROPOSALS_BYTES_MAX {
+            return Err(SendError::Full(proposal));
+        }
+        state.queued.proposals.push_back(proposal);
+        state.proposal_bytes = bytes;
+        schedule(state);
+        Ok(())
+    }
+
+    /// Asks for a turn, in which the driver looks at its timers, its applied index and its tokens.
+    pub(crate) fn poke(&self) {
+        let mut state = lock(&self.state);
+        state.is_poked = true;
+        schedule(state);
+    }
+}
+
+/// The driver's side.
+impl Inbox {
+    /// From now on `waker` is called whenever a turn is needed and none is pending. It must not use the inbox.
+    pub(crate) fn attach(&self, waker: Waker) {
+        lock(&self.state).waker = Some(waker);
+        self.poke();
+    }
+
+    /// Whether callers wait for the next turn.
+    pub(crate) fn has_requests(&self) -> bool {
+        let State { queued, gate, .. } = &*lock(&self.state);
+        gate.proposals && !queued.proposals.is_empty() || !queued.reads.is_empty()
+    }
+
+    /// Begins a turn: moves all that the gate admits into the empty batch.
+    pub(crate) fn take(&self, gate: InputGate, turn: &mut InputBatch) {
+        let mut state = lock(&self.state);
+        let State { queued, proposal_bytes, is_poked, .. } = &mut *state;
+        *is_poked = false;
+        turn.completions.append(&mut queued.completions);
+        turn.results.append(&mut queued.results);
+        turn.peer_progress.append(&mut queued.peer_progress);
+        turn.notices.append(&mut queued.notices);
+        turn.reads.append(&mut queued.reads);
+        turn.orders.append(&mut queued.orders);
+        let left_min = proposal_bytes.checked_sub(TURN_PROPOSALS_BYTES);
+        while gate.proposals
+            && left_min.is_none_or(|min| *proposal_bytes > min)
+            && let Some(proposal) = queued.proposals.pop_front()
+        {
+            *proposal_bytes -= proposal.size_bytes();
+            turn.proposals.push_back(proposal);
+        }
+        if gate.frames {
+            turn.frames.append(&mut queued.frames);
+        }
+        drop(state);
+        if turn.frames.len() >= self.frames_max {
+            self.room.notify_waiters();
+        }
+    }
+
+    /// Ends a turn. The next one comes when there is input that this gate admits.
+    pub(crate) fn end_turn(&self, gate: InputGate, is_idle: bool) {
+        let mut state = lock(&self.state);
+        (state.gate, state.is_scheduled) = (gate, false);
+        if is_idle {
+            state.queued.proposals.shrink_to(ROOM_KEPT);
+            state.queued.reads.shrink_to(ROOM_KEPT);
+        }
+        schedule(state);
     }
 
     /// The current lengths of the queues.
     pub(crate) fn depths(&self) -> QueueDepths {
+        let InputBatch { proposals, reads, frames, completions, .. } = &lock(&self.state).queued;
         QueueDepths {
-            proposals: self.proposals.len(),
-            reads: self.reads.len(),
-            frames: self.frames.len(),
-            receipts: self.completions.len(),
+            proposals: proposals.len(),
+            reads: reads.len(),
+            frames: frames.len(),
+            receipts: completions.len(),
             ..QueueDepths::default()
         }
     }
 
-    /// Waits for input or until `deadline`, then takes everything that has queued up.
-    ///
-    /// # Errors
-    /// If the thread of the log or of the state machine has ended.
-    pub(crate) async fn next_batch(
-        &mut self,
-        deadline: Instant,
-        gate: InputGate,
-        turn: &mut InputBatch,
-    ) -> Result<(), Fatal> {
-        let set_to = self.timer.deadline();
-        let moved = deadline.max(set_to) - deadline.min(set_to);
-        if moved >= TIMER_STEP || self.timer.is_elapsed() {
-            self.timer.as_mut().reset(deadline);
-        }
-        let is_open = self.takes_requests;
-        tokio::select! {
-            biased;
-            completion = self.completions.recv() => {
-                turn.completions.push(completion.ok_or_else(wal_writer_panic_error)?);
-            }
-            // Before `applied`: its thread reports the reason here before it closes that channel.
-            result = self.results.recv() => turn.results.extend(result),
-            applied = self.applied.changed() => {
-                applied.map_err(|_| Fatal::StateMachinePanicked)?;
-                turn.applied = Some(*self.applied.borrow_and_update());
-            }
-            frame = self.frames.recv(), if gate.frames => turn.frames.extend(frame),
-            notice = self.notices.recv() => turn.notices.extend(notice),
-            proposal = self.proposals.recv(), if is_open && gate.proposals => {
-                turn.proposals.extend(proposal);
-                yield_to_batch().await;
-            }
-            read = self.reads.recv(), if is_open => {
-                turn.reads.extend(read);
-                yield_to_batch().await;
-            }
-            order = self.orders.recv(), if is_open => turn.orders.extend(order),
-            () = self.draining.cancelled(), if is_open => self.refuse_requests(),
-            () = self.timer.as_mut() => {}
-        }
-        self.drain_queues(gate, turn);
-        Ok(())
-    }
-
-    fn drain_queues(&mut self, gate: InputGate, turn: &mut InputBatch) {
-        fill_up_to(&mut turn.completions, COMPLETIONS_MAX, || self.completions.try_recv().ok());
-        if self.applied.has_changed().unwrap_or(false) {
-            turn.applied = Some(*self.applied.borrow_and_update());
-        }
-        fill_up_to(&mut turn.results, usize::MAX, || self.results.try_recv().ok());
-        // These do not wake the driver, because a frame follows.
-        fill_up_to(&mut turn.peer_progress, PEER_PROGRESS_MAX, || {
-            self.peer_progress.try_recv().ok()
-        });
-        if gate.frames {
-            fill_up_to(&mut turn.frames, FRAMES_MAX, || self.frames.try_recv().ok());
-        }
-        fill_up_to(&mut turn.notices, NOTICES_MAX, || self.notices.try_recv().ok());
-        if !self.takes_requests {
-            return;
-        }
-        if gate.proposals {
-            let mut bytes: u64 = turn.proposals.iter().map(ByteSize::size_bytes).sum();
-            fill_up_to(&mut turn.proposals, PROPOSALS_MAX, || {
-                let next = (bytes < TURN_PROPOSALS_BYTES).then(|| self.proposals.try_recv())?;
-                bytes += next.as_ref().map_or(0, ByteSize::size_bytes);
-                next
-            });
-        }
-        fill_up_to(&mut turn.reads, READS_MAX, || self.reads.try_recv().ok());
-        fill_up_to(&mut turn.orders, ORDERS_MAX, || self.orders.try_recv().ok());
-    }
-
     /// Refuses new requests and those that the driver has not taken yet.
-    fn refuse_requests(&mut self) {
-        self.takes_requests = false;
-        self.proposals.close();
-        while let Some(proposal) = self.proposals.try_recv() {
-            proposal.waiter.reject_for_shutdown();
-        }
-        self.reads.close();
-        self.orders.close();
-        // Dropping a request tells its caller that the node is stopping.
-        while self.reads.try_recv().is_ok() {}
-        while self.orders.try_recv().is_ok() {}
+    pub(crate) fn refuse_requests(&self) {
+        let mut state = lock(&self.state);
+        (state.refuses_requests, state.proposal_bytes) = (true, 0);
+        let (queued, mut refused) = (&mut state.queued, InputBatch::default());
+        refused.proposals = std::mem::take(&mut queued.proposals);
+        (refused.reads, refused.orders) =
+            (std::mem::take(&mut queued.reads), std::mem::take(&mut queued.orders));
+        drop(state);
+        refused.refuse_requests();
+    }
+
+    /// Refuses all input but the results of the worker threads, which may still fail.
+    pub(crate) fn close(&self) {
+        self.refuse_requests();
+        let mut state = lock(&self.state);
+        (state.is_closed, state.waker) = (true, None);
+        let results = std::mem::take(&mut state.queued.results);
+        let unread =
+            std::mem::replace(&mut state.queued, InputBatch { results, ..InputBatch::default() });
+        drop((state, unread));
+        self.room.notify_waiters();
+    }
+
+    /// The first failure among the queued results.
+    pub(crate) fn first_failure(&self) -> Result<(), Fatal> {
+        let results = std::mem::take(&mut lock(&self.state).queued.results);
+        let failure = |it| if let WorkerResult::Failed(fatal) = it { Some(fatal) } else { None };
+        results.into_iter().find_map(failure).map_or(Ok(()), Err)
     }
 }
 
-/// Lets other tasks send their requests first, so that one turn serves them all.
-async fn yield_to_batch() {
-    tokio::task::yield_now().await;
-}
-
-/// Adds items until there are `max`.
-fn fill_up_to<T>(items: &mut Vec<T>, max: usize, mut next: impl FnMut() -> Option<T>) {
-    while items.len() < max
-        && let Some(item) = next()
-    {
-        items.push(item);
+impl Wake for Inbox {
+    fn wake(self: Arc<Self>) {
+        self.poke();
     }
 }
 
-/// The log's thread has ended without reporting a reason.
-fn wal_writer_panic_error() -> Fatal {
-    Fatal::Disk(WalError::WriterPanicked)
+impl std::fmt::Debug for Inbox {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.depths().fmt(f)
+    }
 }
+
+#[cfg(test)]
+pub(crate) mod tests;

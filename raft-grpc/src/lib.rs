@@ -10,15 +10,15 @@
 //!
 //! # Data flow
 //!
-//! One task owns the node, so the node needs no lock. Everything else exchanges work with this task
-//! through bounded queues:
+//! A driver owns the node, so the node needs no lock. One task, the event loop, gives the driver
+//! its turns. Everything else exchanges work with the driver through queues:
 //!
 //! ```text
-//!  RaftHandle ── proposals, reads ─┐                   ┌─ write ────► log thread (raft-wal)
-//!  other nodes ── service ─────────┤                   │               └─ receipts ─► inbox
-//!     messages, proposals          ├► inbox ─► driver ─┼─ messages ─► a task and stream per peer
-//!  log thread ── receipts ─────────┤           (Node)  │
-//!  apply thread ── applied index ──┘                   └─ committed ► apply thread ─► answers
+//!  RaftHandle ── proposals, reads ─┐         event loop
+//!  other nodes ── service ─────────┤         ┌────────┐ ┌─ write ────► log thread (raft-wal)
+//!     messages, proposals          ├► inbox ─► driver ├─┼─ messages ─► a task and stream per peer
+//!  log thread ── receipts ─────────┤         │ (Node) │ └─ committed ► apply thread ─► answers
+//!  apply thread ── applied index ──┘         └────────┘
 //! ```
 //!
 //! In each turn the driver takes everything that is in the queue, polls the node once and passes
@@ -27,6 +27,10 @@
 //! works on one turn, the log's thread syncs the write of an earlier one, the peers' tasks encode,
 //! and the apply thread applies. The driver applies only [quick](StateMachine::is_quick) commands
 //! inline.
+//!
+//! On a [`Host`], each group has an inbox and a driver, and many drivers share an event loop. A
+//! round of the loop gives a turn to each group that is ready, and then hands over their messages
+//! and writes together. All groups write to one [log](raft_wal::SharedLog), so they share its syncs.
 //!
 //! Backpressure: an overloaded node refuses new requests ([`NotApplied::Busy`]). Every buffer has a
 //! limit, no request waits for a slow peer, and every caller gets an answer, even when the node
@@ -46,7 +50,8 @@
 //! | module | contents |
 //! |---|---|
 //! | `api` | what a program calls: start a node, its handle, several groups on one host, backups |
-//! | `driver` | the event loop that owns the node (begin here), the state machine's thread, snapshots |
+//! | `event_loop` | the task that gives the drivers of many groups their turns |
+//! | `driver` | the turn that steps the node (begin here), the state machine's thread, snapshots |
 //! | `requests` | the caller's side of a request: finding the leader, timeouts, load shedding |
 //! | `status` | what a node publishes about itself |
 //! | `links` | connections to the other nodes: outgoing, incoming, handshake, wire format |
@@ -67,6 +72,7 @@ mod api;
 mod config;
 mod driver;
 mod error;
+mod event_loop;
 #[cfg(any(test, feature = "fuzz"))]
 #[doc(hidden)]
 pub mod fuzz;

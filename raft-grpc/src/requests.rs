@@ -8,19 +8,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_core::{Consistency, GroupId, LogIndex, NodeId};
 use raft_env::sim;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
 use crate::error::{NotApplied, ProposeError, ReadError, Unknown};
 use crate::inbox::pending::{Answer, Applied, CommandLimits, Failure, Proposal, ReadFailure};
-use crate::inbox::{Notice, Read};
+use crate::inbox::{Inbox, Notice, Read};
 use crate::links::forward::Forwarders;
 use crate::status::Leadership;
 use crate::support::cluster_time::ClusterTime;
 use crate::support::missing_log::MissingLog;
-use crate::support::queue::{ByteSize as _, SendError, Sender};
+use crate::support::queue::{ByteSize as _, SendError};
 use crate::telemetry::facts::{self, Fact};
 use crate::telemetry::meters::RequestMeters;
 use crate::telemetry::trail;
@@ -40,10 +40,8 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 pub(crate) struct Requests {
     pub(crate) id: NodeId,
     pub(crate) group: GroupId,
-    pub(crate) proposals: Sender<Proposal>,
-    pub(crate) reads: mpsc::Sender<Read>,
-    /// For a group that may quiesce.
-    pub(crate) notices: Option<mpsc::Sender<Notice>>,
+    pub(crate) inbox: Arc<Inbox>,
+    pub(crate) may_quiesce: bool,
     pub(crate) forwarders: Arc<Forwarders>,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) time: Arc<ClusterTime>,
@@ -180,7 +178,7 @@ impl Requests {
         let (proposal, ticket) = Proposal::local(command);
         let permit = self.shedder.admit(leader, proposal.size_bytes(), deadline)?;
         if leader == self.id {
-            self.proposals.try_send(proposal).map_err(|refused| match refused {
+            self.inbox.try_push_proposal(proposal).map_err(|refused| match refused {
                 SendError::Full(_) => Failure::from(NotApplied::Busy),
                 SendError::Closed(_) => NotApplied::ShuttingDown.into(),
             })?;
@@ -198,8 +196,8 @@ impl Requests {
     /// Starts the election timer of an idle follower: the leader's host may be up while the leader
     /// is not.
     fn suspect_leader(&self) {
-        if let Some(notices) = &self.notices {
-            let _ = notices.try_send(Notice::LeaderSuspected); // The next failure repeats it.
+        if self.may_quiesce {
+            self.inbox.notify(Notice::LeaderSuspected);
         }
     }
 
@@ -246,9 +244,9 @@ impl Requests {
         deadline: Instant,
     ) -> Result<Result<(), ReadFailure>, ReadError> {
         let (waiter, answer) = oneshot::channel();
-        self.reads.try_send(Read { consistency, waiter }).map_err(|error| match error {
-            mpsc::error::TrySendError::Full(_) => ReadError::Busy,
-            mpsc::error::TrySendError::Closed(_) => ReadError::ShuttingDown,
+        self.inbox.try_push_read(Read { consistency, waiter }).map_err(|error| match error {
+            SendError::Full(_) => ReadError::Busy,
+            SendError::Closed(_) => ReadError::ShuttingDown,
         })?;
         let mut leadership = self.leadership.clone();
         tokio::select! {

@@ -1,5 +1,6 @@
 //! The status that a node publishes about itself.
 
+use std::cell::OnceCell;
 use std::time::Duration;
 
 use raft_core::{
@@ -203,6 +204,23 @@ impl StatusSource for watch::Receiver<NodeStatus> {
     }
 }
 
+/// The status of the links, which all groups of a round share.
+pub(crate) struct LinkSample<'a> {
+    links: &'a Links,
+    /// Each link, and whether the peers reject this node as no member.
+    sample: OnceCell<(Vec<PeerLink>, bool)>,
+}
+
+impl<'a> LinkSample<'a> {
+    pub(crate) const fn new(links: &'a Links) -> Self {
+        Self { links, sample: OnceCell::new() }
+    }
+
+    fn get(&self) -> &(Vec<PeerLink>, bool) {
+        self.sample.get_or_init(|| (self.links.statuses(), self.links.is_rejected_as_non_member()))
+    }
+}
+
 /// The receivers of the status, the leader and the events.
 pub(crate) struct StatusReceivers {
     pub(crate) status: watch::Receiver<NodeStatus>,
@@ -377,9 +395,9 @@ impl Publisher {
         &mut self,
         now: Moment,
         node: &Node,
-        links: &Links,
+        links: &LinkSample<'_>,
         (wal, is_full): (&Wal, bool),
-        queues: QueueDepths,
+        queues: impl FnOnce() -> QueueDepths,
     ) {
         let next = self.last.after(PUBLISH_INTERVAL + self.slack);
         self.is_current = self.is_urgent || now >= next;
@@ -389,7 +407,7 @@ impl Publisher {
         }
         self.is_urgent = false;
         self.last = now;
-        let (raft, peers) = (node.status(), links.statuses());
+        let (raft, (peers, is_rejected), queues) = (node.status(), links.get(), queues());
         self.due = now.after(IDLE_INTERVAL);
         let was_removed = was_removed(&raft);
         let mut log = LogStatus::from_wal(wal, self.lost, &raft);
@@ -397,13 +415,14 @@ impl Publisher {
             log.space = Space::Low;
         }
         self.gauges.update(&raft);
-        if self.status.borrow().peers != peers {
-            self.report_link_changes(&peers);
+        let has_new_links = self.status.borrow().peers != *peers;
+        if has_new_links {
+            self.report_link_changes(peers);
         }
         // A removed node still knows its last leader, so requests check whether that leader still
         // sends to it.
         let has_log = raft.last > LogPosition::ZERO;
-        let is_left_out = was_removed || has_log && links.is_rejected_as_non_member();
+        let is_left_out = was_removed || has_log && *is_rejected;
         let is_gone = was_removed && now >= node.led_until().after(REMOVED_AFTER);
         self.leadership.send_if_modified(|leadership| {
             let before = (leadership.is_left_out, leadership.is_gone);
@@ -411,12 +430,15 @@ impl Publisher {
             before != (is_left_out, is_gone)
         });
         self.status.send_if_modified(|status| {
-            let is_new = (&status.raft, &status.peers) != (&raft, &peers)
+            let is_new = has_new_links
+                || status.raft != raft
                 || (status.log, status.queues, status.cluster_id)
                     != (log, queues, node.cluster_id());
             status.cluster_id = node.cluster_id();
             status.raft = raft;
-            status.peers = peers;
+            if has_new_links {
+                status.peers.clone_from(peers);
+            }
             status.log = log;
             status.queues = queues;
             is_new

@@ -66,7 +66,7 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     ///
     /// A node may apply up to a few hundred quick commands on the async runtime, because waking
     /// the thread of the state machine would take longer than they do. A slow command there delays
-    /// heartbeats.
+    /// heartbeats, and on a host also the other groups.
     #[doc(alias = "apply_inline")]
     fn is_quick(command: &[u8]) -> bool {
         let _ = command;

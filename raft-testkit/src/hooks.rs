@@ -31,8 +31,6 @@ pub(crate) struct WorldHooks {
     pub(crate) seed: u64,
     pub(crate) trace: Trace,
     pub(crate) lowers_knobs: Cell<bool>,
-    /// A knob that is at its minimum, whatever the seed says.
-    pub(crate) least_knob: Cell<Option<&'static str>>,
     pub(crate) buggifies: Cell<bool>,
     pub(crate) probes: RefCell<BTreeMap<&'static str, u64>>,
     pub(crate) invariants: RefCell<Invariants>,
@@ -119,9 +117,6 @@ impl Hooks for ProcessHooks {
     }
 
     fn knob(&self, name: &'static str, default: u64, min: u64, is_shared: bool) -> u64 {
-        if self.world.least_knob.get() == Some(name) {
-            return min;
-        }
         let mut rng = rng_for(name, self.world.seed);
         if !self.world.lowers_knobs.get() || rng.u8(..ACTIVE_ONE_IN) > 0 {
             return default;

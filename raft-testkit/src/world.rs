@@ -171,11 +171,6 @@ impl World {
         self.0.shared.hooks.lowers_knobs.set(true);
     }
 
-    /// Sets one knob to its minimum from now on, or none.
-    pub(crate) fn set_least_knob(&self, name: Option<&'static str>) {
-        self.0.shared.hooks.least_knob.set(name);
-    }
-
     /// Sets whether processes [take rare branches on purpose](raft_env::sim::buggify); off unless set.
     pub fn set_buggify(&self, is_on: bool) {
         self.0.shared.hooks.buggifies.set(is_on);

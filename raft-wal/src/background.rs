@@ -14,7 +14,7 @@ use crate::error::WalError;
 use crate::scrub::{ScrubJob, Scrubbed};
 use crate::spare::{Spare, SpareJob};
 
-/// A writer waits for its sync on a thread, so this many logs can share one sync.
+/// A writer waits for its sync on a thread, so this many logs can sync at once.
 const SHARED_WRITERS: usize = 20;
 const SHARED_PREALLOCATORS: usize = 2;
 
@@ -109,7 +109,7 @@ impl Background {
 }
 
 /// Throttles the scrub: sleeps as long as this many bytes should take; false if it must stop.
-fn throttle_scrub(stopped: &Receiver<()>, bytes: u64) -> bool {
+pub(crate) fn throttle_scrub(stopped: &Receiver<()>, bytes: u64) -> bool {
     recv_timeout(stopped, scrub_delay(bytes)) == Err(RecvTimeoutError::Timeout)
 }
 

@@ -192,6 +192,10 @@ pub(crate) fn random_u64(disk: &dyn Disk) -> Result<u64, DiskError> {
     disk.random().map_err(DiskError::context("draw", "a random number"))
 }
 
+pub(crate) fn random_u128(disk: &dyn Disk) -> Result<u128, DiskError> {
+    Ok(u128::from(random_u64(disk)?) << 64 | u128::from(random_u64(disk)?))
+}
+
 /// Writes all bytes. After a short write it writes the rest, and it repeats an interrupted write,
 /// which wrote nothing. Any other error ends it, because nobody knows whether a failed write
 /// arrived.

@@ -21,6 +21,10 @@ impl DiskError {
         is_disk_full(&self.source)
     }
 
+    pub(crate) fn is_out_of_descriptors(&self) -> bool {
+        is_out_of_descriptors(&self.source)
+    }
+
     /// Makes a full-disk error fatal, for steps after which the log cannot wait for space and go
     /// on.
     pub(crate) fn into_fatal(self) -> Self {
@@ -66,7 +70,8 @@ pub enum WalError {
         source: io::Error,
     },
     /// Out of file descriptors, in the process or the system. It can occur wherever
-    /// [`Disk`](Self::Disk) can. The disk is intact, but the log does not retry.
+    /// [`Disk`](Self::Disk) can. The disk is intact. A [`SharedLog`](crate::SharedLog) waits as
+    /// for space; a single log does not retry.
     #[doc(alias("EMFILE", "ENFILE"))]
     #[error("cannot {doing} {file}: {source}; {RAISE_LIMIT}")]
     #[non_exhaustive]
@@ -94,8 +99,7 @@ pub enum WalError {
         "the log's file {file} is missing: it, or its directory, was deleted, moved or replaced"
     )]
     Missing {
-        /// The file in the directory. On a [`SharedDisk`](crate::SharedDisk), the journal may be
-        /// missing instead.
+        /// The file in the directory. In a directory of several groups, `JOURNAL` may be missing instead.
         file: String,
     },
     /// Invalid write: it does not continue the log. This is a bug in the caller, not a fault of the
@@ -138,7 +142,7 @@ pub enum OpenError {
         /// The directory.
         dir: PathBuf,
     },
-    /// The log of this group is open already, on the same [`SharedDisk`](crate::SharedDisk).
+    /// The log of this group is open already, in the same directory.
     #[error("the log of group {} is in use: end whatever has it open, and drop what it wrote with", .group.0)]
     GroupInUse {
         /// The group.
@@ -179,7 +183,7 @@ pub enum OpenError {
     /// The directory holds the logs of several groups, and must be opened as a whole.
     #[error(
         "the log directory holds the logs of several groups (there is a {file}): start the program that runs them \
-         all, see SharedDisk"
+         all, see SharedLog"
     )]
     Shared {
         /// The file that shows it.
@@ -297,6 +301,12 @@ impl WalError {
     pub fn is_no_space(&self) -> bool {
         matches!(self, Self::NoSpace { .. })
     }
+
+    /// Whether only space or a file descriptor was lacking, so that a later attempt may succeed.
+    #[must_use]
+    pub fn is_shortage(&self) -> bool {
+        matches!(self, Self::NoSpace { .. } | Self::TooManyOpenFiles { .. })
+    }
 }
 
 /// Ignores a full disk, for operations that can be done later.
@@ -322,7 +332,7 @@ pub(crate) fn is_disk_full(error: &io::Error) -> bool {
 }
 
 /// `ENFILE` or `EMFILE`, which have these numbers on every Unix, and no [`io::ErrorKind`].
-fn is_out_of_descriptors(error: &io::Error) -> bool {
+pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
     cfg!(unix) && matches!(error.raw_os_error(), Some(23 | 24))
 }
 
@@ -360,6 +370,9 @@ impl From<WalError> for OpenError {
             WalError::Disk { doing, file, source }
             | WalError::TooManyOpenFiles { doing, file, source } => {
                 Self::Io { doing, file, source }
+            }
+            WalError::NoSpace { doing, file } => {
+                Self::Io { doing, file, source: io::ErrorKind::StorageFull.into() }
             }
             other => Self::Io {
                 doing: "write",

@@ -6,10 +6,11 @@ pub(crate) mod batch;
 pub(crate) mod header;
 pub(crate) mod journal;
 pub(crate) mod record;
+pub(crate) mod shared;
 pub(crate) mod snapshot;
 pub(crate) mod walk;
 
-/// The version that this code writes.
+/// The version that this code writes for a single log, and for snapshots.
 pub const FORMAT_VERSION: u32 = 3;
 
 /// The oldest version that this code reads. In version 2, memberships have no directories, and an

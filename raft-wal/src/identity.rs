@@ -3,7 +3,7 @@
 use raft_core::NodeId;
 
 use crate::config::{CLUSTER_BYTES_MAX, WalConfig};
-use crate::disk::{Disk, NamedFile, random_u64, remove, sync_directory};
+use crate::disk::{Disk, NamedFile, random_u128, remove, sync_directory};
 use crate::error::{DiskError, OpenError};
 use crate::format::{
     BLOCK_BYTES, FORMAT_VERSION, is_supported_version, put_u32, put_u64, u32_at, u64_at,
@@ -11,7 +11,7 @@ use crate::format::{
 
 pub(crate) const IDENTITY_FILE: &str = "IDENTITY";
 
-/// The name of the journal, in a directory that several logs share.
+/// The file that marks a directory of several groups.
 pub(crate) const JOURNAL_FILE: &str = "JOURNAL";
 const TEMPORARY_FILE: &str = "IDENTITY.tmp";
 
@@ -62,7 +62,7 @@ pub(crate) struct StoredIdentity {
 impl StoredIdentity {
     /// Draws a new identity for a directory without one.
     pub(crate) fn generate(disk: &dyn Disk, config: &WalConfig) -> Result<Self, DiskError> {
-        let incarnation = u128::from(random_u64(disk)?) << 64 | u128::from(random_u64(disk)?);
+        let incarnation = random_u128(disk)?;
         let identity = Identity { cluster: config.cluster.clone(), node: config.node, incarnation };
         Ok(Self { identity, established: false, joined: false, version: FORMAT_VERSION })
     }
@@ -108,17 +108,7 @@ impl StoredIdentity {
 
     /// Refuses a directory with another owner.
     pub(crate) fn check_node_identity(&self, config: &WalConfig) -> Result<(), OpenError> {
-        let Identity { cluster, node, incarnation: _ } = &self.identity;
-        if (cluster, node) == (&config.cluster, &config.node) {
-            return Ok(());
-        }
-        Err(OpenError::ForeignDirectory {
-            dir: config.dir.clone(),
-            found_cluster: cluster.clone(),
-            found_node: *node,
-            cluster: config.cluster.clone(),
-            node: config.node,
-        })
+        check_owner(&self.identity.cluster, self.identity.node, config)
     }
 
     fn encode(&self) -> [u8; BLOCK_BYTES] {
@@ -174,6 +164,24 @@ impl StoredIdentity {
         };
         Some(Self { identity, established, joined, version: u32_at(copy, AT_VERSION) })
     }
+}
+
+/// Refuses a directory of this cluster and node, unless the configuration names both.
+pub(crate) fn check_owner(
+    cluster: &str,
+    node: NodeId,
+    config: &WalConfig,
+) -> Result<(), OpenError> {
+    if cluster == config.cluster && node == config.node {
+        return Ok(());
+    }
+    Err(OpenError::ForeignDirectory {
+        dir: config.dir.clone(),
+        found_cluster: cluster.to_owned(),
+        found_node: node,
+        cluster: config.cluster.clone(),
+        node: config.node,
+    })
 }
 
 /// Why a copy is not valid.

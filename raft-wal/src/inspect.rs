@@ -28,7 +28,7 @@ use std::path::{Path, PathBuf};
 use std::slice;
 use std::sync::Arc;
 
-use raft_core::{Membership, NodeId, Restored};
+use raft_core::{GroupId, Membership, NodeId, Restored};
 
 use crate::config::WalConfig;
 use crate::disk::{Disk, NamedFile};
@@ -36,11 +36,13 @@ use crate::error::{DiskError, OpenError};
 use crate::file_disk::LOCK_FILE;
 use crate::identity::{IDENTITY_FILE, Identity, StoredIdentity, is_temp_file_name};
 use crate::recovery::findings::DirectoryScan;
+use crate::recovery::group::StoredLog;
 use crate::recovery::plan;
 use crate::recovery::{find_identity, is_quarantined};
 use crate::scan::{Scan, SegmentFile, SupersededSegments, segment_files, take_superseded_segments};
 use crate::snapshots::{CheckedSnapshot, SnapshotFiles, SnapshotStore};
 
+mod group;
 mod inspection;
 mod opened;
 mod read_only;
@@ -73,6 +75,8 @@ pub struct Inspector {
     pub(crate) dir: PathBuf,
     pub(crate) disk: ReadOnlyDisk,
     pub(crate) accept_data_loss: bool,
+    /// Set if the inspector is narrowed to a group whose log is in a shared one.
+    pub(crate) shared: Option<Box<(Identity, GroupId, StoredLog)>>,
 }
 
 impl Inspector {
@@ -94,7 +98,7 @@ impl Inspector {
     }
 
     fn from_source(files: FileSource, dir: PathBuf) -> Self {
-        Self { dir, disk: ReadOnlyDisk::new(files), accept_data_loss: false }
+        Self { dir, disk: ReadOnlyDisk::new(files), accept_data_loss: false, shared: None }
     }
 
     /// Assumes a start that accepts the loss of data ([`WalConfig::accept_data_loss`]).
@@ -126,7 +130,9 @@ impl Inspector {
     /// [`OpenError::Io`] if the directory cannot be listed.
     pub fn bytes(&self) -> Result<u64, OpenError> {
         let names = self.file_names()?;
-        let counts = |name: &&String| name.starts_with("segment-") || name.starts_with("snapshot-");
+        let counts = |name: &&String| {
+            ["segment-", "snapshot-", "shared.segment-"].iter().any(|it| name.starts_with(it))
+        };
         let bytes = names.iter().filter(counts).filter_map(|name| self.file_len(name));
         Ok(bytes.fold(0, u64::saturating_add))
     }
@@ -140,6 +146,9 @@ impl Inspector {
     /// # Errors
     /// If the file is damaged or missing, or cannot be read.
     pub fn identity(&self) -> Result<Option<IdentitySummary>, OpenError> {
+        if let Some(shared) = &self.shared {
+            return Ok(Some(group::identity_summary(&shared.0)));
+        }
         let owner = find_identity(&self.disk, &self.file_names()?)?;
         Ok(owner.map(|(stored, intact)| IdentitySummary::from_stored(&stored, intact)))
     }
@@ -179,6 +188,9 @@ impl Inspector {
 
     /// The directory id that the files should have: from the identity, otherwise from a segment.
     fn directory_id(&self, names: &[String]) -> u128 {
+        if let Some(shared) = &self.shared {
+            return shared.0.incarnation;
+        }
         let stored = StoredIdentity::load(&self.disk).ok();
         let told = stored.map(|(stored, _)| stored.identity.incarnation).or_else(|| {
             let files = names.iter().filter_map(parse_segment_name);
@@ -195,6 +207,9 @@ impl Inspector {
     #[doc(alias("dry run", "verify"))]
     pub fn inspect(&self) -> Result<Inspection, OpenError> {
         let names = self.file_names()?;
+        if let Some(shared) = &self.shared {
+            return Ok(self.inspect_shared(shared, &names));
+        }
         let (stored, intact) = match find_identity(&self.disk, &names) {
             Ok(Some(owner)) => owner,
             Ok(None) => {
@@ -204,7 +219,7 @@ impl Inspector {
             }
             Err(error) => return Ok(self.inspect_each_file(&names, Start::Refuse(error))),
         };
-        let config = self.inferred_config(&stored);
+        let config = self.inferred_config(&stored.identity);
         let findings = DirectoryScan::read(&self.disk, &config, &stored, &names);
         let mut inspection = match findings {
             Ok(Some(findings)) => self.dry_run_recovery(&names, findings, &stored, intact),
@@ -229,9 +244,19 @@ impl Inspector {
     /// The reason why a start would be refused.
     pub fn recover(self) -> Result<Option<Recovered>, OpenError> {
         let names = self.file_names()?;
+        if let Some(shared) = &self.shared {
+            let (plan, identity) = (self.plan_shared(shared, &names)?, shared.0.clone());
+            let snapshots =
+                SnapshotStore::new(Arc::new(self.disk), identity.incarnation, plan.snapshots.held);
+            return Ok(Some(Recovered { identity, restored: plan.restored, snapshots }));
+        }
         let Some((stored, _)) = find_identity(&self.disk, &names)? else { return Ok(None) };
-        let plan =
-            plan::plan_recovery(&self.disk, &self.inferred_config(&stored), &stored, &names)?;
+        let plan = plan::plan_recovery(
+            &self.disk,
+            &self.inferred_config(&stored.identity),
+            &stored,
+            &names,
+        )?;
         let identity = stored.identity;
         let snapshots = SnapshotStore::new(Arc::new(self.disk), identity.incarnation, plan.held);
         Ok(Some(Recovered { identity, restored: plan.restored, snapshots }))
@@ -330,8 +355,7 @@ impl Inspector {
     }
 
     /// The configuration of a start, as far as the directory shows it.
-    fn inferred_config(&self, stored: &StoredIdentity) -> WalConfig {
-        let Identity { cluster, node, incarnation: _ } = &stored.identity;
+    fn inferred_config(&self, Identity { cluster, node, .. }: &Identity) -> WalConfig {
         WalConfig {
             accept_data_loss: self.accept_data_loss,
             ..WalConfig::new(&self.dir, cluster, *node, placeholder_membership())

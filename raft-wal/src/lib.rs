@@ -35,7 +35,7 @@
 //! |---|---|
 //! | `FORMAT.md` | every byte on disk, and how recovery classifies them |
 //! | `format/` | records, batches, headers: pure functions between values and bytes |
-//! | `format/walk.rs` | the decision between torn and corrupt |
+//! | `format/walk.rs`, `format/shared.rs` | the decision between torn and corrupt |
 //! | `log.rs` | [`Log`]: append, sync, roll, compact, repair; synchronous, over a [`Disk`] |
 //! | `spare.rs` | [`SpareJob`]: preallocates the next segment |
 //! | `recovery.rs`, `recovery/plan.rs`, `scan.rs` | crash recovery: corruption, quarantine |
@@ -43,7 +43,8 @@
 //! | `scrub.rs` | scrubbing: checking old data for corruption |
 //! | `wal.rs`, `background.rs` | [`Wal`]: the writer, group commit, thread pools |
 //! | [`inspect`] | examining a directory without changing it |
-//! | `shared_disk.rs`, `shared_disk/` | [`SharedDisk`]: one disk, and one sync, for several logs |
+//! | `shared_log.rs`, `shared_log/` | [`SharedLog`]: one log, one sync and one budget for many groups |
+//! | `shared_disk.rs`, `shared_disk/` | [`SharedDisk`]: one directory for a few separate logs |
 //! | `file_disk.rs`, [`sim`] | the real disk, and a simulated one with fault injection |
 //!
 //! Deliberately absent: timers that delay a write, retries, memory maps, a choice of durability
@@ -106,6 +107,7 @@ mod report;
 mod scan;
 mod scrub;
 mod shared_disk;
+mod shared_log;
 pub mod sim;
 mod snapshots;
 mod spare;
@@ -126,6 +128,7 @@ pub use shared_disk::tombstone::Tombstone;
 pub use shared_disk::{
     GroupFiles, JOURNAL_HALF_BYTES, JOURNAL_HALF_BYTES_MIN, SharedDisk, SharedDiskStats,
 };
+pub use shared_log::{GroupLog, Plug, SharedLog, SharedLogSummary};
 pub use snapshots::{SnapshotReader, SnapshotStore, SnapshotWriter, snapshot_digest};
 pub use spare::{Spare, SpareJob};
 pub use wal::{Completion, Opened, Space, Wal, WalStats};

@@ -19,6 +19,7 @@ use crate::scan::{BROKEN_SUFFIX, segment_files};
 use crate::snapshots::{SnapshotFiles, SnapshotStore};
 
 pub(crate) mod findings;
+pub(crate) mod group;
 mod parallel_scan;
 pub(crate) mod plan;
 pub(crate) mod replay;
@@ -148,7 +149,7 @@ fn rewrite_snapshot(
     }
 }
 
-fn log_recovery(config: &WalConfig, restored: &Restored, report: &RecoveryReport) {
+pub(crate) fn log_recovery(config: &WalConfig, restored: &Restored, report: &RecoveryReport) {
     tracing::info!(dir = %config.dir.display(), ?report, "opened the log");
     if report.torn_bytes > 0 {
         tracing::warn!(bytes = report.torn_bytes, "dropped a torn write, never acknowledged");
@@ -210,7 +211,7 @@ pub(crate) fn find_identity(
 
 /// Removes obsolete files, and quarantines damaged ones by renaming them. These replace the
 /// `earlier` quarantined files.
-fn remove_and_quarantine<'a>(
+pub(crate) fn remove_and_quarantine<'a>(
     disk: &dyn Disk,
     earlier: impl Iterator<Item = &'a String>,
     obsolete: &[String],

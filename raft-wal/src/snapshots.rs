@@ -28,7 +28,7 @@ const TEMPORARY_PREFIX: &str = "incomplete-";
 
 /// The newest snapshot and the previous one. The log keeps the entries since the previous one, in
 /// case the newest turns out damaged.
-const SNAPSHOTS_KEPT: usize = 2;
+pub(crate) const SNAPSHOTS_KEPT: usize = 2;
 
 /// The file name of a snapshot: term and index of its last entry, with 20 digits so that names
 /// sort.
@@ -53,6 +53,8 @@ pub struct SnapshotStore {
 struct Shared {
     disk: Arc<dyn Disk>,
     directory: u128,
+    /// Whether its log has the file `IDENTITY`.
+    has_identity: bool,
     state: Mutex<State>,
 }
 
@@ -84,8 +86,14 @@ struct IncomingSnapshot {
 impl SnapshotStore {
     /// A store with these snapshots, the newest last.
     pub(crate) fn new(disk: Arc<dyn Disk>, directory: u128, held: Vec<Snapshot>) -> Self {
-        let state = Mutex::new(State { held, ..State::default() });
-        Self { shared: Arc::new(Shared { disk, directory, state }) }
+        let (has_identity, state) = (true, Mutex::new(State { held, ..State::default() }));
+        Self { shared: Arc::new(Shared { disk, directory, has_identity, state }) }
+    }
+
+    /// The same for a group of a shared log.
+    pub(crate) fn of_group(disk: Arc<dyn Disk>, directory: u128, held: Vec<Snapshot>) -> Self {
+        let (has_identity, state) = (false, Mutex::new(State { held, ..State::default() }));
+        Self { shared: Arc::new(Shared { disk, directory, has_identity, state }) }
     }
 
     fn disk(&self) -> &dyn Disk {
@@ -124,7 +132,9 @@ impl SnapshotStore {
     /// log.
     fn diagnose_missing_file(&self, error: WalError) -> WalError {
         error.diagnose_missing_file(|| {
-            check_file_present(self.disk(), IDENTITY_FILE)?;
+            if self.shared.has_identity {
+                check_file_present(self.disk(), IDENTITY_FILE)?;
+            }
             let newest = self.held().pop().map(|newest| snapshot_name(newest.base.position));
             newest.map_or(Ok(()), |name| check_file_present(self.disk(), &name))
         })
@@ -366,20 +376,27 @@ impl SnapshotStore {
     /// Makes sure that a durable snapshot replaces the log up to this index, before that part of
     /// the log is removed. Returns whether there is one.
     pub(crate) fn ensure_snapshot_durable(&self, index: LogIndex) -> Result<bool, WalError> {
-        if index == LogIndex(0) {
-            return Ok(true);
-        }
-        let (newest, is_certain) = {
-            let state = self.lock_state();
-            let mut reaching = state.held.iter().rev().take_while(|held| held.index() >= index);
-            let newest = reaching.clone().next().cloned();
-            (newest, reaching.any(|held| state.certain.contains(&held.id())))
-        };
-        match newest {
-            Some(_) if is_certain => Ok(true),
-            Some(snapshot) => self.rewrite_snapshot(&snapshot),
+        match self.newest_reaching(index) {
+            _ if index == LogIndex(0) => Ok(true),
+            Some((_, true)) => Ok(true),
+            Some((snapshot, false)) => self.rewrite_snapshot(&snapshot),
             None => Ok(false),
         }
+    }
+
+    /// Whether [`ensure_snapshot_durable`](Self::ensure_snapshot_durable) would copy a snapshot.
+    pub(crate) fn needs_rewrite(&self, index: LogIndex) -> bool {
+        index > LogIndex(0) && matches!(self.newest_reaching(index), Some((_, false)))
+    }
+
+    /// The newest snapshot if it reaches this index, and whether one that does is certainly durable.
+    fn newest_reaching(&self, index: LogIndex) -> Option<(Snapshot, bool)> {
+        let state = self.lock_state();
+        let mut reaching = state.held.iter().rev().take_while(|held| held.index() >= index);
+        Some((
+            reaching.clone().next()?.clone(),
+            reaching.any(|held| state.certain.contains(&held.id())),
+        ))
     }
 
     /// Writes a held snapshot again, and returns false if it is damaged. The log is about to rely
@@ -435,8 +452,11 @@ impl SnapshotStore {
         }
         let name = snapshot_name(snapshot.base.position);
         let found = NamedFile::open(self.disk(), &name)
-            .and_then(|file| verify_file(&file, self.shared.directory, pace))
-            .unwrap_or_else(|error| Err(error.to_string()));
+            .and_then(|file| verify_file(&file, self.shared.directory, pace));
+        let found = match found {
+            Err(error) if error.is_out_of_descriptors() => return None,
+            found => found.unwrap_or_else(|error| Err(error.to_string())),
+        };
         let what = match found {
             Ok(found) if found == *snapshot => return None,
             Ok(_) => "it is another snapshot than it was".to_owned(),

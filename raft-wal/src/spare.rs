@@ -72,10 +72,6 @@ impl SpareJob {
 }
 
 /// Fills a new file with this many zeros, and syncs it.
-pub(crate) fn zero_fill(file: &NamedFile, bytes: u64) -> Result<(), DiskError> {
-    zero_fill_in_steps(file, bytes, || false)
-}
-
 fn zero_fill_in_steps(
     file: &NamedFile,
     bytes: u64,

@@ -221,16 +221,8 @@ impl LogState {
         }
     }
 
-    /// Sets term and vote. Enforces the rules of §5.2 that no crash may break: terms never
-    /// decrease, and there is one vote per term.
     fn set_hard_state(&mut self, new: HardState) -> Result<(), String> {
-        let old = self.hard_state;
-        if new.term < old.term {
-            return Err(format!("the term falls from {} to {}", old.term, new.term));
-        }
-        if new.term == old.term && old.voted_for.is_some() && new.voted_for != old.voted_for {
-            return Err(format!("the vote in term {} changes", old.term));
-        }
+        check_vote(self.hard_state, new)?;
         self.hard_state = new;
         Ok(())
     }
@@ -249,11 +241,7 @@ impl LogState {
     }
 
     fn append(&mut self, entry: &Entry) -> Result<(), String> {
-        let last = self.last_position();
-        // Not `next()`, which saturates: nothing can follow the largest index.
-        if last.index.0.checked_add(1) != Some(entry.index.0) || entry.term < last.term {
-            return Err(format!("the entry {} behind {last}", entry.position()));
-        }
+        check_continues(self.last, entry)?;
         self.last = entry.position();
         self.terms.push_if_changed(entry.index, entry.term);
         self.timestamps.push_if_changed(entry.index, entry.timestamp);
@@ -263,6 +251,25 @@ impl LogState {
         }
         Ok(())
     }
+}
+
+/// The rules of §5.2 that no crash may break: terms never decrease, and there is one vote per term.
+pub(crate) fn check_vote(old: HardState, new: HardState) -> Result<(), String> {
+    if new.term < old.term {
+        return Err(format!("the term falls from {} to {}", old.term, new.term));
+    }
+    if new.term == old.term && old.voted_for.is_some() && new.voted_for != old.voted_for {
+        return Err(format!("the vote in term {} changes", old.term));
+    }
+    Ok(())
+}
+
+pub(crate) fn check_continues(last: LogPosition, entry: &Entry) -> Result<(), String> {
+    // Not `next()`, which saturates: nothing can follow the largest index.
+    if last.index.0.checked_add(1) != Some(entry.index.0) || entry.term < last.term {
+        return Err(format!("the entry {} behind {last}", entry.position()));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
-use raft_core::{Entry, LogBase, Receipt, Restored, Write};
+use raft_core::{Entry, LogBase, LogPosition, Receipt, Restored, Write};
 use raft_env::pool::{Waker, Worker};
 use raft_env::sync::{lock, wait_while};
 
@@ -26,6 +26,7 @@ mod writer;
 
 use timers::Timers;
 use writer::Writer;
+pub(crate) use writer::warn_if_slow;
 
 /// The outcome of a write, or a change in the state of the log.
 #[derive(Debug)]
@@ -106,9 +107,33 @@ pub struct WalStats {
 /// There is no timer. Dropping a `Wal` closes it like [`Wal::close`], but only logs an error.
 #[doc(alias("write-ahead log", "group commit"))]
 pub struct Wal {
+    /// `None` once it is closed.
+    pub(crate) backend: Option<Box<dyn Backend>>,
+    pub(crate) snapshots: SnapshotStore,
+}
+
+/// What does the work of a [`Wal`]: a writer of its own, or that of a shared log.
+pub(crate) trait Backend: Send + Sync {
+    fn enqueue(&self, job: Job);
+    fn space(&self) -> Space;
+    fn backlog_bytes(&self) -> u64;
+    /// The bytes that fit even if the disk is full by now, the backlog included.
+    fn room_bytes(&self) -> u64;
+    fn segment_bytes(&self) -> u64;
+    fn stats(&self) -> WalStats;
+    fn close(self: Box<Self>) -> Result<(), WalError>;
+
+    fn trim_request(&self) -> Option<u64> {
+        None
+    }
+
+    fn trim(&self, _base: LogPosition) {}
+}
+
+/// A log with its own files and writer.
+struct SingleLog {
     shared: Arc<Shared>,
-    snapshots: SnapshotStore,
-    writer: Option<Worker>,
+    writer: Worker,
 }
 
 /// State shared by the [`Wal`] and its threads. It is consistent after every statement, so a
@@ -161,7 +186,7 @@ impl Queue {
 }
 
 /// A job for the writer. Jobs run in the order of their submission.
-enum Job {
+pub(crate) enum Job {
     Write(Write),
     Compact(LogBase),
     Rewrite(Vec<Entry>, OnRewritten),
@@ -170,10 +195,10 @@ enum Job {
 
 /// Gets each completion. Boxed, so that the threads of the log are compiled once, not for each
 /// caller.
-type OnCompletion = Box<dyn FnMut(Completion) + Send>;
+pub(crate) type OnCompletion = Box<dyn FnMut(Completion) + Send>;
 
 /// Gets the result of a rewrite.
-type OnRewritten = Box<dyn FnOnce(Result<(), WalError>) + Send>;
+pub(crate) type OnRewritten = Box<dyn FnOnce(Result<(), WalError>) + Send>;
 
 impl Wal {
     /// Opens the log of `config` and starts its threads. The writer thread calls `on_completion` in
@@ -250,21 +275,17 @@ impl Wal {
         let writer = Writer::new(&shared, log, helpers, timers, config, on_completion);
         let writer = writer.spawn(&threads.writers);
         shared.waker.get_or_init(|| writer.waker().clone()).wake();
-        Self { shared, snapshots, writer: Some(writer) }
+        Self { backend: Some(Box::new(SingleLog { shared, writer })), snapshots }
+    }
+
+    fn backend(&self) -> &dyn Backend {
+        self.backend.as_deref().expect("only closing takes it")
     }
 
     /// Queues a write without waiting. Writes keep the order of the calls. After a failure, which
     /// was reported, this does nothing.
     pub fn submit(&self, write: Write) {
-        let mut queue = self.shared.lock_queue();
-        if queue.failed {
-            return;
-        }
-        self.shared
-            .backlog
-            .fetch_add(batch_encoded_len(Log::write_encoded_len(&write)), Ordering::AcqRel);
-        queue.jobs.push_back(Job::Write(write));
-        self.shared.wake_writer(queue);
+        self.backend().enqueue(Job::Write(write));
     }
 
     /// Reports that the log up to `base`, which is durable, is no longer needed
@@ -272,7 +293,7 @@ impl Wal {
     ///
     /// [`Output::compacted`]: raft_core::Output
     pub fn compact(&self, base: LogBase) {
-        self.enqueue(Job::Compact(base));
+        self.backend().enqueue(Job::Compact(base));
     }
 
     /// Rewrites the log with these entries, which reach to the last one submitted. To replace a
@@ -290,21 +311,27 @@ impl Wal {
         entries: Vec<Entry>,
         on_rewritten: impl FnOnce(Result<(), WalError>) + Send + 'static,
     ) {
-        self.enqueue(Job::Rewrite(entries, Box::new(on_rewritten)));
+        self.backend().enqueue(Job::Rewrite(entries, Box::new(on_rewritten)));
     }
 
     /// Records that the node joins a cluster although it was among the initial members
     /// ([`RecoveryReport::joined`]). That is durable before any later write.
     pub fn mark_joined(&self) {
-        self.enqueue(Job::MarkJoined);
+        self.backend().enqueue(Job::MarkJoined);
     }
 
-    fn enqueue(&self, job: Job) {
-        let mut queue = self.shared.lock_queue();
-        if !queue.failed {
-            queue.jobs.push_back(job);
-        }
-        self.shared.wake_writer(queue);
+    /// Set while a [`SharedLog`](crate::SharedLog) is over its budget, and wants this group to keep only
+    /// so many bytes of entries. Take a snapshot, compact the node's log, and call [`Wal::trim`].
+    #[doc(alias = "budget")]
+    #[must_use]
+    pub fn trim_request(&self) -> Option<u64> {
+        self.backend().trim_request()
+    }
+
+    /// Answers a [request](Wal::trim_request), also if no snapshot was possible: the node's log begins
+    /// after `base`. Unlike [`Wal::compact`], this keeps no entries for the older snapshot.
+    pub fn trim(&self, base: LogPosition) {
+        self.backend().trim(base);
     }
 
     /// The snapshots beside the log. Do not use them on the node's own thread, because they wait
@@ -319,7 +346,7 @@ impl Wal {
     #[doc(alias("free space", "disk full"))]
     #[must_use]
     pub fn space(&self) -> Space {
-        if self.shared.space_low.load(Ordering::Relaxed) { Space::Low } else { Space::Ample }
+        self.backend().space()
     }
 
     /// Upper bound on the size of unsynced writes, in bytes on disk. Use it for backpressure: the
@@ -328,7 +355,7 @@ impl Wal {
     #[doc(alias("backpressure", "unsynced bytes"))]
     #[must_use]
     pub fn backlog_bytes(&self) -> u64 {
-        self.shared.backlog.load(Ordering::Acquire)
+        self.backend().backlog_bytes()
     }
 
     /// Free space that is preallocated: the bytes, as [`Wal::bytes_of`] counts them, that can be
@@ -343,14 +370,14 @@ impl Wal {
     pub fn room_bytes(&self) -> u64 {
         // The order matters: the writer first reduces the room, then the backlog.
         let backlog = self.backlog_bytes();
-        self.shared.room.load(Ordering::Acquire).saturating_sub(backlog)
+        self.backend().room_bytes().saturating_sub(backlog)
     }
 
     /// The size that segments have reached, from [`WalConfig::first_segment_bytes`] up to
     /// [`WalConfig::segment_bytes`].
     #[must_use]
     pub fn segment_bytes(&self) -> u64 {
-        self.shared.segment_bytes.load(Ordering::Acquire)
+        self.backend().segment_bytes()
     }
 
     /// Upper bound on the encoded size of one write of these entries, with a vote and a truncation.
@@ -365,7 +392,7 @@ impl Wal {
     /// Counts since the log was opened.
     #[must_use]
     pub fn stats(&self) -> WalStats {
-        *lock(&self.shared.stats)
+        self.backend().stats()
     }
 
     /// Writes and acknowledges everything in the queue, then ends the threads and unlocks the
@@ -378,13 +405,49 @@ impl Wal {
     }
 
     fn shut_down(&mut self) -> Result<(), WalError> {
-        let Some(writer) = self.writer.take() else {
-            return Ok(());
-        };
+        self.backend.take().map_or(Ok(()), Backend::close)
+    }
+}
+
+impl Backend for SingleLog {
+    fn enqueue(&self, job: Job) {
+        let mut queue = self.shared.lock_queue();
+        if queue.failed {
+            return;
+        }
+        if let Job::Write(write) = &job {
+            let bytes = batch_encoded_len(Log::write_encoded_len(write));
+            self.shared.backlog.fetch_add(bytes, Ordering::AcqRel);
+        }
+        queue.jobs.push_back(job);
+        self.shared.wake_writer(queue);
+    }
+
+    fn space(&self) -> Space {
+        if self.shared.space_low.load(Ordering::Relaxed) { Space::Low } else { Space::Ample }
+    }
+
+    fn backlog_bytes(&self) -> u64 {
+        self.shared.backlog.load(Ordering::Acquire)
+    }
+
+    fn room_bytes(&self) -> u64 {
+        self.shared.room.load(Ordering::Acquire)
+    }
+
+    fn segment_bytes(&self) -> u64 {
+        self.shared.segment_bytes.load(Ordering::Acquire)
+    }
+
+    fn stats(&self) -> WalStats {
+        *lock(&self.shared.stats)
+    }
+
+    fn close(self: Box<Self>) -> Result<(), WalError> {
         let mut queue = self.shared.lock_queue();
         queue.closed = true;
         self.shared.wake_writer(queue);
-        writer.join();
+        self.writer.join();
         lock(&self.shared.outcome).take().unwrap_or(Err(WalError::WriterPanicked))
     }
 }

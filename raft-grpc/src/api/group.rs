@@ -1,15 +1,14 @@
 //! Starting and stopping one group: the only one of a node, or one of many on a host.
 
-use std::sync::atomic::AtomicUsize;
+use std::panic::AssertUnwindSafe;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 
 use raft_core::{DirectoryId, Entry, GroupId, LogIndex, LogPosition, Membership, Node, Snapshot};
 use raft_env::random;
-use raft_env::task::blocking_send;
 use raft_state_machine::StateMachine;
 use raft_wal::{Completion, Opened, Wal, WalError};
-use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument as _, Span};
 
@@ -18,13 +17,14 @@ use crate::config::NodeConfig;
 use crate::driver::apply::{Applier, ApplyQueue, Machine};
 use crate::driver::snapshots::Snapshots;
 use crate::driver::{
-    Bootstrap, BusyGroups, Driver, DriverState, EventLogger, Founder, Inheritance, Quiescence,
-    Watchdog,
+    Bootstrap, BusyGroups, Driver, DriverState, EventLogger, Founder, Inheritance, Intake,
+    Quiescence, Watchdog,
 };
 use crate::error::{Fatal, StartError, catch_panic};
+use crate::event_loop::{EventLoop, OnEnd};
+use crate::inbox::Inbox;
 use crate::inbox::admin::AdminSender;
 use crate::inbox::pending::CommandLimits;
-use crate::inbox::{Inbox, Senders, inbox};
 use crate::links::groups::dispatch::GroupEndpoint;
 use crate::links::network::Network;
 use crate::requests::{LoadShedder, Requests};
@@ -45,7 +45,7 @@ const LOG_TARGET: &str = "raft_grpc::node";
 #[derive(Debug)]
 #[must_use = "wait for it, to learn why the node stopped"]
 pub struct NodeTask {
-    task: JoinHandle<Result<(), Fatal>>,
+    end: AssertUnwindSafe<oneshot::Receiver<Result<(), Fatal>>>,
 }
 
 impl NodeTask {
@@ -55,11 +55,7 @@ impl NodeTask {
     /// The reason why the node had to stop. If its log is [missing](RaftHandle::missing_log), save
     /// the state before the process ends.
     pub async fn wait(self) -> Result<(), Fatal> {
-        match self.task.await {
-            Ok(end) => end,
-            Err(error) if error.is_panic() => Err(Fatal::Bug),
-            Err(_cancelled) => Ok(()), // The runtime is being shut down.
-        }
+        self.end.0.await.unwrap_or(Ok(())) // Without a reason, the runtime is being shut down.
     }
 }
 
@@ -95,7 +91,6 @@ pub(crate) struct OnHost {
     pub(crate) directory: Option<DirectoryId>,
     pub(crate) busy_groups: BusyGroups,
     pub(crate) inheritance: Option<Arc<Inheritance>>,
-    pub(crate) disk_failure: Arc<OnceLock<String>>,
     /// Dropped when the group has stopped.
     pub(crate) registration: Box<dyn Send>,
 }
@@ -104,8 +99,7 @@ pub(crate) struct OnHost {
 pub(crate) struct RecoveredGroup<'a> {
     start: GroupStart<'a>,
     clock: Clock,
-    senders: Senders,
-    inbox: Inbox,
+    inbox: Arc<Inbox>,
     applied: watch::Sender<LogIndex>,
     wal: Wal,
     pub(crate) node: Node,
@@ -154,14 +148,11 @@ impl<'a> GroupStart<'a> {
         let Self { config, group, workers, .. } = self;
         let (id, host) = (config.id, self.host.as_ref().and_then(|host| host.directory));
         let clock = Clock::start();
-        let (applied, watch_applied) = watch::channel(LogIndex::default());
-        let (senders, inbox) = inbox(watch_applied, self.stop_tokens.draining.clone());
-        let completions = senders.completions.clone();
+        let (applied, inbox) = (watch::Sender::default(), Inbox::new());
+        let completions = Arc::clone(&inbox);
         let open = move || {
-            let completions = completions.clone();
-            // Waits while the queue is full. Fails only if the driver has ended, and then the
-            // completion is not needed.
-            open(Box::new(move |completion| drop(blocking_send(&completions, completion))))
+            let inbox = Arc::clone(&completions);
+            open(Box::new(move |completion| inbox.push_completion(completion)))
         };
         let opened = workers.run(move || saved.open_log(id, host, open)).await?;
         let Opened { wal, restored, identity, report } = opened;
@@ -192,7 +183,6 @@ impl<'a> GroupStart<'a> {
         Ok(RecoveredGroup {
             start: self,
             clock,
-            senders,
             inbox,
             applied,
             wal,
@@ -222,19 +212,18 @@ impl RecoveredGroup<'_> {
         };
         let (can_sync, machine) =
             workers.run(|| restore().map_err(StartError::from_state_machine)).await?;
-        let (id, machine, results) =
-            (config.id, Arc::new(StateLock::new(machine)), &self.senders.results);
+        let (id, machine) = (config.id, Arc::new(StateLock::new(machine)));
         let applier = Applier {
             id,
             machine: Arc::clone(&machine),
             applied: self.applied.clone(),
-            results: results.clone(),
+            inbox: Arc::clone(&self.inbox),
             seconds: apply_time_histogram(label),
         };
         let snapshots = Snapshots::start(
             id,
             self.wal.snapshots().clone(),
-            results.clone(),
+            Arc::clone(&self.inbox),
             config.snapshot_bytes_per_second_max,
             &workers.snapshots,
             snapshot_time_histogram(label),
@@ -272,14 +261,12 @@ impl RecoveredGroup<'_> {
         leadership: watch::Receiver<Leadership>,
         knows: fn(&[u8]) -> bool,
     ) -> Requests {
-        let (GroupStart { config, group, stop_tokens, label, host, .. }, senders) =
-            (&self.start, &self.senders);
+        let GroupStart { config, group, stop_tokens, label, host, .. } = &self.start;
         Requests {
             id: config.id,
             group: *group,
-            proposals: senders.proposals.clone(),
-            reads: senders.reads.clone(),
-            notices: host.is_some().then(|| senders.notices.clone()),
+            inbox: Arc::clone(&self.inbox),
+            may_quiesce: host.is_some(),
             forwarders: Arc::clone(&network.forwarders),
             leadership,
             time: Arc::clone(&network.links.time),
@@ -292,43 +279,49 @@ impl RecoveredGroup<'_> {
         }
     }
 
-    /// Starts the driver. The only group of a node stops the network when it ends.
+    /// Starts the driver on this loop. The only group of a node stops the network when it ends.
     pub(crate) fn run<S: StateMachine>(
         self,
         stages: Stages<S>,
         network: &Arc<Network>,
+        event_loop: &EventLoop,
     ) -> (RaftHandle<S>, NodeTask) {
         let (bootstrap, founder) = self.join_network(network);
         let (links, identity) = (Arc::clone(&network.links), Arc::clone(&network.identity));
         let (publisher, StatusReceivers { status, leadership, events }) =
             Publisher::new(&identity, &self.node, &links, &self.wal, self.lost, self.start.label);
         let requests = Arc::new(self.requests(network, leadership, S::knows));
-        let Self { start, clock, senders, inbox, applied, wal, mut node, snapshot, .. } = self;
+        let Self { start, clock, inbox, applied, wal, mut node, snapshot, .. } = self;
         let GroupStart { config, group, workers, stop_tokens, host, .. } = start;
         let StopTokens { draining, stopped } = stop_tokens.clone();
         let Stages { machine, apply, snapshots, state_length_min } = stages;
         node.assume_snapshot_length(state_length_min);
-        let orders = AdminSender::new(senders.orders.clone());
-        let accepts = requests.accepts;
+        let orders = AdminSender::new(Arc::clone(&inbox));
         let base = snapshot.as_ref().map_or(LogIndex(0), Snapshot::index);
         let state = DriverState::starting_at(base);
-        let (index, is_full) = (applied.subscribe(), state.full_disk.shared_full_flag());
-        let endpoint = GroupEndpoint::new(senders, orders.clone(), accepts, base, index, is_full);
-        network
-            .groups
-            .register(group, GroupEndpoint { status: Some(Box::new(status.clone())), ..endpoint });
+        let endpoint = GroupEndpoint {
+            inbox: Arc::clone(&inbox),
+            base,
+            applied: applied.subscribe(),
+            is_full: state.full_disk.shared_full_flag(),
+            orders: orders.clone(),
+            accepts: requests.accepts,
+            status: Some(Box::new(status.clone())),
+            is_behind: AtomicBool::new(false),
+        };
+        network.groups.register(group, endpoint);
         let inheritance = host.as_ref().and_then(|it| it.inheritance.clone());
-        let disk_failure = host.as_ref().map(|it| Arc::clone(&it.disk_failure));
         let (busy_groups, registration) = host.map(|it| (it.busy_groups, it.registration)).unzip();
         let quiescence = (links.detector.as_ref().zip(busy_groups))
             .map(|(detector, busy_groups)| Quiescence::new(detector.subscribe(), busy_groups));
         let driver = Driver {
-            inbox,
+            inbox: Intake::new(&inbox, draining.clone()),
             group,
             node,
             clock,
             wal,
             apply,
+            applied: applied.subscribe(),
             snapshots,
             identity: Arc::clone(&identity),
             links,
@@ -340,13 +333,12 @@ impl RecoveredGroup<'_> {
             founder,
             quiescence,
             inheritance,
-            disk_failure,
             watchdog: Watchdog::new(config.election_timeout),
             workers: workers.clone(),
             state,
         };
-        let task = Supervisor { group, stop_tokens, network: Arc::clone(network), registration }
-            .spawn(driver);
+        let task = Teardown { group, stop_tokens, network: Arc::clone(network), registration }
+            .after(driver, event_loop);
         let shared = Shared {
             time: Arc::clone(&network.links.time),
             machine,
@@ -361,12 +353,12 @@ impl RecoveredGroup<'_> {
             draining,
             stopped,
         };
-        (RaftHandle::new(shared), NodeTask { task })
+        (RaftHandle::new(shared), task)
     }
 }
 
-/// The parts of a group that must be stopped in order.
-struct Supervisor {
+/// What must be stopped in order when the driver of a group has ended.
+struct Teardown {
     group: GroupId,
     stop_tokens: StopTokens,
     network: Arc<Network>,
@@ -374,27 +366,33 @@ struct Supervisor {
     registration: Option<Box<dyn Send>>,
 }
 
-impl Supervisor {
-    /// Starts the driver and its supervisor. Not generic, so that both are compiled only once.
-    fn spawn(self, driver: Driver) -> JoinHandle<Result<(), Fatal>> {
+impl Teardown {
+    /// Starts the driver. Not generic, so that this is compiled only once.
+    fn after(self, driver: Driver, event_loop: &EventLoop) -> NodeTask {
         // Adds the group to the program's log lines.
         let span = match self.registration {
             None => Span::none(),
             Some(_) => tracing::info_span!(target: LOG_TARGET, "group", number = self.group.0),
         };
-        let driver = tokio::spawn(driver.run().instrument(span));
-        tokio::spawn(self.supervise(driver))
+        // Callers that wait for the end must be released even if the runtime ends first.
+        let (stopped, (tell, end)) =
+            (self.stop_tokens.stopped.clone().drop_guard(), oneshot::channel());
+        let on_end: OnEnd = Box::new(move |driver, end| {
+            let closed = tokio::spawn(driver.shut_down(end).in_current_span());
+            tokio::spawn(async move {
+                let end = closed
+                    .await
+                    .unwrap_or_else(|it| if it.is_panic() { Err(Fatal::Bug) } else { Ok(()) });
+                let end = self.run(end).await;
+                drop(stopped);
+                drop(tell.send(end));
+            });
+        });
+        event_loop.add(driver, span, on_end);
+        NodeTask { end: AssertUnwindSafe(end) }
     }
 
-    /// Waits for the driver, which ends when it has drained, and then stops the rest.
-    async fn supervise(self, driver: JoinHandle<Result<(), Fatal>>) -> Result<(), Fatal> {
-        // Callers that wait for the end must be released even if this task is dropped.
-        let _stopped = self.stop_tokens.stopped.drop_guard();
-        let end = match driver.await {
-            Ok(end) => end,
-            Err(error) if error.is_panic() => Err(Fatal::Bug),
-            Err(_cancelled) => Ok(()),
-        };
+    async fn run(self, end: Result<(), Fatal>) -> Result<(), Fatal> {
         // Stale reads go on without the log, so that the program can save the state.
         if !matches!(end, Err(Fatal::Disk(WalError::Missing { .. }))) {
             self.stop_tokens.draining.cancel();

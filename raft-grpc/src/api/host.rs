@@ -7,12 +7,13 @@ mod registry;
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use raft_core::{Consistency, GroupId, Incarnation, LogPosition, Membership, NodeId, Timestamp};
 use raft_state_machine::StateMachine;
-use raft_wal::{GroupFiles, OpenError, SharedDisk, SharedDiskStats};
+use raft_wal::{GroupFiles, OpenError, SharedDiskStats, SharedLog};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -25,6 +26,7 @@ use crate::api::node::{build_identity, check_config, wal_config};
 use crate::config::{NodeConfig, is_valid_contact};
 use crate::driver::{BusyGroups, Inheritance};
 use crate::error::{ConfigError, StartError};
+use crate::event_loop::EventLoop;
 use crate::inbox::Notice;
 use crate::links::failure_detector::KEEPALIVES_PER_TIMEOUT;
 use crate::links::network::Network;
@@ -42,10 +44,13 @@ const LOG_TARGET: &str = "raft_grpc::host";
 /// How long a restarted group waits until its last run has released its files.
 const LAST_LIFE_MAX: Duration = Duration::from_secs(5);
 
+/// Each further event loop makes the batches smaller.
+const LOOPS_MAX: usize = 16;
+
 /// A multi-Raft node: it runs many Raft groups, each with its own state machine, log and leader.
 ///
 /// All groups share one port, one set of connections to the other hosts, a few pools of threads,
-/// and one disk, on which concurrent writes need only one sync. An idle group sends no messages,
+/// and one log, in which concurrent writes need only one sync. An idle group sends no messages,
 /// so a host can have ten thousand. Each group has its own members among the hosts: see
 /// [the guide](crate::guide#many-groups).
 ///
@@ -83,10 +88,12 @@ const LAST_LIFE_MAX: Duration = Duration::from_secs(5);
 pub struct Host {
     config: NodeConfig,
     network: Arc<Network>,
+    /// The groups go to them in turn.
+    loops: Vec<EventLoop>,
+    next_loop: AtomicUsize,
     workers: Workers,
     registry: Registry,
     busy_groups: BusyGroups,
-    disk_failure: Arc<OnceLock<String>>,
     /// Asks the whole node to stop.
     draining: CancellationToken,
     closed: OnceCell<()>,
@@ -97,8 +104,8 @@ impl Host {
     /// group runs. Must be called inside a tokio runtime with time and I/O enabled.
     ///
     /// The settings in `config` are the [defaults](GroupConfig::settings) of each group. If
-    /// [`start`](crate::start) has kept a log in the directory, that log becomes the log of group 0;
-    /// this cannot be undone.
+    /// [`start`](crate::start) has kept a log in the directory, that log becomes the log of group 0.
+    /// Neither `start` nor release 0.1.2 can open the directory afterwards.
     ///
     /// # Errors
     /// If the configuration is invalid, the directory cannot be opened or is another host's, or the
@@ -124,42 +131,42 @@ impl Host {
         let security = check_config(&mut config, &mut io)?;
         let (owner, disk) =
             (wal_config(&config, GroupId(0), members_until_added(&config)), io.disk.clone());
+        let budget = config.log_bytes_max;
         let open = move || {
-            let disk = disk.map_or_else(|| SharedDisk::open(&owner.dir), SharedDisk::open_disk)?;
-            disk.check_owner(&owner)?;
-            Ok((disk.has_joined(), disk))
+            let log = match disk {
+                Some(disk) => SharedLog::open_on(disk, &owner, budget)?,
+                None => SharedLog::open(&owner, budget)?,
+            };
+            Ok((log.has_joined(), log))
         };
         let workers = Workers::for_many_groups(config.id)?;
-        let (has_joined, disk) = workers.run(open).await?;
+        let (has_joined, log) = workers.run(open).await?;
         let ingress = io.listen(config.listen)?;
         let keepalive = Some(config.election_timeout / KEEPALIVES_PER_TIMEOUT);
-        let identity = build_identity(&config, io, security, disk.directory(), keepalive);
-        let network = Network::new(&identity, ingress.local_addr(), Some((disk, has_joined)));
-        let (registry, busy_groups, draining, closed) = Default::default();
+        let identity = build_identity(&config, io, security, log.directory(), keepalive);
+        let network =
+            Network::new(&identity, ingress.local_addr(), Some((log.clone(), has_joined)));
+        let groups = Arc::downgrade(&network.groups);
+        log.on_trim_request(move |group| {
+            groups.upgrade().iter().for_each(|it| it.notify(group, Notice::Wake));
+        });
+        let (next_loop, registry, busy_groups, draining, closed) = Default::default();
         network.serve(ingress, CancellationToken::clone(&draining));
-        let disk_failure = Arc::default();
-        let host = Self {
+        // The other threads of the runtime have the connections, and the program.
+        let count =
+            (tokio::runtime::Handle::current().metrics().num_workers() / 2).clamp(1, LOOPS_MAX);
+        let loops = (0..count).map(|_| EventLoop::spawn(&network)).collect();
+        Ok(Self {
             config,
             network,
+            loops,
+            next_loop,
             workers,
             registry,
             busy_groups,
-            disk_failure,
             draining,
             closed,
-        };
-        host.end_groups_with_disk().map(|()| host)
-    }
-
-    /// An idle group would not notice that the disk has failed, and would go on leading.
-    fn end_groups_with_disk(&self) -> Result<(), StartError> {
-        let (failure, groups) =
-            (Arc::clone(&self.disk_failure), Arc::downgrade(&self.network.groups));
-        self.disk()?.on_failure(move |why| {
-            failure.get_or_init(|| why.to_owned());
-            groups.upgrade().iter().for_each(|it| it.notify_all(Notice::Wake));
-        });
-        Ok(())
+        })
     }
 
     /// [`start_group_with`](Self::start_group_with) for a group on all hosts. Its founders are the
@@ -183,7 +190,7 @@ impl Host {
         let first = self.registry.get(GroupId(0));
         if let Some(Running { requests, .. }) = first.as_ref().and_then(|it| it.running.get())
             && requests.leadership.borrow().leader.is_some()
-            && self.disk().is_ok_and(|disk| disk.files_of(group) == GroupFiles::Never)
+            && self.log().is_ok_and(|log| log.files_of(group) == GroupFiles::Never)
         {
             // Only then do all hosts see the same voters. Founders that differ would wait.
             let deadline = Instant::now() + self.config.election_timeout;
@@ -220,7 +227,6 @@ impl Host {
         }
         let label = self.registry.label(group, config.labelled_groups_max);
         let mut wal = wal_config(config, group, members_until_added(config));
-        wal.metrics_label = label.value();
         let (log, inheritance) = self.inherit(log, config).await?;
         if let Some(founders) = founders.filter(|_| inheritance.is_none()) {
             wal.membership = founders;
@@ -231,7 +237,6 @@ impl Host {
             directory: self.network.identity.directory_id(),
             busy_groups: self.busy_groups.clone(),
             inheritance,
-            disk_failure: Arc::clone(&self.disk_failure),
             registration: Box::new(registration),
         });
         let (workers, stop_tokens) = (&self.workers, slot.stop_tokens.clone());
@@ -240,7 +245,9 @@ impl Host {
             tracing::error!(target: LOG_TARGET, node = %config.id, group = group.0, "cannot start a group: {error}");
         })?;
         let (recovered, stages) = recovered.restore(machine).await?;
-        let (handle, task) = recovered.run(stages, &self.network);
+        let event_loop =
+            &self.loops[self.next_loop.fetch_add(1, Ordering::Relaxed) % self.loops.len()];
+        let (handle, task) = recovered.run(stages, &self.network, event_loop);
         slot.running.get_or_init(|| Running {
             requests: handle.requests(),
             handle: Box::new(handle.clone()),
@@ -254,7 +261,7 @@ impl Host {
         log: GroupLog,
         config: &NodeConfig,
     ) -> Result<(GroupLog, Option<Arc<Inheritance>>), StartError> {
-        if !log.shared.was_deleted(log.group) {
+        if !self.log()?.was_deleted(log.group) {
             return Ok((log, None));
         }
         let (mut tombstone, mut log) = self.workers.run(|| Ok((log.tombstone(), log))).await?;
@@ -267,11 +274,7 @@ impl Host {
             let bound = bound.map_err(|_| StartError::GroupVotesLost(log.group))?;
             let repair = move || {
                 // Each log begins with the time of its creation as its incarnation.
-                log.shared.repair_tombstone(
-                    log.group,
-                    bound,
-                    Incarnation(wall_clock().0 / 1000),
-                )?;
+                log.claim.repair_tombstone(bound, Incarnation(wall_clock().0 / 1000))?;
                 Ok((log.tombstone(), log))
             };
             (tombstone, log) = self.workers.run(repair).await?;
@@ -295,20 +298,19 @@ impl Host {
     /// Claims the files of a group that does not run. A thread of its last run may still write a
     /// snapshot; this waits until that thread has ended.
     async fn claim_log(&self, group: GroupId) -> Result<GroupLog, StartError> {
-        let (shared, deadline) = (self.disk()?, Instant::now() + LAST_LIFE_MAX);
-        let threads = self.workers.wal.clone().expect("the logs of a host share their threads");
+        let (log, deadline) = (self.log()?, Instant::now() + LAST_LIFE_MAX);
         loop {
-            match shared.group(group) {
+            match log.claim(group) {
                 Err(OpenError::GroupInUse { .. }) if Instant::now() < deadline => {
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
-                disk => return Ok(GroupLog { disk: disk?, shared, threads, group }),
+                claim => return Ok(GroupLog { claim: claim?, group }),
             }
         }
     }
 
-    fn disk(&self) -> Result<Arc<SharedDisk>, StartError> {
-        self.network.inquiries.disk().ok_or(StartError::HostClosed)
+    fn log(&self) -> Result<SharedLog, StartError> {
+        self.network.inquiries.log().ok_or(StartError::HostClosed)
     }
 
     /// The groups that run on this host, in order.
@@ -320,7 +322,7 @@ impl Host {
     /// The groups that have a log on this host, running or not, in order. None once it is closed.
     #[must_use]
     pub fn stored_groups(&self) -> Vec<GroupId> {
-        self.disk().map(|disk| disk.groups()).unwrap_or_default()
+        self.log().map(|log| log.groups()).unwrap_or_default()
     }
 
     /// The handle of a group. `None` unless it runs on this host with a state machine of this type.
@@ -358,7 +360,10 @@ impl Host {
     /// Stops a group on this host, and deletes its log and snapshots. Do this after the group has
     /// [moved](RaftHandle::move_to) away, or on all its hosts to end it. Safe to repeat.
     ///
-    /// A tombstone of 1 KiB stays, also if the group never ran here: it is never founded again while
+    /// It needs no free space. The entries leave the disk as the host's log moves on, at the latest when
+    /// another group [forgets](RaftHandle::forget).
+    ///
+    /// A tombstone of about 200 bytes stays, also if the group never ran here: it is never founded again while
     /// this host can be reached. The host can still [join](GroupConfig::join) it, or
     /// [restore](Self::restore_group) it. If its log was [unreadable](StartError::GroupVotesLost), it
     /// can join only after the group has removed it.
@@ -374,7 +379,7 @@ impl Host {
 
     async fn delete_log(&self, log: GroupLog) -> Result<(), StartError> {
         self.network.inquiries.mark_joined(); // As after a restart, which cannot tell.
-        self.workers.run(|| log.delete()).await
+        self.workers.run(move || Ok(log.claim.delete()?)).await
     }
 
     /// Creates the log of a group from a [backup](RaftHandle::backup), with these voters. Do this
@@ -413,7 +418,7 @@ impl Host {
     /// The number of syncs that all groups together have needed, and what they wrote.
     #[must_use]
     pub fn disk_stats(&self) -> SharedDiskStats {
-        self.disk().map(|disk| disk.stats()).unwrap_or_default()
+        self.log().map(|log| log.stats()).unwrap_or_default()
     }
 
     /// The address on which the node listens for the other nodes.
@@ -442,15 +447,10 @@ impl Host {
             stop_tokens.stopped.cancelled().await;
         }
         self.network.shutdown().await;
-        let (node, disk) = (self.config.id, self.network.inquiries.take_disk());
-        match close_with_timeout(&self.workers, move || disk.map(|disk| disk.checkpoint())).await {
-            Ok(Some(Err(error))) => {
-                tracing::warn!(target: LOG_TARGET, %node, "the next start replays the journal: {error}");
-            }
-            Ok(_) => {}
-            Err(_) => {
-                tracing::error!(target: LOG_TARGET, %node, "the disk does not answer: it is left as it is");
-            }
+        let (node, log) = (self.config.id, self.network.inquiries.take_log());
+        // The log reports its own failure.
+        if close_with_timeout(&self.workers, move || log.map(|it| it.close())).await.is_err() {
+            tracing::error!(target: LOG_TARGET, %node, "the disk does not answer: it is left as it is");
         }
     }
 }

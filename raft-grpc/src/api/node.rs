@@ -14,6 +14,7 @@ use crate::api::io::NodeIo;
 use crate::config::NodeConfig;
 use crate::config::security::Security;
 use crate::error::{ConfigError, StartError};
+use crate::event_loop::EventLoop;
 use crate::links::address_book::{AddressBook, AddressFile};
 use crate::links::handshake::Identity;
 use crate::links::network::Network;
@@ -80,7 +81,7 @@ pub async fn start_with<S: StateMachine>(
     // Nothing below can fail.
     let identity = build_identity(config, io, security, recovered.directory, None);
     let network = Network::new(&identity, ingress.local_addr(), None);
-    let (handle, task) = recovered.run(stages, &network);
+    let (handle, task) = recovered.run(stages, &network, &EventLoop::spawn(&network));
     // Only now can the node handle incoming messages.
     network.serve(ingress, draining);
     Ok((handle, task))

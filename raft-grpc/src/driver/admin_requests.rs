@@ -75,8 +75,7 @@ impl Driver {
         // In memory, the node may keep more entries for its peers.
         self.wal.compact(older.base.clone());
         // The log must have all entries of the node, and begin after its base.
-        self.node.poll(&mut self.state.output);
-        self.dispatch_output(now);
+        self.poll_node(now);
         let first = older.index().max(self.node.status().base.index).next();
         let entry = |index| self.node.entry(LogIndex(index)).cloned();
         let entries = (first.0..).map_while(entry).collect();

@@ -20,7 +20,6 @@ use raft_core::{
     DirectoryId, Entry, LogIndex, LogPosition, Node, NodeId, Payload, Snapshot, Timestamp,
 };
 use raft_env::pool::{JobQueue, Pool};
-use raft_env::task::blocking_send;
 use raft_env::{sim, thread};
 use raft_state_machine::{AppliedEntry, RESPONSE_BYTES_MAX, StateMachine};
 use raft_wal::SnapshotStore;
@@ -29,8 +28,9 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::error::{Fatal, Unknown, catch_panic, is_disk_full_error};
+use crate::inbox::Inbox;
 use crate::inbox::pending::{Answer, Applied, Waiter};
-use crate::inbox::worker_result::{ResultSender, WorkerResult};
+use crate::inbox::worker_result::WorkerResult;
 use crate::support::saved_state::{self, Captured};
 use crate::support::state_lock::{StateLock, StateWriteGuard};
 use crate::telemetry::facts::{self, Fact};
@@ -222,8 +222,7 @@ impl ApplyQueue {
                 .fetch_add(usize::from(!batch.waiters.is_empty()), Ordering::Relaxed);
         }
         self.backlog.unfinished.fetch_add(1, Ordering::Relaxed);
-        // If the thread has panicked, the driver notices that `applied` is closed, and dropping the
-        // job here tells its waiters.
+        // If the thread has failed, dropping the job here tells its waiters.
         self.jobs.push(job);
     }
 
@@ -234,7 +233,7 @@ impl ApplyQueue {
         let Self { jobs, backlog, awake, .. } = self;
         backlog.stopping.store(true, Ordering::Release); // Shows all of `awaited`.
         drop(awake);
-        jobs.finish(); // `applied` has already reported a panic.
+        jobs.finish();
     }
 }
 
@@ -242,9 +241,9 @@ impl ApplyQueue {
 pub(crate) struct Applier<S> {
     pub(crate) id: NodeId,
     pub(crate) machine: Arc<StateLock<Machine<S>>>,
-    /// Publishes the last applied index; closed when the thread ends, also by a panic.
+    /// Publishes the last applied index; closed when the thread ends.
     pub(crate) applied: watch::Sender<LogIndex>,
-    pub(crate) results: ResultSender,
+    pub(crate) inbox: Arc<Inbox>,
     pub(crate) seconds: Histogram,
 }
 
@@ -282,11 +281,17 @@ impl<S: StateMachine> Applier<S> {
             (Arc::new(self), Arc::clone(&backlog), Progress::default());
         let applier = Arc::downgrade(&this);
         let jobs = pool.queue(move |job| {
-            let Err(fatal) = this.run(job, &room, &shared, &mut progress) else {
-                return ControlFlow::Continue(());
-            };
-            let _ = blocking_send(&this.results, WorkerResult::Failed(fatal)); // The driver may have ended.
-            ControlFlow::Break(())
+            let run = || this.run(job, &room, &shared, &mut progress);
+            match catch_unwind(AssertUnwindSafe(run)).unwrap_or(Err(Fatal::StateMachinePanicked)) {
+                Ok(()) => {
+                    this.inbox.poke(); // For the applied index.
+                    ControlFlow::Continue(())
+                }
+                Err(fatal) => {
+                    this.inbox.push_result(WorkerResult::Failed(fatal));
+                    ControlFlow::Break(())
+                }
+            }
         });
         ApplyQueue { jobs, backlog, awake, lacks_room, applier, cluster: ClusterIdState::Unknown }
     }
@@ -358,8 +363,7 @@ impl<S: StateMachine> Applier<S> {
         let machine = self.machine.blocking_read();
         let (index, capture) = (machine.applied.index, Captured::from_state(&machine.state)?);
         drop(machine);
-        // Fails only if the driver has ended, and then the capture is not needed.
-        let _ = blocking_send(&self.results, WorkerResult::Captured(index, capture));
+        self.inbox.push_result(WorkerResult::Captured(index, capture));
         Ok(())
     }
 
@@ -416,6 +420,7 @@ impl DiskFullRetry {
         let done = loop {
             match work() {
                 Err(error) if error.is_disk_full() => {}
+                Err(Fatal::Disk(error)) if error.is_shortage() => {}
                 done => break done?,
             }
             if !self.is_lacking.swap(true, Ordering::Relaxed) {

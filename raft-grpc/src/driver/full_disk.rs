@@ -101,7 +101,7 @@ impl DiskSpace {
         // A larger batch may never fit beside the headers and the reserve, so it gets its own
         // segment.
         if bytes > self.normal_batch_bytes_max() {
-            return true;
+            return self.room > 0;
         }
         let left = self.room.checked_sub(bytes);
         self.room = left.unwrap_or(self.room);
@@ -227,6 +227,9 @@ mod tests {
         assert!((2..10).contains(&taken), "{taken}");
         assert!(disk.try_admit_message(&append_entries(0)), "heartbeats always");
         let large = [Bytes::from(vec![0; 40 << 10])];
+        disk.set_free_space(Space::Ample, 1);
         assert!(disk.try_reserve_commands(&large), "or it would never get in");
+        disk.set_free_space(Space::Ample, 0);
+        assert!(!disk.try_reserve_commands(&large), "the host holds the group back");
     }
 }

@@ -55,20 +55,23 @@ impl Driver {
 }
 
 /// Applies a change of members to the connections: which nodes may connect, and which are called.
+/// While the latest members `are_settled`, a commit changes nothing there.
 pub(super) fn update_connections(
     group: GroupId,
     event: &Event,
     node: &Node,
-    identity: &Identity,
-    links: &Links,
+    (identity, links): (&Identity, &Links),
+    are_settled: &mut bool,
 ) {
     match event {
         Event::MembershipChanged { index, membership } => {
+            *are_settled = false;
             identity.on_membership(group, membership, *index);
             links.set_members(group, membership);
         }
         Event::SnapshotInstalled { .. } => {
             let status = node.status();
+            *are_settled = false;
             identity.on_snapshot(group, &status.membership, status.membership_index);
             links.set_members(group, &status.membership);
         }
@@ -80,7 +83,10 @@ pub(super) fn update_connections(
                 identity.book.retain_operator_addresses(|id| !members.contains(id));
             }
         }
-        Event::Committed { index } => identity.on_committed(group, *index),
+        Event::Committed { index } if !*are_settled => {
+            identity.on_committed(group, *index);
+            *are_settled = *index >= node.status().membership_index;
+        }
         _ => {}
     }
 }

@@ -222,7 +222,7 @@ impl Driver {
             || self.state.applied < this.commit
             || self.publisher.is_stalled()
             || self.watchdog.is_probing()
-            || !self.inbox.takes_requests()
+            || self.state.give_up_at.is_some()
             || this.leads.is_some() && self.has_unnamed_member(can_be_named)
     }
 }

@@ -1,5 +1,7 @@
 //! Proposals and reads in the driver. All that have queued up are handled together.
 
+use std::collections::VecDeque;
+
 use bytes::Bytes;
 use raft_core::{Consistency, Instant as Moment, ProposeRefusal, Proposed, RoleKind};
 use raft_env::sim;
@@ -18,7 +20,7 @@ const PROPOSE_BYTES: u64 = 1 << 20;
 
 impl Driver {
     /// Proposes all queued commands in one batch, or in a few if they are large.
-    pub(super) fn propose_queued(&mut self, now: Moment, queued: &mut Vec<Proposal>) {
+    pub(super) fn propose_queued(&mut self, now: Moment, queued: &mut VecDeque<Proposal>) {
         let mut commands = Vec::with_capacity(queued.len());
         let mut waiters = Vec::with_capacity(queued.len());
         let mut bytes = 0;

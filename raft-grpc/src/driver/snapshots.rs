@@ -17,7 +17,8 @@ use tokio::time::Instant;
 
 use crate::driver::apply::ApplyQueue;
 use crate::error::{Fatal, catch_panic};
-use crate::inbox::worker_result::{ResultSender, WorkerResult};
+use crate::inbox::Inbox;
+use crate::inbox::worker_result::WorkerResult;
 use crate::support::saved_state::{Captured, MARKER, is_placeholder_snapshot};
 
 /// The size of the buffer before the snapshot file.
@@ -34,7 +35,7 @@ const NO_SPACE_PAUSE: Duration = Duration::from_millis(500);
 pub(crate) struct Snapshots {
     id: NodeId,
     store: SnapshotStore,
-    results: ResultSender,
+    results: Arc<Inbox>,
     cutting: SnapshotProgress,
     copies: StateCopies,
     /// Tells the threads to stop.
@@ -91,16 +92,24 @@ impl Snapshots {
     pub(crate) fn start(
         id: NodeId,
         store: SnapshotStore,
-        results: ResultSender,
+        results: Arc<Inbox>,
         bytes_per_second_max: u64,
         pool: &Pool,
         seconds: Histogram,
     ) -> Self {
         let cancelled = Arc::new(AtomicBool::new(false));
         let mut pace = RateLimit::new(bytes_per_second_max, Arc::clone(&cancelled));
-        let (store_to_read, read_results) = (store.clone(), results.clone());
+        let (store_to_read, read_results) = (store.clone(), Arc::clone(&results));
+        let stopping = Arc::clone(&cancelled);
         let reading = pool.queue(move |order| {
-            let read = store_to_read.read_chunk(&order);
+            let read = match store_to_read.read_chunk(&order) {
+                // The peer learns that there is none now, and asks again at the next offer.
+                Err(error) if error.is_shortage() => {
+                    cancellable_sleep(&stopping, NO_SPACE_PAUSE);
+                    Ok(None)
+                }
+                read => read,
+            };
             if let Ok(Some(bytes)) = &read {
                 pace.throttle(bytes.len() as u64);
             }
@@ -108,7 +117,7 @@ impl Snapshots {
             send_result(&read_results, read.map_err(Fatal::Disk));
             ControlFlow::Continue(())
         });
-        let (store_to_write, write_results) = (store.clone(), results.clone());
+        let (store_to_write, write_results) = (store.clone(), Arc::clone(&results));
         let stopping = Arc::clone(&cancelled);
         let storing = pool.queue(move |incoming| {
             let snapshot = match &incoming {
@@ -120,7 +129,7 @@ impl Snapshots {
                 Ok(Some((snapshot, held))) => {
                     send_result(&write_results, Ok(WorkerResult::ChunkStored(snapshot, held)));
                 }
-                Err(error) if error.is_no_space() => {
+                Err(error) if error.is_shortage() => {
                     tracing::warn!(target: "raft_grpc::snapshots", node = %id, "no room for an \
                         incoming snapshot: {error}");
                     cancellable_sleep(&stopping, NO_SPACE_PAUSE);
@@ -233,7 +242,7 @@ impl Snapshots {
             cancelled: Arc::clone(&self.cancelled),
             seconds: self.seconds.clone(),
         };
-        let results = self.results.clone();
+        let results = Arc::clone(&self.results);
         self.cutting = SnapshotProgress::Writing(self.pool.spawn(move || {
             let cut = catch_panic("its capture", || job.run()).and_then(|cut| cut);
             send_result(&results, cut.map(WorkerResult::SnapshotTaken));
@@ -270,10 +279,8 @@ impl Drop for Snapshots {
     }
 }
 
-fn send_result(results: &ResultSender, outcome: Result<WorkerResult, Fatal>) {
-    let outcome = outcome.unwrap_or_else(WorkerResult::Failed);
-    // Fails only if the driver has ended, and then the result is not needed.
-    let _ = raft_env::task::blocking_send(results, outcome);
+fn send_result(inbox: &Inbox, outcome: Result<WorkerResult, Fatal>) {
+    inbox.push_result(outcome.unwrap_or_else(WorkerResult::Failed));
 }
 
 /// The job of writing one snapshot.
@@ -332,7 +339,7 @@ impl SnapshotJob {
                 Ok(Some(snapshot))
             }
             Ok(None) => Ok(None),
-            Err(error) if error.is_no_space() => {
+            Err(error) if error.is_shortage() => {
                 tracing::warn!(target: "raft_grpc::snapshots", node = %id, "no snapshot as of {position}, and the log grows: {error}");
                 Ok(None)
             }

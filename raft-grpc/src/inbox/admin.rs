@@ -11,12 +11,14 @@ use raft_core::{
     ChangeOutcome, Event, Fate, LogIndex, LogPosition, Membership, NodeId, PeerPace, PeerStatus,
     SnapshotId, Status, TransferRefusal,
 };
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use crate::config::is_valid_contact;
 use crate::error::ReadError;
+use crate::inbox::Inbox;
 use crate::inbox::committed::{CommittedEntries, EntriesError};
+use crate::support::queue::SendError;
 
 mod error;
 
@@ -292,16 +294,16 @@ impl Drop for PendingTransfer {
 /// The sender for admin requests.
 #[derive(Clone, Debug)]
 pub(crate) struct AdminSender {
-    queue: mpsc::Sender<AdminRequest>,
+    inbox: Arc<Inbox>,
     room: Arc<Semaphore>,
     log_reads: Arc<Semaphore>,
 }
 
 impl AdminSender {
-    /// Creates the sender for this queue.
-    pub(crate) fn new(queue: mpsc::Sender<AdminRequest>) -> Self {
+    /// Creates the sender for this inbox.
+    pub(crate) fn new(inbox: Arc<Inbox>) -> Self {
         let [room, log_reads] = [ORDERS_MAX, LOG_READS_MAX].map(Semaphore::new).map(Arc::new);
-        Self { queue, room, log_reads }
+        Self { inbox, room, log_reads }
     }
 
     pub(crate) async fn read_log(
@@ -402,9 +404,9 @@ impl AdminSender {
         deadline: Instant,
     ) -> Result<T, OrderError> {
         let (answer, answered) = oneshot::channel();
-        self.queue.try_send(order(answer)).map_err(|error| match error {
-            mpsc::error::TrySendError::Full(_) => OrderError::Busy,
-            mpsc::error::TrySendError::Closed(_) => OrderError::ShuttingDown,
+        self.inbox.try_push_order(order(answer)).map_err(|error| match error {
+            SendError::Full(_) => OrderError::Busy,
+            SendError::Closed(_) => OrderError::ShuttingDown,
         })?;
         match timeout_at(deadline, answered).await {
             Ok(Ok(end)) => end,

@@ -64,7 +64,7 @@ pub(crate) struct Identity {
     /// The processes that are connected.
     pub(crate) sessions: Sessions,
     /// The members in the logs of this node, which decide who is accepted.
-    admission: Mutex<Admission>,
+    admission: Mutex<members::Versioned<Admission>>,
     /// Wakes the open streams when that decision may have changed.
     changes: watch::Sender<()>,
     /// The groups that were to bootstrap, each with the node that adds it to a cluster instead.
@@ -127,7 +127,10 @@ impl Identity {
             security,
             keepalive: None,
             sessions: Sessions::default(),
-            admission: Mutex::new(Admission::with_directory(id, DirectoryId::new(incarnation))),
+            admission: Mutex::new(members::Versioned::new(Admission::with_directory(
+                id,
+                DirectoryId::new(incarnation),
+            ))),
             changes: watch::Sender::new(()),
             added_by: Mutex::default(),
             evidence: Evidence::default(),

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use raft_core::{DirectoryId, GroupId, LogIndex, LogPosition, Membership, NodeId, Term};
 use raft_env::sync::lock;
-use raft_wal::{GroupFiles, SharedDisk};
+use raft_wal::{GroupFiles, SharedLog};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -45,7 +45,7 @@ pub(crate) struct Inquiries {
     identity: Arc<Identity>,
     groups: Arc<Groups>,
     /// The disk of a host, until it is closed.
-    disk: Mutex<Option<Arc<SharedDisk>>>,
+    log: Mutex<Option<SharedLog>>,
     has_joined: AtomicBool,
     state: Mutex<State>,
     tasks: TaskTracker,
@@ -77,28 +77,28 @@ impl Inquiries {
     pub(crate) fn new(
         identity: &Arc<Identity>,
         groups: &Arc<Groups>,
-        disk: Option<(SharedDisk, bool)>,
+        log: Option<(SharedLog, bool)>,
         tasks: &TaskTracker,
         stop: &CancellationToken,
     ) -> Arc<Self> {
         Arc::new(Self {
             identity: Arc::clone(identity),
             groups: Arc::clone(groups),
-            has_joined: AtomicBool::new(disk.as_ref().is_some_and(|it| it.1)),
-            disk: Mutex::new(disk.map(|it| Arc::new(it.0))),
+            has_joined: AtomicBool::new(log.as_ref().is_some_and(|it| it.1)),
+            log: Mutex::new(log.map(|it| it.0)),
             state: Mutex::default(),
             tasks: tasks.clone(),
             stop: stop.clone(),
         })
     }
 
-    pub(crate) fn disk(&self) -> Option<Arc<SharedDisk>> {
-        lock(&self.disk).clone()
+    pub(crate) fn log(&self) -> Option<SharedLog> {
+        lock(&self.log).clone()
     }
 
-    /// Gives the disk up. The host answers no more inquiries.
-    pub(crate) fn take_disk(&self) -> Option<Arc<SharedDisk>> {
-        lock(&self.disk).take()
+    /// Gives the log up. The host answers no more inquiries.
+    pub(crate) fn take_log(&self) -> Option<SharedLog> {
+        lock(&self.log).take()
     }
 
     /// Whether any log of this directory has joined its group. It may then have replaced another
@@ -131,12 +131,12 @@ impl Inquiries {
         if request.groups.len() > GROUPS_MAX {
             return Err(Status::invalid_argument(format!("more than {GROUPS_MAX} groups")));
         }
-        let disk = self.disk();
-        if self.identity.is_host() && disk.is_none() {
+        let log = self.log();
+        if self.identity.is_host() && log.is_none() {
             return Err(Status::unavailable("the host was shut down"));
         }
         let known = |&group: &u64| {
-            let (state, membership) = self.own_state(GroupId(group), disk.as_deref())?;
+            let (state, membership) = self.own_state(GroupId(group), log.as_ref())?;
             let bound = membership.as_ref().and_then(|it| self.own_bound(GroupId(group), it));
             let (term, last) = bound.unwrap_or_default();
             Some(wire::inquiry_reply::Group {
@@ -162,7 +162,7 @@ impl Inquiries {
     fn own_state(
         &self,
         group: GroupId,
-        disk: Option<&SharedDisk>,
+        log: Option<&SharedLog>,
     ) -> Option<(WireState, Option<Membership>)> {
         let admission = self.identity.lock_admission();
         match admission.group_members(group) {
@@ -171,8 +171,8 @@ impl Inquiries {
                 Some((WireState::Exists, admission.membership(group).cloned()))
             }
             // It waits to be added.
-            Some(_) => disk?.was_deleted(group).then_some((WireState::Deleted, None)),
-            None => match disk?.files_of(group) {
+            Some(_) => log?.was_deleted(group).then_some((WireState::Deleted, None)),
+            None => match log?.files_of(group) {
                 GroupFiles::Never => None,
                 GroupFiles::Deleted => Some((WireState::Deleted, None)),
                 _ => Some((WireState::Stopped, None)),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use raft_core::GroupId;
 use raft_env::net::Listener;
-use raft_wal::SharedDisk;
+use raft_wal::SharedLog;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
@@ -63,12 +63,12 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    /// Creates the network of a node on which no group runs yet. A host gives its disk, and
-    /// whether [any log on it has joined](SharedDisk::has_joined).
+    /// Creates the network of a node on which no group runs yet. A host gives its log, and
+    /// whether [any group in it has joined](SharedLog::has_joined).
     pub(crate) fn new(
         identity: &Arc<Identity>,
         local_addr: SocketAddr,
-        disk: Option<(SharedDisk, bool)>,
+        log: Option<(SharedLog, bool)>,
     ) -> Arc<Self> {
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
         let groups = Arc::default();
@@ -78,7 +78,7 @@ impl Network {
             identity: Arc::clone(identity),
             forwarders: Arc::new(Forwarders::new(identity, &links, &tasks, &stop)),
             links,
-            inquiries: Inquiries::new(identity, &groups, disk, &tasks, &stop),
+            inquiries: Inquiries::new(identity, &groups, log, &tasks, &stop),
             groups,
             local_addr,
             tasks,

@@ -420,7 +420,7 @@ impl ProposalStream {
     }
 
     /// Queues a proposal, or refuses it at once if the queue is full.
-    fn propose(&self, group: GroupId, command: bytes::Bytes, waiter: Waiter) {
+    fn propose(&mut self, group: GroupId, command: bytes::Bytes, waiter: Waiter) {
         let Some(endpoint) = self.groups.endpoint(group) else {
             return waiter.reject_for_shutdown();
         };
@@ -430,7 +430,7 @@ impl ProposalStream {
         if let Err(why) = endpoint.accepts.check(&command) {
             return waiter.answer(Err(why.into()));
         }
-        match endpoint.proposals.try_send(Proposal { command, waiter }) {
+        match endpoint.inbox.try_push_proposal(Proposal { command, waiter }) {
             Ok(()) => {}
             Err(SendError::Full(proposal)) => proposal.waiter.answer(Err(NotApplied::Busy.into())),
             Err(SendError::Closed(proposal)) => proposal.waiter.reject_for_shutdown(),

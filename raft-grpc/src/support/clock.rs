@@ -21,14 +21,15 @@ impl Clock {
     /// The current time, or slightly earlier but never later: a message sent after this call was
     /// sent after this time.
     pub(crate) fn now(self) -> Moment {
-        let awake = self.origin.elapsed();
-        let nanos = (awake + suspended_time().saturating_sub(self.suspended_before)).as_nanos();
-        Moment::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
+        self.read().0
     }
 
-    /// When to wake up for `moment`, at most an hour from now; waking too early is harmless.
-    pub(crate) fn wake_instant(self, moment: Moment) -> Instant {
-        Instant::now() + moment.since(self.now()).min(Duration::from_secs(3600))
+    /// [`now`](Self::now), and the same time for timers.
+    pub(crate) fn read(self) -> (Moment, Instant) {
+        let instant = Instant::now();
+        let awake = instant.saturating_duration_since(self.origin);
+        let nanos = (awake + suspended_time().saturating_sub(self.suspended_before)).as_nanos();
+        (Moment::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX)), instant)
     }
 }
 

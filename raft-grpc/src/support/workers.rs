@@ -4,7 +4,6 @@ use std::io;
 
 use raft_core::NodeId;
 use raft_env::pool::Pool;
-use raft_wal::WalThreads;
 use tokio::sync::oneshot;
 
 use crate::error::StartError;
@@ -18,8 +17,6 @@ const BLOCKING_THREADS: usize = 6;
 /// Clones share the threads, which end with the last clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Workers {
-    /// `None` if the only log has threads of its own.
-    pub(crate) wal: Option<WalThreads>,
     pub(crate) apply: Pool,
     pub(crate) snapshots: Pool,
     /// Starts and stops groups. It waits for the other pools, and they never wait for it.
@@ -28,24 +25,23 @@ pub(crate) struct Workers {
 
 impl Workers {
     pub(crate) fn for_one_group(id: NodeId) -> Result<Self, StartError> {
-        Self::start(id, None, Pool::fixed)
+        Self::start(id, 1, Pool::fixed)
     }
 
     pub(crate) fn for_many_groups(id: NodeId) -> Result<Self, StartError> {
-        let wal = WalThreads::start().map_err(StartError::Thread)?;
-        Self::start(id, Some(wal), Pool::elastic)
+        Self::start(id, APPLY_THREADS, Pool::elastic)
     }
 
     fn start(
         id: NodeId,
-        wal: Option<WalThreads>,
+        apply_threads: usize,
         start_pool: fn(String, usize) -> io::Result<Pool>,
     ) -> Result<Self, StartError> {
         let pool =
             |name, size| start_pool(format!("{name}-{id}"), size).map_err(StartError::Thread);
-        let apply = pool("apply", if wal.is_some() { APPLY_THREADS } else { 1 })?;
+        let apply = pool("apply", apply_threads)?;
         let snapshots = pool("snapshots", SNAPSHOT_THREADS)?;
-        Ok(Self { wal, apply, snapshots, blocking: pool("blocking", BLOCKING_THREADS)? })
+        Ok(Self { apply, snapshots, blocking: pool("blocking", BLOCKING_THREADS)? })
     }
 
     /// Runs `work`, even if the future is dropped. Not on a thread of the runtime, because the

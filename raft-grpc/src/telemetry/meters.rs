@@ -23,7 +23,7 @@ pub(crate) enum GroupLabel {
 }
 
 impl GroupLabel {
-    pub(crate) fn value(self) -> Option<String> {
+    fn value(self) -> Option<String> {
         match self {
             Self::None => None,
             Self::Own(group) => Some(group.0.to_string()),

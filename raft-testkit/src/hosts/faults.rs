@@ -78,19 +78,14 @@ impl<S: StateMachine> SimHosts<S> {
         self.heal();
     }
 
-    /// Fails one sync of a group's files, which the journal has spared until they are closed or renamed.
-    pub(super) async fn fail_late_sync(&self, id: NodeId, group: GroupId) {
-        self.world.set_least_knob(Some("open files of groups"));
-        self.restart(id);
-        self.sleep_ms(500..1000).await;
-        self.world.set_least_knob(None);
-        tracing::info!("a sync of {group} will fail on {id}");
+    /// Fails one sync of the log, and starts a group again without its host when the cache is gone.
+    pub(super) async fn fail_sync(&self, id: NodeId, group: GroupId) {
+        tracing::info!("a sync of the log will fail on {id}");
         let rule = FaultRule::new(Fault::Error).on(&[Operation::Sync]);
         self.host(id).excuse(Excuse::All);
-        self.machine(id).disk().add_fault(rule.files(&format!("group-{}.", group.0)));
-        let config = self.stop_on(id, group).await;
-        self.host(id).restart_groups(); // Their files push those of the stopped group out.
+        self.machine(id).disk().add_fault(rule.files("shared.").after(self.random_in(0..4)));
         self.sleep_ms(20..200).await;
+        let config = self.stop_on(id, group).await;
         self.machine(id).disk().forget_cache();
         config.into_iter().for_each(|config| self.host(id).assign(group, config));
         self.sleep_ms(100..300).await;
@@ -141,7 +136,7 @@ impl<S: StateMachine> SimHosts<S> {
                 let syncs: &[_] = &[Operation::Sync];
                 let kinds = self.pick(&[syncs, syncs, Operation::CHANGES, Operation::LOOKS]);
                 let rule = FaultRule::new(Fault::Error).on(kinds.unwrap_or(syncs));
-                let files = self.pick(&["", "group-", "group-"]).unwrap_or_default();
+                let files = self.pick(&["", "group-", "shared."]).unwrap_or_default();
                 host.excuse(Excuse::All);
                 disk.add_fault(rule.files(files).after(self.random_in(0..4)));
             }
@@ -154,7 +149,7 @@ impl<S: StateMachine> SimHosts<S> {
                 disk.set_capacity(Some(disk.used_bytes() + self.random_in(0..4096)));
             }
             F::NoDescriptors => {
-                host.excuse(Excuse::All);
+                host.excuse(Excuse::Starts);
                 machine.exhaust_descriptors(true);
             }
         }

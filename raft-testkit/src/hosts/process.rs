@@ -2,7 +2,6 @@
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::ErrorKind;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
@@ -10,7 +9,6 @@ use raft_grpc::{
     DirectoryId, Fatal, GroupConfig, GroupId, Host, NodeConfig, NodeId, RaftHandle, StartError,
     StateMachine,
 };
-use raft_wal::WalError;
 
 use super::address_of;
 use crate::Machine;
@@ -226,12 +224,6 @@ impl<S: StateMachine> Shared<S> {
                     | Fatal::LostDirectory { .. }
                     | Fatal::NoFounder { .. },
                 ) if is_stray => {}
-                // A founder that turns out to be a new member records that as a start would.
-                Err(Fatal::Disk(WalError::Disk { file, source, .. }))
-                    if file == "IDENTITY.tmp" && source.kind() == ErrorKind::StorageFull =>
-                {
-                    self.fail(Excuse::Starts, &format!("has no room to join {group}"));
-                }
                 Err(error) => self.fail(Excuse::All, &format!("has stopped {group}: {error}")),
             },
             Err(StartError::GroupRuns(_)) => {}

@@ -214,7 +214,7 @@ impl<S: StateMachine> SimHosts<S> {
         match self.random_in(0..20) {
             14..=16 if !self.has_state_files() => {
                 for id in self.voters(group) {
-                    self.fail_late_sync(id, group).await;
+                    self.fail_sync(id, group).await;
                 }
             }
             17 | 18 if self.is_redundant(id) => self.grow_and_lose_founder(id).await,

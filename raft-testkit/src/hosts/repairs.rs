@@ -3,15 +3,17 @@
 
 use std::convert::Infallible;
 use std::io::Cursor;
+use std::sync::Arc;
 
 use raft_grpc::{
     Consistency, GroupConfig, GroupId, Host, LogPosition, NodeId, RaftHandle, ReadError,
     StateMachine, Timestamp,
 };
+use raft_wal::inspect::Inspector;
 use raft_wal::sim::Damage;
 
 use super::faults::HostFault;
-use super::process::Excuse;
+use super::process::{Excuse, SimHost};
 use super::{SimHosts, TRY_TIME};
 use crate::observed::{Journal, Observed};
 
@@ -74,6 +76,11 @@ impl<S: StateMachine> SimHosts<S> {
             let read =
                 async || Some(self.query(id, group, Consistency::Linearizable, |_| ()).await);
             self.retry(&format!("read {group} at {id}, which had another backup"), read).await;
+            // It votes only once its log names its directory.
+            let is_named = async || {
+                self.status(id, group)?.raft.membership.directory(id).map(Ok::<_, Infallible>)
+            };
+            self.retry(&format!("name {id} in {group}"), is_named).await;
         }
     }
 
@@ -152,14 +159,16 @@ impl<S: StateMachine> SimHosts<S> {
         tracing::info!("{id} gets an empty disk");
         let (host, mut founded) = (self.host(id), self.program.founders.borrow().clone());
         let others = self.hosts.iter().filter(|it| *it.0 != id);
-        let files: Vec<String> = others.flat_map(|(_, host)| host.machine.disk().names()).collect();
-        // Nothing can keep a group from being founded again if only this disk had a trace of it.
-        let has_trace = |GroupId(number)| {
-            [format!("group-{number}.IDENTITY"), format!("deleted-{number}")]
-                .iter()
-                .any(|it| files.contains(it))
+        let read = |host: &SimHost<S>| {
+            let log = Inspector::on(Arc::new(host.machine.disk().fork(0)), "data").shared_log();
+            log.ok()
+                .flatten()
+                .into_iter()
+                .flat_map(|it| it.groups.into_iter().chain(it.deleted_groups))
         };
-        founded.retain(|&group, founders| founders.contains(&id) && has_trace(group));
+        // Nothing can keep a group from being founded again if only this disk had a trace of it.
+        let traces: Vec<GroupId> = others.flat_map(|(_, host)| read(host)).collect();
+        founded.retain(|&group, founders| founders.contains(&id) && traces.contains(&group));
         host.machine.wipe();
         let strays =
             Vec::from_iter(founded.iter().filter(|it| !can_ask && it.1.len() == 1).map(|it| *it.0));
@@ -199,22 +208,16 @@ impl<S: StateMachine> SimHosts<S> {
     pub(super) async fn damage_disk(&self, id: NodeId, group: GroupId) {
         let (host, disk) = (self.host(id), self.machine(id).disk());
         host.machine.kill();
-        let prefix = format!("group-{}.", group.0);
+        let snapshots = format!("group-{}.", group.0);
+        let prefix = self.pick(&["JOURNAL", &snapshots, "shared.seg", "shared.seg", "shared.seg"]);
         let names = disk.names();
-        let own =
-            Vec::from_iter(names.iter().filter(|it| it.starts_with(&prefix)).map(String::as_str));
-        let (identity, kind) = (format!("{prefix}IDENTITY"), self.random_in(0..5));
-        let name = match kind {
-            0 => "JOURNAL",
-            1 => &identity,
-            _ => self.pick(&own).unwrap_or(&identity),
-        };
-        let bytes = disk.read(name).map_or(0, |it| it.len() as u64);
-        let damage = match kind {
-            1 => Damage::Zeros { at: 0, bytes },
-            // Most of a segment is still empty.
-            _ => Damage::random(bytes.min(16 << 10), self.world.random()),
-        };
+        let meant = names.iter().filter(|it| prefix.is_some_and(|prefix| it.starts_with(prefix)));
+        let name = self.pick(&Vec::from_iter(meant.map(String::as_str))).unwrap_or("JOURNAL");
+        // The middle of a segment is mostly empty.
+        let content = disk.read(name).unwrap_or_default();
+        let used = content.chunks(512).take_while(|it| it.iter().any(|byte| *byte != 0)).count();
+        let bytes = if self.random_in(0..4) == 0 { content.len() } else { 512 * used };
+        let damage = Damage::random(bytes as u64, self.world.random());
         tracing::info!("{name} of {id} gets {damage:?}");
         disk.damage(name, &damage);
         host.excuse(Excuse::Starts);

@@ -1,10 +1,7 @@
-//! The format of the journal of a [`SharedDisk`](crate::SharedDisk): bytes, with their file and
-//! offset.
+//! The file `JOURNAL`. Up to release 0.1.2 it had the last writes of all groups: bytes, with their file
+//! and offset. Now it has only a header, whose version keeps those releases away from a shared log.
 
-use super::{
-    BLOCK_BYTES, FORMAT_VERSION, SECTOR_BYTES, checksum_seed, is_supported_version, put_u32,
-    put_u64, round_up,
-};
+use super::{BLOCK_BYTES, SECTOR_BYTES, checksum_seed, put_u32, put_u64, round_up};
 use super::{u32_at, u64_at};
 
 const MAGIC: &[u8; 8] = b"RAFTJRNL";
@@ -35,6 +32,7 @@ const KIND_SETTLED: u8 = 2;
 /// The header of a half of the journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct JournalHeader {
+    pub(crate) version: u32,
     /// The number of halves begun so far, from 1.
     pub(crate) generation: u64,
     /// A random number: bytes of an earlier generation are not valid in this one.
@@ -46,19 +44,12 @@ pub(crate) struct JournalHeader {
     pub(crate) previous_end: u64,
 }
 
-/// Why there is no valid header.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum JournalHeaderError {
-    Damaged,
-    Version(u32),
-}
-
 impl JournalHeader {
     pub(crate) fn encode(&self) -> [u8; BLOCK_BYTES] {
-        let Self { generation, salt, directory, previous_end } = *self;
+        let Self { version, generation, salt, directory, previous_end } = *self;
         let mut copy = [0; BLOCK_BYTES];
         copy[..8].copy_from_slice(MAGIC);
-        put_u32(&mut copy, AT_VERSION, FORMAT_VERSION);
+        put_u32(&mut copy, AT_VERSION, version);
         put_u64(&mut copy, AT_GENERATION, generation);
         put_u64(&mut copy, AT_SALT, salt);
         copy[AT_DIRECTORY..AT_PREVIOUS_END].copy_from_slice(&directory.to_le_bytes());
@@ -68,21 +59,18 @@ impl JournalHeader {
         copy
     }
 
-    /// Decodes one copy of a header.
-    pub(crate) fn decode(copy: &[u8]) -> Result<Self, JournalHeaderError> {
+    /// Decodes one copy of a header, unless it is damaged.
+    pub(crate) fn decode(copy: &[u8]) -> Option<Self> {
         let is_whole = copy.len() >= HEADER_BYTES
             && &copy[..8] == MAGIC
             && header_crc(copy) == u32_at(copy, AT_CRC);
         if !is_whole {
-            return Err(JournalHeaderError::Damaged);
-        }
-        let version = u32_at(copy, AT_VERSION);
-        if !is_supported_version(version) {
-            return Err(JournalHeaderError::Version(version));
+            return None;
         }
         let mut directory = [0; 16];
         directory.copy_from_slice(&copy[AT_DIRECTORY..AT_PREVIOUS_END]);
-        Ok(Self {
+        Some(Self {
+            version: u32_at(copy, AT_VERSION),
             generation: u64_at(copy, AT_GENERATION),
             salt: u64_at(copy, AT_SALT),
             directory: u128::from_le_bytes(directory),
@@ -107,26 +95,13 @@ pub(crate) enum JournalRecord<'a> {
     Settled { file: &'a str },
 }
 
-impl JournalRecord<'_> {
-    /// The maximum length of a file name.
-    pub(crate) const NAME_BYTES_MAX: usize = 255;
-
-    pub(crate) fn encoded_len(&self) -> u64 {
-        let (file, bytes) = match self {
-            Self::Written { file, bytes, .. } => (file, bytes.len()),
-            Self::Settled { file } => (file, 0),
-        };
-        (RECORD_HEADER_BYTES + file.len() + bytes) as u64
-    }
-}
-
 /// The length of a batch with this many bytes of records.
-pub(crate) fn batch_encoded_len(records: u64) -> u64 {
+fn batch_encoded_len(records: u64) -> u64 {
     round_up(BATCH_HEADER_BYTES as u64 + records, SECTOR_BYTES)
 }
 
 /// Encodes a batch of these records for `offset` of its half.
-pub(crate) fn encode_batch<'a>(
+fn encode_batch<'a>(
     buffer: &mut Vec<u8>,
     salt: u64,
     offset: u64,
@@ -285,13 +260,19 @@ mod tests {
 
     #[test]
     fn journal_header_round_trips_and_detects_corruption() {
-        let header = JournalHeader { generation: 3, salt: 4, directory: 5 << 80, previous_end: 6 };
+        let header = JournalHeader {
+            version: 3,
+            generation: 3,
+            salt: 4,
+            directory: 5 << 80,
+            previous_end: 6,
+        };
         let copy = header.encode();
-        assert_eq!(JournalHeader::decode(&copy), Ok(header));
+        assert_eq!(JournalHeader::decode(&copy), Some(header));
         for at in 0..HEADER_BYTES {
             let mut copy = copy;
             copy[at] ^= 1;
-            assert!(JournalHeader::decode(&copy).is_err(), "at {at}");
+            assert!(JournalHeader::decode(&copy).is_none(), "at {at}");
         }
     }
 
@@ -313,7 +294,7 @@ mod tests {
         let (salt, offset) = (9, 1536);
         let mut batch = Vec::new();
         encode_batch(&mut batch, salt, offset as u64, RECORDS.into_iter());
-        let records = RECORDS.iter().map(JournalRecord::encoded_len).sum();
+        let records = u64::from(u32_at(&batch, AT_RECORDS_BYTES));
         assert_eq!(batch.len() as u64, batch_encoded_len(records));
         let mut half = vec![0; offset];
         half.extend_from_slice(&batch);

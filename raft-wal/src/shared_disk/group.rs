@@ -6,10 +6,12 @@ use std::sync::Arc;
 
 use raft_core::GroupId;
 
-use super::file::GroupFile;
-use super::{Descriptor, GroupClaim, JOURNAL_FILE, Shared, lock};
+use super::directory::Directory;
 use crate::disk::{Disk, DiskFile};
-use crate::identity::IDENTITY_FILE;
+use crate::identity::{IDENTITY_FILE, JOURNAL_FILE};
+
+/// The prefix of the files of a shared log.
+const SHARED_PREFIX: &str = "shared.";
 
 /// The prefix of the files of all groups except 0.
 const PREFIX: &str = "group-";
@@ -20,18 +22,28 @@ const PREFIX: &str = "group-";
 pub(super) const IDENTITY_OF_FIRST: &str = "group-0.IDENTITY";
 
 /// The mapping between the names that the log of a group uses, and those in the directory.
-pub(super) struct GroupNames {
+pub(crate) struct GroupNames {
     /// Empty for group 0, which may have been a single log before.
     prefix: String,
 }
 
 impl GroupNames {
-    pub(super) fn of(group: GroupId) -> Self {
+    /// Those of the log that all groups share.
+    pub(crate) fn of_shared_log() -> Self {
+        Self { prefix: SHARED_PREFIX.to_owned() }
+    }
+
+    /// Files have their real names, because those of group 0 do.
+    pub(crate) fn whole_directory() -> Self {
+        Self::of(GroupId(0))
+    }
+
+    pub(crate) fn of(group: GroupId) -> Self {
         let prefix = if group.0 == 0 { String::new() } else { format!("{PREFIX}{}.", group.0) };
         Self { prefix }
     }
 
-    pub(super) fn physical(&self, name: &str) -> String {
+    pub(crate) fn physical(&self, name: &str) -> String {
         if self.prefix.is_empty() && name == IDENTITY_FILE {
             return IDENTITY_OF_FIRST.to_owned();
         }
@@ -39,19 +51,19 @@ impl GroupNames {
     }
 
     /// The name of this file within the group, if it belongs to the group.
-    pub(super) fn logical<'a>(&self, real: &'a str) -> Option<&'a str> {
+    pub(crate) fn logical<'a>(&self, real: &'a str) -> Option<&'a str> {
         if self.prefix.is_empty() {
             if real == IDENTITY_OF_FIRST {
                 return Some(IDENTITY_FILE);
             }
-            let is_shared = real.starts_with(JOURNAL_FILE);
+            let is_shared = real.starts_with(JOURNAL_FILE) || real.starts_with(SHARED_PREFIX);
             return (!is_shared && !has_group_prefix(real)).then_some(real);
         }
         real.strip_prefix(&self.prefix)
     }
 
     /// The names within the group of those files that belong to it.
-    pub(super) fn select(&self, names: &[String]) -> Vec<String> {
+    pub(crate) fn select(&self, names: &[String]) -> Vec<String> {
         names.iter().filter_map(|real| self.logical(real)).map(str::to_owned).collect()
     }
 }
@@ -60,6 +72,11 @@ impl GroupNames {
 fn split_prefix(real: &str) -> Option<(GroupId, &str)> {
     let (number, rest) = real.strip_prefix(PREFIX)?.split_once('.')?;
     Some((GroupId(number.parse().ok()?), rest))
+}
+
+/// The group that a file belongs to, if it is of any.
+pub(crate) fn owner_of(real: &str) -> GroupId {
+    split_prefix(real).map_or(GroupId(0), |(group, _)| group)
 }
 
 /// Whether the name has a group prefix, which occurs only in a directory with several groups.
@@ -79,35 +96,33 @@ pub(crate) fn groups_with_logs<'a>(names: impl IntoIterator<Item = &'a String>) 
     logs.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
+/// The claim on the files of a group. Every disk and file that can write to them holds it.
+pub(super) struct GroupClaim;
+
 /// The files of one group.
-pub(super) struct GroupDisk {
-    shared: Arc<Shared>,
+pub(crate) struct GroupDisk {
+    shared: Arc<Directory>,
     names: GroupNames,
     claim: Arc<GroupClaim>,
 }
 
 impl GroupDisk {
-    pub(super) fn new(shared: &Arc<Shared>, group: GroupId, claim: Arc<GroupClaim>) -> Self {
-        Self { shared: Arc::clone(shared), names: GroupNames::of(group), claim }
+    pub(super) fn new(shared: &Arc<Directory>, names: GroupNames, claim: Arc<GroupClaim>) -> Self {
+        Self { shared: Arc::clone(shared), names, claim }
     }
 
-    /// A disk on which files have their real names.
-    pub(super) fn whole_directory(shared: &Arc<Shared>) -> Self {
-        Self::new(shared, GroupId(0), Arc::new(GroupClaim))
-    }
-
-    fn physical_name(&self, name: &str) -> String {
-        self.names.physical(name)
+    pub(crate) fn unclaimed(shared: &Arc<Directory>, names: GroupNames) -> Self {
+        Self::new(shared, names, Arc::new(GroupClaim))
     }
 
     /// The real names of this group's files, unless another program has changed them.
     fn remembered_names(&self) -> Option<Vec<String>> {
         let prefix = Some(&self.names.prefix).filter(|prefix| !prefix.is_empty())?;
-        let files = self.shared.lock_files();
-        let own = files.names.range(prefix.clone()..).take_while(|it| it.starts_with(prefix));
+        let names = self.shared.names();
+        let own = names.range(prefix.clone()..).take_while(|it| it.starts_with(prefix));
         let own: Vec<String> = own.cloned().collect();
-        drop(files);
-        let (disk, identity) = (&self.shared.disk, self.physical_name(IDENTITY_FILE));
+        drop(names);
+        let (disk, identity) = (&self.shared.disk, self.names.physical(IDENTITY_FILE));
         let has_appeared = !own.contains(&identity) && disk.open(&identity).is_ok();
         (!has_appeared && own.iter().all(|name| disk.is_in_place(name))).then_some(own)
     }
@@ -120,80 +135,71 @@ impl Disk for GroupDisk {
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        let name = self.physical_name(name);
-        // Any earlier file with this name was checkpointed when it was removed or renamed.
-        let file = self.shared.with_poison_guard(|| self.shared.disk.create(&name))?;
-        let mut files = self.shared.lock_files();
-        let file = Descriptor::new(file, name.clone(), files.directory_syncs);
-        files.names.insert(name.clone());
-        files.open.insert(name, Arc::clone(&file));
-        drop(files);
-        self.shared.descriptors.add(&file, &self.shared);
-        Ok(Box::new(GroupFile::new(&self.shared, file, &self.claim)))
+        let name = self.names.physical(name);
+        let file = self.shared.change(|| self.shared.disk.create(&name))?;
+        self.shared.names().insert(name);
+        let (shared, _claim) = (Arc::clone(&self.shared), Arc::clone(&self.claim));
+        Ok(Box::new(GroupFile { file, shared, _claim }))
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        let name = self.physical_name(name);
-        // If the system has failed to write the file, only the journal has the good copy, and only a
-        // sync tells. A reader would take the hole for the end of the log.
-        self.shared.sync_if_journaled(&name)?;
-        self.shared.disk.open(&name)
+        self.shared.disk.open(&self.names.physical(name))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let (from, to) = (self.physical_name(from), self.physical_name(to));
-        self.shared.checkpoint_file(&from)?;
-        self.shared.checkpoint_file(&to)?;
-        self.shared.with_poison_guard(|| self.shared.disk.rename(&from, &to))?;
-        let mut files = self.shared.lock_files();
-        let since = files.directory_syncs;
-        files.names.remove(&from);
-        files.names.insert(to.clone());
-        if let Some(replaced) = files.open.remove(&to) {
-            replaced.set_name(None, since);
-        }
-        if let Some(place) = files.open.remove(&from) {
-            place.set_name(Some(to.clone()), since);
-            files.open.insert(to, place);
-        }
+        let (from, to) = (self.names.physical(from), self.names.physical(to));
+        self.shared.change(|| self.shared.disk.rename(&from, &to))?;
+        let mut names = self.shared.names();
+        names.remove(&from);
+        names.insert(to);
         Ok(())
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        let name = self.physical_name(name);
-        self.shared.checkpoint_file(&name)?;
-        self.shared.with_poison_guard(|| self.shared.disk.remove(&name))?;
-        let mut files = self.shared.lock_files();
-        let since = files.directory_syncs;
-        files.names.remove(&name);
-        if let Some(removed) = files.open.remove(&name) {
-            removed.set_name(None, since);
-        }
+        let name = self.names.physical(name);
+        self.shared.change(|| self.shared.disk.remove(&name))?;
+        self.shared.names().remove(&name);
         Ok(())
     }
 
     fn is_in_place(&self, name: &str) -> bool {
-        // The journal may have the only durable copy of the file's last writes.
-        [&self.physical_name(name), JOURNAL_FILE]
+        // Without the journal, the next start would not take this for a directory of several groups.
+        [&self.names.physical(name), JOURNAL_FILE]
             .iter()
             .all(|name| self.shared.disk.is_in_place(name))
     }
 
     fn sync_directory(&self) -> io::Result<()> {
-        let _one_at_a_time = lock(&self.shared.syncing_directory);
-        let number = {
-            let mut files = self.shared.lock_files();
-            files.directory_syncs += 1;
-            files.directory_syncs
-        };
-        self.shared.sync_file(|| self.shared.disk.sync_directory())?;
-        let mut files = self.shared.lock_files();
-        files.directory_synced = files.directory_synced.max(number);
-        Ok(())
+        self.shared.sync_names()
     }
 
     fn random(&self) -> io::Result<u64> {
         self.shared.disk.random()
+    }
+}
+
+/// A file that is open for writing.
+struct GroupFile {
+    file: Box<dyn DiskFile>,
+    shared: Arc<Directory>,
+    _claim: Arc<GroupClaim>,
+}
+
+impl DiskFile for GroupFile {
+    fn bytes(&self) -> io::Result<u64> {
+        self.file.bytes()
+    }
+
+    fn read_at(&self, into: &mut [u8], offset: u64) -> io::Result<usize> {
+        self.file.read_at(into, offset)
+    }
+
+    fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
+        self.shared.write(|| self.file.write_at(bytes, offset))
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.shared.sync_file(|| self.file.sync())
     }
 }
 

@@ -1,4 +1,4 @@
-//! Replay of the journal: copies the data that only the journal has into the files, and syncs them,
+//! Replay of the journal of release 0.1.1 or 0.1.2: copies the data that only the journal has into the files, and syncs them,
 //! before any log is opened.
 //!
 //! Each batch is written when the one before it is durable. So the first invalid batch is the end:
@@ -17,32 +17,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use super::group::{IDENTITY_OF_FIRST, has_group_prefix, without_prefix};
-use super::journal::Journal;
-use super::{JOURNAL_FILE, TEMPORARY_JOURNAL_FILE};
-use crate::disk::{Disk, NamedFile, random_u64, remove, sync_directory};
+use crate::disk::{Disk, NamedFile, random_u128, remove, sync_directory};
 use crate::error::{DiskError, OpenError};
 use crate::format::journal::{
-    DamagedBatch, HEADERS_BYTES, JournalHeader, JournalHeaderError, JournalRecord, decode_batch,
-    has_batch_header_at,
+    DamagedBatch, HEADERS_BYTES, JournalHeader, JournalRecord, decode_batch, has_batch_header_at,
 };
-use crate::format::{BLOCK_BYTES, SECTOR_BYTES};
-use crate::identity::{IDENTITY_FILE, StoredIdentity, is_temp_file_name};
-use crate::spare::zero_fill;
+use crate::format::shared::SHARED_FORMAT_VERSION;
+use crate::format::{BLOCK_BYTES, FORMAT_VERSION, SECTOR_BYTES, is_supported_version};
+use crate::identity::{
+    IDENTITY_FILE, JOURNAL_FILE, StoredIdentity, TEMPORARY_JOURNAL_FILE, is_temp_file_name,
+};
 
 /// The maximum length of a journal, in bytes.
 const JOURNAL_BYTES_MAX: u64 = 1 << 30;
 
-/// Replays the journal of this disk into the files, and begins a new one with halves of this
-/// length.
-pub(super) fn replay_and_open_journal(
-    disk: &dyn Disk,
-    half_bytes: u64,
-) -> Result<Journal, OpenError> {
+/// Replays the journal of this disk into the files, and leaves an empty one. Returns the directory id.
+pub(super) fn replay_journal(disk: &dyn Disk) -> Result<u128, OpenError> {
     let names = disk.list().map_err(DiskError::context("list", "the directory"))?;
     let has = |name: &str| names.iter().any(|it| it == name);
-    if has(TEMPORARY_JOURNAL_FILE) {
-        remove(disk, TEMPORARY_JOURNAL_FILE)?;
-    }
     let directory = if has(JOURNAL_FILE) {
         let content = read_journal(disk)?;
         let (directory, replay) = parse_journal(&content)?;
@@ -55,19 +47,24 @@ pub(super) fn replay_and_open_journal(
         // The directory of a single log keeps its number, which other nodes may know.
         StoredIdentity::load(disk)?.0.identity.incarnation
     } else {
-        u128::from(random_u64(disk)?) << 64 | u128::from(random_u64(disk)?)
+        random_u128(disk)?
     };
-    let journal = create_journal(disk, half_bytes, directory)?;
-    if has(IDENTITY_FILE) {
-        migrate_single_log_to_group(disk, has(IDENTITY_OF_FIRST))?;
-    }
-    Ok(journal)
+    write_empty_journal(disk, FORMAT_VERSION, directory)?;
+    migrate_single_log_to_group(disk, &names)?;
+    Ok(directory)
 }
 
 /// Turns a single log into that of group 0. The journal is already durable, so after a crash the
-/// next start continues here. The journal has no data yet that only this log would need.
-fn migrate_single_log_to_group(disk: &dyn Disk, is_done: bool) -> Result<(), DiskError> {
-    if is_done {
+/// next start continues here.
+pub(crate) fn migrate_single_log_to_group(
+    disk: &dyn Disk,
+    names: &[String],
+) -> Result<(), DiskError> {
+    let has = |name: &str| names.iter().any(|it| it == name);
+    if !has(IDENTITY_FILE) {
+        return Ok(());
+    }
+    if has(IDENTITY_OF_FIRST) {
         // Both names exist only if the system has restored the old one.
         remove(disk, IDENTITY_FILE)?;
     } else {
@@ -77,18 +74,38 @@ fn migrate_single_log_to_group(disk: &dyn Disk, is_done: bool) -> Result<(), Dis
     sync_directory(disk)
 }
 
-/// Creates the journal in a new file, which replaces the old one when all of it is durable. The
-/// name of the old one may exist only in the memory of the system, after a failed sync of the
-/// directory.
-fn create_journal(disk: &dyn Disk, half_bytes: u64, directory: u128) -> Result<Journal, DiskError> {
-    let mut file = NamedFile::create(disk, TEMPORARY_JOURNAL_FILE.to_owned())?;
-    zero_fill(&file, 2 * half_bytes)?;
+/// Replaces the journal. Each start does, because the name of the old one may exist only in the memory
+/// of the system, after a failed sync of the directory.
+pub(crate) fn write_empty_journal(
+    disk: &dyn Disk,
+    version: u32,
+    directory: u128,
+) -> Result<(), DiskError> {
     let header =
-        JournalHeader { generation: 1, salt: random_u64(disk)?, directory, previous_end: 0 };
-    Journal::write_header(&file, half_bytes, &header)?;
+        JournalHeader { version, generation: 1, salt: 0, directory, previous_end: 0 }.encode();
+    remove(disk, TEMPORARY_JOURNAL_FILE)?;
+    let mut file = NamedFile::create(disk, TEMPORARY_JOURNAL_FILE.to_owned())?;
+    file.write(&[[0; BLOCK_BYTES], [0; BLOCK_BYTES], header, header].concat(), 0)?;
+    file.sync()?;
     file.rename(disk, JOURNAL_FILE.to_owned())?;
-    sync_directory(disk)?;
-    Ok(Journal::new(file, half_bytes, header))
+    sync_directory(disk)
+}
+
+/// A header of the journal, if the file exists and has an intact one.
+pub(crate) fn journal_header(
+    disk: &dyn Disk,
+    names: &[String],
+) -> Result<Option<JournalHeader>, DiskError> {
+    if !names.iter().any(|it| it == JOURNAL_FILE) {
+        return Ok(None);
+    }
+    let (start, _) = NamedFile::read(disk, JOURNAL_FILE, 2 * HEADERS_BYTES)?;
+    Ok(start.chunks(BLOCK_BYTES).find_map(JournalHeader::decode))
+}
+
+/// The offset of the half of this generation.
+const fn generation_offset(generation: u64, half_bytes: u64) -> u64 {
+    generation % 2 * half_bytes
 }
 
 fn corrupt_journal_error(offset: u64, what: &str) -> OpenError {
@@ -116,7 +133,7 @@ pub(super) fn parse_journal(content: &[u8]) -> Result<(u128, Replay<'_>), OpenEr
         // damaged.
         let other = half_of(newest.generation + 1);
         if other.iter().take(HEADERS_BYTES as usize).any(|byte| *byte != 0) {
-            let start = Journal::generation_offset(newest.generation + 1, halves[0].len() as u64);
+            let start = generation_offset(newest.generation + 1, halves[0].len() as u64);
             return Err(corrupt_journal_error(start, "both copies of a header are damaged"));
         }
     }
@@ -124,7 +141,7 @@ pub(super) fn parse_journal(content: &[u8]) -> Result<(u128, Replay<'_>), OpenEr
     if newest.previous_end > 0 {
         let generation = newest.generation - 1;
         let header = headers.into_iter().flatten().find(|it| it.generation == generation);
-        let start = Journal::generation_offset(generation, halves[0].len() as u64);
+        let start = generation_offset(generation, halves[0].len() as u64);
         let header = header
             .ok_or_else(|| corrupt_journal_error(start, "both copies of a header are damaged"))?;
         replay.read_generation(half_of(generation), &header, Some(newest.previous_end))?;
@@ -147,22 +164,17 @@ fn lost_batch_error(offset: u64) -> OpenError {
 
 /// Finds a valid copy of a header; `None` if both are damaged.
 fn find_header(half: &[u8]) -> Result<Option<JournalHeader>, OpenError> {
-    let copies = half.chunks(BLOCK_BYTES).take(2).map(JournalHeader::decode);
-    let mut newest: Option<JournalHeader> = None;
-    for copy in copies {
-        match copy {
-            // After a power cut the second copy may be two generations older.
-            Ok(header) if newest.is_none_or(|it| it.generation < header.generation) => {
-                newest = Some(header);
-            }
-            Ok(_) | Err(JournalHeaderError::Damaged) => {}
-            Err(JournalHeaderError::Version(found)) => {
-                let file = JOURNAL_FILE.to_owned();
-                return Err(OpenError::UnsupportedVersion { file, found });
-            }
+    let copies = half.chunks(BLOCK_BYTES).take(2).filter_map(JournalHeader::decode);
+    // After a power cut the second copy may be two generations older.
+    match copies.max_by_key(|it| it.generation) {
+        Some(it) if it.version == SHARED_FORMAT_VERSION => {
+            Err(OpenError::Shared { file: JOURNAL_FILE })
         }
+        Some(it) if !is_supported_version(it.version) => {
+            Err(OpenError::UnsupportedVersion { file: JOURNAL_FILE.to_owned(), found: it.version })
+        }
+        newest => Ok(newest),
     }
-    Ok(newest)
 }
 
 /// Bytes of a file with their offsets, in the order of the writes.
@@ -199,8 +211,7 @@ impl<'a> Replay<'a> {
             let Some(next) = next.map(|it| usize::try_from(it).unwrap_or(usize::MAX)) else {
                 return Ok(());
             };
-            let offset =
-                Journal::generation_offset(header.generation, half.len() as u64) + at as u64;
+            let offset = generation_offset(header.generation, half.len() as u64) + at as u64;
             let damaged = DamagedBatch::decode(half, header.salt, at).filter(|it| it.end == next);
             let (Some(damaged), None) = (damaged, self.skipped.replace(offset)) else {
                 return Err(lost_batch_error(offset));

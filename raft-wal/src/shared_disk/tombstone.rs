@@ -85,8 +85,23 @@ impl Tombstone {
         }
     }
 
+    /// A tombstone from what the other members know.
+    pub(crate) fn from_bounds(term: Term, last: LogPosition, incarnation: Incarnation) -> Self {
+        let (hard_state, index_max) = (HardState { term, voted_for: None }, last.index.next());
+        Self { hard_state, last, last_in_any: last, index_max, incarnation, ..Self::default() }
+    }
+
+    /// Adds the promises of the log in these files, if there is one.
+    pub(crate) fn with_files(self, log: Arc<dyn Disk>, group: GroupId) -> Result<Self, OpenError> {
+        match Inspector::on(log, format!("group {}", group.0)).recover() {
+            Ok(log) => Ok(log.map_or(self, |log| self.with_log(&log.restored))),
+            Err(OpenError::Corrupt { .. }) => Ok(Self::UNKNOWN),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Adds the promises of a later log.
-    fn with_log(mut self, log: &Restored) -> Self {
+    pub(crate) fn with_log(mut self, log: &Restored) -> Self {
         let last = log.entries.last().map_or(log.base.position, raft_core::Entry::position);
         let index_max =
             if log.hard_state.term > last.term { last.index.next() } else { last.index };
@@ -122,7 +137,7 @@ impl Tombstone {
         }
     }
 
-    fn encode(&self) -> [u8; SECTOR_BYTES] {
+    pub(crate) fn encode(&self) -> [u8; SECTOR_BYTES] {
         let Self { hard_state, last, index_max, incarnation, is_unknown, histories, last_in_any } =
             *self;
         let (term, vote) = (hard_state.term.0, hard_state.voted_for.map_or(0, NodeId::get));
@@ -142,7 +157,7 @@ impl Tombstone {
         copy
     }
 
-    fn decode(copy: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(copy: &[u8]) -> Option<Self> {
         let field = |number: usize| u64_at(copy, AT_FIELDS + 8 * number);
         let position = |number| LogPosition::new(Term(field(number)), LogIndex(field(number + 1)));
         let history = |place| {
@@ -175,6 +190,16 @@ fn later_of(one: HardState, other: HardState) -> HardState {
 
 fn file_name(stage: &str, group: GroupId) -> String {
     format!("{stage}{}", group.0)
+}
+
+/// The file of a finished deletion.
+pub(crate) fn deleted_file_name(group: GroupId) -> String {
+    file_name(DELETED, group)
+}
+
+/// The group whose finished deletion this file is.
+pub(crate) fn deleted_group(name: &str) -> Option<GroupId> {
+    name.strip_prefix(DELETED)?.parse().ok().map(GroupId)
 }
 
 pub(super) fn exists(names: &BTreeSet<String>, group: GroupId) -> bool {
@@ -214,12 +239,7 @@ pub(super) fn delete(
             Err(OpenError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => None,
             earlier => Some(earlier?),
         };
-        let earlier = earlier.unwrap_or_default();
-        let tombstone = match Inspector::on(log, format!("group {}", group.0)).recover() {
-            Ok(log) => log.map_or(earlier, |log| earlier.with_log(&log.restored)),
-            Err(OpenError::Corrupt { .. }) => Tombstone::UNKNOWN,
-            Err(error) => return Err(error),
-        };
+        let tombstone = earlier.unwrap_or_default().with_files(log, group)?;
         write(directory, group, &tombstone, deleting)?;
     }
     sync_directory(directory)?;
@@ -240,24 +260,6 @@ fn write(
     file.rename(directory, name)
 }
 
-pub(super) fn repair(
-    directory: &dyn Disk,
-    group: GroupId,
-    (term, last): (Term, LogPosition),
-    incarnation: Incarnation,
-) -> Result<(), DiskError> {
-    let tombstone = Tombstone {
-        hard_state: HardState { term, voted_for: None },
-        last,
-        last_in_any: last,
-        index_max: last.index.next(),
-        incarnation,
-        ..Tombstone::default()
-    };
-    write(directory, group, &tombstone, file_name(DELETED, group))?;
-    sync_directory(directory)
-}
-
 /// Finishes the deletions that the end of the last run has interrupted.
 pub(super) fn finish_deletions(directory: &dyn Disk) -> Result<(), DiskError> {
     let names = directory.list().map_err(DiskError::context("list", "the directory"))?;
@@ -272,13 +274,14 @@ pub(super) fn finish_deletions(directory: &dyn Disk) -> Result<(), DiskError> {
     Ok(())
 }
 
-/// Removes those of the group's files that a log has made: group 0 sees all others too.
+/// Whether a log has made this file of a group: group 0 sees those of other programs too.
+pub(crate) fn is_of_log(name: &str) -> bool {
+    let is_data = name.starts_with("segment-") || name.starts_with("snapshot-");
+    is_data || name == IDENTITY_FILE || is_temp_file_name(name)
+}
+
 fn remove_files(directory: &dyn Disk, group: GroupId, names: &[String]) -> Result<(), DiskError> {
-    let is_of_log = |name: &&String| {
-        let is_data = name.starts_with("segment-") || name.starts_with("snapshot-");
-        is_data || *name == IDENTITY_FILE || is_temp_file_name(name)
-    };
-    for name in names.iter().filter(is_of_log) {
+    for name in names.iter().filter(|name| is_of_log(name)) {
         remove(directory, &GroupNames::of(group).physical(name))?;
     }
     sync_directory(directory)?;

@@ -1,44 +1,19 @@
-//! The files of one group as a replay of the journal would leave them, without changing any.
+//! Some files of a directory, as a replay of the journal would leave them, without changing any.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use raft_core::GroupId;
-
-use super::group::{GroupNames, groups_with_logs};
+use super::group::GroupNames;
 use super::replay::{parse_journal, read_journal};
 use crate::disk::{Disk, DiskFile};
 use crate::error::OpenError;
-use crate::inspect::Inspector;
-
-impl Inspector {
-    /// The groups that have a log in the directory of a [`SharedDisk`](crate::SharedDisk), in
-    /// order. Empty for the directory of a single log.
-    ///
-    /// # Errors
-    /// [`OpenError::Io`] if the directory cannot be listed.
-    pub fn groups(&self) -> Result<Vec<GroupId>, OpenError> {
-        Ok(groups_with_logs(&self.file_names()?))
-    }
-
-    /// Narrows the directory of a [`SharedDisk`](crate::SharedDisk) to the log of one group, with
-    /// the data that only the journal has.
-    ///
-    /// # Errors
-    /// If a start would refuse the journal.
-    pub fn group(self, group: GroupId) -> Result<Self, OpenError> {
-        let view = GroupView::open(Arc::new(self.disk), group)?;
-        let accept_data_loss = self.accept_data_loss;
-        Ok(Self { accept_data_loss, ..Self::on(Arc::new(view), self.dir) })
-    }
-}
 
 /// Bytes of a file with their offsets, in the order of the writes.
 type Patches = Arc<[(u64, Vec<u8>)]>;
 
 /// The files of one group on a read-only disk.
-struct GroupView {
+pub(crate) struct GroupView {
     directory: Arc<dyn Disk>,
     names: GroupNames,
     /// The data in the journal, by the real names of the files.
@@ -46,8 +21,15 @@ struct GroupView {
 }
 
 impl GroupView {
-    fn open(directory: Arc<dyn Disk>, group: GroupId) -> Result<Self, OpenError> {
-        let (names, journal) = (GroupNames::of(group), read_journal(directory.as_ref())?);
+    pub(crate) fn without_journal(directory: Arc<dyn Disk>, names: GroupNames) -> Self {
+        Self { directory, names, patches: BTreeMap::new() }
+    }
+
+    pub(crate) fn with_journal(
+        directory: Arc<dyn Disk>,
+        names: GroupNames,
+    ) -> Result<Self, OpenError> {
+        let journal = read_journal(directory.as_ref())?;
         let (_, replay) = parse_journal(&journal)?;
         replay
             .check_losses_are_noticed(directory.as_ref(), |file| names.logical(file).is_some())?;

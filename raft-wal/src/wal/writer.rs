@@ -265,9 +265,7 @@ impl Writer {
         stats.total_sync += took;
         drop(stats);
         self.meters.record_sync(took, entries);
-        if is_slow_sync(took) {
-            tracing::warn!(?took, "the log's disk is slow");
-        }
+        warn_if_slow(took);
         for write in batch.drain(..) {
             (self.on_completion)(Completion::Durable(write.into_receipt()));
         }
@@ -382,6 +380,12 @@ impl Writer {
             self.meters.set_space_low(false);
             tracing::info!("there is room on the disk again");
         }
+    }
+}
+
+pub(crate) fn warn_if_slow(took: Duration) {
+    if is_slow_sync(took) {
+        tracing::warn!(?took, "the log's disk is slow");
     }
 }
 

@@ -55,7 +55,8 @@ impl GroupConfig {
 
     /// Changes the host's settings for this group: timeouts, leases, sizes and limits. Those that
     /// say who and where the host is cannot differ, from `cluster` to `security`, except for
-    /// `founding_patience`. While the group is idle, the loss of its leader is noticed after the
+    /// `founding_patience`; nor can `log_bytes_max`. The groups share the host's log, so their own
+    /// `segment_bytes` and `scrub_interval` have no effect. While the group is idle, the loss of its leader is noticed after the
     /// host's election timeout.
     #[must_use]
     pub fn settings(mut self, change: impl Fn(&mut NodeConfig) + Send + Sync + 'static) -> Self {
@@ -77,6 +78,7 @@ impl GroupConfig {
             ("advertise", config.advertise == host.advertise),
             ("note", config.note == host.note),
             ("security", config.security == host.security),
+            ("log_bytes_max", config.log_bytes_max == host.log_bytes_max),
             ("labelled_groups_max", config.labelled_groups_max == host.labelled_groups_max),
         ];
         if let Some((field, _)) = of_host.into_iter().find(|(_, is_same)| !is_same) {

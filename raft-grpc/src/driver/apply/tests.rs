@@ -137,7 +137,7 @@ fn entry(index: u64) -> Entry {
 }
 
 type SharedMachine = Arc<StateLock<Machine<LastIndex>>>;
-type Receivers = (watch::Receiver<LogIndex>, tokio::sync::mpsc::Receiver<WorkerResult>);
+type Receivers = (watch::Receiver<LogIndex>, Arc<Inbox>);
 
 fn spawn_applier() -> (ApplyQueue, SharedMachine, Receivers) {
     let machine = Arc::new(StateLock::new(Machine {
@@ -146,11 +146,16 @@ fn spawn_applier() -> (ApplyQueue, SharedMachine, Receivers) {
         latest: Timestamp(0),
     }));
     let (applied, of_applied) = watch::channel(LogIndex(0));
-    let (results, receiver) = crate::inbox::worker_result::result_channel();
+    let (inbox, machine_too) = (Inbox::new(), Arc::clone(&machine));
     let id = NodeId::new(1).unwrap();
-    let applier =
-        Applier { id, machine: Arc::clone(&machine), applied, results, seconds: Histogram::noop() };
-    (applier.spawn(&Pool::fixed("apply-n1", 1).unwrap()), machine, (of_applied, receiver))
+    let applier = Applier {
+        id,
+        machine: machine_too,
+        applied,
+        inbox: Arc::clone(&inbox),
+        seconds: Histogram::noop(),
+    };
+    (applier.spawn(&Pool::fixed("apply-n1", 1).unwrap()), machine, (of_applied, inbox))
 }
 
 fn push_command(
@@ -192,13 +197,13 @@ fn inline_apply_keeps_order_and_never_waits_for_readers() {
 #[tokio::test]
 async fn failed_inline_apply_stops_node_and_later_entries() {
     for command in ["panic", "unknown"] {
-        let (queue, _machine, (mut applied, mut results)) = spawn_applier();
+        let (queue, _machine, (mut applied, inbox)) = spawn_applier();
         assert!(push_command(&queue, 1, command).await.is_err());
         assert!(push_command(&queue, 1, "quick").await.is_err());
         assert!(matches!(
-            (command, results.recv().await),
-            ("panic", Some(WorkerResult::Failed(Fatal::StateMachinePanicked)))
-                | ("unknown", Some(WorkerResult::Failed(Fatal::UnknownCommand { .. })))
+            (command, inbox.next(|it| it.results.pop()).await),
+            ("panic", WorkerResult::Failed(Fatal::StateMachinePanicked))
+                | ("unknown", WorkerResult::Failed(Fatal::UnknownCommand { .. }))
         ));
         assert!(applied.wait_for(|index| index.0 > 0).await.is_err());
     }
@@ -210,7 +215,7 @@ async fn failed_inline_apply_stops_node_and_later_entries() {
 async fn superseded_snapshot_and_its_later_entries_are_skipped() {
     let (store, snapshots) = store_with_snapshots(&[10, 20, 30]);
     assert_eq!(store.held().len(), 2, "the first one is gone");
-    let (queue, machine, (mut applied, mut results)) = spawn_applier();
+    let (queue, machine, (mut applied, inbox)) = spawn_applier();
     for snapshot in snapshots {
         let next = snapshot.index().0 + 1;
         queue.restore(snapshot, store.clone());
@@ -224,17 +229,17 @@ async fn superseded_snapshot_and_its_later_entries_are_skipped() {
     applied.wait_for(|index| *index == LogIndex(31)).await.unwrap();
     assert_eq!(machine.blocking_read().state.0, 31);
     queue.close();
-    assert!(results.recv().await.is_none(), "nothing failed");
+    inbox.first_failure().unwrap();
 }
 
 #[tokio::test]
 async fn slow_restore_does_not_block_shutdown() {
     let (store, snapshots) = store_with_snapshots(&[7]);
-    let (queue, machine, (_, mut results)) = spawn_applier();
+    let (queue, machine, (_, inbox)) = spawn_applier();
     queue.restore(snapshots[0].clone(), store);
     queue.push(vec![entry(8)], VecDeque::new());
     tokio::task::spawn_blocking(move || queue.close()).await.unwrap();
-    assert!(results.recv().await.is_none(), "nothing failed");
+    inbox.first_failure().unwrap();
     assert_eq!(machine.blocking_read().state.0, 0, "what follows on it is not applied without it");
 }
 
@@ -245,9 +250,9 @@ fn partially_read_snapshot_is_not_restored() {
     let restored = restore(&LastIndex(0), &store, &snapshots[0], Some(&stopping));
     assert!(matches!(restored, Err(Fatal::Restore { .. })));
     // The node stops during the restore.
-    let (queue, machine, (_, mut results)) = spawn_applier();
+    let (queue, machine, (_, inbox)) = spawn_applier();
     queue.restore(snapshots[0].clone(), store);
     queue.close();
-    assert!(results.try_recv().is_err(), "nothing failed");
+    inbox.first_failure().unwrap();
     assert_eq!(machine.blocking_read().state.0, 0);
 }

@@ -74,8 +74,8 @@ fn promotion_requires_active_learner_with_small_lag() {
 
 #[tokio::test]
 async fn shutdown_reports_unknown_outcome_only_for_started_requests() {
-    let (queue, mut inbox) = mpsc::channel(ORDERS_MAX);
-    let orders = AdminSender::new(queue);
+    let inbox = Inbox::new();
+    let orders = AdminSender::new(Arc::clone(&inbox));
     let deadline = Instant::now() + Duration::from_secs(60);
     let carry_out = |wanted| {
         let orders = orders.clone();
@@ -87,7 +87,7 @@ async fn shutdown_reports_unknown_outcome_only_for_started_requests() {
         [LeaderRequest::Change(MembershipEdit::Remove(id(2), None)), LeaderRequest::Transfer(None)]
             .map(carry_out);
     for _ in &begun {
-        match inbox.recv().await.unwrap() {
+        match inbox.next_order().await {
             AdminRequest::Change(_, answer) => changes.register(position, answer),
             AdminRequest::Transfer(_, answer) => transfer.register(answer),
             AdminRequest::Snapshot(_) | AdminRequest::PurgeLog(_) | AdminRequest::ReadLog(..) => {
@@ -96,10 +96,11 @@ async fn shutdown_reports_unknown_outcome_only_for_started_requests() {
         }
     }
     let waiting = carry_out(LeaderRequest::Change(MembershipEdit::Remove(id(3), None)));
-    while inbox.is_empty() {
+    while !inbox.has_orders() {
         tokio::task::yield_now().await;
     }
-    drop((inbox, changes, transfer));
+    inbox.close();
+    drop((changes, transfer));
     for begun in begun {
         assert_eq!(begun.await.unwrap(), Err(OrderError::Unknown));
     }
@@ -109,11 +110,12 @@ async fn shutdown_reports_unknown_outcome_only_for_started_requests() {
 /// A timeout would tell the operator that the request may still take effect.
 #[tokio::test(start_paused = true)]
 async fn expired_retries_return_last_refusal_not_timeout() {
-    let (queue, mut inbox) = mpsc::channel(ORDERS_MAX);
-    let orders = AdminSender::new(queue);
+    let inbox = Inbox::new();
+    let orders = AdminSender::new(Arc::clone(&inbox));
     let why = || OrderError::NotCaughtUp { id: id(4), lag: Lag::Silent };
     tokio::spawn(async move {
-        while let Some(order) = inbox.recv().await {
+        loop {
+            let order = inbox.next_order().await;
             tokio::time::sleep(Duration::from_millis(10)).await;
             match order {
                 AdminRequest::Change(_, answer) => drop(answer.send(Err(why()))),
@@ -164,14 +166,14 @@ fn transfer_completes_when_any_leader_is_elected() {
 /// The entries are on the disk until then.
 #[tokio::test(start_paused = true)]
 async fn log_purge_retries_until_disk_has_space() {
-    let (queue, mut inbox) = mpsc::channel(ORDERS_MAX);
-    let orders = AdminSender::new(queue);
+    let inbox = Inbox::new();
+    let orders = AdminSender::new(Arc::clone(&inbox));
     for (answers, pauses, end) in
         [(&[false, true][..], 2, Ok(())), (&[false][..], 1, Err(OrderError::Timeout))]
     {
         let driver = async {
             for done in answers {
-                let Some(AdminRequest::PurgeLog(answer)) = inbox.recv().await else {
+                let AdminRequest::PurgeLog(answer) = inbox.next_order().await else {
                     panic!("no order")
                 };
                 answer.send(Ok(*done)).unwrap();
@@ -184,8 +186,8 @@ async fn log_purge_retries_until_disk_has_space() {
 
 #[tokio::test]
 async fn invalid_address_is_rejected_before_queueing() {
-    let (queue, mut inbox) = mpsc::channel(ORDERS_MAX);
-    let orders = AdminSender::new(queue);
+    let inbox = Inbox::new();
+    let orders = AdminSender::new(Arc::clone(&inbox));
     let deadline = Instant::now() + Duration::from_secs(60);
     let note = String::new();
     for (address, note) in [("no port", note), ("there:1", "two\nlines".to_owned())] {
@@ -194,5 +196,5 @@ async fn invalid_address_is_rejected_before_queueing() {
         let end = orders.execute(&LeaderRequest::Change(add), deadline).await;
         assert_eq!(end, Err(OrderError::BadAddress(address)));
     }
-    assert!(inbox.try_recv().is_err());
+    assert!(!inbox.has_orders());
 }

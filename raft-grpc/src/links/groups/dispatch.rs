@@ -12,13 +12,13 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use raft_core::{Envelope, GroupId, LogIndex, NodeId, Origin, Status};
-use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
 
 use crate::inbox::admin::AdminSender;
-use crate::inbox::pending::{CommandLimits, Proposal};
-use crate::inbox::{Frame, Notice, Progress, Senders};
-use crate::support::queue::Sender;
+use crate::inbox::pending::CommandLimits;
+use crate::inbox::{Frame, Inbox, Notice, Progress};
+use crate::support::queue::SendError;
 use crate::telemetry::meters::undelivered_messages_counter;
 
 /// How long a stream waits for the full inbox of one group: much less than an election timeout.
@@ -39,15 +39,12 @@ pub(crate) trait StatusSource: std::fmt::Debug + Send + Sync {
 /// The queues of one group for everything that other nodes send to it.
 #[derive(Debug)]
 pub(crate) struct GroupEndpoint {
-    pub(crate) frames: mpsc::Sender<Frame>,
-    pub(crate) notices: mpsc::Sender<Notice>,
-    pub(crate) peer_progress: mpsc::Sender<(NodeId, Progress)>,
+    pub(crate) inbox: Arc<Inbox>,
     /// The applied index of this node's state machine: at the start, and since then.
     pub(crate) base: LogIndex,
     pub(crate) applied: watch::Receiver<LogIndex>,
     /// Whether this node's disk is full.
     pub(crate) is_full: Arc<AtomicBool>,
-    pub(crate) proposals: Sender<Proposal>,
     pub(crate) orders: AdminSender,
     pub(crate) accepts: CommandLimits,
     pub(crate) status: Option<Box<dyn StatusSource>>,
@@ -80,13 +77,13 @@ impl Groups {
     /// Notifies a group, if it runs here.
     pub(crate) fn notify(&self, group: GroupId, notice: Notice) {
         if let Some(endpoint) = self.endpoint(group) {
-            let _ = endpoint.notices.try_send(notice); // If this is lost, an election begins later.
+            endpoint.inbox.notify(notice);
         }
     }
 
     pub(crate) fn notify_all(&self, notice: Notice) {
         for endpoint in self.endpoints.read().unwrap_or_else(PoisonError::into_inner).values() {
-            let _ = endpoint.notices.try_send(notice);
+            endpoint.inbox.notify(notice);
         }
     }
 
@@ -100,7 +97,7 @@ impl Groups {
     /// Notifies a group of the progress of a peer.
     pub(crate) fn report_progress(&self, group: GroupId, peer: NodeId, progress: Progress) {
         if let Some(endpoint) = self.endpoint(group) {
-            let _ = endpoint.peer_progress.try_send((peer, progress)); // Sent again soon.
+            endpoint.inbox.report_progress(peer, progress);
         }
     }
 
@@ -108,17 +105,16 @@ impl Groups {
     /// order within each group is kept.
     pub(crate) async fn deliver(
         &self,
-        envelopes: Vec<Envelope>,
-        origin: impl Fn(GroupId) -> Option<Origin>,
+        mut envelopes: Vec<Envelope>,
+        mut origin: impl FnMut(GroupId) -> Option<Origin>,
     ) {
-        let mut by_group: BTreeMap<GroupId, Vec<Envelope>> = BTreeMap::new();
-        for envelope in envelopes {
-            by_group.entry(envelope.group).or_default().push(envelope);
-        }
+        envelopes.sort_by_key(|it| it.group);
+        let mut rest = envelopes.into_iter();
         // One deadline for all groups, so that the delays of slow groups do not add up.
         let patience_ends = Instant::now() + INBOX_TIMEOUT;
-        for (group, envelopes) in by_group {
-            let count = envelopes.len() as u64;
+        while let Some(group) = rest.as_slice().first().map(|it| it.group) {
+            let count = rest.as_slice().iter().take_while(|it| it.group == group).count();
+            let envelopes = rest.by_ref().take(count).collect();
             let is_delivered = match self.endpoint(group).zip(origin(group)) {
                 Some((endpoint, origin)) => {
                     let own = Frame { origin, envelopes };
@@ -128,73 +124,37 @@ impl Groups {
             };
             if !is_delivered {
                 tracing::debug!(target: "raft_grpc::groups", group = group.0, count, "dropped messages to a group");
-                undelivered_messages_counter().increment(count);
+                undelivered_messages_counter().increment(count as u64);
             }
         }
     }
 }
 
 impl GroupEndpoint {
-    /// Creates the endpoint for these queues. The state machine was at `base` at the start, and
-    /// `applied` is its index since.
-    pub(crate) fn new(
-        senders: Senders,
-        orders: AdminSender,
-        accepts: CommandLimits,
-        base: LogIndex,
-        applied: watch::Receiver<LogIndex>,
-        is_full: Arc<AtomicBool>,
-    ) -> Self {
-        let Senders { frames, notices, peer_progress, proposals, .. } = senders;
-        let is_behind = AtomicBool::new(false);
-        Self {
-            frames,
-            notices,
-            peer_progress,
-            base,
-            applied,
-            is_full,
-            proposals,
-            orders,
-            accepts,
-            status: None,
-            is_behind,
-        }
-    }
-
-    /// Returns false if the messages were dropped.
+    /// Waits for space in the inbox, if that delays no other group. Returns false if the messages were
+    /// dropped.
     async fn enqueue(
         &self,
-        frame: Frame,
+        mut frame: Frame,
         is_alone: impl Fn() -> bool,
         patience_ends: Instant,
     ) -> bool {
-        let room = match self.frames.try_reserve() {
-            Err(mpsc::error::TrySendError::Full(())) => {
-                self.wait_for_space(is_alone, patience_ends).await
-            }
-            room => room.ok(),
+        let is_delivered = loop {
+            frame = match self.inbox.try_push_frame(frame) {
+                Err(SendError::Full(frame)) => frame,
+                outcome => break outcome.is_ok(),
+            };
+            let until = if is_alone() {
+                Instant::now() + INBOX_TIMEOUT // Another group may have started by then.
+            } else if self.is_behind.load(Ordering::Relaxed) || Instant::now() >= patience_ends {
+                break false;
+            } else {
+                patience_ends
+            };
+            let _ = timeout_at(until, self.inbox.room_for_frame()).await;
         };
-        self.is_behind.store(room.is_none(), Ordering::Relaxed);
-        room.map(|room| room.send(frame)).is_some()
-    }
-
-    /// Waits for space in the inbox, if that delays no other group.
-    async fn wait_for_space(
-        &self,
-        is_alone: impl Fn() -> bool,
-        patience_ends: Instant,
-    ) -> Option<mpsc::Permit<'_, Frame>> {
-        while is_alone() {
-            // The timeout lets this notice when another group has started.
-            if let Ok(room) = timeout(INBOX_TIMEOUT, self.frames.reserve()).await {
-                return room.ok();
-            }
-        }
-        if self.is_behind.load(Ordering::Relaxed) {
-            return None;
-        }
-        timeout_at(patience_ends, self.frames.reserve()).await.ok().and_then(Result::ok)
+        self.is_behind.store(!is_delivered, Ordering::Relaxed);
+        is_delivered
     }
 }
 
@@ -203,7 +163,6 @@ mod tests {
     use raft_core::{Incarnation, Message, Term};
 
     use super::*;
-    use crate::support::queue::queue;
 
     fn message(group: u64, term: u64) -> Envelope {
         let [from, to] = [1, 2].map(|id| NodeId::new(id).unwrap());
@@ -211,11 +170,13 @@ mod tests {
         Envelope { group, from, to, term, incarnation, message: Message::TimeoutNow }
     }
 
-    struct Inbox(mpsc::Receiver<Frame>);
+    struct Driver(Arc<Inbox>);
 
-    impl Inbox {
+    impl Driver {
         async fn recv(&mut self) -> Option<Vec<Envelope>> {
-            self.0.recv().await.map(|frame| frame.envelopes)
+            let next =
+                self.0.next(|it| (!it.frames.is_empty()).then(|| it.frames.remove(0).envelopes));
+            tokio::time::timeout(Duration::from_millis(500), next).await.ok()
         }
     }
 
@@ -225,29 +186,24 @@ mod tests {
         }
     }
 
-    fn register_group(groups: &Groups, group: u64) -> Inbox {
-        let (frames, inbox) = mpsc::channel(2);
-        let (proposals, _) = queue(1, 1);
-        let orders = AdminSender::new(mpsc::channel(1).0);
-        let is_behind = AtomicBool::new(false);
+    fn register_group(groups: &Groups, group: u64) -> Driver {
+        let inbox = Inbox::with_frames_max(2);
+        let (orders, is_behind) = (AdminSender::new(Arc::clone(&inbox)), AtomicBool::new(false));
         let endpoint = GroupEndpoint {
-            frames,
-            notices: mpsc::channel(1).0,
-            peer_progress: mpsc::channel(1).0,
+            inbox: Arc::clone(&inbox),
             base: LogIndex(0),
             applied: watch::channel(LogIndex(0)).1,
             is_full: Arc::default(),
-            proposals,
             orders,
             accepts: CommandLimits { command_bytes_max: 1, knows: |_| true },
             status: None,
             is_behind,
         };
         groups.register(GroupId(group), endpoint);
-        Inbox(inbox)
+        Driver(inbox)
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn messages_are_routed_to_their_group_in_order() {
         let groups = Groups::default();
         let (mut one, mut two) = (register_group(&groups, 1), register_group(&groups, 2));

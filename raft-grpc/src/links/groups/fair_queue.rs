@@ -16,6 +16,10 @@ const ROOM_KEPT: usize = 64;
 /// With more shares than this, an empty one is dropped.
 const SHARES_KEPT: usize = 64;
 
+/// So many buffers of dropped shares are used again, if they have no more room than this.
+const BUFFERS_KEPT: usize = 256;
+const BUFFER_ROOM: usize = 4;
+
 /// An item that belongs to a group.
 pub(crate) trait HasGroup: ByteSize {
     fn group(&self) -> GroupId;
@@ -27,7 +31,12 @@ pub(crate) fn fair_queue<T: HasGroup>(
     items_max: usize,
     bytes_max: u64,
 ) -> (Sender<T>, Receiver<T>) {
-    let state = State { shares: BTreeMap::new(), turns: VecDeque::new(), closed: false };
+    let state = State {
+        shares: BTreeMap::new(),
+        turns: VecDeque::new(),
+        buffers: Vec::new(),
+        closed: false,
+    };
     let shared = Arc::new(Shared { state: Mutex::new(state), changed: Notify::new() });
     (Sender { shared: Arc::clone(&shared), items_max, bytes_max }, Receiver { shared })
 }
@@ -43,6 +52,8 @@ struct State<T> {
     shares: BTreeMap<GroupId, GroupQueue<T>>,
     /// The groups with waiting items, the next one first.
     turns: VecDeque<GroupId>,
+    /// The buffers of dropped shares, so that a group with one message allocates none.
+    buffers: Vec<VecDeque<T>>,
     /// Whether the sender or the receiver was dropped.
     closed: bool,
 }
@@ -81,11 +92,11 @@ impl<T: HasGroup> Sender<T> {
     pub(crate) fn try_send(&self, item: T) -> Result<(), SendError<T>> {
         let (group, bytes) = (item.group(), item.size_bytes());
         let mut state = self.shared.lock_state();
-        let State { shares, turns, closed } = &mut *state;
+        let State { shares, turns, buffers, closed } = &mut *state;
         if *closed {
             return Err(SendError::Closed(item));
         }
-        let new = || GroupQueue { items: VecDeque::new(), bytes: 0 };
+        let new = || GroupQueue { items: buffers.pop().unwrap_or_default(), bytes: 0 };
         let share = shares.entry(group).or_insert_with(new);
         let is_too_much = !share.items.is_empty() && share.bytes + bytes > self.bytes_max;
         if is_too_much || share.items.len() >= self.items_max {
@@ -145,7 +156,7 @@ impl<T: HasGroup> Receiver<T> {
     /// Returns the next item of a group that may send, if there is one now.
     pub(crate) fn try_recv_matching(&mut self, may_send: impl Fn(GroupId) -> bool) -> Option<T> {
         let mut state = self.shared.lock_state();
-        let State { shares, turns, .. } = &mut *state;
+        let State { shares, turns, buffers, .. } = &mut *state;
         let turn = turns.iter().position(|group| may_send(*group))?;
         let group = turns.remove(turn)?;
         let has_many = shares.len() > SHARES_KEPT;
@@ -155,7 +166,10 @@ impl<T: HasGroup> Receiver<T> {
         if !share.items.is_empty() {
             turns.push_back(group);
         } else if has_many {
-            shares.remove(&group);
+            let buffer = shares.remove(&group)?.items;
+            if buffer.capacity() <= BUFFER_ROOM && buffers.len() < BUFFERS_KEPT {
+                buffers.push(buffer);
+            }
         } else {
             share.items.shrink_to(ROOM_KEPT);
         }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use raft_core::{GroupId, GroupMembers, NotAdmitted, Origin};
+use raft_core::{DirectoryId, GroupId, GroupMembers, NotAdmitted, Origin};
 use tonic::Status;
 
 use super::{Identity, Peer};
@@ -13,9 +13,9 @@ use crate::links::wire;
 /// A stream that has told of more groups ends, and the next one begins with none.
 const GROUPS_MAX: usize = 1 << 18;
 
-/// What this node has told on one stream since the handshake.
+/// What this node has told on one stream since the handshake, and as of which version of the admission.
 #[derive(Debug, Default)]
-pub(crate) struct SentUpdates(BTreeMap<GroupId, GroupMembers>);
+pub(crate) struct SentUpdates(BTreeMap<GroupId, (u64, GroupMembers)>);
 
 impl SentUpdates {
     /// What the peer must know before it gets a frame for these groups.
@@ -28,15 +28,28 @@ impl SentUpdates {
             return Vec::new();
         }
         let admission = identity.lock_admission();
-        let current = groups.filter_map(|group| admission.group_members(GroupId(group)));
-        let is_new = |it: &GroupMembers| self.0.insert(it.group, it.clone()).as_ref() != Some(it);
-        current.filter(is_new).map(Into::into).collect()
+        let update = |group| {
+            if self.0.get(&group).is_some_and(|told| told.0 == admission.version()) {
+                return None;
+            }
+            let members = admission.group_members(group)?;
+            let before = self.0.insert(group, (admission.version(), members.clone()));
+            before.is_none_or(|it| it.1 != members).then(|| members.into())
+        };
+        groups.map(GroupId).filter_map(update).collect()
     }
 }
 
 /// What the peer has told on one stream since the handshake.
 #[derive(Debug, Default)]
-pub(crate) struct ReceivedUpdates(BTreeMap<GroupId, GroupMembers>);
+pub(crate) struct ReceivedUpdates(BTreeMap<GroupId, Update>);
+
+#[derive(Debug)]
+struct Update {
+    members: GroupMembers,
+    /// All else that the last admission has depended on: the version, and the directory that was met.
+    admitted_with: Option<(u64, Option<DirectoryId>)>,
+}
 
 impl ReceivedUpdates {
     pub(crate) fn record(
@@ -49,7 +62,7 @@ impl ReceivedUpdates {
             let update = GroupMembers::try_from(update)
                 .map_err(|why| Status::invalid_argument(format!("malformed members: {why}")))?;
             identity.note_evidence(peer.process.id, std::slice::from_ref(&update));
-            self.0.insert(update.group, update);
+            self.0.insert(update.group, Update { members: update, admitted_with: None });
         }
         match self.0.len() {
             ..=GROUPS_MAX => Ok(()),
@@ -58,18 +71,32 @@ impl ReceivedUpdates {
     }
 
     /// The origin of the peer's messages to a group, unless that group refuses the peer.
-    pub(crate) fn admit(&self, identity: &Identity, peer: &Peer, group: GroupId) -> Option<Origin> {
-        let theirs = self.0.get(&group).or_else(|| peer.greeting.group(group));
+    pub(crate) fn admit(
+        &mut self,
+        identity: &Identity,
+        peer: &Peer,
+        group: GroupId,
+    ) -> Option<Origin> {
+        let (told, admitted_with) =
+            self.0.get_mut(&group).map(|it| (&it.members, &mut it.admitted_with)).unzip();
+        let theirs = told.or_else(|| peer.greeting.group(group));
         let origin = Origin::new(peer.process.directory, theirs.and_then(|it| it.cluster));
         if !identity.is_host() {
             return Some(origin); // The stream ends when its only group refuses it.
         }
         let met = identity.book.directory(peer.process.id);
         let admission = identity.lock_admission();
+        let with = Some((admission.version(), met));
+        if admitted_with.as_deref() == Some(&with) {
+            return Some(origin);
+        }
         match admission.admit_to_group(group, &peer.greeting, theirs, met) {
-            Ok(()) => Some(origin),
+            Ok(()) => {
+                admitted_with.into_iter().for_each(|it| *it = with);
+                Some(origin)
+            }
             // An older release sends no updates, so its greeting may be older than its membership.
-            Err(NotAdmitted::Stranger) if !self.0.contains_key(&group) => Some(origin),
+            Err(NotAdmitted::Stranger) if told.is_none() => Some(origin),
             // A removed leader hands over, and a removed follower confirms that it knows.
             Err(NotAdmitted::Stranger) => {
                 origin.cluster.filter(|&it| admission.cluster(group) == Some(it)).map(|_| origin)

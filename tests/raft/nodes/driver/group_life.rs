@@ -1,6 +1,7 @@
 //! The life of a group on hosts: it is founded once, moved and deleted.
 
 use std::io::Cursor;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -12,6 +13,7 @@ use raft_grpc::{
     NotApplied, OrderError, StartError, Term, Timestamp,
 };
 use raft_testkit::Link;
+use raft_wal::inspect::Inspector;
 
 const GROUP: u64 = 7;
 
@@ -307,13 +309,21 @@ fn restore_cut_at_any_write_never_starts_empty_and_can_be_repeated() {
     simulate(move || {
         let cluster = Cluster::new(1);
         let machine = cluster.machine(1);
-        // The first writes make the tombstone, before which there is no trace of the restore.
-        for changes in 8.. {
+        for changes in 0.. {
             let host = wipe(&cluster, 1);
+            advance_time(LONG); // For the spare segments.
             machine.power_off_after(changes);
             let mut restoring = host.spawn(restore);
             let is_through = wait_for("its end", || (&mut restoring).now_or_never()).is_some();
             machine.power_off();
+            let log = Inspector::on(Arc::new(machine.disk().fork(0)), "data").shared_log().unwrap();
+            if log.is_none_or(|it| it.groups.is_empty() && it.deleted_groups.is_empty()) {
+                assert!(
+                    changes < 4,
+                    "the first batch has the tombstone, before which there is no trace"
+                );
+                continue;
+            }
             let host = RunningHost::start(&cluster, 1);
             let started = host.try_start_group_with(GROUP, GroupConfig::found([id(1)]));
             let sum = started.ok().and_then(|it| it.with_timeout(LONG / 10).propose(0).ok());
@@ -324,7 +334,7 @@ fn restore_cut_at_any_write_never_starts_empty_and_can_be_repeated() {
             let sum = sum.unwrap_or_else(|| host.join(GROUP).propose(0).unwrap());
             assert_eq!(sum, 5, "after {changes} changes");
             if is_through {
-                assert!(changes > 20);
+                assert!(changes > 12);
                 break;
             }
         }

@@ -12,7 +12,7 @@ use raft_grpc::{
     Timestamp,
 };
 use raft_testkit::Link;
-use raft_wal::sim::{Fault, FaultRule};
+use raft_wal::sim::{Damage, Fault, FaultRule};
 
 const GROUP: u64 = 7;
 const ALL: [usize; 3] = [1, 2, 3];
@@ -257,6 +257,24 @@ fn founder_with_wrong_list_starts_again_and_votes() {
     });
 }
 
+/// Turns the disk into that of an earlier release, with the same directory id and an unreadable log.
+fn forget_group_as_if_unreadable(cluster: &Cluster, number: usize) {
+    let disk = cluster.machine(number).disk();
+    let mut journal = disk.read("JOURNAL").unwrap();
+    for header in journal[8192..].chunks_mut(4096) {
+        header[8] = 3;
+        let crc = crc32c::crc32c(&[&header[..12], &header[16..56]].concat());
+        header[12..16].copy_from_slice(&crc.to_le_bytes());
+    }
+    disk.put("JOURNAL", journal);
+    disk.names()
+        .iter()
+        .filter(|it| it.starts_with("shared."))
+        .for_each(|it| assert!(disk.take(it)));
+    disk.put("group-7.IDENTITY", vec![1; 8192]);
+    disk.damage("group-7.IDENTITY", &Damage::Zeros { at: 0, bytes: 8192 });
+}
+
 #[test]
 fn host_with_unreadable_log_returns_only_after_its_removal() {
     simulate(|| {
@@ -265,8 +283,7 @@ fn host_with_unreadable_log_returns_only_after_its_removal() {
         let mut nodes = [&one, &two, &three].map(|host| host.found(GROUP, &ALL));
         nodes[0].propose(5).unwrap();
         three.stop();
-        let zeros = raft_wal::sim::Damage::Zeros { at: 0, bytes: 8192 };
-        assert!(cluster.machine(3).disk().damage("group-7.IDENTITY", &zeros));
+        forget_group_as_if_unreadable(&cluster, 3);
         let three = RunningHost::start(&cluster, 3);
         let join = || three.try_start_group_with(GROUP, GroupConfig::join());
         assert!(join().is_err());
@@ -295,47 +312,65 @@ fn failed_disk_ends_idle_groups() {
     });
 }
 
-/// These three state a known limit, which comes from the files that each group has.
-mod known_limits {
-    use super::*;
+#[test]
+fn logs_of_all_groups_stay_within_budget() {
+    simulate(|| {
+        let cluster = Cluster::new(1)
+            .with_config(|it| (it.log_bytes_max, it.segment_bytes) = (40 << 10, 64 << 10));
+        let [host] = start_hosts(&cluster);
+        let nodes = [1, 2, 3, 4].map(|group| host.found(group, &[1]));
+        for round in 0..1500 {
+            let node = &nodes[if round < 400 { round % 4 } else { 0 }];
+            block_on(node.submit(vec![0; 976].into())).unwrap();
+            advance_time(Duration::from_millis(10));
+            let entries = |it: &Node| it.status().raft.last.index.0 - it.status().raft.base.index.0;
+            assert!(nodes.iter().map(entries).sum::<u64>() < 60, "round {round}");
+            assert!(cluster.machine(1).disk().used_bytes() < 400 << 10, "round {round}");
+        }
+    });
+}
 
-    fn lone_group() -> (Cluster, RunningHost, Node) {
+#[test]
+fn full_host_deletes_group_and_gets_its_room() {
+    simulate(|| {
         let cluster = Cluster::new(1);
-        let host = RunningHost::start(&cluster, 1);
+        let [host] = start_hosts(&cluster);
+        let [hog, other] = [1, 2].map(|group| host.found(group, &[1]));
+        (0..10).for_each(|_| drop(block_on(hog.submit(vec![0; 100_000].into())).unwrap()));
+        let disk = cluster.machine(1).disk();
+        disk.set_capacity(Some(disk.used_bytes()));
+        assert!((0..10_000).any(|_| block_on(other.submit(vec![0; 10_000].into())).is_err()));
+        host.delete_group(1);
+        wait_until("a write", || other.propose(1).is_ok());
+    });
+}
+
+#[test]
+fn moment_without_descriptors_ends_no_group() {
+    simulate(|| {
+        let cluster = Cluster::new(1).with_config(|it| it.snapshot_after_bytes = 50_000);
+        let [host] = start_hosts(&cluster);
         let node = host.found(GROUP, &[1]);
-        node.propose(1).unwrap();
-        (cluster, host, node)
-    }
+        cluster.machine(1).exhaust_descriptors(true);
+        assert!((0..1000).any(|_| block_on(node.submit(vec![0; 10_000].into())).is_err()));
+        cluster.machine(1).exhaust_descriptors(false);
+        wait_until("a write", || node.propose(1).is_ok());
+    });
+}
 
-    #[test]
-    fn lone_writes_take_many_times_their_size() {
-        simulate(|| {
-            let (cluster, _host, node) = lone_group();
-            let before = cluster.machine(1).disk().used_bytes();
-            for _ in 0..200 {
-                block_on(node.submit(vec![0; 64].into())).unwrap();
-            }
-            assert!(cluster.machine(1).disk().used_bytes() - before > 8 * 200 * 64);
-        });
-    }
-
-    #[test]
-    fn full_host_cannot_delete_group() {
-        simulate(|| {
-            let (cluster, host, _node) = lone_group();
-            let disk = cluster.machine(1).disk();
-            disk.set_capacity(Some(disk.used_bytes()));
-            assert!(host.call(async |it| it.delete_group(GroupId(GROUP)).await).is_err());
-        });
-    }
-
-    #[test]
-    fn moment_without_descriptors_ends_group() {
-        simulate(|| {
-            let (cluster, _host, node) = lone_group();
-            cluster.machine(1).exhaust_descriptors(true);
-            assert!((0..1000).any(|_| node.propose(1).is_err()));
-            assert!(matches!(node.wait_for_exit(), Err(Fatal::Disk(_))));
-        });
-    }
+#[test]
+fn peer_gets_snapshot_after_moment_without_descriptors() {
+    simulate(|| {
+        let cluster = Cluster::new(2)
+            .with_config(|it| (it.snapshot_after_bytes, it.trailing_bytes_max) = (1000, 0));
+        let [one, two] = start_hosts(&cluster);
+        let node = one.found(GROUP, &[1]);
+        (0..100).for_each(|_| assert!(node.propose(1).is_ok()));
+        advance_time(Duration::from_secs(1));
+        cluster.machine(1).exhaust_descriptors(true);
+        let joined = two.join(GROUP);
+        node.with_timeout(Duration::from_secs(5)).move_to(&[1, 2]).unwrap_err();
+        cluster.machine(1).exhaust_descriptors(false);
+        wait_until("the snapshot", || joined.status().raft.applied.0 > 100);
+    });
 }

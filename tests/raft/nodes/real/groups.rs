@@ -160,6 +160,27 @@ async fn deleted_group_is_restored_under_its_number_but_runs_only_once() {
     host.shutdown().await;
 }
 
+/// Four threads of the runtime make two event loops.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn groups_on_several_loops_share_log_and_survive_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    for life in 1..=2 {
+        let [config] = configs(dir.path());
+        let (host, mut writers) = (Host::start(config).await.unwrap(), tokio::task::JoinSet::new());
+        for group in 0..8 {
+            let node = start_group(&host, group).await;
+            writers.spawn(async move {
+                for _ in 0..20 {
+                    add(&node, 1).await;
+                }
+                add(&node, 0).await
+            });
+        }
+        assert_eq!(writers.join_all().await, [20 * life; 8]);
+        host.shutdown().await;
+    }
+}
+
 fn unpack_hosts(release: &str) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     let archive = format!("{}/real/hosts-{release}.tar.gz", env!("CARGO_MANIFEST_DIR"));

@@ -28,11 +28,15 @@ fn run(seed: u64) {
         let has_leases = seed.is_multiple_of(3);
         let configure = |it: &mut NodeConfig| {
             it.lease_clock_drift_ppm = has_leases.then_some(10_000);
+            if seed % 4 == 1 {
+                (it.log_bytes_max, it.snapshot_after_bytes) = (2 << 10, 1 << 20);
+            }
+            it.segment_bytes = 64 << 10;
             // In two of five runs, each host knows only itself and some others.
             let own = it.id;
             it.peers.retain(|id, _| *id == own || seed % 5 > 1 || world.random().is_multiple_of(3));
         };
-        // A snapshot of this size takes several chunks, and a few fill the journal.
+        // A snapshot of this size takes several chunks.
         let make = |_, _: &_| Counter { padding: 5000, ..Counter::default() };
         let hosts = SimHosts::start_with(&world, 4 + seed / 6 % 2, make, configure);
         let _print = variable("SEED").map(|_| PrintTrace(world.clone()));
@@ -61,8 +65,13 @@ fn groups_agree_with_reference_under_random_faults() {
     let seeds = || {
         std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed)).take_while(|&it| it <= last)
     };
-    let failed_seeds =
-        || seeds().filter(|&seed| catch_unwind(|| run(seed)).is_err()).collect::<Vec<_>>();
+    let fails = |&seed: &u64| {
+        if seed.is_multiple_of(100) {
+            eprintln!("seed {seed} of {last}");
+        }
+        catch_unwind(|| run(seed)).is_err()
+    };
+    let failed_seeds = || seeds().filter(fails).collect::<Vec<_>>();
     let failed: Vec<u64> = std::thread::scope(|scope| {
         let threads: Vec<_> = (0..std::thread::available_parallelism().map_or(1, usize::from))
             .map(|_| scope.spawn(failed_seeds))

@@ -1,5 +1,7 @@
 //! Tests of several groups on one disk.
 
 mod group_files;
+mod journals;
+mod one_log;
 mod shared_disk;
 mod shared_logs;

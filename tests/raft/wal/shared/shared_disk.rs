@@ -1,12 +1,12 @@
-//! Several groups on one disk, with one journal for their syncs. Synced data survives power cuts at
-//! any moment, even during the replay of the journal, and no data gets into the wrong file.
+//! Several groups on one disk. Synced data survives power cuts at any moment, and no data gets into the
+//! wrong file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
 use raft_core::GroupId;
-use raft_wal::sim::{Damage, Fault, SimDisk};
+use raft_wal::sim::{Fault, SimDisk};
 use raft_wal::{Disk, DiskFile, JOURNAL_HALF_BYTES_MIN, OpenError, SharedDisk};
 use wal_tests::Random;
 
@@ -15,7 +15,7 @@ const NAMES: [&str; 4] = ["one", "two", "three", "four"];
 
 /// The unit of writes: half a sector, so that some writes cover only a part of a sector.
 const UNIT_BYTES: usize = 256;
-/// The length of a file in units: more than fits into the journal at once.
+/// The length of a file in units.
 const UNITS: usize = 48;
 
 /// The possible content of a file, whatever its name: the versions of both halves of each sector,
@@ -285,7 +285,7 @@ fn open_shared_disk(disk: &SimDisk) -> Result<Boot, OpenError> {
 /// Lives end by a power cut, a failure or a normal stop, and starts are interrupted too.
 #[test]
 fn synced_file_data_survives_any_shutdown() {
-    let (mut syncs, mut file_syncs) = (0, 0);
+    let mut syncs = 0;
     for seed in 0..400 {
         let disk = SimDisk::new(seed);
         let mut model = Model::new(seed);
@@ -315,8 +315,7 @@ fn synced_file_data_survives_any_shutdown() {
             let fault = if model.random.one_in(3) { Fault::Error } else { Fault::PowerCut };
             disk.inject(fault, model.random.below(600));
             let failed = (0..300).any(|_| model.run_random_operation(&mut life).is_err());
-            let stats = life.shared.stats();
-            (syncs, file_syncs) = (syncs + stats.syncs, file_syncs + stats.file_syncs);
+            syncs += life.shared.stats().syncs;
             let after_failure = disk.stats().syncs_after_failure - synced_before;
             assert!(after_failure == 0 || mends, "{context}: {after_failure}");
             if failed {
@@ -339,95 +338,5 @@ fn synced_file_data_survives_any_shutdown() {
             }
         }
     }
-    assert!(syncs > 50_000 && file_syncs > 10_000, "{syncs} of the journal, {file_syncs} of files");
-}
-
-/// A journal with damage in its durable part is refused, not truncated.
-#[test]
-fn journal_damage_is_rejected_except_at_tail() {
-    let disk = SimDisk::new(1);
-    let shared = SharedDisk::on(Arc::new(disk.for_this_life()), JOURNAL_HALF_BYTES_MIN).unwrap();
-    let group = shared.group(GroupId(3)).unwrap();
-    let file = group.create("file").unwrap();
-    file.write_at(&[1; 4096], 0).unwrap();
-    file.sync().unwrap();
-    group.sync_directory().unwrap();
-    for turn in 0..4 {
-        file.write_at(&[turn; 1024], 1024).unwrap();
-        file.sync().unwrap();
-    }
-    assert_eq!((shared.stats().syncs, shared.stats().file_syncs), (4, 2));
-    let content = disk.read("JOURNAL").unwrap();
-    let begin = |(at, bytes): (usize, &[u8])| bytes.starts_with(b"JBAT").then_some(at * 512);
-    let batches: Vec<usize> = content.chunks(512).enumerate().filter_map(begin).collect();
-    assert_eq!(batches.len(), 4);
-    let open = |disk: &SimDisk| SharedDisk::on(Arc::new(disk.for_this_life()), 0).map(drop);
-    for (number, at) in batches.into_iter().enumerate() {
-        let damaged = disk.fork(1);
-        damaged.damage("JOURNAL", &Damage::FlipBit { at: at as u64 + 600, bit: 1 });
-        let is_last = number == 3;
-        match open(&damaged) {
-            Ok(()) => assert!(is_last, "batch {number}"),
-            Err(error) => assert!(!is_last && error.is_safety_refusal(), "{number}: {error}"),
-        }
-    }
-    // One intact copy of the header is enough.
-    let header = (JOURNAL_HALF_BYTES_MIN, JOURNAL_HALF_BYTES_MIN + 4096);
-    for (damages, is_sound) in [(vec![header.0], true), (vec![header.0, header.1], false)] {
-        let damaged = disk.fork(1);
-        for at in damages {
-            damaged.damage("JOURNAL", &Damage::FlipBit { at: at + 20, bit: 1 });
-        }
-        assert_eq!(open(&damaged).is_ok(), is_sound);
-    }
-    // A missing journal is not created again while there are files that may need it.
-    disk.rename("JOURNAL", "aside").unwrap();
-    let error = open(&disk).unwrap_err();
-    assert!(error.is_safety_refusal() && error.to_string().contains("is missing"), "{error}");
-}
-
-/// A shared disk with one file, whose name is durable, and whose data was synced in the journal.
-fn disk_with_journaled_file(disk: &SimDisk) -> (SharedDisk, Box<dyn DiskFile>) {
-    let shared = SharedDisk::on(Arc::new(disk.for_this_life()), JOURNAL_HALF_BYTES_MIN).unwrap();
-    let group = shared.group(GroupId(3)).unwrap();
-    let file = group.create("file").unwrap();
-    file.write_at(&[1; 4096], 0).unwrap();
-    file.sync().unwrap();
-    group.sync_directory().unwrap();
-    file.write_at(&[2; 1024], 1024).unwrap();
-    file.sync().unwrap();
-    (shared, file)
-}
-
-/// Otherwise the first half would count as the whole journal.
-#[test]
-fn corrupt_header_after_journal_rotation_is_rejected() {
-    let disk = SimDisk::new(1);
-    let (_shared, file) = disk_with_journaled_file(&disk);
-    // The second generation is in the first half.
-    while !disk.read("JOURNAL").unwrap().starts_with(b"RAFTJRNL") {
-        file.write_at(&[3; 1024], 1024).unwrap();
-        file.sync().unwrap();
-    }
-    disk.crash();
-    for (damages, is_sound) in [(vec![20], true), (vec![20, 4096 + 20], false)] {
-        let damaged = disk.fork(1);
-        for at in damages {
-            damaged.damage("JOURNAL", &Damage::FlipBit { at, bit: 1 });
-        }
-        match SharedDisk::on(Arc::new(damaged.for_this_life()), 0) {
-            Ok(_) => assert!(is_sound),
-            Err(error) => assert!(!is_sound && error.is_safety_refusal(), "{error}"),
-        }
-    }
-}
-
-#[test]
-fn missing_journaled_file_is_detected() {
-    let disk = SimDisk::new(1);
-    drop(disk_with_journaled_file(&disk));
-    disk.crash();
-    disk.remove("group-3.file").unwrap();
-    let error = SharedDisk::on(Arc::new(disk.for_this_life()), 0).map(drop).unwrap_err();
-    assert!(error.is_safety_refusal() && error.to_string().contains("group-3.file"), "{error}");
+    assert!(syncs > 50_000, "{syncs}");
 }

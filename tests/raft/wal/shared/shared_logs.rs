@@ -1,5 +1,5 @@
 //! The logs of several groups on one disk. After power cuts and failures at every operation, each
-//! log has everything for which it gave receipts; and the logs share their syncs.
+//! log has everything for which it gave receipts.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -8,11 +8,9 @@ use std::time::Duration;
 
 use raft_core::{GroupId, Write};
 use raft_wal::sim::{Fault, SimDisk};
-use raft_wal::{
-    Completion, Disk, JOURNAL_HALF_BYTES_MIN, Log, OpenError, Opened, SharedDisk, SpareJob, Wal,
-};
+use raft_wal::{Disk, JOURNAL_HALF_BYTES_MIN, Log, OpenError, SharedDisk, SpareJob};
 use wal_tests::hooks::{DiskHooks, HookedDisk};
-use wal_tests::{LogModel, Random, command_entry, config, configure, model_from_restored};
+use wal_tests::{LogModel, Random, config, model_from_restored};
 
 const GROUPS: [u64; 2] = [0, 5];
 
@@ -153,53 +151,19 @@ fn io_error_loses_no_acked_write_in_any_group() {
     }
 }
 
-/// A disk with slow syncs, so that sharing them does not depend on the speed of the machine. It
-/// looks for space only during a sync, and finds none while it is full.
+/// A disk that looks for space only during a sync, and finds none while it is full.
 #[derive(Default)]
-struct SlowSync {
+struct LateAllocation {
     is_full: AtomicBool,
 }
 
-impl DiskHooks for SlowSync {
+impl DiskHooks for LateAllocation {
     fn sync(&self) -> io::Result<()> {
-        std::thread::sleep(Duration::from_millis(4));
         if self.is_full.load(Ordering::SeqCst) {
             return Err(io::ErrorKind::StorageFull.into());
         }
         Ok(())
     }
-}
-
-/// Two logs that write all the time need hardly more syncs than one.
-#[test]
-fn concurrent_logs_share_syncs() {
-    const BATCHES: u64 = 50;
-    let disk = SimDisk::new(1);
-    let slow = HookedDisk::wrap(&disk, Arc::new(SlowSync::default()));
-    let shared = SharedDisk::on(slow, 1 << 20).unwrap();
-    let config = || configure(config(), |it| it.mark_after = Duration::from_secs(3600));
-    let before = shared.stats();
-    std::thread::scope(|scope| {
-        for group in GROUPS {
-            let (done, completions) = mpsc::channel();
-            let on_completion = move |completion| drop(done.send(completion));
-            let opened =
-                Wal::open_on(shared.group(GroupId(group)).unwrap(), config(), on_completion);
-            let Opened { wal, .. } = opened.unwrap();
-            scope.spawn(move || {
-                for index in 1..=BATCHES {
-                    wal.submit(Write::detached(None, None, vec![command_entry(index, 1, 20)]));
-                    assert!(matches!(completions.recv().unwrap(), Completion::Durable(_)));
-                }
-                assert_eq!(wal.stats().batches, BATCHES);
-                wal.close().unwrap();
-            });
-        }
-    });
-    let (syncs, requests) =
-        (shared.stats().syncs - before.syncs, shared.stats().requests - before.requests);
-    assert!(requests >= 2 * BATCHES - 10, "{requests}");
-    assert!(syncs < requests * 3 / 4, "{syncs} syncs for {requests} batches");
 }
 
 /// A disk that reports a failed directory sync only to the first caller, as Linux does, and as late
@@ -283,7 +247,7 @@ fn failed_group_open_does_not_affect_others() {
 /// The log behaves as on its own disk: it abandons the file that it prepares, and continues.
 #[test]
 fn full_disk_during_preallocation_fails_no_group() {
-    let hooks = Arc::new(SlowSync::default());
+    let hooks = Arc::new(LateAllocation::default());
     let disk = HookedDisk::wrap(&SimDisk::new(1), Arc::clone(&hooks));
     let shared = SharedDisk::on(disk, JOURNAL_HALF_BYTES_MIN).unwrap();
     let mut log = Log::open(shared.group(GroupId(1)).unwrap(), &config()).unwrap().log;

@@ -1,0 +1,213 @@
+//! Decides how a group of a shared log starts: from which snapshot, with which entries, and what it
+//! has lost. Its vote and its last entry are always known.
+
+use std::ops::Range;
+
+use raft_core::{
+    Entry, HardState, Incarnation, LogBase, LogIndex, LogPosition, Restored, Snapshot,
+};
+
+use crate::config::WalConfig;
+use crate::disk::Disk;
+use crate::error::OpenError;
+use crate::format::header::LossRecord;
+use crate::report::{Damage, RecoveryReport};
+use crate::snapshots::{CheckedSnapshot, SNAPSHOTS_KEPT, SnapshotFiles, snapshot_name};
+
+/// All about the log of a group, except its entries.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct LogHead {
+    /// The random number that the snapshots of this log have too.
+    pub(crate) id: u128,
+    pub(crate) joined: bool,
+    /// Whether no other node has its entries. Damage may hit the entry that says so.
+    pub(crate) is_sole_voter: bool,
+    pub(crate) hard_state: HardState,
+    pub(crate) repairs: LossRecord,
+    pub(crate) base: LogBase,
+    pub(crate) last: LogPosition,
+}
+
+/// A log with the entries that are left of it, in order. After damage they have gaps.
+#[derive(Clone, Debug)]
+pub(crate) struct StoredLog {
+    pub(crate) head: LogHead,
+    pub(crate) entries: Vec<Entry>,
+}
+
+pub(crate) struct GroupPlan {
+    pub(crate) restored: Restored,
+    pub(crate) snapshots: CheckedSnapshots,
+    pub(crate) report: RecoveryReport,
+}
+
+/// The snapshot files of a group, by what becomes of them.
+#[derive(Default)]
+pub(crate) struct CheckedSnapshots {
+    /// The newest last.
+    pub(crate) held: Vec<Snapshot>,
+    pub(crate) obsolete: Vec<String>,
+    pub(crate) broken: Vec<String>,
+    is_newest_damaged: bool,
+}
+
+impl CheckedSnapshots {
+    fn read(disk: &dyn Disk, names: &[String], id: u128) -> Result<Self, OpenError> {
+        let (mut files, mut this) = (SnapshotFiles::from_names(names), Self::default());
+        while let Some(CheckedSnapshot { name, content }) = files.verify_next(disk, id)? {
+            match content {
+                Ok(_) if this.held.len() == SNAPSHOTS_KEPT => this.obsolete.push(name),
+                Ok(snapshot) => this.held.insert(0, snapshot),
+                Err(what) => {
+                    tracing::error!(file = name, what, "a snapshot is damaged");
+                    this.is_newest_damaged |= this.held.is_empty();
+                    this.broken.push(name);
+                }
+            }
+        }
+        Ok(this)
+    }
+}
+
+impl StoredLog {
+    /// Plans the start. `disk` has the files of the group, with these names.
+    pub(crate) fn plan(
+        mut self,
+        disk: &dyn Disk,
+        names: &[String],
+        config: &WalConfig,
+    ) -> Result<GroupPlan, OpenError> {
+        let mut snapshots = CheckedSnapshots::read(disk, names, self.head.id)?;
+        let LogHead { hard_state, mut repairs, last, joined, is_sole_voter, .. } = self.head;
+        if let Some(later) =
+            snapshots.held.iter().find(|it| it.base.position.term > hard_state.term)
+        {
+            let what = format!(
+                "it is of a later term than the last vote, {}: a vote is lost",
+                hard_state.term
+            );
+            return Err(OpenError::corrupt(&snapshot_name(later.base.position), 0, what));
+        }
+        let is_whole = self.choose_snapshot(&mut snapshots);
+        let snapshot = snapshots.held.last().cloned();
+        let (base, kept) = self.entries_for(snapshot.as_ref(), config);
+        let damage = (!is_whole || self.has_gap()).then(|| self.describe_damage(config));
+        if let Some(Damage { file, offset, what }) = damage.as_ref().filter(|_| !is_whole) {
+            if is_sole_voter && !config.accept_data_loss {
+                return Err(OpenError::sole_voter_data_loss(file, *offset, what));
+            }
+            repairs.incarnation = Incarnation(repairs.incarnation.0.saturating_add(1));
+            // An only voter has no promises to other nodes, not even of earlier losses.
+            repairs.lost = if is_sole_voter { LogPosition::ZERO } else { repairs.lost.max(last) };
+        }
+        let entries: Vec<Entry> = self.entries.drain(kept).collect();
+        let report = RecoveryReport {
+            entries: entries.len() as u64,
+            snapshots_damaged: snapshots.broken.len() as u64,
+            damage,
+            limping: !is_whole,
+            joined,
+            ..RecoveryReport::default()
+        };
+        let LossRecord { incarnation, lost } = repairs;
+        let restored = Restored { hard_state, incarnation, base, entries, snapshot, lost };
+        Ok(GroupPlan { restored, snapshots, report })
+    }
+
+    /// Leaves the snapshot to start from as the last one held. Returns whether nothing is lost with it.
+    fn choose_snapshot(&self, snapshots: &mut CheckedSnapshots) -> bool {
+        let LogHead { base, last, .. } = &self.head;
+        // It was installed to replace the log, whose other entries were never committed.
+        let replaces_log = |it: LogPosition| {
+            it.index > base.position.index
+                && (it.index > last.index
+                    || self.term_at(it.index).is_some_and(|term| term != it.term))
+        };
+        let newest = snapshots.held.last().filter(|_| !snapshots.is_newest_damaged);
+        if newest.is_some_and(|it| replaces_log(it.base.position)) {
+            return true;
+        }
+        let count = match snapshots.held.iter().rposition(|it| self.reaches_end(it.base.position)) {
+            Some(place) => place + 1,
+            None if base.position.index == LogIndex(0) && self.reaches_end(base.position) => 0,
+            None => return false,
+        };
+        // They are of another log. The next start might use them, when the evidence is gone.
+        snapshots
+            .broken
+            .extend(snapshots.held.drain(count..).map(|it| snapshot_name(it.base.position)));
+        true
+    }
+
+    /// The base and the entries of the longest log that goes with this snapshot.
+    fn entries_for(
+        &self,
+        snapshot: Option<&Snapshot>,
+        config: &WalConfig,
+    ) -> (LogBase, Range<usize>) {
+        let base = &self.head.base;
+        let from_base = self.run_after(base.position).unwrap_or_default();
+        let Some(snapshot) = snapshot else {
+            return match base.position.index {
+                LogIndex(0) => (base.clone(), from_base),
+                _ => (LogBase::initial(config.membership.clone()), 0..0),
+            };
+        };
+        let start = snapshot.base.position;
+        if start == base.position
+            || self.entries[from_base.clone()].iter().any(|it| it.position() == start)
+        {
+            return (base.clone(), from_base);
+        }
+        (snapshot.base.clone(), self.run_after(start).unwrap_or_default())
+    }
+
+    fn term_at(&self, index: LogIndex) -> Option<raft_core::Term> {
+        let place = self.entries.binary_search_by_key(&index, |it| it.index).ok();
+        let ends =
+            [self.head.base.position, self.head.last].into_iter().find(|it| it.index == index);
+        place.map(|place| self.entries[place].term).or(ends.map(|it| it.term))
+    }
+
+    /// The entries that follow this position without a gap, if it is certainly in the log.
+    fn run_after(&self, start: LogPosition) -> Option<Range<usize>> {
+        // If the entry itself is lost: whoever made the next one in its term has made it too.
+        let term = self.term_at(start.index).or_else(|| self.term_at(start.index.next()));
+        if term != Some(start.term) || start.index < self.head.base.position.index {
+            return None;
+        }
+        let first = self.entries.partition_point(|it| it.index <= start.index);
+        let follows =
+            |(place, entry): &(usize, &Entry)| entry.index.0 - start.index.0 == *place as u64 + 1;
+        Some(first..first + self.entries[first..].iter().enumerate().take_while(follows).count())
+    }
+
+    fn reaches_end(&self, start: LogPosition) -> bool {
+        let end = |run: Range<usize>| self.entries[run].last().map_or(start, Entry::position);
+        self.run_after(start).map(end) == Some(self.head.last)
+    }
+
+    pub(crate) fn has_gap(&self) -> bool {
+        !self.reaches_end(self.head.base.position)
+    }
+
+    /// The log up to its first gap, with all after that as lost.
+    pub(crate) fn into_promises(mut self) -> Restored {
+        let LogHead { hard_state, repairs, last, .. } = self.head;
+        let lost = if self.has_gap() { repairs.lost.max(last) } else { repairs.lost };
+        self.entries.truncate(self.run_after(self.head.base.position).unwrap_or_default().end);
+        let (incarnation, base, entries) = (repairs.incarnation, self.head.base, self.entries);
+        Restored { hard_state, incarnation, base, entries, snapshot: None, lost }
+    }
+
+    fn describe_damage(&self, config: &WalConfig) -> Damage {
+        let base = self.head.base.position;
+        let what = if self.has_gap() {
+            let intact = self.run_after(base).unwrap_or_default().len() as u64;
+            format!("its entry {} is in a damaged or missing segment", base.index.0 + intact + 1)
+        } else {
+            format!("it begins after {base}, and no whole snapshot stands for the entries before")
+        };
+        Damage { file: format!("the log of group {}", config.group.0), offset: 0, what }
+    }
+}

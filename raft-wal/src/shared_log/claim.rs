@@ -1,0 +1,342 @@
+//! The life of one group's log: creating, importing, opening, repairing and deleting it.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use raft_core::{Entry, GroupId, HardState, Incarnation, LogPosition, Restored, Term};
+use raft_env::sync::lock;
+
+use super::SharedLog;
+use super::group::{Group, is_sole_voter};
+use super::queue::{OpenGroup, Shared, Task};
+use super::start::is_replaced;
+use super::writer::write_bytes;
+use crate::config::{SEGMENT_BYTES_MIN, WalConfig};
+use crate::disk::{Disk, random_u128, remove, sync_directory};
+use crate::error::{DiskError, OpenError, WalError};
+use crate::format::header::LossRecord;
+use crate::identity::{Identity, is_temp_file_name, remove_temporary_files};
+use crate::log::Log;
+use crate::recovery::group::{GroupPlan, LogHead, StoredLog};
+use crate::recovery::{OpenedLog, is_quarantined, log_recovery, remove_and_quarantine};
+use crate::report::RecoveryReport;
+use crate::shared_disk::GroupFiles;
+use crate::shared_disk::group::{GroupDisk, GroupNames};
+use crate::shared_disk::tombstone::{Tombstone, deleted_file_name, is_of_log};
+use crate::snapshots::SnapshotStore;
+use crate::wal::{Backend, Completion, Job, Opened, Space, Wal, WalStats};
+
+/// The claim on one group of a [`SharedLog`]. Its methods wait for the disk, except
+/// [`files`](Self::files).
+pub struct GroupLog {
+    log: SharedLog,
+    group: GroupId,
+    /// Its snapshots, and its log while that is not imported.
+    disk: Arc<dyn Disk>,
+}
+
+/// A log that is durable, and about to be opened.
+struct Ready {
+    id: u128,
+    restored: Restored,
+    snapshots: SnapshotStore,
+    report: RecoveryReport,
+}
+
+impl GroupLog {
+    pub(super) fn new(log: SharedLog, group: GroupId, disk: Arc<dyn Disk>) -> Self {
+        Self { log, group, disk }
+    }
+
+    fn shared(&self) -> &Shared {
+        &self.log.0.shared
+    }
+
+    /// What there is of the group.
+    #[must_use]
+    pub fn files(&self) -> GroupFiles {
+        self.log.files_of(self.group)
+    }
+
+    /// The tombstone of the group's last deletion. It stays if the group gets a log again.
+    ///
+    /// # Errors
+    /// If it is still in a file of its own, which cannot be read.
+    pub fn tombstone(&self) -> Result<Option<Tombstone>, OpenError> {
+        self.log.own_tombstone(self.group).map_or_else(|| self.log.0.disk.tombstone(self.group), Ok)
+    }
+
+    /// Opens the log of the group as [`Wal::open`] does, or creates it. Of `config`, only `membership`,
+    /// `accept_data_loss` and `first_incarnation` are the group's own.
+    ///
+    /// # Errors
+    /// See [`OpenError`]. The other groups go on.
+    pub fn open(
+        &self,
+        config: &WalConfig,
+        on_completion: impl FnMut(Completion) + Send + 'static,
+    ) -> Result<Opened, OpenError> {
+        let config = &WalConfig { group: self.group, ..config.clone() };
+        let (stored, names) = self.look()?;
+        let Ready { id, restored, snapshots, report } = match stored {
+            Some(Some(log)) if is_blank(&log) && log.head.base.membership != config.membership => {
+                self.create(config, log.head.id)?
+            }
+            Some(Some(log)) => self.recover(config, log, &names)?,
+            None if names.iter().any(|it| is_of_log(it) && !is_temp_file_name(it)) => {
+                self.import(config)?
+            }
+            _ => {
+                self.remove_files(false)?;
+                self.create(config, random_u128(self.disk.as_ref())?)?
+            }
+        };
+        let open = OpenGroup::new(
+            self.group,
+            snapshots.clone(),
+            report.damage_count(),
+            Box::new(on_completion),
+        );
+        let (open, mut queue) = (Arc::new(open), self.shared().queue());
+        if queue.is_closed {
+            return Err(self.shared().failure().into());
+        }
+        queue.open.insert(self.group, Arc::clone(&open));
+        drop(queue);
+        let wal =
+            Wal { backend: Some(Box::new(OpenLog { log: self.log.clone(), open })), snapshots };
+        let identity =
+            Identity { cluster: config.cluster.clone(), node: config.node, incarnation: id };
+        Ok(Opened { wal, restored, identity, report })
+    }
+
+    /// The log, if the group is in the shared log, and the names of its files.
+    fn look(&self) -> Result<(Option<Option<StoredLog>>, Vec<String>), OpenError> {
+        let shared = self.shared();
+        // The memory may have what never became durable.
+        if shared.directory.check_not_failed().is_err() {
+            return Err(shared.failure().into());
+        }
+        if shared.queue().open.contains_key(&self.group) {
+            return Err(OpenError::GroupInUse { group: self.group });
+        }
+        let stored = shared.groups().by_id.get(&self.group).map(Group::stored_log);
+        Ok((stored, self.names()?))
+    }
+
+    fn names(&self) -> Result<Vec<String>, DiskError> {
+        self.disk.list().map_err(DiskError::context("list", "the directory"))
+    }
+
+    fn create(&self, config: &WalConfig, id: u128) -> Result<Ready, OpenError> {
+        let restored = Restored {
+            incarnation: config.first_incarnation,
+            ..Restored::empty(config.membership.clone())
+        };
+        let joined = !config.membership.contains(config.node);
+        let report = RecoveryReport { created: true, joined, ..RecoveryReport::default() };
+        let snapshots = SnapshotStore::of_group(Arc::clone(&self.disk), id, Vec::new());
+        let ready = Ready { id, restored, snapshots, report };
+        self.store(config, &ready).map(|()| ready)
+    }
+
+    /// Moves a log from files of its own into the shared one. Until that is durable, those files count.
+    fn import(&self, config: &WalConfig) -> Result<Ready, OpenError> {
+        let config = &WalConfig { first_segment_bytes: Some(SEGMENT_BYTES_MIN), ..config.clone() };
+        let OpenedLog { log, restored, identity, report } =
+            Log::open(Arc::clone(&self.disk), config)?;
+        let ready = Ready {
+            id: identity.incarnation,
+            restored,
+            snapshots: SnapshotStore::of_group(
+                Arc::clone(&self.disk),
+                identity.incarnation,
+                log.snapshots().held(),
+            ),
+            report,
+        };
+        drop(log);
+        self.store(config, &ready)?;
+        self.remove_files(true)?;
+        tracing::info!(group = self.group.0, "imported a log into the shared one");
+        Ok(ready)
+    }
+
+    fn recover(
+        &self,
+        config: &WalConfig,
+        log: StoredLog,
+        names: &[String],
+    ) -> Result<Ready, OpenError> {
+        let before = log.head.clone();
+        remove_temporary_files(self.disk.as_ref(), names)?;
+        let GroupPlan { restored, snapshots: files, report } =
+            log.plan(self.disk.as_ref(), names, config)?;
+        let snapshots = SnapshotStore::of_group(Arc::clone(&self.disk), before.id, files.held);
+        let ready = Ready { id: before.id, restored, snapshots, report };
+        let is_changed = ready.report.damage.is_some() || ready.restored.base != before.base;
+        // The name of a snapshot from an earlier run may exist only in the memory of the system.
+        let relies_on_snapshot =
+            is_changed || !files.obsolete.is_empty() || !files.broken.is_empty();
+        if relies_on_snapshot
+            && !ready.snapshots.ensure_snapshot_durable(ready.restored.base.position.index)?
+        {
+            return Err(DiskError::context("read again", "a snapshot")(
+                std::io::ErrorKind::InvalidData.into(),
+            )
+            .into());
+        }
+        if is_changed {
+            self.store(config, &ready)?;
+        }
+        let earlier = names.iter().filter(|name| is_quarantined(name));
+        remove_and_quarantine(self.disk.as_ref(), earlier, &files.obsolete, &files.broken)?;
+        log_recovery(config, &ready.restored, &ready.report);
+        Ok(ready)
+    }
+
+    fn store(
+        &self,
+        config: &WalConfig,
+        Ready { id, restored, report, .. }: &Ready,
+    ) -> Result<(), OpenError> {
+        let Restored { hard_state, incarnation, lost, base, entries, .. } = restored.clone();
+        let members =
+            restored.configurations().pop().map_or_else(|| base.membership.clone(), |it| it.1);
+        let head = LogHead {
+            id: *id,
+            joined: report.joined,
+            // A log that knows of lost entries may have lost the other voters with them.
+            is_sole_voter: is_sole_voter(&members, config.node) && lost == LogPosition::ZERO,
+            hard_state,
+            repairs: LossRecord { incarnation, lost },
+            last: entries.last().map_or(base.position, Entry::position),
+            base,
+        };
+        self.replace(Some(StoredLog { head, entries }), self.tombstone()?)
+    }
+
+    fn replace(
+        &self,
+        log: Option<StoredLog>,
+        tombstone: Option<Tombstone>,
+    ) -> Result<(), OpenError> {
+        self.shared()
+            .request(|reply| Task::Replace(self.group, Box::new((log, tombstone)), reply))?;
+        if self.log.0.disk.was_deleted(self.group) {
+            let directory =
+                GroupDisk::unclaimed(&self.shared().directory, GroupNames::whole_directory());
+            remove(&directory, &deleted_file_name(self.group))?;
+        }
+        Ok(())
+    }
+
+    /// Removes the files that the shared log replaces.
+    fn remove_files(&self, has_log: bool) -> Result<(), DiskError> {
+        let mut names = self.names()?;
+        names.retain(|name| is_replaced(name, has_log));
+        names.iter().try_for_each(|name| remove(self.disk.as_ref(), name))?;
+        if names.is_empty() { Ok(()) } else { sync_directory(self.disk.as_ref()) }
+    }
+
+    /// Deletes the log and the snapshots, and leaves a [`Tombstone`], also if there were none. It needs no
+    /// free space. If the power fails, the next start has either the whole log or the tombstone. The entries
+    /// leave the disk with their segments, at the latest by a [rewrite](Wal::rewrite) of any group.
+    ///
+    /// # Errors
+    /// [`OpenError::GroupInUse`] while the log is open, or if the disk fails.
+    pub fn delete(&self) -> Result<(), OpenError> {
+        let earlier = self.tombstone()?.unwrap_or_default();
+        let tombstone = match self.look()?.0 {
+            Some(log) => log.map_or(earlier, |log| earlier.with_log(&log.into_promises())),
+            None => earlier.with_files(Arc::clone(&self.disk), self.group)?,
+        };
+        self.replace(None, Some(tombstone))?;
+        Ok(self.remove_files(false)?)
+    }
+
+    /// Replaces the tombstone of a deleted log, if it [is unknown](Tombstone::is_unknown). `term` and `last`
+    /// must bound all that the node has promised in this group, and `incarnation` that of the deleted log.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    #[doc(hidden)]
+    pub fn repair_tombstone(
+        &self,
+        (term, last): (Term, LogPosition),
+        incarnation: Incarnation,
+    ) -> Result<(), OpenError> {
+        if self.files() == GroupFiles::Deleted && self.tombstone()?.is_some_and(|it| it.is_unknown)
+        {
+            self.replace(None, Some(Tombstone::from_bounds(term, last, incarnation)))?;
+        }
+        Ok(())
+    }
+}
+
+/// Whether the log has never had a vote or an entry, so that its node has promised nothing.
+fn is_blank(StoredLog { head, .. }: &StoredLog) -> bool {
+    head.hard_state == HardState::default() && head.last.max(head.repairs.lost) == LogPosition::ZERO
+}
+
+/// The side of an open group that its [`Wal`] has.
+struct OpenLog {
+    log: SharedLog,
+    open: Arc<OpenGroup>,
+}
+
+impl Backend for OpenLog {
+    fn enqueue(&self, job: Job) {
+        if let Job::Write(write) = &job {
+            self.open.backlog.fetch_add(write_bytes(write), Ordering::AcqRel);
+        }
+        self.log.0.shared.push(Task::Job(Arc::clone(&self.open), job));
+    }
+
+    fn space(&self) -> Space {
+        if self.log.0.shared.is_space_low.load(Ordering::Relaxed) {
+            Space::Low
+        } else {
+            Space::Ample
+        }
+    }
+
+    fn backlog_bytes(&self) -> u64 {
+        self.open.backlog.load(Ordering::Acquire)
+    }
+
+    fn room_bytes(&self) -> u64 {
+        let is_throttled =
+            self.open.is_throttled.load(Ordering::Relaxed) && self.trim_request().is_some();
+        if is_throttled { 0 } else { self.log.0.shared.room.load(Ordering::Acquire) }
+    }
+
+    fn segment_bytes(&self) -> u64 {
+        self.log.0.shared.segment_bytes.load(Ordering::Acquire)
+    }
+
+    fn stats(&self) -> WalStats {
+        *lock(&self.open.stats)
+    }
+
+    fn close(self: Box<Self>) -> Result<(), WalError> {
+        let (shared, id) = (&self.log.0.shared, self.open.id);
+        let closed = shared.request(|reply| Task::Close(id, reply));
+        shared.queue().open.remove(&id);
+        let was_running = self.open.end(None);
+        drop(lock(&self.open.rewriting));
+        if was_running { closed } else { Err(WalError::Poisoned) }
+    }
+
+    fn trim_request(&self) -> Option<u64> {
+        Some(self.open.trim_to.load(Ordering::Relaxed)).filter(|bytes| *bytes > 0)
+    }
+
+    fn trim(&self, base: LogPosition) {
+        // No other request until the writer knows what is left.
+        self.open.floor.store(u64::MAX, Ordering::Relaxed);
+        self.open.is_throttled.store(false, Ordering::Relaxed);
+        self.open.trim_to.store(0, Ordering::Relaxed);
+        self.log.0.shared.push(Task::Trim(Arc::clone(&self.open), base));
+    }
+}

@@ -1,0 +1,237 @@
+//! What the groups, the writer and the scrub share: the queue of tasks, and the state that they show.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, mpsc};
+use std::time::Duration;
+
+use raft_core::{GroupId, LogIndex, LogPosition};
+use raft_env::sync::{lock, recv, wait_while};
+
+use super::groups::Groups;
+use crate::error::WalError;
+use crate::meters::Meters;
+use crate::recovery::group::StoredLog;
+use crate::report::Damage;
+use crate::shared_disk::SharedDiskStats;
+use crate::shared_disk::directory::Directory;
+use crate::shared_disk::tombstone::Tombstone;
+use crate::snapshots::SnapshotStore;
+use crate::spare::Spare;
+use crate::wal::{Completion, Job, OnCompletion, WalStats};
+
+pub(super) type Reply = mpsc::Sender<Result<(), WalError>>;
+
+/// Work for the writer. The tasks of a group keep their order, but others may overtake them.
+pub(super) enum Task {
+    Job(Arc<OpenGroup>, Job),
+    Trim(Arc<OpenGroup>, LogPosition),
+    /// Replies when all earlier jobs of the group are durable.
+    Close(GroupId, Reply),
+    /// Gives a group that is not open another log, or none, and this tombstone.
+    Replace(GroupId, Box<(Option<StoredLog>, Option<Tombstone>)>, Reply),
+    Spare(Result<Spare, WalError>),
+    /// A sealed segment is damaged.
+    Repair(u64, Damage),
+}
+
+/// A group whose log is open.
+pub(super) struct OpenGroup {
+    pub(super) id: GroupId,
+    pub(super) snapshots: SnapshotStore,
+    pub(super) backlog: AtomicU64,
+    pub(super) stats: Mutex<WalStats>,
+    /// See [`Wal::trim_request`](crate::Wal::trim_request); 0 for none.
+    pub(super) trim_to: AtomicU64,
+    /// The bytes that its last trim has left.
+    pub(super) floor: AtomicU64,
+    /// Whether it takes no commands until it has been trimmed.
+    pub(super) is_throttled: AtomicBool,
+    /// Held while a snapshot is written again, which must not outlast the closing of the log.
+    pub(super) rewriting: Mutex<()>,
+    /// `None` once it has failed, or is closed.
+    on_completion: Mutex<Option<OnCompletion>>,
+}
+
+impl OpenGroup {
+    pub(super) fn new(
+        id: GroupId,
+        snapshots: SnapshotStore,
+        damages: u64,
+        on_completion: OnCompletion,
+    ) -> Self {
+        let (backlog, trim_to, floor, is_throttled, rewriting) = Default::default();
+        let stats = Mutex::new(WalStats { damages, repairs: damages, ..WalStats::default() });
+        let on_completion = Mutex::new(Some(on_completion));
+        Self {
+            id,
+            snapshots,
+            backlog,
+            stats,
+            trim_to,
+            floor,
+            is_throttled,
+            rewriting,
+            on_completion,
+        }
+    }
+
+    pub(super) fn complete(&self, completion: Completion) {
+        if let Some(tell) = lock(&self.on_completion).as_mut() {
+            tell(completion);
+        }
+    }
+
+    /// Ends the completions, and returns whether they had not ended before.
+    pub(super) fn end(&self, error: Option<WalError>) -> bool {
+        let Some(mut tell) = lock(&self.on_completion).take() else { return false };
+        error.into_iter().for_each(|error| tell(Completion::Failed(error)));
+        true
+    }
+
+    /// Whether a durable snapshot replaces the entries up to this one. It may have to be written again.
+    pub(super) fn has_durable_snapshot(&self, through: LogIndex) -> bool {
+        self.snapshots.ensure_snapshot_durable(through).unwrap_or_else(|error| {
+            if !error.is_shortage() {
+                self.end(Some(error));
+            }
+            false
+        })
+    }
+
+    /// The same on another thread than the writer's.
+    pub(super) fn rewrite_snapshot(&self, through: LogIndex) -> bool {
+        let _rewriting = lock(&self.rewriting);
+        !self.has_ended() && self.has_durable_snapshot(through)
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        lock(&self.on_completion).is_none()
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Queue {
+    pub(super) tasks: Vec<Task>,
+    /// The writer waits on the condition variable. Waking it takes a system call.
+    is_asleep: bool,
+    /// Whether the writer should look at the queue.
+    is_woken: bool,
+    /// While there are any, the jobs of groups do not wake the writer.
+    pub(super) plugs: usize,
+    /// No more tasks are taken.
+    pub(super) is_closed: bool,
+    pub(super) open: BTreeMap<GroupId, Arc<OpenGroup>>,
+}
+
+pub(super) struct Shared {
+    queue: Mutex<Queue>,
+    wake: Condvar,
+    /// Only the writer changes them, and never waits for the disk with this lock.
+    pub(super) groups: Mutex<Groups>,
+    pub(super) directory: Arc<Directory>,
+    /// The id of the segment that takes batches.
+    pub(super) segment: AtomicU64,
+    pub(super) segment_bytes: AtomicU64,
+    pub(super) room: AtomicU64,
+    pub(super) is_space_low: AtomicBool,
+    pub(super) stats: Mutex<SharedDiskStats>,
+    pub(super) meters: Meters,
+    pub(super) on_trim_request: OnceLock<Box<dyn Fn(GroupId) + Send + Sync>>,
+}
+
+impl Shared {
+    pub(super) fn new(groups: Groups, directory: Arc<Directory>, meters: Meters) -> Self {
+        let (queue, wake, stats, on_trim_request) = Default::default();
+        let (segment, segment_bytes, room, is_space_low) = Default::default();
+        let groups = Mutex::new(groups);
+        Self {
+            queue,
+            wake,
+            groups,
+            directory,
+            segment,
+            segment_bytes,
+            room,
+            is_space_low,
+            stats,
+            meters,
+            on_trim_request,
+        }
+    }
+
+    pub(super) fn queue(&self) -> MutexGuard<'_, Queue> {
+        lock(&self.queue)
+    }
+
+    pub(super) fn groups(&self) -> MutexGuard<'_, Groups> {
+        lock(&self.groups)
+    }
+
+    pub(super) fn open_groups(&self) -> Vec<Arc<OpenGroup>> {
+        self.queue().open.values().cloned().collect()
+    }
+
+    /// Drops the task if the log is closed.
+    pub(super) fn push(&self, task: Task) {
+        let mut queue = self.queue();
+        if queue.is_closed {
+            return drop(queue);
+        }
+        let may_wait = queue.plugs > 0 && matches!(task, Task::Job(..));
+        queue.tasks.push(task);
+        if !may_wait {
+            self.wake_writer(queue);
+        }
+    }
+
+    /// Queues a task, and waits for its reply.
+    pub(super) fn request(&self, task: impl FnOnce(Reply) -> Task) -> Result<(), WalError> {
+        let (reply, replied) = mpsc::channel();
+        self.push(task(reply));
+        recv(&replied).unwrap_or_else(|| Err(self.failure()))
+    }
+
+    /// Why the writer has ended.
+    pub(super) fn failure(&self) -> WalError {
+        let failed = |source: io::Error| WalError::Disk {
+            doing: "use",
+            file: "the directory".to_owned(),
+            source,
+        };
+        self.directory.check_not_failed().err().map_or(WalError::Poisoned, failed)
+    }
+
+    pub(super) fn wake_writer(&self, mut queue: MutexGuard<'_, Queue>) {
+        queue.is_woken = true;
+        let is_asleep = std::mem::take(&mut queue.is_asleep);
+        drop(queue);
+        if is_asleep {
+            self.wake.notify_one();
+        }
+    }
+
+    /// Lets the writer sleep until it is woken, at most for this time.
+    pub(super) fn sleep(&self, timeout: Duration) -> MutexGuard<'_, Queue> {
+        let sleeps = |queue: &mut Queue| {
+            queue.is_asleep = !queue.is_woken && !timeout.is_zero();
+            queue.is_asleep
+        };
+        let mut queue = wait_while(&self.wake, &self.queue, Some(timeout), sleeps);
+        (queue.is_asleep, queue.is_woken) = (false, false);
+        queue
+    }
+
+    /// `shortage` is why commands must wait, if they must.
+    pub(super) fn set_space(&self, shortage: Option<&str>) {
+        if self.is_space_low.swap(shortage.is_some(), Ordering::Relaxed) == shortage.is_some() {
+            return;
+        }
+        self.meters.set_space_low(shortage.is_some());
+        match shortage {
+            Some(error) => tracing::error!(error, "the disk is full: entries wait for room"),
+            None => tracing::info!("there is room on the disk again"),
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! The files of a shared log: the segment that takes batches, the sealed ones, and the spares.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use super::group::BatchId;
+use crate::disk::{
+    Disk, NamedFile, check_file_present, remove, remove_best_effort, sync_directory,
+};
+use crate::error::WalError;
+use crate::format::shared::{Batch, SegmentHeader};
+use crate::format::{BLOCK_BYTES, SECTOR_BYTES, round_up, splitmix64};
+use crate::spare::{Spare, SpareJob};
+
+/// A smaller segment would be mostly its reserve.
+const SEGMENT_BYTES_MIN: u64 = 64 << 10;
+
+/// One is the next segment, and one is kept for a full disk.
+pub(super) const SPARES: usize = 2;
+
+/// For the sync marker and the seal that end a segment.
+const END_BYTES: u64 = 4 * SECTOR_BYTES as u64;
+
+pub(super) fn segment_name(id: u64) -> String {
+    format!("segment-{id:020}")
+}
+
+/// The part of a segment that commands leave to votes and tombstones, for when the disk is full. It also
+/// keeps the two copies of a table apart.
+const fn reserve_bytes(segment_bytes: u64) -> u64 {
+    let share = segment_bytes / 16;
+    if share < 8 << 10 { 8 << 10 } else { share }
+}
+
+/// The bytes of batches with commands that fit into an empty segment.
+const fn capacity(segment_bytes: u64) -> u64 {
+    segment_bytes.saturating_sub(reserve_bytes(segment_bytes) + END_BYTES + 2 * SECTOR_BYTES as u64)
+}
+
+/// The length of a segment that has at least this capacity.
+pub(super) fn segment_bytes_for(space: u64) -> u64 {
+    round_up(space + space / 8 + SEGMENT_BYTES_MIN, BLOCK_BYTES)
+}
+
+/// The length of a segment that has room for one batch with this space, and for a few votes.
+pub(super) fn tight_segment_bytes(space: u64) -> u64 {
+    round_up(space + END_BYTES + 2 * SECTOR_BYTES as u64 + (4 << 10), BLOCK_BYTES)
+}
+
+/// The length of segments, so that the first batch takes at most a third.
+pub(super) fn usual_segment_bytes(configured: u64, checkpoint_bytes: u64) -> u64 {
+    let least = configured.max(SEGMENT_BYTES_MIN);
+    least * (3 * checkpoint_bytes).div_ceil(least).next_power_of_two()
+}
+
+/// Waits after an error if it is only a shortage, and returns it otherwise.
+pub(super) type Wait<'a> = &'a mut dyn FnMut(WalError) -> Result<(), WalError>;
+
+fn retry<T>(wait: Wait<'_>, mut step: impl FnMut() -> Result<T, WalError>) -> Result<T, WalError> {
+    loop {
+        match step() {
+            Err(error) => wait(error)?,
+            done => return done,
+        }
+    }
+}
+
+pub(super) struct Segment {
+    file: NamedFile,
+    pub(super) header: SegmentHeader,
+    free: Range<u64>,
+    batches: u64,
+    /// Whether no batch follows the last sync marker.
+    is_marked: bool,
+}
+
+impl Segment {
+    /// Makes a spare the segment of this header. It gets its name when its first batch is durable.
+    pub(super) fn begin(
+        disk: &dyn Disk,
+        Spare { file, bytes }: Spare,
+        header: SegmentHeader,
+        checkpoint: &Batch,
+        wait: Wait<'_>,
+    ) -> Result<Self, WalError> {
+        let header = SegmentHeader { bytes, ..header };
+        let (free, name) = (header.space(), segment_name(header.id));
+        let copies = [0, free.end].map(|offset| (offset, header.encode().to_vec()));
+        let mut segment = Self { file, header, free, batches: 0, is_marked: false };
+        segment.write(&copies, checkpoint, wait)?;
+        retry(wait, || {
+            segment.file.rename(disk, name.clone()).map_err(WalError::from_allocation_error)
+        })?;
+        sync_directory(disk)?;
+        Ok(segment)
+    }
+
+    /// Makes a batch durable, for which there is room.
+    pub(super) fn append(&mut self, batch: &Batch, wait: Wait<'_>) -> Result<(), WalError> {
+        self.write(&[], batch, wait)
+    }
+
+    /// A full file system that copies on write may fail either step. Both are repeated then, because the
+    /// system forgets what a failed sync did not write.
+    fn write(
+        &mut self,
+        more: &[(u64, Vec<u8>)],
+        batch: &Batch,
+        wait: Wait<'_>,
+    ) -> Result<(), WalError> {
+        let blocks = batch.encode(self.header.salt, self.batches, &self.free);
+        retry(wait, || {
+            let written =
+                more.iter().chain(&blocks).try_for_each(|(at, bytes)| self.file.write(bytes, *at));
+            written.and_then(|()| self.file.sync()).map_err(WalError::from_allocation_error)
+        })?;
+        let [(front, bytes), (back, _)] = blocks;
+        (self.free, self.batches, self.is_marked) =
+            (front + bytes.len() as u64..back, self.batches + 1, false);
+        Ok(())
+    }
+
+    /// Proves that the last batch was durable, so that damage to it does not look like a torn write.
+    pub(super) fn mark(&mut self, wait: Wait<'_>) -> Result<(), WalError> {
+        if !self.is_marked {
+            self.append(&Batch::default(), wait)?;
+            self.is_marked = true;
+        }
+        Ok(())
+    }
+
+    pub(super) const fn next_batch(&self) -> BatchId {
+        (self.header.id, self.batches)
+    }
+
+    /// The space for batches, with the reserve or without it.
+    pub(super) const fn room(&self, is_urgent: bool) -> u64 {
+        let reserve = if is_urgent { 0 } else { reserve_bytes(self.header.bytes) };
+        (self.free.end - self.free.start).saturating_sub(END_BYTES + reserve)
+    }
+}
+
+pub(super) struct Segments {
+    pub(super) disk: Arc<dyn Disk>,
+    pub(super) current: Segment,
+    /// The lengths of the earlier segments, by their ids.
+    pub(super) sealed: BTreeMap<u64, u64>,
+    /// The longest last.
+    spares: Vec<Spare>,
+    /// The number of preallocations so far.
+    preallocations: u64,
+}
+
+impl Segments {
+    pub(super) fn new(disk: Arc<dyn Disk>, current: Segment, sealed: BTreeMap<u64, u64>) -> Self {
+        Self { disk, current, sealed, spares: Vec::new(), preallocations: 0 }
+    }
+
+    /// The space for batches with commands in the next segment.
+    pub(super) fn spare_room(&self) -> u64 {
+        self.spares.last().map_or(0, |it| capacity(it.bytes))
+    }
+
+    /// The number of spares of at least this length.
+    pub(super) fn spares_of(&self, bytes: u64) -> usize {
+        self.spares.iter().filter(|it| it.bytes >= bytes).count()
+    }
+
+    pub(super) fn spare_job(&mut self, bytes: u64, is_retry: bool) -> SpareJob {
+        self.preallocations += 1;
+        SpareJob { disk: Arc::clone(&self.disk), number: self.preallocations, bytes, is_retry }
+    }
+
+    /// Keeps the longest spares.
+    pub(super) fn offer_spare(&mut self, spare: Spare) {
+        self.spares.push(spare);
+        self.spares.sort_by_key(|it| it.bytes);
+        if self.spares.len() > SPARES {
+            remove_best_effort(self.disk.as_ref(), &self.spares.remove(0).file.name);
+        }
+    }
+
+    /// Preallocates now, until there are so many spares, of which one has this much space.
+    pub(super) fn ensure_spares(
+        &mut self,
+        count: usize,
+        space: u64,
+        usual_bytes: u64,
+    ) -> Result<(), WalError> {
+        while self.spare_room() < space || self.spares.len() < count {
+            let is_usual = self.spare_room().max(capacity(usual_bytes)) >= space;
+            let bytes = if is_usual { usual_bytes } else { segment_bytes_for(space) };
+            let spare = self.spare_job(bytes, true).run()?;
+            self.offer_spare(spare);
+        }
+        Ok(())
+    }
+
+    /// Begins the next segment with this batch.
+    ///
+    /// The order is essential for safety. A start drops the last batch of an earlier segment without a
+    /// seal, because it may be torn: so a marker comes first. And nothing in the new one is acknowledged before the
+    /// seal is durable, so that a start notices if the new one is missing.
+    pub(super) fn roll(
+        &mut self,
+        checkpoint: &Batch,
+        usual_bytes: u64,
+        wait: Wait<'_>,
+    ) -> Result<(), WalError> {
+        self.check_present()?;
+        self.current.mark(wait)?;
+        retry(wait, || self.ensure_spares(1, checkpoint.space(), usual_bytes))?;
+        let spare = self.spares.pop().expect("it was just ensured");
+        let before = &self.current.header;
+        // Drawing a salt may take a descriptor. Clients do not know the first one.
+        let header =
+            SegmentHeader { salt: splitmix64(before.salt), id: before.id + 1, ..before.clone() };
+        let next = Segment::begin(self.disk.as_ref(), spare, header, checkpoint, wait)?;
+        self.current.append(&Batch::seal(), wait)?;
+        let sealed = std::mem::replace(&mut self.current, next).header;
+        self.sealed.insert(sealed.id, sealed.bytes);
+        Ok(())
+    }
+
+    /// A sync of a deleted file succeeds too.
+    pub(super) fn check_present(&self) -> Result<(), WalError> {
+        check_file_present(self.disk.as_ref(), &self.current.file.name)
+    }
+
+    /// Removes sealed segments whose entries are durable elsewhere, or not needed.
+    pub(super) fn remove(&mut self, ids: &[u64]) -> Result<(), WalError> {
+        self.check_present()?;
+        for id in ids {
+            remove(self.disk.as_ref(), &segment_name(*id))
+                .map_err(WalError::from_allocation_error)?;
+            self.sealed.remove(id);
+        }
+        Ok(sync_directory(self.disk.as_ref())?)
+    }
+}

@@ -1,0 +1,478 @@
+//! The writer: it applies the tasks of all groups in memory, makes them durable with one sync, and only
+//! then answers. A job that finds no room waits, and with it only the later jobs of its group.
+
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use raft_core::{GroupId, HardState, LogIndex, LogPosition, NodeId, Write};
+use raft_env::now;
+use raft_env::pool::{JobQueue, Pool};
+use raft_env::sync::lock;
+
+use super::cleaner::{Cleaner, no_room};
+use super::files::{Files, Priority, SHORTAGE_PAUSE};
+use super::queue::{OpenGroup, Reply, Shared, Task};
+use super::segments::segment_name;
+use super::{budget, recovery};
+use crate::config::WalConfig;
+use crate::error::{WalError, ignore_no_space};
+use crate::format::record::{entry_encoded_len, log_base_encoded_len};
+use crate::format::shared::ROW_BYTES;
+use crate::log::Log;
+use crate::recovery::group::StoredLog;
+use crate::report::Damage;
+use crate::shared_disk::tombstone::Tombstone;
+use crate::wal::{Completion, Job, OnRewritten, warn_if_slow};
+
+/// The room that a row is given for its details. If they are longer, they take some of the reserve.
+const DETAILS_BYTES: u64 = 2 * 512;
+
+/// How often the budget is checked while there are writes.
+const BUDGET_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The snapshots of a group are looked for in one of so many checks: twice a minute.
+const CHECKS_PER_GROUP: u64 = 60;
+
+/// An upper bound on the bytes that a write adds to a batch.
+pub(super) fn write_bytes(write: &Write) -> u64 {
+    let has_details = write.snapshot().is_some() || write.truncate_from().is_some();
+    2 * ROW_BYTES + Log::write_encoded_len(write) + if has_details { DETAILS_BYTES } else { 0 }
+}
+
+const fn priority(may_wait: bool) -> Priority {
+    if may_wait { Priority::Command } else { Priority::Vote }
+}
+
+/// What waits for the next sync.
+#[derive(Default)]
+struct Answers {
+    writes: Vec<(Arc<OpenGroup>, Write)>,
+    replies: Vec<Reply>,
+    purges: Vec<OnRewritten>,
+}
+
+pub(super) struct Writer {
+    shared: Arc<Shared>,
+    files: Files,
+    cleaner: Cleaner,
+    /// Trims that need a snapshot of an earlier run written again, which must not delay the other groups.
+    rewrites: JobQueue<(Weak<OpenGroup>, LogPosition)>,
+    node: NodeId,
+    budget: u64,
+    batch_bytes: u64,
+    mark_after: Duration,
+    answers: Answers,
+    /// The jobs that have found no room, and their groups.
+    waiting: Vec<Task>,
+    stalled: BTreeSet<GroupId>,
+    /// Whether the cleaner can go on at once.
+    is_cleaning: bool,
+    mark_due: Option<Instant>,
+    budget_due: Instant,
+    check_due: Instant,
+    checks: u64,
+}
+
+impl Writer {
+    pub(super) fn new(
+        shared: &Arc<Shared>,
+        mut files: Files,
+        config: &WalConfig,
+        budget: u64,
+        pool: &Pool,
+    ) -> Self {
+        files.publish(false);
+        let mut cleaner = Cleaner::default();
+        cleaner.on_change(&files);
+        let to = Arc::clone(shared);
+        let rewrites = pool.queue(move |(group, base): (Weak<OpenGroup>, LogPosition)| {
+            if let Some(group) = group.upgrade().filter(|it| it.rewrite_snapshot(base.index)) {
+                to.push(Task::Trim(group, base));
+            }
+            ControlFlow::Continue(())
+        });
+        Self {
+            shared: Arc::clone(shared),
+            files,
+            cleaner,
+            rewrites,
+            node: config.node,
+            budget,
+            batch_bytes: config.batch_bytes,
+            mark_after: config.mark_after,
+            answers: Answers::default(),
+            waiting: Vec::new(),
+            stalled: BTreeSet::new(),
+            is_cleaning: true,
+            mark_due: None,
+            budget_due: now(),
+            check_due: now() + SHORTAGE_PAUSE,
+            checks: 0,
+        }
+    }
+
+    /// Runs until the queue is closed, or the disk fails. That ends all groups at once, idle ones too.
+    pub(super) fn run(mut self) -> Result<(), WalError> {
+        // A panic is a bug, but the waiting callers must still learn of it.
+        let end = catch_unwind(AssertUnwindSafe(|| self.write_until_closed()));
+        let end = end.unwrap_or(Err(WalError::WriterPanicked));
+        let end = end
+            .map_err(|error| error.diagnose_missing_file(|| self.files.segments.check_present()));
+        if let Err(error) = &end {
+            tracing::error!(%error, "the log failed");
+            self.shared.directory.poison(error);
+        }
+        let mut queue = self.shared.queue();
+        queue.is_closed = true;
+        let unanswered = std::mem::take(&mut queue.tasks);
+        drop(queue);
+        for group in self.shared.open_groups() {
+            group.end(Some(match &end {
+                Err(WalError::Missing { file }) => WalError::Missing { file: file.clone() },
+                _ => self.shared.failure(),
+            }));
+        }
+        drop(unanswered);
+        self.files.stop();
+        self.rewrites.cancel();
+        end
+    }
+
+    fn write_until_closed(&mut self) -> Result<(), WalError> {
+        loop {
+            let due = self.mark_due.map_or(self.check_due, |it| it.min(self.check_due));
+            let timeout = if self.is_cleaning {
+                Duration::ZERO
+            } else {
+                due.saturating_duration_since(now())
+            };
+            let mut queue = self.shared.sleep(timeout);
+            let (new, is_closed) = (std::mem::take(&mut queue.tasks), queue.is_closed);
+            drop(queue);
+            self.shared.directory.check_not_failed().map_err(|_| self.shared.failure())?;
+            let stalled_before = std::mem::take(&mut self.stalled);
+            if new.iter().any(|it| !matches!(it, Task::Spare(_))) {
+                self.cleaner.on_change(&self.files);
+            }
+            for task in std::mem::take(&mut self.waiting).into_iter().chain(new) {
+                self.take(task)?;
+                if self.files.pending_bytes >= self.batch_bytes {
+                    self.commit()?;
+                }
+            }
+            for id in self.stalled.difference(&stalled_before) {
+                self.shared
+                    .queue()
+                    .open
+                    .get(id)
+                    .iter()
+                    .for_each(|it| lock(&it.stats).waits_for_space += 1);
+            }
+            let has_room =
+                self.cleaner.relocate(&self.shared, &mut self.files, self.batch_bytes)?;
+            self.commit()?;
+            if is_closed {
+                return ignore_no_space(self.files.mark());
+            }
+            self.maintain()?;
+            self.is_cleaning = has_room && self.cleaner.plan(&self.shared, &mut self.files)?;
+        }
+    }
+
+    fn take(&mut self, task: Task) -> Result<(), WalError> {
+        match task {
+            Task::Job(group, job) => {
+                if let Some(job) = self.try_job(&group, job)? {
+                    self.stalled.insert(group.id);
+                    self.waiting.push(Task::Job(group, job));
+                }
+            }
+            Task::Trim(group, base) if group.snapshots.needs_rewrite(base.index) => {
+                self.rewrites.push((Arc::downgrade(&group), base));
+            }
+            Task::Trim(group, base) => {
+                self.compact(&group, base, base.index)?;
+                let left = self.shared.groups().by_id.get(&group.id).map_or(0, |it| it.bytes);
+                group.floor.store(left, Ordering::Relaxed);
+            }
+            Task::Close(id, reply) if self.stalled.contains(&id) => {
+                self.waiting.retain(|task| !matches!(task, Task::Job(group, _) if group.id == id));
+                self.stalled.remove(&id);
+                self.commit()?;
+                let _ = reply.send(Err(no_room())); // The caller waits, unless its process has ended.
+            }
+            Task::Close(_, reply) => self.answers.replies.push(reply),
+            Task::Replace(id, content, reply) => match self.replace(id, *content)? {
+                true => self.answers.replies.push(reply),
+                false => drop(reply.send(Err(no_room()))),
+            },
+            Task::Spare(spare) => self.files.on_spare(spare)?,
+            Task::Repair(segment, damage) => self.repair(segment, &damage),
+        }
+        Ok(())
+    }
+
+    /// Returns the job if it must wait. Compactions make room, so they never do.
+    fn try_job(&mut self, group: &Arc<OpenGroup>, job: Job) -> Result<Option<Job>, WalError> {
+        match job {
+            _ if group.has_ended() => {}
+            Job::Compact(base) => {
+                // The older snapshot takes the place of a damaged newer one only with the entries since.
+                let through = base.position.index.min(group.snapshots.previous_snapshot_index());
+                self.compact(group, base.position, through)?;
+            }
+            Job::Rewrite(_, then) if self.stalled.contains(&group.id) => then(Err(no_room())),
+            Job::Rewrite(entries, then) => {
+                self.purge(group, entries.first().map(|it| it.index), then)?;
+            }
+            job if self.stalled.contains(&group.id) => return Ok(Some(job)),
+            Job::Write(write) => return Ok(self.try_write(group, write)?.map(Job::Write)),
+            Job::MarkJoined if !self.files.admit(DETAILS_BYTES, Priority::Vote)? => {
+                return Ok(Some(Job::MarkJoined));
+            }
+            Job::MarkJoined => self.shared.groups().change(group.id, |group, _| {
+                group.head.iter_mut().for_each(|head| head.joined = true);
+                group.refresh_details();
+            }),
+        }
+        Ok(None)
+    }
+
+    fn try_write(
+        &mut self,
+        group: &Arc<OpenGroup>,
+        write: Write,
+    ) -> Result<Option<Write>, WalError> {
+        if let Some(snapshot) = write.snapshot() {
+            // A start refuses a snapshot of a later term than the vote, and takes any other for the log.
+            if !self.try_vote(group, write.hard_state())?
+                || !self.files.admit(write_bytes(&write), Priority::Command)?
+            {
+                return Ok(Some(write));
+            }
+            match group.snapshots.commit_received(snapshot) {
+                Ok(()) => {}
+                Err(error) if error.is_shortage() => return Ok(Some(write)),
+                Err(error) => {
+                    group.end(Some(error));
+                    return Ok(None);
+                }
+            }
+        } else if !self
+            .files
+            .admit(write_bytes(&write), priority(Log::must_wait_on_full_disk(&write)))?
+        {
+            return Ok(Some(write));
+        }
+        if self.apply(group, &write) {
+            self.answers.writes.push((Arc::clone(group), write));
+        }
+        Ok(None)
+    }
+
+    /// Makes a vote durable with all before it, and writes it only once however often its write is tried.
+    fn try_vote(&mut self, group: &OpenGroup, vote: Option<HardState>) -> Result<bool, WalError> {
+        let stored = self
+            .shared
+            .groups()
+            .by_id
+            .get(&group.id)
+            .and_then(|it| Some(it.head.as_ref()?.hard_state));
+        let is_applied = vote.is_none()
+            || vote == stored
+            || self.files.admit(2 * ROW_BYTES, Priority::Vote)?
+                && self.apply(group, &Write::detached(vote, None, Vec::new()));
+        self.commit().map(|()| is_applied)
+    }
+
+    /// A write that does not continue its log ends only its group.
+    fn apply(&self, open: &OpenGroup, write: &Write) -> bool {
+        let at = (self.node, self.files.segments.current.next_batch());
+        let outcome =
+            self.shared.groups().change(open.id, |group, usage| group.write(write, at, usage));
+        outcome.map_err(|reason| open.end(Some(WalError::Refused { reason }))).is_ok()
+    }
+
+    /// Drops the entries up to `through` from a log that has the entry `known`. Returns whether they are gone.
+    fn compact(
+        &mut self,
+        open: &OpenGroup,
+        known: LogPosition,
+        through: LogIndex,
+    ) -> Result<bool, WalError> {
+        let groups = self.shared.groups();
+        let Some(group) = groups.by_id.get(&open.id) else { return Ok(false) };
+        if group.head.as_ref().is_some_and(|it| it.base.position.index >= through) {
+            return Ok(true);
+        }
+        // Otherwise a snapshot that replaces the log still waits for room.
+        let is_known = group.position_at(known.index) == Some(known);
+        drop(groups);
+        if !is_known || open.has_ended() || !self.files.admit(DETAILS_BYTES, Priority::Vote)? {
+            return Ok(false);
+        }
+        let is_durable = open.has_durable_snapshot(through);
+        if is_durable {
+            self.shared.groups().change(open.id, |group, usage| group.compact(through, usage));
+        }
+        Ok(is_durable)
+    }
+
+    /// Drops the entries before `first`, or all, and has every segment replaced that may have them.
+    fn purge(
+        &mut self,
+        open: &OpenGroup,
+        first: Option<LogIndex>,
+        then: OnRewritten,
+    ) -> Result<(), WalError> {
+        let groups = self.shared.groups();
+        let base = groups.by_id.get(&open.id).and_then(|group| {
+            let head = group.head.as_ref()?;
+            group.position_at(
+                first.map_or(head.last.index, LogIndex::prev).max(head.base.position.index),
+            )
+        });
+        drop(groups);
+        match base {
+            Some(base) if self.compact(open, base, base.index)? => self.answers.purges.push(then),
+            _ => then(Err(WalError::Refused {
+                reason: "entries behind a snapshot that is not there".to_owned(),
+            })),
+        }
+        Ok(())
+    }
+
+    /// Returns false if there is no room. A deletion may use the reserve, because it makes some.
+    fn replace(
+        &mut self,
+        id: GroupId,
+        (log, tombstone): (Option<StoredLog>, Option<Tombstone>),
+    ) -> Result<bool, WalError> {
+        self.files.end_pause(); // The caller would get an error, and may just have made room.
+        let bytes = |it: &StoredLog| {
+            2 * log_base_encoded_len(&it.head.base)
+                + it.entries.iter().map(entry_encoded_len).sum::<u64>()
+        };
+        if !self
+            .files
+            .admit(DETAILS_BYTES + log.as_ref().map_or(0, bytes), priority(log.is_some()))?
+        {
+            return Ok(false);
+        }
+        let now = self.files.segments.current.next_batch();
+        self.shared.groups().change(id, |group, usage| {
+            group.tombstone = tombstone.map(Box::new);
+            group.replace(log, now, usage);
+        });
+        Ok(true)
+    }
+
+    fn repair(&mut self, segment: u64, damage: &Damage) {
+        if self.files.segments.sealed.contains_key(&segment) && self.cleaner.doom(segment) {
+            tracing::error!(%damage, "a segment was damaged at rest: its entries are written again");
+            self.shared.meters.record_scrub(0, true);
+            self.shared.meters.record_repair();
+            for group in self.shared.open_groups() {
+                let mut stats = lock(&group.stats);
+                (stats.damages, stats.repairs) = (stats.damages + 1, stats.repairs + 1);
+            }
+        }
+    }
+
+    /// Makes all changes durable, and only then answers.
+    fn commit(&mut self) -> Result<(), WalError> {
+        let Answers { mut writes, replies, mut purges } = std::mem::take(&mut self.answers);
+        if !purges.is_empty() && !self.files.plan_roll(0, Priority::Command)? {
+            purges.drain(..).for_each(|then| then(Err(no_room())));
+        }
+        let started = now();
+        if let Some(bytes) =
+            self.files.write().inspect_err(|it| self.shared.directory.poison(it))?
+        {
+            let finished = now();
+            self.mark_due = Some(finished + self.mark_after);
+            self.count(&writes, bytes, finished - started);
+        }
+        if !purges.is_empty() {
+            self.cleaner.purge(&self.files, purges);
+        }
+        self.files.publish(!self.waiting.is_empty());
+        for (group, write) in writes.drain(..) {
+            group.backlog.fetch_sub(write_bytes(&write), Ordering::AcqRel);
+            group.complete(Completion::Durable(write.into_receipt()));
+        }
+        self.answers.writes = writes;
+        self.cleaner.remove_unused(&self.shared, &mut self.files)?;
+        replies.iter().for_each(|reply| drop(reply.send(Ok(()))));
+        Ok(())
+    }
+
+    fn count(&self, writes: &[(Arc<OpenGroup>, Write)], bytes: u64, took: Duration) {
+        let mut entries = 0;
+        for (group, write) in writes {
+            entries += write.entries().len() as u64;
+            let mut stats = lock(&group.stats);
+            (stats.batches, stats.writes) = (stats.batches + 1, stats.writes + 1);
+            stats.entries += write.entries().len() as u64;
+            stats.bytes += Log::write_encoded_len(write);
+            (stats.last_sync, stats.longest_sync) = (took, stats.longest_sync.max(took));
+            stats.total_sync += took;
+        }
+        let mut stats = lock(&self.shared.stats);
+        stats.syncs += 1;
+        stats.requests += writes.len() as u64;
+        stats.bytes += bytes;
+        drop(stats);
+        self.shared.meters.record_sync(took, entries);
+        warn_if_slow(took);
+    }
+
+    /// Does what is due by the clock.
+    fn maintain(&mut self) -> Result<(), WalError> {
+        let now = now();
+        // A marker takes no room from votes.
+        if self.mark_due.take_if(|due| *due <= now).is_some()
+            && self.files.segments.current.room(false) > 0
+        {
+            self.files.mark()?;
+        }
+        if self.budget_due <= now {
+            self.budget_due = now + BUDGET_INTERVAL;
+            budget::enforce(&self.shared, self.budget);
+        }
+        if self.check_due <= now {
+            (self.check_due, self.checks) = (now + SHORTAGE_PAUSE, self.checks + 1);
+            self.check_files()?;
+        }
+        Ok(())
+    }
+
+    /// Looks for the files that the next start needs.
+    fn check_files(&mut self) -> Result<(), WalError> {
+        let segments = &self.files.segments;
+        segments.check_present()?;
+        let is_missing = |id: &u64| !segments.disk.is_in_place(&segment_name(*id));
+        for id in Vec::from_iter(segments.sealed.keys().copied().filter(is_missing)) {
+            self.repair(
+                id,
+                &Damage { what: "it is missing".to_owned(), ..recovery::damage(id, 0) },
+            );
+        }
+        let queue = self.shared.queue();
+        let is_due =
+            |it: &&Arc<OpenGroup>| it.id.0 % CHECKS_PER_GROUP == self.checks % CHECKS_PER_GROUP;
+        let due: Vec<_> = queue.open.values().filter(is_due).cloned().collect();
+        drop(queue);
+        for group in due {
+            group.floor.store(0, Ordering::Relaxed); // A trim that has failed may succeed by now.
+            if let Err(error) = group.snapshots.check_files_present() {
+                group.end(Some(error));
+            }
+        }
+        Ok(())
+    }
+}
