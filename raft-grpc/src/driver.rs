@@ -70,7 +70,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest time without a turn while a timer runs. Waking too early is harmless.
 const SLEEP_MAX: Duration = Duration::from_secs(3600);
 
-/// What the turns of one round share.
+/// The buffers and the link status that the turns of one round share.
 pub(crate) struct Round<'a> {
     /// Empty between turns.
     pub(crate) input: &'a mut InputBatch,

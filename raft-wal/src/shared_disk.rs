@@ -55,7 +55,7 @@ pub struct SharedDiskStats {
     pub file_syncs: u64,
 }
 
-/// What a directory has of a group.
+/// The stored state of a group in a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum GroupFiles {

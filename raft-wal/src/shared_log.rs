@@ -158,7 +158,7 @@ impl SharedLog {
         all.into_iter().collect()
     }
 
-    /// What there is of a group. Does not wait for the disk.
+    /// The stored state of a group. Does not wait for the disk.
     #[must_use]
     pub fn files_of(&self, group: GroupId) -> GroupFiles {
         let of_files = self.0.disk.files_of(group); // First, because they go after their import.

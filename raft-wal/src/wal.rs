@@ -112,7 +112,7 @@ pub struct Wal {
     pub(crate) snapshots: SnapshotStore,
 }
 
-/// What does the work of a [`Wal`]: a writer of its own, or that of a shared log.
+/// The backend of a [`Wal`]: a writer of its own, or that of a shared log.
 pub(crate) trait Backend: Send + Sync {
     fn enqueue(&self, job: Job);
     fn space(&self) -> Space;

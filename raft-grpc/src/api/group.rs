@@ -357,7 +357,7 @@ impl RecoveredGroup<'_> {
     }
 }
 
-/// What must be stopped in order when the driver of a group has ended.
+/// The teardown of a group: it follows the end of the driver.
 struct Teardown {
     group: GroupId,
     stop_tokens: StopTokens,

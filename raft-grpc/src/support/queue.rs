@@ -1,4 +1,4 @@
-//! What the bounded queues have in common. Sending never waits: a full queue returns the item.
+//! The common types of the bounded queues. Sending never waits: a full queue returns the item.
 
 /// The size of an item, for the limit in bytes.
 pub(crate) trait ByteSize {

@@ -99,7 +99,7 @@ pub(crate) fn fields<const N: usize>(bytes: &[u8]) -> Option<[u64; N]> {
     (bytes.len() >= 8 * N).then(|| std::array::from_fn(|place| u64_at(bytes, 8 * place)))
 }
 
-/// What a batch tells of one group.
+/// The row of one group in a batch.
 #[derive(Debug)]
 pub(crate) struct Row<D, E> {
     pub(crate) group: GroupId,
@@ -203,7 +203,7 @@ struct BatchHeader {
     is_seal: bool,
 }
 
-/// What can be read of a segment.
+/// The readable content of a segment.
 #[derive(Debug, Default)]
 pub(crate) struct Content {
     /// The batches whose table is known, by their numbers. A torn one at the end is left out.

@@ -1,4 +1,4 @@
-//! What the groups in one directory have in common: its names, and its failure.
+//! The directory that the groups share: its names, and its failure.
 
 use std::collections::BTreeSet;
 use std::io;

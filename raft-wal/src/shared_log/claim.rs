@@ -52,7 +52,7 @@ impl GroupLog {
         &self.log.0.shared
     }
 
-    /// What there is of the group.
+    /// The stored state of the group.
     #[must_use]
     pub fn files(&self) -> GroupFiles {
         self.log.files_of(self.group)

@@ -17,7 +17,7 @@ use crate::shared_disk::group::{GroupNames, groups_with_logs};
 use crate::shared_disk::replay::journal_header;
 use crate::shared_disk::view::GroupView;
 
-/// What a start would find in a [`SharedLog`](crate::SharedLog).
+/// The groups and the damage that a start would find in a [`SharedLog`](crate::SharedLog).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SharedLogSummary {

@@ -1,4 +1,4 @@
-//! What the groups, the writer and the scrub share: the queue of tasks, and the state that they show.
+//! The queue of tasks, and the state that the groups, the writer and the scrub share.
 
 use std::collections::BTreeMap;
 use std::io;

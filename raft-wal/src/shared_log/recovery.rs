@@ -20,7 +20,7 @@ use crate::shared_disk::group::GroupNames;
 /// Far more than the longest log that a group can bring into one batch.
 const SEGMENT_FILE_BYTES_MAX: u64 = 16 << 30;
 
-/// What a start finds.
+/// The recovered groups and segments.
 pub(super) struct Found {
     /// Of the last segment.
     pub(super) header: SegmentHeader,

@@ -47,7 +47,7 @@ const fn priority(may_wait: bool) -> Priority {
     if may_wait { Priority::Command } else { Priority::Vote }
 }
 
-/// What waits for the next sync.
+/// The answers that wait for the next sync.
 #[derive(Default)]
 struct Answers {
     writes: Vec<(Arc<OpenGroup>, Write)>,

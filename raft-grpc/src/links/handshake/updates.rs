@@ -13,7 +13,7 @@ use crate::links::wire;
 /// A stream that has told of more groups ends, and the next one begins with none.
 const GROUPS_MAX: usize = 1 << 18;
 
-/// What this node has told on one stream since the handshake, and as of which version of the admission.
+/// The members that this node has sent on one stream, each with the version of the admission.
 #[derive(Debug, Default)]
 pub(crate) struct SentUpdates(BTreeMap<GroupId, (u64, GroupMembers)>);
 

@@ -310,7 +310,7 @@ fn damage_in_one_place_costs_no_vote_and_only_named_groups_entries() {
                 continue;
             }
             let named = summary(&disk).damaged_groups;
-            // What the first start has found must survive, also for groups that it has not opened.
+            // The damage report of the first start must survive, also for groups that it has not opened.
             drop(open_host(&disk).unwrap());
             for _ in 0..2 {
                 let log = open_host(&disk).unwrap();
