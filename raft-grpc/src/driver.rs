@@ -6,37 +6,31 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use members::update_connections;
-use raft_core::{
-    Envelope, GroupId, Input, Instant as Moment, LogIndex, Node, Output, RoleKind, Snapshot,
-    SnapshotId,
-};
+use raft_core::{Envelope, GroupId, Input, Instant as Moment, LogIndex, Node, Output, SnapshotId};
 use raft_env::sim;
-use raft_wal::{Completion, Repair, Wal, WalError};
+use raft_wal::{Completion, Repair, Wal};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::driver::apply::ApplyQueue;
 use crate::driver::full_disk::DiskSpace;
 use crate::driver::snapshots::Snapshots;
-use crate::error::{Fatal, Unknown};
+use crate::error::Fatal;
 use crate::inbox::admin::{Answer, PendingChanges, PendingTransfer};
 use crate::inbox::pending::{PendingProposals, PendingReads};
-use crate::inbox::worker_result::WorkerResult;
 use crate::inbox::{Frame, InputBatch, InputGate, Notice, QueueDepths};
 use crate::links::handshake::Identity;
 use crate::links::peer::Links;
 use crate::requests::Requests;
 use crate::status::{LinkSample, Publisher};
 use crate::support::clock::Clock;
-use crate::support::closing::close_with_timeout;
-use crate::support::missing_log::MissingLog;
-use crate::support::saved_state;
 use crate::support::workers::Workers;
 use crate::telemetry::{facts, trail};
 
 mod admin_requests;
 pub(crate) mod apply;
 mod bootstrap;
+mod compaction;
 mod event_log;
 mod founding;
 pub(crate) mod full_disk;
@@ -45,6 +39,7 @@ mod intake;
 mod members;
 mod quiescence;
 mod requests;
+mod shutdown;
 pub(crate) mod snapshots;
 mod watchdog;
 
@@ -381,86 +376,6 @@ impl Driver {
         }
     }
 
-    /// Handles the results of work on snapshots.
-    fn on_worker_result(&mut self, now: Moment, result: WorkerResult) -> Result<(), Fatal> {
-        let input = match result {
-            WorkerResult::Captured(index, capture) => {
-                self.snapshots.on_captured(index, capture);
-                None
-            }
-            WorkerResult::SnapshotTaken(cut) => {
-                let taken = cut.as_ref().map(Snapshot::id);
-                self.complete_snapshot_requests(taken, "there is no room on the disk");
-                if cut.is_some() && self.snapshots.is_copying() {
-                    // Another one now would replace the copy before a peer has fetched it.
-                    self.state.snapshot_due = !self.state.wants_snapshot.is_empty();
-                }
-                if let Some(input) = self.snapshots.finish_snapshot(cut, &self.node) {
-                    self.node.step(now, input);
-                }
-                self.finish_trim();
-                None
-            }
-            WorkerResult::ChunkRead(order, bytes) => Some(Input::ChunkRead { order, bytes }),
-            WorkerResult::ChunkStored(snapshot, bytes) => {
-                Some(Input::SnapshotHeld { snapshot, bytes })
-            }
-            WorkerResult::Failed(fatal) => return Err(fatal),
-        };
-        if let Some(input) = input {
-            self.node.step(now, input);
-        }
-        Ok(())
-    }
-
-    /// Continues the snapshots that waited for a capture, for the applied index or for the disk.
-    fn advance_snapshots(&mut self, now: Moment) {
-        if !self.snapshots.start_writing(&self.node) {
-            let newest = self.node.status().snapshot;
-            self.complete_snapshot_requests(newest, "there is nothing to keep yet");
-            self.finish_trim();
-        }
-        self.serve_state_copy_requests(now);
-        self.state.snapshot_due |= !self.state.is_trimming && self.should_trim();
-    }
-
-    /// A trim waits for a peer that catches up, which would otherwise need one snapshot after the other. It
-    /// waits no longer once the host holds back this group's commands.
-    fn should_trim(&self) -> bool {
-        let is_peer_behind = || {
-            let status = self.node.status();
-            let snapshot = status.snapshot.map_or(LogIndex(0), |it| it.position.index);
-            status.peers.iter().any(|peer| peer.recently_active && peer.match_index < snapshot)
-        };
-        self.wal.trim_request().is_some() && (self.wal.room_bytes() == 0 || !is_peer_behind())
-    }
-
-    /// Gives the host back what the snapshot that has just ended replaces, if it has asked for that.
-    fn finish_trim(&mut self) {
-        if std::mem::take(&mut self.state.is_trimming)
-            && let Some(bytes) = self.wal.trim_request()
-        {
-            self.wal.trim(self.node.compact_log(bytes));
-        }
-    }
-
-    /// Has the state copied for peers that have requested a snapshot without content.
-    fn serve_state_copy_requests(&mut self, now: Moment) {
-        if !self.snapshots.is_copy_requested() {
-            return;
-        }
-        let is_marker =
-            self.node.status().snapshot.is_some_and(saved_state::is_placeholder_snapshot);
-        if is_marker && self.snapshots.is_copy_backoff_over() {
-            self.state.snapshot_due = true;
-            return;
-        }
-        // They learn that the requested snapshot is gone, and ask again when the leader offers one.
-        for order in self.snapshots.take_copy_requests() {
-            self.node.step(now, Input::ChunkRead { order, bytes: None });
-        }
-    }
-
     /// Carries out the node's output.
     fn dispatch_output(&mut self, now: Moment) {
         let group = self.quiescence.is_some().then_some(self.group);
@@ -558,64 +473,5 @@ impl Driver {
             self.state.transfer.on_event(self.publisher.id(), &event);
             self.event_logger.log_event(self.publisher.id(), &event, || self.links.any_refusal());
         }
-    }
-
-    /// Whether a node that was asked to stop has nothing in flight, or its grace period is over.
-    fn is_drained(&mut self, now: Moment) -> bool {
-        let give_up_at = *self.state.give_up_at.get_or_insert(now.after(self.shutdown_grace));
-        let DriverState { proposals, reads, .. } = &self.state;
-        let in_flight = !proposals.is_empty() || !reads.is_empty() || self.requests.in_flight() > 0;
-        now >= give_up_at || (!in_flight && self.poll_handover(now))
-    }
-
-    /// Hands over leadership, so that the followers need not wait for an election timeout (thesis
-    /// §3.10).
-    fn poll_handover(&mut self, now: Moment) -> bool {
-        let leads = |node: &Node| node.role().0 == RoleKind::Leader;
-        if !self.state.handing_over {
-            self.state.handing_over = true;
-            if !leads(&self.node) || self.node.transfer_leadership(now, None).is_err() {
-                return true; // No other node can take over, or this one is not the leader.
-            }
-            self.poll_node(now);
-        }
-        let status = self.node.status();
-        let failed = leads(&self.node) && status.transferring_to.is_none();
-        failed || status.leader.is_some_and(|leader| leader != status.id)
-    }
-
-    /// Call this before any request is refused, so that its caller learns the reason.
-    fn note_missing_log(&mut self, fatal: &Fatal) {
-        let Fatal::Disk(WalError::Missing { file }) = fatal else { return };
-        tracing::error!(node = %self.publisher.id(), "the node acknowledges nothing more: {fatal}. \
-            Its memory may have the last copy of the data: save a backup before you stop it");
-        let (applied, knows) = (self.state.applied, self.requests.accepts.knows);
-        self.requests
-            .missing_log
-            .get_or_init(|| MissingLog::from_node(file, &self.node, applied, knows));
-        self.publisher.publish_missing_log(&self.node);
-    }
-
-    /// Answers all pending requests and closes the log.
-    pub(crate) async fn shut_down(self, end: Result<(), Fatal>) -> Result<(), Fatal> {
-        if self.quiescence.is_some() {
-            self.links.resign(self.group, self.node.role().1);
-        }
-        drop((self.founder, self.quiescence));
-        let Self { inbox, wal, apply, snapshots, state, publisher, requests, .. } = self;
-        if let (Err(fatal), None) = (&end, requests.missing_log.get()) {
-            tracing::error!(node = %publisher.id(), "the node stops: {fatal}");
-        }
-        inbox.close();
-        let DriverState { mut proposals, mut reads, .. } = state;
-        proposals.fail_all(&Unknown::ShuttingDown);
-        reads.fail_all();
-        let closed = close_with_timeout(&self.workers, move || {
-            apply.close();
-            drop(snapshots);
-            wal.close()
-        });
-        let closed = closed.await.and_then(|closed| closed.map_err(Fatal::Disk));
-        end.and(closed).and(inbox.first_failure())
     }
 }

@@ -5,7 +5,8 @@ use std::io::Cursor;
 use std::time::Duration;
 
 use node_tests::simulated::{
-    Cluster, Node, RunningHost, advance_time, block_on, id, simulate, wait_for, wait_until, world,
+    Cluster, Node, RunningHost, advance_time, block_on, decode_number, id, number_command,
+    simulate, wait_for, wait_until, world,
 };
 use raft_grpc::{
     Consistency, Fatal, FoundingWait, GroupConfig, GroupId, LogPosition, NodeConfig, StartError,
@@ -372,5 +373,50 @@ fn peer_gets_snapshot_after_moment_without_descriptors() {
         node.with_timeout(Duration::from_secs(5)).move_to(&[1, 2]).unwrap_err();
         cluster.machine(1).exhaust_descriptors(false);
         wait_until("the snapshot", || joined.status().raft.applied.0 > 100);
+    });
+}
+
+#[test]
+fn overlapping_forgets_all_succeed_and_leave_no_entry_on_disk() {
+    const SECRET: &[u8] = b"a secret";
+    simulate(|| {
+        let cluster = Cluster::new(1);
+        let [host] = start_hosts(&cluster);
+        let nodes = [1, 2, 3].map(|group| host.found(group, &[1]));
+        let disk = cluster.machine(1).disk();
+        let is_on_disk = || {
+            let mut files = disk.names().into_iter().filter_map(|name| disk.read(&name));
+            files.any(|bytes| bytes.windows(SECRET.len()).any(|it| it == SECRET))
+        };
+        for node in &nodes {
+            block_on(node.submit([&[0; 8], SECRET].concat().into())).unwrap();
+            for _ in 0..2 {
+                node.propose(1).unwrap();
+                node.call(async |it, timeout| it.snapshot(timeout).await).unwrap();
+            }
+        }
+        assert!(is_on_disk());
+        let forget = |place: usize| {
+            advance_time(Duration::from_micros(200));
+            nodes[place].spawn(async |it| it.forget(Duration::from_secs(10)).await)
+        };
+        assert_eq!([0, 0, 1, 2, 1].map(forget).map(block_on), [const { Ok(()) }; 5]);
+        assert!(!is_on_disk());
+    });
+}
+
+#[test]
+fn closing_host_finishes_requests_in_flight() {
+    simulate(|| {
+        let cluster = Cluster::new(3);
+        let hosts = start_hosts::<3>(&cluster);
+        let groups = [1, 2].map(|group| hosts.each_ref().map(|it| it.found(group, &ALL)));
+        for (nodes, leader) in groups.iter().zip([1, 2]) {
+            nodes[0].propose(1).unwrap();
+            nodes[0].transfer_leadership(id(leader)).unwrap();
+        }
+        let in_flight = groups.each_ref().map(|nodes| nodes[0].submit(number_command(1)));
+        hosts[0].call(async |it| it.close().await);
+        assert_eq!(in_flight.map(|it| decode_number(&block_on(it).unwrap())), [2, 2]);
     });
 }
