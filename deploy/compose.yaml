@@ -88,9 +88,15 @@ services:
     volumes:
       - backup:/var/lib/leaderboard
       - /tmp
-    # It has no port: `leaderboard status` reports a backup that has stopped.
+    # The backup has no port, but tells a node when it is up to date and its archive is sound.
     healthcheck:
-      disable: true
+      test:
+        - CMD
+        - sh
+        - -c
+        - leaderboard status -o json | grep -Eq '"backup_age_seconds":\s*[12]?[0-9]\b'
+      # `status` also waits for nodes that do not answer.
+      timeout: 30s
     # As for a node, because `history` and `restore-board` load the boards.
     mem_limit: 1g
   # Keeps a copy of the balancer's files up to date. A mount of their directory would give it the nodes' private keys,
