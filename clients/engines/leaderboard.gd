@@ -1,0 +1,129 @@
+# Submits a score so that it counts at most once, and shows the player's neighbours. For Godot 3.
+extends Node
+
+const CALL_MS = 30000
+const ATTEMPT_SECONDS = 6
+
+var url = OS.get_environment("SERVICE_URL")
+var token_url = OS.get_environment("TOKEN_URL")
+var _token = ""
+
+
+func _ready():
+	randomize()
+	var board = OS.get_environment("BOARD")
+	# Godot 3.2 does not decode the UTF-8 of a variable.
+	var player = OS.get_environment("PLAYER").to_ascii().get_string_from_utf8()
+	var score = new_score(board, player, int(OS.get_environment("SCORE")))
+	var outcome = yield(submit(score), "completed")
+	if outcome == "unknown":
+		# A game would do this later. Only the same `score` is safe, because it has the key.
+		outcome = yield(submit(score), "completed")
+	print("outcome: ", outcome)
+	for row in yield(around(board, player), "completed"):
+		print("%d. %s: %d" % [row.rank, row.get("display_name", row.player), row.score])
+	get_tree().quit()
+
+
+func new_score(board, player, points):
+	return {
+		"path": "/v1/boards/%s/scores" % board.percent_encode(),
+		"body": to_json({"player": player, "score": points}),
+		"key": Crypto.new().generate_random_bytes(16).hex_encode(),
+		"since": "",
+		"in_doubt": false,
+	}
+
+
+# Returns "counted", "not_applied" or "unknown".
+func submit(score):
+	if yield(_retry(score.path, score), "completed").has("index"):
+		return "counted"
+	return "unknown" if score.in_doubt else "not_applied"
+
+
+# Returns no rows if the player has no score, or if the read fails.
+func around(board, player):
+	var path = "/v1/boards/%s/players/-/around?above=2&below=2&player=%s"
+	path = path % [board.percent_encode(), player.percent_encode()]
+	return yield(_retry(path, null), "completed").get("rows", [])
+
+
+# Returns the JSON of the last answer. `score` is null for a read.
+func _retry(path, score):
+	var deadline = OS.get_ticks_msec() + CALL_MS
+	var backoff = 0.1
+	var was_unauthorized = false
+	while true:
+		var answer = yield(_attempt(path, score), "completed")
+		var is_final = answer.json.get("retry") == "never"
+		if answer.status == 200 and answer.json.has("index" if score else "rows"):
+			return answer.json
+		if score and answer.is_sent:
+			if not score.in_doubt and answer.headers.has("idempotency-since"):
+				# The index was too old, and no attempt has counted.
+				score.since = answer.headers["idempotency-since"]
+				is_final = false
+			elif answer.headers.get("idempotency-recorded") == "true":
+				# Only a recorded refusal also settles the earlier attempts.
+				score.in_doubt = false
+			elif answer.json.get("outcome") != "not_applied":
+				score.in_doubt = true
+		# Godot 3.2 can lose an answer over TLS if the connection then closes, as it does after 401.
+		if answer.status == 401 or (answer.is_sent and answer.status == 0):
+			_token = ""
+		if answer.status == 401:
+			is_final = was_unauthorized
+		was_unauthorized = answer.status == 401
+		var wait = int(answer.headers.get("retry-after", "0")) + randf() * backoff
+		if is_final or OS.get_ticks_msec() + wait * 1000 > deadline:
+			return answer.json
+		yield(get_tree().create_timer(wait), "timeout")
+		backoff = min(backoff * 2, 3)
+
+
+func _attempt(path, score):
+	var unsent = {"is_sent": false, "status": 0, "headers": {}, "json": {}}
+	if _token == "":
+		# Your game's server signs the token. Add the player's login to this request.
+		_token = yield(_send(token_url, [], ""), "completed").json.get("token", "")
+		if _token == "":
+			return unsent
+	var headers = ["Authorization: Bearer " + _token, "Request-Timeout: 4800ms"]
+	if not score:
+		return yield(_send(url + path, headers, ""), "completed")
+	if score.since == "":
+		var ready = yield(_send(url + "/readyz?level=stale", [], ""), "completed").headers
+		if not ready.has("raft-index") or ready.get("raft-cluster") == "unconfirmed":
+			return unsent
+		score.since = ready["raft-index"]
+	headers.append("Content-Type: application/json")
+	headers.append("Idempotency-Key: " + score.key)
+	headers.append("Idempotency-Since: " + score.since)
+	return yield(_send(url + path, headers, score.body), "completed")
+
+
+func _send(address, headers, body):
+	var http = HTTPRequest.new()
+	http.timeout = ATTEMPT_SECONDS
+	# A redirect would take the token elsewhere.
+	http.max_redirects = 0
+	add_child(http)
+	var method = HTTPClient.METHOD_GET if body == "" else HTTPClient.METHOD_POST
+	var reply = [HTTPRequest.RESULT_CANT_CONNECT]
+	if http.request(address, headers, true, method, body) == OK:
+		reply = yield(http, "request_completed")
+	else:
+		# The caller can only wait for a function that yields.
+		yield(get_tree(), "idle_frame")
+	http.queue_free()
+	var answer = {"is_sent": true, "status": 0, "headers": {}, "json": {}}
+	if reply[0] == HTTPRequest.RESULT_SUCCESS:
+		answer.status = reply[1]
+		for line in reply[2]:
+			var colon = line.find(":")
+			answer.headers[line.left(colon).to_lower()] = line.right(colon + 1).strip_edges()
+		var text = reply[3].get_string_from_utf8()
+		if text.begins_with("{") and validate_json(text) == "":
+			answer.json = parse_json(text)
+	return answer
