@@ -13,6 +13,7 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from ._cancellation import cancelled
 from ._client import Leaderboard
+from ._fork import PerProcess
 from ._methods import AsyncMethods
 from ._pool import CONNECTIONS_MAX
 from ._types import LeaderboardError
@@ -27,10 +28,11 @@ def _coroutine(
 ) -> Callable[Concatenate["AsyncLeaderboard", _P], Coroutine[Any, Any, _T]]:
     @wraps(method)
     async def call(self: "AsyncLeaderboard", /, *args: _P.args, **kwargs: _P.kwargs) -> _T:
-        if not await _acquire(self._calls, self._queue_timeout):
+        slots = self._calls.get()
+        if not await _acquire(slots, self._queue_timeout):
             given = inspect.signature(method).bind(self._client, *args, **kwargs).arguments
             raise _queue_error(given.get("key"), given.get("since"))
-        return await _in_thread(lambda: method(self._client, *args, **kwargs), self._calls.release)
+        return await _in_thread(lambda: method(self._client, *args, **kwargs), slots.release)
 
     return call
 
@@ -71,7 +73,7 @@ class AsyncLeaderboard(AsyncMethods):
         silence_timeout: float = 8,
         ssl_context: ssl.SSLContext | None = None,
     ) -> None:
-        self._calls = asyncio.Semaphore(CONNECTIONS_MAX)
+        self._calls = PerProcess(lambda: asyncio.Semaphore(CONNECTIONS_MAX))
         self._queue_timeout = timeout
         self._client = Leaderboard(
             endpoints,

@@ -23,10 +23,12 @@ from urllib.parse import SplitResult, urlsplit
 
 from ._cancellation import pause
 from ._events import apply_event, read_events
+from ._fork import PerProcess
 from ._methods import Methods
 from ._pool import Pool
 from ._routes import Params, expand_route, given, matches_request, without_none
 from ._schema import BatchResult, Consistency, Page, Receipt
+from ._token import TokenSource
 from ._types import LeaderboardError, LiveList, Score
 
 _BACKOFF_FIRST = 0.1
@@ -68,9 +70,10 @@ class _Request:
 class Leaderboard(Methods):
     """A client for balancers or nodes of one cluster. Threads may share it.
 
-    `token` is an API key or player token, or a function that fetches one: it is called again when the
-    service refuses its result. In seconds, `timeout` limits a call with all its retries, and
-    `attempt_timeout` each wait for the network; after `silence_timeout`, a silent stream reconnects.
+    `token` is an API key or player token, or a function that fetches one: it runs in a thread of its own,
+    and is called again when the service refuses its result. In seconds, `timeout` limits a call with that
+    function and all retries, and `attempt_timeout` each wait for the network; after `silence_timeout`, a
+    silent stream reconnects.
     """
 
     def __init__(
@@ -90,14 +93,12 @@ class Leaderboard(Methods):
         if not (timeout > 0 and 0 < attempt_timeout < math.inf and 0 < silence_timeout < math.inf):
             raise ValueError("Time limits must be positive, and only `timeout` may be infinite.")
         self._current = 0
-        self._index_lock = threading.Lock()
+        self._index_lock = PerProcess(threading.Lock)
         # The index that a `session` read must reflect. Unlike `_index`, it never falls.
         self._session_index = 0
         self._index: int | None = None
         self._index_seen_at = 0.0
-        self._fetch_token = token if callable(token) else None
-        self._token = None if token is None or callable(token) else _check_token(token)
-        self._token_lock = threading.Lock()
+        self._tokens = TokenSource(token, timeout)
         self._timeout = timeout
         self._attempt_timeout = attempt_timeout
         self._silence_timeout = silence_timeout
@@ -316,7 +317,7 @@ class Leaderboard(Methods):
                         error.retry = "same_key_only" if request.is_keyed else "never"
                 error.key, error.since = request.key, request.since
                 error.outcome = "unknown" if request.is_in_doubt else "not_applied"
-                refreshes = error.status == 401 and self._fetch_token is not None and not was_unauthorized
+                refreshes = error.status == 401 and self._tokens.can_renew and not was_unauthorized
                 was_unauthorized = error.status == 401
                 retry_after = headers.get("Retry-After", "")
                 wait = (int(retry_after) if retry_after.isdecimal() else 0) + _backoff(failures)
@@ -340,7 +341,7 @@ class Leaderboard(Methods):
         body_timeout: float | None,
     ) -> _T:
         """Sends a request once. The outcome of its error is that of this attempt alone."""
-        token = None if request.is_anonymous else self._get_token()
+        token = None if request.is_anonymous else self._tokens.get(deadline)
         limit = max(0.001, min(self._attempt_timeout, deadline - time.monotonic()))
         timeout_ms = max(1, min(60_000, int(limit * _SERVICE_SHARE * 1000)))
         headers = {**request.headers, "Request-Timeout": f"{timeout_ms}ms"}
@@ -383,11 +384,8 @@ class Leaderboard(Methods):
             elif connection.sock:
                 # Closing the connection would end a stream. The socket stays open for its response.
                 connection.sock.close()
-        if response.status == 401 and self._fetch_token:
-            with self._token_lock:
-                # Another thread may have replaced it already.
-                if self._token == token:
-                    self._token = None
+        if response.status == 401:
+            self._tokens.discard(token)
         if not isinstance(problem, dict) or not problem.keys() >= {"code", "detail", "outcome", "retry"}:
             raise _unexpected(response)
         code, detail, outcome, retry = (problem[it] for it in ("code", "detail", "outcome", "retry"))
@@ -402,7 +400,7 @@ class Leaderboard(Methods):
 
     def _record_index(self, index: int, headers: HTTPMessage) -> None:
         if headers["Raft-Cluster"] != "unconfirmed":
-            with self._index_lock:
+            with self._index_lock.get():
                 self._session_index = max(index, self._session_index)
                 self._index, self._index_seen_at = max(index, self._index or 0), time.time()
 
@@ -421,15 +419,6 @@ class Leaderboard(Methods):
             if error.code == "no_answer":
                 self._fail_over(endpoint)
 
-    def _get_token(self) -> str | None:
-        with self._token_lock:
-            if self._token is None and self._fetch_token:
-                try:
-                    self._token = _check_token(self._fetch_token())
-                except Exception as cause:
-                    raise LeaderboardError("no_token", f"The token function failed: {cause!r}") from cause
-            return self._token
-
     def _fail_over(self, failed: int) -> None:
         # Another thread may have left this endpoint already.
         if self._current == failed:
@@ -441,13 +430,6 @@ def _parse_endpoint(endpoint: str) -> SplitResult:
     if not re.fullmatch(r"(?ai)https?://[\w.:\[\]-]+(/[\w./%~-]*)?", endpoint) or url.port == 0:
         raise ValueError("An endpoint is a URL such as http://localhost:8080.")
     return url
-
-
-def _check_token(token: object) -> str:
-    if isinstance(token, str) and re.fullmatch(r"[!-~]+", token.strip()):
-        return token.strip()
-    # The token is secret, so the error leaves it out.
-    raise ValueError("A token is a string of printable ASCII characters.")
 
 
 def _parse_index(text: str | None) -> int | None:

@@ -453,16 +453,17 @@ class ClientTest(unittest.TestCase):
 
     def test_asyncio_write_cancelled_while_token_is_fetched_sends_nothing(self) -> None:
         proxy, token = self.proxy(succeed(1)), HeldToken()
+        threads = set(threading.enumerate())
 
         async def main() -> None:
             call = asyncio.create_task(AsyncLeaderboard(proxy.url, token=token).submit("default", "a", 1))
-            thread = await asyncio.to_thread(token.caller.result, 60)
+            await asyncio.to_thread(token.caller.result, 60)
             call.cancel()
             await asyncio.wait([call])
             token.release.set()
-            await asyncio.to_thread(thread.join)
 
         asyncio.run(main())
+        until(lambda: set(threading.enumerate()) <= threads)
         self.assertEqual(proxy.seen, [])
 
     @ONE_SLOT
@@ -486,18 +487,15 @@ class ClientTest(unittest.TestCase):
     @ONE_SLOT
     def test_asyncio_queue_timeout_is_unknown_only_for_key_of_caller(self) -> None:
         async def main() -> None:
-            token = HeldToken()
-            self.addCleanup(token.release.set)
-            client = AsyncLeaderboard(self.proxy(succeed(1)).url, token=token, timeout=0.01)
-            first = asyncio.create_task(client.top("default"))
-            await asyncio.to_thread(token.caller.result, 60)
+            client = AsyncLeaderboard(self.proxy(succeed(1)).url, timeout=0.01)
+            # A real call would free the slot after the same time limit.
+            await client._calls.get().acquire()
             errors = await asyncio.gather(
                 client.submit("default", "a", 1),
                 client.submit("default", "a", 1, key="k", since=7),
                 client.request("PUT", "/v1/bans/a", None, None, "k", 7),
                 return_exceptions=True,
             )
-            first.cancel()
             repeated = ("no_answer", "unknown", "same_key_only", "k", 7)
             self.assertEqual(
                 [(it.code, it.outcome, it.retry, it.key, it.since) for it in errors],
