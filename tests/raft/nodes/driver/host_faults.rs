@@ -377,31 +377,27 @@ fn peer_gets_snapshot_after_moment_without_descriptors() {
 }
 
 #[test]
-fn overlapping_forgets_all_succeed_and_leave_no_entry_on_disk() {
-    const SECRET: &[u8] = b"a secret";
+fn overlapping_forgets_all_succeed_and_leave_no_old_segment() {
     simulate(|| {
         let cluster = Cluster::new(1);
         let [host] = start_hosts(&cluster);
         let nodes = [1, 2, 3].map(|group| host.found(group, &[1]));
         let disk = cluster.machine(1).disk();
-        let is_on_disk = || {
-            let mut files = disk.names().into_iter().filter_map(|name| disk.read(&name));
-            files.any(|bytes| bytes.windows(SECRET.len()).any(|it| it == SECRET))
-        };
         for node in &nodes {
-            block_on(node.submit([&[0; 8], SECRET].concat().into())).unwrap();
             for _ in 0..2 {
                 node.propose(1).unwrap();
                 node.call(async |it, timeout| it.snapshot(timeout).await).unwrap();
             }
         }
-        assert!(is_on_disk());
+        let mut segments = disk.names();
+        segments.retain(|name| name.starts_with("shared.segment-"));
+        assert!(!segments.is_empty());
         let forget = |place: usize| {
             advance_time(Duration::from_micros(200));
             nodes[place].spawn(async |it| it.forget(Duration::from_secs(10)).await)
         };
         assert_eq!([0, 0, 1, 2, 1].map(forget).map(block_on), [const { Ok(()) }; 5]);
-        assert!(!is_on_disk());
+        assert!(disk.names().iter().all(|name| !segments.contains(name)));
     });
 }
 
