@@ -7,6 +7,7 @@ import { ask, parsed, patience, Problem, reach, recordIndex, refusal } from "./s
 const HEAD_MS_MAX = 6000; // until the first bytes of a stream are here
 const SILENCE_MS_MAX = 8000; // a stream gives a sign of life every five seconds
 const STREAM_AGAIN_MS = 15_000; // asked for again and again, until a stream is tried once more
+const SILENT_STREAM_AGAIN_MS = 300_000; // each try stops the list for a while
 const POLL_MS = 1000;
 
 /**
@@ -33,7 +34,7 @@ export function follow({ board, season, from, n }, told) {
       let rest;
       try {
         rest = await way();
-        if (failures > 0 && streams) pollUntil = 0;
+        if (failures > 0 && streams && way === poll) pollUntil = 0;
         failures = 0;
       } catch (problem) {
         if (stopped.signal.aborted) return;
@@ -86,6 +87,7 @@ export function follow({ board, season, from, n }, told) {
     document.addEventListener("visibilitychange", end, { signal: over.signal });
     let silence = setTimeout(end, HEAD_MS_MAX);
     let rest = POLL_MS;
+    let hasSpoken = false;
     try {
       const response = await reach(`${ranking}/stream?n=${n}&metadata=true${which}`, {
         signal: over.signal,
@@ -95,6 +97,7 @@ export function follow({ board, season, from, n }, told) {
         throw refusal(response, parsed(await response.text().catch(() => "")));
       }
       for await (const event of events(response.body)) {
+        hasSpoken = true;
         clearTimeout(silence);
         silence = setTimeout(end, SILENCE_MS_MAX);
         if (event.retry !== undefined) rest = Number(event.retry);
@@ -106,7 +109,10 @@ export function follow({ board, season, from, n }, told) {
       clearTimeout(silence);
       end();
     }
-    return rest;
+    if (hasSpoken || document.hidden) return rest;
+    // A proxy that compresses holds the events back.
+    pollUntil = Date.now() + SILENT_STREAM_AGAIN_MS;
+    return 0;
   }
 
   function take({ event, data }, headers) {

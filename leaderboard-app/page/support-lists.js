@@ -4,22 +4,47 @@ import { element, phrase } from "./dom.js";
 import { cursorOf, read } from "./support-api.js";
 import { banWords, unban } from "./support-bans.js";
 import { playerButton, unhidePlayer } from "./support-changes.js";
-import { address, badge, isolated, note, playerLink, reasonWords, title } from "./support-parts.js";
+import { address, badge, isolated, moment, note, playerLink, reasonWords, title, where } from "./support-parts.js";
+import { number, scoreText } from "./words.js";
 
 /** @import { Child } from "./dom.js" */
-/** @import { Ban, Hiding, Person } from "./support-api.js" */
+/** @import { Ban, Hiding, Person, Score } from "./support-api.js" */
+
+const PROFILES_MAX = 30;
 
 /** @param {string} name */
 export async function searchView(name) {
   /** @type {{ players: (Person & { hidden: boolean, banned: boolean })[], more: boolean }} */
   const data = await read(["players"], { name, n: "100" });
+  const activity = await readActivity(data.players);
   const draw = () => [
     title(phrase`Players for “${isolated(name)}”`),
-    list(data.players.map((it) => row(it, null, it.hidden && badge("Hidden"), it.banned && badge("Banned"))),
-      "Nobody has this id, or a display name that begins so."),
+    list(data.players.map((it) => row(it, activity.has(it.player) && activityNote(activity.get(it.player) ?? []),
+      it.hidden && badge("Hidden"), it.banned && badge("Banned"))),
+      "Nobody has this id, and no display name has a word that begins so."),
     data.more && note("There are more. Write more of the name, or the id."),
   ];
-  return { data, draw };
+  return { data: [data, [...activity]], draw };
+}
+
+/**
+ * The scores of the first results, by which a moderator tells namesakes apart.
+ * @param {Person[]} players
+ * @returns {Promise<Map<string, Score[]>>}
+ */
+async function readActivity(players) {
+  const profiles = players.slice(0, PROFILES_MAX).map(({ player }) => read(["players", "-"], { player }));
+  // A player may have been erased meanwhile.
+  const found = (await Promise.allSettled(profiles)).flatMap((it) => (it.status === "fulfilled" ? [it.value] : []));
+  return new Map(found.map((it) => [it.player, it.scores]));
+}
+
+/** @param {Score[]} scores */
+function activityNote(scores) {
+  if (scores.length === 0) return note("No scores");
+  const last = scores.reduce((best, it) => ((it.time_ms ?? 0) > (best.time_ms ?? 0) ? it : best));
+  return note(where(last), `: ${scoreText(last.score, last)}, rank ${number(last.rank)}`,
+    last.time_ms !== undefined && " · ", last.time_ms !== undefined && moment(last.time_ms));
 }
 
 /** @param {string} [cursor] */

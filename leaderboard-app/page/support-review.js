@@ -48,8 +48,7 @@ export async function reviewView(board, season, n = String(SIZES[0])) {
     pickers(review, seasons),
     head(review),
     bannedWarning(review),
-    rowsPanel("ranked", review.state === "sealed" ? "Final ranks" : "Ranked", review.rows),
-    rowsPanel("unranked", "Hidden, with the ranks that they would have", review.hidden),
+    ...(hasHiddenWinner(review) ? [hiddenPanel(review), rankedPanel(review)] : [rankedPanel(review), hiddenPanel(review)]),
     isCut && more !== undefined && element("a",
       { href: address({ board, season, n: String(more) }), "data-focus": "more" }, `Show the first ${number(more)}`),
   ];
@@ -126,7 +125,7 @@ function head(review) {
     element("div", {},
       title(where(review)),
       element("p", { class: "state" }, stateWords(review)),
-      note(plural(of, "ranked player", "ranked players"), review.hidden.length > 0 && ", hidden ones below"),
+      note(plural(of, "ranked player", "ranked players"), review.hidden.length > 0 && ", and hidden ones"),
       state !== "sealed" && sealAt !== undefined && note("Final on ", deadline(sealAt))),
     state === "ended" && element("div", { class: "actions" },
       actionButton("seal", "Seal now", season, question), given() && note("Needs an admin’s key")));
@@ -146,6 +145,15 @@ function bannedWarning({ state, rows }) {
  */
 const rowsPanel = (id, heading, rows) => rows.length > 0 && element("div", { class: "panel" },
   element("h3", {}, heading), element("ol", { id }, ...rows.map(reviewRow)));
+
+/** @param {Review} review */
+const rankedPanel = ({ state, rows }) => rowsPanel("ranked", state === "sealed" ? "Final ranks" : "Ranked", rows);
+
+/** @param {Review} review */
+const hiddenPanel = ({ hidden }) => rowsPanel("unranked", "Hidden, with the ranks that they would have", hidden);
+
+/** @param {Review} review */
+const hasHiddenWinner = ({ hidden }) => hidden.some((it) => it.rank <= WINNERS);
 
 /** @param {Row} row */
 function reviewRow(row) {

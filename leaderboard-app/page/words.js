@@ -4,6 +4,8 @@ export const $ = (id) => document.getElementById(id);
 export const fromTemplate = (id) => $(id).content.firstElementChild.cloneNode(true);
 export const calm = matchMedia("(prefers-reduced-motion: reduce)");
 
+// A node that accepts player tokens serves this as false: players then write their own metadata.
+const TRUSTS_METADATA = true;
 const NAME_LENGTH_MAX = 64;
 const plain = new Intl.NumberFormat("en");
 
@@ -77,11 +79,11 @@ export function visible(name) {
   return [...name].map((c) => `U+${hex(c)}`).join(" ");
 }
 
-/** The label of a row: its display name, else `metadata.name` if that is a text, else the player. */
+/** The label of a row: its display name, else `metadata.name` if that is a trusted text, else the player. */
 export function nameOf({ player, display_name: name, metadata }) {
   if (player === null) return "(erased)";
   if (typeof name === "string") return visible(name);
-  const given = typeof metadata?.name === "string" ? metadata.name : "";
+  const given = TRUSTS_METADATA && typeof metadata?.name === "string" ? metadata.name : "";
   const line = given.replace(/[\p{Cc}\p{Zl}\p{Zp}]/gu, " ").trim();
   return visible([...line].slice(0, NAME_LENGTH_MAX).join("") || player);
 }

@@ -59,7 +59,7 @@ pub(crate) struct Rest {
 }
 
 /// Maps each route to its handler.
-fn routes() -> Routes {
+fn routes(accepts_tokens: bool) -> Routes {
     let routes = Routes::new()
         .route(&routes::ADD_VOTE, votes::add_vote)
         .route(&routes::TOP_N_SCORES, rankings::top_n_scores)
@@ -78,7 +78,7 @@ fn routes() -> Routes {
         .route(&routes::METRICS, metrics::metrics)
         .route(&routes::LIVEZ, cluster::livez)
         .route(&routes::READYZ, cluster::readyz);
-    openapi::routes(boards::routes(page::routes(routes)))
+    openapi::routes(boards::routes(page::routes(routes, accepts_tokens)))
 }
 
 impl Rest {
@@ -89,7 +89,7 @@ impl Rest {
         Self {
             node: api.node.get().into(),
             api,
-            routes: routes(),
+            routes: routes(guard.accepts_tokens()),
             meters: RequestMetrics::new(),
             guard,
         }

@@ -25,6 +25,7 @@ pub struct Setup {
     /// The link from the balancer to nodes 1 and 2.
     pub to_far_nodes: Option<Link>,
     pub node_options: Vec<String>,
+    pub balancer_options: Vec<String>,
     /// A command and its options, under which each process runs.
     pub wrapper: Vec<String>,
 }
@@ -72,7 +73,7 @@ pub async fn start(
     }
     let nodes = http_peers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
     let arguments = ["balancer".into(), format!("--listen={listen}"), format!("--nodes={nodes}")];
-    launch("balancer", &arguments)?;
+    launch("balancer", &[&arguments[..], &setup.balancer_options].concat())?;
     listens(listen).await?;
     Ok((servers, Endpoints { balancer: listen, nodes: http.to_vec(), _relays: relays }))
 }

@@ -15,7 +15,9 @@ use leaderboard_app_state::board::Board;
 use leaderboard_app_state::calendar::Window;
 use leaderboard_app_state::extra_rules::ExtraRules;
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{self, Action, Applied, Presence, Refusal, Zone};
+use leaderboard_app_state::model::{
+    self, Action, Applied, Presence, Refusal, Zone, confusable_reason,
+};
 use leaderboard_app_state::rules::{Rules, RulesChange, Windows};
 use leaderboard_app_state::types::BoardId;
 use percent_encoding::utf8_percent_encode;
@@ -32,7 +34,6 @@ use super::support::refusal::refusal_to_problem;
 use super::support::response::json;
 use super::support::router::Routes;
 use super::support::{path, write};
-use crate::rest::support::spelling::confusable_reason;
 
 mod bans;
 mod corrections;

@@ -67,6 +67,9 @@ pub struct Protection {
     pub trusted_proxies: Vec<Network>,
     /// Certificate and key for TLS with clients. Without them, clients use plaintext.
     pub tls: Option<CertificateFiles>,
+    /// Whether clients need TLS 1.3.
+    #[doc(hidden)]
+    pub refuses_tls12: bool,
     /// Other sites whose pages may use the service from a browser. None unless set.
     pub cors_origins: Vec<Origin>,
     /// The maximum number of boards that clients may create at a node; 20,000 if `None`. A board

@@ -140,11 +140,12 @@ impl Server {
         let stream = ClientStream::new(stream, head_bytes_max, slot.exchange().clone())
             .with_write_timeout(head_timeout, Arc::clone(&slot));
         let Self { limits, requests, stopping, .. } = &mut self;
-        let ended = match is_http2 {
-            true => {
-                Box::pin(http2::serve(stream, handler, slot, *limits, requests, stopping)).await
-            }
-            false => http1::serve(stream, &handler, &slot, *limits, stopping).await,
+        let ended = if is_http2 {
+            let serving = http2::serve(stream, handler, slot, *limits, requests, stopping);
+            Box::pin(serving).await.map_err(|error| error.to_string())
+        } else {
+            let serving = http1::serve(stream, &handler, &slot, *limits, stopping);
+            serving.await.map_err(|error| error.to_string())
         };
         if let Err(error) = ended {
             // Clients come and go as they like: nothing here is the operator's concern.

@@ -17,6 +17,9 @@ impl<'a> Clock<'a> {
         if text.len() > 20 || !text.starts_with(|c: char| c.is_ascii_digit()) {
             return None;
         }
+        if text.bytes().filter(|byte| !byte.is_ascii_digit()).count() < 2 {
+            return None;
+        }
         let runs = |of_digits: bool| {
             text.split(move |c: char| c.is_ascii_digit() != of_digits).filter(|it| !it.is_empty())
         };

@@ -3,11 +3,12 @@
 use std::sync::OnceLock;
 
 use super::headings::{
-    IDS, PLAYER, SCORE, WEAK, is_known_column, is_neither, normalize_name, normalize_names,
+    IDS, PLAYER, SCORE, WEAK, WEAK_SCORES, is_known_column, is_neither, normalize_name,
+    normalize_names,
 };
-use super::number::is_number;
 use super::options::Options;
-use super::{BadRow, Cells, RowError, fatal_error, quoted};
+use super::quoted;
+use super::record::Record;
 
 const OPTIONS: [&str; 2] = ["--player-column", "--score-column"];
 
@@ -33,8 +34,12 @@ pub(crate) struct Columns {
     pub names: Vec<String>,
     /// Whether the player, and the score, were guessed by a weak name.
     pub is_weak: [bool; 2],
-    /// The columns that could be meant instead, in ascending order.
-    rivals: [Vec<usize>; 2],
+    /// The columns that could be meant instead, in ascending order. [`Rivals`](crate::rivals::Rivals) judges them.
+    pub rivals: [Vec<usize>; 2],
+    /// Whether the player, and the score, are only the first of several columns without a known name.
+    pub is_open: [bool; 2],
+    /// Whether names that repeat may be a question: nobody has chosen their column, and it has no ids.
+    pub may_have_namesakes: bool,
     /// The normalised names of the player's and the score's column, which many rows are compared with.
     headings: OnceLock<[Option<String>; 2]>,
 }
@@ -131,7 +136,7 @@ impl Columns {
         let (player, score) = (players[0], scores[0]);
         let rivals = if chosen.player.is_some() { &players[..1] } else { &players };
         if rivals.len() > 1 || scores.len() > 1 {
-            return Err(ColumnError::Ambiguous(columns.question([rivals, &scores])));
+            return Err(ColumnError::Ambiguous(columns.question([rivals, &scores], |_| false)));
         }
         if players.contains(&score) {
             return Err(ColumnError::NotFound);
@@ -140,7 +145,7 @@ impl Columns {
             (player, score, players[1..].to_vec());
         columns.find_companions(&plain, chosen.player.is_none() && group < IDS);
         let others = || (0..plain.len()).filter(|at| *at != score && !players.contains(at));
-        let is_weak = [group >= WEAK, score_group >= WEAK];
+        let is_weak = [group >= WEAK, score_group >= WEAK_SCORES];
         let is_rival = |at: &usize| {
             let name = &*plain[*at];
             let is_id = PLAYER[IDS..].iter().any(|ids| ids.contains(&name));
@@ -160,28 +165,30 @@ impl Columns {
         options: &'a Options,
         width: usize,
     ) -> Result<[Vec<usize>; 2], &'a str> {
-        let settle =
-            |found: Option<(Vec<usize>, usize)>, wanted: Option<&'a str>| match (found, wanted) {
-                (Some((all, group)), _) if wanted.is_some() || all.len() == 1 && group < WEAK => {
-                    Ok(all)
-                }
-                // Without a header, no name can be wrong.
-                (None, Some(it)) if !self.names.is_empty() || it.starts_with(char::is_numeric) => {
-                    Err(it)
-                }
-                _ => Ok(Vec::new()),
-            };
+        let settle = |found: Option<(Vec<usize>, usize)>, wanted: Option<&'a str>, weak| match (
+            found, wanted,
+        ) {
+            (Some((all, group)), _) if wanted.is_some() || all.len() == 1 && group < weak => {
+                Ok(all)
+            }
+            // Without a header, no name can be wrong.
+            (None, Some(it)) if !self.names.is_empty() || it.starts_with(char::is_numeric) => {
+                Err(it)
+            }
+            _ => Ok(Vec::new()),
+        };
         let plain = normalize_names(&self.names);
         let [player, score] =
             ColumnSelection::from_options(options).find(&self.names, &plain, width);
         Ok([
-            settle(player, options.player_column.as_deref())?,
-            settle(score, options.score_column.as_deref())?,
+            settle(player, options.player_column.as_deref(), WEAK)?,
+            settle(score, options.score_column.as_deref(), WEAK_SCORES)?,
         ])
     }
 
     /// Finds the metadata, and the columns that tell namesakes apart.
     pub(crate) fn find_companions(&mut self, plain: &[String], may_have_namesakes: bool) {
+        self.may_have_namesakes = may_have_namesakes;
         self.metadata = plain.iter().position(|name| name == "metadata");
         let taken = [self.player, self.score];
         let others = || (0..plain.len()).filter(|at| may_have_namesakes && !taken.contains(at));
@@ -219,7 +226,11 @@ impl Columns {
     }
 
     /// The player of a row: the texts of its columns, with spaces between them.
-    pub(crate) fn join_player(&self, text: impl Fn(usize) -> String) -> String {
+    pub(crate) fn join_player(&self, trims: bool, text: impl Fn(usize) -> String) -> String {
+        let text = |at| match text(at) {
+            text if trims && text.trim().len() < text.len() => text.trim().to_owned(),
+            text => text,
+        };
         let parts = self.player_parts().map(text).filter(|part| !part.is_empty());
         parts.reduce(|name, part| name + " " + &part).unwrap_or_default()
     }
@@ -254,7 +265,11 @@ impl Columns {
     }
 
     /// Asks for the player and the score, where there are several candidates, and offers them all.
-    pub(crate) fn question(&self, candidates: [&[usize]; 2]) -> String {
+    pub(crate) fn question(
+        &self,
+        candidates: [&[usize]; 2],
+        needs_rounding: impl Fn(usize) -> bool,
+    ) -> String {
         let ask = |part: usize| {
             // Of too many, the last ones stay too: a total follows its rounds.
             let mut listed = candidates[part].to_vec();
@@ -262,7 +277,8 @@ impl Columns {
                 listed.drain(LISTED_MAX / 2..listed.len() - LISTED_MAX / 2);
             }
             let pairs = listed.windows(2).filter(|it| part == 0 && it[0] + 1 == it[1]);
-            let names = listed.chunks(1).chain(pairs).map(|it| self.joined_name(it));
+            let round = |at| if part == 1 && needs_rounding(at) { " --round" } else { "" };
+            let names = listed.chunks(1).chain(pairs).map(|it| self.joined_name(it) + round(it[0]));
             offer(part, &names.collect::<Vec<_>>())
         };
         (0..2).filter(|part| candidates[*part].len() > 1).map(ask).collect::<Vec<_>>().join("; ")
@@ -274,17 +290,25 @@ impl Columns {
         format!(", player in column {player}, score in column {score}")
     }
 
+    /// The candidates for the player, or the score, in ascending order.
+    pub(crate) fn candidates(&self, part: usize) -> Vec<usize> {
+        let mut all = [&self.rivals[part][..], &[[self.player, self.score][part]]].concat();
+        all.sort_unstable();
+        all
+    }
+
     pub(crate) fn are_of_export(&self) -> bool {
         let is_exported = |name: &String| ["player", "score", "metadata"].contains(&&**name);
         (1..=3).contains(&self.names.len()) && self.names.iter().all(is_exported)
     }
 
     /// Whether a row is a header, and has other names in these columns.
-    pub(crate) fn is_other_header(&self, cells: &[String], is_after_gap: bool) -> bool {
+    pub(crate) fn is_other_header(&self, record: &Record, is_after_gap: bool) -> bool {
         // The score first, because it decides for nearly all rows.
-        if cells.get(self.score).into_iter().chain(cells).any(|cell| is_number(cell)) {
+        if record.has_number(self.score) || record.has_numbers() {
             return false;
         }
+        let cells = &record.texts();
         let headings = |names: &[String]| {
             [self.player, self.score].map(|at| names.get(at).map(|it| normalize_name(it)))
         };
@@ -296,42 +320,26 @@ impl Columns {
         filled.clone().count() > 1 && filled.clone().any(is_name) && headings(cells) != *own
     }
 
-    /// A row with the cells that tell namesakes apart.
-    pub(crate) fn with_companions(&self, row: BadRow, cells: &[String]) -> Cells {
-        let text = |at: &usize| cells.get(*at).cloned().unwrap_or_default();
-        let id = self.id.as_ref().map(text).filter(|id| !id.is_empty());
-        Cells {
-            row,
-            id,
-            neighbours: self.neighbours.iter().map(text).collect(),
-            ..Cells::default()
-        }
-    }
-
-    /// Stops at a row in which a column of a weak name has a rival: a text beside the player, or a
-    /// number beside the score.
-    pub(crate) fn check_rivals(&self, line: u64, cells: &[String]) -> Result<(), RowError> {
-        let is_text = |cell: &str| {
-            let is_word = cell.contains(char::is_alphabetic) && !cell.starts_with(['[', '{']);
-            is_word && !is_number(cell) && !["true", "false"].contains(&cell)
+    /// Adds the id and the rivals that only a later row has, up to so many columns.
+    pub(crate) fn adopt_companions(&mut self, later: &Self, columns_max: usize) {
+        let names = &mut self.names;
+        let mut place = |at: &usize| {
+            let name = &later.names[*at];
+            let known = names.iter().take(columns_max).position(|it| it == name);
+            if known.is_none() && names.len() < columns_max {
+                names.push(name.clone());
+                return Some(names.len() - 1);
+            }
+            known
         };
-        let fits: [&dyn Fn(&str) -> bool; 2] = [&is_text, &is_number];
-        let rivals =
-            |part: usize| self.rivals[part].iter().copied().take_while(|at| *at < cells.len());
-        let is_open = |part: usize| rivals(part).any(|at| fits[part](&cells[at]));
-        if !(0..2).any(is_open) || !cells.get(self.score).is_some_and(|score| is_number(score)) {
-            return Ok(());
+        self.id = self.id.or_else(|| place(later.id.as_ref()?));
+        for (own, others) in self.rivals.iter_mut().zip(&later.rivals) {
+            for at in others.iter().take(columns_max).filter_map(&mut place) {
+                if let Err(before) = own.binary_search(&at) {
+                    own.insert(before, at);
+                }
+            }
         }
-        let [players, scores] = [(0, self.player), (1, self.score)].map(|(part, own)| {
-            // An empty cell says nothing against its column.
-            let may_fit = |at: &usize| {
-                fits[part](&cells[*at]) || cells[*at].is_empty() && !self.names[*at].is_empty()
-            };
-            let mut all: Vec<_> = rivals(part).filter(may_fit).chain([own]).collect();
-            all.sort_unstable();
-            if is_open(part) { all } else { Vec::new() }
-        });
-        fatal_error(line, self.question([&players, &scores]))
     }
 
     /// Whether a later row has the columns of this one. If it has clearer ones, that is a question.

@@ -63,6 +63,11 @@ pub(crate) fn next_record<R: Read>(
     if text.peek()?.is_none() {
         return Ok(None);
     }
+    if let Some(whole) = text.take_line_without(b'"') {
+        let cell = |text: &str| Cell { text: trim_bare(text).to_owned(), ..Cell::default() };
+        let cells = whole.split(char::from(separator)).map(cell).collect();
+        return Ok(Some(Record { line, cells, ..Record::default() }));
+    }
     let mut cells = Vec::new();
     let mut bytes = Vec::new();
     let mut left = ITEM_BYTES_MAX;
@@ -100,8 +105,7 @@ pub(crate) fn next_record<R: Read>(
                 // Spaces count in quotes only.
                 let cell = match is_quoted {
                     true => cell + after.trim_end(),
-                    // Some programs fill cells up with NUL.
-                    false => cell.trim_matches(|c: char| c.is_whitespace() || c == '\0').to_owned(),
+                    false => trim_bare(&cell).to_owned(),
                 };
                 let kind = if is_quoted { Kind::Quoted } else { Kind::Text };
                 cells.push(Cell { text: cell, kind, is_aggregate: false });
@@ -115,4 +119,9 @@ pub(crate) fn next_record<R: Read>(
             }
         }
     }
+}
+
+/// Some programs fill cells up with NUL.
+fn trim_bare(cell: &str) -> &str {
+    cell.trim_matches(|c: char| c.is_whitespace() || c == '\0')
 }

@@ -41,5 +41,8 @@ pub(crate) fn unescape(cell: &str) -> String {
     if let Some(text) = cell.strip_prefix("=\"").and_then(|text| text.strip_suffix('"')) {
         return text.replace("\"\"", "\"");
     }
+    if !cell.contains('\'') {
+        return cell.to_owned();
+    }
     rewrite(cell, |before| before.truncate(before.len() - usize::from(before.ends_with('\''))))
 }

@@ -77,8 +77,11 @@ impl Header {
         }
         let Some((line, why)) = unclear else { return Ok(None) };
         // That question also offers the columns whose names say nothing.
-        Self::by_content(&records[records.partition_point(|it| it.line < line)..], options)?;
-        fatal_error(line, why)
+        let below = &records[records.partition_point(|it| it.line < line)..];
+        match Self::by_content(below, options)? {
+            Some(header) if header.is_open() || options.has_ruled_out() => Ok(Some(header)),
+            _ => fatal_error(line, why),
+        }
     }
 
     /// Finds the columns by what is in them. `None` if the records are no table with numbers.
@@ -101,12 +104,19 @@ impl Header {
             let why = format!("there is no column {}, so {}", quoted(wanted), list_names(&names));
             fatal_error(first.line, why)
         })?;
-        let [players, scores] = candidates(heading, rows, width, [&player, &score]);
-        match (&*players, &*scores) {
-            (&[one], &[other]) if one != other => (columns.player, columns.score) = (one, other),
-            ([], _) | (_, []) | ([_], [_]) => return fatal_error(first.line, list_names(&names)),
-            _ => return fatal_error(first.line, columns.question([&players, &scores])),
+        let mut all = candidates(heading, rows, width, [&player, &score]);
+        for (candidates, ruled_out) in all.iter_mut().zip(&options.ruled_out) {
+            candidates.retain(|at| ruled_out.binary_search(at).is_err());
         }
+        let pairs =
+            all[0].iter().take(2).flat_map(|one| all[1].iter().map(move |other| (*one, *other)));
+        let Some(first_pair) = pairs.into_iter().find(|(one, other)| one != other) else {
+            return fatal_error(first.line, list_names(&names));
+        };
+        (columns.player, columns.score) = first_pair;
+        all[0].retain(|at| *at != columns.player);
+        all[1].retain(|at| *at != columns.score);
+        (columns.is_open, columns.rivals) = (all.each_ref().map(|it| !it.is_empty()), all);
         columns.player_rest = player.iter().skip(1).copied().collect();
         // Two unknown words may be a player without a score, who is to be listed as refused.
         let is_header = heading.is_some()
@@ -124,13 +134,20 @@ impl Header {
         }))
     }
 
+    pub(crate) fn is_open(&self) -> bool {
+        self.columns.is_open.contains(&true)
+    }
+
     /// Notes the columns whose cells speak against the heading of the score: times, if the board
     /// expects those, and several columns of numbers over which that heading may be merged.
     pub(crate) fn find_rival_scores(&mut self, records: &[Record], expects_times: bool) {
         let rows = &records[records.partition_point(|it| it.line <= self.line)..];
         let Columns { names, score, .. } = &self.columns;
         // The heading `score` is ours.
-        if self.refused_list.is_some() || names.get(*score).is_none_or(|it| it == "score") {
+        if self.refused_list.is_some()
+            || self.columns.is_open[1]
+            || names.get(*score).is_none_or(|it| it == "score")
+        {
             return;
         }
         let is_spanned =
@@ -229,7 +246,7 @@ fn counts_rows(rows: &[Record]) -> bool {
 pub(crate) fn join_header_rows(mut records: Vec<Record>, options: &Options) -> Vec<Record> {
     let mut at = 0;
     while let [upper, lower, below @ ..] = &mut records[at..] {
-        if options.has_one_header_row
+        if options.is_legacy
             || ends_header(upper, lower, options)
             || !subdivides(upper, lower, &below[..below.len().min(DEPTH_MAX)])
         {

@@ -5,7 +5,7 @@ pub(crate) const KEY: &str = "key";
 
 /// Names of the column with the player, the clearest first, without spaces and signs. A column of
 /// a later group counts only if there is none of an earlier one.
-pub(crate) const PLAYER: [&[&str]; 5] = [
+pub(crate) const PLAYER: [&[&str]; 6] = [
     &["player"],
     &[
         "name",
@@ -43,16 +43,36 @@ pub(crate) const PLAYER: [&[&str]; 5] = [
         "玩家",
         "플레이어",
     ],
-    &["team"],
+    &[
+        "fullname",
+        "runner",
+        "driver",
+        "rider",
+        "athlete",
+        "competitor",
+        "teilnehmer",
+        "naam",
+        "nimi",
+        "navn",
+        "namn",
+        "jméno",
+        "姓名",
+        "氏名",
+        "이름",
+    ],
+    &["team", "teamname"],
     &["playerid", "userid", "playfabid", "steamid", "memberid", "accountid", "id", "uuid", "email"],
     &[KEY],
 ];
 
-/// From this group on, a name is weak: a column of an unknown name could be meant as well.
-pub(crate) const WEAK: usize = 2;
+/// From this group of [`PLAYER`] on, a name is weak: a column of an unknown name could be meant as well.
+pub(crate) const WEAK: usize = 3;
+
+/// The same for [`SCORE`].
+pub(crate) const WEAK_SCORES: usize = 2;
 
 /// From this group of [`PLAYER`] on, a column tells players of one name apart.
-pub(crate) const IDS: usize = 3;
+pub(crate) const IDS: usize = 4;
 
 const RANKS: [&str; 6] = ["rank", "pos", "position", "place", "platz", "rang"];
 
@@ -60,6 +80,51 @@ const RANKS: [&str; 6] = ["rank", "pos", "position", "place", "platz", "rang"];
 pub(crate) fn is_neither(name: &str) -> bool {
     RANKS.contains(&name)
         || ["no", "nr", "date", "timestamp", "country", "metadata"].contains(&name)
+}
+
+/// Whether a heading, or its last word, describes a player, as those of result lists do. Such a column is
+/// the player or the score only if no other can be.
+pub(crate) fn is_attribute(text: &str) -> bool {
+    const ATTRIBUTES: [&str; 21] = [
+        "age",
+        "bib",
+        "bibno",
+        "category",
+        "city",
+        "class",
+        "competition",
+        "division",
+        "event",
+        "gender",
+        "nationality",
+        "num",
+        "number",
+        "pace",
+        "race",
+        "rownames",
+        "sex",
+        "start",
+        "startnr",
+        "state",
+        "year",
+    ];
+    let last_word = text.rsplit([' ', '_']).next().unwrap_or(text);
+    let names = [text, last_word].map(normalize_name);
+    names.iter().any(|name| is_neither(name) || ATTRIBUTES.contains(&&**name))
+        // As in `Points this year`.
+        && !text.split([' ', '_']).any(may_name_scores)
+}
+
+/// Whether a heading is that of a score, or of a unit of time.
+pub(crate) fn may_name_scores(text: &str) -> bool {
+    let name = normalize_name(text);
+    SCORE.iter().any(|group| group.contains(&&*name))
+        || ["minutes", "seconds", "secs", "ms"].contains(&&*name)
+}
+
+/// Whether a heading names a part of a race, as `10K` does.
+pub(crate) fn is_split(text: &str) -> bool {
+    text.starts_with(char::is_numeric) || ["half", "split", "gap"].contains(&&*normalize_name(text))
 }
 
 /// Names of the column with the score.
@@ -94,7 +159,20 @@ pub(crate) const SCORE: [&[&str]; 3] = [
         "分数",
         "점수",
     ],
-    &["total", "value", "result", "votes", "rating", "xp", "time", "amount", "wins"],
+    &[
+        "total",
+        "value",
+        "result",
+        "votes",
+        "rating",
+        "xp",
+        "time",
+        "amount",
+        "wins",
+        "officialtime",
+        "finishtime",
+        "zeit",
+    ],
 ];
 
 /// Whether a text is clearly the name of a column with players.

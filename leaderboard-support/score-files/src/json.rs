@@ -10,6 +10,7 @@ use super::columns::{ColumnError, ColumnSelection, Columns, list_names, split_jo
 use super::headings::{KEY, is_player_name};
 use super::number::{DecimalMark, is_number};
 use super::options::Options;
+use super::record::{Cell, Record};
 use super::text::TextReader;
 use super::{BadRow, Cells, Format, RowError, fatal_error, quoted};
 
@@ -20,6 +21,9 @@ use places::{Places, note};
 
 /// How many names a column such as `user.profile.name` can have.
 const PARTS_MAX: usize = 4;
+
+/// How many fields of the first row are looked for in a row with other fields.
+const COLUMNS_MAX: usize = 64;
 
 pub(crate) struct Json {
     cursor: Cursor,
@@ -302,23 +306,39 @@ impl Json {
             self.unknown.get_or_insert((line, fields.names));
             return whole().reject("it lacks the player or the score");
         };
-        let values = fields.values;
-        let texts: Vec<String> = values.iter().map(|value| text_of(value)).collect();
-        columns.check_rivals(line, &texts)?;
+        let Fields { names, values, .. } = fields;
+        let trims = !columns.are_of_export() && !options.is_legacy;
         let (player, score) =
-            (columns.join_player(|at| texts[at].clone()), texts[columns.score].clone());
+            (columns.join_player(trims, |at| text_of(values[at])), text_of(values[columns.score]));
         let metadata = columns.metadata.map(|at| values[at].to_owned());
         let row = BadRow { line, player, score, metadata, why: String::new() };
         // A number that is no text has a point, if anything.
         let is_text = values[columns.score].starts_with('"');
         let mark = if is_text { options.decimal_mark } else { Some(DecimalMark::Point) };
-        let (cells, name) = (columns.with_companions(row, &texts), values[columns.player]);
-        self.columns.get_or_insert(columns);
+        let name = values[columns.player];
+        let first = self.columns.get_or_insert_with(|| columns.clone());
+        if first.names != names && !first.names.is_empty() {
+            first.adopt_companions(&columns, COLUMNS_MAX);
+        }
+        let cell = |value: &&str| Cell { text: text_of(value), ..Cell::default() };
+        let cells = if first.names == names || first.names.is_empty() {
+            values.iter().map(cell).collect()
+        } else {
+            // Only so many, because each row may be far shorter than the first.
+            let fields: BTreeMap<_, _> = names.iter().zip(&values).collect();
+            let of_first = first.names.iter().take(COLUMNS_MAX);
+            of_first.map(|name| fields.get(name).copied().map(cell).unwrap_or_default()).collect()
+        };
         if !name.starts_with(|c: char| c == '"' || c == '-' || c.is_ascii_digit()) {
             let why = format!("the name is neither a text nor a number, but {}", quoted(name));
-            return BadRow { player: String::new(), ..cells.row }.reject(&why);
+            return BadRow { player: String::new(), ..row }.reject(&why);
         }
-        Ok(Some(Cells { mark, ..cells }))
+        Ok(Some(Cells {
+            row,
+            mark,
+            record: Record { line, cells, ..Record::default() },
+            ..Cells::default()
+        }))
     }
 
     /// The columns of a row. No field takes the place of one that the first row had, unless the
@@ -338,6 +358,11 @@ impl Json {
                 None => is_name(0).then_some(0),
             };
             return Ok(player.map(|player| Columns::by_position(player, 1 - player)));
+        }
+        if let Some(first) =
+            self.columns.as_ref().filter(|it| !names.is_empty() && it.names == *names)
+        {
+            return Ok(Some(first.clone()));
         }
         let columns = match Columns::from_names(names, &self.chosen) {
             Ok(columns) => columns,

@@ -5,13 +5,13 @@
 //! |---|---|
 //! | `survey` | the pass before an import: a file has one reading, or it is a question |
 //! | `rows` | which format a file has, and the cells of its rows |
-//! | `plan` | how these are read, by the evidence of `notation`, `totals` and `namesakes` |
+//! | `plan` | how these are read, by the evidence of `rivals`, `notation`, `totals` and `namesakes` |
 //! | `reader` | the rows one after another, as the plan says |
 //! | `text` | encodings and lines |
 //! | `csv`, `workbook`, `record` | the typed cells of a table |
 //! | `header`, `columns`, `headings` | which columns have the player, and which the score |
 //! | `table`, `json`, `lines`, `redis` | the rows of one format |
-//! | `number`, `clock` | scores as people write them |
+//! | `number`, `clock`, `scaling` | scores as people write them |
 //! | `writer`, `formula` | rows as they are exported |
 
 #![allow(missing_docs, reason = "as in private code, only what a name does not say is documented")]
@@ -39,7 +39,9 @@ mod reader;
 mod record;
 mod redis;
 mod released;
+mod rivals;
 mod rows;
+mod scaling;
 mod survey;
 mod table;
 #[cfg(test)]
@@ -161,10 +163,8 @@ impl BadRow {
 struct Cells {
     row: BadRow,
     mark: Option<DecimalMark>,
-    /// What tells players of the same name apart.
-    id: Option<String>,
-    /// The cells that may have the rest of the name.
-    neighbours: Vec<String>,
+    /// All cells of the row, in the order of its file's columns.
+    record: record::Record,
     /// The type of the score's cell.
     kind: record::Kind,
     /// The error, date or time that is in the place of the name.

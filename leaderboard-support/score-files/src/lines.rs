@@ -34,15 +34,25 @@ impl Lines {
         let are_columns_its_own = [(&options.player_column, "1"), (&options.score_column, "2")]
             .iter()
             .all(|(chosen, own)| chosen.as_deref().is_none_or(|it| it == *own || is_score_first));
-        [Separator::Colon, Separator::Equals, Separator::Dash, Separator::Space]
-            .into_iter()
-            .map(|separator| Self { separator, is_score_first })
-            .filter(|it| match options.separator {
-                Some(given) => given == it.separator,
-                None => options.format.is_none() && fits(it),
-            })
-            .filter(|_| are_columns_its_own)
-            .collect()
+        let mut all: Vec<_> =
+            [Separator::Colon, Separator::Equals, Separator::Dash, Separator::Space]
+                .into_iter()
+                .map(|separator| Self { separator, is_score_first })
+                .filter(|it| match options.separator {
+                    Some(given) => given == it.separator,
+                    None => options.format.is_none() && fits(it),
+                })
+                .filter(|_| are_columns_its_own)
+                .collect();
+        // The colons of `ada 0:01:08` belong to its time.
+        let has_time =
+            |it: &Self| lines.iter().filter_map(|line| it.split(line)).any(|it| it.1.contains(':'));
+        if options.expects_times
+            && all.iter().any(|it| it.separator != Separator::Colon && has_time(it))
+        {
+            all.retain(|it| it.separator != Separator::Colon);
+        }
+        all
     }
 
     /// The name and the score of a line.

@@ -127,6 +127,9 @@ pub(crate) fn spell(value: i128, is_time: bool) -> String {
 /// Whether a number is written with decimals, even if they are zeros. One with an exponent is not:
 /// spreadsheets write large whole numbers so.
 pub(crate) fn has_decimals(text: &str, mark: Option<DecimalMark>) -> bool {
+    if text.bytes().all(|byte| byte.is_ascii_digit()) {
+        return false;
+    }
     let text: String = text.chars().map(fold_to_ascii).collect();
     let (_, digits) = split_sign(text.trim());
     split_at_decimal_mark(digits, mark, false).is_ok_and(|(_, fraction)| !fraction.is_empty())
@@ -164,8 +167,8 @@ fn multiply(
     scale: Option<Scale>,
     rounding: Rounding,
 ) -> Result<i128, NumberError> {
-    if let Ok(plain) = text.parse::<i32>() {
-        return Ok(i128::from(plain) * 10_i128.pow(scale.map_or(0, |it| it.0.into())));
+    if let Some(plain) = text.parse::<i64>().ok().and_then(Score::new) {
+        return Ok(i128::from(plain.get()) * 10_i128.pow(scale.map_or(0, |it| it.0.into())));
     }
     let text: String = text.trim().chars().map(fold_to_ascii).collect();
     let (is_negative, digits) = split_sign(text.trim());

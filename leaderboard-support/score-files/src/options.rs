@@ -35,7 +35,16 @@ pub struct Options {
     pub hidden: Option<Inclusion>,
     /// The number of lines above the first row of a table.
     pub header_lines: Option<u64>,
-    pub(crate) has_one_header_row: bool,
+    /// Headers have one row, and names keep their spaces, as in release 0.1.1.
+    pub(crate) is_legacy: bool,
+    /// The columns that an earlier pass has ruled out for the player, and for the score, in ascending order.
+    pub(crate) ruled_out: [Vec<usize>; 2],
+}
+
+impl Options {
+    pub(crate) fn has_ruled_out(&self) -> bool {
+        self.ruled_out.iter().any(|columns| !columns.is_empty())
+    }
 }
 
 /// The units of the parts of a time.

@@ -6,12 +6,15 @@ use std::io::{Read, Seek, SeekFrom};
 use leaderboard_app_state::types;
 
 use super::columns::Columns;
+use super::header::Header;
 use super::namesakes::Namesakes;
 use super::notation::{Evidence, Notation};
 use super::options::Options;
+use super::rivals::Rivals;
 use super::rows::{Input, Rows};
+use super::scaling::read_score;
 use super::totals::Totals;
-use super::{RowError, fatal_error};
+use super::{Cells, RowError, fatal_error};
 
 /// All that the reading of a row takes from other rows.
 #[derive(Clone, Debug, Default)]
@@ -41,7 +44,7 @@ impl Plan {
                 plan
             }
         };
-        // With the decimal mark, which is known now, all cells give their evidence.
+        // With the columns or the decimal mark, which are known now, all cells give their evidence.
         if plan.notation.is_none() { Self::of(input, plan.options) } else { Ok(plan) }
     }
 
@@ -65,22 +68,17 @@ impl Plan {
                 Err(stop @ RowError::Stop { .. }) => break Some(stop),
                 Err(error) => return Err(error),
             };
-            let Some((score, cells)) =
-                cells.and_then(|it| Some((findings.scores.observe(&it, &options)?, it)))
-            else {
-                findings.totals.has_unreadable = true;
-                continue;
-            };
-            if rows.may_have_totals() {
-                findings.totals.observe(&cells, score);
-            }
-            let has_name = cells.no_name.is_none() && types::checked(&cells.row.player).is_ok();
-            if let Some(columns) = rows.columns().filter(|_| has_name) {
-                findings.namesakes.observe(&cells, columns)?;
+            match cells {
+                Some(cells) => findings.observe(&cells, &rows, &options),
+                None => findings.totals.has_unreadable = true,
             }
         };
         // The reader comes to the same stop. A question about a part of the file may be needless.
-        findings.conclude(&rows, options).map_err(|question| stop.unwrap_or(question))
+        let is_open = rows.header().is_some_and(Header::is_open);
+        findings.conclude(&rows, options).map_err(|question| match stop {
+            Some(stop) if is_open => join_questions(vec![question, stop]),
+            stop => stop.unwrap_or(question),
+        })
     }
 }
 
@@ -89,27 +87,114 @@ struct Findings {
     scores: Evidence,
     totals: Totals,
     namesakes: Namesakes,
+    rivals: Rivals,
 }
 
 impl Findings {
+    fn observe<R>(&mut self, cells: &Cells, rows: &Rows<R>, options: &Options) {
+        match self.scores.observe(cells, options) {
+            Some(score) if rows.may_have_totals() => self.totals.observe(cells, score),
+            Some(_) => {}
+            None => self.totals.has_unreadable = true,
+        }
+        let Some(columns) = rows.columns() else { return };
+        // A repeated header, or a row without a score, says nothing about columns or people.
+        let has_score = cells.record.has_number(columns.score)
+            || columns.is_open[1] && cells.record.has_numbers();
+        if has_score {
+            self.rivals.observe(&cells.record, columns);
+        }
+        if has_score && cells.no_name.is_none() && types::checked(&cells.row.player).is_ok() {
+            self.namesakes.observe(cells, columns);
+        }
+    }
+
+    /// The plan, or all questions that do not depend on the answer to another.
     fn conclude<R>(self, rows: &Rows<R>, mut options: Options) -> Result<Plan, RowError> {
+        let mut questions = Vec::new();
+        if let Some(columns) = rows.columns() {
+            let mut left = self.rivals.judge(columns, &options, self.namesakes.has_repeats());
+            // Only once, so that a file takes a bounded number of passes.
+            if !options.has_ruled_out() && rule_out(columns, &left, &mut options) {
+                return Ok(Plan { options, ..Plan::default() });
+            }
+            for part in (0..2).filter(|part| columns.is_open[*part]) {
+                left[part] = columns.candidates(part);
+            }
+            let why = columns
+                .question([&left[0], &left[1]], |at| self.rivals.needs_rounding(at, &options));
+            if !why.is_empty() {
+                let line = rows.header().map_or(1, |it| it.line.max(1));
+                questions.push(RowError::Stop { line, why });
+            }
+            if left[0].len() == 1 {
+                let is_sorted = rows.may_have_totals() && self.totals.is_sorted();
+                questions.extend(self.namesakes.check(columns, is_sorted).err());
+            }
+            if left[1].len() > 1 {
+                return Err(join_questions(questions));
+            }
+        }
+        let plan = self.settle_scores(rows, options, &mut questions);
+        match plan {
+            // The next pass comes to the same questions, and perhaps to more.
+            Some(plan) if questions.is_empty() || plan.notation.is_none() => Ok(plan),
+            _ => Err(join_questions(questions)),
+        }
+    }
+
+    /// `None` if it has added to the questions.
+    fn settle_scores<R>(
+        self,
+        rows: &Rows<R>,
+        mut options: Options,
+        questions: &mut Vec<RowError>,
+    ) -> Option<Plan> {
         let expects_fractions = options.round
             || options.expects_times
             || options.scale.or(options.board_scale).is_some_and(|it| it.0 > 0);
         let expects_thousands = rows.is_comma_separated() && !expects_fractions;
-        if let mark @ Some(_) = self.scores.missing_mark(expects_thousands)? {
+        if let mark @ Some(_) = note(questions, self.scores.missing_mark(expects_thousands))? {
             options.decimal_mark = mark;
-            return Ok(Plan { options, ..Plan::default() });
+            return Some(Plan { options, ..Plan::default() });
         }
         let columns = rows.columns();
-        columns.map_or(Ok(()), |columns| {
-            self.namesakes.check(columns, rows.may_have_totals() && self.totals.is_sorted())
-        })?;
         let is_export = columns.is_some_and(Columns::are_of_export);
-        let notation = Some(self.scores.notation(&options)?);
-        options.scale = self.scores.scale(&options, is_export)?;
         let may_have_written = is_export && self.totals.is_sorted()
             || columns.is_some_and(|columns| columns.metadata.is_some());
-        Ok(Plan { totals: self.totals.lines(options.totals, may_have_written)?, notation, options })
+        let notation = note(questions, self.scores.notation(&options));
+        let scale = note(questions, self.scores.scale(&options, is_export));
+        let totals = note(questions, self.totals.lines(options.totals, may_have_written));
+        options.scale = scale?;
+        // Alone, this question is the reader's, at the first row that raises it.
+        if let Some((row, mark)) = self.scores.finest().filter(|_| !questions.is_empty()) {
+            let stop = read_score(row, *mark, &options).err();
+            questions.extend(stop.filter(|it| matches!(it, RowError::Stop { .. })));
+        }
+        Some(Plan { totals: totals?, notation: Some(notation?), options })
     }
+}
+
+/// Notes the guessed columns that are not `left`. Returns whether there are any, and so another pass.
+fn rule_out(columns: &Columns, left: &[Vec<usize>; 2], options: &mut Options) -> bool {
+    for part in (0..2).filter(|part| columns.is_open[*part]) {
+        let gone =
+            columns.candidates(part).into_iter().filter(|at| left[part].binary_search(at).is_err());
+        options.ruled_out[part].extend(gone);
+    }
+    options.has_ruled_out()
+}
+
+fn note<T>(questions: &mut Vec<RowError>, answer: Result<T, RowError>) -> Option<T> {
+    answer.map_err(|question| questions.push(question)).ok()
+}
+
+fn join_questions(questions: Vec<RowError>) -> RowError {
+    let join = |first, next: RowError| match first {
+        RowError::Stop { line, why } => {
+            RowError::Stop { line, why: format!("{why}. Also, {next}") }
+        }
+        other => other,
+    };
+    questions.into_iter().reduce(join).expect("a file without a plan has a question")
 }

@@ -3,13 +3,15 @@
 use std::io::{Read, Seek};
 
 use leaderboard_app_state::rules::METADATA_BYTES_MAX;
-use leaderboard_app_state::types::{self, Score};
+use leaderboard_app_state::types;
 use serde_json::value::RawValue;
 
-use super::number::{self, DecimalMark, NumberError, Rounding, Scale};
+use super::header::Header;
+use super::number::Scale;
 use super::options::{Inclusion, Options};
 use super::plan::Plan;
 use super::rows::{Input, Rows};
+use super::scaling::read_score;
 use super::totals::{NAMED_MAX, TOTAL};
 use super::{BadRow, Cells, Row, RowError, fatal_error, metadata, quoted};
 
@@ -41,20 +43,19 @@ impl<R: Read + Seek> Reader<R> {
             totals: Some(totals),
             hidden: None,
             header_lines: None,
-            has_one_header_row: true,
+            is_legacy: true,
             ..options
         };
         Self::with_plan(Input::Text(from), Plan { options, ..Plan::default() })
     }
 
     pub(crate) fn with_plan(input: Input<R>, plan: Plan) -> Result<Self, RowError> {
-        Ok(Self {
-            rows: Rows::open(input, &plan.options)?,
-            plan,
-            is_over: false,
-            skipped_totals: 0,
-            skipped_names: Vec::new(),
-        })
+        let rows = Rows::open(input, &plan.options)?;
+        if let Some(Header { columns, line, .. }) = rows.header().filter(|it| it.is_open()) {
+            let why = columns.question([&columns.candidates(0), &columns.candidates(1)], |_| false);
+            return fatal_error((*line).max(1), why);
+        }
+        Ok(Self { rows, plan, is_over: false, skipped_totals: 0, skipped_names: Vec::new() })
     }
 }
 
@@ -131,7 +132,7 @@ impl<R> Reader<R> {
             }
         }
         let Cells { row, mark, .. } = cells;
-        let score = self.score(&row, mark)?;
+        let score = read_score(&row, mark, &self.plan.options)?;
         if let Err(error) = types::checked(&row.player) {
             return row.reject(&format!("the name {error}"));
         }
@@ -152,30 +153,5 @@ impl<R> Reader<R> {
         };
         let unscaled = self.scale().map(|_| row.score.into());
         Ok(Row { line: row.line, player: row.player, score, unscaled, metadata })
-    }
-
-    /// The score of a row. A fraction stops the file: if only the whole numbers counted, the
-    /// others would follow in another unit.
-    fn score(&self, row: &BadRow, mark: Option<DecimalMark>) -> Result<Score, RowError> {
-        let (text, options) = (&row.score, &self.plan.options);
-        let rounding = if options.round { Rounding::Nearest } else { Rounding::OfDoubles };
-        let parse = |scale| number::parse_scaled(text, mark, scale, rounding);
-        let why = match (parse(options.scale), options.scale) {
-            (Ok(score), _) => return Ok(score),
-            (Err(NumberError::NotWhole), None) => format!(
-                "is a fraction or a time, and scores are whole numbers: choose the unit for all \
-                 rows, as in --scale 1000 for thousandths or milliseconds; --scale 1 refuses fractions{}",
-                if text.contains(':') { "" } else { ", and --round rounds them" }
-            ),
-            (Err(NumberError::NotWhole), Some(scale)) if scale.0 > 0 => {
-                let larger = (scale.0..=9).map(Scale).find(|it| parse(Some(*it)).is_ok());
-                let larger = larger.filter(|_| options.board_scale.is_none());
-                let larger = larger.map(|it| format!(", or --scale {it}")).unwrap_or_default();
-                format!("has too many decimals: use --round to keep {}{larger}", scale.0)
-            }
-            (Err(_), _) if text.is_empty() => return row.clone().reject("the score is missing"),
-            (Err(error), _) => return row.clone().reject(&error.to_string()),
-        };
-        fatal_error(row.line, format!("{} {why}", quoted(text)))
     }
 }

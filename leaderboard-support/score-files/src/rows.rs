@@ -162,7 +162,9 @@ fn detect_in_text(head: &[u8], options: &Options) -> Result<Layout, RowError> {
     };
     let named =
         splits.iter().filter_map(|it| Some((it, Header::by_names(&it.1, options).transpose()?)));
-    if let Some((split, header)) = named.min_by_key(|(_, header)| header.is_err()) {
+    if let Some((split, header)) =
+        named.min_by_key(|(_, header)| header.as_ref().map_or(true, Header::is_open))
+    {
         return table(split, header);
     }
     if let Some(redis) = redis {

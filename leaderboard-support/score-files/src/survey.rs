@@ -2,6 +2,7 @@
 
 use std::io::{Read, Seek};
 
+use super::namesakes::NameTally;
 use super::options::Options;
 use super::plan::Plan;
 use super::{BadRow, Input, Reader, Row, RowError, Scale};
@@ -21,6 +22,12 @@ pub struct Survey {
     pub first_refused: Option<BadRow>,
     pub rows: u64,
     pub refused: u64,
+    /// The number of different names among `rows`.
+    #[doc(hidden)]
+    pub players: u64,
+    /// The line and the quoted name of the first row that repeats one, if nearly all occur once.
+    #[doc(hidden)]
+    pub rare_repeat: Option<(u64, String)>,
     plan: Plan,
 }
 
@@ -39,11 +46,12 @@ impl Survey {
         mut each: impl FnMut(Result<Row, BadRow>),
     ) -> Result<Self, RowError> {
         let mut survey = Self { plan: Plan::of(&mut input, options)?, ..Self::default() };
-        let mut reader = survey.reread(input)?;
+        let (mut reader, mut names) = (survey.reread(input)?, NameTally::default());
         for row in &mut reader {
             match row {
                 Ok(row) => {
                     survey.rows += 1;
+                    names.add(row.line, &row.player);
                     if survey.first_rows.len() < PREVIEW_ROWS {
                         survey.first_rows.push(row.clone());
                     }
@@ -57,6 +65,7 @@ impl Survey {
                 Err(stop) => return Err(stop),
             }
         }
+        (survey.players, survey.rare_repeat) = (names.players(), names.rare_repeat().cloned());
         Ok(Self { reading: reader.reading(), scale: reader.scale(), ..survey })
     }
 }

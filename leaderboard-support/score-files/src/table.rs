@@ -10,7 +10,7 @@ use super::{BadRow, Cells, RowError, fatal_error, quoted};
 
 /// Whether a name is what a spreadsheet leaves of a long id, such as `7.65E+16`.
 pub(crate) fn is_rounded_id(name: &str) -> bool {
-    name.contains("E+") && number::is_number(name)
+    name.contains('+') && name.contains("E+") && number::is_number(name)
 }
 
 /// Whether a text is what CSV keeps of an error, such as `#N/A`, `#REF!` or `#BEZUG!`.
@@ -25,6 +25,8 @@ pub(crate) struct Table {
     pub header: Header,
     /// The number of cells of a row, with the empty ones that follow the columns in all rows.
     padded_width: usize,
+    /// In our own files, a space at the end belongs to a name from before it was refused.
+    trims_names: bool,
 }
 
 impl Table {
@@ -40,13 +42,14 @@ impl Table {
         if options.player_column.is_none() {
             header.columns.add_adjacent_neighbours();
         }
-        if options.score_column.is_none() && !options.has_one_header_row {
+        if options.score_column.is_none() && !options.is_legacy {
             header.find_rival_scores(records, options.expects_times);
         }
         let rows = records.iter().filter(|it| it.line > header.line).map(|it| it.cells.len());
         let padded_width =
             rows.filter(|cells| *cells > 1).min().unwrap_or_default().max(header.width);
-        Ok(Self { header, padded_width })
+        let is_ours = header.columns.are_of_export() || header.refused_list.is_some();
+        Ok(Self { header, padded_width, trims_names: !is_ours && !options.is_legacy })
     }
 
     pub(crate) fn reading(&self) -> String {
@@ -78,20 +81,20 @@ impl Table {
                            the sheet shows, or --hidden keep to read all";
                 return fatal_error(record.line, why);
             }
-            return self.choose_cells(&record, is_after_gap, options).map(Some);
+            return self.choose_cells(record, is_after_gap, options).map(Some);
         }
         Ok(None)
     }
 
     fn choose_cells(
         &self,
-        record: &Record,
+        record: Record,
         is_after_gap: bool,
         options: &Options,
     ) -> Result<Cells, RowError> {
         let Header { columns, width, refused_list, .. } = &self.header;
-        let (line, texts, empty) = (record.line, record.texts(), Cell::default());
-        if columns.is_other_header(&texts, is_after_gap) {
+        let (line, cells, empty) = (record.line, &record.cells, Cell::default());
+        if columns.is_other_header(&record, is_after_gap) {
             return fatal_error(line, "another table begins here: give each a file of its own");
         }
         let score = record.cells.get(columns.score).unwrap_or(&empty);
@@ -101,7 +104,7 @@ impl Table {
         };
         let row = BadRow {
             line,
-            player: columns.join_player(|at| unescape(name_text(name_cell(at)))),
+            player: columns.join_player(self.trims_names, |at| unescape(name_text(name_cell(at)))),
             score: unescape(&score.text),
             metadata: columns
                 .metadata
@@ -110,15 +113,14 @@ impl Table {
             why: String::new(),
         };
         // With more than two columns, an empty last cell may have been pushed out.
-        let is_shifted = *width > 2 && texts.len() > self.padded_width;
-        if is_shifted || texts.iter().skip(*width).any(|cell| !cell.is_empty()) {
+        let is_shifted = *width > 2 && cells.len() > self.padded_width;
+        if is_shifted || cells.iter().skip(*width).any(|cell| !cell.text.is_empty()) {
             // No number, so that it does not count unless it is corrected.
-            let score = texts.get(columns.score..).unwrap_or_default().join(" / ");
+            let score = record.texts().get(columns.score..).unwrap_or_default().join(" / ");
             let why = "it has more cells than the table has columns: put quotes around a name or \
                        a number that contains the separator";
             return BadRow { score, metadata: None, ..row }.reject(why);
         }
-        columns.check_rivals(line, &texts)?;
         let is_total = options.totals != Some(Inclusion::Keep)
             && (score.is_aggregate || refused_list.is_some() && record.text(1) == TOTAL);
         let names = || columns.player_parts().map(name_cell).filter(|it| it.kind != Kind::Quoted);
@@ -138,7 +140,7 @@ impl Table {
             _ => true,
         });
         let is_text = matches!(score.kind, Kind::Text | Kind::Quoted);
-        let filled = texts.iter().zip(1..u64::BITS).filter(|(text, _)| !text.is_empty());
+        let filled = cells.iter().zip(1..u64::BITS).filter(|(cell, _)| !cell.text.is_empty());
         Ok(Cells {
             mark: if is_text { options.decimal_mark } else { Some(DecimalMark::Point) },
             kind: score.kind.clone(),
@@ -146,7 +148,8 @@ impl Table {
             is_total,
             has_total_label: names().next().is_some() && is_total_label(&row.player),
             filled: filled.fold(u64::from(!is_after_gap), |bits, (_, at)| bits | 1 << at),
-            ..columns.with_companions(row, &texts)
+            row,
+            record,
         })
     }
 }

@@ -321,9 +321,9 @@ pub(crate) fn outcome_of(input: Input<Cursor<&str>>, words: &str) -> Result<Stri
 /// A file, a part of the question about it, an answer, and the rows that it then has.
 const TWO_READINGS: &[(&str, &str, &str, &str)] = &[
     (
-        "Driver,Team,Points\nAda Quill,Red,25\nBo Tern,Red,18\n",
-        "--player-column \"Driver\"",
-        "player=Driver",
+        "Pilot,Team,Points\nAda Quill,Red,25\nBo Tern,Red,18\n",
+        "--player-column \"Pilot\"",
+        "player=Pilot",
         "Ada Quill=25 Bo Tern=18",
     ),
     (

@@ -141,6 +141,21 @@ impl<R: Read> TextReader<R> {
         Ok(next)
     }
 
+    /// Takes the next line at once, if all of it is buffered, and it is text without this byte.
+    pub(crate) fn take_line_without(&mut self, special: u8) -> Option<&str> {
+        let rest = &self.ready[self.at..];
+        let ends = |byte: &u8| [b'\n', b'\r', special].contains(byte);
+        let length = rest.iter().take(ITEM_BYTES_MAX - 2).position(ends)?;
+        let end_bytes = match rest[length..] {
+            [b'\n', ..] => 1,
+            [b'\r', b'\n', ..] => 2,
+            _ => return None,
+        };
+        let line = str::from_utf8(&rest[..length]).ok()?;
+        (self.at, self.line) = (self.at + length + end_bytes, self.line + 1);
+        Some(line)
+    }
+
     /// Takes the next line, without its end, and its number.
     pub(crate) fn next_line(&mut self) -> Result<Option<(u64, String)>, RowError> {
         let line = self.line;

@@ -1,6 +1,6 @@
 //! A sheet of an Excel workbook, with typed cells.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Seek};
 
 use calamine::{DataRef, Reader as _, SheetType, SheetVisible, Xlsx};
@@ -31,6 +31,8 @@ pub struct Sheet {
     pub(crate) name: String,
     /// In order, and without the empty ones, which may be billions.
     cells: Vec<(Position, Cell)>,
+    /// By column and first row: the cells that are merged downwards, with their last rows.
+    merged: BTreeMap<u32, BTreeMap<u32, (u32, Cell)>>,
     structure: Structure,
     fingerprint: Fingerprint,
 }
@@ -63,6 +65,7 @@ impl Sheet {
         let (mut cells, mut fingerprint) = (Vec::new(), Fingerprint::new(width, limit));
         let (mut left, mut calculated_columns, mut zeros) =
             (3 * limit, BTreeSet::new(), Vec::new());
+        let mut merged = BTreeMap::<_, BTreeMap<_, _>>::new();
         while let Some((found, style)) = reader.next_cell_with_style_id()? {
             let (at @ (row, column), value) = (found.get_position(), found.get_value());
             fingerprint.add(at, value)?;
@@ -83,13 +86,14 @@ impl Sheet {
             if cell.text.is_empty() {
                 continue;
             }
-            let below = row + 1..structure.last_merged_row(at) + 1;
-            let bytes = (size_of::<(Position, Cell)>() + cell.text.len())
-                .saturating_mul(1 + 2 * below.len());
+            let last_row = structure.last_merged_row(at);
+            let copies = 1 + usize::from(last_row > row);
+            let bytes = copies * (size_of::<(Position, Cell)>() + cell.text.len());
             left = left.checked_sub(bytes).ok_or_else(|| too_large(limit))?;
-            cells.push((at, cell.clone()));
-            let merged = || Cell { kind: Kind::Merged(Box::new(cell.clone())), ..Cell::default() };
-            cells.extend(below.map(|row| ((row, column), merged())));
+            if last_row > row {
+                merged.entry(column).or_default().insert(row, (last_row, cell.clone()));
+            }
+            cells.push((at, cell));
         }
         // A library that cannot calculate stores 0 for each formula, and asks for a calculation.
         // LibreOffice saves these zeros again without that request.
@@ -103,10 +107,17 @@ impl Sheet {
         cells.dedup_by_key(|(at, _)| *at);
         // A record has all cells up to its last one.
         let rows = cells.chunk_by(|(one, _), (next, _)| one.0 == next.0).filter_map(<[_]>::last);
-        if rows.map(|((_, column), _)| u64::from(*column)).sum::<u64>() > limit as u64 {
+        let last_merged = merged.keys().next_back().copied().unwrap_or(0);
+        // Each row also copies the merged cells above it.
+        let longest =
+            |column: &BTreeMap<_, (_, Cell)>| column.values().map(|it| it.1.text.len()).max();
+        let copied = merged.values().filter_map(longest).sum::<usize>() as u64;
+        if rows.map(|((_, column), _)| u64::from(last_merged.max(*column)) + copied).sum::<u64>()
+            > limit as u64
+        {
             return Err(too_large(limit));
         }
-        Ok(Self { name, cells, structure, fingerprint })
+        Ok(Self { name, cells, merged, structure, fingerprint })
     }
 
     pub(crate) fn hides_column(&self, at: usize) -> bool {
@@ -145,9 +156,22 @@ impl Sheet {
                 cells.push(cell.clone());
                 *next += 1;
             }
+            self.add_merged_cells(row, &mut cells);
             let is_hidden = self.structure.hidden_rows.contains(&row);
             Some(Record { line: u64::from(row) + 1, cells, is_hidden, is_joined: false })
         })
+    }
+
+    /// Fills the empty cells of a row that are merged with one above.
+    fn add_merged_cells(&self, row: u32, cells: &mut Vec<Cell>) {
+        for (column, ranges) in &self.merged {
+            let Some((_, (last_row, above))) = ranges.range(..row).next_back() else { continue };
+            let at = *column as usize;
+            if row <= *last_row && cells.get(at).is_none_or(|cell| cell.text.is_empty()) {
+                cells.resize(cells.len().max(at + 1), Cell::default());
+                cells[at].kind = Kind::Merged(Box::new(above.clone()));
+            }
+        }
     }
 }
 

@@ -43,6 +43,7 @@ pub mod reply;
 pub mod rules;
 #[doc(hidden)]
 pub mod snapshot;
+mod spelling;
 mod staging;
 pub mod types;
 mod version;
@@ -70,6 +71,7 @@ pub mod model {
     pub use crate::ranking::names::{DISPLAY_NAME_BYTES_MAX, Matches, fold_name};
     pub use crate::ranking::standings::Record;
     pub use crate::snapshot::read::TooLarge;
+    pub use crate::spelling::{confusable_reason, to_nfc};
     pub use crate::staging::{BACKLOG_BYTES_MAX, part_metadata};
     pub use crate::version::Version;
     pub use crate::zone::Zone;

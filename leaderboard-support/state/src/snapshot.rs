@@ -306,8 +306,9 @@ impl Captured {
 
     fn write_players(&self, out: &mut HashingWriter<'_>) -> io::Result<()> {
         write_hidden_players(&self.hidden, out)?;
-        put_element_count(out.buffer()?, self.display_index.len());
-        for (player, name) in self.names.display_names(&self.display_index) {
+        let names = self.names.display_names(&self.display_index);
+        put_element_count(out.buffer()?, names.len());
+        for (player, name) in names {
             name.encode_into(player, out.buffer()?);
         }
         Ok(())

@@ -51,11 +51,20 @@ pub(crate) async fn connect(
     authority: &Path,
     protocols: &[&str],
 ) -> io::Result<TlsStream<TcpStream>> {
+    connect_with_version(address, authority, protocols, &TLS13).await
+}
+
+pub(crate) async fn connect_with_version(
+    address: SocketAddr,
+    authority: &Path,
+    protocols: &[&str],
+    version: &'static rustls::SupportedProtocolVersion,
+) -> io::Result<TlsStream<TcpStream>> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(authority.join("ca.pem")).unwrap()).unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut config = ClientConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&TLS13])
+        .with_protocol_versions(&[version])
         .unwrap()
         .with_root_certificates(roots)
         .with_no_client_auth();

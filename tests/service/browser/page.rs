@@ -149,6 +149,18 @@ impl Page {
         Ok(())
     }
 
+    /// After the next load, streams have a head and no event, as behind a proxy that compresses.
+    pub(crate) async fn silence_streams(&self) -> Result<()> {
+        let source = "const send = window.fetch; \
+                      window.fetch = async (path, how) => { \
+                        if (!String(path).includes('/stream')) return send(path, how); \
+                        const start = (body) => how.signal.addEventListener('abort', () => body.error()); \
+                        const headers = { 'Content-Type': 'text/event-stream' }; \
+                        return new Response(new ReadableStream({ start }), { headers }); \
+                      }";
+        self.devtools("Page.addScriptToEvaluateOnNewDocument", json!({ "source": source })).await
+    }
+
     /// The next `PUT` reaches the service, but its answer does not reach the page.
     pub(crate) async fn lose_next_write_response(&self) -> Result<()> {
         let lose = "const send = window.fetch; \

@@ -25,6 +25,7 @@ pub(super) const TESTS: &[(&str, Test)] = tests![
     Studio ban_names_its_effects_before_it_has_them,
     Studio markup_in_names_and_reasons_stays_text,
     Studio public_visitor_sees_ranking_and_nothing_locked,
+    Studio ranking_shows_although_proxy_holds_events_back,
     Studio score_for_display_name_creates_no_second_player,
     Cluster support_without_keys_works_with_keyboard_only,
 ];
@@ -38,6 +39,8 @@ async fn cheater_hidden_in_grace_period_is_not_sealed(page: &Page, studio: &Stud
     sign_in(page, &studio.moderator).await?;
     page.wait_for_text("#review [data-until]", "in ").await?;
     page.find_player("kenj").await?;
+    page.wait_for_text("#players > [data-player=u1] p.sub", "monza").await?;
+    check_looks(page, "search").await?;
     page.click("#players > [data-player=u1] a").await?;
     page.wait_for_text("[data-season=Spring][data-rank='1'] strong", "0:41.002").await?;
     page.click("[data-action=hide]").await?;
@@ -51,6 +54,7 @@ async fn cheater_hidden_in_grace_period_is_not_sealed(page: &Page, studio: &Stud
     page.click("[data-season=Spring] a").await?;
     page.wait_for_text("#unranked > [data-player=u1] q", "Cut the chicane").await?;
     page.wait_for("#view:has(#board [value$=monza]:checked) [value$=Spring]:checked").await?;
+    page.wait_for(".panel:has(#unranked) + .panel #ranked").await?;
     check_looks(page, "review").await?;
     page.click("[data-action=seal]").await?;
     page.wait_for_text("[data-effect=shows] li", "Amara (u2)").await?;
@@ -292,6 +296,15 @@ async fn support_without_keys_works_with_keyboard_only(
     page.press_keys(&format!("Too good{ENTER}")).await?;
     page.wait_for("[data-action=unhide-score]:focus").await?;
     page.expect_invisible("#key, #sign").await
+}
+
+async fn ranking_shows_although_proxy_holds_events_back(
+    page: &Page,
+    studio: &Studio,
+) -> Result<()> {
+    page.silence_streams().await?;
+    page.open(&studio.launcher.url()).await?;
+    page.wait_for("#rows > [data-player=u1]").await
 }
 
 /// More drivers than the page shows, named in their metadata. The last one has a display name.

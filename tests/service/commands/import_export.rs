@@ -351,6 +351,18 @@ fn import_whose_board_is_deleted_meanwhile_names_line_to_continue_from() {
 }
 
 #[test]
+fn dry_run_foresees_refused_names_and_both_tell_players_beside_rows() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_node, at) = start_single_node(directory.path());
+    run_cli_ok("boards set sums", &at);
+    for mode in ["--dry-run", "--again"] {
+        let (_, said) =
+            import_piped("Name,Points\nada,3\nzoe\u{308},2\nb\u{200b}o,1\nada,4\n", &[mode], &at);
+        assert!(said.contains(", 1 refused") && said.contains("3 players in 4 rows;"), "{said}");
+    }
+}
+
+#[test]
 fn import_and_dry_run_show_best_and_worst_rows_by_rules_of_board() {
     let directory = tempfile::tempdir().unwrap();
     let (_node, at) = start_single_node(directory.path());

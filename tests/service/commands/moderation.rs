@@ -201,7 +201,7 @@ fn ban_in_grace_period_reports_hidden_rows() {
         &["hidden in season spring of laps", "rank 1"],
     );
     let review = desk.moderator("seasons review laps previous");
-    let parts = ["ended, 2 ranked players, to be sealed at", "u2", "(1)", "Kenji", "hidden (ban)"];
+    let parts = ["ended, 2 ranked players, to be sealed at", "(1)", "Kenji", "hidden (ban)", "u2"];
     assert_in_order(&review, &parts);
     assert_eq!(desk.json("seasons review laps spring")["hidden"][0]["player"], "u1");
 }

@@ -3,7 +3,9 @@
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
@@ -11,10 +13,15 @@ use futures_util::future::join_all;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use service_bench::load::{Failure, quantile};
 use service_bench::ours::{self, Connection, Setup, connect};
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWriteExt as _, BufReader};
 use tokio::task::{LocalSet, spawn_local};
 use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+
+const TARGET: &str = "/v1/boards/default/stream?n=10";
 
 /// Score number `n` goes to a new player, and is `n` points, so it leads the list.
 const SCORES: usize = 100;
@@ -44,6 +51,9 @@ struct Options {
     /// So many connect, or fewer if one is refused
     #[arg(long, default_value_t = 15_000)]
     viewers: usize,
+    /// Viewers use TLS and HTTP/2, as browsers do. The scores then go straight to a node
+    #[arg(long)]
+    http2: bool,
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -55,7 +65,7 @@ async fn main() -> Result<(), Failure> {
     for pass in 1..=options.passes {
         eprintln!("pass {pass} of {}", options.passes);
         for (program, passes) in options.leaderboard.iter().zip(&mut results) {
-            passes.push(LocalSet::new().run_until(measure(program, options.viewers)).await?);
+            passes.push(LocalSet::new().run_until(measure(program, &options)).await?);
         }
     }
     for (program, mut passes) in options.leaderboard.iter().zip(results) {
@@ -76,11 +86,14 @@ struct Scores {
     ended: Cell<usize>,
 }
 
-async fn measure(program: &Path, wanted: usize) -> Result<[f64; FIGURES.len()], Failure> {
+async fn measure(program: &Path, options: &Options) -> Result<[f64; FIGURES.len()], Failure> {
     let dir = tempfile::tempdir()?;
-    let (servers, endpoints) = ours::start(program, dir.path(), &Setup::default()).await?;
-    ours::leader(endpoints.nodes[0]).await?;
-    let mut writer = Connection::open(endpoints.balancer).await?;
+    let (wanted, mut setup) = (options.viewers, Setup::default());
+    let tls = options.http2.then(|| set_up_tls(program, dir.path(), &mut setup)).transpose()?;
+    let (servers, endpoints) = ours::start(program, dir.path(), &setup).await?;
+    let leader = endpoints.nodes[ours::leader(endpoints.nodes[0]).await? - 1];
+    let mut writer =
+        Connection::open(if options.http2 { leader } else { endpoints.balancer }).await?;
     for player in 0..10 {
         writer.vote(&format!("starter-{player:08}"), 0).await?;
     }
@@ -88,8 +101,8 @@ async fn measure(program: &Path, wanted: usize) -> Result<[f64; FIGURES.len()], 
     let (before, scores, mut viewers) = (balancer_kb(), Rc::new(Scores::default()), 0);
     let mut is_full = false;
     while viewers < wanted && !is_full {
-        let wave =
-            (0..CONNECTING_MAX.min(wanted - viewers)).map(|_| open_stream(endpoints.balancer));
+        let wave = (0..CONNECTING_MAX.min(wanted - viewers))
+            .map(|_| open_stream(endpoints.balancer, tls.as_ref()));
         for stream in timeout(TIMEOUT, join_all(wave)).await? {
             match stream? {
                 Some(stream) => {
@@ -131,16 +144,55 @@ async fn measure(program: &Path, wanted: usize) -> Result<[f64; FIGURES.len()], 
     Ok([viewers as f64, streams, each, arrivals[0], arrivals[1], writes[0], writes[1]])
 }
 
+/// Gives the balancer a certificate, and returns a client that trusts it.
+fn set_up_tls(program: &Path, dir: &Path, setup: &mut Setup) -> Result<TlsConnector, Failure> {
+    Command::new(program)
+        .args(["certs", "--http", "localhost", "--out"])
+        .arg(dir.join("certs"))
+        .output()?;
+    let file = |name| dir.join("certs").join(name).display().to_string();
+    setup.balancer_options = vec![
+        format!("--http-tls-cert={}", file("http.pem")),
+        format!("--http-tls-key={}", file("http.key")),
+    ];
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(file("ca.pem"))?)?;
+    let mut config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    config.alpn_protocols = vec![b"h2".to_vec()];
+    Ok(Arc::new(config).into())
+}
+
+type Events = BufReader<Box<dyn AsyncRead + Unpin>>;
+
 /// `None` if it is refused.
-async fn open_stream(balancer: SocketAddr) -> Result<Option<BufReader<TcpStream>>, Failure> {
-    let mut stream = BufReader::with_capacity(2048, connect(balancer).await?);
-    stream.write_all(b"GET /v1/boards/default/stream?n=10 HTTP/1.1\r\nhost: bench\r\n\r\n").await?;
-    let mut status = String::new();
+async fn open_stream(
+    balancer: SocketAddr,
+    tls: Option<&TlsConnector>,
+) -> Result<Option<Events>, Failure> {
+    let mut socket = connect(balancer).await?;
+    if let Some(tls) = tls {
+        let stream = tls.connect("localhost".try_into()?, socket).await?;
+        let (mut sender, connection) = h2::client::handshake(stream).await?;
+        spawn_local(connection);
+        let request = http::Request::get(format!("https://localhost{TARGET}")).body(())?;
+        let (head, mut body) = sender.send_request(request, true)?.0.await?.into_parts();
+        let (events, mut pipe) = tokio::io::simplex(4096);
+        spawn_local(async move {
+            while let Some(Ok(data)) = body.data().await
+                && body.flow_control().release_capacity(data.len()).is_ok()
+                && pipe.write_all(&data).await.is_ok()
+            {}
+            pipe.shutdown().await
+        });
+        return Ok(head.status.is_success().then(|| Events::with_capacity(2048, Box::new(events))));
+    }
+    socket.write_all(format!("GET {TARGET} HTTP/1.1\r\nhost: bench\r\n\r\n").as_bytes()).await?;
+    let (mut stream, mut status) = (Events::with_capacity(2048, Box::new(socket)), String::new());
     stream.read_line(&mut status).await?;
     Ok(status.starts_with("HTTP/1.1 200").then_some(stream))
 }
 
-async fn follow(mut stream: BufReader<TcpStream>, scores: Rc<Scores>) {
+async fn follow(mut stream: Events, scores: Rc<Scores>) {
     let (mut line, mut seen) = (String::new(), 0);
     while let Ok(1..) = stream.read_line(&mut line).await {
         let best = line.split_once(":\"player-").and_then(|(_, rest)| rest.get(..9)?.parse().ok());

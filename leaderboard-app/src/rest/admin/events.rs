@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _};
-use http::header::CONTENT_TYPE;
+use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue};
 use http_body_util::BodyExt as _;
 use leaderboard_app_http::body::{Body, Request, Response};
@@ -26,7 +26,7 @@ use crate::rest::support::params::Params;
 use crate::rest::support::problem::{Code, Problem};
 
 /// The media type of server-sent events.
-pub(crate) const EVENTS: HeaderValue = HeaderValue::from_static("text/event-stream");
+const EVENTS: HeaderValue = HeaderValue::from_static("text/event-stream");
 
 /// Maximum number of clients that listen to one node.
 pub(crate) const LISTENERS_MAX: usize = 128;
@@ -62,9 +62,17 @@ pub(crate) async fn stream_events(api: Arc<Api>, request: Request) -> Result<Res
     let (events, messages) = mpsc::channel(EVENTS_MAX);
     let seen = last_event_id(request.headers());
     tokio::spawn(serve_subscriber(api, seen, events, SubscriberGuard::new(place)));
-    let mut response = Response::new(channel_body(messages));
-    response.headers_mut().insert(CONTENT_TYPE, EVENTS);
-    Ok(response)
+    Ok(event_stream(channel_body(messages)))
+}
+
+/// An answer with events. Its headers ask proxies neither to buffer nor to compress it.
+pub(crate) fn event_stream(body: Body) -> Response {
+    let mut response = Response::new(body);
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, EVENTS);
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store, no-transform"));
+    headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
+    response
 }
 
 /// The last event that a returning client has seen, if it reports one.

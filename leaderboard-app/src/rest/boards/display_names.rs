@@ -143,11 +143,11 @@ pub(super) async fn find_rows(api: Arc<Api>, request: Request) -> Result<Respons
 fn as_search(operation: Operation<'_>) -> Operation<'_> {
     operation
         .with_description(
-            "First the player with this id, then equal display names, then longer ones.",
+            "First the player with this id, then equal display names, then longer ones, then those with such a word.",
         )
         .query(
             "name",
-            "An id, or the beginning of a display name in any case.",
+            "An id, or the beginning of a display name or of a word in it. Case, width and accents do not matter.",
             &json!({ "type": "string" }),
         )
         .query(

@@ -82,6 +82,8 @@ struct Imported {
     counted: usize,
     /// The number of rows that were refused. The others count.
     refused: usize,
+    /// The number of different players in the rows that could be read. Rows with one name are one player.
+    players: u64,
     /// The first 1,000 refused rows.
     rows: Vec<RefusedRow>,
     /// The format and the columns that were chosen, for people.
@@ -130,13 +132,13 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     let (parsed, _slot) = parsed.map_err(|error| {
         Problem::client_error(Code::Internal, format!("The file could not be parsed: {error}."))
     })?;
-    let (mut rows, bad, Survey { reading, .. }) = parsed?;
+    let (mut rows, bad, survey) = parsed?;
     let refused = normalize_player_names(&api, writing.deadline, &mut rows).await?;
     let bad = bad.merge(refused);
     bad.check(rows.len(), is_strict)?;
     if is_dry_run {
         let first = rows.iter().take(PREVIEW_ROWS).map(|row| (row.player.clone(), row.score.get()));
-        let imported = bad.into_result(rows.len(), reading, Some(first.collect()));
+        let imported = bad.into_result(rows.len(), survey, Some(first.collect()));
         return Ok(json_response(&imported));
     }
     let has_key = request::idempotency_key(&head.headers)?.is_some();
@@ -175,13 +177,13 @@ pub(super) async fn import(api: Arc<Api>, request: Request) -> Result<Response, 
     let refused = bad.merge(refused);
     let Some(last) = last else {
         return Ok(mark_idempotency_unrecorded(json_response(
-            &refused.into_result(0, reading, None),
+            &refused.into_result(0, survey, None),
         )));
     };
     refused.check(counted, is_strict).map_err(|problem| {
         last.add_position_to_problem(partial_import_problem(problem, counted, false))
     })?;
-    Ok(last.respond(&refused.into_result(counted, reading, None)))
+    Ok(last.respond(&refused.into_result(counted, survey, None)))
 }
 
 async fn add_board_rules(
@@ -329,10 +331,10 @@ impl RefusedRows {
     fn into_result(
         self,
         counted: usize,
-        reading: String,
+        Survey { reading, players, .. }: Survey,
         preview: Option<Vec<(String, i64)>>,
     ) -> Imported {
-        Imported { counted, refused: self.count, rows: self.listed, reading, preview }
+        Imported { counted, refused: self.count, players, rows: self.listed, reading, preview }
     }
 
     /// These and the others, in the order of the file.
@@ -361,7 +363,8 @@ pub(super) fn add_to_openapi(document: &mut Document) {
         reason: "the score is not a number".to_owned(),
     };
     let reading = "CSV, player in column 1, score in column 2".to_owned();
-    let example = Imported { counted: 3, refused: 1, rows: vec![row], reading, preview: None };
+    let example =
+        Imported { counted: 3, refused: 1, players: 3, rows: vec![row], reading, preview: None };
     let flag = json!({ "type": "boolean" });
     let operation = document
         .operation(&routes::IMPORT, "importScores", "Submit the scores of a file")

@@ -3,6 +3,7 @@
 //! beside the state, and is no part of the log.
 
 use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::model::{confusable_reason, to_nfc};
 use leaderboard_app_state::ranking::standings::{Record, Scores};
 use leaderboard_app_state::types::Player;
 use raft_grpc::Consistency;
@@ -10,7 +11,6 @@ use raft_grpc::Consistency;
 use crate::rest::support::api::Api;
 use crate::rest::support::problem::{Code, Problem};
 use crate::rest::support::request::Deadline;
-use crate::rest::support::spelling::{confusable_reason, to_nfc};
 
 /// The row of the player with exactly this name or, if there is none, with the composed spelling of
 /// it.
@@ -112,6 +112,9 @@ mod tests {
             "1\u{fe0f}\u{20e3}",
             "🏴\u{e0067}\u{e0062}\u{e0065}\u{e006e}\u{e0067}\u{e007f}",
             "葛\u{e0100}城",
+            "അരുണ്\u{200d}",
+            "Ann©\u{fe0f}",
+            "ᠮᠣᠩᠭ\u{180b}ᠣᠯ",
             "Ἀθηνᾶ",
             "Нина",
             "한국",

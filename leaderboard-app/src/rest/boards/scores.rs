@@ -7,7 +7,9 @@ use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::board::{Board, Submission};
-use leaderboard_app_state::model::{ALL_TIME_ONLY, Action, Applied, Outcome, Refusal, SCORES_MAX};
+use leaderboard_app_state::model::{
+    ALL_TIME_ONLY, Action, Applied, Outcome, Refusal, SCORES_MAX, confusable_reason,
+};
 use leaderboard_app_state::rules::{SeasonName, SeasonNameError};
 use leaderboard_app_state::types::{BoardId, Player, Score};
 use raft_grpc::LogPosition;
@@ -24,7 +26,6 @@ use crate::rest::support::problem::{Code, Problem};
 use crate::rest::support::refusal::{not_understood, refusal_to_problem};
 use crate::rest::support::request::Deadline;
 use crate::rest::support::response::json;
-use crate::rest::support::spelling::confusable_reason;
 use crate::rest::support::write::{WriteOptions, WriteResult, mark_idempotency_unrecorded};
 
 /// The result of a submitted score.

@@ -4,8 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::header::CONTENT_TYPE;
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::HeaderMap;
 use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::consistency::Level;
 use leaderboard_app_http::headers::{JOIN, RAFT_INDEX, RAFT_TERM, SHARED_STREAM};
@@ -20,7 +19,7 @@ use tokio::time::timeout;
 use super::with_season_param;
 use crate::feeds::feed::{Feed, ResumePoint};
 use crate::feeds::list::{NotFound, Subscription};
-use crate::rest::admin::events::{EVENTS, SubscriberGuard};
+use crate::rest::admin::events::{SubscriberGuard, event_stream};
 use crate::rest::support::api::Api;
 use crate::rest::support::params::Params;
 use crate::rest::support::path;
@@ -45,9 +44,6 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The name of a header, and of a parameter for clients that cannot set headers.
 const LAST_EVENT_ID: &str = "last-event-id";
-
-/// Keeps proxies from buffering the stream.
-const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
 /// The parsed request.
 struct StreamRequest {
@@ -98,10 +94,8 @@ pub(crate) async fn stream_ranking(api: Arc<Api>, request: Request) -> Result<Re
         let feed = Feed::new(wanted.clone(), api.raft.clone(), &state.await?).map_err(missing)?;
         subscriber::join_body(&feed, had).await
     };
-    let mut response = Response::new(body);
+    let mut response = event_stream(body);
     let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, EVENTS);
-    headers.insert(X_ACCEL_BUFFERING, HeaderValue::from_static("no"));
     headers.insert(RAFT_INDEX, position.index.0.into());
     headers.insert(RAFT_TERM, position.term.0.into());
     headers.extend(sharing.map(|it| (SHARED_STREAM, it)));

@@ -19,9 +19,14 @@ const CROSS_ORIGIN_OPENER_POLICY: HeaderName =
     HeaderName::from_static("cross-origin-opener-policy");
 
 /// Adds a route for each file.
-pub(crate) fn routes(routes: Routes) -> Routes {
+pub(crate) fn routes(routes: Routes, accepts_tokens: bool) -> Routes {
     FILES.iter().fold(routes, |routes, file| {
-        routes.file_route(file.path, file_handler(file.media_type, file.body()))
+        let mut body = file.body();
+        if accepts_tokens && file.path == "/words.js" {
+            let script = String::from_utf8_lossy(&body);
+            body = script.replace("TRUSTS_METADATA = true", "TRUSTS_METADATA = false").into();
+        }
+        routes.file_route(file.path, file_handler(file.media_type, body))
     })
 }
 

@@ -149,7 +149,7 @@ fn describe_metrics() {
 mod tests {
     #[test]
     fn every_route_has_exactly_one_handler() {
-        let served = crate::rest::routes().0;
+        let served = crate::rest::routes(false).0;
         for route in leaderboard_app_http::routes::all() {
             let path = leaderboard_app_http::routes::find(route.pattern);
             let handlers = served[path.number].iter().filter(|(it, _)| *it == route.method);

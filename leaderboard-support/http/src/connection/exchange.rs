@@ -2,6 +2,8 @@
 //!
 //! One task reads, answers and closes a connection, so relaxed atomic operations are enough.
 
+use std::fmt::Debug;
+use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -11,7 +13,6 @@ use http::header::{CONNECTION, EXPECT};
 use http::{HeaderMap, HeaderValue, Request};
 use hyper::body::{Body, Frame, SizeHint};
 use hyper::upgrade::OnUpgrade;
-use tokio::sync::Notify;
 
 use super::framing::{FramingError, REFUSED_TARGET};
 
@@ -49,8 +50,7 @@ impl Exchange {
         if let Some(upgrade) = request.extensions_mut().remove() {
             *self.0.declined.lock().unwrap_or_else(PoisonError::into_inner) = Some(upgrade);
         }
-        let waits = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"100-continue");
-        let withheld = request.headers().get(EXPECT).is_some_and(waits);
+        let withheld = expects_continue(request.headers());
         let has_body = !request.body().is_end_stream();
         self.0.unfinished.store(has_body, Ordering::Relaxed);
         self.0.unread.store(has_body, Ordering::Relaxed);
@@ -58,28 +58,13 @@ impl Exchange {
         if self.framing_error(&request).is_some() {
             self.mark_head_rejected();
         }
-        request.map(|body| TrackedBody {
-            body: Some(body),
-            exchange: self.clone(),
-            unfinished: None,
-        })
+        request.map(|body| TrackedBody(Source::Connection(body, self.clone())))
     }
 
-    /// The same for one of the requests that share a connection with HTTP/2. If its client resets
-    /// it in the middle of the body, `cut` is notified, and the body never ends. `discard` gets a body
-    /// that is dropped before its end.
-    pub(crate) fn track_stream<B: Body>(
-        &self,
-        request: Request<B>,
-        cut: Arc<Notify>,
-        discard: fn(B),
-    ) -> Request<TrackedBody<B>> {
-        let unfinished = (!request.body().is_end_stream()).then(|| UnfinishedStream {
-            _counted: Arc::clone(&self.0.unfinished_streams),
-            cut,
-            discard,
-        });
-        request.map(|body| TrackedBody { body: Some(body), exchange: self.clone(), unfinished })
+    /// The same for one of the requests that share a connection with HTTP/2.
+    pub(crate) fn track_stream<B>(&self, body: impl StreamSource<B> + 'static) -> TrackedBody<B> {
+        let unfinished = (!body.has_ended()).then(|| Arc::clone(&self.0.unfinished_streams));
+        TrackedBody(Source::Stream(AssertUnwindSafe(Box::new(body)), unfinished))
     }
 
     pub(crate) fn unfinished_streams(&self) -> usize {
@@ -140,28 +125,32 @@ impl Exchange {
     }
 }
 
+/// Whether the client waits for `100 Continue` before it sends the body.
+pub(crate) fn expects_continue(headers: &HeaderMap) -> bool {
+    headers.get(EXPECT).is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"100-continue"))
+}
+
+/// The body of an HTTP/2 stream, with data of the type that `B` has.
+pub(crate) trait StreamSource<B>: Debug + Send + Sync {
+    fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Option<B::Data>>
+    where
+        B: Body;
+
+    /// The bytes that are still to come, if that is known.
+    fn remaining(&self) -> Option<u64>;
+
+    fn has_ended(&self) -> bool;
+}
+
 /// A request's body that tracks how much of it is read.
 #[derive(Debug)]
-pub struct TrackedBody<B> {
-    /// `None` only while this is dropped.
-    body: Option<B>,
-    exchange: Exchange,
-    unfinished: Option<UnfinishedStream<B>>,
-}
+pub struct TrackedBody<B>(Source<B>);
 
 #[derive(Debug)]
-struct UnfinishedStream<B> {
-    _counted: Arc<()>,
-    cut: Arc<Notify>,
-    discard: fn(B),
-}
-
-impl<B> Drop for TrackedBody<B> {
-    fn drop(&mut self) {
-        if let Some((stream, body)) = self.unfinished.take().zip(self.body.take()) {
-            (stream.discard)(body);
-        }
-    }
+enum Source<B> {
+    Connection(B, Exchange),
+    /// With a clone of [`Flags::unfinished_streams`] until its end.
+    Stream(AssertUnwindSafe<Box<dyn StreamSource<B>>>, Option<Arc<()>>),
 }
 
 impl<B: Body + Unpin> Body for TrackedBody<B> {
@@ -172,30 +161,37 @@ impl<B: Body + Unpin> Body for TrackedBody<B> {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
-        // The body is wanted, so the parser sends `100 Continue` to a client that waits for it.
-        self.exchange.0.withheld.store(false, Ordering::Relaxed);
-        let Some(body) = &mut self.body else { return Poll::Ready(None) };
-        let frame = ready!(Pin::new(body).poll_frame(cx));
-        // Hyper takes a reset with NO_ERROR for the end of the body. A part must never count as the
-        // whole.
-        if let (None, Some(UnfinishedStream { cut, .. })) = (&frame, &self.unfinished)
-            && !self.is_end_stream()
-        {
-            cut.notify_one();
-            return Poll::Pending;
+        match &mut self.0 {
+            Source::Connection(body, exchange) => {
+                // The body is wanted, so the parser sends `100 Continue` to a client that waits for it.
+                exchange.0.withheld.store(false, Ordering::Relaxed);
+                let frame = ready!(Pin::new(&mut *body).poll_frame(cx));
+                if frame.is_none() || body.is_end_stream() {
+                    exchange.on_body_end();
+                }
+                Poll::Ready(frame)
+            }
+            Source::Stream(body, unfinished) => {
+                let data = ready!(body.poll_data(cx));
+                unfinished.take_if(|_| body.has_ended());
+                Poll::Ready(data.map(|data| Ok(Frame::data(data))))
+            }
         }
-        if frame.is_none() || self.is_end_stream() {
-            self.exchange.on_body_end();
-            self.unfinished = None;
-        }
-        Poll::Ready(frame)
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.as_ref().is_none_or(Body::is_end_stream)
+        match &self.0 {
+            Source::Connection(body, _) => body.is_end_stream(),
+            Source::Stream(body, _) => body.has_ended(),
+        }
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.body.as_ref().map(Body::size_hint).unwrap_or_default()
+        match &self.0 {
+            Source::Connection(body, _) => body.size_hint(),
+            Source::Stream(body, _) => {
+                body.remaining().map(SizeHint::with_exact).unwrap_or_default()
+            }
+        }
     }
 }

@@ -94,7 +94,8 @@ impl Guard {
                     without --api-keys: a player who sends no token can do everything here");
             }
         }
-        let tls = protection.tls.as_ref().map(Tls::open).transpose()?;
+        let tls = protection.tls.as_ref();
+        let tls = tls.map(|files| Tls::open(files, protection.refuses_tls12)).transpose()?;
         if let Some(tls) = &tls {
             watchers.spawn(
                 tls.watched_certificate().follow(reload_logger("certificate and key for clients")),
@@ -126,6 +127,11 @@ impl Guard {
     /// Whether clients need a key to operate the cluster.
     pub fn has_keys(&self) -> bool {
         self.keys.is_some()
+    }
+
+    #[doc(hidden)]
+    pub fn accepts_tokens(&self) -> bool {
+        self.tokens.is_some()
     }
 
     /// Whether everybody may send any number of requests.

@@ -54,6 +54,9 @@ pub struct ProtectionOptions {
     /// Private key of --http-tls-cert, in PEM
     #[arg(long, env = "LEADERBOARD_HTTP_TLS_KEY", value_name = "FILE")]
     pub http_tls_key: Option<PathBuf>,
+    /// Refuse clients that have only TLS 1.2, such as games made with Godot before 4.4
+    #[arg(long, env = "LEADERBOARD_NO_TLS12")]
+    pub no_tls12: bool,
     /// Sites whose pages may call the API from a browser (CORS), such as `https://game.example`, or * for
     /// all. They can't administer the cluster [default: none]
     #[arg(
@@ -105,11 +108,15 @@ impl ProtectionOptions {
             (Some(certificate), Some(key)) => Some(CertificateFiles { certificate, key }),
             _ => return Err("--http-tls-cert and --http-tls-key need each other".into()),
         };
+        if self.no_tls12 && tls.is_none() {
+            return Err("--no-tls12 is nothing without --http-tls-cert".into());
+        }
         let mut protection = Protection {
             access,
             rate_limit,
             connections_per_client: self.connections_per_client,
             tls,
+            refuses_tls12: self.no_tls12,
             trusted_proxies: self.trusted_proxies.clone(),
             cors_origins: self.cors_origins.clone(),
             ..Protection::default()

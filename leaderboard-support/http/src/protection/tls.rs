@@ -7,18 +7,19 @@
 use std::future::Future;
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use followed_files::{Content, FileError, Followed, Validity, Validness, roughly};
 use raft_env::net;
-use rustls::ServerConfig;
+use raft_env::sync::lock;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
-use rustls::version::TLS13;
+use rustls::version::{TLS12, TLS13};
+use rustls::{ServerConfig, SupportedProtocolVersion};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
@@ -53,9 +54,19 @@ pub(crate) type Stream = Either<net::Stream, Box<TlsStream<net::Stream>>>;
 /// How often the log repeats that the certificate expires soon, or has expired.
 const REMIND_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
+/// The least time between two warnings of failed handshakes, which any stranger can cause.
+const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+const FAILURES: &str = "http_tls_handshake_failures_total";
+const TARGET: &str = "leaderboard_app::protection::tls";
+
 /// Accepts TLS connections of clients.
 #[derive(Debug)]
-pub(super) struct Tls(Arc<Followed<ServerCertificate>>);
+pub(super) struct Tls {
+    certificate: Arc<Followed<ServerCertificate>>,
+    /// When the log last warned of a failed handshake, and how many have failed since.
+    failures: Mutex<(Option<Instant>, u64)>,
+}
 
 /// The parsed files.
 pub(super) struct ServerCertificate {
@@ -69,13 +80,17 @@ pub(super) struct ServerCertificate {
 
 impl Tls {
     /// Reads the files.
-    pub(super) fn open(files: &CertificateFiles) -> Result<Self, FileError> {
+    pub(super) fn open(files: &CertificateFiles, refuses_tls12: bool) -> Result<Self, FileError> {
         let paths = vec![files.certificate.clone(), files.key.clone()];
-        Ok(Self(Arc::new(Followed::open(paths, parse_certificate)?)))
+        let versions = if refuses_tls12 { vec![&TLS13] } else { vec![&TLS13, &TLS12] };
+        let certificate = Followed::open(paths, move |it| parse_certificate(it, &versions))?;
+        metrics::describe_counter!(FAILURES, "TLS handshakes with clients that failed");
+        metrics::counter!(FAILURES).increment(0);
+        Ok(Self { certificate: Arc::new(certificate), failures: Mutex::default() })
     }
 
     pub(super) fn watched_certificate(&self) -> Arc<Followed<ServerCertificate>> {
-        Arc::clone(&self.0)
+        Arc::clone(&self.certificate)
     }
 
     /// Keeps reporting when the certificate expires.
@@ -84,7 +99,7 @@ impl Tls {
             "http_certificate_expires_timestamp_seconds",
             "When the certificate for clients expires, in seconds since 1970; only there with TLS"
         );
-        let mut identities = self.0.subscribe();
+        let mut identities = self.certificate.subscribe();
         async move {
             loop {
                 let identity = Arc::clone(&identities.borrow_and_update());
@@ -102,14 +117,33 @@ impl Tls {
     /// Accepts a connection, after checking that the client uses TLS.
     async fn accept(&self, stream: net::Stream, offers_http2: bool) -> io::Result<Stream> {
         let (first, stream) = peek_first_byte(stream).await?;
-        if first.is_some_and(|first| first != HANDSHAKE) {
+        // Health checks connect and send nothing. That is no failure.
+        if first.ok_or(io::ErrorKind::UnexpectedEof)? != HANDSHAKE {
             reject_plaintext(stream).await?;
             return Err(io::Error::other("it is plaintext, and this port requires TLS"));
         }
-        let current = self.0.current();
+        let current = self.certificate.current();
         let config = if offers_http2 { &current.http2 } else { &current.http1 };
-        let accepted = TlsAcceptor::from(Arc::clone(config)).accept(stream).await?;
-        Ok(Either::Right(Box::new(accepted)))
+        let accepted = TlsAcceptor::from(Arc::clone(config)).accept(stream).await;
+        Ok(Either::Right(Box::new(accepted.inspect_err(|why| self.record_failure(why))?)))
+    }
+
+    fn record_failure(&self, why: &io::Error) {
+        metrics::counter!(FAILURES).increment(1);
+        if let Some(count) = self.count_failure(Instant::now()) {
+            tracing::warn!(target: TARGET, count, "a client's TLS handshake failed: {why}");
+        }
+    }
+
+    /// Returns the failures since the last warning, if another is due.
+    fn count_failure(&self, now: Instant) -> Option<u64> {
+        let (warned_at, count) = &mut *lock(&self.failures);
+        *count += 1;
+        if warned_at.is_some_and(|it| now < it + FAILURE_LOG_INTERVAL) {
+            return None;
+        }
+        *warned_at = Some(now);
+        Some(std::mem::take(count))
     }
 }
 
@@ -127,7 +161,7 @@ pub(super) async fn accept_stream(
         accepted = timeout(handshake_timeout, Box::pin(tls.accept(stream, offers_http2))) => accepted.ok()?,
         _ = stopping.wait_for(|stopping| *stopping) => return None,
     };
-    accepted.inspect_err(|why| tracing::debug!(target: "leaderboard_app::protection::tls", %why, "no TLS with a client")).ok()
+    accepted.inspect_err(|why| tracing::debug!(target: TARGET, %why, "no TLS with a client")).ok()
 }
 
 pub(super) fn is_http2(stream: &Stream) -> bool {
@@ -174,20 +208,20 @@ impl ServerCertificate {
         match validity.at(raft_env::wall_clock()) {
             Validness::Valid => {}
             Validness::Ending(rest) => tracing::warn!(
-                target: "leaderboard_app::protection::tls",
+                target: TARGET,
                 %file,
                 "the certificate for clients expires in {}: replace it; no restart is needed",
                 roughly(rest)
             ),
             Validness::Expired(since) => tracing::error!(
-                target: "leaderboard_app::protection::tls",
+                target: TARGET,
                 %file,
                 "the certificate for clients expired {} ago, and clients refuse it: replace it; \
                  no restart is needed",
                 roughly(since)
             ),
             Validness::NotYet(rest) => tracing::error!(
-                target: "leaderboard_app::protection::tls",
+                target: TARGET,
                 %file,
                 "the certificate for clients is not valid for another {}, and clients refuse it: \
                  check the clock",
@@ -214,7 +248,10 @@ pub fn read_validity(certificate: &CertificateDer<'_>) -> Option<Validity> {
     Some(Validity { from: limit(0).unwrap_or(0), until: limit(u64::MAX)? })
 }
 
-fn parse_certificate(contents: &[Content]) -> Result<ServerCertificate, FileError> {
+fn parse_certificate(
+    contents: &[Content],
+    versions: &[&'static SupportedProtocolVersion],
+) -> Result<ServerCertificate, FileError> {
     let [certificate, key] = contents else { unreachable!("a certificate and its key") };
     let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&certificate.bytes).collect();
     let chain = chain
@@ -227,7 +264,7 @@ fn parse_certificate(contents: &[Content]) -> Result<ServerCertificate, FileErro
     })?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let validity = read_validity(&chain[0]);
-    let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(&[&TLS13]);
+    let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(versions);
     let config = builder.and_then(|it| it.with_no_client_auth().with_single_cert(chain, secret));
     let mut config = config.map_err(|why| {
         let certificate = certificate.path.display();
@@ -268,8 +305,17 @@ mod tests {
     #[test]
     fn validity_period_is_read_from_certificate() {
         let dir = tempfile::tempdir().unwrap();
-        let tls = Tls::open(&CertificateFiles::self_signed(dir.path())).unwrap();
-        let Validity { from, until } = tls.0.current().validity.unwrap();
+        let tls = Tls::open(&CertificateFiles::self_signed(dir.path()), false).unwrap();
+        let Validity { from, until } = tls.certificate.current().validity.unwrap();
         assert_eq!((from, until), (1_577_836_800, 4_102_444_800));
+    }
+
+    #[test]
+    fn failed_handshakes_are_logged_once_in_an_interval_with_their_count() {
+        let (dir, begin) = (tempfile::tempdir().unwrap(), Instant::now());
+        let tls = Tls::open(&CertificateFiles::self_signed(dir.path()), false).unwrap();
+        let logged =
+            [0, 1, 59, 60, 61].map(|at| tls.count_failure(begin + Duration::from_secs(at)));
+        assert_eq!(logged, [Some(1), None, None, Some(3), None]);
     }
 }

@@ -1,37 +1,43 @@
 //! One connection with HTTP/2. Handlers get its requests in the form of HTTP/1.1, and with the same
 //! limits.
 
-use std::pin::pin;
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
-use h2::Reason;
-use http::header::{CONNECTION, COOKIE, HOST};
-use http::{HeaderValue, Method, Request, Response, Uri};
-use http_body_util::{BodyExt as _, Limited};
-use hyper::body::{Body as _, Incoming};
-use hyper::server::conn::http2;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::sync::{Notify, Semaphore, watch};
-use tokio::time::{sleep, timeout};
+use bytes::Bytes;
+use h2::server::{Builder, SendResponse};
+use h2::{Reason, RecvStream};
+use http::header::{CONNECTION, CONTENT_LENGTH, COOKIE, HOST};
+use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
+use hyper::body::Body as _;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
+use tokio::time::sleep;
 
-use super::busy_body::{BusyBody, hold_until_sent};
+use super::busy_body::hold_until_sent;
 use super::handler::{Handler, Limits};
+use crate::connection::exchange::expects_continue;
 use crate::connection::framing::{FramingError, HEADERS_MAX, is_valid_host};
 use crate::connection::slots::{BusyGuard, Slot};
-use crate::connection::stream::{ClientStream, DISCARD_TIMEOUT, DISCARDED_BYTES_MAX};
+use crate::connection::stream::ClientStream;
 use crate::protection::Stream;
 
-mod write_timeout;
-use write_timeout::{FRAME_BYTES, StreamExecutor, TimedBody};
+mod request_body;
+mod response;
+use request_body::RequestBody;
+use response::{FRAME_BYTES, send_body, send_head};
 
 /// Maximum number of requests and event streams on one connection.
 const STREAMS_MAX: u32 = 128;
 
-/// How much a client may send before it is read: of all its bodies, and of one.
-const WINDOW_BYTES: u32 = 256 << 10;
-const STREAM_WINDOW_BYTES: u32 = 64 << 10;
+/// How much a client may send before it is read: of all its bodies, and of one. The largest body needs
+/// no second round trip.
+const WINDOW_BYTES: u32 = 2 << 20;
+const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+
+/// So many requests may be cancelled before the server has seen them. More are taken for an attack
+/// (CVE-2023-44487), and end the connection.
+const UNSEEN_RESETS_MAX: usize = 2 * STREAMS_MAX as usize;
 
 /// So many requests of a connection run at once, whatever other connections hold.
 const OWN_PERMITS: usize = 4;
@@ -45,8 +51,8 @@ const GOAWAY_GRACE: Duration = Duration::from_secs(1);
 struct Connection<H> {
     handler: H,
     slot: Arc<Slot>,
-    head_bytes_max: usize,
-    /// Hyper no longer counts a request that was reset, although it may still run.
+    limits: Limits,
+    /// The protocol no longer counts a request that was reset, although it may still run.
     running: Arc<Semaphore>,
     /// A few requests can always run. More need a permit that all connections share.
     own_permits: Arc<Semaphore>,
@@ -62,46 +68,53 @@ pub(super) async fn serve<H: Handler>(
     limits: Limits,
     shared_permits: &Arc<Semaphore>,
     stopping: &mut watch::Receiver<bool>,
-) -> hyper::Result<()> {
+) -> Result<(), h2::Error> {
     let Limits { head_timeout, head_bytes_max, .. } = limits;
     slot.exchange().mark_upgraded();
     let state = Arc::new(Connection {
         handler,
         slot,
-        head_bytes_max,
+        limits,
         running: Arc::new(Semaphore::new(STREAMS_MAX as usize)),
         own_permits: Arc::new(Semaphore::new(OWN_PERMITS)),
         shared_permits: Arc::clone(shared_permits),
         close: Notify::new(),
     });
-    let service =
-        service_fn(|request| Box::pin(Arc::clone(&state).answer(request, state.slot.mark_busy())));
-    let mut builder = http2::Builder::new(StreamExecutor(head_timeout));
-    builder
-        .timer(TokioTimer::new())
-        .auto_date_header(!raft_env::is_simulated())
+    let handshake = Builder::new()
         .max_concurrent_streams(STREAMS_MAX)
+        .max_pending_accept_reset_streams(UNSEEN_RESETS_MAX)
         .initial_connection_window_size(WINDOW_BYTES)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .max_send_buf_size(FRAME_BYTES)
+        .initial_window_size(STREAM_WINDOW_BYTES)
+        .max_send_buffer_size(FRAME_BYTES)
         // Above the limit, so that most refusals come with an explanation.
-        .max_header_list_size(u32::try_from(head_bytes_max.saturating_mul(2)).unwrap_or(u32::MAX));
-    let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
+        .max_header_list_size(u32::try_from(head_bytes_max.saturating_mul(2)).unwrap_or(u32::MAX))
+        .handshake(stream);
+    let mut should_close = async || {
+        tokio::select! {
+            biased;
+            _ = stopping.wait_for(|stopping| *stopping) => {}
+            () = state.close.notified() => {}
+            () = wait_idle(&state.slot, head_timeout) => {}
+        }
+    };
+    let mut connection = tokio::select! {
+        biased;
+        connection = Box::pin(handshake) => connection?,
+        () = should_close() => return Ok(()),
+    };
     tokio::select! {
         biased;
-        ended = connection.as_mut() => return ended,
-        _ = stopping.wait_for(|stopping| *stopping) => {}
-        () = state.close.notified() => {}
-        () = wait_idle(&state.slot, head_timeout) => {}
+        ended = state.accept_all(&mut connection) => return ended,
+        () = should_close() => {}
     }
-    connection.as_mut().graceful_shutdown();
+    connection.graceful_shutdown();
     let silence = async {
         sleep(GOAWAY_GRACE).await;
         wait_idle(&state.slot, GOAWAY_GRACE).await;
     };
     tokio::select! {
         biased;
-        ended = connection => ended,
+        ended = state.accept_all(&mut connection) => ended,
         () = silence => Ok(()),
     }
 }
@@ -113,52 +126,81 @@ async fn wait_idle(slot: &Slot, time: Duration) {
 }
 
 impl<H: Handler> Connection<H> {
-    async fn answer(
-        self: Arc<Self>,
-        mut request: Request<Incoming>,
+    /// Drives the connection to its end. Cancelling this loses nothing.
+    async fn accept_all(
+        self: &Arc<Self>,
+        connection: &mut h2::server::Connection<ClientStream<Stream>, Bytes>,
+    ) -> Result<(), h2::Error> {
+        while let Some((request, mut respond)) = connection.accept().await.transpose()? {
+            let Ok(running) = Arc::clone(&self.running).try_acquire_owned() else {
+                respond.send_reset(Reason::REFUSED_STREAM);
+                continue;
+            };
+            // A task of its own: resetting the stream neither stops a change halfway, nor frees its permits.
+            let (this, busy) = (Arc::clone(self), self.slot.mark_busy());
+            tokio::spawn(async move {
+                if let Err(error) = this.serve_stream(request, &mut respond, busy, running).await {
+                    respond.send_reset(error.reason().unwrap_or(Reason::INTERNAL_ERROR));
+                }
+            });
+        }
+        Ok(())
+    }
+
+    async fn serve_stream(
+        &self,
+        request: Request<RecvStream>,
+        respond: &mut SendResponse<Bytes>,
         busy: BusyGuard,
-    ) -> Result<Response<TimedBody<BusyBody<H::Body>>>, h2::Error> {
-        let refusal = normalize_head(&mut request, self.head_bytes_max).err();
-        let has_body = request.method() != Method::HEAD;
-        let cut = Arc::new(Notify::new());
-        let request = self.slot.exchange().track_stream(request, Arc::clone(&cut), discard);
-        let running =
-            Arc::clone(&self.running).try_acquire_owned().map_err(|_| Reason::REFUSED_STREAM)?;
+        running: OwnedSemaphorePermit,
+    ) -> Result<(), h2::Error> {
+        let wants_body = request.method() != Method::HEAD;
+        // Boxed, so that an event stream does not keep the room.
+        let (response, permit) = Box::pin(self.answer(request, respond)).await?;
+        drop(running);
+        let (head, mut body) = hold_until_sent(response, busy).into_parts();
+        if head.headers.contains_key(CONNECTION) {
+            self.close.notify_one();
+        }
+        // A large answer counts until it is sent. Streams and downloads have limits of their own.
+        let _permit = (body.size_hint().exact() > Some(FRAME_BYTES as u64)).then_some(permit);
+        match send_head(respond, Response::from_parts(head, ()), &body, wants_body)? {
+            Some(mut stream) => send_body(&mut stream, &mut body, self.limits.head_timeout).await,
+            None => Ok(()),
+        }
+    }
+
+    /// The handler's answer, and the permit with which it ran.
+    async fn answer(
+        &self,
+        mut request: Request<RecvStream>,
+        respond: &mut SendResponse<Bytes>,
+    ) -> Result<(Response<H::Body>, Option<OwnedSemaphorePermit>), h2::Error> {
+        let refusal = normalize_head(&mut request, self.limits.head_bytes_max).err();
+        let length = request.headers().get(CONTENT_LENGTH).and_then(|it| it.to_str().ok());
+        let (length, cut) = (length.and_then(|it| it.parse().ok()), Arc::new(Notify::new()));
+        let waits = expects_continue(request.headers()) && !request.body().is_end_stream();
+        let request = request.map(|stream| {
+            self.slot.exchange().track_stream(RequestBody::new(stream, length, Arc::clone(&cut)))
+        });
         let permit = tokio::select! {
             biased;
+            reason = poll_fn(|cx| respond.poll_reset(cx)) => return Err(reason?.into()),
             permit = Arc::clone(&self.own_permits).acquire_owned() => permit,
             permit = Arc::clone(&self.shared_permits).acquire_owned() => permit,
             () = sleep(QUEUE_TIMEOUT) => return Err(Reason::REFUSED_STREAM.into()),
         };
-        // A task of its own: resetting the stream neither stops a change halfway, nor frees its permits.
-        let answering = tokio::spawn(async move {
-            let response = tokio::select! {
-                biased;
-                response = self.handler.answer(request, refusal) => response,
-                () = cut.notified() => return None, // Nothing acts before it has the whole body.
-            };
-            drop(running);
-            let mut response = hold_until_sent(response, busy);
-            if response.headers_mut().remove(CONNECTION).is_some() {
-                self.close.notify_one();
-            }
-            // A large answer counts until it is sent. Streams and downloads have limits of their own.
-            let permit = permit
-                .ok()
-                .filter(|_| response.body().size_hint().exact() > Some(FRAME_BYTES as u64));
-            Some(response.map(|body| TimedBody::new(has_body.then_some(body), permit)))
-        });
-        answering.await.ok().flatten().ok_or_else(|| Reason::INTERNAL_ERROR.into())
+        if waits && refusal.is_none() {
+            let mut interim = Response::new(());
+            *interim.status_mut() = StatusCode::CONTINUE;
+            respond.send_informational(interim)?;
+        }
+        tokio::select! {
+            biased;
+            response = self.handler.answer(request, refusal) => Ok((response, permit.ok())),
+            () = cut.notified() => Err(Reason::CANCEL.into()), // Nothing acts before it has the whole body.
+        }
     }
-}
-
-/// Reads on after an early refusal. Otherwise the stream is reset, and curl then drops the answer.
-fn discard(body: Incoming) {
-    let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
-    let mut rest = Limited::new(body, DISCARDED_BYTES_MAX);
-    runtime.spawn(async move {
-        timeout(DISCARD_TIMEOUT, async { while let Some(Ok(_)) = rest.frame().await {} }).await
-    });
 }
 
 /// Gives a request one `Host`, one `Cookie` and a path as its target (RFC 9113 §8.2.3, §8.3.1), and checks its size.

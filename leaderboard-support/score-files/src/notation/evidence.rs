@@ -5,7 +5,7 @@ use crate::clock::{Clock, is_sexagesimal};
 use crate::number::{self, DecimalMark, NumberError, ONE, Scale};
 use crate::options::{Gaps, Options, Times};
 use crate::record::Kind;
-use crate::{Cells, RowError, fatal_error, quoted};
+use crate::{BadRow, Cells, RowError, fatal_error, quoted};
 
 const HOUR: i128 = 3600 * ONE;
 
@@ -82,6 +82,8 @@ pub(crate) struct Evidence {
     with_plus: Shape,
     unsigned: Shape,
     has_negative: bool,
+    /// The first score with the most decimals, and the step of its last one, in billionths.
+    finest: Option<((BadRow, Option<DecimalMark>), i128)>,
 }
 
 impl Evidence {
@@ -113,7 +115,8 @@ impl Evidence {
             self.has_trailing_zero |= text.ends_with('0');
         }
         let (value, is_time) = (value.ok()?, text.contains(':'));
-        let is_refused = value % ONE != 0 && options.scale == Some(Scale(0)) && !options.round;
+        let is_fraction = value % ONE != 0;
+        let is_refused = is_fraction && options.scale == Some(Scale(0)) && !options.round;
         let proves_mark = cells.mark.is_none() && !is_refused;
         if let Some(last) = written.rmatches(['.', ',']).next().filter(|_| proves_mark) {
             let groups_thousands = !is_time && written.matches(last).count() > 1;
@@ -130,7 +133,7 @@ impl Evidence {
         } else if value.abs() >= SECONDS_MAX {
             self.large_numbers.add(cells, value);
         }
-        let is_shown = is_time || value % ONE != 0 || number::has_decimals(text, mark);
+        let is_shown = is_time || is_fraction || number::has_decimals(text, mark);
         (if is_shown { &mut self.shown } else { &mut self.whole }).add(cells, value);
         if has_plus {
             self.with_plus.add(cells, value);
@@ -147,9 +150,18 @@ impl Evidence {
             }
             self.sum += value;
         }
-        self.has_fractions |= value % ONE != 0;
+        self.has_fractions |= is_fraction;
         self.has_negative |= value < 0;
+        if is_fraction && self.finest.as_ref().is_none_or(|(_, step)| value % step != 0) {
+            let step = (0..9).rev().map(|zeros| 10_i128.pow(zeros)).find(|step| value % step == 0);
+            self.finest = step.map(|step| ((cells.row.clone(), cells.mark), step));
+        }
         Some(value)
+    }
+
+    /// The score that most likely needs a scale, or rounding.
+    pub(crate) fn finest(&self) -> Option<&(BadRow, Option<DecimalMark>)> {
+        self.finest.as_ref().map(|(score, _)| score)
     }
 
     /// The decimal mark, if some cells could not be read without it.

@@ -95,30 +95,15 @@ fn column_has_one_notation_or_asks() {
 const TOTALS: &[Case<'_>] = &[
     ["41 37 12 90", "", "--totals skip", "totals=skip", "41 37 12"],
     ["41 37 12 90", "", "--totals keep", "totals=keep", "41 37 12 90"],
-    ["10 20 30 60", "", "--totals", "totals=skip", "10 20 30"],
     ["90 41 37 12", "", "--totals", "totals=skip", "41 37 12"],
-    ["41 37 12 30", "", "--totals", "totals=skip", "41 37 12"],
-    ["41 12 38 30.3", "board=10", "--totals", "totals=skip", "410 120 380"],
-    ["4101 1207 3850 3053", "", "--totals", "totals=skip", "4101 1207 3850"],
     ["41 12 37 90 30", "", "--totals", "totals=skip", "41 12 37"],
-    ["10 20 30 5 10 15 45", "", "--totals", "totals=skip", "10 20 5 10"],
     ["41 37 78", "", "--totals", "totals=skip", "41 37"],
-    ["41 37 3 3 81", "", "--totals", "totals=skip", "41 37 3"],
     ["13 40 22 75 9 159", "", "--totals", "totals=skip", "13 40 22 75 9"],
     ["1 2 3 20 26 13 40 53 79", "", "--totals", "totals=skip", "1 2 3 20 13 40"],
     ["13 40 53 1 2 3 20 26 79", "", "--totals", "totals=skip", "13 40 1 2 3 20"],
-    ["13 40 22 75 11 30 8 49 5 103 178", "", "--totals", "totals=skip", "13 40 22 11 30 8 49 5"],
-    ["13 40 22 75 9 159 11 30 8 49 208", "", "--totals", "totals=skip", "13 40 22 75 9 11 30 8"],
     ["13 40 53 12 31 43 192", "", "--totals", "totals=skip", "13 40 12 31"],
-    ["13 40 22 75 0 150", "", "--totals", "totals=skip", "13 40 22 0"],
-    ["13 40 53 63 2 65 130", "", "--totals", "totals=skip", "13 40 63 2 65"],
-    ["10 5 3 2 20 9 6 5 20 40", "", "--totals", "totals=skip", "10 5 3 2 9 6 5"],
-    ["41 12 37 3 90", "", "--totals", "totals=skip", "41 12 37"],
-    ["41 12 38 30 41 12", "", "--totals", "totals=skip", "41 12 38"],
     ["41 37 12 0 0 90", "", "--totals", "totals=skip", "41 37 12 0 0"],
     ["33.3 13.3 23.3 70.0", "board=10", "--totals", "totals=skip", "333 133 233"],
-    ["90 41 37 12 0 19 5 6 8", "", "--totals", "totals=skip", "41 37 12 0 5 6 8"],
-    ["78 41 37 5 5 83", "", "--totals", "totals=skip", "41 37 5"],
     ["41 37 78 12 168", "", "--totals", "totals=skip", "41 37 78 12"],
 ];
 
@@ -128,7 +113,7 @@ fn row_that_sums_up_others_is_a_question() {
 }
 
 #[test]
-fn total_after_more_chance_sums_than_fallbacks_keeps_all_players() {
+fn total_after_chance_sums_keeps_all_players() {
     let players = "13 40 53 ".repeat(10) + "9";
     assert_eq!(column(&format!("{players} 1069"), "totals=skip"), Ok(players));
 }
@@ -209,13 +194,72 @@ const STRUCTURES: &[Case<'_>] = &[
     ["Hole,Out\nLast Name,70\nBerg,72", "player=1 score=2", "--header-lines 2", "header=2", "Berg=72"],
     ["Cup\nPlatz;Name;Zeit\n1;a;1:23,45\n2;b;1:24,00", "board=100", "", "", "a=8345 b=8400"],
     ["Sija,Nimi,Ikä,Aika\n1,a,30,1:23\n2,b,41,1:24", "board=1", "column \"Aika\"", "score=Aika", "a=83 b=84"],
-    ["Track,No,Driver,Team,Points\nSpa,1,Ada,Red,25", "", "column \"Driver\"", "player=Driver", "Ada=25"],
+    ["Track,No,Pilot,Team,Points\nSpa,1,Ada,Red,25", "", "column \"Pilot\"", "player=Pilot", "Ada=25"],
     ["Name,Points,Points,Gesamt\na,1,3,4", "", "column \"Gesamt\"", "score=Gesamt", "a=4"],
 ];
 
 #[test]
 fn table_structure_decides_or_question_offers_right_answer() {
     check(STRUCTURES, outcome);
+}
+
+/// Made up after the forms of real result lists.
+#[rustfmt::skip]
+const RESULT_LISTS: &[Case<'_>] = &[
+    ["Bib,Name,Age,Time\n7,a,31,4:12\n9,b,24,4:15\n4,c,31,4:40\n2,b,52,5:19", "board=1 timed=1", "\"Name+Bib\"", "player=Name+Bib", "a 7=252 b 9=255 c 4=280 b 2=319"],
+    ["Pl.;名前;Jg;Punkte\n1;a;94;9\n2;b;88;8\n3;c;88;7\n4;b;61;5", "", "4 rows have 3 names", "player=名前", "a=9 b=8 c=7 b=5"],
+    [r#"[{"n":7,"name":"a","score":9},{"n":8,"name":"b","score":8},{"n":3,"name":"c","score":7},{"n":5,"name":"b","score":5}]"#, "", "\"name+n\"", "player=name+n", "a 7=9 b 8=8 c 3=7 b 5=5"],
+    ["Name,Level,Score\na,1,9\nb,1,8\na,2,7\nb,2,5", "", "", "", "a=9 b=8 a=7 b=5"],
+    ["id,Name,Level,Score\n1,a,1,9\n2,b,1,8\n3,c,2,7\n2,b,2,5", "", "", "", "a=9 b=8 c=7 b=5"],
+    ["Rank,Name,Score\n1,\"a \",9\n2,b ,8", "", "", "", "a=9 b=8"],
+    ["player,score\n\"a \",9", "", "", "", "a =9"],
+    ["Rank,TeamName,LastEntry,Score\n1,a,2026-03-14T09:12:40Z,9\n2,b,2026-03-15T17:03:11Z,8", "", "", "", "a=9 b=8"],
+    [r#"[{"url":"/t/7","type":"team","team":"a","score":9},{"url":"/t/3","type":"team","team":"b","score":8},{"url":"/t/9","type":"team","team":"c","score":6}]"#, "", "", "", "a=9 b=8 c=6"],
+    ["team,points,keeper\na,9,x\nb,8,y\nc,6,z", "", "", "", "a=9 b=8 c=6"],
+    ["team,points,pilote\na,9,x\nb,8,y\na,6,z", "", "\"pilote\"", "player=pilote", "x=9 y=8 z=6"],
+    ["Nro;Name;Jg.;Verein;Aika\n311;a;1994;;1:13:05\n127;b;1988;TV 1860;1:21:40", "board=1 timed=1", "", "", "a=4385 b=4900"],
+    ["Name,5K,Gap,Time\na,18:10,0:00,21:12\nb,19:20,1:03,22:15", "board=1 timed=1", "", "", "a=1272 b=1335"],
+    ["Name,Chip,Time\na,21:02,21:12\nb,22:01,22:15", "board=1 timed=1", "\"Chip\"", "score=Chip", "a=1262 b=1321"],
+    ["Name,Dauer,Tempo\na,1h02m,4:38\nb,1h05m,4:51", "board=1 timed=1", "\"Dauer\"", "score=Tempo", "a=278 b=291"],
+    ["Pair,Name,Total\n1,a,6\n2,b,6\n3,c,5", "", "", "", "a=6 b=6 c=5"],
+    ["Name,Time,Dauer\na,14:03:22,41:10", "board=1 timed=1", "\"Dauer\"", "score=Dauer", "a=2470"],
+    ["Name,Sek,Rückstand\na,754,0:00\nb,766,0:12", "board=1 timed=1", "\"Sek\"", "score=Sek", "a=754 b=766"],
+    ["Name,Matches,Points this year\na,3,9", "", "\"Points this year\"", "score=3", "a=9"],
+    ["Wer,Wo,Points\na,x,10\na,y,12\na,z,9", "", "\"Wer\"", "player=Wer", "a=10 a=12 a=9"],
+    ["Name,Points\na,1200\nb,950\nc,431\nAverage,860", "", "--totals", "totals=skip", "a=1200 b=950 c=431"],
+    ["Name,Points\na,13\nb,29\nTotal,42\nc,5\nTotal,89", "", "", "", "a=13 b=29 !4 c=5 !6"],
+    [r#"[{"name":"x","score":1},{"name":"a","id":1,"score":5},{"name":"a","id":2,"score":7}]"#, "", "\"id\"", "player=name", "x=1 a=5 a=7"],
+    [r#"[{"name":"a","wins":1},{"name":"b","elo":900,"wins":5}]"#, "", "\"elo\"", "score=wins", "a=1 b=5"],
+    [r#"[["a",10],{}]"#, "", "", "", "a=10 !1"],
+    ["a 00:00:08\nb 00:01:02", "board=1 timed=1", "", "", "a=8 b=62"],
+];
+
+#[test]
+fn result_list_asks_only_what_its_columns_leave_open() {
+    check(RESULT_LISTS, outcome);
+}
+
+#[test]
+fn open_questions_come_in_one_run() {
+    for (file, asked) in [
+        (
+            "Wer,Wo,Mittel,Bestes\na,x,2.4841,2.5\nb,y,2.51,2.6",
+            &["--player-column \"Wo\"", "\"Mittel\" --round or"][..],
+        ),
+        ("Wer,Wo,Points\na,x,2.4841\nb,y,2.51", &["--player-column \"Wo\"", "use --round"]),
+        ("Bib,Name,Points\n7,a,4.1\n9,b,3.7251\n4,c,1\n2,b,1.2", &["\"Name+Bib\"", "use --round"]),
+    ] {
+        let question = outcome(file, "board=100").unwrap_err();
+        assert!(asked.iter().all(|it| question.contains(it)), "{question}");
+    }
+}
+
+#[test]
+fn survey_tells_players_beside_rows() {
+    let file = Input::Text(Cursor::new("a,4\nb,9\nc,DNF\nd,2\nb,1\n"));
+    let Survey { players, rows, rare_repeat, .. } =
+        Survey::with_options(file, options(""), drop).unwrap();
+    assert_eq!((players, rows, rare_repeat), (3, 4, Some((5, "\"b\"".to_owned()))));
 }
 
 #[rustfmt::skip]

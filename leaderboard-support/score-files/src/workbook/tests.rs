@@ -131,6 +131,8 @@ fn formula_over_totals_of_its_row_is_a_total() {
 fn merged_name_holds_for_each_of_its_scores() {
     let rows = ["Name|Score|Note", "ada|4", "|5", "||late", "|6"];
     assert_eq!(outcome(&rows, r#"<mergeCell ref="A2:A4"/>"#, "").unwrap(), "ada=4 ada=5 !5");
+    let to_the_end = r#"<mergeCell ref="A2:A1048576"/>"#;
+    assert!(outcome(&rows, to_the_end, "").unwrap().starts_with("ada=4 ada=5"));
 }
 
 #[test]

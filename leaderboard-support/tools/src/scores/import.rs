@@ -12,7 +12,7 @@ use clap::Args;
 use http::Method;
 use leaderboard_app_http::routes;
 use leaderboard_app_score_files::{Row, RowError, is_failure};
-use leaderboard_app_state::model::ALL_TIME_ONLY;
+use leaderboard_app_state::model::{ALL_TIME_ONLY, confusable_reason, to_nfc};
 use leaderboard_app_state::rules::{Operator, Order, SeasonName};
 use serde::Deserialize;
 use serde_json::json;
@@ -35,7 +35,7 @@ mod preview;
 mod source;
 mod submission;
 use checkpoint::{BadRowsFile, ImportProgress, file_failure, path_with_suffix};
-use preview::Extremes;
+use preview::{Extremes, print_players};
 use source::{ReadingArgs, Source};
 use submission::{Import, REFUSED};
 
@@ -201,13 +201,23 @@ async fn dry_run(args: &ImportArgs) -> Result<(), Failure> {
     // The bounds of a sum depend on the score that the player has.
     let bounds = [bounds.filter(|_| operator != Operator::Sum), submission_bounds];
     let is_allowed = |score| bounds.iter().flatten().all(|it| (it.min..=it.max).contains(&score));
-    let (mut extremes, mut outside, mut first_refused) = (Extremes::new(order, style), 0, None);
+    let (mut extremes, mut foreseen, mut first_refused) = (Extremes::new(order, style), 0, None);
+    let refusal = |row: &Row| {
+        let composed = to_nfc(&row.player);
+        let name = confusable_reason(composed.as_ref().map_or(&row.player, |it| it.as_str()));
+        let score = || {
+            (!is_allowed(row.score.get())).then(|| "the score is outside of the bounds".to_owned())
+        };
+        name.map(|why| format!("the name {why}")).or_else(score)
+    };
     let source = Source::open(&args.file, &args.reading, style, |row| match row {
-        Ok(row) if is_allowed(row.score.get()) => extremes.add(&row),
-        Ok(row) => {
-            outside += 1;
-            first_refused.get_or_insert_with(|| row.refuse("the score is outside of the bounds"));
-        }
+        Ok(row) => match refusal(&row) {
+            None => extremes.add(&row),
+            Some(why) => {
+                foreseen += 1;
+                first_refused.get_or_insert_with(|| row.refuse(&why));
+            }
+        },
         Err(row) => {
             first_refused.get_or_insert(row);
         }
@@ -216,9 +226,10 @@ async fn dry_run(args: &ImportArgs) -> Result<(), Failure> {
         |it: &Row| vec![it.line.to_string(), it.player.clone(), style.format(it.score.get())];
     let first: Vec<_> = source.survey.first_rows.iter().map(cells).collect();
     print_line(&format_table(&["LINE", "PLAYER", "SCORE"], &first));
-    let (rows, refused) = (source.survey.rows - outside, source.survey.refused + outside);
+    let (rows, refused) = (source.survey.rows - foreseen, source.survey.refused + foreseen);
     let name = args.file.display();
     print_line(&format!("{name}: {rows} to submit, {refused} refused; nothing was written"));
+    print_players(&source.survey);
     extremes.print();
     if let Some(row) = first_refused {
         tell(&format!("the first refused row is in line {}: {}", row.line, sanitize(&row.why)));

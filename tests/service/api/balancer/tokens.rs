@@ -352,6 +352,16 @@ async fn default_rate_limit_is_per_player() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn page_takes_no_label_from_metadata_where_players_write_it() {
+    let service = Service::start_with(|_, _| {}).await;
+    for at in service.endpoints() {
+        assert!(
+            at.send("GET /words.js", "", &[], "").await.text().contains("TRUSTS_METADATA = false")
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn public_rankings_open_nothing_else() {
     let public = |node: &mut Protection, balancer: &mut Protection| {
         (node.public_rankings, balancer.public_rankings) = (true, true);

@@ -1,6 +1,7 @@
 //! HTTP/2 on TLS ports.
 
 use std::convert::Infallible;
+use std::future::poll_fn;
 
 use bytes::Bytes;
 use futures_util::stream;
@@ -62,6 +63,15 @@ impl TlsFront {
             Balancer::bind(config).await.unwrap().serve(std::future::pending());
         tokio::spawn(serving);
         Self { address, directory }
+    }
+
+    async fn connect_bare(&self) -> h2::client::SendRequest<Bytes> {
+        let stream = tls_client::connect(self.address, &self.directory.path().join("tls"), &["h2"])
+            .await
+            .unwrap();
+        let (sender, connection) = h2::client::handshake(stream).await.unwrap();
+        tokio::spawn(connection);
+        sender
     }
 
     async fn connect(&self) -> Client {
@@ -161,13 +171,26 @@ async fn connection_with_unfinished_request_makes_room(role: Role) {
     assert!(unanswered.await.is_err());
 }
 
+async fn expect_continue_gets_interim_answer_and_a_window_for_any_body(role: Role) {
+    let front = TlsFront::start(role, GENEROUS).await;
+    let mut sender = front.connect_bare().await;
+    let head = request(
+        "POST /add_vote",
+        &[("content-type", "application/json"), ("expect", "100-continue")],
+        Body::default(),
+    );
+    let (mut answer, mut body) = sender.send_request(head.map(drop), false).unwrap();
+    let interim = with_timeout("100 Continue", poll_fn(|cx| answer.poll_informational(cx))).await;
+    assert_eq!(interim.unwrap().unwrap().status(), 100);
+    body.reserve_capacity(1 << 20);
+    assert!(body.capacity() > 256 << 10, "{}", body.capacity());
+    body.send_data(r#"{"player":"ann"}"#.into(), true).unwrap();
+    assert_eq!(answer.await.unwrap().status(), 200);
+}
+
 async fn body_cut_by_reset_without_error_does_not_count(role: Role) {
     let front = TlsFront::start(role, GENEROUS).await;
-    let stream = tls_client::connect(front.address, &front.directory.path().join("tls"), &["h2"])
-        .await
-        .unwrap();
-    let (mut sender, connection) = h2::client::handshake(stream).await.unwrap();
-    tokio::spawn(connection);
+    let mut sender = front.connect_bare().await;
     let headers = [("content-type", "application/x-www-form-urlencoded"), ("idempotency-key", "k")];
     let mut send = |line, ends| {
         sender.send_request(request(line, &headers, Body::default()).map(drop), ends).unwrap()
@@ -185,6 +208,7 @@ async fn body_cut_by_reset_without_error_does_not_count(role: Role) {
 both_roles!(
     run: one_connection_carries_streams_of_its_address_and_writes,
     oversized_slow_or_ambiguous_request_is_refused,
+    expect_continue_gets_interim_answer_and_a_window_for_any_body,
     body_cut_by_reset_without_error_does_not_count,
     unread_answer_and_then_its_connection_time_out,
     connection_with_unfinished_request_makes_room,

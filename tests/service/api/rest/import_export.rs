@@ -25,7 +25,7 @@ async fn import_is_idempotent_and_lists_bad_rows() {
             "line": 2502, "player": "bad", "score": "x", "reason": "the score is not a number",
         });
         let reading = r#"CSV with ';', player in column "Name", score in column "Points""#;
-        let expected = json!({ "counted": 2500, "refused": 1, "rows": [bad], "reading": reading });
+        let expected = json!({ "counted": 2500, "refused": 1, "players": 2500, "rows": [bad], "reading": reading });
         assert_eq!(answer.json(), expected);
         assert_eq!(answer.header("idempotency-replayed"), replayed);
     }

@@ -40,7 +40,7 @@ async fn stream_sends_snapshot_then_deltas_and_bookmarks() {
     let index = first.id.unwrap();
     let expected = json!({"index": index, "season": "all", "ended": false, "ranking": "ordinal", "rows": rows});
     assert_eq!((&*first.name, &first.data), ("snapshot", &expected));
-    assert_eq!(follower.headers["cache-control"], "no-store");
+    assert_eq!(follower.headers["cache-control"], "no-store, no-transform");
     // Other tests of this process have clients too.
     let metrics = server.client.get("/metrics").await;
     let mut metrics = std::str::from_utf8(&metrics.body).unwrap().lines();

@@ -5,13 +5,14 @@ use std::time::{Duration, Instant};
 
 use leaderboard_app::balancer::{Balancer, BalancerConfig, BalancerError};
 use leaderboard_app::node::Node;
+use rustls::version::{TLS12, TLS13};
 use service_tests::client::Endpoint;
 use service_tests::polling::TEST_TIMEOUT;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use crate::server::settings;
-use crate::tls_client::{https_request, issue_certificate};
+use crate::tls_client::{connect_with_version, https_request, issue_certificate};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_node_rejects_plaintext_and_reloads_certificate() {
@@ -124,4 +125,20 @@ async fn mismatched_tls_key_fails_startup() {
     settings.protection.tls = Some(files);
     let error = Node::start(settings).await.err().unwrap().to_string();
     assert!(error.contains("http.key: not with the certificate"), "{error}");
+}
+
+#[tokio::test]
+async fn tls12_is_accepted_unless_refused() {
+    for refuses in [false, true] {
+        let directory = tempfile::tempdir().unwrap();
+        let (authority, mut settings) =
+            (directory.path().join("tls"), settings(&directory.path().join("data"), 1));
+        settings.protection.tls = Some(issue_certificate(&authority));
+        settings.protection.refuses_tls12 = refuses;
+        let node = Node::start(settings).await.unwrap();
+        let connect = async |version| {
+            connect_with_version(node.http_address(), &authority, &[], version).await.is_ok()
+        };
+        assert_eq!([connect(&TLS12).await, connect(&TLS13).await], [!refuses, true]);
+    }
 }

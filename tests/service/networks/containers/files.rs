@@ -123,9 +123,6 @@ fn compose_service(dir: &Path, name: &str, service: &Yaml) -> Result<Spec> {
             _ => return Err(format!("unknown volume {volume}").into()),
         }
     }
-    if field("healthcheck")["disable"].as_bool() == Some(true) {
-        spec.readiness.clear();
-    }
     if let Some(test) = field("healthcheck")["test"].as_vec() {
         spec.readiness = vec![Probe::Exec(test[1..].iter().map(unescape).collect())];
     }

@@ -1,13 +1,24 @@
-//! The best and the worst rows of an import. A misread row is most often among them.
+//! The evidence that a file was read right: its number of players, and its best and worst rows. A misread
+//! row is most often among those.
 
-use leaderboard_app_score_files::Row;
+use leaderboard_app_score_files::{Row, Survey};
 use leaderboard_app_state::rules::Order;
 
 use crate::output::escape::sanitize;
 use crate::output::print_progress;
+use crate::output::text::pluralize;
 use crate::scores::style::ScoreStyle;
 
 const ROWS_AT_EACH_END: usize = 3;
+
+/// Namesakes that no question has caught show as fewer players than rows.
+pub(super) fn print_players(survey: &Survey) {
+    let (players, rows) = (pluralize(survey.players, "player"), pluralize(survey.rows, "row"));
+    let repeat = survey.rare_repeat.as_ref();
+    let repeat = repeat
+        .map(|(line, name)| format!("; the first name that repeats is {name}, in line {line}"));
+    print_progress(&sanitize(&format!("{players} in {rows}{}", repeat.unwrap_or_default())));
+}
 
 pub(super) struct Extremes {
     order: Order,
@@ -24,6 +35,9 @@ impl Extremes {
     pub(super) fn add(&mut self, row: &Row) {
         let (score, sign) = (row.score.get(), if self.order == Order::Asc { 1 } else { -1 });
         let at = self.rows.partition_point(|(other, _)| sign * other <= sign * score);
+        if at == ROWS_AT_EACH_END && self.rows.len() == 2 * ROWS_AT_EACH_END {
+            return;
+        }
         self.rows.insert(at, (score, row.player.clone()));
         if self.rows.len() > 2 * ROWS_AT_EACH_END {
             self.rows.remove(ROWS_AT_EACH_END);

@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::batch::Batch;
 use super::checkpoint::{BadRowsFile, Checkpoint, ImportProgress};
-use super::preview::Extremes;
+use super::preview::{Extremes, print_players};
 use super::source::{Source, reading_failure};
 use crate::client::Client;
 use crate::client::failover::RetryPolicy;
@@ -378,6 +378,7 @@ impl Import<'_> {
         let earlier = if self.is_continued { 0 } else { repeated };
         let counted = counted - earlier;
         print_line(&format!("{}: {counted} counted, {refused} refused", file.display()));
+        print_players(&self.source.survey);
         self.extremes.print();
         if refused > 0 {
             tell(&format!(

@@ -24,6 +24,16 @@ pub(super) struct Profile {
     pub(super) next: Option<String>,
 }
 
+impl Profile {
+    pub(super) fn latest_score(&self) -> Option<String> {
+        let latest = self.scores.iter().min_by_key(|it| std::cmp::Reverse(it.time_ms))?;
+        let ProfileScore { board, rank, .. } = latest;
+        let score = ScoreStyle::new(latest.format, latest.decimals).format(latest.score);
+        let time = latest.time_ms.map(|it| format!(", {}", format_timestamp(it)));
+        Some(format!("{score} on {board}, rank {rank}{}", time.unwrap_or_default()))
+    }
+}
+
 #[derive(Deserialize)]
 struct Ban {
     keep_scores: bool,

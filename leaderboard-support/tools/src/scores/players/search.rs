@@ -5,6 +5,7 @@ use leaderboard_app_state::model::fold_name;
 use serde::Deserialize;
 use unicode_normalization::UnicodeNormalization as _;
 
+use super::profile::{Profile, player_path};
 use crate::client::Client;
 use crate::exit::{FAILED, Failure};
 use crate::output::escape::sanitize;
@@ -27,6 +28,9 @@ struct Match {
     display_name: Option<String>,
     banned: bool,
     hidden: bool,
+    /// The newest score, by which people tell namesakes apart.
+    #[serde(skip)]
+    latest: Option<String>,
 }
 
 pub(super) async fn find(
@@ -40,9 +44,12 @@ pub(super) async fn find(
         print_json(&answer);
         return Ok(());
     }
-    let Matches { players, more } = from_json(answer)?;
+    let Matches { mut players, more } = from_json(answer)?;
+    add_latest_scores(client, &mut players).await?;
     match &*players {
-        [] => print_progress("no player has this id, or a display name that begins so"),
+        [] => {
+            print_progress("no player has this id, and no display name has a word that begins so");
+        }
         players => print_line(&matches_table(players)),
     }
     if more {
@@ -58,11 +65,11 @@ pub(super) async fn check_id(client: &Client, given: &str, advice: &str) -> Resu
     let Some(Matches { players, .. }) = found else { return Ok(()) };
     let (same_id, mut namesakes): (Vec<_>, Vec<_>) =
         players.into_iter().partition(|it| it.player.nfc().eq(given.nfc()));
-    let fold = |name: &str| fold_name(name).nfc().collect::<String>();
-    namesakes.retain(|it| it.display_name.as_deref().is_some_and(|name| fold(name) == fold(given)));
+    namesakes.retain(|it| it.display_name.as_deref().map(fold_name) == Some(fold_name(given)));
     if namesakes.is_empty() {
         return Ok(());
     }
+    add_latest_scores(client, &mut namesakes).await?;
     let (given, table) = (sanitize(given), matches_table(&namesakes));
     if same_id.is_empty() {
         let message = format!(
@@ -77,11 +84,24 @@ pub(super) async fn check_id(client: &Client, given: &str, advice: &str) -> Resu
     Ok(())
 }
 
+/// One result needs none, and not every key may read them.
+async fn add_latest_scores(client: &Client, players: &mut [Match]) -> Result<(), Failure> {
+    if players.len() < 2 {
+        return Ok(());
+    }
+    for found in players {
+        let profile: Option<Profile> = fetch_optional(client, &player_path(&found.player)).await?;
+        found.latest = profile.and_then(|profile| profile.latest_score());
+    }
+    Ok(())
+}
+
 fn search_path(text: &str, n: u8) -> String {
     format!("/v1/players?name={}&n={n}", percent_encode(text))
 }
 
 fn matches_table(players: &[Match]) -> String {
+    let width = if players.iter().any(|it| it.latest.is_some()) { 4 } else { 3 };
     let rows = players.iter().map(|it| {
         let standing = match (it.banned, it.hidden) {
             (true, true) => "banned, hidden",
@@ -89,7 +109,11 @@ fn matches_table(players: &[Match]) -> String {
             (false, true) => "hidden",
             (false, false) => "-",
         };
-        vec![it.player.clone(), or_dash(it.display_name.as_ref()), standing.to_owned()]
+        let (name, latest) = (or_dash(it.display_name.as_ref()), or_dash(it.latest.as_ref()));
+        [it.player.clone(), name, standing.to_owned(), latest][..width].to_vec()
     });
-    format_table(&["PLAYER", "NAME", "STANDING"], &rows.collect::<Vec<_>>())
+    format_table(
+        &["PLAYER", "NAME", "STANDING", "LATEST SCORE"][..width],
+        &rows.collect::<Vec<_>>(),
+    )
 }

@@ -90,7 +90,10 @@ fn review_path(board: &str, season: &str, n: u16) -> String {
 
 impl Review {
     fn table(&self, style: ScoreStyle) -> String {
-        let rows = self.rows.iter().chain(&self.hidden).map(|it| {
+        // A hidden row stands above the row that has taken its rank.
+        let mut rows: Vec<_> = self.hidden.iter().chain(&self.rows).collect();
+        rows.sort_by_key(|it| it.rank);
+        let rows = rows.into_iter().map(|it| {
             let banned = if it.banned { "banned, " } else { "" };
             vec![
                 if it.hidden_by.is_empty() {
