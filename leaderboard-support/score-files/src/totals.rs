@@ -80,9 +80,10 @@ impl Totals {
             _ if cells.has_total_label && (sum.is_some() || self.has_unreadable) => {
                 Some(Verdict::Certain)
             }
-            Some(sum) if sum.terms > 1 && (score != previous || follows_total) => {
-                judge(cells, sum, usual)
+            Some(sum) if sum.terms > 1 && follows_total => {
+                judge(cells, sum, usual).max(Some(Verdict::Possible))
             }
+            Some(sum) if sum.terms > 1 && score != previous => judge(cells, sum, usual),
             _ if cells.has_total_label && is_above_all => Some(Verdict::Likely),
             _ if is_above_all && self.players.nearly_equals(score) => Some(Verdict::Possible),
             _ => {
