@@ -493,6 +493,29 @@ fn full_host_restarts_and_deletion_of_interleaved_group_makes_room() {
 }
 
 #[test]
+fn commands_beyond_stated_room_leave_enough_for_restart() {
+    let disk = SimDisk::new(1);
+    disk.set_capacity(Some(400 << 10));
+    let log = open_host(&disk).unwrap();
+    let open = Open::new(&log, 1, &config()).unwrap().0;
+    let is_written = |index: &u64| {
+        open.append(*index, 4000);
+        let is_durable = std::cell::Cell::new(false);
+        wait_until("an answer, or no room", || {
+            is_durable.set(matches!(open.completions.try_recv(), Ok(Completion::Durable(_))));
+            is_durable.get() || open.wal.stats().waits_for_space > 0
+        });
+        is_durable.get()
+    };
+    let written = (1..).take_while(is_written).count();
+    disk.crash();
+    drop((open, log));
+    let log = open_host(&disk).unwrap();
+    let restored = Open::new(&log, 1, &config()).unwrap().1;
+    assert!(written > 0 && restored.entries.len() >= written);
+}
+
+#[test]
 fn group_is_created_as_soon_as_there_is_room() {
     let disk = SimDisk::new(1);
     disk.set_capacity(Some(100 << 10));
