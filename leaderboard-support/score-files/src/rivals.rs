@@ -125,18 +125,28 @@ impl Rivals {
 
         let has_times = |at| options.expects_times && profile(at).times > 0;
         let is_part_of_time = |at| profile(at).begins_at_zero || is_split(heading(at));
-        let has_whole_times = |at| has_times(at) && !is_part_of_time(at);
+        let follows_date =
+            |at: usize| columns.is_open[1] && profile(at.wrapping_sub(1)).references > 0;
+        // After a date, it may be the time of day.
+        let has_whole_times = |at| has_times(at) && !is_part_of_time(at) && !follows_date(at);
         let prefers_times = columns.candidates(1).into_iter().any(has_whole_times);
         // Only a heading shows which of several columns of times is the whole.
         let is_named_time = !columns.is_open[1] && has_whole_times(columns.score);
         let fits_format = |at| match has_times(at) {
             true => !(is_named_time && is_part_of_time(at)),
-            false => !prefers_times || may_name_scores(heading(at)),
+            // Fractions may be seconds.
+            false => {
+                !prefers_times
+                    || may_name_scores(heading(at))
+                    || columns.is_open[1] && profile(at).decimals > 0
+            }
         };
         let may_be_score = |at| {
-            let Profile { numbers, odd_numbers, ordinals, .. } = *profile(at);
-            let is_odd = columns.is_open[1] && odd_numbers > numbers;
-            (is_odd || numbers > 0 && fits_format(at))
+            let Profile { filled, numbers, odd_numbers, ordinals, .. } = *profile(at);
+            // A few numbers among texts come from shifted rows.
+            let is_common = |count| count > filled / 10;
+            let is_odd = columns.is_open[1] && odd_numbers > numbers && is_common(odd_numbers);
+            (is_odd || is_common(numbers) && fits_format(at))
                 && !(has_pattern && ordinals == self.rows && at < columns.player)
                 && !is_attribute(heading(at))
         };

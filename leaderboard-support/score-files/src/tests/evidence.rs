@@ -231,6 +231,7 @@ const RESULT_LISTS: &[Case<'_>] = &[
     [r#"[{"name":"x","score":1},{"name":"a","id":1,"score":5},{"name":"a","id":2,"score":7}]"#, "", "\"id\"", "player=name", "x=1 a=5 a=7"],
     [r#"[{"name":"a","wins":1},{"name":"b","elo":900,"wins":5}]"#, "", "\"elo\"", "score=wins", "a=1 b=5"],
     [r#"[["a",10],{}]"#, "", "", "", "a=10 !1"],
+    ["Tag;Uhr;Name;Dauer\n02.10.2026;21:46:50;a;37", "board=1 timed=1", "\"Dauer\"", "score=Dauer", "a=37"],
     ["a 00:00:08\nb 00:01:02", "board=1 timed=1", "", "", "a=8 b=62"],
 ];
 

@@ -87,9 +87,9 @@ pub(crate) struct PlayersArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum PlayersCommand {
-    /// Find players by id, or by the beginning of a display name
+    /// Find players by id, or by a display name or a word in it
     Find {
-        /// An id, or the beginning of a display name in upper or lower case
+        /// An id, or the beginning of a display name or of a word in it. Case and accents don't matter
         #[arg(value_name = "TEXT")]
         text: String,
         /// Maximum number of players
