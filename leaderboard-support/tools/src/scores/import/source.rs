@@ -3,8 +3,7 @@
 use std::fs::File;
 use std::io::{self, BufReader, Cursor, IsTerminal as _, Read as _, Seek as _};
 use std::path::Path;
-use std::sync::{Arc, mpsc};
-use std::thread;
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use clap::Args;
@@ -14,7 +13,6 @@ use leaderboard_app_score_files::{
     BadRow, DecimalMark, Format, Gaps, Inclusion, Input, Reader, Row, RowError, Scale, Separator,
     Sheet, Survey, Times,
 };
-use leaderboard_app_state::model::SCORES_MAX;
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::checkpoint::file_failure;
@@ -147,14 +145,11 @@ impl Source {
     }
 
     /// The rows that were surveyed, and a bar that follows them.
-    pub(super) fn rows(&self) -> Result<(Rows, ProgressBar), Failure> {
+    pub(super) fn rows(&self) -> Result<(Reader<impl io::Read>, ProgressBar), Failure> {
         let bar = progress::byte_progress_bar("importing", Some(self.stamp.0));
-        let file = self.file.try_clone().map_err(|error| reading_failure(&error.into()))?;
         let input =
-            self.sheet.clone().map_or_else(|| Input::Text(bar.wrap_read(file)), Input::Sheet);
-        let rows = self.survey.reread(input).map_err(|stop| reading_failure(&stop))?;
-        // A simulation schedules only its own threads.
-        Ok((if raft_env::is_simulated() { Box::new(rows) } else { read_ahead(rows)? }, bar))
+            self.sheet.clone().map_or_else(|| Input::Text(bar.wrap_read(&self.file)), Input::Sheet);
+        Ok((self.survey.reread(input).map_err(|stop| reading_failure(&stop))?, bar))
     }
 
     /// Fails if the file may have rows that were not surveyed.
@@ -215,28 +210,6 @@ impl Source {
     fn mark(&self) -> DecimalMark {
         self.options.decimal_mark.unwrap_or(DecimalMark::Point)
     }
-}
-
-type Rows = Box<dyn Iterator<Item = Result<Row, RowError>> + Send>;
-
-/// Reads the next batch on a thread, while the cluster works on the previous one.
-fn read_ahead(
-    mut rows: impl Iterator<Item = Result<Row, RowError>> + Send + 'static,
-) -> Result<Rows, Failure> {
-    let (sender, chunks) = mpsc::sync_channel(1);
-    let read = move || loop {
-        let chunk: Vec<_> = rows.by_ref().take(SCORES_MAX).collect();
-        if chunk.is_empty() || sender.send(chunk).is_err() {
-            break;
-        }
-    };
-    let reader =
-        thread::Builder::new().spawn(read).map_err(|error| reading_failure(&error.into()))?;
-    // A panic must not look like the end of the file.
-    let end = std::iter::once_with(|| {
-        reader.join().err().map(|_| Err(io::Error::other("the reader has failed").into()))
-    });
-    Ok(Box::new(chunks.into_iter().flatten().chain(end.flatten())))
 }
 
 pub(super) fn reading_failure(stop: &RowError) -> Failure {
