@@ -21,7 +21,7 @@ METHODS = [
     ("player", f"GET {ROW}", "Reads a player's score and rank, or fails with `unknown_player`."),
     ("around", f"GET {ROW}/around", "Reads a player's row, and the rows `above` and `below` it."),
     ("friends", f"POST {BOARD}/players:batchGet", "Ranks up to 1,000 players among each other."),
-    ("search", f"GET {BOARD}/players", "Finds rows by an id, or by the beginning of a word in a display name."),
+    ("search", f"GET {BOARD}/players", "Finds rows by an id, or by a word of a display name."),
     ("distribution", f"GET {BOARD}/distribution", "Reads a histogram of the scores."),
     ("boards", "GET /v1/boards", "Lists the boards."),
     ("board", f"GET {BOARD}", "Reads a board's rules, and its `etag` for conditional writes."),

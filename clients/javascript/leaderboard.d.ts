@@ -160,7 +160,7 @@ export class Leaderboard {
         season?: string;
     }): Promise<Group>;
     /**
-     * Finds rows by an id, or by the beginning of a display name.
+     * Finds rows by an id, or by a word of a display name.
      * @param {string} board
      * @param {string} name
      * @param {QueryOptions & { n?: number, season?: string }} [options]

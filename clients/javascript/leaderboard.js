@@ -593,7 +593,7 @@ export class Leaderboard {
   }
 
   /**
-   * Finds rows by an id, or by the beginning of a display name.
+   * Finds rows by an id, or by a word of a display name.
    * @param {string} board
    * @param {string} name
    * @param {QueryOptions & { n?: number, season?: string }} [options]

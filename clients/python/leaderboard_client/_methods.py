@@ -146,7 +146,7 @@ class Methods:
         consistency: Consistency | None = None,
         min_index: int | None = None,
     ) -> FoundRows:
-        """Finds rows by an id, or by the beginning of a display name."""
+        """Finds rows by an id, or by a word of a display name."""
         answer = self.request(
             "GET",
             "/v1/boards/{board}/players",
@@ -708,7 +708,7 @@ class AsyncMethods:
         consistency: Consistency | None = None,
         min_index: int | None = None,
     ) -> FoundRows:
-        """Finds rows by an id, or by the beginning of a display name."""
+        """Finds rows by an id, or by a word of a display name."""
         answer = await self.request(
             "GET",
             "/v1/boards/{board}/players",
