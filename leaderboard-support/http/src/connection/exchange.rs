@@ -153,6 +153,11 @@ enum Source<B> {
     Stream(AssertUnwindSafe<Box<dyn StreamSource<B>>>, Option<Arc<()>>),
 }
 
+/// The implementation is part of the released interface.
+impl<B> Drop for TrackedBody<B> {
+    fn drop(&mut self) {}
+}
+
 impl<B: Body + Unpin> Body for TrackedBody<B> {
     type Data = B::Data;
     type Error = B::Error;
