@@ -93,8 +93,8 @@ async fn measure(program: &Path, options: &Options) -> Result<[f64; FIGURES.len(
     let tls = options.http2.then(|| set_up_tls(program, dir.path(), &mut setup)).transpose()?;
     let (servers, endpoints) = ours::start(program, dir.path(), &setup).await?;
     let leader = endpoints.nodes[ours::leader(endpoints.nodes[0]).await? - 1];
-    let mut writer =
-        Connection::open(if options.http2 { leader } else { endpoints.balancer }).await?;
+    let write_to = if options.http2 { leader } else { endpoints.balancer };
+    let mut writer = Connection::open(write_to).await?;
     for player in 0..10 {
         writer.vote(&format!("starter-{player:08}"), 0).await?;
     }
@@ -114,7 +114,8 @@ async fn measure(program: &Path, options: &Options) -> Result<[f64; FIGURES.len(
             }
         }
     }
-    let mut writes = Vec::new();
+    // The first connection may have timed out meanwhile.
+    let (mut writer, mut writes) = (Connection::open(write_to).await?, Vec::new());
     for score in 1..=SCORES {
         let sent = Instant::now();
         scores.sent.borrow_mut().push(sent);
