@@ -1,5 +1,5 @@
 //! The HTTP server of nodes and the balancer. It accepts connections up to a limit, serves them
-//! with hyper, bounds everything that a client could use up, and drains connections at shutdown.
+//! with hyper or h2, bounds everything that a client could use up, and drains connections at shutdown.
 
 use std::io;
 use std::net::SocketAddr;
