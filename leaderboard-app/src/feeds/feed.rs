@@ -9,16 +9,16 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use leaderboard_app_http::stream::{Bookmark, ResyncReason};
 use leaderboard_app_state::encoding::digest::Digest;
 use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::ranking::standings::Place;
 use raft_env::sim;
 use raft_grpc::{Consistency, LogIndex, NodeId, RaftHandle, ReadError, ReadGuard};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use super::delta;
-use super::list::{NotFound, Shown, Subscription, TopList};
-use super::messages::{self, ResyncReason};
+use super::list::{ListedPlayer, NotFound, Subscription, TopList};
 
 /// The pause after a step with a change: there are at most ten per second.
 const STEP: Duration = Duration::from_millis(100);
@@ -97,18 +97,12 @@ impl Step {
     fn next_if_changed(&self, looked: LogIndex, index: LogIndex, list: TopList) -> Option<Self> {
         let mut next = Self { from: self.since..=looked, ..Self::initial(index, list) };
         let (before, after) = (&self.list, &next.list);
-        next.message = match ResyncReason::from_ranking_change(&before.origin, &after.origin) {
-            Some(why) => next.resync_message(why),
-            None if before == after => return None,
-            // A delta finds rows by name, and a sealed season may have rows without one.
-            None if before.origin != after.origin || after.origin.is_sealed() => {
-                next.snapshot_message()
-            }
-            None => messages::encode_delta(
-                index,
-                &delta::diff(before.player_sort_keys(), &after.lines)?,
-            )
-            .into(),
+        if before == after {
+            return None;
+        }
+        next.message = match before.origin.is_of_same_board(&after.origin) {
+            true => after.shown.encode_change(index.0, &before.shown),
+            false => next.resync_message(ResyncReason::BoardReplaced),
         };
         Some(next)
     }
@@ -120,7 +114,7 @@ impl Step {
             since: self.since,
             index: looked,
             list: Arc::clone(&self.list),
-            message: messages::encode_bookmark(looked, leader).into(),
+            message: encode_bookmark(looked, leader),
             snapshot: OnceLock::new(),
             is_last: false,
         }
@@ -133,13 +127,12 @@ impl Step {
 
     /// The whole list, for clients that have none.
     fn snapshot_message(&self) -> Bytes {
-        let write = || messages::encode_snapshot(self.index, &self.list).into();
-        self.snapshot.get_or_init(write).clone()
+        self.snapshot.get_or_init(|| self.list.shown.encode_snapshot(self.index.0)).clone()
     }
 
     /// The whole list, for clients whose list cannot be updated.
     fn resync_message(&self, why: ResyncReason) -> Bytes {
-        [&messages::encode_resync(why)[..], &self.snapshot_message()].concat().into()
+        [why.encode(), self.snapshot_message()].concat().into()
     }
 }
 
@@ -228,8 +221,7 @@ impl Feed {
             {
                 Ok(Ok(told)) => told,
                 Ok(Err(missing)) => {
-                    let why = messages::encode_resync(missing.into());
-                    return self.publish_final(why.into());
+                    return self.publish_final(ResyncReason::from(missing).encode());
                 }
                 // The state machine hangs or has failed. The clients continue at another node.
                 Err(_) => return,
@@ -303,7 +295,7 @@ impl Feed {
             // This node has applied that entry too, and will soon publish it.
             ResumePoint::Elsewhere(had) if had >= step.index => return None,
             // The history has no metadata, and no ended seasons.
-            _ if self.wanted.with_metadata || step.list.origin.is_sealed() => {
+            _ if self.wanted.with_metadata || step.list.shown.head.sealed => {
                 step.snapshot_message()
             }
             ResumePoint::Step(had) | ResumePoint::Elsewhere(had) => self.catch_up(had, step).await,
@@ -321,9 +313,7 @@ impl Feed {
         };
         match changes {
             Some(message) => message,
-            None => {
-                messages::encode_bookmark(step.index, confirmed_leader(&self.raft).await).into()
-            }
+            None => encode_bookmark(step.index, confirmed_leader(&self.raft).await),
         }
     }
 
@@ -361,16 +351,16 @@ impl Feed {
         sim::probe("a stream resumes from the recent changes");
         // The history has no display names. If any has changed, the delta has all rows.
         let has_same_names = state.last_display_name_change() <= from;
-        let before = before.into_iter().map(|(player, place)| {
-            (
-                player,
-                if has_same_names {
-                    (place, None, state.display_name(player))
-                } else {
-                    Shown::default()
-                },
-            )
-        });
-        Some(messages::encode_delta(step.index, &delta::diff(before, &step.list.lines)?).into())
+        let remembered = |(player, place)| match has_same_names {
+            true => ListedPlayer::remembered(player, place, state.display_name(player)),
+            false => ListedPlayer::remembered(player, Place::default(), None),
+        };
+        let before: Vec<_> = before.into_iter().map(remembered).collect();
+        (before != step.list.shown.rows)
+            .then(|| step.list.shown.encode_delta(step.index.0, &before))
     }
+}
+
+fn encode_bookmark(index: LogIndex, leader: Option<NodeId>) -> Bytes {
+    Bookmark { index: index.0, leader: leader.map(NodeId::get) }.encode()
 }

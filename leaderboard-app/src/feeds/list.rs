@@ -1,7 +1,6 @@
 //! The list of a stream's client: the first rows of a ranking at some index.
 
-use std::sync::Arc;
-
+use leaderboard_app_http::stream::{Head, List, ResyncReason, Row};
 use leaderboard_app_state::board::Board;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::ranking::standings::{Place, Scores};
@@ -10,6 +9,9 @@ use leaderboard_app_state::types::BoardId;
 use raft_grpc::{LogIndex, Timestamp};
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
+
+#[cfg(test)]
+pub(crate) mod tests;
 
 /// The ranking that a client requests.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -25,25 +27,16 @@ pub(crate) struct Subscription {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RankingId {
     /// The entry that made the board.
-    pub(crate) created: LogIndex,
-    pub(crate) order: Order,
-    pub(crate) ranking: Ranking,
-    pub(crate) season: Option<SeasonOrigin>,
-}
-
-/// The identity of a season.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SeasonOrigin {
-    pub(crate) name: String,
-    /// A name may be used again after the season that had it is forgotten.
-    pub(crate) from: Timestamp,
-    pub(crate) is_open: bool,
-    pub(crate) is_sealed: bool,
+    created: LogIndex,
+    order: Order,
+    /// When the season began: a name may be used again after the season that had it is forgotten.
+    season_from: Option<Timestamp>,
+    head: Head,
 }
 
 impl RankingId {
-    pub(crate) fn is_sealed(&self) -> bool {
-        self.season.as_ref().is_some_and(|season| season.is_sealed)
+    pub(crate) fn is_of_same_board(&self, other: &Self) -> bool {
+        (self.created, self.order) == (other.created, other.order)
     }
 }
 
@@ -54,6 +47,15 @@ pub(crate) enum NotFound {
     Season,
 }
 
+impl From<NotFound> for ResyncReason {
+    fn from(missing: NotFound) -> Self {
+        match missing {
+            NotFound::Board => Self::BoardDeleted,
+            NotFound::Season => Self::SeasonDeleted,
+        }
+    }
+}
+
 impl Subscription {
     /// Finds the ranking in this state.
     pub(crate) fn find_ranking<'a>(
@@ -61,65 +63,73 @@ impl Subscription {
         state: &'a Leaderboard,
     ) -> Result<(RankingId, Scores<'a>), NotFound> {
         let board: Board<'a> = state.board(&self.board).ok_or(NotFound::Board)?;
-        let (season, scores) = match &self.season {
+        let Rules { order, ranking, .. } = *board.rules();
+        let ranking = match ranking {
+            Ranking::Ordinal => "ordinal",
+            Ranking::Competition => "competition",
+            Ranking::Dense => "dense",
+        };
+        let mut head =
+            Head { season: "all".to_owned(), ranking: ranking.to_owned(), ..Head::default() };
+        let (season_from, scores) = match &self.season {
             None => (None, board.all_time()),
             Some(name) => {
                 let season = board.season(name).ok_or(NotFound::Season)?;
-                let (name, from) = (season.name().to_owned(), season.from());
-                let (is_open, is_sealed) = (season.is_open(), season.seal().is_some());
-                (Some(SeasonOrigin { name, from, is_open, is_sealed }), season.scores())
+                season.name().clone_into(&mut head.season);
+                (head.ended, head.sealed) = (!season.is_open(), season.seal().is_some());
+                (Some(season.from()), season.scores())
             }
         };
-        let Rules { order, ranking, .. } = *board.rules();
-        Ok((RankingId { created: board.created(), order, ranking, season }, scores))
+        Ok((RankingId { created: board.created(), order, season_from, head }, scores))
     }
 }
 
 /// One row.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Serialize)]
 pub(crate) struct ListedPlayer {
-    pub(crate) rank: u64,
-    /// Empty if the player was erased from a sealed season.
-    pub(crate) player: Arc<str>,
-    pub(crate) place: Place,
-    pub(crate) metadata: Option<String>,
-    pub(crate) display_name: Option<String>,
-    pub(crate) time_ms: Option<u64>,
-}
-
-/// The place, metadata and display name of a row. Its time changes only with its place.
-pub(crate) type Shown<'a> = (Place, Option<&'a str>, Option<&'a str>);
-
-/// A row in an event, after its rank or position.
-#[derive(Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct RowJson<'a> {
-    pub(crate) player: Option<&'a str>,
+    player: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    display_name: Option<&'a str>,
-    pub(crate) score: i64,
+    display_name: Option<String>,
+    #[serde(rename = "score", serialize_with = "serialize_score")]
+    place: Place,
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_metadata")]
-    metadata: Option<&'a str>,
+    metadata: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     time_ms: Option<u64>,
 }
 
 impl ListedPlayer {
-    pub(crate) fn shown(&self) -> Shown<'_> {
-        (self.place, self.metadata.as_deref(), self.display_name.as_deref())
+    /// A row from the history of changes, which has neither metadata nor times.
+    pub(crate) fn remembered(player: &str, place: Place, display_name: Option<&str>) -> Self {
+        let (player, display_name) = (Some(player.to_owned()), display_name.map(str::to_owned));
+        Self { player, display_name, place, metadata: None, time_ms: None }
+    }
+}
+
+/// The time changes only with the place, so it is not compared.
+impl PartialEq for ListedPlayer {
+    fn eq(&self, other: &Self) -> bool {
+        let Self { player, display_name, place, metadata, time_ms: _ } = self;
+        (place, player, display_name, metadata)
+            == (&other.place, &other.player, &other.display_name, &other.metadata)
+    }
+}
+
+impl Row for ListedPlayer {
+    fn player(&self) -> Option<&str> {
+        self.player.as_deref()
     }
 
-    pub(crate) fn to_json(&self) -> RowJson<'_> {
-        let (place, metadata, display_name) = self.shown();
-        let player = Some(&*self.player).filter(|name| !name.is_empty());
-        RowJson { player, display_name, score: place.score.get(), metadata, time_ms: self.time_ms }
+    fn score(&self) -> i64 {
+        self.place.score.get()
     }
 }
 
 /// The first rows of a ranking.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq)]
 pub(crate) struct TopList {
     pub(crate) origin: RankingId,
-    pub(crate) lines: Vec<ListedPlayer>,
+    pub(crate) shown: List<ListedPlayer>,
 }
 
 impl TopList {
@@ -129,28 +139,26 @@ impl TopList {
         scores: Scores<'_>,
         wanted: &Subscription,
     ) -> Self {
-        let lines = scores.records_at(0).take(wanted.rows).map(|row| ListedPlayer {
-            rank: row.rank,
-            player: Arc::from(row.name().unwrap_or_default()),
+        let rows = scores.records_at(0).take(wanted.rows).map(|row| ListedPlayer {
+            player: row.name().map(str::to_owned),
             place: row.place,
             display_name: row.display_name.map(str::to_owned),
             time_ms: row.time.map(|it| it.0),
-            // The data of an event is one line.
-            metadata: row
-                .metadata
-                .filter(|_| wanted.with_metadata)
-                .map(|it| it.replace(['\r', '\n'], " ")),
+            metadata: match row.metadata {
+                // The data of an event is one line.
+                Some(json) if wanted.with_metadata => Some(json.replace(['\r', '\n'], " ")),
+                _ => None,
+            },
         });
-        Self { origin, lines: lines.collect() }
-    }
-
-    /// The names in it, with what can change.
-    pub(crate) fn player_sort_keys(&self) -> impl Iterator<Item = (&str, Shown<'_>)> {
-        self.lines.iter().map(|line| (&*line.player, line.shown()))
+        Self { shown: List { head: origin.head.clone(), rows: rows.collect() }, origin }
     }
 }
 
+fn serialize_score<S: Serializer>(place: &Place, to: S) -> Result<S::Ok, S::Error> {
+    to.serialize_i64(place.score.get())
+}
+
 /// Only JSON is accepted as metadata, but other versions write to the log too: the rest is `null`.
-fn serialize_metadata<S: Serializer>(json: &Option<&str>, to: S) -> Result<S::Ok, S::Error> {
-    json.and_then(|json| serde_json::from_str::<&RawValue>(json).ok()).serialize(to)
+fn serialize_metadata<S: Serializer>(json: &Option<String>, to: S) -> Result<S::Ok, S::Error> {
+    json.as_deref().and_then(|json| serde_json::from_str::<&RawValue>(json).ok()).serialize(to)
 }

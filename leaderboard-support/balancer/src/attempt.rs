@@ -12,6 +12,7 @@ use super::failover::Successor;
 use super::problem::{Outcome, Retry};
 use super::reply::ReplyBody;
 use super::request::{ClientRequest, remove_hop_by_hop};
+use super::retry::Cause;
 
 /// Refusals whose cause a retry does not remove: an overloaded cluster, and a leader with a full
 /// disk that no other node can replace.
@@ -73,25 +74,6 @@ impl AttemptResult {
         }
     }
 
-    /// Whether a retry may give the nodes more work than the client did. An unreachable node has
-    /// done nothing, and one that refused immediately, for example because it has no leader, almost
-    /// nothing.
-    pub(crate) fn costs_retry_budget(&self) -> bool {
-        match self {
-            // An overtaken attempt has, but a failover must not fail for the budget.
-            Self::Answered(_)
-            | Self::Misdirected(_)
-            | Self::Unreachable(_)
-            | Self::LeaderChanged(_) => false,
-            Self::Broken(_) | Self::Stalled => true,
-            Self::Refused(refused) => {
-                let at_the_door = refused.response.status() == StatusCode::SERVICE_UNAVAILABLE
-                    && refused.outcome == Outcome::NotApplied;
-                !(at_the_door && refused.is_transient())
-            }
-        }
-    }
-
     /// The status of an answer that may indicate a fault of this node, not of the request or the
     /// whole cluster: an internal error, a response that is not in a node's format, or a timeout.
     pub(crate) fn node_fault_status(&self) -> Option<StatusCode> {
@@ -114,9 +96,12 @@ impl Rejection {
         self.code == "overloaded"
     }
 
-    /// Whether the reason is temporary.
-    pub(crate) fn is_transient(&self) -> bool {
-        !LASTING.contains(&self.code.as_str())
+    pub(crate) fn cause(&self) -> Cause {
+        match self.response.status() {
+            _ if LASTING.contains(&self.code.as_str()) => Cause::Lasting,
+            StatusCode::SERVICE_UNAVAILABLE => Cause::Unavailable,
+            _ => Cause::Transient,
+        }
     }
 }
 

@@ -1,36 +1,5 @@
-//! Forwarding of a request: tries nodes until one answers, or gives up.
-//!
-//! Which requests are sent again, when, and whether a retry takes from the
-//! [`budget`](super::budget):
-//!
-//! | what happened                        | certain?             | then                         | counts  |
-//! |--------------------------------------|----------------------|------------------------------|---------|
-//! | no connection to the node            | it has not seen it   | next node                    | no      |
-//! | 421: not a node of this cluster      | it has not acted     | next node                    | no      |
-//! | connection broke, or no answer       | it may have acted    | next node, under the same key| yes     |
-//! | no answer, and the leader changed    | it may have acted    | new leader, under that key   | no      |
-//! | 503 or 504 with `retry: safe`        | it has not acted     | next node                    | yes (*) |
-//! | 503 or 504, `retry: same_key_only`   | it may have acted    | next node, under the same key| yes     |
-//! | the first copy's key has expired     | it has not acted     | same node, with a later index| no      |
-//! | any other answer                     | that is the answer   | it is handed on              |         |
-//!
-//! (*) Not for a 503 with a temporary cause, such as an election. A write that an overloaded leader
-//! has refused goes to no other node.
-//!
-//! `not_applied` is final. So once a node may have acted on a write, the client gets a success, a
-//! refusal that is recorded under the key, or the outcome `unknown`.
-//!
-//! A copy that a node has not answered may take effect much later. So each write carries a log index
-//! from before its first such copy, `Idempotency-Since`, and the cluster refuses it once it has
-//! dropped keys from after that index.
-//!
-//! An operator's request has no idempotency key: once a node may have acted on it, it is not
-//! retried.
-//!
-//! A request may be the reason why a node stalls. So it leaves only as many stalled nodes as may
-//! fail in a cluster of this size, and then waits where it is. An upload leaves none.
-//!
-//! When all nodes of a round have refused, there is a pause: an election is likely under way.
+//! Forwarding of a request: tries nodes until one answers, or the [policy](crate::retry), the
+//! deadline or the budget ends that.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -43,7 +12,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Body as _;
 use leaderboard_app_http::body::Body;
 use leaderboard_app_http::headers::{
-    IDEMPOTENCY_KEY, IDEMPOTENCY_SINCE, RAFT_CLUSTER, REQUEST_TIMEOUT,
+    IDEMPOTENCY_KEY, IDEMPOTENCY_SINCE, RAFT_CLUSTER, REQUEST_ID, REQUEST_TIMEOUT,
 };
 use leaderboard_app_http::mux::{MuxError, RequestHead};
 use raft_env::sim;
@@ -58,12 +27,13 @@ use super::config::{BalancerConfig, WritesTo};
 use super::failover::{Failover, SLOW};
 use super::node::Node;
 use super::nodes::Nodes;
-use super::problem::{Outcome, wrong_cluster};
+use super::problem::wrong_cluster;
 use super::reply::ReplyBody;
 use super::request::ClientRequest;
 use crate::attempt::{AttemptResult, classify_response, is_final_for_all_attempts};
 use crate::coalesce::{Coalescer, Flight, Turn};
-use crate::retry_state::RetryState;
+use crate::failures::{Failures, Limit, SILENT};
+use crate::retry::{Cause, Event, RetryState, Step};
 
 /// Log filters depend on this name.
 const LOG_TARGET: &str = "leaderboard_app::balancer::forward";
@@ -77,11 +47,14 @@ const SHARED_BODY_BYTES_MAX: usize = 16 << 10;
 /// A longer answer is streamed, and not shared.
 const PAGE_BYTES_MAX: u64 = 1 << 20;
 
-/// How often a write gets a later `Idempotency-Since`. Once is enough, unless the cluster drops keys
-/// within a round trip.
-const RENEWALS_MAX: u32 = 8;
-
-const SILENT: &str = "the node fell silent";
+/// For a simulation: the balancer believes that no copy of a write can
+/// have counted so far.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct NothingApplied {
+    /// The `X-Request-Id` of all its copies.
+    pub request_id: HeaderValue,
+}
 
 /// Retries since the start, by cause.
 #[derive(Debug, Default)]
@@ -89,6 +62,20 @@ pub(crate) struct RetryCounters {
     pub(crate) unreachable: AtomicU64,
     pub(crate) broken: AtomicU64,
     pub(crate) refused: AtomicU64,
+}
+
+impl RetryCounters {
+    fn record(&self, result: &AttemptResult) {
+        let counter = match result {
+            AttemptResult::Answered(_) => return,
+            AttemptResult::Unreachable(_) => &self.unreachable,
+            AttemptResult::Refused(_) | AttemptResult::Misdirected(_) => &self.refused,
+            AttemptResult::Broken(_) | AttemptResult::Stalled | AttemptResult::LeaderChanged(_) => {
+                &self.broken
+            }
+        };
+        counter.fetch_add(1, Ordering::Relaxed);
+    }
 }
 
 /// Sends requests to the nodes until one answers.
@@ -143,9 +130,11 @@ impl Forwarder {
     /// Returns a node's answer, or a problem if there is none.
     pub(crate) async fn forward(&self, request: &mut ClientRequest) -> Response<ReplyBody> {
         self.budgets.for_request(request.is_write()).record_request(Instant::now());
-        let turn = match request.coalescing_key().filter(|_| self.nodes.allow_coalescing()) {
-            Some(key) => self.coalescer.wait_for_turn(key, request.deadline).await,
-            None => Turn::Alone,
+        let turn = match request.coalescing_key() {
+            Some(key) if self.nodes.allow_coalescing() => {
+                self.coalescer.wait_for_turn(key, request.deadline).await
+            }
+            _ => Turn::Alone,
         };
         let mut response = match turn {
             Turn::Shared(response) if is_as_good_as_own(&response, request) => {
@@ -195,73 +184,58 @@ impl Forwarder {
     }
 
     async fn forward_with_retries(&self, request: &mut ClientRequest) -> Response<ReplyBody> {
-        let no_key_helps = request.is_write() && !request.is_idempotent();
-        let mut attempts = RetryState { no_key_helps, ..RetryState::default() };
+        let (mut state, mut failures) =
+            (RetryState::new(request.retry_kind()), Failures::default());
         let mut round = self.nodes.attempt_order_from(self.preferred_node(request));
-        let (mut has_cluster, mut successor_id) = (false, None);
-        loop {
+        let mut last_step = None;
+        let limit = loop {
             let Some(node) = round.next() else {
-                if !attempts.try_next_round() {
-                    return attempts.final_error();
-                }
-                sleep(attempts.backoff().min(request.time_left())).await;
-                round = self.nodes.attempt_order_from(None);
+                let Some((next, pause)) = state.next_round() else { break Limit::Policy };
+                sleep(pause.min(request.time_left())).await;
+                (state, round) = (next, self.nodes.attempt_order_from(None));
                 continue;
             };
-            let left = request.time_left();
-            if left < RETRY_MIN && attempts.count > 0 {
-                attempts.deadline_passed = true;
-                return attempts.final_error();
+            if last_step.is_some() && request.time_left() < RETRY_MIN {
+                break Limit::Deadline;
             }
-            let budget = self.budgets.for_request(request.is_write());
-            if std::mem::take(&mut attempts.next_counts)
-                && (!budget.try_acquire_retry(Instant::now())
-                    || sim::buggify("the budget for retries is spent", 3))
+            if last_step == Some(Step::NextNode { is_charged: true }) && !self.charge_retry(request)
             {
-                attempts.budget_is_spent = true;
-                return attempts.final_error();
+                break Limit::Budget;
             }
-            attempts.count += 1;
-            // Only the cluster that may have applied a write knows its key.
-            if !(attempts.may_be_applied && has_cluster) {
-                let choice = self.nodes.served_cluster();
-                attempts.is_unconfirmed = choice.as_ref().is_some_and(|it| !it.is_confirmed);
-                has_cluster = choice.is_some() && !attempts.is_unconfirmed;
-                request.pin_to_cluster(choice);
+            let result = self.attempt(&node, request, state, &mut failures).await;
+            let (next, step) = state.next_step(self.event_of(&result, &node, request));
+            (state, last_step) = (next, Some(step));
+            match (step, result) {
+                (Step::HandOn, AttemptResult::Answered(answer)) => return answer,
+                (Step::HandOnWithoutRenewal, AttemptResult::Answered(mut answer)) => {
+                    sim::probe("the key of a retry has expired");
+                    answer.headers_mut().remove(IDEMPOTENCY_SINCE);
+                    return answer;
+                }
+                (Step::RefuseCluster, AttemptResult::Misdirected(ClusterClaim::Id(id, _))) => {
+                    return wrong_cluster(id).map(ReplyBody::from);
+                }
+                (Step::SameNode, _) => round = self.nodes.attempt_order_from(Some(node)),
+                (_, result) => {
+                    if let (Step::FollowLeader, AttemptResult::LeaderChanged(new)) = (step, &result)
+                    {
+                        round = self.nodes.attempt_order_from(Some(Arc::clone(&new.leader)));
+                    }
+                    report_to_simulation(&result, request, state);
+                    self.retries.record(&result);
+                    failures.record(&node, result);
+                }
             }
-            attempts.stays = request.is_upload()
-                || !attempts.may_leave_if_stalled(&node, self.nodes.tolerated_failures());
-            // A request that is not sent again gets all the remaining time.
-            let has_all = no_key_helps || attempts.stays;
-            let limit = if has_all { left } else { left.min(self.try_timeout) };
-            let tried = self.attempt_with_since(&node, request, limit, &mut attempts).await;
-            if matches!(&tried, AttemptResult::Answered(answer) if !answer.status().is_server_error())
-            {
-                // This node could answer in time, so the late ones have a problem.
-                attempts.late.drain(..).for_each(|late| late.count_as_node_error(&node));
+            if step == Step::GiveUp {
+                break Limit::Policy;
             }
-            if tried.leaves_stalled() {
-                attempts.record_stall(&node);
-            }
-            // Once for each leader, or the rounds would never end.
-            if let AttemptResult::LeaderChanged(successor) = &tried
-                && successor_id.replace(successor.leader.id()) != Some(successor.leader.id())
-            {
-                round = self.nodes.attempt_order_from(Some(Arc::clone(&successor.leader)));
-            }
-            // Any other node would forward the write into the same queue.
-            let is_shed = matches!(&tried, AttemptResult::Refused(refused) if refused.is_overload())
-                && request.is_write()
-                && !request.is_upload()
-                && node.id() == Some(self.nodes.last_leader());
-            if let Some(answer) = self.record_attempt(tried, &mut attempts, request) {
-                return answer;
-            }
-            let is_over = if attempts.may_be_applied { !request.is_idempotent() } else { is_shed };
-            if is_over {
-                return attempts.final_error();
-            }
-        }
+        };
+        failures.into_response(request, state, limit)
+    }
+
+    fn charge_retry(&self, request: &ClientRequest) -> bool {
+        self.budgets.for_request(request.is_write()).try_acquire_retry(Instant::now())
+            && !sim::buggify("the budget for retries is spent", 3)
     }
 
     /// The leader, if the request should go there first, which saves forwarding; for other reads a
@@ -278,122 +252,84 @@ impl Forwarder {
         }
     }
 
-    /// Evaluates how an attempt ended; returns the answer if there is one for the client.
-    fn record_attempt(
-        &self,
-        tried: AttemptResult,
-        attempts: &mut RetryState,
-        request: &ClientRequest,
-    ) -> Option<Response<ReplyBody>> {
-        attempts.next_counts = tried.costs_retry_budget();
-        let reason = match tried {
-            // The node's word that this is the only copy does not hold for the client.
-            AttemptResult::Answered(mut answer)
-                if attempts.may_be_applied && is_expired(&answer) =>
-            {
-                sim::probe("the key of a retry has expired");
-                answer.headers_mut().remove(IDEMPOTENCY_SINCE);
-                return Some(answer);
+    /// The row of the policy for this result.
+    fn event_of(&self, result: &AttemptResult, node: &Node, request: &ClientRequest) -> Event {
+        match result {
+            AttemptResult::Answered(answer) if is_expired(answer) => Event::KeyExpired,
+            AttemptResult::Answered(answer) => {
+                Event::Answered { is_final: is_final_for_all_attempts(answer) }
             }
-            // An earlier attempt may have been applied, and this answer leaves that open.
-            AttemptResult::Answered(answer)
-                if attempts.may_be_applied && !is_final_for_all_attempts(&answer) =>
-            {
-                sim::probe("a retry is refused, and that settles nothing");
-                let status = answer.status();
-                attempts.last_error =
-                    Some(format!("one was refused with {status}, but an earlier one may count"));
-                return Some(std::mem::take(attempts).final_error());
-            }
-            AttemptResult::Answered(answer) => return Some(answer),
             AttemptResult::Refused(refused) => {
-                attempts.may_be_applied |=
-                    request.is_write() && refused.outcome != Outcome::NotApplied;
-                attempts.hope_this_round |= refused.is_transient();
-                attempts.last_refusal = Some(refused);
-                &self.retries.refused
+                let is_shed = refused.is_overload()
+                    && request.is_write()
+                    && !request.is_upload()
+                    && node.id() == Some(self.nodes.last_leader());
+                Event::Refused(refused.outcome, if is_shed { Cause::Shed } else { refused.cause() })
             }
             AttemptResult::Misdirected(ClusterClaim::Id(id, _))
-                if request.names_cluster
-                    && !attempts.may_be_applied
-                    && self.nodes.cluster_id().as_ref() == Some(&id) =>
+                if request.names_cluster && self.nodes.cluster_id().as_ref() == Some(id) =>
             {
-                return Some(wrong_cluster(id).map(ReplyBody::from));
+                Event::WrongCluster
             }
-            AttemptResult::Misdirected(_) => {
-                sim::probe("a request reaches another cluster");
-                let error = "the node does not belong to the cluster that most nodes name";
-                attempts.last_error.get_or_insert_with(|| error.to_owned());
-                &self.retries.refused
-            }
-            AttemptResult::Unreachable(error) => {
-                attempts.last_error = Some(error);
-                &self.retries.unreachable
-            }
-            AttemptResult::Broken(error) => {
-                attempts.record_no_response(request, error);
-                &self.retries.broken
-            }
-            AttemptResult::Stalled => {
-                sim::probe("a request leaves a silent node");
-                attempts.record_no_response(request, SILENT.to_owned());
-                &self.retries.broken
-            }
-            AttemptResult::LeaderChanged(_) => {
-                sim::probe("a request follows a new leader");
-                attempts.record_no_response(request, "the leader changed".to_owned());
-                &self.retries.broken
-            }
-        };
-        reason.fetch_add(1, Ordering::Relaxed);
-        None
+            AttemptResult::Misdirected(_) | AttemptResult::Unreachable(_) => Event::NotDelivered,
+            AttemptResult::Broken(_) | AttemptResult::Stalled => Event::NoAnswer,
+            AttemptResult::LeaderChanged(new) => Event::NewLeader(new.leader.id().unwrap_or(0)),
+        }
     }
 
-    /// Runs an attempt. While no copy of a write can have counted, it gets the latest index.
-    async fn attempt_with_since(
+    /// Gives the request the cluster and the index of this attempt, and sends it.
+    async fn attempt(
         &self,
         node: &Arc<Node>,
         request: &mut ClientRequest,
-        mut limit: Duration,
-        attempts: &mut RetryState,
+        state: RetryState,
+        failures: &mut Failures,
     ) -> AttemptResult {
-        let sets_since = request.needs_since && !attempts.may_be_applied;
-        loop {
-            if sets_since {
-                request.headers.insert(IDEMPOTENCY_SINCE, self.nodes.index().into());
-            }
-            let tried = self.run_attempt(node, request, limit, attempts).await;
-            let AttemptResult::Answered(answer) = &tried else { return tried };
+        // Only the cluster that may have applied a write knows its key.
+        if !(state.is_in_doubt() && failures.is_cluster_confirmed == Some(true)) {
+            let cluster = self.nodes.served_cluster();
+            failures.is_cluster_confirmed = cluster.as_ref().map(|it| it.is_confirmed);
+            request.pin_to_cluster(cluster);
+        }
+        if state.takes_latest_index() {
+            request.headers.insert(IDEMPOTENCY_SINCE, self.nodes.index().into());
+        }
+        let result = self.send_and_judge_node(node, request, failures).await;
+        if let AttemptResult::Answered(answer) = &result {
             let named = request.headers.get(RAFT_CLUSTER);
             if named.is_some_and(|id| self.nodes.serves(id)) || is_expired(answer) {
                 self.nodes.record_index(answer.headers());
             }
-            limit = limit.min(request.time_left());
-            if !(sets_since && is_expired(answer))
-                || attempts.renewals == RENEWALS_MAX
-                || limit < RETRY_MIN
-            {
-                return tried;
+            if !answer.status().is_server_error() {
+                // This node could answer in time, so the late ones have a problem.
+                failures.late.drain(..).for_each(|late| late.count_as_node_error(node));
             }
-            attempts.renewals += 1;
         }
+        result
     }
 
-    async fn run_attempt(
+    async fn send_and_judge_node(
         &self,
         node: &Arc<Node>,
         request: &ClientRequest,
-        limit: Duration,
-        attempts: &mut RetryState,
+        failures: &mut Failures,
     ) -> AttemptResult {
         // It would refuse the request, but should not see the client's API key either.
         if self.nodes.is_in_other_cluster(node) {
             return AttemptResult::Unreachable(format!("{}: {FOREIGN}", node.address()));
         }
+        // One file could stall all nodes.
+        let stays = request.is_upload()
+            || !failures.may_leave_if_stalled(node, self.nodes.tolerated_failures());
+        // A request that is not sent again gets all the remaining time.
+        let limit = match stays || !request.is_idempotent() {
+            true => request.time_left(),
+            false => request.time_left().min(self.try_timeout),
+        };
         let attempt = node.start_attempt();
         let waiting = node.track_pending();
         let led_by = self.nodes.last_leader();
-        let tried = self.send_and_wait(node, request, limit, led_by, attempts.stays).await;
+        let tried = self.send_and_wait(node, request, limit, led_by, stays).await;
         drop(waiting);
         // If the client has set a shorter time limit, a timeout says nothing about the node.
         let had_its_time = limit >= self.try_timeout;
@@ -424,7 +360,7 @@ impl Forwarder {
                 .node_fault_status()
             {
                 Some(StatusCode::GATEWAY_TIMEOUT) if had_its_time => {
-                    attempts.late.push(attempt.to_timed_out());
+                    failures.late.push(attempt.to_timed_out());
                 }
                 Some(StatusCode::GATEWAY_TIMEOUT) | None => attempt.record_success(),
                 Some(status) => {
@@ -503,6 +439,25 @@ impl Forwarder {
             Err(error) if error.is_connect() => AttemptResult::Unreachable(error_chain(&error)),
             Err(error) => AttemptResult::Broken(error_chain(&error)),
         }
+    }
+}
+
+fn report_to_simulation(failed: &AttemptResult, request: &ClientRequest, state: RetryState) {
+    if !raft_env::is_simulated() {
+        return;
+    }
+    match failed {
+        AttemptResult::Answered(_) => sim::probe("a retry is refused, and that settles nothing"),
+        AttemptResult::Misdirected(_) => sim::probe("a request reaches another cluster"),
+        AttemptResult::Stalled => sim::probe("a request leaves a silent node"),
+        AttemptResult::LeaderChanged(_) => sim::probe("a request follows a new leader"),
+        _ => {}
+    }
+    if request.is_write()
+        && !state.is_in_doubt()
+        && let Some(id) = request.headers.get(REQUEST_ID)
+    {
+        sim::observe(&NothingApplied { request_id: id.clone() });
     }
 }
 

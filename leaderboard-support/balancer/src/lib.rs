@@ -16,9 +16,10 @@
 //!    no other node shows it an older one.
 //! 4. `forward` tries nodes until one answers or the deadline passes, over a multiplexed connection
 //!    (`mux_slot`, `leaderboard_app_http::mux`) or a separate one (`client`). `attempt` classifies
-//!    each answer; `retry_state` decides on another round; `budget` limits retries; `failover` ends
-//!    attempts that wait for a replaced leader; `reply` streams the answer to the client.
-//!    `coalesce` and `streams` let many clients share one request to a node.
+//!    each answer; `retry` decides on the next step; `budget` limits retries; `failures` words the
+//!    answer if no node gives one; `failover` ends attempts that wait for a replaced leader;
+//!    `reply` streams the answer to the client. `coalesce` and `streams` let many clients share one
+//!    request to a node.
 //! 5. `nodes`, `node` and `health` track which nodes answer, from requests and from probes;
 //!    `circuit_breaker` ejects a node that fails; `rotation` picks the next node; `cluster` keeps
 //!    nodes of other clusters out; `members` notices nodes that join or leave the cluster.
@@ -37,6 +38,7 @@ mod coalesce;
 mod config;
 mod counters;
 mod failover;
+mod failures;
 mod forward;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
@@ -53,13 +55,15 @@ mod proximity;
 mod released;
 mod reply;
 mod request;
-mod retry_state;
+mod retry;
 mod rotation;
 mod server;
 mod session;
 mod status;
 mod streams;
 
+#[doc(hidden)]
+pub use forward::NothingApplied;
 use std::future::Future;
 use std::net::SocketAddr;
 

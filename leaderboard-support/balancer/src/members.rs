@@ -12,8 +12,8 @@ use std::sync::Arc;
 use http::HeaderValue;
 use leaderboard_app_http::address::NodeAddress;
 use leaderboard_app_http::connector::Connector;
+use leaderboard_app_http::health::view::{ClusterView, MemberView};
 use raft_env::resolver::Resolver;
-use serde::Deserialize;
 use serde_json::Value;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -202,10 +202,8 @@ impl MemberDiscovery {
         }
         // A node that does not know its cluster yet may be describing another one.
         let is_unsure = |it: &Value| it.get("cluster_id") == Some(&Value::Null);
-        let read = |it| {
-            Some(it).filter(|it| !is_unsure(it)).and_then(|it| serde_json::from_value(it).ok())
-        };
-        let descriptions = answers.into_iter().flatten().filter_map(read).collect();
+        let sure = answers.into_iter().flatten().filter(|it| !is_unsure(it));
+        let descriptions = sure.filter_map(|it| serde_json::from_value(it).ok()).collect();
         Some(MemberReports { cluster: choice.map(|it| it.id.clone()), asked, descriptions })
     }
 
@@ -260,27 +258,6 @@ impl MemberDiscovery {
     }
 }
 
-/// The part of `GET /v1/cluster` that is used here.
-#[derive(Debug, Deserialize)]
-struct ClusterDescription {
-    members: Vec<Member>,
-    #[serde(default)]
-    links: Vec<Link>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Member {
-    id: u64,
-    http: Option<String>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Link {
-    id: u64,
-    address: String,
-    connected: bool,
-}
-
 /// The addresses of a member: for HTTP, and the one at which other members are connected to it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct MemberAddresses {
@@ -300,7 +277,7 @@ struct MemberReports {
     cluster: Option<HeaderValue>,
     /// The number of nodes that answer probes. Some may not have described the cluster.
     asked: usize,
-    descriptions: Vec<ClusterDescription>,
+    descriptions: Vec<ClusterView>,
 }
 
 impl MemberReports {
@@ -322,8 +299,8 @@ impl MemberReports {
     /// The places on which more than half of the nodes agree.
     fn agreed_addresses(&self) -> Vec<MemberAddresses> {
         let mut votes = BTreeMap::<MemberAddresses, usize>::new();
-        for ClusterDescription { members, links } in &self.descriptions {
-            let places = members.iter().filter_map(|Member { id, http }| {
+        for ClusterView { members, links, .. } in &self.descriptions {
+            let places = members.iter().filter_map(|MemberView { id, http, .. }| {
                 let link = links.iter().find(|link| link.id == *id && link.connected)?;
                 Some(MemberAddresses { id: *id, http: http.clone()?, raft: link.address.clone() })
             });
@@ -339,22 +316,22 @@ impl MemberReports {
 
     /// Whether more than half of the nodes say that this one is a member.
     fn is_member(&self, id: u64) -> bool {
-        let has = |it: &&ClusterDescription| it.members.iter().any(|member| member.id == id);
+        let has = |it: &&ClusterView| it.members.iter().any(|member| member.id == id);
         self.is_majority(self.descriptions.iter().filter(has).count())
     }
 
     /// Whether more than half of the nodes say that a member has this HTTP address.
     fn has_member_at(&self, address: &NodeAddress) -> bool {
-        let is_it = |it: &Member| {
-            it.http.as_deref().map(url_authority) == Some(address.authority().as_str())
+        let is_it = |member: &MemberView| {
+            member.http.as_deref().map(url_authority) == Some(address.authority().as_str())
         };
-        let has = |it: &&ClusterDescription| it.members.iter().any(is_it);
+        let has = |it: &&ClusterView| it.members.iter().any(is_it);
         self.is_majority(self.descriptions.iter().filter(has).count())
     }
 
     /// Whether more than half of the nodes say that this one is not a member.
     fn has_left(&self, id: u64) -> bool {
-        let lacks = |it: &&ClusterDescription| it.members.iter().all(|member| member.id != id);
+        let lacks = |it: &&ClusterView| it.members.iter().all(|member| member.id != id);
         self.is_majority(self.descriptions.iter().filter(lacks).count())
     }
 }
@@ -394,7 +371,10 @@ mod tests {
 
     fn description_json(id: u64, http: &str, connected: bool) -> Value {
         let link = json!({ "id": id, "address": "a:7", "connected": connected });
-        json!({ "members": [{ "id": id, "http": http }], "links": [link, link] })
+        let mut view = json!(ClusterView::default());
+        (view["members"], view["links"]) =
+            (json!([{ "id": id, "http": http }]), json!([link, link]));
+        view
     }
 
     #[test]

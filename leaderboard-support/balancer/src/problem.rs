@@ -2,13 +2,12 @@
 
 use bytes::Bytes;
 use http::header::{ALLOW, CONNECTION};
-use http::{HeaderValue, Method, Response, StatusCode};
-use leaderboard_app_http::headers::{RAFT_CLUSTER, RAFT_INDEX};
+use http::{HeaderValue, Response};
+use leaderboard_app_http::headers::RAFT_CLUSTER;
 pub(crate) use leaderboard_app_http::model::Code;
 use leaderboard_app_http::model::Denial;
 pub(crate) use leaderboard_app_http::problem::{Outcome, Retry};
 use leaderboard_app_http::protection::QuotaExceeded;
-use leaderboard_app_http::routes;
 
 /// The refusal of a request that the guard denied.
 pub(crate) fn denied_response(why: Denial) -> Response<Bytes> {
@@ -30,21 +29,6 @@ pub(crate) fn wrong_cluster(id: HeaderValue) -> Response<Bytes> {
     let mut response = Problem::new(Code::WrongCluster, detail).response();
     response.headers_mut().insert(RAFT_CLUSTER, id);
     response
-}
-
-/// The true reason, if a node has answered that a route of this release does not exist.
-pub(crate) fn of_older_node<B>(
-    method: &Method,
-    path: &str,
-    answer: &Response<B>,
-) -> Option<Problem> {
-    // An unknown board or player has the index at which it is unknown.
-    let lacks_route =
-        matches!(answer.status(), StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED)
-            && !answer.headers().contains_key(RAFT_INDEX);
-    let detail = "a node still runs a release that cannot do this; finish the upgrade first";
-    (lacks_route && routes::find(path).is_new(method))
-        .then(|| Problem::new(Code::NodesDiffer, detail))
 }
 
 /// A refusal, ready to be sent.

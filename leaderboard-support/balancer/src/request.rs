@@ -31,6 +31,7 @@ use super::cluster::{NO_CLUSTER, ServedCluster};
 use super::config::BalancerConfig;
 use super::origin::Origin;
 use super::problem::{Code, Problem};
+use super::retry::RequestKind;
 use super::session::{Session, parse_index};
 
 const ALLOWED_METHODS: &str = "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS";
@@ -64,7 +65,7 @@ pub(crate) struct ClientRequest {
     /// The client has named a cluster. It may be a balancer that takes this one for its node.
     pub(crate) names_cluster: bool,
     /// The request is a write with a key, and the client has set no `Idempotency-Since`.
-    pub(crate) needs_since: bool,
+    needs_since: bool,
     is_unconfirmed: bool,
     nodes_key: Option<HeaderValue>,
     _lease: Option<BodyLease>,
@@ -190,6 +191,14 @@ impl ClientRequest {
     /// Whether the request imports a file, which takes longer than other writes.
     pub(crate) fn is_upload(&self) -> bool {
         self.kind == Kind::Upload
+    }
+
+    pub(crate) fn retry_kind(&self) -> RequestKind {
+        match self.kind {
+            Kind::AdminRequest => RequestKind::Operation,
+            _ if self.is_write() => RequestKind::Write { sets_since: self.needs_since },
+            _ => RequestKind::Read,
+        }
     }
 
     /// Whether sending it twice is harmless.

@@ -256,9 +256,6 @@ async fn forward(
         true => Box::pin(shared.streams.follow(&mut request, token.is_some())).await?,
         false => shared.forwarder.forward(&mut request).await,
     };
-    if let Some(problem) = problem::of_older_node(&request.method, request.target.path(), &answer) {
-        return Err(problem);
-    }
     if !streams::is_event_stream(&answer) {
         return Ok(answer);
     }

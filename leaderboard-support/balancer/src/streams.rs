@@ -33,7 +33,7 @@ use crate::request::ClientRequest;
 
 mod events;
 mod feed;
-mod list;
+mod position;
 mod step;
 mod upstream;
 use events::Events;

@@ -10,6 +10,7 @@
 //! | [`address`], [`connector`], [`pool`], [`socket`] | connections to a node |
 //! | [`byte_size`], [`duration`], [`hex`], [`integer`], [`threads`] | values of options and parameters |
 //! | [`recorder`], [`build_info`] | metrics, and the version that they name |
+//! | `stream` | the list of a live ranking, and its events |
 //! | `health` | the verdict on a cluster, for `status` and the page |
 //!
 //! The items that this page shows keep working. Hidden items are for the leaderboard's crates alone.
@@ -45,6 +46,8 @@ pub mod request_id;
 pub mod routes;
 pub mod server;
 pub mod socket;
+#[doc(hidden)]
+pub mod stream;
 pub mod threads;
 
 #[doc(hidden)]

@@ -5,5 +5,6 @@ pub(crate) mod access;
 pub mod args;
 pub(crate) mod options;
 pub(crate) mod problem;
+mod routes;
 #[cfg(test)]
 mod tests;

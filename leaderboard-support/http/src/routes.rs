@@ -142,22 +142,6 @@ pub const MUX_SCOPES: Scopes = Scope::Read.and_above();
 /// coalesces their reads. Each depends only on its target and on one board.
 static PAGES: &[&Route] = &[&TOP_N_SCORES, &TOP, &RANKS, &DISTRIBUTION];
 
-/// The routes that nodes of release 0.1.1 lack.
-static NEW: &[&Route] = &[
-    &RESTORE_BOARD,
-    &FIND_ROWS,
-    &FIND_PLAYERS,
-    &GET_PROFILE,
-    &SET_DISPLAY_NAME,
-    &REMOVE_DISPLAY_NAME,
-    &LIST_HIDDEN,
-    &HIDE_PLAYER,
-    &UNHIDE_PLAYER,
-    &HIDE_SCORES,
-    &UNHIDE_SCORES,
-    &REVIEW,
-];
-
 /// The routes that use the board `default` without naming it.
 static OF_DEFAULT_BOARD: &[&Route] = &[&ADD_VOTE, &TOP_N_SCORES, &PLAYER_RANKINGS];
 
@@ -340,13 +324,8 @@ impl Path {
         Requirement { scopes: self.scopes(method), reads_rankings, board }
     }
 
-    fn is_among(&self, method: &Method, routes: &[&Route]) -> bool {
+    pub(crate) fn is_among(&self, method: &Method, routes: &[&Route]) -> bool {
         self.route(method).is_some_and(|route| routes.iter().any(|it| std::ptr::eq(*it, route)))
-    }
-
-    /// Whether nodes of release 0.1.1 lack this route.
-    pub fn is_new(&self, method: &Method) -> bool {
-        self.is_among(method, NEW)
     }
 
     /// Whether the log records the name of a key with this scope: for a change by staff, and for an

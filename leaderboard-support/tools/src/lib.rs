@@ -23,6 +23,7 @@ pub mod data_home;
 pub mod exit;
 pub mod hostname;
 pub mod launcher;
+mod load;
 pub mod offline;
 pub mod output;
 pub mod peers;

@@ -436,8 +436,8 @@ pub(crate) fn check_versions(oldest: u32, newest: u32) -> Result<(), Refusal> {
 /// Refuses a release before 0.1.1. It has the same protocol version, but its streams of messages
 /// know no receipts.
 pub(crate) fn check_release(metadata: &MetadataMap) -> Result<(), Refusal> {
-    let text = "one of the two nodes runs release 0.1.0, which cannot run beside this one; upgrade \
-                all nodes to 0.1.1 first, or stop them all and start them with the new program";
+    let text = "one of the two nodes runs release 0.1.0, which cannot run beside this one; stop \
+                all nodes, and start them with the new program";
     if metadata.contains_key(RECEIPTS) { Ok(()) } else { Err(Reason::Version.with(text)) }
 }
 

@@ -27,7 +27,7 @@ static VARIES: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
         ),
         // The ends of the lines of `status` and `members list`.
         (r"(leader  |follower)( +\d+){7} +[0-9a-f]{12} +\S+$", "STATE"),
-        (r"(yes)? +(127\S+ +127\S+) +\d+ +\d+ +yes$", " $2 HEALTHY"),
+        (r" +(?:yes +)?(127\S+ +127\S+) +\d+ +\d+ +yes$", " $1 HEALTHY"),
         // The commit of the program.
         (r"(\.\d+)\+\w+$", "$1+COMMIT"),
         // Digests, keys and times.

@@ -1,8 +1,8 @@
-//! What a node shows a simulation of the requests that have an idempotency key.
+//! The steps of requests with an idempotency key, as a node shows them to a simulation.
 
 use http::{HeaderMap, HeaderValue};
 use leaderboard_app_http::body::{Body, Response};
-use leaderboard_app_http::headers::{IDEMPOTENCY_KEY, RAFT_INDEX};
+use leaderboard_app_http::headers::{IDEMPOTENCY_KEY, IDEMPOTENCY_SINCE, RAFT_INDEX, REQUEST_ID};
 use raft_env::sim;
 use serde_json::Value;
 
@@ -14,21 +14,32 @@ pub enum WriteFact {
     Received(HeaderValue),
     /// The node has answered `not_applied`, and names no entry of the log.
     NotApplied(HeaderValue),
+    /// A copy with these headers has reached a node.
+    #[doc(hidden)]
+    CopyReceived(HeaderMap),
+    /// The node has answered that a copy with this `X-Request-Id` has had no effect.
+    #[doc(hidden)]
+    CopyDeclined(HeaderValue),
 }
 
 /// Reports a request. Returns its key in a simulation, for [`report_answer`].
 pub(crate) fn report_request(headers: &HeaderMap) -> Option<HeaderValue> {
     let key = raft_env::is_simulated().then(|| headers.get(IDEMPOTENCY_KEY))??;
     sim::observe(&WriteFact::Received(key.clone()));
+    sim::observe(&WriteFact::CopyReceived(headers.clone()));
     Some(key.clone())
 }
 
 pub(crate) fn report_answer(key: Option<HeaderValue>, response: &Response) {
-    if let Some(key) = key
-        && let Body::Full(body) = response.body()
-        && !response.headers().contains_key(RAFT_INDEX)
-        && serde_json::from_slice::<Value>(body).is_ok_and(|it| it["outcome"] == "not_applied")
-    {
+    let (Some(key), Body::Full(body), headers) = (key, response.body(), response.headers()) else {
+        return;
+    };
+    let is_not_applied = !response.status().is_success()
+        && serde_json::from_slice::<Value>(body).is_ok_and(|it| it["outcome"] == "not_applied");
+    if is_not_applied && !headers.contains_key(RAFT_INDEX) {
         sim::observe(&WriteFact::NotApplied(key));
+    }
+    if is_not_applied || headers.contains_key(IDEMPOTENCY_SINCE) {
+        sim::observe(&WriteFact::CopyDeclined(headers[REQUEST_ID].clone()));
     }
 }

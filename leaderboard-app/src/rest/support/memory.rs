@@ -15,8 +15,6 @@ use leaderboard_app_state::memory::{Footprint, Growth};
 use leaderboard_app_state::model::{Action, BACKLOG_BYTES_MAX, Command, RestoreStep};
 use raft_env::sim;
 use raft_grpc::{Consistency, NodeConfig, NodeId, RaftHandle};
-use schemars::JsonSchema;
-use serde::Serialize;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SetOnce};
 
 use super::problem::{Code, Problem};
@@ -50,8 +48,7 @@ const LIMIT_PER_IMPORT: u64 = 256 << 20;
 const IMPORTS_MAX: u64 = 8;
 
 /// The memory of a node.
-#[derive(Clone, Copy, Debug, Default, Serialize, JsonSchema)]
-#[schemars(rename = "Memory")]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Usage {
     /// The memory that the node may need: for the state, copies of the boards, the log and buffers.
     pub(crate) used_bytes: u64,

@@ -5,7 +5,7 @@ use http_body_util::BodyExt as _;
 use hyper::body::Body as _;
 use memchr::memmem;
 
-use super::list::Position;
+use super::position::Position;
 use crate::reply::ReplyBody;
 
 /// Several times the longest list.

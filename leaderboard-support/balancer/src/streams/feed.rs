@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::timeout;
 
-use super::list::Position;
+use super::position::Position;
 use super::step::Step;
 
 /// So many viewers are woken at once. If all were, each step of a write would queue behind thousands.

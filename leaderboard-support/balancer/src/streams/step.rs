@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use bytes::Bytes;
 use raft_env::sync::lock;
 
-use super::list::{List, Position};
+use super::position::{List, Position};
 
 /// From how many different lists a step keeps the message. Most viewers have one of the last few.
 const MESSAGES_MAX: usize = 16;
@@ -40,10 +40,10 @@ impl Step {
         resync: Option<Bytes>,
     ) -> Self {
         let is_later = position.index > self.position.index;
-        let resync = resync
-            .filter(|_| is_later)
-            .map(|it| (position.index, it))
-            .or_else(|| self.resync.clone());
+        let resync = match resync {
+            Some(event) if is_later => Some((position.index, event)),
+            _ => self.resync.clone(),
+        };
         Self {
             resync,
             ..Self::first(if is_later { position } else { &self.position }.clone(), leader)
@@ -54,21 +54,21 @@ impl Step {
     pub(super) fn advance(&self, viewer: &mut Position) -> Bytes {
         let to = &self.position;
         if viewer.index > to.index {
-            return viewer.encode_bookmark(self.leader).into();
+            return viewer.encode_bookmark(self.leader);
         }
         let from = std::mem::replace(viewer, to.clone());
         if let Some((_, resync)) = self.resync.as_ref().filter(|it| it.0 > from.index) {
-            let encode = || [resync, to.encode_snapshot().as_bytes()].concat().into();
+            let encode = || [resync.clone(), to.list.encode_snapshot(to.index)].concat().into();
             return self.resync_message.get_or_init(encode).clone();
         }
         let mut messages = lock(&self.messages);
         if let Some((_, message)) = messages.iter().find(|it| it.0 == from.list) {
             return message.clone();
         }
-        let message = Bytes::from(match from.list == to.list {
+        let message = match from.list == to.list {
             true => to.encode_bookmark(self.leader),
-            false => to.encode_change(&from.list),
-        });
+            false => to.list.encode_change(to.index, &from.list),
+        };
         if messages.len() < MESSAGES_MAX {
             messages.push((from.list, message.clone()));
         }
@@ -78,8 +78,16 @@ impl Step {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
-    use crate::streams::list::tests::position;
+
+    fn position(index: u64, rows: &[(u8, i64)]) -> Position {
+        let row =
+            |(player, score): &(u8, i64)| json!({ "player": player.to_string(), "score": score });
+        let snapshot = json!({ "index": index, "rows": Vec::from_iter(rows.iter().map(row)) });
+        Position::from_snapshot(&snapshot.to_string()).unwrap()
+    }
 
     #[test]
     fn viewers_with_equal_lists_share_one_encoding() {

@@ -12,13 +12,13 @@ use bytes::Bytes;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use leaderboard_app_http::headers::{RAFT_CLUSTER, RAFT_INDEX, RAFT_LEADER};
+use leaderboard_app_http::stream::Bookmark;
 use raft_env::sim;
-use serde::Deserialize;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::events::Events;
 use super::feed::Feed;
-use super::list::Position;
+use super::position::Position;
 use crate::forward::Forwarder;
 use crate::node::header_u64;
 use crate::request::ClientRequest;
@@ -63,12 +63,6 @@ pub(super) struct Source {
 enum OpenError {
     Refused,
     Unavailable,
-}
-
-#[derive(Deserialize)]
-struct Bookmark {
-    index: u64,
-    leader: Option<u64>,
 }
 
 impl Upstream {
@@ -163,9 +157,9 @@ impl Upstream {
             Some(("snapshot", event)) => Position::from_snapshot(event.data()),
             Some(("delta", event)) => position.after_delta(event.data()),
             Some(("bookmark", event)) => {
-                serde_json::from_str(event.data()).ok().and_then(|it: Bookmark| {
-                    *leader = it.leader;
-                    leader.map(|_| Position { index: it.index, ..position.clone() })
+                serde_json::from_str(event.data()).ok().and_then(|bookmark: Bookmark| {
+                    *leader = bookmark.leader;
+                    leader.map(|_| Position { index: bookmark.index, ..position.clone() })
                 })
             }
             Some(("resync", event)) if event.data().contains("_deleted\"") => {

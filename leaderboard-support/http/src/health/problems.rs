@@ -145,7 +145,7 @@ fn report_stall(view: &ClusterView) -> Option<String> {
 }
 
 fn report_corruption(view: &ClusterView) -> Option<Finding> {
-    let (node, log) = (view.node, view.log.as_ref()?);
+    let (node, log) = (view.node, &view.log);
     if log.limping {
         return Some(Severity::Temporary.to_finding(format!(
             "node {node} has lost entries to damage on its disk: restart no node until the leader \
@@ -162,9 +162,8 @@ fn report_corruption(view: &ClusterView) -> Option<Finding> {
 
 /// The nodes whose limit refuses writes, each once.
 fn report_memory_full(views: &[&ClusterView]) -> impl Iterator<Item = String> {
-    let full = views.iter().filter_map(|view| Some((view.node, view.memory.filter(|it| it.full)?)));
-    let nodes: BTreeSet<u64> =
-        full.map(|(node, memory)| memory.limiting_node.unwrap_or(node)).collect();
+    let full = views.iter().filter(|view| view.memory.full);
+    let nodes: BTreeSet<u64> = full.map(|view| view.memory.limiting_node).collect();
     nodes.into_iter().map(|node| {
         format!(
             "the memory of node {node} is full, so new players and boards are refused: delete some, \
@@ -176,9 +175,8 @@ fn report_memory_full(views: &[&ClusterView]) -> impl Iterator<Item = String> {
 /// A member that holds the version of commands back, or that it has left behind.
 fn report_command_version(views: &[&ClusterView]) -> Option<String> {
     views.iter().find_map(|view| {
-        let (version, node) = (view.command_version?, view.outdated_members.first()?);
-        // The one release that names outdated members, but not its own maximum, knows version 6.
-        Some(match version < view.command_version_max.unwrap_or(6) {
+        let (version, node) = (view.command_version, view.outdated_members.first()?);
+        Some(match version < view.command_version_max {
             true => format!(
                 "the cluster writes commands of version {version}, and lacks what later ones can do, \
                  until node {node} is upgraded or removed"
@@ -346,7 +344,7 @@ fn report_ahead_of_leader(
 
 fn report_disk_space(view: &ClusterView) -> Option<String> {
     let node = view.node;
-    if view.log.as_ref().is_some_and(|log| log.space == "low") {
+    if view.log.space == "low" {
         return Some(format!(
             "the disk of node {node} is full: free some space, and writes continue"
         ));

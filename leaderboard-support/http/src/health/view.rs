@@ -1,16 +1,41 @@
-//! What a node says about the cluster.
+//! The JSON of `GET /v1/cluster`. Nodes write it; the balancer, the command line and the launcher
+//! read it, also from earlier releases, which lack some fields. The comments are those of `/openapi.json`.
 
-use schemars::JsonSchema;
+use schemars::transform::RecursiveTransform;
+use schemars::{JsonSchema, Schema};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::finding::Finding;
 use crate::build_info::Build;
 use crate::escape::sanitize;
 
-/// `GET /v1/cluster`, as far as it is shown. Other fields are ignored.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema)]
+#[schemars(rename = "Cluster", transform = RecursiveTransform(omit_reading_hints))]
 pub struct ClusterView {
     pub cluster: String,
+    /// Distinguishes clusters, also those with one name; `null` until this node belongs to one.
+    pub cluster_id: Option<String>,
+    /// The log does not name the data directories of all voters yet.
+    #[serde(default)]
+    pub bootstrapping: bool,
+    /// Set while this node is empty and waits to be added: `new_member`, or `replacement` if the
+    /// member with its number must be removed first.
+    pub joining: Option<String>,
+    /// Set while this node makes no progress: `apply` if its state machine hangs; as a leader,
+    /// `replication` if its entries reach no majority, or `commit` if no majority stores them.
+    pub stall: Option<String>,
+    #[schemars(with = "Build")]
+    pub build: Option<Build>,
+    /// The version of commands that the cluster writes. It rises when no member runs an older program.
+    #[serde(default)]
+    pub command_version: u8,
+    /// The newest version of commands that this node knows.
+    #[serde(default = "command_version_of_0_1_2")]
+    pub command_version_max: u8,
+    /// The members that have announced an older version of commands than this node knows.
+    #[serde(default)]
+    pub outdated_members: Vec<u64>,
     pub node: u64,
     pub role: String,
     pub leader: Option<u64>,
@@ -20,49 +45,151 @@ pub struct ClusterView {
     pub commit_index: u64,
     pub applied_index: u64,
     pub snapshot_index: u64,
+    /// The digest of the state after the entry `applied_index`.
     pub digest: String,
-    /// How its state differs from the leader's, if it does.
-    #[serde(default)]
-    pub diverged: Option<Value>,
-    // Older versions do not send these fields.
-    #[serde(default)]
-    pub cluster_id: Option<String>,
-    /// The view came through a balancer that is not sure of its cluster.
-    #[serde(skip)]
-    pub is_unconfirmed: bool,
-    /// The log does not name the data directories of all voters yet.
-    #[serde(default)]
-    pub bootstrapping: bool,
-    /// Why the node waits to be added, if it does.
-    #[serde(default)]
-    pub joining: Option<String>,
-    /// Why the node makes no progress, if it does not.
-    #[serde(default)]
-    pub stall: Option<String>,
-    #[serde(default)]
-    pub build: Option<Build>,
+    /// The difference from the leader's state at the last comparison: a bug, or faulty hardware.
+    pub diverged: Option<DivergedView>,
     #[serde(default)]
     pub incarnation: String,
     #[serde(default)]
-    pub command_version: Option<u8>,
-    #[serde(default)]
-    pub command_version_max: Option<u8>,
-    #[serde(default)]
-    pub outdated_members: Vec<u64>,
-    #[serde(default)]
-    pub memory: Option<MemoryView>,
-    #[serde(default)]
     pub links: Vec<LinkView>,
-    #[serde(default)]
-    pub log: Option<LogView>,
-    #[serde(default)]
-    pub disk: Option<DiskView>,
+    /// By how much the time of the boards is ahead of the clocks, because a leader's clock was.
+    /// Until the clocks reach it, days, weeks and months stand still.
     #[serde(default)]
     pub boards_ahead_seconds: u64,
-    #[serde(default)]
+    /// How long ago a continuous backup last told this node that it is up to date; `null` if none has
+    /// since the node's start. It tells only one node at a time.
     pub backup_age_seconds: Option<u64>,
-    #[serde(default)]
+    /// Set if its last report to this node was that it is not healthy.
     pub backup_trouble: Option<TroubleView>,
+    /// The problems that `leaderboard status` finds in this view alone. A balancer's `/lb/cluster` has those of all nodes.
+    #[serde(skip_deserializing)]
+    pub findings: Vec<Finding>,
+    #[serde(default)]
+    pub log: LogView,
+    /// The disk with the data directory, if the system reports it.
+    pub disk: Option<DiskView>,
+    #[serde(default)]
+    pub memory: MemoryView,
+    #[serde(default)]
+    pub queues: QueuesView,
+    /// The most recent events, the newest last.
+    #[schemars(with = "Vec<serde_json::Map<String, Value>>")]
+    #[serde(skip_deserializing)]
+    pub events: Vec<Value>,
+    /// The view came through a balancer that is not sure of its cluster.
+    #[serde(skip)]
+    pub is_unconfirmed: bool,
+}
+
+/// The digests of two states that should be equal.
+#[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema)]
+#[serde(default)]
+#[schemars(rename = "Diverged", !default)]
+pub struct DivergedView {
+    /// The index of the entry after which the states were compared.
+    pub index: u64,
+    pub digest: String,
+    pub leader_digest: String,
+}
+
+/// The lengths of this node's queues. Each has a limit: see `raft_grpc::QueueDepths`.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, JsonSchema)]
+#[serde(default)]
+#[schemars(rename = "Queues", !default)]
+pub struct QueuesView {
+    pub proposals: usize,
+    pub proposals_in_log: usize,
+    pub reads: usize,
+    pub reads_waiting: usize,
+    pub frames: usize,
+    pub receipts: usize,
+}
+
+/// The log on this node's disk. The counters begin at the start of the process.
+#[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema)]
+#[serde(default)]
+#[schemars(rename = "Log", !default)]
+pub struct LogView {
+    /// `ample`, or `low` if entries wait for disk space.
+    pub space: String,
+    /// Whether the log has lost entries that the node may have acknowledged, and waits for the
+    /// leader to send them again.
+    pub limping: bool,
+    /// Set if a file of the log was deleted, moved or replaced. The node then takes no part in the
+    /// cluster, and only keeps its data for a backup.
+    pub missing: Option<MissingView>,
+    pub backlog_bytes: u64,
+    pub syncs: u64,
+    pub longest_sync_ms: u64,
+    pub scrubbed_bytes: u64,
+    pub damages: u64,
+    pub repairs: u64,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema)]
+#[serde(default)]
+#[schemars(rename = "MissingLog", !default)]
+pub struct MissingView {
+    pub file: String,
+    /// The last entry that a stale backup of this node contains.
+    pub last_term: u64,
+    pub last_index: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, JsonSchema)]
+#[serde(default)]
+#[schemars(rename = "Disk", !default)]
+pub struct DiskView {
+    pub free_bytes: u64,
+    pub total_bytes: u64,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema)]
+#[serde(default)]
+#[schemars(rename = "Member", !default)]
+pub struct MemberView {
+    pub id: u64,
+    pub raft: Option<String>,
+    pub http: Option<String>,
+    pub kind: String,
+    /// Only the leader reports this for all members; another node reports its own.
+    pub match_index: Option<u64>,
+    /// Only the leader reports this.
+    pub lag_entries: Option<u64>,
+    pub healthy: bool,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, Serialize, JsonSchema)]
+#[serde(default)]
+#[schemars(rename = "Link", !default)]
+pub struct LinkView {
+    pub id: u64,
+    pub address: String,
+    pub connected: bool,
+    /// Why there is no connection, once an attempt has failed.
+    pub error: Option<String>,
+    /// Whether entries do not get through, although small messages do.
+    pub stalled: bool,
+    pub dropped: u64,
+    /// By how much the other node's clock is ahead of this node's; negative if it is behind. The
+    /// leader reports it for all nodes, a follower for the leader.
+    pub clock_ahead_seconds: Option<i64>,
+}
+
+/// The memory of a node.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, JsonSchema)]
+#[serde(default)]
+#[schemars(rename = "Memory", !default)]
+pub struct MemoryView {
+    /// The memory that the node may need: for the state, copies of the boards, the log and buffers.
+    pub used_bytes: u64,
+    /// The smallest `--memory-max` of the connected voters.
+    pub max_bytes: u64,
+    /// The node that has this limit.
+    pub limiting_node: u64,
+    /// Whether writes that add players or boards are refused.
+    pub full: bool,
 }
 
 /// Why a continuous backup said that its archive cannot be relied on.
@@ -75,66 +202,15 @@ pub struct TroubleView {
     pub age_seconds: u64,
 }
 
-/// The connection of a node to another one.
-#[derive(Clone, Debug, Deserialize)]
-pub struct LinkView {
-    pub id: u64,
-    pub address: String,
-    pub connected: bool,
-    #[serde(default)]
-    pub error: Option<String>,
-    #[serde(default)]
-    pub stalled: bool,
-    #[serde(default)]
-    pub clock_ahead_seconds: Option<i64>,
+/// That release names outdated members, but not its own newest version.
+const fn command_version_of_0_1_2() -> u8 {
+    6
 }
 
-/// The log on the disk of a node.
-#[derive(Clone, Debug, Deserialize)]
-pub struct LogView {
-    pub space: String,
-    #[serde(default)]
-    pub limping: bool,
-    #[serde(default)]
-    pub damages: u64,
-    #[serde(default)]
-    pub missing: Option<MissingView>,
-}
-
-/// A log whose files were deleted, moved or replaced.
-#[derive(Clone, Debug, Deserialize)]
-pub struct MissingView {
-    pub file: String,
-    pub last_term: u64,
-    pub last_index: u64,
-}
-
-/// The file system that contains the log.
-#[derive(Clone, Copy, Debug, Deserialize)]
-pub struct DiskView {
-    pub free_bytes: u64,
-    pub total_bytes: u64,
-}
-
-/// The memory of a node.
-#[derive(Clone, Copy, Debug, Deserialize)]
-pub struct MemoryView {
-    pub full: bool,
-    /// The node whose limit applies.
-    #[serde(default)]
-    pub limiting_node: Option<u64>,
-}
-
-/// A member, as a node sees it.
-#[derive(Clone, Debug, Deserialize)]
-pub struct MemberView {
-    pub id: u64,
-    pub raft: Option<String>,
-    pub http: Option<String>,
-    pub kind: String,
-    pub match_index: Option<u64>,
-    pub lag_entries: Option<u64>,
-    pub healthy: bool,
+/// The schema describes what a node writes.
+fn omit_reading_hints(schema: &mut Schema) {
+    schema.remove("default");
+    schema.remove("readOnly");
 }
 
 impl ClusterView {
@@ -143,7 +219,7 @@ impl ClusterView {
     }
 
     pub fn missing_log(&self) -> Option<&MissingView> {
-        self.log.as_ref()?.missing.as_ref()
+        self.log.missing.as_ref()
     }
 
     /// Whether both nodes know the ids of their clusters, and these differ.

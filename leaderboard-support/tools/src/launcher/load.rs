@@ -1,4 +1,4 @@
-//! A load generator: many clients write scores through the balancer, on a separate board, without
+//! A load that checks itself: many clients write scores through the balancer, on a separate board, without
 //! waiting for each other. It reads the board again and again, and accounts for every score.
 
 use std::net::SocketAddr;
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{MissedTickBehavior, sleep, timeout};
 
 mod tally;
 
@@ -20,6 +20,7 @@ use tally::Tally;
 use crate::client::keyed_write::KeyedWrite;
 use crate::client::request_error::RequestError;
 use crate::client::{Client, parse_response};
+use crate::load::LoadGenerator;
 use crate::scores::requests::new_idempotency_key;
 
 const BOARD: &str = "/v1/boards/load";
@@ -27,8 +28,8 @@ const BOARD: &str = "/v1/boards/load";
 /// The number of players: as many as one request can look up.
 const PLAYERS: usize = 1000;
 
-/// The interval between new scores: short enough to show a short gap, long enough for a laptop.
-const WRITE_INTERVAL: Duration = Duration::from_millis(5);
+/// Enough to show a short gap, and few enough for a laptop.
+const WRITES_PER_SECOND: u64 = 200;
 
 /// The maximum number of scores without an answer, which is reached while the cluster stands still.
 const WAITING_MAX: usize = 200;
@@ -63,13 +64,13 @@ pub(crate) struct LoadStats {
 
 /// Writes scores and counts them.
 #[derive(Debug)]
-pub(crate) struct LoadGenerator {
+pub(crate) struct CheckedLoad {
     work: Arc<Workload>,
     _tasks: JoinSet<()>,
 }
 
-impl LoadGenerator {
-    /// Creates the load generator, which is off. Must run inside a runtime.
+impl CheckedLoad {
+    /// Creates the load, which is off. Must run inside a runtime.
     pub(crate) fn new(balancer: SocketAddr, client: Client) -> Self {
         let work = Arc::new(Workload {
             client,
@@ -166,21 +167,16 @@ async fn run(work: Arc<Workload>) {
 /// Writes scores while it is on, without waiting for earlier ones.
 async fn write_scores(work: &Arc<Workload>) {
     let mut is_on = work.is_on.subscribe();
-    let mut writing = JoinSet::new();
-    let mut next = interval(WRITE_INTERVAL);
-    next.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut load =
+        LoadGenerator::new(WAITING_MAX, Some(WRITES_PER_SECOND), MissedTickBehavior::Delay);
     loop {
-        next.tick().await;
-        while writing.try_join_next().is_some() {}
+        load.next_turn(drop).await;
         if is_on.wait_for(|is_on| *is_on).await.is_err() {
             return;
         }
-        if writing.len() >= WAITING_MAX {
-            continue;
-        }
         let Some(player) = work.lock_tally().take_idle_player() else { continue };
         let work = Arc::clone(work);
-        writing.spawn(async move {
+        load.send(async move {
             let score = json!({ "player": player_name(player), "score": 1 });
             if work.retry_until_success(Method::POST, "/scores", &score).await {
                 work.lock_tally().record_ack(player, Instant::now());

@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use http::Method;
-use serde::Deserialize;
 use tokio::time::timeout;
 
+use crate::client::view::ClusterView;
 use crate::client::{Client, parse_response};
 
 /// The time limit for the status of a node.
@@ -16,24 +16,8 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a node may find no leader while there is one; after a start it needs a moment.
 const LEFT_OUT_AFTER: Duration = Duration::from_secs(5);
 
-/// The relevant fields of `GET /v1/cluster`.
-#[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
-pub(crate) struct NodeView {
-    pub(crate) role: String,
-    pub(crate) leader: Option<u64>,
-    pub(crate) term: u64,
-    pub(crate) commit_index: u64,
-    pub(crate) applied_index: u64,
-}
-
-impl NodeView {
-    fn is_leader(&self) -> bool {
-        self.role.eq_ignore_ascii_case("leader")
-    }
-}
-
 /// A node's view of the cluster, or `None` if it does not answer.
-pub(crate) async fn fetch_view(client: &Client, node: SocketAddr) -> Option<NodeView> {
+pub(crate) async fn fetch_view(client: &Client, node: SocketAddr) -> Option<ClusterView> {
     let node = node.to_string();
     let asking = client.request_raw(&node, &Method::GET, "/v1/cluster", None, None, ANSWER_TIMEOUT);
     // The client itself would wait a margin longer.
@@ -62,7 +46,7 @@ pub(crate) enum Observation {
 /// counts.
 #[derive(Debug, Default)]
 pub(crate) struct Observer {
-    views: BTreeMap<u16, NodeView>,
+    views: BTreeMap<u16, ClusterView>,
     /// The last leader, and its term.
     elected: Option<(u16, u64)>,
     leader_lost: Option<Instant>,
@@ -106,7 +90,7 @@ impl Observer {
     }
 
     /// The last view of a node.
-    pub(crate) fn view(&self, node: u16) -> Option<&NodeView> {
+    pub(crate) fn view(&self, node: u16) -> Option<&ClusterView> {
         self.views.get(&node)
     }
 
@@ -114,7 +98,7 @@ impl Observer {
     pub(crate) fn detect_status_changes(
         &mut self,
         node: u16,
-        view: Option<NodeView>,
+        view: Option<ClusterView>,
         now: Instant,
     ) -> Vec<Observation> {
         let Some(view) = view else {
@@ -136,7 +120,7 @@ impl Observer {
 
     fn detect_leaderless(&mut self, node: u16, now: Instant) -> Option<Observation> {
         let finds_none = self.views.get(&node).is_some_and(|view| view.leader.is_none());
-        if !finds_none || !self.views.values().any(NodeView::is_leader) {
+        if !finds_none || !self.views.values().any(ClusterView::is_leader) {
             self.left_out.remove(&node);
             return None;
         }
@@ -168,9 +152,16 @@ impl Observer {
 mod tests {
     use super::*;
 
-    fn view(role: &str, leader: Option<u64>, term: u64, applied: u64) -> Option<NodeView> {
+    fn view(role: &str, leader: Option<u64>, term: u64, applied: u64) -> Option<ClusterView> {
         let (role, commit_index) = (role.to_owned(), applied);
-        Some(NodeView { role, leader, term, commit_index, applied_index: applied })
+        Some(ClusterView {
+            role,
+            leader,
+            term,
+            commit_index,
+            applied_index: applied,
+            ..ClusterView::default()
+        })
     }
 
     fn plus_millis(start: Instant, milliseconds: u64) -> Instant {

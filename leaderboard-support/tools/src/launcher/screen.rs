@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use super::load::LoadStats;
-use super::observer::NodeView;
 use super::plan::{Member, web_ui_url};
+use crate::client::view::ClusterView;
 
 /// The status of a node at one moment.
 #[derive(Debug)]
@@ -18,7 +18,7 @@ pub(crate) struct NodeRow {
     pub(crate) http: SocketAddr,
     pub(crate) raft: SocketAddr,
     pub(crate) data: String,
-    pub(crate) view: Option<NodeView>,
+    pub(crate) view: Option<ClusterView>,
     pub(crate) is_paused: bool,
     pub(crate) is_cut: bool,
 }

@@ -15,13 +15,14 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::commands::{Command, spawn_stdin_reader};
 use super::control_socket::{self, PageRequest};
-use super::load::LoadGenerator;
-use super::observer::{NodeView, Observation, Observer, fetch_view};
+use super::load::CheckedLoad;
+use super::observer::{Observation, Observer, fetch_view};
 use super::plan::{Member, Plan, display_path};
 use super::process::{Process, describe_exit, is_permanent_failure, last_matching_line};
 use super::relays::Relays;
 use super::screen::{NodeRow, Screen};
 use crate::client::Client;
+use crate::client::view::ClusterView;
 use crate::exit::{FAILED, Failure};
 
 mod admin;
@@ -102,7 +103,7 @@ struct Launcher<'a> {
     lives: JoinSet<(Member, io::Result<ExitStatus>)>,
     client: Client,
     /// Status requests that are under way, at most one for each node.
-    questions: JoinSet<(u16, u32, Option<NodeView>)>,
+    questions: JoinSet<(u16, u32, Option<ClusterView>)>,
     asked: BTreeSet<u16>,
     observer: Observer,
     /// Nodes that ended on their own, not by a signal.
@@ -111,7 +112,7 @@ struct Launcher<'a> {
     dying: BTreeMap<Member, bool>,
     /// The relays between the nodes, unless they connect directly.
     relays: Option<Relays>,
-    load: LoadGenerator,
+    load: CheckedLoad,
 }
 
 impl<'a> Launcher<'a> {
@@ -130,7 +131,7 @@ impl<'a> Launcher<'a> {
             failed: BTreeSet::new(),
             dying: BTreeMap::new(),
             relays,
-            load: LoadGenerator::new(connect_address(plan.balancer_address()), client),
+            load: CheckedLoad::new(connect_address(plan.balancer_address()), client),
         }
     }
 
@@ -239,7 +240,7 @@ impl<'a> Launcher<'a> {
         }
     }
 
-    fn on_node_status(&mut self, node: u16, pid: u32, view: Option<NodeView>) {
+    fn on_node_status(&mut self, node: u16, pid: u32, view: Option<ClusterView>) {
         self.asked.remove(&node);
         // The answer of a process that has ended since is out of date.
         if self.running.get(&Member::Node(node)).is_none_or(|process| process.pid != pid) {

@@ -1,15 +1,13 @@
 //! `leaderboard bench`: measures a cluster's throughput, and checks that every score counts.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Args;
 use hdrhistogram::Histogram;
 use http::{Method, StatusCode};
 use serde_json::json;
-use tokio::task::JoinSet;
-use tokio::time::{sleep, sleep_until};
+use tokio::time::{Instant, MissedTickBehavior, sleep};
 
 use super::requests::{from_json, new_idempotency_key};
 use super::submit::Row;
@@ -18,6 +16,7 @@ use crate::client::args::EndpointArgs;
 use crate::client::failover::RetryPolicy;
 use crate::client::request_error::RequestError;
 use crate::exit::{FAILED, Failure};
+use crate::load::LoadGenerator;
 use crate::output::progress::time_progress_bar;
 use crate::output::table::format_table;
 use crate::output::{Output, print_line, print_progress};
@@ -46,8 +45,8 @@ const PLAYERS: u64 = 1000;
 #[derive(Clone, Debug, Args)]
 pub(crate) struct BenchArgs {
     /// Number of concurrent connections
-    #[arg(short, long, value_name = "N", default_value = "64", value_parser = clap::value_parser!(u64).range(1..=10_000))]
-    connections: u64,
+    #[arg(short, long, value_name = "N", default_value = "64", value_parser = clap::value_parser!(u16).range(1..=10_000))]
+    connections: u16,
     /// Duration in seconds
     #[arg(short, long, value_name = "S", default_value = "10", value_parser = clap::value_parser!(u64).range(1..=3600))]
     seconds: u64,
@@ -82,10 +81,13 @@ impl Default for Stats {
 }
 
 impl Stats {
-    fn merge(&mut self, other: &Self) {
-        self.answered.add(&other.answered).expect("both have the same bounds");
-        self.failed += other.failed;
-        self.why = self.why.take().or_else(|| other.why.clone());
+    fn record(&mut self, result: Result<Duration, String>) {
+        match result {
+            Ok(took) => {
+                self.answered.saturating_record(took.as_micros().try_into().unwrap_or(u64::MAX));
+            }
+            Err(why) => (self.failed, self.why) = (self.failed + 1, Some(why)),
+        }
     }
 
     /// The time in milliseconds within which this part of the requests was answered.
@@ -106,8 +108,8 @@ pub(crate) async fn bench(args: &BenchArgs) -> Result<(), Failure> {
     let path = format!("/v1/boards/{board}");
     let rules = json!({ "operator": "sum" });
     client.request(&Method::PUT, &path, Some(&rules), Some(&new_idempotency_key())).await?;
-    let connections = usize::try_from(args.connections).expect("at most 10,000");
-    let arena = Arc::new(BenchBoard { client: client.with_pool_size(connections), board });
+    let arena =
+        Arc::new(BenchBoard { client: client.with_pool_size(args.connections.into()), board });
     let measured = tokio::select! {
         measured = run(args, &arena) => Some(measured),
         _ = tokio::signal::ctrl_c() => None,
@@ -126,67 +128,39 @@ pub(crate) async fn bench(args: &BenchArgs) -> Result<(), Failure> {
     print_report(args, &client, total, took, &writes, &reads)
 }
 
+/// Returns how long it took, and the results of writes and reads.
 async fn run(args: &BenchArgs, arena: &Arc<BenchBoard>) -> (Duration, Stats, Stats) {
-    let begin = Instant::now();
-    let answers = Arc::new(AtomicU64::new(0));
-    let mut asking = JoinSet::new();
-    for number in 0..args.connections {
-        let (args, arena, answers) = (args.clone(), Arc::clone(arena), Arc::clone(&answers));
-        asking.spawn(async move { run_connection(&args, &arena, number, begin, &answers).await });
-    }
-    let showing = tokio::spawn(show_progress(args.seconds, answers));
-    let (mut writes, mut reads) = (Stats::default(), Stats::default());
-    while let Some(seen) = asking.join_next().await {
-        let (its_writes, its_reads) = seen.expect("it does not panic, and nobody stops it");
-        writes.merge(&its_writes);
-        reads.merge(&its_reads);
-    }
-    let took = begin.elapsed();
-    showing.abort();
-    // Waits until the progress bar is gone.
-    let _ = showing.await;
-    (took, writes, reads)
-}
-
-/// Sends the requests of one connection.
-async fn run_connection(
-    args: &BenchArgs,
-    arena: &BenchBoard,
-    number: u64,
-    begin: Instant,
-    answers: &AtomicU64,
-) -> (Stats, Stats) {
-    let (mut writes, mut reads) = (Stats::default(), Stats::default());
-    let end = begin + Duration::from_secs(args.seconds);
-    for turn in 0.. {
-        // Requests are numbered over all connections in turn.
-        let request = turn * args.connections + number;
-        let due =
-            args.rate.map(|rate| begin + Duration::from_secs_f64(request as f64 / rate as f64));
-        if due.unwrap_or_else(Instant::now) >= end {
+    let (begin, bar) = (Instant::now(), time_progress_bar(args.seconds));
+    let mut load =
+        LoadGenerator::new(args.connections.into(), args.rate, MissedTickBehavior::Burst);
+    let mut stats = [Stats::default(), Stats::default()];
+    let mut answered_before = 0;
+    for request in 0_u64.. {
+        let due = load.next_turn(|(kind, result): (usize, _)| stats[kind].record(result)).await;
+        let second = (due - begin).as_secs();
+        if second >= args.seconds {
             break;
         }
-        if let Some(due) = due {
-            sleep_until(due.into()).await;
+        if second > bar.position() {
+            let answered: u64 = stats.iter().map(|it| it.answered.len()).sum();
+            let rate = (answered - answered_before) / (second - bar.position());
+            bar.set_message(format!("{rate} answers a second"));
+            bar.set_position(second);
+            answered_before = answered;
         }
-        let asked = due.unwrap_or_else(Instant::now);
-        let is_read = request.wrapping_mul(37) % 100 < args.reads;
-        let seen = if is_read { &mut reads } else { &mut writes };
-        match arena.send_request(request, is_read).await {
-            Ok(()) => {
-                answers.fetch_add(1, Ordering::Relaxed);
-                let micros = u64::try_from(asked.elapsed().as_micros()).unwrap_or(u64::MAX);
-                seen.answered.saturating_record(micros);
-            }
-            Err(why) => {
-                seen.failed += 1;
-                seen.why = Some(why);
+        let (arena, is_read) = (Arc::clone(arena), request.wrapping_mul(37) % 100 < args.reads);
+        load.send(async move {
+            let result = arena.send_request(request, is_read).await.map(|()| due.elapsed());
+            if result.is_err() {
                 // A pause, so that a quick refusal does not cause a busy loop.
                 sleep(Duration::from_millis(5)).await;
             }
-        }
+            (usize::from(is_read), result)
+        });
     }
-    (writes, reads)
+    load.finish().await.into_iter().for_each(|(kind, result)| stats[kind].record(result));
+    let [writes, reads] = stats;
+    (begin.elapsed(), writes, reads)
 }
 
 impl BenchBoard {
@@ -280,17 +254,4 @@ fn print_report(
             .into_failure(client.guessing));
     }
     Ok(())
-}
-
-/// Shows the progress each second.
-async fn show_progress(seconds: u64, answers: Arc<AtomicU64>) {
-    let bar = time_progress_bar(seconds);
-    let mut before = 0;
-    for _ in 0..seconds {
-        sleep(Duration::from_secs(1)).await;
-        let now = answers.load(Ordering::Relaxed);
-        bar.set_message(format!("{} answers a second", now - before));
-        bar.inc(1);
-        before = now;
-    }
 }

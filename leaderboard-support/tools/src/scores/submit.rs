@@ -130,8 +130,10 @@ pub(crate) struct RankArgs {
 }
 
 /// A line of a ranking.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Row {
+    /// The rows of a delta have none.
+    #[serde(default)]
     pub(crate) rank: u64,
     /// `None` if the player was erased from a sealed season.
     pub(crate) player: Option<String>,

@@ -6,11 +6,10 @@ use std::io;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use serde::Deserialize;
+use leaderboard_app_http::stream::{self, List};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::requests::from_json;
 use super::style::ScoreStyle;
 use super::submit::{Row, TopArgs, ranking_table};
 use crate::client::failover::RetryPolicy;
@@ -44,30 +43,18 @@ const EVENT_BYTES_MAX: usize = 2 << 20;
 struct LiveRanking {
     /// The log index that the list reflects.
     index: Option<u64>,
-    ranking: String,
-    rows: Vec<Row>,
+    list: Option<List<Row>>,
     style: ScoreStyle,
 }
 
-#[derive(Deserialize)]
-struct SnapshotEvent {
-    ranking: String,
-    rows: Vec<Row>,
-}
+impl stream::Row for Row {
+    fn player(&self) -> Option<&str> {
+        self.player.as_deref()
+    }
 
-#[derive(Deserialize)]
-struct Delta {
-    gone: Vec<Option<String>>,
-    rows: Vec<MovedRow>,
-}
-
-/// A player who now ranks after `at` others.
-#[derive(Deserialize)]
-struct MovedRow {
-    at: usize,
-    player: Option<String>,
-    display_name: Option<String>,
-    score: i64,
+    fn score(&self) -> i64 {
+        self.score
+    }
 }
 
 pub(crate) async fn watch(args: &TopArgs) -> Result<(), Failure> {
@@ -187,19 +174,22 @@ impl TopArgs {
         watched: &mut LiveRanking,
         event: &Event,
     ) -> Result<Option<String>, Failure> {
-        let unreadable = |_| Failure {
+        let unreadable = || Failure {
             exit_code: FAILED,
             message: "the stream is not from a leaderboard of this version".to_owned(),
         };
-        let data: Value = serde_json::from_str(&event.data).map_err(unreadable)?;
+        let data: Value = serde_json::from_str(&event.data).map_err(|_| unreadable())?;
         let index = data["index"].as_u64();
         watched.index = index.or(watched.index);
         if self.ranking.output == Output::Json {
             print_json(&json!({ "event": event.name, "data": data }));
         }
         let changed = match &*event.name {
-            "snapshot" => watched.apply_snapshot(from_json(data)?),
-            "delta" => watched.apply_delta(from_json(data)?),
+            "snapshot" => List::<Row>::from_snapshot(&event.data).map(|(index, list)| {
+                let all = (0..list.rows.len()).collect();
+                (index, list, all)
+            }),
+            "delta" => watched.list.as_ref().and_then(|list| list.after_delta(&event.data)),
             "resync" => {
                 return Ok(match data["why"].as_str() {
                     Some(why @ ("board_deleted" | "season_deleted")) => Some(why.replace('_', " ")),
@@ -208,25 +198,29 @@ impl TopArgs {
             }
             _ => return Ok(None),
         };
+        let (_, mut list, changed) = changed.ok_or_else(unreadable)?;
+        let ranks: Vec<_> = list.ranks().collect();
+        list.rows.iter_mut().zip(ranks).for_each(|(row, rank)| row.rank = rank);
         if self.ranking.output == Output::Text {
-            self.print_ranking(watched, &changed);
+            self.print_ranking(watched, &list.rows, &changed);
         }
+        watched.list = Some(list);
         Ok(None)
     }
 
-    fn print_ranking(&self, watched: &LiveRanking, changed: &[Option<String>]) {
+    fn print_ranking(&self, watched: &LiveRanking, rows: &[Row], changed: &[usize]) {
         if console::is_terminal(&io::stdout()) {
             let season = self.ranking.season.as_deref().unwrap_or("all time");
             let head =
                 format!("{}, {season}, entry {}", self.ranking.board, watched.index.unwrap_or(0));
-            let list = match &*watched.rows {
+            let list = match rows {
                 [] => "nobody has a score yet".to_owned(),
                 list => ranking_table(list, None, watched.style),
             };
             // One write, so that the screen does not flicker.
             return print_line(&format!("\u{1b}[H\u{1b}[2J{}\n\n{list}", sanitize(&head)));
         }
-        for row in watched.rows.iter().filter(|row| changed.contains(&row.player)) {
+        for row in changed.iter().map(|at| &rows[*at]) {
             let name = row.display_name.as_deref().map(|name| format!("\t{}", sanitize(name)));
             print_line(&format!(
                 "{}\t{}\t{}{}",
@@ -236,32 +230,6 @@ impl TopArgs {
                 name.unwrap_or_default()
             ));
         }
-    }
-}
-
-impl LiveRanking {
-    fn apply_snapshot(
-        &mut self,
-        SnapshotEvent { ranking, rows }: SnapshotEvent,
-    ) -> Vec<Option<String>> {
-        (self.ranking, self.rows) = (ranking, rows);
-        self.rows.iter().map(|row| row.player.clone()).collect()
-    }
-
-    fn apply_delta(&mut self, Delta { gone, rows }: Delta) -> Vec<Option<String>> {
-        let moved: Vec<_> = rows.iter().map(|row| row.player.clone()).collect();
-        self.rows.retain(|row| !gone.contains(&row.player) && !moved.contains(&row.player));
-        for MovedRow { at, player, display_name, score } in rows {
-            self.rows.insert(at.min(self.rows.len()), Row { rank: 0, player, display_name, score });
-        }
-        let (mut rank, mut above) = (0, None);
-        for (place, row) in (1..).zip(&mut self.rows) {
-            if self.ranking == "ordinal" || above != Some(row.score) {
-                rank = if self.ranking == "dense" { rank + 1 } else { place };
-            }
-            (row.rank, above) = (rank, Some(row.score));
-        }
-        moved
     }
 }
 
@@ -277,37 +245,5 @@ mod tests {
         assert_eq!((take_event(&mut bytes), take_event(&mut bytes)), (Some(event), None));
         bytes.extend_from_slice(b"ookmark\ndata:1\n\n");
         assert_eq!(take_event(&mut bytes).map(|event| event.name).as_deref(), Some("bookmark"));
-    }
-
-    #[test]
-    fn ranks_are_recomputed_after_delta() {
-        let row = |player: &str, score| Row {
-            rank: 0,
-            player: Some(player.to_owned()),
-            display_name: None,
-            score,
-        };
-        let moved = |at, player: &str, score| MovedRow {
-            at,
-            player: Some(player.to_owned()),
-            display_name: None,
-            score,
-        };
-        for (ranking, ranks) in
-            [("ordinal", [1, 2, 3, 4]), ("competition", [1, 2, 2, 4]), ("dense", [1, 2, 2, 3])]
-        {
-            let rows = vec![row("a", 9), row("b", 7), row("c", 3), row("d", 1)];
-            let mut watched =
-                LiveRanking { ranking: ranking.to_owned(), rows, ..LiveRanking::default() };
-            let delta = Delta {
-                gone: vec![Some("d".into())],
-                rows: vec![moved(2, "c", 7), moved(3, "e", 5)],
-            };
-            assert_eq!(watched.apply_delta(delta), [Some("c".into()), Some("e".into())]);
-            let now: Vec<_> =
-                watched.rows.iter().map(|row| (row.player.as_deref().unwrap(), row.rank)).collect();
-            let names = ["a", "b", "c", "e"];
-            assert_eq!(now, names.into_iter().zip(ranks).collect::<Vec<_>>(), "{ranking}");
-        }
     }
 }

@@ -14,18 +14,17 @@ const REASON: &str = "raft-refusal";
 const ENDS_FOUNDER: &str = "raft-ends-founder";
 const OTHER_DIRECTORY: &str = "raft-other-directory";
 
-/// The reasons that a caller acts on: the name of each on the wire, and a part of its text. Release
-/// 0.1.1 sends no name and compares texts, so these must stay while it may be a peer.
-const ON_WIRE: [(Reason, &str, &str); 9] = [
-    (Reason::Itself, "itself", "it has called itself"),
-    (Reason::NotReady, "not-ready", "no group runs on this node yet"),
-    (Reason::NeverMet, "never-met", "this node has never met"),
-    (Reason::NonMember, "non-member", "is not one of the other members"),
-    (Reason::Replaced, "replaced", "this one was replaced"),
-    (Reason::OtherDirectory, "other-directory", "came back with another data directory"),
-    (Reason::OtherCluster, "other-cluster", "it belongs to another cluster of the same name"),
-    (Reason::OtherFounders, "other-founders", "its list of peers names the members"),
-    (Reason::MustJoin, "must-join", "was not started to join it"),
+/// The reasons that a caller acts on, and the name of each on the wire.
+const ON_WIRE: [(Reason, &str); 9] = [
+    (Reason::Itself, "itself"),
+    (Reason::NotReady, "not-ready"),
+    (Reason::NeverMet, "never-met"),
+    (Reason::NonMember, "non-member"),
+    (Reason::Replaced, "replaced"),
+    (Reason::OtherDirectory, "other-directory"),
+    (Reason::OtherCluster, "other-cluster"),
+    (Reason::OtherFounders, "other-founders"),
+    (Reason::MustJoin, "must-join"),
 ];
 
 /// Why a caller or a callee is refused. [`NotAdmitted`] explains those that follow from the logs.
@@ -121,10 +120,9 @@ impl Refusal {
     /// Extracts the refusal from a gRPC status, if it is one.
     pub(crate) fn from_status(status: &Status) -> Option<Self> {
         let (text, metadata) = (status.message().strip_prefix(REFUSED)?, status.metadata());
-        let known = ON_WIRE.iter().find(|(_, name, part)| match metadata.get(REASON) {
-            Some(sent) => sent == name,
-            None => text.contains(part),
-        });
+        // A release that names no reason cannot run beside this one, and may have a cluster.
+        let Some(sent) = metadata.get(REASON) else { return Some(Reason::Version.with(text)) };
+        let known = ON_WIRE.iter().find(|(_, name)| sent == name);
         let reason = match known.map_or(Reason::Other, |it| it.0) {
             it if !it.is_other_directory() && metadata.contains_key(OTHER_DIRECTORY) => {
                 Reason::OtherDirectory

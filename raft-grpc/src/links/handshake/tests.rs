@@ -296,40 +296,8 @@ fn reason_on_wire_does_not_depend_on_text() {
     assert!(Refusal::from_status(&future).unwrap().reason.ends_founder());
 }
 
-/// That release sends these texts without a reason, and compares those that it gets with them.
 #[test]
-fn refusal_texts_of_release_0_1_1_are_sent_and_understood() {
-    let refusal = |why, was_member| Refusal::not_admitted(&why, id(2), was_member);
-    let [theirs, ours] = [1, 2].map(|it| DirectoryId::new(it).unwrap());
-    let other_cluster = NotAdmitted::OtherCluster { theirs, ours };
-    let founders = NotAdmitted::OtherFounders { theirs: members(&[1]), ours: members(&[2]) };
-    let (one, idle) = (identity("c", 1), identity("c", 2));
-    idle.update_admission(|admission| admission.leave(GROUP));
-    let cases = [
-        (open_session(&one, &one).unwrap_err(), "it has called itself"),
-        (open_session(&idle, &one).unwrap_err(), "no group runs on this node yet"),
-        (refusal(NotAdmitted::Stranger, false), "n2 is not one of the other members"),
-        (
-            refusal(NotAdmitted::NeverMet, false),
-            "this node has never met n2, and lets it in when it has found it where its list of peers says",
-        ),
-        (
-            refusal(NotAdmitted::OtherDirectory, true),
-            "the member n2 has another data directory: this one was replaced, or has founded a \
-             cluster of its own; stop its process, and leave the member as it is",
-        ),
-        (
-            refusal(NotAdmitted::OtherDirectory, false),
-            "n2 is a member, and came back with another data directory…",
-        ),
-        (refusal(other_cluster, false), "it belongs to another cluster of the same name…"),
-        (refusal(founders, false), "its list of peers names the members…"),
-        (refusal(NotAdmitted::MustJoin, false), "n2 is being added to a cluster that exists…"),
-    ];
-    for (refusal, text) in cases {
-        let begins_so = text.strip_suffix('…').is_some_and(|it| refusal.text.starts_with(it));
-        assert!(begins_so || refusal.text == text, "{refusal}");
-        let status = Status::failed_precondition(format!("refused: {refusal}"));
-        assert_eq!(Refusal::from_status(&status), Some(refusal));
-    }
+fn refusal_without_reason_is_from_an_outdated_release() {
+    let status = Status::failed_precondition("refused: n2 is not one of the other members");
+    assert_eq!(Refusal::from_status(&status).unwrap().reason, Reason::Version);
 }

@@ -27,6 +27,7 @@ impl HandshakeResult {
     pub(super) fn record_failure(&mut self, why: &LinkError) {
         match why.refusal() {
             Some(refused) if refused.reason.ends_founder() => *self = Self::Refused(refused),
+            Some(refused) if refused.reason == Reason::Version => *self = Self::Outdated,
             _ if matches!(why, LinkError::Refused(it) if it.reason == Reason::Version) => {
                 *self = Self::Outdated;
             }

@@ -87,7 +87,7 @@ async fn caller_of_release_0_1_0_is_told_how_to_upgrade() {
     let Setup { node, mut client, identity } = setup().await;
     let hello = wire::PeerRequest { content: Some(Peer::Hello(identity.hello_message(id(1)))) };
     let end = client.peer(tokio_stream::once(hello)).await.unwrap_err();
-    assert!(end.message().contains("upgrade all nodes to 0.1.1 first"), "{end}");
+    assert!(end.message().contains("runs release 0.1.0"), "{end}");
     node.shutdown().await;
 }
 

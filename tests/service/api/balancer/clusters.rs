@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use leaderboard_app::balancer::{BalancerConfig, NodeAddress};
 use leaderboard_app::node::{Node, NodeSettings};
+use leaderboard_app_http::health::view::ClusterView;
 use raft_grpc::{NodeConfig, NodeId};
 use serde_json::{Value, json};
 use service_tests::cluster::unique_loopback;
@@ -158,11 +159,18 @@ async fn lone_wrong_cluster_node_gets_no_writes_at_startup() {
     assert_eq!((post_vote(&front).await, own.applied_votes(), other.applied_votes()), (200, 1, 0));
 }
 
+/// The answer to `GET /v1/cluster`.
+fn cluster_json(id: Option<&str>, members: Value) -> String {
+    let members = serde_json::from_value(members).unwrap();
+    json!(ClusterView { cluster_id: id.map(str::to_owned), members, ..ClusterView::default() })
+        .to_string()
+}
+
 #[tokio::test]
 async fn writes_proceed_if_dead_nodes_are_listed_members() {
     let silent = [fake::Node::dead().await.address, fake::Node::dead().await.address];
     let members = silent.map(|it| json!({ "id": 2, "http": it.to_string() }));
-    let description = json!({ "members": members }).to_string();
+    let description = cluster_json(Some("one"), json!(members));
     let node = fake::Node::start(move |seen: &SeenRequest| match seen.header("raft-cluster") {
         Some("one" | "one;unconfirmed") => Action::ok(&description).with_header("raft-node", "1"),
         _ => Action::problem(421, "not_applied", "safe").with_header("raft-cluster", "one"),
@@ -247,7 +255,7 @@ async fn unknown_outcome_write_is_not_retried_across_clusters() {
 /// A shorter list would let a stranger be half of it.
 #[tokio::test]
 async fn member_lists_without_cluster_id_remove_no_backend() {
-    let description = json!({ "cluster_id": null, "members": [{ "id": 3 }] }).to_string();
+    let description = cluster_json(None, json!([{ "id": 3 }]));
     let describe = move |_: &SeenRequest| Action::ok(&description);
     let nodes = [fake::Node::start(describe.clone()).await, fake::Node::start(describe).await];
     nodes[0].set_probe_reply(ProbeReply::IdAndLeader(1, 0));
@@ -262,7 +270,7 @@ async fn member_lists_without_cluster_id_remove_no_backend() {
 /// Strangers that have taken the places of members could be most of the list later.
 #[tokio::test]
 async fn node_without_cluster_id_does_not_evict_member() {
-    let description = json!({ "cluster_id": "own", "members": [{ "id": 1 }] }).to_string();
+    let description = cluster_json(Some("own"), json!([{ "id": 1 }]));
     let stranger = fake::Node::start(|_: &SeenRequest| Action::ok(r#"{"cluster_id":null}"#)).await;
     let member = fake::Node::start(move |_: &SeenRequest| Action::ok(&description)).await;
     stranger.set_probe_reply(ProbeReply::IdAndLeader(1, 0));

@@ -3,13 +3,16 @@
 
 use std::fs;
 use std::ops::RangeInclusive;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use leaderboard_app::cli::run_embedded;
 use leaderboard_app::leaderboard::Leaderboard;
 use leaderboard_app_state::backup::Head;
+use raft_core::LogPosition;
 use raft_testkit::Machine;
 use raft_wal::sim::Fault;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 use crate::cluster::{Cluster, endpoints};
 use crate::credentials::BACKUP_KEY;
@@ -19,6 +22,9 @@ use crate::site::{RunContext, Violation};
 
 /// How many mistakes the operator tries to undo, before the faults of the archive's machine begin.
 const UNDOS: usize = 5;
+
+/// The manual says that a write is in the archive after about a second.
+const LAG_MAX: Duration = Duration::from_secs(3);
 
 pub(crate) struct Archive<'a> {
     site: &'a RunContext,
@@ -105,38 +111,58 @@ impl<'a> Archive<'a> {
         history.end_undo(&undo, &ended.output).then(|| site.count_event(kind))
     }
 
-    /// The indexes that the archive claims to have.
-    async fn ranges(&self) -> Vec<RangeInclusive<u64>> {
+    /// The archive's word on how far it reaches.
+    async fn reach(&self) -> String {
         let line = format!("backup save $FILES/never --archive /archive --at {}", u64::MAX);
-        let refusal = self.site.run_command(&self.machine, &line).await.output;
-        let range = |line: &str| {
-            let mut indexes =
-                line.strip_prefix("it reaches")?.split([' ', ')']).filter_map(|it| it.parse().ok());
-            Some(indexes.next()?..=indexes.next()?)
-        };
-        refusal.lines().filter_map(range).collect()
+        self.site.run_command(&self.machine, &line).await.output
     }
 
-    /// Compares a state in the stopped archive with that of the nodes. Returns its last index.
-    async fn check_random_state(&self) -> Result<Option<u64>, Violation> {
-        let (site, ranges) = (self.site, self.ranges().await);
-        let Some(range) = site.pick(&ranges) else { return Ok(None) };
-        let index = site.random_in(range);
-        let saved = site
-            .run_command(
-                &self.machine,
-                &format!("backup save $FILES/past --archive /archive --at {index} --with-erased"),
-            )
-            .await;
-        let file = site.files.path().join("past");
+    /// Restores the state at an index or a time.
+    async fn restore(&self, point: &str) -> Result<(LogPosition, Leaderboard), Violation> {
+        let line = format!("backup save $FILES/past --archive /archive --at {point} --with-erased");
+        let saved = self.site.run_command(&self.machine, &line).await;
+        let file = self.site.files.path().join("past");
         let read = || {
             let bytes = &mut &*fs::read(&file).ok()?;
             fs::remove_file(&file).ok()?;
             Some((Head::read(bytes).ok()?.position, Leaderboard::from_snapshot(bytes).ok()?))
         };
-        let (position, state) = read()
-            .filter(|it| it.0.index.0 == index)
-            .ok_or(format!("archive: no state at {index}: {}", saved.output))?;
+        read().ok_or(format!("archive: no state at {point}: {}", saved.output))
+    }
+
+    /// A restore to a time has every write that was acknowledged before it. A lag is most likely to
+    /// show at the last time of a range.
+    async fn check_time(&self, reach: &str) -> Result<(), Violation> {
+        let ranges = reach.lines().filter(|line| line.starts_with("it reaches"));
+        let ends: Vec<_> = ranges.filter_map(|line| line.rsplit(' ').nth(2)).collect();
+        let Some(end) = self.site.pick(&ends) else { return Ok(()) };
+        let time = SystemTime::from(
+            OffsetDateTime::parse(end, &Rfc3339).expect("the command prints such times"),
+        );
+        let acknowledged = self.cluster.history.highest_before(time);
+        let (position, _) = self.restore(end).await?;
+        if position.index.0 < acknowledged {
+            return Err(format!(
+                "archive: at {end} it has {position}, but {acknowledged} was acknowledged"
+            ));
+        }
+        self.site.count_event(Kind::ArchiveTimeCheck);
+        Ok(())
+    }
+
+    /// Compares a state in the stopped archive with that of the nodes. Returns its last index.
+    async fn check_random_state(&self) -> Result<Option<u64>, Violation> {
+        let (site, reach) = (self.site, self.reach().await);
+        if !site.had_wrong_clock() {
+            self.check_time(&reach).await?;
+        }
+        let ranges = parse_ranges(&reach);
+        let Some(range) = site.pick(&ranges) else { return Ok(None) };
+        let index = site.random_in(range);
+        let (position, state) = self.restore(&index.to_string()).await?;
+        if position.index.0 != index {
+            return Err(format!("archive: its state at {index} is that of {position}"));
+        }
         let digests = site.replicas.borrow().digests_at(position);
         if digests.contains(&state.digest()) {
             site.count_event(Kind::ArchiveCheck);
@@ -146,7 +172,7 @@ impl<'a> Archive<'a> {
         Ok(ranges.last().map(|it| *it.end()))
     }
 
-    /// Without faults the backup catches up.
+    /// Without faults the backup catches up, and then keeps up.
     pub(crate) async fn check_after_faults(&self) -> Result<(), Violation> {
         let (site, deadline) = (self.site, self.site.world.now() + LIVENESS_BOUND);
         let leader = site.last_leader(&self.cluster.nodes());
@@ -156,7 +182,7 @@ impl<'a> Archive<'a> {
             let last = self.check_random_state().await?;
             self.start(&self.balancers());
             if last >= goal {
-                return Ok(());
+                return self.check_lag().await;
             }
             if site.world.now() > deadline {
                 return Err(format!("liveness: the archive has {last:?} of {goal:?} entries"));
@@ -164,4 +190,28 @@ impl<'a> Archive<'a> {
             site.world.sleep(Duration::from_secs(3)).await;
         }
     }
+
+    async fn check_lag(&self) -> Result<(), Violation> {
+        self.site.world.sleep(LAG_MAX).await;
+        let goal = self.cluster.history.highest();
+        self.site.world.sleep(LAG_MAX).await;
+        self.machine.kill();
+        let last = self.check_random_state().await?;
+        if last < Some(goal) {
+            return Err(format!(
+                "liveness: after {LAG_MAX:?}, the archive has {last:?} of {goal} entries"
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// The indexes that an archive claims to have.
+fn parse_ranges(reach: &str) -> Vec<RangeInclusive<u64>> {
+    let range = |line: &str| {
+        let words = line.strip_prefix("it reaches")?.split([' ', ')']);
+        let mut indexes = words.filter_map(|it| it.parse().ok());
+        Some(indexes.next()?..=indexes.next()?)
+    };
+    reach.lines().filter_map(range).collect()
 }

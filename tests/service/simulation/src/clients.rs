@@ -4,7 +4,7 @@
 //! `workload` retries the operations of `choices`, `api` and `answers` translate them to and from
 //! HTTP, and `connection` sends them. `check` compares the history with `model`, by the
 //! linearizability checker of `raft-sim`, and `stamps` checks the times of the rows in it.
-//! `reads` and `stream` add reads to that history, and `undo` restores. `tally` and `browse` have oracles of their own.
+//! `reads` and `stream` add reads to that history, and `undo` restores. `tally`, `browse` and `manual` have oracles of their own.
 
 mod answers;
 mod api;
@@ -13,6 +13,7 @@ mod check;
 mod choices;
 mod connection;
 mod inspect;
+mod manual;
 mod model;
 mod reads;
 mod stamps;
@@ -24,9 +25,10 @@ mod undo;
 mod workload;
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::rc::Rc;
+use std::time::SystemTime;
 
 pub(crate) use browse::run_browser;
 use http::Request;
@@ -84,6 +86,10 @@ struct HistoryState {
     records: Vec<Record>,
     /// The highest `Raft-Index` of all answers.
     highest: u64,
+    /// When `highest` has risen, and to which index.
+    highest_at: Vec<(SystemTime, u64)>,
+    /// The codes of all errors.
+    refusals: BTreeSet<String>,
     has_probe_board: bool,
     /// The first answer that is wrong in any order of the operations.
     violation: Option<String>,
@@ -168,6 +174,20 @@ impl History {
     /// How many writes were answered so far.
     pub(crate) fn acknowledged(&self) -> u64 {
         self.shared.borrow().acknowledged
+    }
+
+    /// The highest index that an answer had before this time.
+    pub(crate) fn highest_before(&self, time: SystemTime) -> u64 {
+        let rises = &self.shared.borrow().highest_at;
+        rises.iter().rfind(|(at, _)| *at < time).map_or(0, |(_, index)| *index)
+    }
+
+    pub(crate) fn highest(&self) -> u64 {
+        self.shared.borrow().highest
+    }
+
+    pub(crate) fn has_met_refusal(&self, code: &str) -> bool {
+        self.shared.borrow().refusals.contains(code)
     }
 
     /// The idempotency keys of which each attempt was answered with `not_applied`.
@@ -258,7 +278,10 @@ impl History {
     fn record_answer(&self, number: usize, seen: Observation) {
         let now = self.tick();
         let mut shared = self.shared.borrow_mut();
-        shared.highest = shared.highest.max(seen.index.unwrap_or(0));
+        if let Some(index) = seen.index.filter(|index| *index > shared.highest) {
+            shared.highest = index;
+            shared.highest_at.push((raft_env::wall_clock(), index));
+        }
         shared.acknowledged += u64::from(!shared.records[number].operation.is_read());
         shared.records[number].outcome = Outcome::Answered(now, seen);
     }

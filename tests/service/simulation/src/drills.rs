@@ -21,6 +21,9 @@ use crate::site::{RunContext, Violation};
 /// The longest that writes may wait for a new leader, with the default election timeout.
 const OUTAGE_MAX: Duration = Duration::from_secs(5);
 
+/// The election timeout for which the manual gives its times.
+const DEFAULT_ELECTION_TIMEOUT: Duration = Duration::from_millis(300);
+
 /// How soon `status` must name a condition. A stall takes up to twelve election timeouts to show.
 const DIAGNOSIS_TIME: Duration = Duration::from_secs(25);
 
@@ -75,7 +78,10 @@ pub(crate) async fn run_drills(
 impl<'a> Drill<'a> {
     fn new(site: &'a Rc<RunContext>, cluster: &'a Cluster, operator: &'a Operator) -> Option<Self> {
         let mut followers = site.shuffled(cluster.nodes());
-        let leader = site.last_leader(&followers).filter(|_| followers.len() >= 3)?;
+        if followers.len() < 3 {
+            return None;
+        }
+        let leader = site.last_leader(&followers)?;
         followers.retain(|it| *it != leader);
         let balancer = site.pick(&cluster.balancers.borrow())?;
         Some(Self { site, cluster, operator, leader, followers, balancer })
@@ -121,15 +127,41 @@ impl<'a> Drill<'a> {
         self.site.observer.spawn(probe).await == Some(true)
     }
 
-    /// Lets the log grow by about so many large writes.
-    async fn fill(&self, writes: u32) {
+    /// While a healthy majority exists, a write must succeed within the time of the manual.
+    async fn expect_service(&self) -> Result<Duration, Violation> {
+        let within = if self.is_round_robin() {
+            LIVENESS_BOUND
+        } else {
+            OUTAGE_MAX.mul_f64(self.time_scale())
+        };
+        self.expect_write(within).await
+    }
+
+    /// The manual's times are for the default. Such a balancer may try each follower first.
+    fn is_round_robin(&self) -> bool {
+        self.balancer.command_line.borrow().contains("round-robin")
+    }
+
+    fn time_scale(&self) -> f64 {
+        self.cluster.election_timeout.div_duration_f64(DEFAULT_ELECTION_TIMEOUT)
+    }
+
+    /// Lets the log grow by so many large writes.
+    async fn fill(&self, writes: u32) -> Result<(), Violation> {
         for _ in 0..writes {
-            self.write(Duration::from_secs(1)).await;
+            self.expect_service().await?;
         }
+        Ok(())
+    }
+
+    /// `status` must print this symptom, and the service must go on in spite of it.
+    async fn expect_status(&self, at: &[Rc<Server>], symptom: &str) -> Result<(), Violation> {
+        self.expect_diagnosis(at, symptom).await?;
+        self.fill(2).await
     }
 
     /// `status` must print this, and fail unless it is a note, while clients write. `|` separates alternatives.
-    async fn expect_status(&self, at: &[Rc<Server>], symptom: &str) -> Result<(), Violation> {
+    async fn expect_diagnosis(&self, at: &[Rc<Server>], symptom: &str) -> Result<(), Violation> {
         let (site, line) = (self.site, format!("status --endpoints {}", endpoints(at)));
         let deadline = site.world.now() + DIAGNOSIS_TIME;
         loop {

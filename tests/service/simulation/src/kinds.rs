@@ -193,6 +193,8 @@ kinds! {
         MidnightCheck,
         /// A state from a continuous backup is compared with that of the nodes.
         ArchiveCheck,
+        /// A restore to a time was compared with the writes that were acknowledged by then.
+        ArchiveTimeCheck,
         /// A deleted board is restored while clients write to it.
         UndoDeletion,
         /// Another change is undone while clients write to its board.

@@ -4,6 +4,7 @@ mod archive;
 pub mod campaign;
 pub mod clients;
 mod cluster;
+mod copies;
 mod credentials;
 mod drills;
 mod kinds;

@@ -332,3 +332,18 @@ pub(crate) async fn check_replicas(
     }
     Ok(())
 }
+
+/// Some refusals need a cause, which must have been in the run by now.
+pub(crate) fn check_refusals(site: &RunContext, history: &History) -> Result<(), Violation> {
+    let causes: [(&str, &[Kind]); 3] = [
+        ("memory_full", &[Kind::LittleMemory, Kind::SmallVoter]),
+        ("disk_full", &[Kind::DiskFull, Kind::LeaderDiskFull, Kind::FollowerDiskFull]),
+        ("too_many_requests", &[]),
+    ];
+    for (code, kinds) in causes {
+        if history.has_met_refusal(code) && !kinds.iter().any(|it| site.has_happened(*it)) {
+            return Err(format!("refusal: a client has got {code} without a cause"));
+        }
+    }
+    Ok(())
+}

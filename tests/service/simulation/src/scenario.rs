@@ -22,7 +22,7 @@ use crate::nemesis::Nemesis;
 use crate::operator::Operator;
 use crate::oracles::{
     LIVENESS_BOUND, can_write_within, check_commands, check_final_state, check_liveness,
-    check_minority, check_status, check_status_shows_faults,
+    check_minority, check_refusals, check_status, check_status_shows_faults,
 };
 use crate::site::{RunContext, Violation};
 
@@ -63,12 +63,15 @@ pub fn run(seed: u64, is_verbose: bool) -> Report {
         let (site, history) = (Rc::new(RunContext::new(world.clone(), seed)), History::new("a"));
         world.set_idle_interval(Duration::from_millis(if site.one_in(8) { 10 } else { 50 }));
         world.set_epoch(MIDNIGHT.saturating_sub(Duration::from_secs(site.random_in(10..=80))));
-        let outcome =
-            match select(Box::pin(run_scenario(&site, &history)), Box::pin(supervise(&site))).await
-            {
-                Either::Left((outcome, _)) => outcome.err(),
-                Either::Right((violation, _)) => Some(violation),
-            };
+        let outcome = match select(
+            Box::pin(run_scenario(&site, &history)),
+            Box::pin(supervise(&site, &history)),
+        )
+        .await
+        {
+            Either::Left((outcome, _)) => outcome.err(),
+            Either::Right((violation, _)) => Some(violation),
+        };
         let panic = world.take_panics().into_iter().next();
         tracing::info!("traffic: {:016x}", world.traffic_digest());
         Report {
@@ -90,13 +93,14 @@ fn explain(site: &RunContext, violation: Violation) -> Violation {
     if needs_views { violation + &site.describe_nodes() } else { violation }
 }
 
-/// Starts and restarts the processes, until one ends without a reason.
-async fn supervise(site: &RunContext) -> Violation {
+/// Starts and restarts the processes, until one ends, or refuses a client, without a reason.
+async fn supervise(site: &RunContext, history: &History) -> Violation {
     loop {
         let servers = site.servers.borrow().clone();
         if let Err(violation) = servers
             .iter()
             .try_for_each(|it| it.supervise(&site.world, &servers, |line| site.arguments(line)))
+            .and_then(|()| check_refusals(site, history))
         {
             return violation;
         }

@@ -14,6 +14,7 @@ use raft_testkit::{Machine, World};
 use tempfile::TempDir;
 
 use crate::clients::ADMIN_KEY;
+use crate::copies::Copies;
 use crate::credentials;
 use crate::kinds::Kind;
 use crate::replicas::{Moment, Replicas};
@@ -52,6 +53,8 @@ impl RunContext {
         let replicas = Rc::<RefCell<Replicas>>::default();
         let observer = Rc::clone(&replicas);
         world.observe(move |machine, fact| observer.borrow_mut().observe(machine, fact));
+        let mut copies = Copies::default();
+        world.observe(move |_, fact| copies.observe(fact));
         world.check_invariants();
         let files = TempDir::new().expect("the directory for temporary files takes a new one");
         credentials::write_files(files.path(), &[credentials::VISITOR_KEY]);
@@ -142,10 +145,13 @@ impl RunContext {
         let retired = self.retired_servers().into_iter().filter(|it| it.impostors.get() == 0);
         let retired: Vec<_> = retired.map(|it| it.home.get()).filter(is_free).collect();
         let must_reuse = self.addresses_used.get() >= ADDRESSES_MAX;
-        self.pick(&retired).filter(|_| must_reuse || self.one_in(4)).unwrap_or_else(|| {
-            self.addresses_used.set(self.addresses_used.get() + 1);
-            self.world.unused_address()
-        })
+        if let Some(address) = self.pick(&retired)
+            && (must_reuse || self.one_in(4))
+        {
+            return address;
+        }
+        self.addresses_used.set(self.addresses_used.get() + 1);
+        self.world.unused_address()
     }
 
     /// Whether a procedure that needs some new addresses can begin.

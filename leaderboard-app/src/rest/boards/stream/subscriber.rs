@@ -10,7 +10,6 @@ use leaderboard_app_http::body::Body;
 use tokio::sync::watch;
 
 use crate::feeds::feed::{Feed, ResumePoint, Step};
-use crate::feeds::messages;
 use crate::rest::admin::events::SubscriberGuard;
 
 /// The delay before a client reconnects after its stream has ended: the first value, plus up to the
@@ -80,5 +79,5 @@ pub(super) async fn join_body(feed: &Feed, had: ResumePoint) -> Body {
 
 /// With jitter, so that clients do not return all at once.
 fn retry_delay() -> Bytes {
-    messages::encode_retry_delay(RETRY_MS + raft_env::random() % RETRY_SPREAD_MS)
+    format!("retry: {}\n\n", RETRY_MS + raft_env::random() % RETRY_SPREAD_MS).into()
 }

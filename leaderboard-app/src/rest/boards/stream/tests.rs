@@ -12,9 +12,9 @@ use serde::Deserialize as _;
 use tokio::sync::watch;
 
 use super::*;
-use crate::feeds::delta::tests::{Row, apply_delta, event_data, rows};
 use crate::feeds::feed::Feed;
 use crate::feeds::list::TopList;
+use crate::feeds::list::tests::{Row, apply_delta, event_data, rows};
 use crate::feeds::streams::Streams;
 
 struct TestNode {

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::answers::{parse_answer, parse_export, parse_refusal, parse_row, parse_stamps};
 use super::connection::{Connection, Failure};
+use super::manual::broken_rule;
 use super::model::{
     Action, Answer, BOUND, Condition, Extent, Name, Operation, Player, Rules, Season, View,
 };
@@ -94,6 +95,7 @@ impl History {
         patience: Duration,
     ) -> Attempt {
         let request = self.build_request(call, &connection.endpoint, timeout);
+        let (method, headers) = (request.method().clone(), request.headers().clone());
         let result = connection.send(request, patience).await;
         let log = |text: &dyn std::fmt::Display| {
             tracing::info!(target: "client", "#{number} {}: {text}", connection.endpoint);
@@ -119,6 +121,14 @@ impl History {
             return Attempt::NotApplied { may_retry: true, key: None };
         }
         let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
+        if let Some(rule) = broken_rule((&method, &headers), &response, &body) {
+            let (status, told) = (response.status(), response.headers());
+            self.record_violation(
+                number,
+                &format!("{rule}, but {headers:?} got {status} {told:?} {body}"),
+            );
+        }
+        self.shared.borrow_mut().refusals.extend(body["code"].as_str().map(str::to_owned));
         let attempt = classify_response(call, &response, &body).unwrap_or_else(|| {
             self.record_violation(
                 number,
@@ -194,6 +204,7 @@ impl History {
         let optional = [
             ("idempotency-key", call.key.clone()),
             ("idempotency-since", call.key.as_ref().and(call.since).map(|it| it.to_string())),
+            ("x-request-id", Some(format!("{}r{}", self.prefix, self.tick()))),
             ("if-match", if_match),
             ("if-none-match", matches!(action, Action::Create(_)).then(|| "*".to_owned())),
             ("if-none-match", call.cached.as_ref().and_then(|it| it.tag.clone())),
@@ -372,7 +383,7 @@ fn classify_response(call: &Call, response: &Response<Bytes>, body: &Value) -> O
     } else if body["code"] == "idempotency_key_expired" {
         let renewal = header("idempotency-since").and_then(|it| it.parse().ok());
         return Some(Attempt::Expired { renewal });
-    } else if body["code"] == "nodes_differ" {
+    } else if body["code"] == "nodes_differ" || body["code"] == "internal" {
         return None; // All nodes run the same program.
     } else if body["outcome"] == "unknown" {
         return Some(Attempt::Unknown { key: header("idempotency-key") });

@@ -22,12 +22,12 @@ impl Drill<'_> {
             Kind::MajorityDown => {
                 followers.iter().for_each(|it| stop(it));
                 cluster.check_isolated(&[Rc::clone(leader)]).await;
-                "there is no leader".to_owned()
+                return self.expect_diagnosis(&[Rc::clone(leader)], "there is no leader").await;
             }
             Kind::BalancerDown => {
                 stop(&self.balancer);
                 return self
-                    .expect_status(&[Rc::clone(&self.balancer)], "1 of 1 do not answer")
+                    .expect_diagnosis(&[Rc::clone(&self.balancer)], "1 of 1 do not answer")
                     .await;
             }
             Kind::LinkDown => {
@@ -36,7 +36,8 @@ impl Drill<'_> {
             }
             Kind::FollowerDisksHang => {
                 followers.iter().for_each(|it| it.machine.set_sync_time(Some(FOR_EVER)));
-                "the commit index stands still".to_owned()
+                let asked = [Rc::clone(&followers[1])];
+                return self.expect_diagnosis(&asked, "the commit index stands still").await;
             }
             Kind::FollowerLags => {
                 follower.machine.set_sync_time(Some(FOR_EVER));
@@ -45,7 +46,7 @@ impl Drill<'_> {
             Kind::LeaderDiskFull | Kind::FollowerDiskFull => {
                 let full = if kind == Kind::LeaderDiskFull { leader } else { follower };
                 full.machine.disk().set_capacity(Some(0));
-                self.fill(70).await;
+                self.fill(70).await?;
                 format!("the disk of node {} is full", full.id)
             }
             Kind::ClockApart => {
@@ -70,15 +71,15 @@ impl Drill<'_> {
                 format!("note: node {other} has found damage on its disk")
             }
             Kind::LogDamaged => {
-                self.damage_log(follower).await;
+                self.fill(2).await?;
+                self.damage_log(follower);
                 format!("note: node {other} has found damage on its disk")
             }
             Kind::StrangerAnswers => return self.meet_stranger(follower).await,
             Kind::KeyRevoked => return self.revoke_key().await,
             _ => unreachable!("{kind:?} is no condition"),
         };
-        let asked = if kind == Kind::MajorityDown { leader } else { &followers[1] };
-        self.expect_status(&[Rc::clone(asked)], &symptom).await
+        self.expect_status(&[Rc::clone(&followers[1])], &symptom).await
     }
 
     /// The node may miss its removal. It keeps running, and has a stream.
@@ -91,6 +92,7 @@ impl Drill<'_> {
         operator.remove_member(cluster, node).await;
         site.world.heal();
         self.expect_stream_to_give_up(stream).await?;
+        self.expect_service().await?;
         node.is_retired.set(true);
         check_commands(site, &cluster.nodes()).await?;
         node.retire();
@@ -104,13 +106,14 @@ impl Drill<'_> {
         for days in [site.random_in(1..=40) as i64, 0] {
             cluster.nodes().iter().for_each(|it| it.machine.set_clock_offset_ms(days * 86_400_000));
             site.world.sleep(2 * SETTLING_TIME).await;
-            self.fill(1).await;
+            self.fill(1).await?;
         }
         let line = format!("boards reset-time --endpoints {}", endpoints(&cluster.nodes()));
         let ended = site.run_command(&site.observer, &line).await;
-        (ended.exit_code == 0)
-            .then_some(())
-            .ok_or(format!("recovery: `{line}` fails: {}", ended.output))
+        if ended.exit_code != 0 {
+            return Err(format!("recovery: `{line}` fails: {}", ended.output));
+        }
+        self.fill(1).await
     }
 
     async fn damage_snapshot(&self, node: &Rc<Server>) {
@@ -131,8 +134,7 @@ impl Drill<'_> {
     }
 
     /// Damages the newest segment of a stopped node, before its last entries.
-    async fn damage_log(&self, node: &Server) {
-        self.fill(2).await;
+    fn damage_log(&self, node: &Server) {
         node.machine.kill();
         let disk = node.machine.disk();
         let newest = disk.names().into_iter().filter(|it| it.starts_with("segment-")).max();
@@ -170,7 +172,8 @@ impl Drill<'_> {
         credentials::write_files(site.files.path(), &[VISITOR_KEY, "lbk_successor"]);
         site.world.sleep(SETTLING_TIME).await;
         credentials::write_files(site.files.path(), &["lbk_successor"]);
-        self.expect_stream_to_give_up(stream).await
+        self.expect_stream_to_give_up(stream).await?;
+        self.fill(1).await
     }
 
     /// The smallest voter limits the cluster, but only while it runs.

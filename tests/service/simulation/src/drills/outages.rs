@@ -13,9 +13,6 @@ use crate::oracles::{LIVENESS_BOUND, can_write_within};
 use crate::replicas::Moment;
 use crate::site::Violation;
 
-/// The election timeout for which the manual gives its times.
-const DEFAULT_ELECTION_TIMEOUT: Duration = Duration::from_millis(300);
-
 impl Drill<'_> {
     /// Viewers at the balancer must stay connected, whichever node their stream comes from.
     pub(super) async fn fail_leader_under_viewers(&self, kind: Kind) -> Result<(), Violation> {
@@ -96,13 +93,10 @@ impl Drill<'_> {
     }
 
     async fn measure_outage(&self, kind: Kind) -> Result<(), Violation> {
-        if self.balancer.command_line.borrow().contains("round-robin") {
-            // The manual's times are for the default. This balancer may try each follower first.
-            return self.expect_write(LIVENESS_BOUND).await.map(drop);
+        let waited = self.expect_service().await?;
+        if !self.is_round_robin() {
+            self.site.outages.borrow_mut().push((kind, waited.div_f64(self.time_scale())));
         }
-        let scale = self.cluster.election_timeout.div_duration_f64(DEFAULT_ELECTION_TIMEOUT);
-        let waited = self.expect_write(OUTAGE_MAX.mul_f64(scale)).await?;
-        self.site.outages.borrow_mut().push((kind, waited.div_f64(scale)));
         Ok(())
     }
 
@@ -123,7 +117,7 @@ impl Drill<'_> {
         let transfer = site.run_command_for(&site.observer, &line, Duration::from_millis(100));
         join(cut, transfer).await;
         self.measure_outage(Kind::SuccessorLost).await?;
-        self.fill(2).await;
+        self.fill(2).await?;
         if moment == Moment::Campaigned {
             // Its requests are gone for good, so only its term tells of the election.
             successor.machine.power_off();

@@ -1,0 +1,142 @@
+//! Tests with a client that does what `docs/stream.md` says, and knows nothing else.
+
+use leaderboard_app_state::board::Submission;
+use leaderboard_app_state::leaderboard::Leaderboard;
+use leaderboard_app_state::log::change::{Change, Presence};
+use leaderboard_app_state::rules::{Operator, RANKINGS, Ranking, RulesChange};
+use leaderboard_app_state::types::{BoardId, Score};
+use proptest::prelude::*;
+use raft_grpc::{LogIndex, LogPosition, Term, Timestamp};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{ListedPlayer, Subscription, TopList};
+
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+pub(crate) struct Row {
+    #[serde(default)]
+    rank: u64,
+    player: String,
+    score: i64,
+}
+
+/// Applies the data of a `delta`, as a client does.
+pub(crate) fn apply_delta(list: &mut Vec<Row>, ranking: Ranking, data: &Value) {
+    let rows = data["rows"].as_array().unwrap();
+    let named = rows.iter().map(|row| &row["player"]).chain(data["gone"].as_array().unwrap());
+    let named: Vec<&str> = named.map(|name| name.as_str().unwrap()).collect();
+    list.retain(|row| !named.contains(&&*row.player));
+    for row in rows {
+        let at = usize::try_from(row["at"].as_u64().unwrap()).unwrap();
+        list.insert(at, Row::deserialize(row).unwrap());
+    }
+    for at in 0..list.len() {
+        let above = at.checked_sub(1).map(|above| list[above].clone());
+        list[at].rank = match (ranking, above) {
+            (Ranking::Competition | Ranking::Dense, Some(above))
+                if above.score == list[at].score =>
+            {
+                above.rank
+            }
+            (Ranking::Dense, above) => above.map_or(0, |above| above.rank) + 1,
+            _ => at as u64 + 1,
+        };
+    }
+}
+
+pub(crate) fn event_data(event: &[u8]) -> Value {
+    let text = std::str::from_utf8(event).unwrap();
+    let data = text.lines().find_map(|line| line.strip_prefix("data: ")).unwrap();
+    serde_json::from_str(data).unwrap()
+}
+
+pub(crate) fn rows(list: &TopList) -> Vec<Row> {
+    let told = event_data(&list.shown.encode_snapshot(1));
+    Vec::deserialize(&told["rows"]).unwrap()
+}
+
+fn apply(state: &mut Leaderboard, index: u64, change: &Change<'_>) {
+    let position = LogPosition::new(Term(1), LogIndex(index));
+    state.apply_change(position, Timestamp(index), &change.encode(None));
+}
+
+/// Scores of players; `None` removes the player.
+fn arb_score_changes() -> impl Strategy<Value = Vec<(String, Option<i64>)>> {
+    let score = prop_oneof![4 => (-4_i64..=4).prop_map(Some), 1 => Just(None)];
+    prop::collection::vec(("[a-l]", score), 0..40)
+}
+
+proptest! {
+    /// A delta turns any state of a board into any other one, including ranks, even if the first
+    /// state is read from the history of the second.
+    #[test]
+    fn delta_applied_to_old_list_yields_new_list(
+        ranking in prop::sample::select(&RANKINGS[..]),
+        size in 1_usize..=8,
+        before in arb_score_changes(),
+        after in arb_score_changes(),
+    ) {
+        let wanted = Subscription { board: BoardId::new("b").unwrap(), season: None, rows: size, with_metadata: false };
+        let mut state = Leaderboard::default();
+        let (operator, ranking) = (Some(Operator::Latest), Some(ranking));
+        let rules = RulesChange { operator, ranking, ..RulesChange::default() };
+        apply(&mut state, 1, &Change::SetBoard { board: "b", presence: Presence::Absent, rules });
+        let mut index = 1;
+        let mut go = |state: &mut Leaderboard, steps: &[(String, Option<i64>)]| {
+            for (player, step) in steps {
+                index += 1;
+                let change = match step {
+                    None => Change::RemovePlayer { board: Some("b"), player },
+                    Some(score) => {
+                        let score = Score::new(*score).unwrap();
+                        let scores = vec![Submission { player, score, metadata: None }];
+                        Change::Submit { board: "b", season: None, scores }
+                    }
+                };
+                apply(state, index, &change);
+            }
+            let (origin, scores) = wanted.find_ranking(state).unwrap();
+            (LogIndex(index), TopList::from_scores(origin, scores, &wanted))
+        };
+        let (was_at, old) = go(&mut state, &before);
+        let (is_at, new) = go(&mut state, &after);
+        let mut client = rows(&old);
+        let delta = new.shown.encode_delta(is_at.0, &old.shown.rows);
+        let named = event_data(&delta)["rows"].as_array().unwrap().len();
+        prop_assert!(named <= after.len(), "a player who has only shifted is not named");
+        apply_delta(&mut client, ranking.unwrap(), &event_data(&delta));
+        prop_assert_eq!(&client, &rows(&new));
+
+        let (_, scores) = wanted.find_ranking(&state).unwrap();
+        prop_assert!(scores.records_at(0).take(size).map(|it| it.rank).eq(client.iter().map(|it| it.rank)));
+        let remembered = scores.top_at(was_at, size).unwrap().into_iter();
+        let remembered = remembered.map(|(name, place)| ListedPlayer::remembered(name, place, None));
+        prop_assert_eq!(new.shown.encode_delta(is_at.0, &Vec::from_iter(remembered)), delta);
+    }
+}
+
+#[test]
+fn new_top_player_yields_single_row_delta() {
+    let mut state = Leaderboard::default();
+    let mut submit = |index: u64, player: &str, score| {
+        let scores = vec![Submission { player, score: Score::new(score).unwrap(), metadata: None }];
+        apply(&mut state, index, &Change::Submit { board: "default", season: None, scores });
+        let wanted = Subscription {
+            board: BoardId::default(),
+            season: None,
+            rows: 100,
+            with_metadata: false,
+        };
+        let (origin, scores) = wanted.find_ranking(&state).unwrap();
+        TopList::from_scores(origin, scores, &wanted)
+    };
+    let mut before = None;
+    for place in 1..=100 {
+        before = Some(submit(place, &format!("player {place}"), 1000 - place.cast_signed()));
+    }
+    let (before, after) = (before.unwrap(), submit(101, "zoë", 5000));
+    let message = after.shown.encode_change(101, &before.shown);
+    let expected = "event: delta\nid: 101\ndata: {\"index\":101,\"gone\":[\"player 100\"],\
+                    \"rows\":[{\"at\":0,\"player\":\"zoë\",\"score\":5000}]}\n\n";
+    assert_eq!(std::str::from_utf8(&message).unwrap(), expected);
+}

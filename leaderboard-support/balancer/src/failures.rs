@@ -1,0 +1,106 @@
+//! The failed attempts of one request: the nodes that it may have stalled, and the answer if no
+//! node gives one.
+
+use std::sync::Arc;
+
+use http::Response;
+
+use crate::attempt::{AttemptResult, Rejection};
+use crate::cluster::UNCONFIRMED;
+use crate::node::{Node, TimedOutAttempt};
+use crate::problem::{Code, Outcome, Problem};
+use crate::reply::ReplyBody;
+use crate::request::ClientRequest;
+use crate::retry::RetryState;
+
+pub(crate) const SILENT: &str = "the node fell silent";
+
+/// Why there is no further attempt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Limit {
+    Policy,
+    Deadline,
+    Budget,
+}
+
+#[derive(Default)]
+pub(crate) struct Failures {
+    pub(crate) count: u32,
+    /// Nodes that had enough time and did not answer.
+    pub(crate) late: Vec<TimedOutAttempt>,
+    /// Whether the cluster of the last attempt was confirmed; `None` if none was known.
+    pub(crate) is_cluster_confirmed: Option<bool>,
+    /// The nodes that have stalled while they had this request.
+    stalled: Vec<Arc<Node>>,
+    last_refusal: Option<Box<Rejection>>,
+    last_error: Option<String>,
+}
+
+impl Failures {
+    pub(crate) fn record(&mut self, node: &Arc<Node>, result: AttemptResult) {
+        self.count += 1;
+        if result.leaves_stalled() && !self.has_stalled(node) {
+            self.stalled.push(Arc::clone(node));
+        }
+        let error = match result {
+            AttemptResult::Refused(refused) => {
+                self.last_refusal = Some(refused);
+                return;
+            }
+            AttemptResult::Answered(answer) => {
+                format!("one was refused with {}, but an earlier one may count", answer.status())
+            }
+            AttemptResult::Misdirected(_) => self.last_error.take().unwrap_or_else(|| {
+                "the node does not belong to the cluster that most nodes name".to_owned()
+            }),
+            AttemptResult::Unreachable(error) | AttemptResult::Broken(error) => error,
+            AttemptResult::Stalled => SILENT.to_owned(),
+            AttemptResult::LeaderChanged(_) => "the leader changed".to_owned(),
+        };
+        self.last_error = Some(error);
+    }
+
+    /// Whether the request may move on if this node stalls, in a cluster in which `tolerated` nodes
+    /// may fail. The request may be the reason for the stalls. A node that has failed before is no
+    /// further loss.
+    pub(crate) fn may_leave_if_stalled(&self, node: &Arc<Node>, tolerated: usize) -> bool {
+        let count = self.stalled.len();
+        count == 0 || count < tolerated || node.is_down() || self.has_stalled(node)
+    }
+
+    fn has_stalled(&self, node: &Arc<Node>) -> bool {
+        self.stalled.iter().any(|it| Arc::ptr_eq(it, node))
+    }
+
+    pub(crate) fn into_response(
+        self,
+        request: &ClientRequest,
+        state: RetryState,
+        limit: Limit,
+    ) -> Response<ReplyBody> {
+        let outcome = if state.is_in_doubt() { Outcome::Unknown } else { Outcome::NotApplied };
+        // A node's own refusal is more precise, unless it claims more than is certain.
+        if let Some(refused) = self.last_refusal
+            && (refused.outcome == Outcome::Unknown || outcome == Outcome::NotApplied)
+        {
+            return refused.response;
+        }
+        let error = match self.is_cluster_confirmed {
+            Some(false) => UNCONFIRMED,
+            _ => self.last_error.as_deref().unwrap_or("no node gave an answer"),
+        };
+        let (code, more) = match limit {
+            Limit::Policy => (Code::NoNodeReachable, ""),
+            Limit::Deadline => (Code::DeadlinePassed, ""),
+            Limit::Budget => (
+                Code::NoNodeReachable,
+                "; not retried, because too many requests have failed recently",
+            ),
+        };
+        let tries = if self.count == 1 { "try" } else { "tries" };
+        let detail = format!("no node has answered in {} {tries}: {error}{more}", self.count);
+        let problem = Problem::new(code, detail).with_outcome(outcome);
+        let problem = if request.is_idempotent() { problem } else { problem.non_idempotent() };
+        problem.response().map(ReplyBody::from)
+    }
+}
