@@ -5,8 +5,62 @@
 //! [`RaftHandle`]. The protocol is in [`raft_core`] and the log in [`raft_wal`]; this crate adds
 //! the network between the nodes and the event loop that drives a node.
 //!
-//! **Begin with the [`guide`]**: it has a complete program, and continues with exactly-once
-//! commands, reads, members, security, backups and tests. This page describes how the crate works.
+//! ```
+//! use bytes::Bytes;
+//! use raft_grpc::{AppliedEntry, Capture, Consistency, LocalCluster, RestoreError, StateMachine};
+//!
+//! /// Keeps the last command.
+//! #[derive(Default)]
+//! struct Register(Vec<u8>);
+//!
+//! impl StateMachine for Register {
+//!     fn apply(&mut self, entry: &AppliedEntry) -> Bytes {
+//!         std::mem::replace(&mut self.0, entry.command.to_vec()).into() // The answer: the old value.
+//!     }
+//!
+//!     fn snapshot(&self) -> Capture {
+//!         self.0.clone().into()
+//!     }
+//!
+//!     fn restore(&self, snapshot: &mut dyn std::io::Read) -> Result<Self, RestoreError> {
+//!         let mut value = Vec::new();
+//!         snapshot.read_to_end(&mut value)?;
+//!         Ok(Self(value))
+//!     }
+//! }
+//!
+//! # #[tokio::main]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let dir = tempfile::tempdir()?;
+//! let cluster = LocalCluster::start(dir.path(), 3, |_| Register::default()).await?;
+//! let nodes = cluster.nodes();
+//! nodes[0].propose(Bytes::from("hello")).await?;
+//! assert_eq!(nodes[2].read(Consistency::Linearizable).await?.0, b"hello");
+//! cluster.shutdown().await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! **Continue with the [`guide`]**: it has a complete program, exactly-once commands, reads,
+//! members, security, backups and tests.
+//!
+//! # Names by task
+//!
+//! | to | use |
+//! |---|---|
+//! | write a state machine | [`StateMachine`], [`AppliedEntry`], [`Capture`], [`RestoreError`] |
+//! | try it on several nodes in one process | [`LocalCluster`] |
+//! | run a node | [`start`], [`NodeConfig`], [`PeerSecurity`], [`NodeTask`]; [`StartError`], [`Fatal`] |
+//! | write | [`RaftHandle::propose`], [`Applied`]; [`ProposeError`] |
+//! | read | [`RaftHandle::read`], [`Consistency`], [`ReadGuard`]; [`ReadError`] |
+//! | change the members or the leader | [`RaftHandle`], [`Membership`]; [`OrderError`] |
+//! | watch a node | [`RaftHandle::status`], [`NodeStatus`], [`Events`], [`NodeEvent`] |
+//! | follow the log | [`RaftHandle::committed_entries`], [`CommittedEntries`] |
+//! | restore a backup, or rescue a node's data | [`restore_backup`], [`rescue_backup`], [`Inspector`] |
+//! | run many groups in one process | [`Host`], [`GroupConfig`], [`GroupId`] |
+//! | bring your own listener, server or disk | [`start_on`], [`start_with`], [`NodeIo`], [`RaftService`], [`Disk`] |
+//!
+//! The other names are parts of these. The rest of this page describes how the crate works.
 //!
 //! # Data flow
 //!
@@ -42,24 +96,6 @@
 //! - [`ProposeError::NotApplied`]: the command was not applied and never will be. A retry is safe.
 //! - [`ProposeError::Unknown`]: the command may have been applied, or may still be. This crate
 //!   never resends a command that may have reached a log; retry only if it is idempotent.
-//!
-//! # Source map
-//!
-//! Each module uses only those below it.
-//!
-//! | module | contents |
-//! |---|---|
-//! | `api` | what a program calls: start a node, its handle, several groups on one host, backups |
-//! | `event_loop` | the task that gives the drivers of many groups their turns |
-//! | `driver` | the turn that steps the node (begin here), the state machine's thread, snapshots |
-//! | `requests` | the caller's side of a request: finding the leader, timeouts, load shedding |
-//! | `status` | what a node publishes about itself |
-//! | `links` | connections to the other nodes: outgoing, incoming, handshake, wire format |
-//! | `inbox` | the driver's queues, and the proposals, reads and admin requests that wait in them |
-//! | `config` | the settings of a node, and its TLS certificates |
-//! | `support` | small shared parts: clocks, bounded queues, access to the state machine |
-//! | `telemetry` | events, metrics, and the log lines that trace a command |
-//! | `error` | the errors, and what each means for the caller |
 //!
 //! # Authentication
 //!

@@ -144,7 +144,10 @@ async fn compare_speed(options: &Options) -> Result<(), Failure> {
     if rows.is_empty() {
         return Ok(());
     }
-    let sides = start(options).await?;
+    let mut sides = start(options).await?;
+    if !options.alone && options.at.is_none() {
+        sides.insert(0, Side::leader_only(&options.leaderboard[0], &options.dir).await?);
+    }
     for side in &sides {
         side.warm_up().await?;
     }

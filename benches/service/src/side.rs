@@ -7,7 +7,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 use crate::load::{Client, Failure, Outcome, Work, run};
-use crate::servers::Servers;
+use crate::servers::{Servers, listens};
 use crate::{etcd, ours, valkey};
 
 /// A cluster. Dropping it ends its processes, and then removes its data.
@@ -20,6 +20,7 @@ pub struct Side {
 
 enum Endpoint {
     Balancer(SocketAddr),
+    Leader(SocketAddr),
     Etcd(Vec<SocketAddr>),
     Valkey(SocketAddr),
 }
@@ -58,6 +59,15 @@ impl Side {
         Ok(Self { name, servers, endpoint, _data: Some(data) })
     }
 
+    /// A cluster whose clients bypass the balancer, as those of Valkey have no proxy.
+    pub async fn leader_only(program: &Path, dir: &Path) -> Result<Self, Failure> {
+        let data = tempfile::tempdir_in(dir)?;
+        let (servers, doors) = ours::start(program, data.path(), &ours::Setup::default()).await?;
+        listens(doors.nodes[0]).await?;
+        let endpoint = Endpoint::Leader(doors.nodes[ours::leader(doors.nodes[0]).await? - 1]);
+        Ok(Self { name: "straight to the leader".into(), servers, endpoint, _data: Some(data) })
+    }
+
     pub async fn etcd(program: &Path, dir: &Path, options: &[String]) -> Result<Self, Failure> {
         let data = tempfile::tempdir_in(dir)?;
         let (servers, members) = etcd::start(program, data.path(), options).await?;
@@ -89,7 +99,7 @@ impl Side {
     pub fn supports(&self, work: Work) -> bool {
         match self.endpoint {
             Endpoint::Balancer(_) => true,
-            Endpoint::Etcd(_) => matches!(work, Work::Write | Work::Read),
+            Endpoint::Leader(_) | Endpoint::Etcd(_) => matches!(work, Work::Write | Work::Read),
             Endpoint::Valkey(_) => work != Work::Batch,
         }
     }
@@ -106,7 +116,7 @@ impl Side {
         let mut clients = Vec::new();
         while clients.len() < count {
             match &self.endpoint {
-                Endpoint::Balancer(to) => {
+                Endpoint::Balancer(to) | Endpoint::Leader(to) => {
                     clients.push(Connection::Ours(ours::Connection::open(*to).await?))
                 }
                 Endpoint::Valkey(to) => {

@@ -37,7 +37,8 @@ While it runs, these commands are read from standard input:
   s    show the status of all nodes
   h    show the commands
   q    stop everything (as Ctrl-C does)
-`b` instead of a number means the balancer. The page /cluster has buttons for all this.";
+Instead of a number, `b` means the balancer, and `backup` the continuous backup.
+The page /cluster has buttons for all this.";
 
 /// Runs the cluster until it is told to stop. The data stays for the next start.
 pub async fn run(args: &ClusterArgs) -> Result<(), Failure> {

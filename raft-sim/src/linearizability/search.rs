@@ -97,7 +97,7 @@ fn with_inserted(ascending: &[usize], number: usize) -> Vec<usize> {
     [lower, &[number], higher].concat()
 }
 
-/// One way to a point.
+/// A point of the search, and the order of operations by which it was reached.
 struct Visit<S> {
     point: Rc<Point<S>>,
     /// The pending operations on this way, ascending.

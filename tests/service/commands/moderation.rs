@@ -184,7 +184,7 @@ fn conditional_correction_keeps_newer_score() {
 fn ban_on_terminal_lists_losses_and_asks() {
     let desk = Desk::start();
     let screen = desk.on_terminal("players ban u1", "y\n", 1);
-    assert_in_order(&screen, &["u1 (Kenji)", "for good", "0:09.000", "players hide", "stays"]);
+    assert_in_order(&screen, &["u1 (Kenji)", "Only a backup", "0:09.000", "players hide", "stays"]);
     assert_eq!(desk.moderator("players bans"), "");
     desk.on_terminal("players ban u1", "u1\n", 0);
     desk.on_terminal("players ban newcomer", "newcomer\n", 0);

@@ -69,7 +69,7 @@ pub(crate) struct Progress {
 pub(crate) struct Writer {
     directory: Directory,
     options: Options,
-    /// Names only what is durable, but may be ahead of its file.
+    /// All that it lists is durable. Its copy on the disk may not list all of that yet.
     manifest: Manifest,
     /// When its file was written; `None` if that lacks entries or a base.
     saved_ms: Option<u64>,

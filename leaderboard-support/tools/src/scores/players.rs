@@ -172,8 +172,8 @@ enum PlayersCommand {
     Unhide(TargetArgs),
     /// List the hidden players. `seasons review` also lists single hidden scores
     Hidden,
-    /// Refuse a player's scores, and remove those in open rankings for good, unless they are to be
-    /// kept. Asks before it removes, if standard input is a terminal
+    /// Refuse a player's scores, and delete those in open rankings, unless they are to be
+    /// kept. Only a backup brings them back. Asks before it deletes, if standard input is a terminal
     #[command(after_help = BAN_HELP)]
     Ban {
         /// Id of the player

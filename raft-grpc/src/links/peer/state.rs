@@ -39,7 +39,7 @@ pub(super) struct LinkState {
     pub(super) wake: Notify,
     /// Asks for a frame, with or without messages.
     pub(super) keepalive: Notify,
-    /// For the next frame.
+    /// The groups and terms whose leadership this node has given up. The next frame tells the peer.
     pub(super) resignations: Mutex<BTreeMap<GroupId, Term>>,
 }
 

@@ -94,7 +94,7 @@ async fn confirm_ban(client: &Client, player: &str) -> Result<(), Failure> {
     let profile: Option<Profile> = fetch_optional(client, &player_path(player)).await?;
     let label = player_label(player, profile.as_ref().and_then(|it| it.display_name.as_deref()));
     print_progress(&format!(
-        "This bans {label}, and deletes the player's scores of all time and of open seasons, for good."
+        "This bans {label}, and deletes the player's scores of all time and of open seasons. Only a backup brings them back."
     ));
     if let Some(Profile { mut scores, next, .. }) = profile {
         scores.retain(|it| it.state == "open");
