@@ -312,6 +312,8 @@ mod admin_tests;
 #[cfg(test)]
 mod late_copy_tests;
 #[cfg(test)]
+mod memory_tests;
+#[cfg(test)]
 mod moderation_tests;
 #[cfg(test)]
 mod test_cluster;

@@ -123,6 +123,27 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn few_reuses_raise_the_watermark_no_earlier_than_needed() {
+        let mut watermark = Watermark::default();
+        watermark.note_reuse(LogIndex(1), LogIndex(10));
+        watermark.note_reuse(LogIndex(2), LogIndex(20));
+        watermark.note_drop(LogIndex(1));
+        assert_eq!(watermark.dropped, LogIndex(10));
+    }
+
+    #[test]
+    fn reuses_that_repeat_or_are_too_many_are_damage() {
+        let is_valid = |decided: &[u64]| {
+            let mut bytes = vec![0; 8];
+            bytes.put_u8(decided.len() as u8);
+            bytes.extend(decided.iter().flat_map(|it| [*it, 99]).flat_map(u64::to_le_bytes));
+            Watermark::read(&mut Reader::new(&bytes)).is_ok()
+        };
+        assert!(is_valid(&Vec::from_iter(1..=64)));
+        assert!(!is_valid(&Vec::from_iter(1..=65)) && !is_valid(&[1, 1]) && !is_valid(&[2, 1]));
+    }
+
     proptest! {
         #[test]
         fn watermark_covers_last_use_of_every_dropped_key(

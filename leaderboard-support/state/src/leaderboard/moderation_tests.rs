@@ -3,6 +3,7 @@ use std::num::NonZeroU64;
 use proptest::prelude::*;
 use raft_state_machine::{LogIndex, Timestamp};
 
+use super::Leaderboard;
 use super::test_cluster::*;
 use crate::board::{Board, Season, Submission};
 use crate::log::condition::Condition;
@@ -11,8 +12,8 @@ use crate::model::{
     ALL_TIME_ONLY, Action, Applied, Command, Refusal, RestoreStep, RulesChange, SeasonAction, Zone,
 };
 use crate::ranking::standings::Scores;
-use crate::rules::Operator;
-use crate::types::Score;
+use crate::rules::{Operator, SeasonName};
+use crate::types::{Player, Score};
 
 const HOUR: u64 = 3_600_000;
 
@@ -51,6 +52,101 @@ fn patch(change: impl FnOnce(&mut RulesChange)) -> Action<'static> {
 fn correct<'a>(season: &'a str, player: &'a str) -> Action<'a> {
     let score = Submission { player, score: Score::new(1).unwrap(), metadata: None };
     Action::SetScore { board: "b", season: Some(season), score }
+}
+
+#[test]
+fn player_is_known_by_any_one_fact() {
+    let mut cluster = Cluster::new();
+    let is_known =
+        |cluster: &Cluster, player| cluster.state.has_player(&Player::new(player).unwrap());
+    assert!(is_known(&cluster, "ann") && !is_known(&cluster, "dan"));
+    cluster.apply(Action::plain_ban("dan")).unwrap();
+    cluster.apply(name("eve", "Eve")).unwrap();
+    assert!(is_known(&cluster, "dan") && is_known(&cluster, "eve"));
+    assert_eq!(cluster.state.display_name("eve"), Some("Eve"));
+
+    cluster.apply(hide("eve")).unwrap();
+    cluster.apply(Action::SetDisplayName { player: "eve", name: None }).unwrap();
+    assert!(is_known(&cluster, "eve"));
+    assert_eq!(&*cluster.state.hiding_of("eve").unwrap().reason, "too fast");
+    assert_eq!(Vec::from_iter(cluster.state.hidden_after("ann").map(|it| it.0)), ["eve"]);
+    let erase = Action::RemovePlayer { board: None, player: "eve" };
+    assert_eq!(cluster.apply(erase), Ok(Applied::PlayerRemoved(0)));
+    assert_eq!(cluster.apply(Action::UnhidePlayer { player: "eve" }), Err(Refusal::NotHidden));
+}
+
+#[test]
+fn display_name_follows_only_a_rename_that_has_happened() {
+    let mut cluster = Cluster::new();
+    cluster.apply(name("ann", "Ann")).unwrap();
+    let mut rename = |to| {
+        let _ = cluster.apply(Action::RenamePlayer { player: "ann", to });
+        ["ann", "bea", "dan"].map(|it| cluster.state.display_name(it).is_some())
+    };
+    assert_eq!(rename("ann"), [true, false, false]);
+    assert_eq!(rename("bea"), [true, false, false]);
+    assert_eq!(rename("dan"), [false, false, true]);
+}
+
+#[test]
+fn refused_score_claims_no_name() {
+    let mut cluster = Cluster::new();
+    let mut command = Command::from(submit("ann", 1, Some("spring")));
+    command.claimed_name = Some("Ann");
+    cluster.apply(command).unwrap_err();
+    assert_eq!(cluster.state.display_name("ann"), None);
+}
+
+#[test]
+fn ban_has_its_time_unless_that_is_zero() {
+    let mut cluster = Cluster::new();
+    cluster.apply(Action::plain_ban("ann")).unwrap();
+    assert_eq!(cluster.state.ban_of("ann").unwrap().time, Some(Timestamp(cluster.now)));
+    cluster.apply(Action::SetTime { now: Timestamp(0), back: true }).unwrap();
+    cluster.now -= 1000;
+    cluster.apply(Action::plain_ban("bea")).unwrap();
+    assert_eq!(cluster.state.ban_of("bea").unwrap().time, None);
+}
+
+#[test]
+fn unhiding_scores_lifts_only_a_ban_that_does_not_keep_them() {
+    let hide = |player| Action::HideScores { board: "b", season: None, player, reason: "why" };
+    let unhide = |player| Action::UnhideScores { board: "b", season: None, player };
+    let mut cluster = Cluster::new();
+    assert_eq!(cluster.apply(hide("dan")), Err(Refusal::UnknownPlayer));
+    cluster.apply(patch(|it| it.extra.seal_after_seconds = Some(Some(3600)))).unwrap();
+    cluster.apply(patch(|it| it.basic.season = Some(SeasonName::new("autumn").ok()))).unwrap();
+    cluster.apply(Action::plain_ban("ann")).unwrap();
+    cluster.apply(Action::Ban { player: "bea", reason: None, keeps_scores: true }).unwrap();
+    assert_eq!(cluster.top("summer"), ["cat"]);
+    assert_eq!(cluster.apply(unhide("ann")), Ok(Applied::HidingChanged(1)));
+    assert_eq!(cluster.apply(unhide("bea")), Err(Refusal::NotHidden));
+    assert_eq!(cluster.top("summer"), ["cat", "ann"]);
+}
+
+#[test]
+fn conditional_correction_by_alias_fails_from_the_end_of_its_season() {
+    let correct_at = |now: u64, by_alias: bool| {
+        let mut cluster = Cluster::new();
+        let day = cluster.board().season("day").unwrap().name().to_owned();
+        let mut command = Command::from(correct(if by_alias { "day" } else { &day }, "ann"));
+        command.condition = Condition::OneOf(vec![cluster.scores("day").score_digest("ann")]);
+        cluster.now = now - 1000;
+        cluster.apply(command).err()
+    };
+    assert_eq!(correct_at(24 * HOUR - 1, true), None);
+    assert_eq!(correct_at(24 * HOUR, true), Some(Refusal::ConditionFailed));
+    assert_eq!(correct_at(24 * HOUR, false), None);
+}
+
+#[test]
+fn cluster_at_an_older_version_refuses_what_its_snapshots_cannot_hold() {
+    let mut cluster = Cluster { state: Leaderboard::default(), index: 0, now: 0 };
+    assert_eq!(cluster.apply(name("ann", "Ann")), Err(Refusal::Unreadable));
+    assert_eq!(
+        cluster.step("b", RestoreStep::Cancel { id: LogIndex(1) }),
+        Err(Refusal::RestoreEnded)
+    );
 }
 
 #[test]

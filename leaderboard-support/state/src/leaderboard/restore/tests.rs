@@ -4,6 +4,7 @@ use super::*;
 use crate::board::SeasonAction;
 use crate::leaderboard::test_cluster::*;
 use crate::log::model::ALL_TIME_ONLY;
+use crate::log::undo::UndoRecord;
 
 #[test]
 fn restored_board_appears_at_last_step_with_seals_and_ties() {
@@ -93,6 +94,34 @@ fn backlog_counts_as_used_from_the_start_and_ends_restore_when_full() {
         assert!(cluster.state.footprint().boards <= admitted);
     }
     assert!(cluster.state.stagings.is_empty());
+}
+
+#[test]
+fn restore_ends_only_by_its_own_cancellation_or_the_deletion_of_its_board() {
+    let mut cluster = Cluster::new();
+    let (parts, id) = (cluster.parts("copy"), LogIndex(cluster.index + 1));
+    cluster.stage("copy", &parts, false).unwrap();
+    cluster.step("copy", RestoreStep::Cancel { id: LogIndex(1) }).unwrap();
+    cluster.apply(Action::DeleteBoard { board: "b" }).unwrap();
+    assert_eq!(cluster.state.stagings.len(), 1);
+    let removal = cluster.state.last_removal;
+    cluster.step("copy", RestoreStep::Cancel { id }).unwrap();
+    assert!(cluster.state.stagings.is_empty());
+    assert_eq!(cluster.state.last_removal, removal, "its parts had no player who was erased");
+}
+
+#[test]
+fn undo_may_show_the_row_whose_hiding_it_undoes() {
+    let mut cluster = Cluster::new();
+    let (before, parts) = (cluster.list("b"), cluster.parts("b"));
+    cluster
+        .apply(Action::HideScores { board: "b", season: None, player: "ann", reason: "why" })
+        .unwrap();
+    let RestoreStep::Finish { id, parts, .. } = cluster.stage("b", &parts, true).unwrap() else {
+        unreachable!()
+    };
+    cluster.step("b", RestoreStep::Finish { id, parts, undo: UndoRecord::new(&[0]).ok() }).unwrap();
+    assert_eq!(cluster.list("b"), before);
 }
 
 #[test]

@@ -1,0 +1,99 @@
+//! The estimate of memory, and which commands count as growth.
+
+use std::num::NonZeroU64;
+
+use super::test_cluster::*;
+use crate::board::{BoardState, Submission};
+use crate::log::model::Presence;
+use crate::memory::Growth::{self, New, Update};
+use crate::model::{Action, Command, RestoreStep, RulesChange};
+use crate::ranking::standings::Standings;
+use crate::types::Score;
+
+impl Cluster {
+    fn growth<'a>(&self, command: impl Into<Command<'a>>) -> Growth {
+        command.into().growth(&self.state)
+    }
+}
+
+fn score<'a>(player: &'a str, metadata: &'a str) -> Submission<'a> {
+    Submission { player, score: Score::new(1).unwrap(), metadata: Some(metadata) }
+}
+
+fn submit_with<'a>(player: &'a str, metadata: &'a str) -> Action<'a> {
+    Action::Submit { board: "b", season: None, scores: vec![score(player, metadata)] }
+}
+
+fn set_board(board: &str, capacity: u64) -> Action<'_> {
+    let mut rules = RulesChange::default();
+    rules.basic.capacity = Some(NonZeroU64::new(capacity));
+    Action::SetBoard { board, presence: Presence::Either, rules }
+}
+
+#[test]
+fn score_grows_by_a_new_player_a_new_row_or_longer_metadata() {
+    let mut cluster = Cluster::new();
+    cluster.apply(submit_with("ann", "12")).unwrap();
+    let growths = ["1", "12", "123"].map(|metadata| cluster.growth(submit_with("ann", metadata)));
+    assert_eq!(growths, [Growth::None, Growth::None, Update]);
+    assert_eq!(cluster.growth(submit_with("dan", "1")), New);
+    cluster.apply(set_season("autumn")).unwrap();
+    assert_eq!(cluster.growth(submit_with("ann", "1")), Update);
+
+    let correct =
+        |season, player| Action::SetScore { board: "b", season, score: score(player, "1") };
+    assert_eq!(cluster.growth(correct(None, "ann")), Growth::None);
+    assert_eq!(cluster.growth(correct(None, "dan")), New);
+    assert_eq!(cluster.growth(correct(Some("autumn"), "ann")), Update);
+}
+
+#[test]
+fn new_player_on_a_full_board_is_growth_only_if_hidden() {
+    let mut cluster = Cluster::new();
+    cluster.apply(set_board("b", 4)).unwrap();
+    assert_eq!(cluster.growth(submit_with("dan", "1")), New);
+    cluster.apply(set_board("b", 3)).unwrap();
+    let vote = Action::Vote { board: "b", player: "dan", delta: Score::new(1).unwrap() };
+    assert_eq!(cluster.growth(vote.clone()), Growth::None);
+    cluster.apply(Action::SetDisplayName { player: "dan", name: Some("Dan") }).unwrap();
+    cluster.apply(Action::HidePlayer { player: "dan", reason: "why" }).unwrap();
+    assert_eq!(cluster.growth(vote), New);
+}
+
+#[test]
+fn name_grows_if_it_is_new_or_longer() {
+    let mut cluster = Cluster::new();
+    let name = |name| Action::SetDisplayName { player: "ann", name: Some(name) };
+    assert_eq!(cluster.growth(name("Ann")), New);
+    cluster.apply(name("Ann")).unwrap();
+    assert_eq!(
+        ["An", "Ana", "Anna"].map(|it| cluster.growth(name(it))),
+        [Growth::None, Growth::None, Update]
+    );
+    let rename = |to| cluster.growth(Action::RenamePlayer { player: "ann", to });
+    assert_eq!(["an", "ana", "anna"].map(rename), [Growth::None, Growth::None, Update]);
+}
+
+#[test]
+fn decision_is_an_update_and_a_restore_is_new() {
+    let cluster = Cluster::new();
+    assert_eq!(cluster.growth(Action::plain_ban("ann")), Update);
+    let step =
+        RestoreStep::Begin { replaces: true, merges: false, forces: false, reserved_bytes: None };
+    assert_eq!(cluster.growth(Action::Restore { board: "b", step }), New);
+}
+
+#[test]
+fn footprint_counts_each_board_and_each_sanction() {
+    let mut cluster = Cluster::new();
+    let before = cluster.state.footprint().boards;
+    cluster.apply(set_board("empty", 0)).unwrap();
+    let rankings = cluster.state.boards["empty"].all_rankings().map(Standings::memory_bytes);
+    let expected = before + (size_of::<BoardState>() + rankings.sum::<usize>()) as u64;
+    assert_eq!(cluster.state.footprint().boards, expected);
+
+    cluster.apply(Action::plain_ban("stranger")).unwrap();
+    let ban = cluster.state.sanctions_bytes();
+    assert!(ban > "stranger".len(), "{ban}");
+    assert_eq!(cluster.state.footprint().boards, expected + ban as u64);
+}
