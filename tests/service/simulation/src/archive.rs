@@ -3,7 +3,7 @@
 
 use std::fs;
 use std::ops::RangeInclusive;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use leaderboard_app::cli::run_embedded;
 use leaderboard_app::leaderboard::Leaderboard;
@@ -136,17 +136,20 @@ impl<'a> Archive<'a> {
         let ranges = reach.lines().filter(|line| line.starts_with("it reaches"));
         let ends: Vec<_> = ranges.filter_map(|line| line.rsplit(' ').nth(2)).collect();
         let Some(end) = self.site.pick(&ends) else { return Ok(()) };
-        let time = SystemTime::from(
-            OffsetDateTime::parse(end, &Rfc3339).expect("the command prints such times"),
-        );
-        let acknowledged = self.cluster.history.highest_before(time);
-        let (position, _) = self.restore(end).await?;
-        if position.index.0 < acknowledged {
-            return Err(format!(
-                "archive: at {end} it has {position}, but {acknowledged} was acknowledged"
-            ));
+        let end = OffsetDateTime::parse(end, &Rfc3339).expect("the command prints such times");
+        // The archive may lack more entries of its last millisecond, and then refuses that.
+        for time in [end, end - Duration::from_millis(1)] {
+            let point = format!("@{}.{:03}", time.unix_timestamp(), time.millisecond());
+            let Ok((position, _)) = self.restore(&point).await else { continue };
+            let acknowledged = self.cluster.history.highest_before(time.into());
+            if position.index.0 < acknowledged {
+                return Err(format!(
+                    "archive: at {point} it has {position}, but {acknowledged} was acknowledged"
+                ));
+            }
+            self.site.count_event(Kind::ArchiveTimeCheck);
+            break;
         }
-        self.site.count_event(Kind::ArchiveTimeCheck);
         Ok(())
     }
 
