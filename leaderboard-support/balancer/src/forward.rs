@@ -215,6 +215,11 @@ impl Forwarder {
                 (Step::RefuseCluster, AttemptResult::Misdirected(ClusterClaim::Id(id, _))) => {
                     return wrong_cluster(id).map(ReplyBody::from);
                 }
+                (Step::SameNode, AttemptResult::Answered(answer))
+                    if request.time_left() < RETRY_MIN =>
+                {
+                    return answer;
+                }
                 (Step::SameNode, _) => round = self.nodes.attempt_order_from(Some(node)),
                 (_, result) => {
                     if let (Step::FollowLeader, AttemptResult::LeaderChanged(new)) = (step, &result)

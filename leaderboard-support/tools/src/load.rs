@@ -6,6 +6,8 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval};
 
+const NO_PANIC: &str = "a request does not panic, and only a drop ends it";
+
 /// Dropping it ends the requests that are under way.
 pub(crate) struct LoadGenerator<T> {
     schedule: Option<Interval>,
@@ -31,13 +33,13 @@ impl<T: Send + 'static> LoadGenerator<T> {
             Some(schedule) => Some(schedule.tick().await),
             None => None,
         };
-        while let Some(Ok(result)) = self.requests.try_join_next() {
-            record(result);
+        while let Some(result) = self.requests.try_join_next() {
+            record(result.expect(NO_PANIC));
         }
         if self.requests.len() >= self.connections
-            && let Some(Ok(result)) = self.requests.join_next().await
+            && let Some(result) = self.requests.join_next().await
         {
-            record(result);
+            record(result.expect(NO_PANIC));
         }
         due.unwrap_or_else(Instant::now)
     }

@@ -54,7 +54,7 @@ async fn probe_member(
         Ok((_, peer)) => recorded.is_none() || peer.process.directory == recorded,
         Err(LinkError::Refused(_)) => false,
         Err(why) => match why.refusal().map(|it| it.reason) {
-            None | Some(Reason::NotReady | Reason::NeverMet) => {
+            None | Some(Reason::NotReady | Reason::NeverMet | Reason::Version) => {
                 recorded.is_none() || known.as_ref() == Some(address)
             }
             Some(reason) => reason == Reason::Itself,

@@ -138,7 +138,7 @@ mod tests {
             let mut bytes = vec![0; 8];
             bytes.put_u8(decided.len() as u8);
             bytes.extend(decided.iter().flat_map(|it| [*it, 99]).flat_map(u64::to_le_bytes));
-            Watermark::read(&mut Reader::new(&bytes)).is_ok()
+            Watermark::read(&mut Reader(&bytes)).is_ok()
         };
         assert!(is_valid(&Vec::from_iter(1..=64)));
         assert!(!is_valid(&Vec::from_iter(1..=65)) && !is_valid(&[1, 1]) && !is_valid(&[2, 1]));

@@ -1,5 +1,7 @@
 //! `leaderboard bench`: measures a cluster's throughput, and checks that every score counts.
 
+use std::cell::Cell;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -110,8 +112,10 @@ pub(crate) async fn bench(args: &BenchArgs) -> Result<(), Failure> {
     client.request(&Method::PUT, &path, Some(&rules), Some(&new_idempotency_key())).await?;
     let arena =
         Arc::new(BenchBoard { client: client.with_pool_size(args.connections.into()), board });
+    let answers = Cell::new(0);
     let measured = tokio::select! {
-        measured = run(args, &arena) => Some(measured),
+        measured = run(args, &arena, &answers) => Some(measured),
+        never = show_progress(args.seconds, &answers) => match never {},
         _ = tokio::signal::ctrl_c() => None,
     };
     let found = match measured {
@@ -129,25 +133,21 @@ pub(crate) async fn bench(args: &BenchArgs) -> Result<(), Failure> {
 }
 
 /// Returns how long it took, and the results of writes and reads.
-async fn run(args: &BenchArgs, arena: &Arc<BenchBoard>) -> (Duration, Stats, Stats) {
-    let (begin, bar) = (Instant::now(), time_progress_bar(args.seconds));
+async fn run(
+    args: &BenchArgs,
+    arena: &Arc<BenchBoard>,
+    answers: &Cell<u64>,
+) -> (Duration, Stats, Stats) {
+    let begin = Instant::now();
     let mut load =
         LoadGenerator::new(args.connections.into(), args.rate, MissedTickBehavior::Burst);
     let mut stats = [Stats::default(), Stats::default()];
-    let mut answered_before = 0;
     for request in 0_u64.. {
         let due = load.next_turn(|(kind, result): (usize, _)| stats[kind].record(result)).await;
-        let second = (due - begin).as_secs();
-        if second >= args.seconds {
+        if due - begin >= Duration::from_secs(args.seconds) {
             break;
         }
-        if second > bar.position() {
-            let answered: u64 = stats.iter().map(|it| it.answered.len()).sum();
-            let rate = (answered - answered_before) / (second - bar.position());
-            bar.set_message(format!("{rate} answers a second"));
-            bar.set_position(second);
-            answered_before = answered;
-        }
+        answers.set(stats.iter().map(|it| it.answered.len()).sum());
         let (arena, is_read) = (Arc::clone(arena), request.wrapping_mul(37) % 100 < args.reads);
         load.send(async move {
             let result = arena.send_request(request, is_read).await.map(|()| due.elapsed());
@@ -254,4 +254,15 @@ fn print_report(
             .into_failure(client.guessing));
     }
     Ok(())
+}
+
+/// Shows the progress each second, until it is dropped.
+async fn show_progress(seconds: u64, answers: &Cell<u64>) -> Infallible {
+    let bar = time_progress_bar(seconds);
+    loop {
+        let before = answers.get();
+        sleep(Duration::from_secs(1)).await;
+        bar.set_message(format!("{} answers a second", answers.get() - before));
+        bar.set_position(seconds.min(bar.position() + 1));
+    }
 }

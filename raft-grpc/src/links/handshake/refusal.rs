@@ -120,7 +120,7 @@ impl Refusal {
     /// Extracts the refusal from a gRPC status, if it is one.
     pub(crate) fn from_status(status: &Status) -> Option<Self> {
         let (text, metadata) = (status.message().strip_prefix(REFUSED)?, status.metadata());
-        // A release that names no reason cannot run beside this one, and may have a cluster.
+        // A release that names no reason is not supported beside this one, and may have a cluster.
         let Some(sent) = metadata.get(REASON) else { return Some(Reason::Version.with(text)) };
         let known = ON_WIRE.iter().find(|(_, name)| sent == name);
         let reason = match known.map_or(Reason::Other, |it| it.0) {
