@@ -141,6 +141,19 @@ impl ThreeNodes {
         self.sums[id.get() as usize - 1].clone()
     }
 
+    /// Afterwards no running node has the entries that the stopped one needs.
+    async fn compact_logs(&self) {
+        let read = self.leader.read_within(Consistency::Linearizable, MINUTE).await;
+        let last = read.expect("there is a majority").applied().index;
+        for node in self.cluster.nodes() {
+            let mut status = node.watch_status();
+            // A log is compacted only as far as its node knows it to be applied and durable.
+            let has_all = |it: &NodeStatus| it.raft.applied.min(it.raft.durable) >= last;
+            assert!(status.wait_for(has_all).await.is_ok());
+            node.snapshot(MINUTE).await.expect("there is room");
+        }
+    }
+
     async fn restart_follower(&mut self) {
         let restarted = self.cluster.restart(self.away, self.machine_of(self.away)).await;
         restarted.expect("nothing is broken");
@@ -170,7 +183,7 @@ async fn on_disk_state_is_copied_only_for_lagging_peer() {
 
     three.cluster.stop(three.away).await.unwrap();
     add_100(&three.leader).await;
-    three.leader.snapshot(MINUTE).await.unwrap();
+    three.compact_logs().await;
     three.restart_follower().await;
     let node = three.cluster.node(three.away);
     let seen = node.query(Consistency::Linearizable, Sum::files).await.unwrap();
@@ -197,7 +210,7 @@ async fn peer_fetches_state_copy_during_writes() {
     for _ in 0..3 {
         add_100(&three.leader).await;
     }
-    three.leader.snapshot(MINUTE).await.unwrap();
+    three.compact_logs().await;
     three.restart_follower().await;
     let begin = Instant::now();
     while three.machine_of(three.away).files().restores == 0 {
@@ -214,7 +227,7 @@ async fn failed_state_copy_does_not_block_compaction() {
     let mut three = ThreeNodes::start(configure_snapshots).await;
     three.cluster.stop(three.away).await.unwrap();
     add_100(&three.leader).await;
-    three.leader.snapshot(MINUTE).await.unwrap();
+    three.compact_logs().await;
     let copied = three.machine_of(three.leader.status().raft.id);
     copied.files.lock().unwrap().failures = 1;
     three.restart_follower().await;
