@@ -39,8 +39,10 @@ impl Copies {
                 open.push(copy);
             }
             Some(WriteFact::CopyDeclined(id)) => {
-                if self.0.get_mut(id).is_some_and(|open| open.pop().is_some() && open.is_empty()) {
-                    self.0.remove(id);
+                let mut open = self.0.remove(id).unwrap_or_default();
+                open.pop();
+                if !open.is_empty() {
+                    self.0.insert(id.clone(), open);
                 }
             }
             _ => {}
