@@ -131,6 +131,7 @@ impl RetryState {
     }
 
     /// The table.
+    #[expect(clippy::match_same_arms, reason = "the arms follow the rows of the table")]
     pub(crate) fn next_step(mut self, event: Event) -> (Self, Step) {
         let may_have_acted = matches!(
             event,
@@ -141,11 +142,7 @@ impl RetryState {
         let step = match event {
             _ if self.is_in_doubt && self.kind == RequestKind::Operation => Step::GiveUp,
             Event::WrongCluster if !self.is_in_doubt => Step::RefuseCluster,
-            Event::NotDelivered
-            | Event::WrongCluster
-            | Event::Refused(Outcome::NotApplied, Cause::Unavailable) => {
-                Step::NextNode { is_charged: false }
-            }
+            Event::NotDelivered | Event::WrongCluster => Step::NextNode { is_charged: false },
             Event::NoAnswer => Step::NextNode { is_charged: true },
             // Otherwise the round would never end.
             Event::NewLeader(id) if self.followed_leader == Some(id) => {
@@ -154,6 +151,9 @@ impl RetryState {
             Event::NewLeader(id) => {
                 self.followed_leader = Some(id);
                 Step::FollowLeader
+            }
+            Event::Refused(Outcome::NotApplied, Cause::Unavailable) => {
+                Step::NextNode { is_charged: false }
             }
             Event::Refused(_, Cause::Shed) if !self.is_in_doubt => Step::GiveUp,
             Event::Refused(..) => Step::NextNode { is_charged: true },
