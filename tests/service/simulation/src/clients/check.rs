@@ -11,7 +11,7 @@ use super::{BoardId, History, Observation, Outcome, Record};
 /// The number of operations that an error shows on each side of the offending one.
 const CONTEXT: usize = 10;
 /// The maximum number of model steps in one search, besides those for each operation.
-const STEPS_MAX: u64 = 300_000;
+const STEPS_MAX: u64 = 5_000_000;
 const STEPS_PER_OPERATION: u64 = 50;
 
 /// The clock by which operations are ordered.
