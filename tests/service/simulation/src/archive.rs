@@ -26,6 +26,9 @@ const UNDOS: usize = 5;
 /// The manual says that a write is in the archive after about a second.
 const LAG_MAX: Duration = Duration::from_secs(3);
 
+/// The clock of an idle client is up to the idle interval of the world behind when an answer wakes it.
+const CLOCK_LAG_MAX: Duration = Duration::from_millis(50);
+
 pub(crate) struct Archive<'a> {
     site: &'a RunContext,
     cluster: &'a Cluster,
@@ -141,7 +144,7 @@ impl<'a> Archive<'a> {
         for time in [end, end - Duration::from_millis(1)] {
             let point = format!("@{}.{:03}", time.unix_timestamp(), time.millisecond());
             let Ok((position, _)) = self.restore(&point).await else { continue };
-            let acknowledged = self.cluster.history.highest_before(time.into());
+            let acknowledged = self.cluster.history.highest_before((time - CLOCK_LAG_MAX).into());
             if position.index.0 < acknowledged {
                 return Err(format!(
                     "archive: at {point} it has {position}, but {acknowledged} was acknowledged"
