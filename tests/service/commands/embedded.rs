@@ -1,6 +1,7 @@
 //! Commands that run inside another program.
 
 use leaderboard_app::cli::{Embedded, run_embedded};
+use service_tests::cluster::free_address_array;
 
 async fn run(line: &str) -> Embedded {
     run_embedded(line.split(' ').map(str::to_owned).collect(), std::future::pending()).await
@@ -9,7 +10,7 @@ async fn run(line: &str) -> Embedded {
 #[tokio::test]
 async fn in_process_commands_return_output_and_exit_code() {
     let dir = tempfile::tempdir().unwrap();
-    let http = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let [http] = free_address_array();
     let node = format!(
         "node --data-dir {} --raft 127.0.0.1:0 --http {http} --segment-bytes 64KiB \
          --snapshot-after-bytes 8KiB --snapshot-after-bytes-max 8KiB --trailing-bytes-max 4KiB",

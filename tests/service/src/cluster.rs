@@ -1,7 +1,7 @@
 //! Three nodes and a balancer as real processes.
 
 use std::fs::{File, OpenOptions};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -10,6 +10,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
+use tokio::net::TcpSocket;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -467,9 +468,16 @@ fn spawn(under: &[String], arguments: &[String], log: &Path) -> Result<Child> {
 /// Free addresses. All are bound at once, so that they differ, then released.
 pub fn free_addresses(count: usize) -> Result<Vec<SocketAddr>> {
     let ip = private_loopback_ip();
-    let taken = (0..count).map(|_| TcpListener::bind((ip, 0)));
-    let taken = taken.collect::<std::io::Result<Vec<_>>>()?;
-    Ok(taken.iter().map(TcpListener::local_addr).collect::<std::io::Result<_>>()?)
+    let mut taken = Vec::new();
+    for _ in 0..count {
+        // A process that another test is spawning holds a copy of the socket until it executes.
+        // Only a socket that listens would keep a server from the port meanwhile.
+        let socket = TcpSocket::new_v4()?;
+        socket.set_reuseaddr(true)?;
+        socket.bind((ip, 0).into())?;
+        taken.push(socket);
+    }
+    Ok(taken.iter().map(TcpSocket::local_addr).collect::<std::io::Result<_>>()?)
 }
 
 /// [`free_addresses`] for a pattern.

@@ -292,19 +292,17 @@ fn unknown_outcome_failure(key: &str, why: &str) -> Failure {
 
 #[cfg(test)]
 mod tests {
-    use tokio::net::TcpListener;
+    use tokio::net::{TcpListener, TcpSocket};
 
     use super::*;
 
     #[tokio::test]
     async fn lost_write_response_advises_retry_with_same_key() {
-        let [loses, is_down] = [
-            TcpListener::bind("127.0.0.1:0").await.unwrap(),
-            TcpListener::bind("127.0.0.1:0").await.unwrap(),
-        ];
-        let endpoints =
-            [&loses, &is_down].map(|it| it.local_addr().unwrap().to_string().parse().unwrap());
-        drop(is_down);
+        let loses = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        // Bound without listening: it refuses connections, and no other test gets the port.
+        let is_down = TcpSocket::new_v4().unwrap();
+        is_down.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let endpoints = [loses.local_addr(), is_down.local_addr()].map(|it| it.unwrap().into());
         let client = Client::new(endpoints.into(), Duration::from_secs(20), false, None, None);
         client.cluster_id.set("a".parse().unwrap()).unwrap();
         let body = Value::Null;

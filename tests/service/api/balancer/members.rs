@@ -1,7 +1,7 @@
 //! Real nodes that join and leave the cluster while a balancer runs.
 
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use leaderboard_app::node::{Node, NodeSettings};
 use leaderboard_app::protection::Access;
 use raft_grpc::{NodeConfig, NodeId};
 use serde_json::json;
-use service_tests::cluster::unique_loopback;
+use service_tests::cluster::free_address_array;
 use service_tests::polling::{wait_until, with_timeout};
 use service_tests::response::TestResponse;
 
@@ -37,8 +37,7 @@ async fn balancer_follows_members_joining_and_leaving() {
     // `printf play | sha256sum`
     let hash = "aba4cc9b8af82df5d4efaade764d6a77466453f3e4156bb0b4e489710516b1c3";
     std::fs::write(directory.path().join("keys"), format!("o admin sha256:{hash}")).unwrap();
-    let free =
-        [(); 2].map(|()| TcpListener::bind(unique_loopback()).unwrap().local_addr().unwrap());
+    let free = free_address_array::<2>();
     let first = start_node(1, free[0], free[0], directory.path()).await;
     wait_until("an id", || first.raft().status().cluster_id.is_some()).await;
     let config = BalancerConfig {

@@ -1,6 +1,6 @@
 //! No minority decides for the cluster, by its version, its memory or its absence.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use http::StatusCode;
@@ -9,6 +9,7 @@ use leaderboard_app::node::{Node, NodeError, NodeSettings};
 use raft_grpc::{NodeId, RaftHandle};
 use serde_json::{Value, json};
 use service_tests::client::Endpoint;
+use service_tests::cluster::free_address_array;
 use service_tests::polling::TEST_TIMEOUT;
 use service_tests::response::TestResponse;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
@@ -27,9 +28,7 @@ struct Plan {
 
 impl Plan {
     fn new(voters: u64) -> Self {
-        let ports = [(); 4].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-        let addresses = ports.map(|port| port.local_addr().unwrap());
-        Self { voters, directory: tempfile::tempdir().unwrap(), addresses }
+        Self { voters, directory: tempfile::tempdir().unwrap(), addresses: free_address_array() }
     }
 
     fn settings(&self, id: u64) -> NodeSettings {

@@ -1,7 +1,7 @@
 //! `GET /v1/boards/{board}/stream` on one node, on several nodes, and through a balancer.
 
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::time::Instant;
 
 use leaderboard_app::board::Submission;
@@ -13,6 +13,7 @@ use leaderboard_app::types::{BoardId, Score};
 use raft_grpc::{LogIndex, LogPosition, NodeConfig, NodeId, RaftHandle, Term, Timestamp};
 use serde_json::{Value, json};
 use service_tests::client::Endpoint;
+use service_tests::cluster::free_address_array;
 use service_tests::polling::TEST_TIMEOUT;
 use tokio::sync::oneshot;
 
@@ -174,9 +175,7 @@ struct TestCluster {
 impl TestCluster {
     async fn start() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        // Bind all of them at once, so that they differ.
-        let free = [0; 3].map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
-        let raft = free.map(|listener| listener.local_addr().unwrap());
+        let raft = free_address_array::<3>();
         let id = |id| NodeId::new(id).unwrap();
         let peers: BTreeMap<_, _> = (1..).map(id).zip(raft.map(|it| it.to_string())).collect();
         let mut nodes = Vec::new();
