@@ -83,7 +83,8 @@ impl HasGroup for Outgoing {
 /// The callers of proposals that were sent and not answered.
 #[derive(Debug, Default)]
 struct InFlight {
-    waiters: HashMap<u64, (GroupId, Waiter)>,
+    /// Ordered, so that callers hear of a broken stream in the same order in each replay.
+    waiters: BTreeMap<u64, (GroupId, Waiter)>,
     of_groups: HashMap<GroupId, usize>,
 }
 
