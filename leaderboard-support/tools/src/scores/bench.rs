@@ -1,14 +1,15 @@
 //! `leaderboard bench`: measures a cluster's throughput, and checks that every score counts.
 
-use std::cell::Cell;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use clap::Args;
 use hdrhistogram::Histogram;
 use http::{Method, StatusCode};
 use serde_json::json;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, sleep};
 
 use super::requests::{from_json, new_idempotency_key};
@@ -102,6 +103,7 @@ impl Stats {
 struct BenchBoard {
     client: Client,
     board: String,
+    answers: AtomicU64,
 }
 
 pub(crate) async fn bench(args: &BenchArgs) -> Result<(), Failure> {
@@ -110,12 +112,14 @@ pub(crate) async fn bench(args: &BenchArgs) -> Result<(), Failure> {
     let path = format!("/v1/boards/{board}");
     let rules = json!({ "operator": "sum" });
     client.request(&Method::PUT, &path, Some(&rules), Some(&new_idempotency_key())).await?;
-    let arena =
-        Arc::new(BenchBoard { client: client.with_pool_size(args.connections.into()), board });
-    let answers = Cell::new(0);
+    let pooled = client.with_pool_size(args.connections.into());
+    let arena = Arc::new(BenchBoard { client: pooled, board, answers: AtomicU64::new(0) });
+    // As a task, it shares a thread with the requests. From here, each would wake another thread.
+    let mut running = JoinSet::new();
+    running.spawn(run(args.clone(), Arc::clone(&arena)));
     let measured = tokio::select! {
-        measured = run(args, &arena, &answers) => Some(measured),
-        never = show_progress(args.seconds, &answers) => match never {},
+        measured = running.join_all() => measured.into_iter().next(),
+        never = show_progress(args.seconds, &arena.answers) => match never {},
         _ = tokio::signal::ctrl_c() => None,
     };
     let found = match measured {
@@ -133,11 +137,7 @@ pub(crate) async fn bench(args: &BenchArgs) -> Result<(), Failure> {
 }
 
 /// Returns how long it took, and the results of writes and reads.
-async fn run(
-    args: &BenchArgs,
-    arena: &Arc<BenchBoard>,
-    answers: &Cell<u64>,
-) -> (Duration, Stats, Stats) {
+async fn run(args: BenchArgs, arena: Arc<BenchBoard>) -> (Duration, Stats, Stats) {
     let begin = Instant::now();
     let mut load =
         LoadGenerator::new(args.connections.into(), args.rate, MissedTickBehavior::Burst);
@@ -147,8 +147,8 @@ async fn run(
         if due - begin >= Duration::from_secs(args.seconds) {
             break;
         }
-        answers.set(stats.iter().map(|it| it.answered.len()).sum());
-        let (arena, is_read) = (Arc::clone(arena), request.wrapping_mul(37) % 100 < args.reads);
+        arena.answers.store(stats.iter().map(|it| it.answered.len()).sum(), Relaxed);
+        let (arena, is_read) = (Arc::clone(&arena), request.wrapping_mul(37) % 100 < args.reads);
         load.send(async move {
             let result = arena.send_request(request, is_read).await.map(|()| due.elapsed());
             if result.is_err() {
@@ -165,7 +165,7 @@ async fn run(
 
 impl BenchBoard {
     async fn send_request(&self, request: u64, is_read: bool) -> Result<(), String> {
-        let Self { client, board } = self;
+        let Self { client, board, .. } = self;
         let player = format!("player-{:09}", request.wrapping_mul(7919) % PLAYERS);
         let (method, path, body) = if is_read {
             (Method::GET, format!("/v1/boards/{board}/players/{player}"), None)
@@ -257,12 +257,12 @@ fn print_report(
 }
 
 /// Shows the progress each second, until it is dropped.
-async fn show_progress(seconds: u64, answers: &Cell<u64>) -> Infallible {
+async fn show_progress(seconds: u64, answers: &AtomicU64) -> Infallible {
     let bar = time_progress_bar(seconds);
     loop {
-        let before = answers.get();
+        let before = answers.load(Relaxed);
         sleep(Duration::from_secs(1)).await;
-        bar.set_message(format!("{} answers a second", answers.get() - before));
+        bar.set_message(format!("{} answers a second", answers.load(Relaxed) - before));
         bar.set_position(seconds.min(bar.position() + 1));
     }
 }
