@@ -97,6 +97,17 @@ fn each_fault_yields_one_matching_diagnosis() {
 }
 
 #[test]
+fn full_memory_is_blamed_on_limiting_node_or_on_node_that_reports_it() {
+    for (memory, node) in
+        [(json!({ "full": true, "limiting_node": 3 }), 3), (json!({ "full": true }), 2)]
+    {
+        let said = problem_texts(&[json!({}), json!({ "memory": memory }), json!({})]);
+        let words = format!("the memory of node {node} is full");
+        assert!(matches!(&said[..], [text] if text.starts_with(&words)), "{said:?}");
+    }
+}
+
+#[test]
 fn joining_node_diagnosis_is_member_add_hint() {
     let own = json!({ "id": 3, "kind": "voter", "healthy": true, "raft": "a:1", "http": "a:2" });
     for (why, members, words) in [
