@@ -100,9 +100,12 @@ impl Step {
         if before == after {
             return None;
         }
-        next.message = match before.origin.is_of_same_board(&after.origin) {
-            true => after.shown.encode_change(index.0, &before.shown),
-            false => next.resync_message(ResyncReason::BoardReplaced),
+        next.message = if !before.origin.is_of_same_board(&after.origin) {
+            next.resync_message(ResyncReason::BoardReplaced)
+        } else if before.origin.is_namesake_of(&after.origin) {
+            next.snapshot_message()
+        } else {
+            after.shown.encode_change(index.0, &before.shown)
         };
         Some(next)
     }
@@ -363,4 +366,17 @@ impl Feed {
 
 fn encode_bookmark(index: LogIndex, leader: Option<NodeId>) -> Bytes {
     Bookmark { index: index.0, leader: leader.map(NodeId::get) }.encode()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::feeds::list::tests::empty_season;
+
+    #[test]
+    fn new_season_with_name_of_forgotten_one_is_sent_whole() {
+        let first = Step::initial(LogIndex(2), empty_season(1000));
+        let next = first.next_if_changed(LogIndex(2), LogIndex(9), empty_season(2000)).unwrap();
+        assert_eq!(next.message, next.snapshot_message());
+    }
 }

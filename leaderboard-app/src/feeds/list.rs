@@ -38,6 +38,11 @@ impl RankingId {
     pub(crate) fn is_of_same_board(&self, other: &Self) -> bool {
         (self.created, self.order) == (other.created, other.order)
     }
+
+    /// Whether these are two seasons that a subscriber cannot tell apart.
+    pub(crate) fn is_namesake_of(&self, other: &Self) -> bool {
+        self.head == other.head && self.season_from != other.season_from
+    }
 }
 
 /// There is no such ranking.

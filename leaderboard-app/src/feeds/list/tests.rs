@@ -10,7 +10,7 @@ use raft_grpc::{LogIndex, LogPosition, Term, Timestamp};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{ListedPlayer, Subscription, TopList};
+use super::{Head, List, ListedPlayer, Order, RankingId, Subscription, TopList};
 
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 pub(crate) struct Row {
@@ -53,6 +53,14 @@ pub(crate) fn event_data(event: &[u8]) -> Value {
 pub(crate) fn rows(list: &TopList) -> Vec<Row> {
     let told = event_data(&list.shown.encode_snapshot(1));
     Vec::deserialize(&told["rows"]).unwrap()
+}
+
+/// The list of an empty season `s` that began at this time.
+pub(crate) fn empty_season(from: u64) -> TopList {
+    let head = Head { season: "s".to_owned(), ..Head::default() };
+    let (created, order, season_from) = (LogIndex(1), Order::default(), Some(Timestamp(from)));
+    let shown = List { head: head.clone(), rows: Vec::new() };
+    TopList { origin: RankingId { created, order, season_from, head }, shown }
 }
 
 fn apply(state: &mut Leaderboard, index: u64, change: &Change<'_>) {
