@@ -1,4 +1,4 @@
-// Banning and unbanning. A ban keeps the scores, unless staff choose the one that deletes them for good.
+// Banning and unbanning. A ban keeps the scores, unless staff choose the one that deletes them.
 // Each question names every score that it touches.
 
 import { element, paragraph, phrase } from "./dom.js";
@@ -69,9 +69,9 @@ function banAndDelete(profile) {
     title: phrase`Ban ${whoExactly(profile)}?`,
     body: [
       paragraph`All new scores of this player will be refused.`,
-      effect("deletes", `Deletes ${count} for good`, deleted),
+      effect("deletes", `Deletes ${count}`, deleted),
       note(deleted.length === 0 ? "No score is deleted."
-        : "Lifting the ban brings no deleted score back. If you are not sure, cancel, and keep the scores."),
+        : "Lifting the ban brings no deleted score back: only an administrator can, from a backup. If you are not sure, cancel, and keep the scores."),
       effect("hides", "Hides in seasons that wait for their seal", having("hides")),
       effect("stays", "Stays ranked in ended seasons", staying),
       staying.length > 0 && also.node,

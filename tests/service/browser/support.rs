@@ -163,7 +163,7 @@ async fn ban_names_its_effects_before_it_has_them(page: &Page, studio: &Studio) 
     open_desk(page, studio, "player=u1").await?;
     page.click("[data-action=ban]").await?;
     page.click("#delete-instead").await?;
-    page.wait_for_text("[data-effect=deletes]", "Deletes 2 scores for good").await?;
+    page.wait_for_text("[data-effect=deletes]", "Deletes 2 scores").await?;
     page.wait_for_text("[data-effect=hides] li", "monza · Spring").await?;
     page.wait_for_text("[data-effect=stays] li", "spa · Spring").await?;
     check_looks(page, "ban").await?;
