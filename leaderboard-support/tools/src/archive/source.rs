@@ -241,7 +241,16 @@ impl Source {
         let has_it = |it: &&Span| {
             point.includes(it.start) && (time < it.end.time_ms || time <= it.complete_at_ms)
         };
-        let span = self.manifest.spans.iter().find(has_it).ok_or_else(|| self.lacks(point))?;
+        let Some(span) = self.manifest.spans.iter().find(has_it) else {
+            return Err(match self.manifest.spans.iter().find(|span| span.end.time_ms == time) {
+                Some(span) => self.failure(format!(
+                    "it may lack later entries of the millisecond {point}: for its last one, give \
+                     --at {}",
+                    span.end.index
+                )),
+                None => self.lacks(point),
+            });
+        };
         let mut index = span.start.index;
         if let Store::Archive { segments, .. } = &self.store {
             index = segments

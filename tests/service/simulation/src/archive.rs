@@ -137,22 +137,26 @@ impl<'a> Archive<'a> {
     /// show at the last time of a range.
     async fn check_time(&self, reach: &str) -> Result<(), Violation> {
         let ranges = reach.lines().filter(|line| line.starts_with("it reaches"));
-        let ends: Vec<_> = ranges.filter_map(|line| line.rsplit(' ').nth(2)).collect();
-        let Some(end) = self.site.pick(&ends) else { return Ok(()) };
-        let end = OffsetDateTime::parse(end, &Rfc3339).expect("the command prints such times");
-        // The archive may lack more entries of its last millisecond, and then refuses that.
-        for time in [end, end - Duration::from_millis(1)] {
+        let Some(range) = self.site.pick(&ranges.collect::<Vec<_>>()) else { return Ok(()) };
+        let mut times = range.split(' ').filter_map(|it| OffsetDateTime::parse(it, &Rfc3339).ok());
+        let (start, end) = times.next().zip(times.next()).expect("a range has two times");
+        let restore = async |time: OffsetDateTime| {
             let point = format!("@{}.{:03}", time.unix_timestamp(), time.millisecond());
-            let Ok((position, _)) = self.restore(&point).await else { continue };
-            let acknowledged = self.cluster.history.highest_before((time - CLOCK_LAG_MAX).into());
-            if position.index.0 < acknowledged {
-                return Err(format!(
-                    "archive: at {point} it has {position}, but {acknowledged} was acknowledged"
-                ));
-            }
-            self.site.count_event(Kind::ArchiveTimeCheck);
-            break;
+            self.restore(&point).await.map(|(position, _)| (time, position))
+        };
+        // The archive may lack more entries of its last millisecond, and then refuses that.
+        let (time, position) = match restore(end).await {
+            Ok(restored) => restored,
+            Err(_) if start == end => return Ok(()),
+            Err(_) => restore(end - Duration::from_millis(1)).await?,
+        };
+        let acknowledged = self.cluster.history.highest_before((time - CLOCK_LAG_MAX).into());
+        if position.index.0 < acknowledged {
+            return Err(format!(
+                "archive: at {time} it has {position}, but {acknowledged} was acknowledged"
+            ));
         }
+        self.site.count_event(Kind::ArchiveTimeCheck);
         Ok(())
     }
 
