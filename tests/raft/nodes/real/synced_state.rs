@@ -228,11 +228,13 @@ async fn failed_state_copy_does_not_block_compaction() {
     three.cluster.stop(three.away).await.unwrap();
     add_100(&three.leader).await;
     three.compact_logs().await;
-    let copied = three.machine_of(three.leader.status().raft.id);
-    copied.files.lock().unwrap().failures = 1;
+    // Either of the running nodes may lead by now.
+    for node in three.cluster.nodes() {
+        three.machine_of(node.status().raft.id).files.lock().unwrap().failures = 1;
+    }
     three.restart_follower().await;
     let begin = Instant::now();
-    while copied.files().failures > 0 {
+    while three.sums.iter().map(|sum| sum.files().failures).sum::<usize>() == 2 {
         assert!(begin.elapsed() < MINUTE);
         tokio::task::yield_now().await;
     }
@@ -241,7 +243,7 @@ async fn failed_state_copy_does_not_block_compaction() {
     three.leader.snapshot(MINUTE).await.unwrap();
     let is_compacted = |status: &NodeStatus| status.raft.base.index > last;
     assert!(three.leader.watch_status().wait_for(is_compacted).await.is_ok());
-    assert_eq!(copied.files().copies, 0);
+    assert_eq!(three.copy_count(), 0);
     let node = three.cluster.node(three.away);
     let sum = node.read_within(Consistency::Linearizable, MINUTE).await.unwrap().files().sum;
     assert_eq!(sum, 200);
