@@ -29,6 +29,7 @@ Adds scores of 1 for 1,000 players on a temporary board, then checks that every
 acknowledged score counts exactly once, and deletes the board. Without --rate, each
 connection sends its next request when the last one is answered. With --rate, requests
 are sent on schedule, and time spent waiting for a connection counts as latency.
+All of them are sent, so a cluster that is slower than the rate makes the run longer.
 
 The requests go to the first of --endpoints that answers, preferably a balancer. The
 benchmark uses processors too: run it on another machine to measure the cluster alone.
