@@ -1,4 +1,5 @@
 mod retention;
+mod writer;
 
 use std::io;
 use std::path::Path;
@@ -144,6 +145,7 @@ fn archive_has_each_moment_of_its_retention_and_no_older_file() {
         disk.names()[1..],
         [base_name(9), base_name(13), segment_name(id(9)), segment_name(id(13))]
     );
+    assert!(source(&disk).unwrap().manifest.leftovers.is_empty());
 }
 
 #[test]
