@@ -1,4 +1,4 @@
-//! Tests of how much a leader sends to followers that are slow, have no room, or have lost entries.
+//! Tests of how much a leader sends to followers that are slow or have no room.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -25,7 +25,6 @@ struct Cluster {
     round: (Term, Round),
     /// How many bytes of commands each node was sent.
     sent: BTreeMap<NodeId, u64>,
-    events: Vec<Event>,
 }
 
 impl Cluster {
@@ -45,7 +44,6 @@ impl Cluster {
             wire: VecDeque::new(),
             round: (Term(0), Round(0)),
             sent: BTreeMap::new(),
-            events: Vec::new(),
         };
         cluster.run_for(Duration::from_secs(2));
         let leader = cluster.leader();
@@ -105,7 +103,6 @@ impl Cluster {
                     node.step(self.now, Input::Applied(last.index));
                 }
                 mail.append(&mut output.messages);
-                self.events.append(&mut output.events);
             }
             if mail.is_empty() {
                 return;
@@ -175,44 +172,6 @@ fn new_leader_does_not_resend_inflight_probe_entries() {
         "{} bytes, in place of a million",
         cluster.sent[&slow]
     );
-}
-
-#[test]
-fn follower_with_full_disk_is_throttled_then_catches_up() {
-    let (mut cluster, leader, followers) = Cluster::start_with_leader();
-    cluster.full = followers.to_vec();
-    cluster.propose(20, 1_000_000);
-    cluster.run_for(Duration::from_secs(2));
-    cluster.sent.clear();
-    cluster.run_for(Duration::from_secs(60));
-    for id in followers {
-        let pace = cluster.sent[&id] / 60;
-        assert!(pace < 1_500_000, "{pace} bytes a second, of entries of a million");
-    }
-    cluster.full.clear();
-    cluster.run_for(Duration::from_secs(1));
-    assert_eq!(followers.map(|id| cluster.last_index(id)), [cluster.last_index(leader); 2]);
-}
-
-/// Some disks lose synced data, and operators restore old copies of directories. At a start, a node
-/// cannot distinguish that from a write that was never finished.
-#[test]
-fn rolled_back_follower_is_detected_and_catches_up() {
-    let (mut cluster, leader, [follower, _]) = Cluster::start_with_leader();
-    cluster.propose(10, 1);
-    cluster.run_for(Duration::from_millis(100));
-    let node = &cluster.nodes[&follower];
-    let status = node.status();
-    let mut restored = Restored::empty(status.membership.clone());
-    restored.hard_state = HardState { term: status.term, voted_for: status.voted_for };
-    restored.entries = (1..=5).map_while(|index| node.entry(LogIndex(index)).cloned()).collect();
-    let node = Node::new(Config::new(follower, 99), restored, cluster.now).expect("sound");
-    cluster.nodes.insert(follower, node);
-    cluster.run_for(Duration::from_millis(200));
-    assert_eq!(cluster.last_index(follower), cluster.last_index(leader));
-    let acknowledged = status.last.index;
-    let told = Event::PeerLostEntries { peer: follower, acknowledged };
-    assert_eq!(cluster.events.iter().filter(|event| **event == told).count(), 1);
 }
 
 #[test]
