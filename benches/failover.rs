@@ -105,6 +105,9 @@ async fn measure_disruptions(
         let node = if how == Disruption::Killed { leader } else { time % nodes + 1 };
         seen.borrow_mut().acknowledged.clear();
         sleep(Duration::from_millis(100)).await;
+        if time == 0 {
+            seen.borrow_mut().failed = 0; // The cluster's first election is no disruption.
+        }
         let begun = Instant::now();
         let window = match how {
             Disruption::Killed => {

@@ -47,7 +47,7 @@ struct Options {
     #[arg(default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
     passes: u8,
     /// The program; give it several times to compare builds
-    #[arg(long, default_value = "../../target/dist/leaderboard")]
+    #[arg(long, default_value = "../../target/release/leaderboard")]
     leaderboard: Vec<PathBuf>,
     /// So many connect, or fewer if one is refused
     #[arg(long, default_value_t = 15_000)]
