@@ -329,8 +329,10 @@ mod tests {
 
     #[tokio::test]
     async fn refused_reconnect_is_reported_as_peer_exit() {
-        let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let nobody = connect_error(free).await;
+        // Bound without listening: it refuses connections, and no other test gets the port.
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let nobody = connect_error(socket.local_addr().unwrap()).await;
         let mut exit = PeerExitDetector::default();
         assert!(!exit.should_report(false, &nobody), "it was never reached there");
         assert!(!exit.should_report(true, &LinkError::Closed), "it may be back at once");
