@@ -245,7 +245,7 @@ impl Source {
             return Err(match self.manifest.spans.iter().find(|span| span.end.time_ms == time) {
                 Some(span) => self.failure(format!(
                     "it may lack later entries of the millisecond {point}: for its last one, give \
-                     --at {}",
+                     the index {}",
                     span.end.index
                 )),
                 None => self.lacks(point),

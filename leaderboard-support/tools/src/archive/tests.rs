@@ -281,7 +281,7 @@ fn last_millisecond_that_may_be_incomplete_is_refused_with_its_index() {
     let entries = vec![entry(LAST + 1)];
     let batch = LogBatch { cluster: 7, previous: id(LAST), entries, complete_at_ms: None };
     store_at(&mut open(&disk, 100).unwrap(), &batch, 16_000).unwrap();
-    assert!(restore(&disk, Some(Point::Time(16_000))).unwrap_err().ends_with("--at 16"));
+    assert!(restore(&disk, Some(Point::Time(16_000))).unwrap_err().ends_with("index 16"));
 }
 
 fn scrub(writer: &mut Writer) -> Option<BackupTrouble> {
