@@ -106,6 +106,27 @@ fn stored_data_trials() -> Vec<Trial> {
         trial("release_0_1_2_interrupted_undo_finishes", |cluster, _| {
             Box::pin(released::interrupted_undo_finishes(cluster, "0.1.2"))
         }),
+        trial("release_0_1_3_directories_open_whole", |cluster, _| {
+            Box::pin(released::directories_open_whole(cluster, "0.1.3"))
+        }),
+        trial("release_0_1_3_backup_restores_whole", |cluster, _| {
+            Box::pin(released::backup_restores_whole(cluster, "0.1.3"))
+        }),
+        trial("release_0_1_3_archive_restores_whole", |cluster, _| {
+            Box::pin(released::archive_restores_whole(cluster, "0.1.3"))
+        }),
+        trial("release_0_1_3_archive_is_followed_on", |cluster, _| {
+            Box::pin(released::archive_is_followed_on(cluster, "0.1.3"))
+        }),
+        trial("release_0_1_3_archive_keeps_retention", |cluster, _| {
+            Box::pin(released::archive_keeps_retention(cluster, "0.1.3"))
+        }),
+        trial("release_0_1_3_recorded_undos_stay_undone", |cluster, _| {
+            Box::pin(released::recorded_undos_stay_undone(cluster, "0.1.3"))
+        }),
+        trial("release_0_1_3_interrupted_undo_finishes", |cluster, _| {
+            Box::pin(released::interrupted_undo_finishes(cluster, "0.1.3"))
+        }),
     ]
 }
 

@@ -16,6 +16,13 @@
 //! `restoring/` is another cluster, killed before the last step of a `restore-board --undo --replace`.
 //! Its snapshots (version 7) and its log each have some parts, and changes that came meanwhile. Its
 //! clocks were in 2098, so the time of its log stands still, and the restore does not expire.
+//!
+//! **0.1.3** (commit 34b28bde, snapshots of version 8, commands of version 7) has the writes of 0.1.2,
+//! and the boards `laps-a` in the snapshot and `laps-b` in the log. Each had an undo of a range and of an
+//! index, and then two bans with reasons, of which one keeps the scores. `unbans` has the answers to
+//! lifting those bans, and the rankings afterwards. Only log entries record what an undo has undone.
+//! `archive` has two bases, and was begun with `--keep 6mo`. In `restoring/`, a ban that keeps the scores
+//! came before the first step and another after it, and an earlier ban and hiding were lifted meanwhile.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -47,15 +54,9 @@ pub(crate) async fn backup_restores_whole(cluster: &mut Cluster, release: &str) 
 pub(crate) async fn archive_restores_whole(cluster: &mut Cluster, release: &str) -> Result<()> {
     let files = unpack(release)?;
     let (answers, archive) = (read_answers(files.path())?, files.path().join("archive"));
-    let history = run(command_under(&[]).args(["backup", "history", "-o=json"]).arg(&archive))?;
-    assert!(
-        includes(&serde_json::from_str(&history)?, &answers["archive"]["history"]),
-        "{history}"
-    );
-    let digests = answers["archive"]["digests"].as_object().ok_or("answers.json lacks digests")?;
-    for (index, digest) in digests {
-        check_digest("--archive", &archive, index, digest)?;
-    }
+    let history = Value::from(read_history(&archive)?);
+    assert!(includes(&history, &answers["archive"]["history"]), "{history}");
+    check_archive_digests(&archive, &answers)?;
     let last = files.path().join("last");
     run(command_under(&[]).args(["backup", "save", "--archive"]).args([&archive, &last]))?;
     restore(cluster, &last).await?;
@@ -66,20 +67,58 @@ pub(crate) async fn archive_restores_whole(cluster: &mut Cluster, release: &str)
 pub(crate) async fn archive_is_followed_on(cluster: &mut Cluster, release: &str) -> Result<()> {
     let files = unpack(release)?;
     let (answers, archive) = (read_answers(files.path())?, files.path().join("archive"));
-    replace_directories(cluster, files.path()).await?;
-    NODES.iter().try_for_each(|&id| cluster.restart(id))?;
-    cluster.run_command(&["status", "--wait", "30s"], &NODES).await?;
-    let mut follow = leaderboard_command(&["backup", "follow"]);
-    follow.arg(&archive).arg(format!("--endpoints={}", cluster.address_of(1)));
-    let mut backup = ChildProcess::start(follow);
-    backup.wait_for_log("took a base backup");
-    drop(backup);
+    start_on_directories(cluster, files.path()).await?;
+    follow(cluster, &archive, &[]).wait_for_log("took a base backup");
     let verified = run(command_under(&[]).args(["backup", "verify"]).arg(&archive))?;
     assert!(!verified.contains("missing"), "{verified}");
-    let digests = answers["archive"]["digests"].as_object().ok_or("answers.json lacks digests")?;
-    digests
-        .iter()
-        .try_for_each(|(index, digest)| check_digest("--archive", &archive, index, digest))
+    check_archive_digests(&archive, &answers)
+}
+
+/// Retention passes on the archive's own clock, so the six months have only just begun on any date.
+pub(crate) async fn archive_keeps_retention(cluster: &mut Cluster, release: &str) -> Result<()> {
+    let files = unpack(release)?;
+    let (answers, archive) = (read_answers(files.path())?, files.path().join("archive"));
+    start_on_directories(cluster, files.path()).await?;
+    // On a copy, because this start may take the base backup for which the next one waits.
+    let copy = unpack(release)?;
+    let retention =
+        follow(cluster, &copy.path().join("archive"), &[]).wait_for_log("keeps each moment");
+    assert!(retention.contains("for 186 days"), "{retention}");
+
+    let mut backup = follow(cluster, &archive, &["--keep=1s"]);
+    let warning = backup.wait_for_log("shorter than before");
+    assert!(warning.contains("go in 186 days"), "{warning}");
+    backup.wait_for_log("took a base backup");
+    drop(backup);
+    check_archive_digests(&archive, &answers)
+}
+
+/// The history says what each undo has undone, and an undo of an earlier score brings none of it back.
+pub(crate) async fn recorded_undos_stay_undone(cluster: &mut Cluster, release: &str) -> Result<()> {
+    let files = unpack(release)?;
+    let archive = files.path().join("archive");
+    let undone_in = |source: &Path| -> Result<Vec<Value>> {
+        Ok(read_history(source)?.iter().filter_map(|line| line.get("undone")).cloned().collect())
+    };
+    let undone = [json!([44]), json!(["61..62", 64]), json!([114]), json!(["132..133", 135])];
+    assert_eq!(undone_in(&archive)?, undone);
+    for id in NODES {
+        assert_eq!(undone_in(&files.path().join(format!("node-{id}")))?, undone[2..]);
+    }
+
+    start_on_directories(cluster, files.path()).await?;
+    let archive = archive.to_str().ok_or("the path is no text")?;
+    // These entries gave ann 5 of her 8 points. The release undid 700 of ann, 800 of bot and 900 of bob.
+    for (board, undo) in [("laps-a", "--undo=57"), ("laps-b", "--undo=128")] {
+        let words = ["backup", "restore-board", archive, board, undo, "--replace", "--yes"];
+        cluster.run_command(&words, &NODES).await?;
+        let top = json!({
+            "method": "GET", "path": format!("/v1/boards/{board}/top"), "status": 200,
+            "answer": {"rows": [{"player": "bob", "score": 30}, {"player": "ann", "score": 3}]},
+        });
+        check_exchange(&Client::new(), cluster.address_of(1), &top).await?;
+    }
+    Ok(())
 }
 
 pub(crate) async fn interrupted_undo_finishes(cluster: &mut Cluster, release: &str) -> Result<()> {
@@ -113,6 +152,11 @@ fn read_answers(files: &Path) -> Result<Value> {
     Ok(serde_json::from_slice(&std::fs::read(files.join("answers.json"))?)?)
 }
 
+fn read_history(source: &Path) -> Result<Vec<Value>> {
+    let history = run(command_under(&[]).args(["backup", "history", "-o=json"]).arg(source))?;
+    Ok(serde_json::from_str(&history)?)
+}
+
 async fn replace_directories(cluster: &mut Cluster, files: &Path) -> Result<()> {
     for id in NODES {
         cluster.kill(id).await?;
@@ -120,6 +164,21 @@ async fn replace_directories(cluster: &mut Cluster, files: &Path) -> Result<()> 
         std::fs::rename(files.join(format!("node-{id}")), cluster.directory_of(id))?;
     }
     Ok(())
+}
+
+async fn start_on_directories(cluster: &mut Cluster, files: &Path) -> Result<()> {
+    replace_directories(cluster, files).await?;
+    for id in NODES {
+        cluster.restart(id)?;
+    }
+    cluster.run_command(&["status", "--wait", "30s"], &NODES).await?;
+    Ok(())
+}
+
+fn follow(cluster: &Cluster, archive: &Path, options: &[&str]) -> ChildProcess {
+    let mut command = leaderboard_command(&["backup", "follow"]);
+    command.arg(archive).args(options).arg(format!("--endpoints={}", cluster.address_of(1)));
+    ChildProcess::start(command)
 }
 
 async fn restore(cluster: &mut Cluster, backup: &Path) -> Result<()> {
@@ -134,6 +193,14 @@ async fn restore(cluster: &mut Cluster, backup: &Path) -> Result<()> {
             .args([format!("--id={id}"), format!("--peers={peers}")])
             .arg("--data-dir")
             .args([&cluster.directory_of(id), backup]))?;
+    }
+    Ok(())
+}
+
+fn check_archive_digests(archive: &Path, answers: &Value) -> Result<()> {
+    let digests = answers["archive"]["digests"].as_object().ok_or("answers.json lacks digests")?;
+    for (index, digest) in digests {
+        check_digest("--archive", archive, index, digest)?;
     }
     Ok(())
 }
@@ -186,6 +253,12 @@ async fn check_whole(cluster: &mut Cluster, answers: &Value) -> Result<()> {
             "body": {"player": "lea", "score": 1}, "status": 200, "answer": {"score": 100 + round},
         });
         check_exchange(&client, cluster.address_of(round), &new).await?;
+        // Last, because they change what the reads show. Releases before 0.1.3 have none.
+        if round == 2 {
+            for exchange in answers["unbans"].as_array().into_iter().flatten() {
+                check_exchange(&client, cluster.address_of(1), exchange).await?;
+            }
+        }
         cluster.wait_for_equal_digests(&NODES).await?;
         cluster.run_command(&["snapshot"], &NODES).await?;
         for id in NODES {

@@ -8,9 +8,10 @@ use std::process::Command;
 use metrics_exporter_prometheus::PrometheusBuilder;
 use node_tests::real::{Counter, TEST_TIMEOUT, decode_number, free_address, id, number_command};
 use raft_grpc::{
-    Backup, Consistency, GroupConfig, GroupId, Host, Inspector, NodeConfig, NodeIo, RaftHandle,
-    RaftService, StartError, rescue_backup,
+    Backup, Consistency, DirectoryId, GroupConfig, GroupId, Host, Inspector, LogIndex, LogPosition,
+    Membership, NodeConfig, NodeIo, RaftHandle, RaftService, StartError, Term, rescue_backup,
 };
+use raft_wal::{SharedLog, WalConfig};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -214,7 +215,7 @@ async fn hosts_of_release_0_1_1_open_whole() {
     assert_eq!(add(&node, 0).await, 600);
     let status = node.status();
     assert_eq!(
-        status.cluster_id.map(raft_grpc::DirectoryId::get),
+        status.cluster_id.map(DirectoryId::get),
         Some(status.incarnation),
         "as in its state files"
     );
@@ -253,6 +254,101 @@ async fn hosts_of_release_0_1_2_open_whole() {
     assert_ne!(restored, hosts[0].group::<Counter>(GroupId(4)).unwrap().status().cluster_id);
     for host in hosts {
         host.shutdown().await;
+    }
+}
+
+async fn start_hosts(configs: &[NodeConfig]) -> Vec<Host> {
+    let mut hosts = Vec::new();
+    for config in configs {
+        hosts.push(Host::start(config.clone()).await.unwrap());
+    }
+    hosts
+}
+
+/// `hosts-0.1.3.tar.gz` has three killed hosts of commit `34b28bde`, each with a shared log of several
+/// segments of 64 KiB. Each group that is left has added its number plus one a hundred times.
+///
+/// - Group 0 has no snapshot, so the cleaner has moved its first entries to later segments.
+/// - Group 1 also got commands of 8 KiB, and was trimmed by a log budget of 1 MiB.
+/// - Group 2 was deleted shortly before the end.
+/// - The groups 3 and 4 were saved, went on for 100 terms, were deleted, and were restored under their
+///   own numbers. Later `n1` alone deleted group 4 again, and stayed a voter.
+#[tokio::test]
+async fn hosts_of_release_0_1_3_open_whole() {
+    let dir = unpack_hosts("0.1.3");
+    let configs = configs::<3>(dir.path());
+    // The sums, and the digests of all commands with their order and times.
+    let mut states = BTreeMap::from([
+        (0, (100, 0xee2f_6be8_74ce_df8a)),
+        (1, (200, 0xf9a1_63ac_a4f8_375d)),
+        (3, (400, 0x654f_d329_31b1_495d)),
+        (4, (500, 0xbb9b_e8c2_f0f7_13d8)),
+    ]);
+    let stored: [&[u64]; 3] = [&[0, 1, 3], &[0, 1, 3, 4], &[0, 1, 3, 4]];
+    let state_of = async |node: &RaftHandle<Counter>| {
+        node.query(Consistency::Linearizable, |it| (it.sum, it.digest)).await.unwrap()
+    };
+    for _life in 1..=2 {
+        let (hosts, mut nodes) = (start_hosts(&configs).await, Vec::new());
+        for (host, groups) in hosts.iter().zip(stored) {
+            assert_eq!(host.stored_groups(), Vec::from_iter(groups.iter().copied().map(GroupId)));
+            for &group in groups {
+                let node = start_group(host, group).await;
+                assert_eq!(node.status().log.limping_until, None, "no peer has to repair it");
+                nodes.push((group, node));
+            }
+            let again = host.start_group(GroupId(2), Counter::default()).await.map(drop);
+            assert!(matches!(again, Err(StartError::GroupDeleted(_))), "{again:?}");
+        }
+        for (group, node) in &nodes {
+            assert_eq!(state_of(node).await, states[group], "group {group}");
+        }
+        for (group, node) in &nodes {
+            assert_eq!(add(node, 1).await, states[group].0 + 1);
+            states.insert(*group, state_of(node).await);
+        }
+        for host in hosts {
+            host.shutdown().await;
+        }
+    }
+}
+
+/// The tombstone of group 4 on `n1` has two histories. If the first one bound `n1` in the restored
+/// group, it would wait there for an entry of term 101.
+#[tokio::test]
+async fn hosts_of_release_0_1_3_keep_promises_of_each_history() {
+    let dir = unpack_hosts("0.1.3");
+    let configs = configs::<3>(dir.path());
+    let first_last = LogPosition::new(Term(101), LogIndex(167));
+    let restored_last = LogPosition::new(Term(2), LogIndex(4_294_967_380));
+    let first = DirectoryId::new(0x614c_6705_b3f1_e747_a039_5a3b_36fd_2859);
+    let restored = DirectoryId::new(0xf102_a00d_3d38_93cc_60e5_6261_636b_7570);
+    let wal =
+        WalConfig::new(&configs[0].data_dir, "test", id(1), Membership::new([id(1)]).unwrap());
+    for life in 1..=2 {
+        let log = SharedLog::open(&wal, configs[0].log_bytes_max).unwrap();
+        let tombstone = log.claim(GroupId(4)).unwrap().tombstone().unwrap().unwrap();
+        assert_eq!([first, restored].map(|it| tombstone.last_in(it)), [first_last, restored_last]);
+        drop(log);
+
+        let hosts = start_hosts(&configs).await;
+        let join = hosts[0].start_group_with(GroupId(4), GroupConfig::join(), Counter::default());
+        let (rejoined, _) = join.await.unwrap();
+        if life == 1 {
+            // It does not know yet which history it joins.
+            assert_eq!(rejoined.status().log.limping_until, Some(first_last));
+        }
+        for host in &hosts[1..] {
+            start_group(host, 4).await;
+        }
+        assert_eq!(rejoined.query(Consistency::Linearizable, |it| it.sum).await, Ok(500));
+        let mut status = rejoined.watch_status();
+        let whole =
+            status.wait_for(|it| it.cluster_id == restored && it.log.limping_until.is_none());
+        tokio::time::timeout(TEST_TIMEOUT, whole).await.unwrap().unwrap();
+        for host in hosts {
+            host.shutdown().await;
+        }
     }
 }
 
