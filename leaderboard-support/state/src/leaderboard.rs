@@ -35,9 +35,7 @@ mod decide;
 mod execute;
 mod moderate;
 mod players;
-pub(crate) mod rerun;
-mod restore;
-pub(crate) mod settled;
+pub(crate) mod restore;
 
 /// All boards of one Raft group, and the idempotency keys of the commands that changed them.
 #[derive(Clone, Debug)]

@@ -1,0 +1,194 @@
+//! The part of a restore that only the command runs: it follows the log up to the present, to make
+//! the board and to name its conflicts. `apply` calls nothing here, so this may change in any release.
+
+use raft_state_machine::{LogIndex, Timestamp};
+
+use super::conflict::{Conflict, Harm};
+use super::v7::{Rerun, Settled, counted_part, reaches_the_past};
+use crate::bans::Bans;
+use crate::board::{ApplyContext, Board};
+use crate::leaderboard::Leaderboard;
+use crate::log::batch::EntryId;
+use crate::log::codec::Logged;
+use crate::log::model::Action;
+use crate::log::response::Response;
+use crate::outcome::{Applied, Outcome};
+use crate::staging;
+use crate::types::BoardId;
+use crate::version::Version;
+
+impl Rerun {
+    /// Begins where the first run is, which need not have the board yet.
+    #[must_use]
+    pub fn fork(first: &Leaderboard, id: &BoardId, merges: bool) -> Self {
+        let sanctions = (first.bans.clone(), first.hidden.clone());
+        Self::new(id, first.boards.get(id).cloned(), first.names.clone(), sanctions, merges)
+    }
+
+    /// The state of the second run, to look at.
+    #[must_use]
+    pub const fn state(&self) -> &Leaderboard {
+        &self.state
+    }
+
+    /// The board as it is now.
+    #[must_use]
+    pub fn board(&self) -> Option<Board<'_>> {
+        self.state.board(&self.id)
+    }
+
+    /// A copy of the board under the bans and hidden players of the first run.
+    #[must_use]
+    pub fn settle(&self, first: &Leaderboard, entry: EntryId) -> Option<Settled<'_>> {
+        let mut board = self.state.boards.get(&self.id)?.clone();
+        if let Some(live) = first.boards.get(&self.id).filter(|_| self.merges) {
+            board.created = live.created; // The keys of the latest imports derive from it.
+        }
+        let mut settled = Settled::new(board, &self.state.names);
+        settled.impose(&self.state.bans, (&first.bans, &first.hidden), first.context_at(entry));
+        Some(settled)
+    }
+
+    /// Takes over the bans and hidden players of the first run, after a part of the log that is missing.
+    pub fn resynchronize(&mut self, first: &Leaderboard, entry: EntryId) -> Vec<Conflict> {
+        let mut settled = self.settle(first, entry);
+        settled.iter_mut().for_each(|it| it.move_to(first, entry));
+        let (board, conflicts) = settled.map(Settled::into_parts).unzip();
+        self.state.boards.extend(board.map(|board| (self.id.clone(), board)));
+        (self.state.bans, self.state.hidden) = (first.bans.clone(), first.hidden.clone());
+        conflicts.unwrap_or_default()
+    }
+
+    /// Leaves out an entry that the first run has just applied. Its time passes all the same.
+    pub fn skip(&mut self, first: &Leaderboard, entry: EntryId) {
+        let by = self.context(first, entry);
+        // A season that is over ends at the first entry that concerns its board, here as there.
+        let has_passed =
+            first.boards.get(&self.id).is_none_or(|live| live.next_season_deadline() > by.now);
+        if has_passed {
+            let _ = self.state.board_for_write(self.id.as_str(), by);
+        }
+    }
+
+    /// Follows an entry that the first run has just applied, with this response.
+    pub fn follow(
+        &mut self,
+        first: &Leaderboard,
+        entry: EntryId,
+        Logged { command, version, .. }: &Logged<'_>,
+        response: &Response,
+    ) -> Vec<Conflict> {
+        let (by, live) = (self.context(first, entry), first.boards.get(&self.id));
+        let counted =
+            counted_part(&self.id, self.merges, live, &command.action, &response.outcomes);
+        let is_followed = |action: &Action<'_>| match response.outcome() {
+            _ if response.replayed => false,
+            _ if !self.merges => reaches_the_past(action),
+            // The board that stays in the second run stands for the new one.
+            Ok(Applied::BoardCreated) => self.board().is_none(),
+            _ => true,
+        };
+        let Some(action) = counted.filter(is_followed) else {
+            self.skip(first, entry);
+            return Vec::new();
+        };
+        if let Action::RenamePlayer { player, .. } = action
+            && !self.merges
+            && first.bans.contains(player)
+        {
+            // The ban stays with the old id, and would not find the rows later.
+            self.state.execute(&Action::plain_ban(player), *version, by);
+        }
+        let premise_fails = self.merges
+            && action.board().is_some()
+            && !matches!(action, Action::SetScore { .. })
+            && !self.state.condition_holds(command);
+        let (outcome, mut conflicts) = self.redo(&action, *version, by);
+        if premise_fails {
+            conflicts.push(Conflict::of_action(Harm::Conditional, &action));
+        }
+        if matches!(action, Action::SetScore { .. })
+            && corrects_another_row(response.outcome(), outcome)
+        {
+            conflicts.push(Conflict::of_action(Harm::Corrected, &action));
+        }
+        conflicts
+    }
+
+    /// Follows an entry whose outcome is not known: only a removal counts.
+    pub fn follow_undecided(&mut self, entry: EntryId, logged: &Logged<'_>) {
+        if let action @ Action::RemovePlayer { .. } = &logged.command.action {
+            let by = ApplyContext::new(LogIndex(entry.index), Timestamp(0), Version::V6);
+            self.state.execute(action, logged.version, by);
+        }
+    }
+
+    fn context(&self, first: &Leaderboard, entry: EntryId) -> ApplyContext {
+        let by = first.context_at(entry);
+        match self.merges {
+            true => ApplyContext { holds_seals: !first.boards.contains_key(&self.id), ..by },
+            // Otherwise a season could end before the banned players have left it.
+            false => ApplyContext { now: Timestamp(0), ..by },
+        }
+    }
+}
+
+/// A person makes a correction for the score that they see. It may meet another one in the second run.
+fn corrects_another_row(first: Outcome, second: Outcome) -> bool {
+    let receipt = |outcome| match outcome {
+        Ok(Applied::Improved(receipt) | Applied::NotImproved(receipt)) => Some(receipt),
+        _ => None,
+    };
+    receipt(first).zip(receipt(second)).is_some_and(|(first, second)| {
+        second.previous != first.previous && second.previous != Some(second.score)
+    })
+}
+
+impl Leaderboard {
+    fn context_at(&self, entry: EntryId) -> ApplyContext {
+        let now = self.time.at_log_time(Timestamp(entry.time_ms));
+        ApplyContext::new(LogIndex(entry.index), now, self.version)
+    }
+
+    /// A copy of a board, whose seasons have followed the time up to this entry.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn board_at(&self, id: &BoardId, entry: EntryId) -> Option<Settled<'_>> {
+        let mut settled = Settled::new(self.boards.get(id)?.clone(), &self.names);
+        settled.advance(self, entry);
+        Some(settled)
+    }
+}
+
+impl Settled<'_> {
+    /// Takes the conflicts that have been found so far.
+    pub fn take_conflicts(&mut self) -> Vec<Conflict> {
+        std::mem::take(&mut self.conflicts)
+    }
+
+    /// The parts that restore the board under this name.
+    #[must_use]
+    pub fn parts(&self, name: &BoardId) -> Vec<Vec<u8>> {
+        staging::parts(&self.board, self.names, name)
+    }
+
+    /// Applies the bans and hidden players of a cluster whose log the board has not followed. Nothing
+    /// would ever lift a ban that the cluster does not have, so its rows are shown.
+    pub fn move_to(&mut self, cluster: &Leaderboard, entry: EntryId) {
+        let (Leaderboard { bans, hidden, .. }, by) = (cluster, cluster.context_at(entry));
+        self.impose(&Bans::default(), (bans, hidden), by);
+        self.board.match_hidden_players(self.names, hidden, by, |player, it| {
+            let was_hidden = it.any();
+            it.ban &= bans.contains(player);
+            if was_hidden && !it.any() {
+                self.conflicts.push(Conflict::new(Harm::Shown, Some(player), None));
+            }
+        });
+        self.conflicts.dedup();
+    }
+
+    /// Lets the seasons follow the time of a cluster up to this entry.
+    pub fn advance(&mut self, cluster: &Leaderboard, entry: EntryId) {
+        self.advance_by(&cluster.bans, cluster.context_at(entry));
+    }
+}
