@@ -87,11 +87,6 @@
 //! # }
 //! ```
 
-#[cfg(not(unix))]
-compile_error!(
-    "raft-wal needs positioned reads and writes, flock and directory syncs: a Unix system"
-);
-
 mod background;
 mod config;
 mod disk;
