@@ -451,9 +451,13 @@ impl Log {
         assert!(self.written <= last, "written {} last {last}", self.written);
         assert!(self.written >= self.base.index, "written {} base {}", self.written, self.base);
         assert_eq!(self.last_entry().map_or(self.base, Entry::position), self.last);
-        let count: usize = self.runs.iter().map(|run| run.entries.len()).sum();
-        let count = count + self.open.len();
-        assert_eq!(self.base.index.0 + count as u64, last.0, "indexes have a gap");
+        // Debug builds check after every step, which must not get slower as the log grows.
+        const COUNTED_RUNS_MAX: usize = 1000;
+        if self.runs.len() <= COUNTED_RUNS_MAX {
+            let count: usize = self.runs.iter().map(|run| run.entries.len()).sum();
+            let count = count + self.open.len();
+            assert_eq!(self.base.index.0 + count as u64, last.0, "indexes have a gap");
+        }
     }
 }
 
