@@ -332,6 +332,7 @@ mod tests {
         let (certificate, key) = authority.sign(names, VALID);
         let chain = vec![CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap()];
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
+        #[allow(deprecated, reason = "`ring` is not post-quantum, but quick to build")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = rustls::ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])

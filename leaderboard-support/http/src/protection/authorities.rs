@@ -51,6 +51,7 @@ fn parse_client_config(contents: &[Content]) -> Result<ClientConfig, FileError> 
     if usable == 0 {
         return Err(FileError::new(path, "it holds no certificate in PEM"));
     }
+    #[allow(deprecated, reason = "`ring` is not post-quantum, but quick to build")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(&[&TLS13]);
     let builder = builder.map_err(|why| FileError::new(path, why))?;

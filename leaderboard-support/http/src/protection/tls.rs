@@ -262,6 +262,7 @@ fn parse_certificate(
     let secret = PrivateKeyDer::from_pem_slice(&key.bytes).map_err(|why| {
         FileError::new(&key.path, format_args!("it holds no private key in PEM: {why}"))
     })?;
+    #[allow(deprecated, reason = "`ring` is not post-quantum, but quick to build")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let validity = read_validity(&chain[0]);
     let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(versions);

@@ -54,6 +54,7 @@ impl Credentials {
             FileError::new(&key.path, format_args!("it holds no private key in PEM: {why}"))
         })?;
 
+        #[allow(deprecated, reason = "`ring` is not post-quantum, but quick to build")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let verifiers = Verifiers::new(roots, &provider).map_err(|why| of_ca(&why))?;
         let validity = verifiers.verify_chain(&chain, name).map_err(|why| {

@@ -139,6 +139,7 @@ impl TlsClient {
             |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).expect("a certificate");
         let mut roots = rustls::RootCertStore::empty();
         roots.add(parse(&authority.pem())).expect("an authority");
+        #[allow(deprecated, reason = "`ring` is not post-quantum, but quick to build")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut config = rustls::ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])

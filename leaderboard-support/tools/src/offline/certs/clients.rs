@@ -25,6 +25,7 @@ pub(super) fn verify_as_client(
         |file: &Path| CertificateDer::from_pem_file(file).map_err(|why| unusable(file, &why));
     let mut roots = RootCertStore::empty();
     roots.add(read(ca)?).map_err(|why| unusable(ca, &why))?;
+    #[allow(deprecated, reason = "`ring` is not post-quantum, but quick to build")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
     let verifier = verifier.map_err(|why| unusable(ca, &why))?;
