@@ -30,7 +30,7 @@ jobs:
           key: ${{ matrix.part }}
       - run: bash .ci/run ${{ matrix.part }}
 
-  # The gate shares the build of the tests. This is the README's first command, with its own profile.
+  # The first command of the README, as a user types it.
   first-command:
     runs-on: ubuntu-latest
     timeout-minutes: 15

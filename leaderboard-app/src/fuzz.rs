@@ -208,7 +208,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(2_000))]
+        #![proptest_config(ProptestConfig::with_cases(test_size::share(2_000)))]
 
         #[test]
         fn fuzzed_requests_cause_no_server_error(

@@ -268,7 +268,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(1_000))]
+        #![proptest_config(ProptestConfig::with_cases(test_size::share(1_000)))]
 
         #[test]
         fn arbitrary_frames_keep_node_invariants(

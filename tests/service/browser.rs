@@ -43,11 +43,11 @@ pub(crate) fn trials() -> Vec<Trial> {
     };
     let any_trial = |name: &'static str, test: Test| {
         let programs = programs.clone();
-        crate::trial("browser", name, move |keep| {
+        let trial = crate::trial("browser", name, move |keep| {
             let programs = programs.clone();
             Box::pin(async move { run_in_chrome(keep, &programs?, test).await })
-        })
-        .with_ignored_flag(skipped)
+        });
+        crate::skip_if(skipped, trial)
     };
     let trial = |name, test| any_trial(name, Test::Cluster(test));
     let mut trials = vec![

@@ -49,9 +49,10 @@ const PLACES: [&str; 19] = [
     "tests/service/upgrade/README.md",
 ];
 
+/// The quick checks of the pages.
 pub(crate) fn trials() -> Vec<Trial> {
     let pages = pages();
-    let mut trials = vec![
+    vec![
         Trial::test("docs::skipped_commands_state_reason", {
             let pages = pages.clone();
             move || report_skipped_commands(&pages)
@@ -73,9 +74,13 @@ pub(crate) fn trials() -> Vec<Trial> {
         Trial::test("docs::alerts_and_dashboard_use_existing_metrics", || {
             Ok(monitoring::check_alerts_and_dashboard()?)
         }),
-    ];
-    trials.extend(trouble::trials());
-    trials.push(monitoring::promtool_trial());
+        monitoring::promtool_trial(),
+    ]
+}
+
+/// The transcripts and the cases of troubleshooting. Each has a cluster of its own.
+pub(crate) fn cluster_trials() -> Vec<Trial> {
+    let mut trials = trouble::trials();
     let lacks_curl = !must_not_skip() && !supports_json_flag("curl");
     if lacks_curl {
         eprintln!(
@@ -91,7 +96,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             "pages with {tool} are skipped: it is missing (LEADERBOARD_NO_SKIP=1 forbids it)"
         );
     }
-    for page in pages {
+    for page in pages() {
         let text =
             std::fs::read_to_string(repo_root().join(&page)).expect("it was listed just now");
         let blocks = parse_blocks(&text);
@@ -103,7 +108,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             });
             let name = format!("docs::{}", page.display());
             let trial = Trial::test(name, move || Ok(run::check_page(&repo_root().join(&page))?));
-            trials.push(trial.with_ignored_flag(lacks_tool));
+            trials.push(crate::skip_if(lacks_tool, trial));
         }
     }
     trials

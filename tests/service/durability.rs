@@ -39,7 +39,7 @@ pub(crate) fn trials() -> Vec<Trial> {
             Box::pin(response_waits_for_sync_on_both_nodes(keep))
         }),
     ];
-    trials.into_iter().map(|trial| trial.with_ignored_flag(skipped)).collect()
+    trials.into_iter().map(|trial| crate::skip_if(skipped, trial)).collect()
 }
 
 type Test = for<'a> fn(&'a Path) -> TestFuture<'a>;

@@ -63,9 +63,9 @@ pub(crate) fn trials() -> Vec<Trial> {
                 .inspect(|reason| eprintln!("tests of container files skipped: {reason}"))
                 .is_some()
         };
-    let containers = containers.map(|trial| trial.with_ignored_flag(no_containers));
+    let containers = containers.map(|trial| crate::skip_if(no_containers, trial));
     // The containers take longest, so they begin.
-    let trials = trials.map(|trial| trial.with_ignored_flag(missing.is_some()));
+    let trials = trials.map(|trial| crate::skip_if(missing.is_some(), trial));
     containers.into_iter().chain(trials).collect()
 }
 

@@ -23,21 +23,9 @@ mod upgraded;
 const GROUP: &str = "processes";
 
 pub(crate) fn trials() -> Vec<Trial> {
-    let mut trials = vec![
+    vec![
         trial("acknowledged_scores_count_once_despite_kills", |cluster, _| {
             Box::pin(chaos::acknowledged_scores_count_once_despite_kills(cluster))
-        }),
-        trial("killing_all_nodes_loses_no_scores", |cluster, _| {
-            Box::pin(chaos::killing_all_nodes_loses_no_scores(cluster))
-        }),
-        trial("rolling_restart_fails_no_request", |cluster, _| {
-            Box::pin(rolling::rolling_restart_fails_no_request(cluster))
-        }),
-        trial("membership_changes_under_load_stay_linearizable", |cluster, _| {
-            Box::pin(members::membership_changes_under_load_stay_linearizable(cluster))
-        }),
-        trial("node_replacement_prints_next_command_at_each_step", |cluster, _| {
-            Box::pin(members::node_replacement_prints_next_command_at_each_step(cluster))
         }),
         trial("cli_finds_tls_leader_through_any_node", |cluster, keep| {
             Box::pin(members::cli_finds_tls_leader_through_any_node(cluster, keep))
@@ -51,11 +39,35 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial("damaged_log_is_repaired_but_lost_hard_state_is_fatal", |cluster, keep| {
             Box::pin(refusals::damaged_log_is_repaired_but_lost_hard_state_is_fatal(cluster, keep))
         }),
-        trial("garbage_connection_flood_keeps_memory_bounded", |cluster, keep| {
-            Box::pin(refusals::garbage_connection_flood_keeps_memory_bounded(cluster, keep))
-        }),
         trial("raft_port_rejects_garbage_and_foreign_nodes", |cluster, keep| {
             Box::pin(refusals::raft_port_rejects_garbage_and_foreign_nodes(cluster, keep))
+        }),
+        trial("release_0_1_3_recorded_undos_stay_undone", |cluster, _| {
+            Box::pin(released::recorded_undos_stay_undone(cluster, "0.1.3"))
+        }),
+        trial("release_0_1_3_archive_keeps_retention", |cluster, _| {
+            Box::pin(released::archive_keeps_retention(cluster, "0.1.3"))
+        }),
+    ]
+}
+
+/// The tests that the quick suite leaves to the gate.
+pub(crate) fn slow_trials() -> Vec<Trial> {
+    let mut trials = vec![
+        trial("killing_all_nodes_loses_no_scores", |cluster, _| {
+            Box::pin(chaos::killing_all_nodes_loses_no_scores(cluster))
+        }),
+        trial("rolling_restart_fails_no_request", |cluster, _| {
+            Box::pin(rolling::rolling_restart_fails_no_request(cluster))
+        }),
+        trial("membership_changes_under_load_stay_linearizable", |cluster, _| {
+            Box::pin(members::membership_changes_under_load_stay_linearizable(cluster))
+        }),
+        trial("node_replacement_prints_next_command_at_each_step", |cluster, _| {
+            Box::pin(members::node_replacement_prints_next_command_at_each_step(cluster))
+        }),
+        trial("garbage_connection_flood_keeps_memory_bounded", |cluster, keep| {
+            Box::pin(refusals::garbage_connection_flood_keeps_memory_bounded(cluster, keep))
         }),
     ];
     trials.extend(stored_data_trials());
@@ -117,12 +129,6 @@ fn stored_data_trials() -> Vec<Trial> {
         }),
         trial("release_0_1_3_archive_is_followed_on", |cluster, _| {
             Box::pin(released::archive_is_followed_on(cluster, "0.1.3"))
-        }),
-        trial("release_0_1_3_archive_keeps_retention", |cluster, _| {
-            Box::pin(released::archive_keeps_retention(cluster, "0.1.3"))
-        }),
-        trial("release_0_1_3_recorded_undos_stay_undone", |cluster, _| {
-            Box::pin(released::recorded_undos_stay_undone(cluster, "0.1.3"))
         }),
         trial("release_0_1_3_interrupted_undo_finishes", |cluster, _| {
             Box::pin(released::interrupted_undo_finishes(cluster, "0.1.3"))

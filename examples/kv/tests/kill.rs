@@ -68,6 +68,7 @@ fn retry_until_success(nodes: &[u64], method: &str, path: &str, body: &str) -> S
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn acknowledged_values_survive_killed_processes() {
     let _turn = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
     let directory = tempfile::tempdir().unwrap();

@@ -47,7 +47,7 @@ impl Service {
         let for_mux = Arc::clone(&rest);
         let answer = move |request, peer| Arc::clone(&for_mux).handle(request, peer);
         let opened = self.started.set((rest, MuxServer::new(answer, head_timeout, drain)));
-        debug_assert!(opened.is_ok(), "a node starts once");
+        assert!(opened.is_ok(), "a node starts once");
     }
 }
 

@@ -178,6 +178,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(test_size::share(256)))]
+
         #[test]
         fn local_calendar_period_contains_its_timestamp(
             moment in prop_oneof![0_u64..1_000_000_000, 0_u64..4_000_000_000_000, 0..u64::MAX],

@@ -163,6 +163,8 @@ mod tests {
     use super::*;
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(test_size::share(256)))]
+
         /// Uses so few hashes that many collide, at the end of a table, too.
         #[test]
         fn hash_index_matches_list_model(

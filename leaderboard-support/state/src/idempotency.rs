@@ -565,6 +565,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(test_size::share(256)))]
+
         /// Compares the table with the rule in its plainest form: a list of all records ever, of
         /// which a suffix is kept.
         #[test]

@@ -317,6 +317,8 @@ pub(crate) mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(test_size::share(256)))]
+
         #[test]
         fn reply_encoding_round_trips(
             outcome in arb_outcome(),

@@ -493,6 +493,8 @@ pub(crate) mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(test_size::share(256)))]
+
         #[test]
         fn rules_change_encoding_round_trips(change in arb_rules_change(), rules in arb_rules_change()) {
             let mut bytes = Vec::new();

@@ -12,6 +12,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::{TestCaseResult, TestRunner};
 use raft_sim::linearizability::{Explanation, Model, Operation, Verdict, by_key, check};
+use test_size::{is_full, share};
 
 const BUDGET: u64 = 1_000_000;
 
@@ -395,9 +396,10 @@ fn assert_minimal_explanation(history: &[Op], explanation: &Explanation) -> Test
     Ok(())
 }
 
-/// Runs `cases` histories past both judges; how many were linearizable, and how many illegal.
+/// Runs its share of `cases` histories past both judges; how many were linearizable, and how many illegal.
 fn run_cases(cases: u32, histories: &impl Strategy<Value = Vec<Op>>) -> (u32, u32) {
-    let config = ProptestConfig { source_file: Some(file!()), ..ProptestConfig::with_cases(cases) };
+    let config =
+        ProptestConfig { source_file: Some(file!()), ..ProptestConfig::with_cases(share(cases)) };
     let count = VerdictCounts::default();
     let result = TestRunner::new(config)
         .run(histories, |history| assert_matches_brute_force(&history, &count));
@@ -412,7 +414,10 @@ fn run_cases(cases: u32, histories: &impl Strategy<Value = Vec<Op>>) -> (u32, u3
 fn checker_accepts_valid_histories() {
     for histories in [valid_histories(6, 6), valid_histories(40, 6)] {
         let (linearizable, illegal) = run_cases(2_000, &histories);
-        assert!(linearizable >= 2_000 && illegal == 0, "{linearizable}, and {illegal} illegal");
+        assert!(
+            linearizable >= share(2_000) && illegal == 0,
+            "{linearizable}, and {illegal} illegal"
+        );
     }
 }
 
@@ -420,14 +425,20 @@ fn checker_accepts_valid_histories() {
 fn checker_matches_brute_force_on_mutated_histories() {
     for histories in [mutated_histories(6, 6), mutated_histories(20, 5)] {
         let (linearizable, illegal) = run_cases(3_000, &histories);
-        assert!(linearizable > 400 && illegal > 400, "{linearizable} and {illegal}: one-sided");
+        assert!(
+            !is_full() || linearizable > 400 && illegal > 400,
+            "{linearizable} and {illegal}: one-sided"
+        );
     }
 }
 
 #[test]
 fn checker_matches_brute_force_on_random_histories() {
     let (linearizable, illegal) = run_cases(6_000, &random_histories(6));
-    assert!(linearizable > 600 && illegal > 600, "{linearizable} and {illegal}: one-sided");
+    assert!(
+        !is_full() || linearizable > 600 && illegal > 600,
+        "{linearizable} and {illegal}: one-sided"
+    );
     let (_, illegal) = run_cases(2_000, &random_histories(10));
-    assert!(illegal > 1_000, "{illegal}: one-sided");
+    assert!(!is_full() || illegal > 1_000, "{illegal}: one-sided");
 }

@@ -173,7 +173,7 @@ fn check_conflict_hint(fork: &ForkedLogs, mine: &[Entry], prev: LogPosition, hin
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(2000))]
+    #![proptest_config(ProptestConfig::with_cases(test_size::share(2000)))]
 
     #[test]
     fn follower_log_matches_raft_paper_model(fork in forked_logs(), appends in arb_appends()) {

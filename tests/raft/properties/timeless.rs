@@ -37,7 +37,7 @@ const DAY: Duration = Duration::from_secs(86_400);
 fn time_shifted_nodes_are_equal_after_normalization() {
     for (start, is_past) in [(Instant::default(), true), (Alarm::ORIGIN.after(DAY), false)] {
         let rings = |at| ALARMS.iter().any(|alarm| alarm.rings_at() == at);
-        for seed in 1..=4 {
+        for seed in 1..=test_size::share(4) {
             let new = |start| Cluster::new(seed, start, None);
             let (mut cluster, mut twin) = (new(start), new(start.after(DAY)));
             for step in 0..4_000 {

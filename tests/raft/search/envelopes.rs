@@ -9,7 +9,7 @@ use search_tests::envelopes::steps::any_scenario;
 
 /// `ENVELOPES=1000000 cargo test --release --test search envelopes::` runs a long campaign.
 fn case_count() -> u32 {
-    let Ok(cases) = std::env::var("ENVELOPES") else { return 10_000 };
+    let Ok(cases) = std::env::var("ENVELOPES") else { return test_size::share(10_000) };
     cases.parse().unwrap_or_else(|_| panic!("ENVELOPES={cases} is not a number"))
 }
 

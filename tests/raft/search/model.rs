@@ -6,7 +6,8 @@
 //! `model.rs` combines them and computes the successors of a state; `search.rs` explores all
 //! states; `configurations.rs` has the bounds.
 //!
-//!     cargo test --test search model::                                   the small bounds
+//!     cargo test --test search model::                                   the nearest states
+//!     cargo campaign --test search model:: -- --include-ignored          the small bounds
 //!     MODEL=large cargo test --release --test search model:: -- --nocapture       a campaign
 //!     MODEL_BOUNDS='messages=4 proposal=2' …                             within other bounds
 //!     MODEL_LIMIT=1000000 …                                              gives up after so many states
@@ -30,6 +31,9 @@ mod table;
 use configurations::{Configuration, Size};
 use search::explore;
 
+/// The quick suite visits at least so many states of each configuration, the nearest ones.
+const QUICK_STATES: usize = 5_000;
+
 fn model_check(configuration: impl Fn(Size) -> Configuration) {
     let size = match std::env::var("MODEL").as_deref() {
         Err(_) => Size::Small,
@@ -41,7 +45,11 @@ fn model_check(configuration: impl Fn(Size) -> Configuration) {
     if let Some(others) = &other_bounds {
         cluster.bounds.apply_overrides(others).unwrap_or_else(|why| panic!("MODEL_BOUNDS: {why}"));
     }
-    let report = explore(&cluster, prologue);
+    let is_exhaustive = test_size::is_full()
+        || size == Size::Large
+        || other_bounds.is_some()
+        || std::env::var_os("MODEL_LIMIT").is_some();
+    let report = explore(&cluster, prologue, if is_exhaustive { usize::MAX } else { QUICK_STATES });
     println!(
         "{name}: {} states, {} transitions, depth {}, {:.1} s, {} sites, {} messages, {} steps, \
          {} MiB, collision {:.1e}, {} twins, {} of which differ in what does not count",
@@ -59,6 +67,11 @@ fn model_check(configuration: impl Fn(Size) -> Configuration) {
     );
     if let Some(broken) = &report.broken {
         panic!("{name}: {}\n{}", broken.what, broken.path.join("\n"));
+    }
+    if !is_exhaustive {
+        // The events that a configuration is about may lie deeper.
+        assert!(report.states >= QUICK_STATES, "{name}: only {} states", report.states);
+        return;
     }
     let missing: Vec<_> = sights.iter().filter(|&&sight| !report.covered(sight)).collect();
     if other_bounds.is_some() {
@@ -133,7 +146,7 @@ fn e10_skipping_directory_id_check_breaks_election_safety() {
         configurations::replaced_node_returns_scenario(Size::Small);
     cluster.tells_origin = false;
     cluster.bounds.apply_overrides("proposal=0 read=0").expect("these are bounds");
-    let broken = explore(&cluster, prologue).broken.expect("an invariant breaks");
+    let broken = explore(&cluster, prologue, usize::MAX).broken.expect("an invariant breaks");
     let path = broken.path.join("\n");
     assert!(broken.what.starts_with("Election Safety"), "{}\n{path}", broken.what);
     assert!(path.contains("> n3@2 → n1 RequestVoteReply granted"), "{path}");

@@ -129,7 +129,7 @@ fn arb_op_specs() -> impl Strategy<Value = Vec<OpSpec>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(512))]
+    #![proptest_config(ProptestConfig::with_cases(test_size::share(512)))]
 
     #[test]
     fn checker_accepts_real_leaderboard_histories(parts in arb_op_specs()) {

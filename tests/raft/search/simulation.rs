@@ -50,7 +50,7 @@ fn every_invariant_holds_under_every_seed() {
         return;
     }
     let first = env_number("FIRST_SEED").unwrap_or(1);
-    let seeds = env_number("SEEDS").unwrap_or(SEEDS);
+    let seeds = env_number("SEEDS").unwrap_or(test_size::share(SEEDS));
     let last = first.checked_add(seeds.saturating_sub(1));
     assert!(last.is_some(), "FIRST_SEED={first} SEEDS={seeds}: the highest seed is {}", u64::MAX);
     let stop_at_first = env_number("STOP_AT_FIRST").is_some_and(|it| it != 0);
@@ -157,7 +157,7 @@ fn check_fault_coverage(total: &Report, seeds: u64) {
 
 #[test]
 fn same_seed_gives_same_report() {
-    for seed in 1..=20 {
+    for seed in 1..=test_size::share(20) {
         let plan = Plan::new(seed, EVENTS);
         assert_eq!(run(&plan, Watch::default()), run(&plan, Watch::default()), "seed {seed}");
     }

@@ -19,7 +19,7 @@ use wal_tests::arbitrary::verdict::{Verdict, check_open_result, file_contents, o
 
 /// The number of directories: `DIRECTORIES=n`.
 fn case_count() -> u32 {
-    let Ok(cases) = std::env::var("DIRECTORIES") else { return 2_000 };
+    let Ok(cases) = std::env::var("DIRECTORIES") else { return test_size::share(2_000) };
     cases.parse().unwrap_or_else(|_| panic!("DIRECTORIES={cases} is not a number"))
 }
 
@@ -62,6 +62,7 @@ proptest! {
 
 /// Without this variety the test above would prove little.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn generated_directories_cover_all_recovery_outcomes() {
     let mut random = wal_tests::Random(1);
     let mut verdicts = BTreeMap::new();

@@ -243,6 +243,7 @@ async fn erase_and_search(world: World, seed: u64) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn erased_name_leaves_every_disk_and_answer_in_its_time() {
     for seed in (0..6).map(|it| 6 * seed() + it) {
         World::run(seed, async |world| erase_and_search(world, seed).await);

@@ -29,6 +29,7 @@ fn impossible_commands_fail_with_advice() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn commands_fail_over_from_hung_endpoint() {
     let data = tempfile::tempdir().unwrap();
     let (_alone, at) = start_single_node(&data.path().join("node"));
@@ -48,6 +49,7 @@ fn commands_fail_over_from_hung_endpoint() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn interrupted_member_add_leaves_learner() {
     let data = tempfile::tempdir().unwrap();
     let alone = start_single_node(data.path());

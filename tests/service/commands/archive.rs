@@ -125,6 +125,7 @@ fn shorter_keep_warns_and_missing_keep_takes_recorded_one() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn second_restore_of_same_file_cannot_continue_archive_across_gap() {
     let mut site = Site::start();
     site.ok("submit default ann 1; backup save file");
@@ -176,6 +177,7 @@ fn past_state_lacks_persons_erased_later_under_any_id() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn history_prints_all_blocks_and_takes_no_time_for_an_index() {
     let site = Site::start();
     let _backup = site.follow("archive");
@@ -193,6 +195,7 @@ fn history_prints_all_blocks_and_takes_no_time_for_an_index() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn history_goes_on_after_expiry_under_it() {
     use std::io::{BufRead as _, BufReader};
 

@@ -201,6 +201,7 @@ fn export_cut_off_behind_proxy_fails() {
 /// The importer and the node are killed, each in the middle. On this board scores add up, so a row
 /// that counts twice shows.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn import_resumes_after_client_and_node_crash() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
@@ -254,6 +255,7 @@ fn import_piped(input: &str, options: &[&str], at: &str) -> (Option<i32>, String
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn piped_input_counts_in_full_if_changed_and_not_at_all_if_repeated() {
     let directory = tempfile::tempdir().unwrap();
     let (_node, at) = start_single_node(directory.path());

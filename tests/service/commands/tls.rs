@@ -26,6 +26,7 @@ fn start_balancer(balancer: Command) -> (ChildProcess, String) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn generated_certs_work_for_node_balancer_and_cli() {
     let directory = tempfile::tempdir().unwrap();
     let file = |name: &str| directory.path().join(name);

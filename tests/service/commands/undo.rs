@@ -4,11 +4,13 @@ use std::fs;
 use std::time::Instant;
 
 use serde_json::Value;
+use service_tests::client::{Endpoint, JSON};
 use service_tests::cluster::free_address_array;
 use service_tests::polling::TEST_TIMEOUT;
 use service_tests::program::{
     ChildProcess, leaderboard_command, node_command, run, start_single_node, wait_until_ready,
 };
+use service_tests::worlds;
 use tempfile::TempDir;
 
 /// A node with keys, its backup, and the board `b` with a sealed season and an open one.
@@ -90,16 +92,17 @@ impl Studio {
     }
 
     fn import_part(&self, offset: u64, score: i64) {
-        let headers = ["-H", "Import-Id: one", "-H", &format!("Import-Offset: {offset}")];
-        self.curl(&headers, &format!(r#"{{"player":"ann","score":{score}}}"#));
+        let headers = [("Import-Id", "one"), ("Import-Offset", &offset.to_string())];
+        self.post_scores(&headers, &format!(r#"{{"player":"ann","score":{score}}}"#));
     }
 
-    fn curl(&self, options: &[&str], scores: &str) {
-        let mut curl = std::process::Command::new("curl");
-        curl.args(options).args(["-fs", "-d", scores]);
-        curl.args(["-H", "Content-Type: application/json", "--oauth2-bearer", &self.keys[0]]);
-        let output = curl.arg(format!("{}/v1/boards/b/scores", self.at)).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
+    fn post_scores(&self, headers: &[(&str, &str)], scores: &str) {
+        let bearer = format!("Bearer {}", self.keys[0]);
+        let headers = [headers, &[JSON, ("Authorization", &bearer)]].concat();
+        let node = Endpoint(self.at.parse().unwrap());
+        let response =
+            worlds::run(node.send("POST", "/v1/boards/b/scores", &headers, scores.to_owned()));
+        assert!(response.status.is_success(), "{response:?}");
     }
 
     fn contents(&self, board: &str) -> String {
@@ -108,6 +111,7 @@ impl Studio {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn deleted_board_comes_back_from_archive_file_and_stopped_node() {
     let mut studio = Studio::open();
     let before = studio.contents("b");
@@ -137,6 +141,7 @@ fn deleted_board_comes_back_from_archive_file_and_stopped_node() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn undone_import_keeps_later_scores_that_only_the_cluster_has() {
     let mut studio = Studio::open();
     studio.ok("import b wrong.csv; submit b ann 10");
@@ -149,6 +154,7 @@ fn undone_import_keeps_later_scores_that_only_the_cluster_has() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn undo_is_in_history_and_stays_undone_until_it_is_undone_itself() {
     let studio = Studio::open();
     studio.ok("players ban cat; import b wrong.csv");
@@ -188,7 +194,10 @@ fn undone_removal_stays_undone_in_the_past_and_can_be_taken_back() {
 #[test]
 fn batch_goes_without_force_only_if_each_of_its_scores_is_named() {
     let studio = Studio::open();
-    studio.curl(&[], r#"{"scores":[{"player":"ann","score":700},{"player":"bob","score":700}]}"#);
+    studio.post_scores(
+        &[],
+        r#"{"scores":[{"player":"ann","score":700},{"player":"bob","score":700}]}"#,
+    );
     studio.ok("boards set b --capacity 9");
     studio.change("changed capacity from null to 9");
     let lines: Value =
@@ -212,6 +221,7 @@ fn backup_with_ban_that_is_lifted_by_now_needs_force_and_then_shows_player() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn row_hidden_on_deleted_board_blocks_undo_until_its_player_is_hidden() {
     let studio = Studio::open();
     studio.ok("import b wrong.csv; players hide p1 --board b --reason why; submit b p1 5; boards delete b");
@@ -223,6 +233,7 @@ fn row_hidden_on_deleted_board_blocks_undo_until_its_player_is_hidden() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn hidden_row_that_the_board_has_lost_since_still_blocks_undo() {
     for (loss, line) in [
         ("players remove p1 --board b", "removed p1"),
@@ -295,6 +306,7 @@ fn range_takes_scores_of_its_board_and_leaves_moderation() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn season_that_became_due_while_board_was_gone_is_sealed_only_by_force() {
     let studio = Studio::open();
     studio.ok("submit b cheat 99; boards set b --season autumn --seal-after 2s; boards delete b");
@@ -311,6 +323,7 @@ fn season_that_became_due_while_board_was_gone_is_sealed_only_by_force() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn restore_to_before_a_removal_or_rule_takes_back_only_that_without_force() {
     let studio = Studio::open();
     let before = studio.contents("b");
@@ -371,6 +384,7 @@ fn import_for_all_time_only_counts_in_no_season() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn undo_that_costs_score_or_seal_needs_force() {
     let studio = Studio::open();
     studio.ok(r#"boards set b --rules {"metadata_bytes_max":0}; boards set b --rules {"metadata_bytes_max":9}"#);
@@ -417,6 +431,7 @@ fn undone_deletion_merges_recreated_board_once() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn board_deleted_twice_after_archive_ends_comes_back_as_it_was_last() {
     let mut studio = Studio::open();
     studio.ok("boards set c --operator sum; import c wrong.csv");

@@ -20,7 +20,7 @@ use crate::polling::{Polling, TEST_TIMEOUT};
 use crate::raw::connect;
 use crate::response::TestResponse;
 
-const JSON: (&str, &str) = ("content-type", "application/json");
+pub const JSON: (&str, &str) = ("content-type", "application/json");
 
 type Connection = (SocketAddr, SendRequest<Full<Bytes>>);
 

@@ -116,8 +116,10 @@ impl ChildProcess {
     }
 
     pub fn signal(&self, name: &str) {
-        let pid = self.child.id().to_string();
-        assert!(Command::new("kill").args(["-s", name, &pid]).status().unwrap().success());
+        let pid = self.child.id();
+        // The shell's own `kill`: a bare Debian has no program of that name.
+        let sent = Command::new("sh").args(["-c", &format!("kill -s {name} {pid}")]).status();
+        assert!(sent.unwrap().success());
     }
 
     pub fn exit_code(&mut self) -> Option<i32> {

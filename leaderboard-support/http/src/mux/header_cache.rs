@@ -125,6 +125,8 @@ mod tests {
     const HEAD: &str = "((a|B|ab|cookie): ([xy]{0,2}|[x \t\r\n\0é]{1,3})\r\n){0,3}(\r\n|\n|\r\nx)?";
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(test_size::share(256)))]
+
         #[test]
         fn cache_after_any_messages_agrees_with_parser(heads in prop::collection::vec(HEAD, 40)) {
             let mut cache = HeaderCache::default();

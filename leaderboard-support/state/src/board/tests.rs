@@ -81,6 +81,8 @@ fn arb_rules() -> impl Strategy<Value = Rules> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(test_size::share(256)))]
+
     /// Every score counts in exactly one day, one week and one month, and in the ranking of all
     /// time.
     #[test]

@@ -43,6 +43,7 @@ fn players_for_round(round: u64) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn unused_player_names_are_freed_unless_in_history() {
     let mut state = Leaderboard::default();
     apply(&mut state, 1, &set_board_change("b", 1000, None));
@@ -76,6 +77,8 @@ fn deleting_board_or_season_frees_player_names() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(test_size::share(256)))]
+
     /// One state collects all the time, in small steps, and restarts; the other never does.
     #[test]
     fn garbage_collection_timing_does_not_affect_state(

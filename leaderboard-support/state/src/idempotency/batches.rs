@@ -286,6 +286,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow: left to the gate"]
     fn oldest_batches_are_evicted_at_memory_limit() {
         let hasher = RandomState::new();
         let hash = |key: &str| hasher.hash_one(key);

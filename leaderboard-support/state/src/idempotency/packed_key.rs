@@ -111,6 +111,8 @@ mod tests {
     use super::*;
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(test_size::share(256)))]
+
         #[test]
         fn packed_key_round_trips(
             text in "[ -~]{1,128}|lb-[0-9a-f]{32}|lb-[0-9a-f]{31}[ -~]|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}",

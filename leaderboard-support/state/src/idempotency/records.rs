@@ -334,7 +334,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(64))]
+        #![proptest_config(ProptestConfig::with_cases(test_size::share(64)))]
 
         /// Uses several chunks, whose numbers wrap on the way.
         #[test]

@@ -145,6 +145,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(test_size::share(256)))]
+
         #[test]
         fn watermark_covers_last_use_of_every_dropped_key(
             reused in prop::collection::vec(1_u64..200, 0..300),

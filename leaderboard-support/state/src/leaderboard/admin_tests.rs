@@ -443,6 +443,8 @@ fn apply_random_change(game: &mut Game, kind: u8, pick: u8) {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(test_size::share(256)))]
+
     #[test]
     fn sealed_season_ranks_never_change(
         ranking in prop::sample::select(&RANKINGS[..]),

@@ -150,6 +150,8 @@ fn snapshot_beyond_restore_limit_is_refused() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(test_size::share(256)))]
+
     /// Copies arrive in any order, among trims and the raise of the version. Some keys are those of
     /// imports, which a trim moves instead of dropping them.
     #[test]

@@ -411,6 +411,8 @@ fn restore_does_not_hide_next_owner_of_a_renamed_id() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(test_size::share(256)))]
+
     #[test]
     fn hiding_and_unhiding_around_any_scores_leaves_no_trace(
         scores in prop::collection::vec((0..PLAYERS.len(), -2..3_i64), 0..30),

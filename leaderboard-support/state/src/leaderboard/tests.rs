@@ -404,6 +404,8 @@ fn digest_covers_idempotency_keys() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(test_size::share(256)))]
+
     /// Any bytes in any order never cause a panic, and two replicas keep the same digest.
     #[test]
     fn replicas_with_same_log_have_equal_replies_and_digests(

@@ -320,6 +320,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(test_size::share(256)))]
+
         #[test]
         fn name_gc_frees_only_unmarked_names(
             rounds in prop::collection::vec(prop::collection::btree_set(arb_name(), 0..100), 1..5),

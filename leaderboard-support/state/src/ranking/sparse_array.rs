@@ -140,6 +140,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(test_size::share(256)))]
+
         #[test]
         fn sparse_array_frees_emptied_pages(numbers in prop::collection::btree_set(arb_index(), 0..50)) {
             let mut values = SparseArray::default();

@@ -124,6 +124,8 @@ pub(crate) mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(test_size::share(256)))]
+
         #[test]
         fn command_encoding_round_trips(vote in arb_vote()) {
             let command = Command::AddVote(vote);

@@ -139,7 +139,7 @@ fn spawn_snapshot_writer(captured: Captured) -> JoinHandle<Vec<u8>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(1024))]
+    #![proptest_config(ProptestConfig::with_cases(test_size::share(1024)))]
 
     #[test]
     fn restored_snapshot_behaves_like_original(before in arb_steps(40), later in arb_steps(40)) {

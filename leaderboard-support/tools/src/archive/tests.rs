@@ -193,7 +193,7 @@ fn clocks_that_all_jump_ahead_delete_nothing() {
 #[test]
 fn fault_at_any_disk_operation_loses_no_stored_entry() {
     for fault in [Fault::PowerCut, Fault::Error, Fault::Full] {
-        for after in 0..220 {
+        for after in test_size::sample(0..220) {
             let disk = SimDisk::new(after);
             disk.inject(fault, after);
             let mut writer = open(&disk, 5);
@@ -220,7 +220,8 @@ fn damaged_or_cut_file_gives_right_state_or_last_good_moment() {
     let whole = filled(5);
     for name in whole.names() {
         let bytes = whole.read(&name).unwrap();
-        for (at, cuts) in (0..bytes.len()).flat_map(|at| [(at, false), (at, true)]) {
+        for (at, cuts) in test_size::sample(0..bytes.len()).flat_map(|at| [(at, false), (at, true)])
+        {
             let (disk, mut damaged) = (whole.fork(1), bytes.clone());
             damaged[at] ^= 1;
             damaged.truncate(if cuts { at } else { bytes.len() });

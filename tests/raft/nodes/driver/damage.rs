@@ -129,6 +129,7 @@ fn leader_with_full_disk_hands_over_and_later_catches_up() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn leader_stays_while_all_disks_are_full() {
     simulate(|| {
         let cluster = Cluster::new(3).with_config(|it| it.segment_bytes = 64 << 10).start_all();

@@ -52,6 +52,7 @@ fn moved_group() -> (Cluster, [RunningHost; 6], [Node; 3]) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn moved_group_is_not_founded_again_by_new_disks() {
     simulate(|| {
         let (cluster, _hosts, new) = moved_group();
@@ -65,6 +66,7 @@ fn moved_group_is_not_founded_again_by_new_disks() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn stopped_or_deleted_group_on_any_host_blocks_founding() {
     simulate(|| {
         let (cluster, hosts, new) = moved_group();
@@ -134,6 +136,7 @@ fn single_founder_of_existing_group_stops_and_can_join() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn two_lists_of_founders_wait_until_they_agree() {
     simulate(|| {
         let cluster = Cluster::new(5);

@@ -194,6 +194,7 @@ fn leftover_host_stops_no_group_0_of_new_cluster() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn restore_that_lists_host_does_not_stop_its_lone_group() {
     simulate(|| {
         let cluster = Cluster::new(6);
@@ -208,6 +209,7 @@ fn restore_that_lists_host_does_not_stop_its_lone_group() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn voter_with_other_backup_joins_and_votes() {
     for (meant, sum) in [(0, 5), (1, 6)] {
         simulate(move || {
@@ -314,6 +316,7 @@ fn failed_disk_ends_idle_groups() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn logs_of_all_groups_stay_within_budget() {
     simulate(|| {
         let cluster = Cluster::new(1)

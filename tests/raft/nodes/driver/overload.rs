@@ -37,6 +37,7 @@ fn overload(cluster: &Cluster, clients: usize) -> (usize, usize) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn overload_of_slow_links_keeps_goodput_and_certain_outcomes() {
     simulate(|| {
         let cluster = Cluster::start_new(3);
@@ -50,6 +51,7 @@ fn overload_of_slow_links_keeps_goodput_and_certain_outcomes() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn overload_that_causes_elections_does_not_collapse() {
     simulate(|| {
         let cluster = Cluster::start_new(3);

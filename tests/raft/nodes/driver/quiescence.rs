@@ -34,6 +34,7 @@ fn count_messages(work: impl FnOnce()) -> u64 {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn idle_group_sends_nothing_and_keeps_its_leader() {
     simulate(|| {
         let cluster = Cluster::new(3);

@@ -24,6 +24,8 @@ fn configs<const N: usize>(dir: &Path) -> [NodeConfig; N] {
         let mut config =
             NodeConfig::new("test", id, dir.join(id.to_string()), listen, peers.clone());
         config.request_timeout = TEST_TIMEOUT;
+        // A host fills its segments with zeros, which takes longer than most of these tests.
+        config.segment_bytes = 2 << 20;
         config
     })
 }

@@ -200,6 +200,7 @@ async fn on_disk_state_is_copied_only_for_lagging_peer() {
 /// The log grows by more than a snapshot allows while the node fetches the copy, and again. The copy must
 /// stay until it is fetched, with the log after it.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn peer_fetches_state_copy_during_writes() {
     let slow = |it: &mut NodeConfig| {
         configure_snapshots(it);
@@ -223,6 +224,7 @@ async fn peer_fetches_state_copy_during_writes() {
 
 /// A copy that fails is tried again, later. Meanwhile the log is compacted as before.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn failed_state_copy_does_not_block_compaction() {
     let mut three = ThreeNodes::start(configure_snapshots).await;
     three.cluster.stop(three.away).await.unwrap();
@@ -381,6 +383,7 @@ fn run_cluster_on_state_files(cluster: &Cluster, files: &[Files]) -> Vec<Files> 
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn start_with_files_of_another_cluster_is_refused() {
     for size in [1, 3] {
         let [ours, theirs] = [(); 2].map(|()| Cluster::new(size));

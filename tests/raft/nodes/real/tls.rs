@@ -136,6 +136,7 @@ fn certificate_of_another_cluster_with_same_ca_is_refused() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn expired_certificate_is_refused_until_replaced() {
     let authority = Authority::new("ours");
     let mut cluster = tls_cluster(3, &authority);
@@ -157,6 +158,7 @@ fn expired_certificate_is_refused_until_replaced() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn certificate_and_ca_rotation_interrupts_no_writes() {
     let (old, new) = (Authority::new("old"), Authority::new("new"));
     let mut cluster = start_tls_cluster(3, &old);
@@ -293,6 +295,7 @@ fn connect_without_certificate(
     let mut roots = rustls::RootCertStore::empty();
     let certificate = CertificateDer::from_pem_slice(authority.pem().as_bytes());
     roots.add(certificate.expect("a certificate")).expect("an authority");
+    #[allow(deprecated, reason = "`ring` is not post-quantum, but quick to build")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = rustls::ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
@@ -323,6 +326,7 @@ fn client_without_certificate_is_refused() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn silent_tls_handshakes_are_limited_and_time_out() {
     let cluster = start_tls_cluster(3, &Authority::new("ours"));
     cluster.propose(1, 1).expect("nothing is broken");

@@ -165,9 +165,12 @@ fn assert_wrong_count(bug: Bug) {
 
 #[test]
 fn random_run_passes_and_replays_for_correct_machine() {
-    let seeds = std::env::var("CLUSTER_SEEDS").map_or(2, |seeds| seeds.parse().unwrap());
+    let seeds =
+        std::env::var("CLUSTER_SEEDS").map_or(test_size::share(2), |seeds| seeds.parse().unwrap());
     let traces: Vec<_> = (0..seeds).map(|seed| random_run(seed, Bug::None)).collect();
-    assert!(traces[0] == random_run(0, Bug::None) || !World::IS_DETERMINISTIC);
+    if test_size::is_full() && World::IS_DETERMINISTIC {
+        assert!(traces[0] == random_run(0, Bug::None));
+    }
 }
 
 #[test]
@@ -197,17 +200,20 @@ fn isolating_leader_elects_another_node() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn random_run_detects_noop_sync() {
     let failure = first_failure(Bug::SyncDoesNothing);
     assert!(failure.contains("does not start") && failure.contains("must reach"), "{failure}");
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn random_run_detects_saved_position_ahead_of_data() {
     assert_wrong_count(Bug::PositionAheadOfData);
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn random_run_detects_restore_keeping_old_rows() {
     assert_wrong_count(Bug::RestoreKeepsOldRows);
 }
@@ -247,7 +253,7 @@ async fn propose_some_and_pick_member(world: &World, cluster: &SimCluster<Counte
 /// An operator puts back the wrong files.
 #[test]
 fn database_from_another_cluster_causes_no_divergence() {
-    for seed in 1..=4 {
+    for seed in 1..=test_size::share(4) {
         let foreign = World::run(1000 + seed, async |world| {
             let cluster = SimCluster::start(&world, 3, counter_factory(Bug::None));
             let id = propose_some_and_pick_member(&world, &cluster).await;

@@ -61,7 +61,7 @@ fn groups_agree_with_reference_under_random_faults() {
     if let Some(seed) = variable("SEED") {
         return run(seed);
     }
-    let (next, last) = (AtomicU64::new(1), variable("HOST_SEEDS").unwrap_or(32));
+    let (next, last) = (AtomicU64::new(1), variable("HOST_SEEDS").unwrap_or(test_size::share(32)));
     let seeds = || {
         std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed)).take_while(|&it| it <= last)
     };

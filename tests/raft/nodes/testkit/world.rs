@@ -217,6 +217,7 @@ fn event_first_logged_outside_any_world_is_traced() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn same_seed_reproduces_cluster_trace() {
     let first = run_cluster(7);
     assert!(first.0.matches("applied: Ok").count() > 100, "{}", first.0);

@@ -22,7 +22,7 @@ pub struct Configuration {
 /// The size of a search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Size {
-    /// For every test run.
+    /// For the gate, and in part for the quick suite.
     Small,
     /// For a campaign: `MODEL=large`.
     Large,

@@ -68,11 +68,12 @@ struct Search {
     bytes: usize,
 }
 
-/// Visits every state of the cluster, beginning after the prologue.
-pub fn explore(cluster: &Cluster, prologue: Prologue) -> Report {
+/// Visits every state of the cluster, beginning after the prologue. Goes no deeper once it has
+/// visited `states_enough`.
+pub fn explore(cluster: &Cluster, prologue: Prologue, states_enough: usize) -> Report {
     let begun = Instant::now();
     let mut search = Search::new(cluster, prologue, false);
-    let stop = search.run();
+    let stop = search.run(states_enough);
     let twins = if stop.is_none() { search.model.check_merged_node_states() } else { (0, 0) };
     let broken = stop.map(|stop| {
         if stop.by.is_none() {
@@ -81,7 +82,7 @@ pub fn explore(cluster: &Cluster, prologue: Prologue) -> Report {
         // Search again and record how each state was reached. That takes memory, so only a failure
         // does it.
         let mut again = Search::new(cluster, prologue, true);
-        let stop = again.run().unwrap_or(stop);
+        let stop = again.run(states_enough).unwrap_or(stop);
         Violation { path: again.counterexample(&stop), what: stop.what }
     });
     Report {
@@ -107,7 +108,7 @@ impl Search {
         Self { model, table, first, transitions: 0, depth: 0, bytes: 0 }
     }
 
-    fn run(&mut self) -> Option<FailedState> {
+    fn run(&mut self, states_enough: usize) -> Option<FailedState> {
         let mut now = Rows::default();
         now.push(&self.first);
         self.table.insert(fingerprint(&self.first), 0);
@@ -118,7 +119,7 @@ impl Search {
         }
         let mut next = Rows::default();
         let limit = state_limit();
-        while now.count > 0 {
+        while now.count > 0 && self.table.len() < states_enough {
             if let Err(stop) = self.expand_level(&now, &mut next) {
                 return Some(stop);
             }

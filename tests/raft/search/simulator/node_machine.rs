@@ -70,8 +70,8 @@ impl Workload for CounterWorkload {
     }
 }
 
-fn simulate_seeds(crash: Option<fn(&mut Counter)>) {
-    for seed in 1..=20 {
+fn simulate_seeds(seeds: u64, crash: Option<fn(&mut Counter)>) {
+    for seed in 1..=seeds {
         let report = simulate(&Plan::new(seed, 1_000), CounterWorkload(crash), Watch::default());
         assert!(report.committed > 0, "seed {seed}");
     }
@@ -79,16 +79,19 @@ fn simulate_seeds(crash: Option<fn(&mut Counter)>) {
 
 #[test]
 fn production_state_machine_trait_runs_in_simulator() {
-    simulate_seeds(None);
+    simulate_seeds(test_size::share(20), None);
 }
 
 #[test]
 fn persistent_state_survives_crash() {
     thread_local!(static OUTLIVED: Cell<u64> = const { Cell::new(0) });
-    simulate_seeds(Some(|counter| {
-        counter.count = counter.saved.1;
-        OUTLIVED.set(OUTLIVED.get() + u64::from(counter.count > 0));
-    }));
+    simulate_seeds(
+        20,
+        Some(|counter| {
+            counter.count = counter.saved.1;
+            OUTLIVED.set(OUTLIVED.get() + u64::from(counter.count > 0));
+        }),
+    );
     let outlived = OUTLIVED.get();
     assert!(outlived >= 10, "only {outlived} crashes left something");
 }
@@ -96,5 +99,5 @@ fn persistent_state_survives_crash() {
 #[test]
 #[should_panic(expected = "State Machine Safety")]
 fn loss_of_saved_state_is_detected() {
-    simulate_seeds(Some(|counter| counter.count = 0));
+    simulate_seeds(20, Some(|counter| counter.count = 0));
 }

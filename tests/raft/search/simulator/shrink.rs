@@ -14,6 +14,7 @@ fn fail_on_pause_and_partition(plan: &Plan, watch: Watch) -> Report {
 
 /// The test has no faults at chosen moments: they may need all events that led to the moment.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn shrinking_removes_irrelevant_faults() {
     let plan = |seed| {
         let options = Options { strike: 0.0, ..Options::of_seed(seed) };

@@ -130,7 +130,7 @@ fn flip_every_byte(seed: u64, clean_shutdown: bool) {
     let mut verdicts = [0_u32; 3];
     for name in disk.names() {
         let bytes = disk.read(&name).unwrap();
-        for at in 0..bytes.len() {
+        for at in test_size::sample(0..bytes.len()) {
             // In unused space, test only a few offsets.
             let sector = &bytes[at / SECTOR * SECTOR..][..SECTOR];
             if sector.iter().all(|&byte| byte == 0) && at % 97 != 0 {
@@ -151,7 +151,10 @@ fn flip_every_byte(seed: u64, clean_shutdown: bool) {
     }
     let [same, limping, refused] = verdicts;
     // A single changed byte never loses the vote.
-    assert!(same > 1000 && limping > 5000 && refused == 0, "{verdicts:?}");
+    assert!(
+        same > test_size::share(1000) && limping > test_size::share(5000) && refused == 0,
+        "{verdicts:?}"
+    );
 }
 
 #[test]
@@ -160,7 +163,7 @@ fn sector_corruption_is_harmless_or_reported() {
     let mut random = Random(3);
     for name in disk.names() {
         let bytes = disk.read(&name).unwrap();
-        for start in (0..bytes.len()).step_by(SECTOR) {
+        for start in test_size::sample((0..bytes.len()).step_by(SECTOR)) {
             let garbage: Vec<u8> = (0..SECTOR).map(|_| random.next() as u8).collect();
             let elsewhere = random.below((bytes.len() / SECTOR) as u64) as usize * SECTOR;
             let misplaced = bytes[elsewhere..elsewhere + SECTOR].to_vec();
@@ -485,7 +488,7 @@ fn accepting_data_loss_quarantines_later_segments() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(test_size::share(400)))]
 
     #[test]
     fn arbitrary_files_never_panic(

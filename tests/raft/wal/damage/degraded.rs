@@ -284,7 +284,7 @@ fn run_restart_cycles(seed: u64, counts: &mut Counts) {
 fn votes_and_acked_entries_are_kept_or_reported_lost() {
     let number = |name| std::env::var(name).ok().and_then(|value| value.parse::<u64>().ok());
     let first = number("FIRST_SEED").unwrap_or(0);
-    let nodes = number("LIVES").unwrap_or(200);
+    let nodes = number("LIVES").unwrap_or(test_size::share(200));
     let mut counts = Counts::default();
     (first..first + nodes).for_each(|seed| run_restart_cycles(seed, &mut counts));
     let Counts { limping, refused, rewritten, installed, opened } = counts;

@@ -198,7 +198,7 @@ fn damage_randomly(disk: &SimDisk, future: &SimDisk, random: &mut Random) -> Str
 #[test]
 fn inspection_predicts_recovery() {
     let mut foretold = [0_u32; Prediction::ALL];
-    for seed in 0..80 {
+    for seed in 0..test_size::share(80) {
         let (closed, alone) = (seed % 3 != 0, seed % 5 == 0);
         let life = Workload { seed, acts: 5 + seed as usize % 11, closed, alone };
         let (disk, future) = life.build_disk_and_later_state();
@@ -218,7 +218,10 @@ fn inspection_predicts_recovery() {
     }
     println!("foretold, in the order of the kinds: {foretold:?}");
     // Only the loss of everything makes a directory new; the next test covers that.
-    assert!(foretold[1..].iter().all(|&count| count >= 10), "{foretold:?}");
+    assert!(
+        !test_size::is_full() || foretold[1..].iter().all(|&count| count >= 10),
+        "{foretold:?}"
+    );
 }
 
 #[test]
@@ -276,7 +279,7 @@ fn recovery_from_newer_snapshot_happens_only_once() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(test_size::share(300)))]
 
     #[test]
     fn inspection_predicts_recovery_of_arbitrary_files(

@@ -167,7 +167,7 @@ fn interrupted_repair_reaches_same_result() {
                     break;
                 }
                 assert!(opened.is_err_and(|error| error.is_disk_failure()), "{context}");
-                for cut in disk.power_cuts(64, place) {
+                for cut in disk.power_cuts(test_size::share(64), place) {
                     check(&cut.disk, &format!("{context}, with {:?}", cut.survived));
                     futures += 1;
                 }
@@ -175,7 +175,7 @@ fn interrupted_repair_reaches_same_result() {
                 check(&disk, &context);
             }
         }
-        assert!(futures > 200, "{n}: {futures}");
+        assert!(futures > test_size::share(200), "{n}: {futures}");
     }
 }
 

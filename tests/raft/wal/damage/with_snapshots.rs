@@ -125,7 +125,7 @@ fn byte_flip_in_snapshotted_log_is_harmless_or_reported() {
             // Test only some offsets in segments, in the content of snapshots and in unused space.
             let edge = |at: usize| is_snapshot && (at < 1024 || at + 300 > bytes.len());
             let places = (0..bytes.len()).filter(|at| edge(*at) || at % 37 == 0);
-            for at in places {
+            for at in test_size::sample(places) {
                 let copy = storage.fork();
                 copy.disk.damage(&name, &Damage::FlipBit { at: at as u64, bit: at as u8 });
                 let verdict = copy.open_and_classify(&format!("{name} at {at}, {voters:?}"));
@@ -135,9 +135,9 @@ fn byte_flip_in_snapshotted_log_is_harmless_or_reported() {
             }
         }
         let [same, older, limping, refused] = verdicts;
-        assert!(same > 500 && older > 1000, "{verdicts:?}");
+        assert!(same > test_size::share(500) && older > test_size::share(1000), "{verdicts:?}");
         let reported = if voters == ALONE { (refused, limping) } else { (limping, refused) };
-        assert!(reported.0 > 100 && reported.1 == 0, "{verdicts:?}");
+        assert!(reported.0 > test_size::share(100) && reported.1 == 0, "{verdicts:?}");
     }
 }
 

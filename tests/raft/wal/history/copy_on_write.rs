@@ -26,7 +26,7 @@ fn recover_model(disk: &SimDisk) -> LogModel {
 #[test]
 fn write_on_full_disk_is_atomic() {
     let (mut kept, mut rolled) = (0, 0);
-    for seed in 0..200 {
+    for seed in 0..test_size::share(200) {
         let mut random = Random(seed);
         let disk = SimDisk::new(seed);
         disk.copy_on_write();
@@ -68,7 +68,10 @@ fn write_on_full_disk_is_atomic() {
         rolled += disk.names().iter().filter(|name| name.starts_with("segment-")).count();
         assert!(recover_model(&disk) == *states.last().unwrap(), "seed {seed}");
     }
-    assert!(kept > 1000 && rolled > 400, "{kept} syncs found no room, {rolled} segments");
+    assert!(
+        kept > test_size::share(1000) && rolled > test_size::share(400),
+        "{kept} syncs found no room, {rolled} segments"
+    );
 }
 
 #[test]

@@ -34,7 +34,7 @@ fn action_strategy() -> impl Strategy<Value = Action> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(test_size::share(300)))]
     #[test]
     fn log_matches_model_under_random_actions(
         seed: u64,

@@ -54,7 +54,7 @@ fn add_counts(done: &mut ActionCounts, more: &ActionCounts) {
 
 /// Checks that every kind of action was interrupted. A few chosen scripts need not include all.
 fn assert_all_actions_covered(done: &ActionCounts) {
-    if std::env::var_os("SCRIPTS").is_some() {
+    if !test_size::is_full() || std::env::var_os("SCRIPTS").is_some() {
         return;
     }
     for what in [
@@ -136,8 +136,12 @@ fn crash_with_every_unsynced_subset(seed: u64, subsets_max: usize) -> (usize, us
 fn acked_writes_survive_any_subset_of_unsynced_sectors() {
     let mut touched = ActionCounts::new();
     for seed in seeds_from_env(4) {
-        let (futures, exhausted, done) = crash_with_every_unsynced_subset(seed, 128);
-        assert!(futures > 1000 && exhausted > 30, "seed {seed}: {futures}, {exhausted}");
+        let (futures, exhausted, done) =
+            crash_with_every_unsynced_subset(seed, test_size::share(128));
+        assert!(
+            futures > test_size::share(1000) && exhausted > test_size::share(30),
+            "seed {seed}: {futures}, {exhausted}"
+        );
         add_counts(&mut touched, &done);
     }
     assert_all_actions_covered(&touched);
@@ -147,7 +151,7 @@ fn acked_writes_survive_any_subset_of_unsynced_sectors() {
 fn seeds_from_env(default: u64) -> std::ops::Range<u64> {
     let number = |name| std::env::var(name).ok().and_then(|value| value.parse::<u64>().ok());
     let first = number("FIRST_SEED").unwrap_or(0);
-    first..first + number("SCRIPTS").unwrap_or(default)
+    first..first + number("SCRIPTS").unwrap_or(test_size::share(default))
 }
 
 #[test]

@@ -10,7 +10,7 @@
 //! something is missing, the tests that need it are skipped with a message: see `missing`.
 //!
 //!     POWER_CUTS=5000 cargo test --release --test real_disk power
-//!                                          a campaign; 50 unless set
+//!                                          a campaign; the gate has 50
 //!     POWER_CUTS_SEED=17 …                 the writes, sizes and moments of one run again; what
 //!                                          the kernel had written by then is not in our hands
 
@@ -20,7 +20,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
-use libtest_mimic::{Arguments, Trial};
+use libtest_mimic::{Arguments, Completion, Trial};
 
 use wal_tests::strace;
 
@@ -71,14 +71,14 @@ fn main() -> ExitCode {
 
 /// A test, skipped if something is missing.
 fn test_or_skip(name: &'static str, missing: &Option<String>, test: fn()) -> Trial {
-    if let Some(missing) = missing {
-        eprintln!("{name} skipped: {missing}");
-    }
-    let run = move || {
+    let missing = missing.clone();
+    Trial::ignorable_test(name, move || {
+        if let Some(missing) = missing {
+            return Ok(Completion::ignored_with(missing));
+        }
         test();
-        Ok(())
-    };
-    Trial::test(name, run).with_ignored_flag(missing.is_some())
+        Ok(Completion::Completed)
+    })
 }
 
 /// A new directory for the images and traces of one test. It stays if the test fails.

@@ -40,7 +40,7 @@ struct CutEffects {
 /// Cuts the power `POWER_CUTS` times.
 pub(crate) fn run() {
     let number = |name| std::env::var(name).ok().map(|value: String| value.parse().unwrap());
-    let cuts = number("POWER_CUTS").unwrap_or(50);
+    let cuts = number("POWER_CUTS").unwrap_or(test_size::share(50));
     let seed = number("POWER_CUTS_SEED").unwrap_or_else(|| u64::from(std::process::id()));
     eprintln!("POWER_CUTS={cuts} POWER_CUTS_SEED={seed}");
     let dir = scratch_dir("power_cuts");
@@ -49,7 +49,8 @@ pub(crate) fn run() {
         run_power_cuts_on_new_fs(&dir, &mut random, &mut seen, cuts);
     }
     eprintln!("{seen:?} in {:.1} s", started.elapsed().as_secs_f64());
-    assert!(seen.lost > 0, "no cut ever lost anything, so none was one: {seen:?}");
+    // A few cuts can all fall between two writes.
+    assert!(cuts < 10 || seen.lost > 0, "no cut ever lost anything, so none was one: {seen:?}");
     assert!(cuts < 1000 || seen.torn > 0, "no cut ever tore anything: {seen:?}");
     fs::remove_dir_all(&dir).unwrap();
 }

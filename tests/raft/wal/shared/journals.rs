@@ -66,7 +66,7 @@ fn import_interrupted_at_any_step_loses_nothing() {
     for (fault, has_lost_power) in
         [(Fault::PowerCut, true), (Fault::Error, false), (Fault::Error, true)]
     {
-        for place in 0.. {
+        for place in test_size::sample(0..) {
             let disk = old.fork(place);
             disk.inject(fault, place);
             let outcome = import_all(&disk);

@@ -248,7 +248,9 @@ fn expect_disk_failure(error: &OpenError) {
 
 /// `LOG_SEEDS=5000` runs more of them.
 fn for_seeds(count: u64, run: impl Fn(u64)) {
-    for seed in 0..std::env::var("LOG_SEEDS").map_or(count, |it| it.parse().unwrap()) {
+    for seed in
+        0..std::env::var("LOG_SEEDS").map_or(test_size::share(count), |it| it.parse().unwrap())
+    {
         let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| run(seed)));
         assert!(outcome.is_ok(), "seed {seed}");
     }
@@ -335,7 +337,7 @@ fn damage_in_one_place_costs_no_vote_and_only_named_groups_entries() {
             }
         }
     });
-    assert!(limping.into_inner().unwrap() > 50);
+    assert!(!test_size::is_full() || limping.into_inner().unwrap() > 50);
 }
 
 /// The second copy of a table is at the other end of the segment.

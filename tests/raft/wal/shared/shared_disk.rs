@@ -286,7 +286,7 @@ fn open_shared_disk(disk: &SimDisk) -> Result<Boot, OpenError> {
 #[test]
 fn synced_file_data_survives_any_shutdown() {
     let mut syncs = 0;
-    for seed in 0..400 {
+    for seed in 0..test_size::share(400) {
         let disk = SimDisk::new(seed);
         let mut model = Model::new(seed);
         let (mut end, mut mends) = (BootEnd::InOrder, false);
@@ -338,5 +338,5 @@ fn synced_file_data_survives_any_shutdown() {
             }
         }
     }
-    assert!(syncs > 50_000, "{syncs}");
+    assert!(syncs > test_size::share(50_000), "{syncs}");
 }

@@ -138,7 +138,7 @@ fn inject_at_every_operation(seed: u64, fault: Fault) -> u64 {
 
 #[test]
 fn power_cut_loses_no_acked_write_in_any_group() {
-    for seed in 0..12 {
+    for seed in 0..test_size::share(12) {
         let places = inject_at_every_operation(seed, Fault::PowerCut);
         assert!(places > 100, "seed {seed}: {places}");
     }
@@ -146,7 +146,7 @@ fn power_cut_loses_no_acked_write_in_any_group() {
 
 #[test]
 fn io_error_loses_no_acked_write_in_any_group() {
-    for seed in 100..108 {
+    for seed in test_size::sample(100..108) {
         inject_at_every_operation(seed, Fault::Error);
     }
 }

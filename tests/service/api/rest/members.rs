@@ -87,6 +87,7 @@ async fn add_players(client: Endpoint, round: usize) -> TestResponse {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn silent_members_hold_back_no_version() {
     let plan = Plan::new(1);
     let first = plan.start(1, LARGE).await;
@@ -101,6 +102,7 @@ async fn silent_members_hold_back_no_version() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn version_rises_once_old_voter_is_upgraded() {
     let plan = Plan::new(2);
     let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2));
@@ -123,6 +125,7 @@ async fn version_rises_once_old_voter_is_upgraded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn import_repeated_after_upgrade_counts_once() {
     let plan = Plan::new(2);
     let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2));
@@ -147,6 +150,7 @@ async fn import_repeated_after_upgrade_counts_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn node_older_than_cluster_is_not_added() {
     let plan = Plan::new(1);
     let (first, old) = tokio::join!(plan.start(1, LARGE), plan.start_old(2));
@@ -167,6 +171,7 @@ async fn node_older_than_cluster_is_not_added() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn smallest_voter_limits_writes_only_while_present() {
     let plan = Plan::new(3);
     let (first, second, small) =

@@ -141,6 +141,7 @@ async fn full_idempotency_table_rejects_only_large_batches() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn keys_of_deletions_are_bounded_and_stop_no_node() {
     let tiny = |settings: &mut NodeSettings| settings.protection.memory_max = Some(LIMIT / 8);
     let server = Server::start_in(tempfile::tempdir().unwrap(), tiny).await;
@@ -165,6 +166,7 @@ async fn keys_of_deletions_are_bounded_and_stop_no_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn bans_and_abandoned_restores_stay_within_the_limit() {
     let server = Server::start_in(tempfile::tempdir().unwrap(), set_memory_limit).await;
     let client = server.client;

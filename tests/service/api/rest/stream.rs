@@ -245,6 +245,7 @@ fn assert_lists_match_log(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn subscriber_resumes_on_any_node_under_load() {
     let cluster = TestCluster::start().await;
     let (end, ended) = oneshot::channel();
@@ -272,6 +273,7 @@ async fn subscriber_resumes_on_any_node_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn stream_of_removed_node_reports_no_leader() {
     let cluster = TestCluster::start().await;
     let leader = cluster.node(0).raft().leader().map_or(0, NodeId::get);

@@ -159,6 +159,7 @@ async fn receipt_with_season_ranks_has_first_place_of_new_season() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn long_profile_comes_in_pages() {
     let server = Server::start().await;
     let (client, rules) =

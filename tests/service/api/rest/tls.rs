@@ -15,6 +15,7 @@ use crate::server::settings;
 use crate::tls_client::{connect_with_version, https_request, issue_certificate};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn tls_node_rejects_plaintext_and_reloads_certificate() {
     let directory = tempfile::tempdir().unwrap();
     let [ours, theirs] = ["ours", "theirs"].map(|name| directory.path().join(name));

@@ -199,6 +199,7 @@ fn segment_from_another_directory_is_reported() {
 
 /// The command reports any damage, with a documented exit code.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn random_corruption_is_reported_without_panic() {
     let (_parent, dir) = temp_log_dir();
     write_long_log(&dir);

@@ -159,6 +159,8 @@ fn score_for_all_time_only_leaves_seasons_alone() {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(test_size::share(256)))]
+
     #[test]
     fn board_merged_with_its_own_copy_stays_the_same(
         before in prop::collection::vec(any_action(), 0..10),

@@ -200,6 +200,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(test_size::share(256)))]
+
         #[test]
         fn index_after_any_changes_finds_what_a_scan_finds(
             changes in prop::collection::vec((0..9_usize, prop::option::of("(aaaaaaaaaaa|[aá ]){1,6}")), 0..30),

@@ -116,7 +116,7 @@ fn apply_and_check(index: &mut OrderedIndex, twin: &mut Vec<Key>, op: &Op) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(test_size::share(64)))]
 
     #[test]
     fn btree_matches_sorted_vector_model(ops in prop::collection::vec(arb_op(), 1..40)) {
@@ -155,10 +155,11 @@ proptest! {
 
 /// Many more steps from one seed, as many as `ORDERED_INDEX_STEPS` says:
 ///
-///     ORDERED_INDEX_STEPS=1000000 cargo test -p leaderboard-app-state --lib ordered_index -- --nocapture
+///     ORDERED_INDEX_STEPS=1000000 cargo test --release -p leaderboard-app-state --lib ordered_index -- --nocapture
 #[test]
 fn btree_matches_model_in_long_random_run() {
-    let steps = std::env::var("ORDERED_INDEX_STEPS").map_or(20_000, |text| text.parse().unwrap());
+    let steps = std::env::var("ORDERED_INDEX_STEPS")
+        .map_or(test_size::share(20_000), |text| text.parse().unwrap());
     let seed = std::env::var("ORDERED_INDEX_SEED")
         .map_or_else(|_| getrandom::u64().unwrap(), |text| text.parse().unwrap());
     println!("ORDERED_INDEX_SEED={seed} ORDERED_INDEX_STEPS={steps}");

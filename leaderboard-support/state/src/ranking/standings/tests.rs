@@ -88,6 +88,8 @@ fn ranked_rows(standings: &Standings, names: &Names) -> Vec<(String, i64, u64, u
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(test_size::share(256)))]
+
     #[test]
     fn standings_match_sorted_list_model(rules in arb_rules(), steps in arb_score_updates(), around in -4_i64..4) {
         let mut names = Names::default();

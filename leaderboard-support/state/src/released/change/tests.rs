@@ -90,6 +90,8 @@ pub(crate) fn arb_change() -> impl Strategy<Value = OwnedChange> {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(test_size::share(256)))]
+
     #[test]
     fn change_encoding_round_trips(change in arb_change(), key in prop::option::of("[ -~]{1,128}")) {
         let key = key.map(|key| IdempotencyKey::new(&key).unwrap());

@@ -2,7 +2,8 @@
 //! that jump, changed options, crashes and a full disk: **a moment that could be restored stays so
 //! until its retention has really passed.**
 //!
-//! `ARCHIVE_CASES=10000 cargo test --lib archive::` runs more cases, and `ARCHIVE_SEED` one.
+//! `ARCHIVE_CASES=10000 cargo campaign -p leaderboard-app-tools --lib archive::` runs more cases,
+//! and `ARCHIVE_SEED` one.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -263,7 +264,7 @@ impl World {
 #[test]
 fn restorable_moment_stays_until_its_retention_has_really_passed() {
     let number = |name| std::env::var(name).ok().map(|it| it.parse::<u64>().unwrap());
-    let cases = number("ARCHIVE_CASES").unwrap_or(60);
+    let cases = number("ARCHIVE_CASES").unwrap_or(test_size::share(60));
     for seed in number("ARCHIVE_SEED").map_or(0..cases, |it| it..it + 1) {
         World::new(seed).run().unwrap_or_else(|why| panic!("seed {seed}: {why}"));
     }

@@ -110,6 +110,7 @@ fn least_scopes(callers: &str) -> Vec<&'static str> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn each_route_admits_exactly_its_callers() {
     let private = Service::start().await;
     let public = Service::start_with(|node, balancer| {

@@ -13,6 +13,7 @@ async fn start_with_quota(connections: u32) -> Service {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn player_with_all_streams_is_refused_more_and_hinders_nobody() {
     let service = start_with_quota(6).await;
     for (at, player) in service.endpoints().into_iter().zip(["ann", "bea"]) {
@@ -68,6 +69,7 @@ async fn connection_beyond_quota_of_player_is_closed_after_answer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn shared_stream_outlives_token_that_opened_it() {
     let service = Service::start().await;
     let [_, at] = service.endpoints();

@@ -61,6 +61,7 @@ async fn viewers_stay_connected_when_node_of_stream_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn viewer_resuming_under_load_has_list_of_each_index() {
     let cluster = TestCluster::start().await;
     let front = start_balancer(&[0, 1, 2].map(|at| cluster.address(at)), 100).await;

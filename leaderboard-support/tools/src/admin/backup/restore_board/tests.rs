@@ -2,8 +2,8 @@
 //! the plain replay without the mistake, or the restore is refused for a true reason and nothing has
 //! changed.** The command's code and the nodes' state machine are the real ones.
 //!
-//! `UNDO_CASES=100000 cargo test --lib restore_board -- --nocapture` runs more cases, and counts the
-//! refusals. `UNDO_SEED` runs one.
+//! `UNDO_CASES=100000 cargo campaign -p leaderboard-app-tools --lib restore_board -- --nocapture`
+//! runs more cases, and counts the refusals. `UNDO_SEED` runs one.
 
 mod oracle;
 mod world;
@@ -24,12 +24,16 @@ use crate::output::console::capture;
 use oracle::{Listing, Replayed, harms, list, replay_without};
 use world::{Decided, World, board};
 
+/// Enough to reach each rare outcome.
+const CASES: u64 = 400;
+
 type Counts = BTreeMap<String, u64>;
 
 #[test]
 fn restore_is_plain_replay_without_mistake_or_refused_for_true_reason() {
     let number = |name| std::env::var(name).ok().map(|it| it.parse::<u64>().unwrap());
-    let seeds = number("UNDO_SEED").map_or(0..number("UNDO_CASES").unwrap_or(400), |it| it..it + 1);
+    let seeds = number("UNDO_SEED")
+        .map_or(0..number("UNDO_CASES").unwrap_or(test_size::share(CASES)), |it| it..it + 1);
     let mut counts = Counts::new();
     for seed in seeds.clone() {
         let mut world = World::new(seed);
@@ -48,7 +52,7 @@ fn restore_is_plain_replay_without_mistake_or_refused_for_true_reason() {
     for rare in
         ["restored", "restored after another undo", "restored at a later attempt", "at: restored"]
     {
-        assert!(seeds.end - seeds.start == 1 || counts.contains_key(rare), "{rare}");
+        assert!(seeds.end - seeds.start < CASES || counts.contains_key(rare), "{rare}");
     }
 }
 
