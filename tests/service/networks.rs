@@ -88,7 +88,7 @@ fn namespaced(
     let name = format!("networks::{name}");
     Trial::test(name.clone(), move || {
         let run = netns::namespaced_command()
-            .and_then(|mut it| Ok(it.args([&name, "--exact"]).output()?));
+            .and_then(|mut it| Ok(it.args([&name, "--exact", "--include-ignored"]).output()?));
         let output = run.map_err(Failed::from)?;
         let [said, errors] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
         if output.status.success() {

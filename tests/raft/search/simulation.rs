@@ -1,5 +1,5 @@
-//! Simulates the whole cluster in one thread under virtual time, with thousands of seeds, and
-//! checks every invariant after every step.
+//! Simulates the whole cluster in one thread under virtual time, and checks every invariant after
+//! every step. The full suite has 2,000 seeds.
 //!
 //! The test prints a failing seed with the command that replays it, then shrinks the run and prints
 //! its story in the notation of the golden scripts.

@@ -168,7 +168,8 @@ fn random_run_passes_and_replays_for_correct_machine() {
     let seeds =
         std::env::var("CLUSTER_SEEDS").map_or(test_size::share(2), |seeds| seeds.parse().unwrap());
     let traces: Vec<_> = (0..seeds).map(|seed| random_run(seed, Bug::None)).collect();
-    if test_size::is_full() && World::IS_DETERMINISTIC {
+    // A replay would double the time of the quick suite's one seed.
+    if seeds > 1 && World::IS_DETERMINISTIC {
         assert!(traces[0] == random_run(0, Bug::None));
     }
 }

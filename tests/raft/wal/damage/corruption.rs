@@ -163,7 +163,7 @@ fn sector_corruption_is_harmless_or_reported() {
     let mut random = Random(3);
     for name in disk.names() {
         let bytes = disk.read(&name).unwrap();
-        for start in test_size::sample((0..bytes.len()).step_by(SECTOR)) {
+        for start in (0..bytes.len()).step_by(SECTOR) {
             let garbage: Vec<u8> = (0..SECTOR).map(|_| random.next() as u8).collect();
             let elsewhere = random.below((bytes.len() / SECTOR) as u64) as usize * SECTOR;
             let misplaced = bytes[elsewhere..elsewhere + SECTOR].to_vec();

@@ -167,7 +167,8 @@ fn interrupted_repair_reaches_same_result() {
                     break;
                 }
                 assert!(opened.is_err_and(|error| error.is_disk_failure()), "{context}");
-                for cut in disk.power_cuts(test_size::share(64), place) {
+                // The first two cuts keep nothing and everything; only later ones tear a write.
+                for cut in disk.power_cuts(test_size::share(64).max(4), place) {
                     check(&cut.disk, &format!("{context}, with {:?}", cut.survived));
                     futures += 1;
                 }

@@ -135,9 +135,10 @@ fn crash_with_every_unsynced_subset(seed: u64, subsets_max: usize) -> (usize, us
 #[test]
 fn acked_writes_survive_any_subset_of_unsynced_sectors() {
     let mut touched = ActionCounts::new();
+    // Chosen scripts get all subsets, so that they replay a failure of the gate.
+    let subsets = if std::env::var_os("SCRIPTS").is_some() { 128 } else { test_size::share(128) };
     for seed in seeds_from_env(4) {
-        let (futures, exhausted, done) =
-            crash_with_every_unsynced_subset(seed, test_size::share(128));
+        let (futures, exhausted, done) = crash_with_every_unsynced_subset(seed, subsets);
         assert!(
             futures > test_size::share(1000) && exhausted > test_size::share(30),
             "seed {seed}: {futures}, {exhausted}"

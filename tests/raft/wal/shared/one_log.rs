@@ -247,10 +247,12 @@ fn expect_disk_failure(error: &OpenError) {
 }
 
 /// `LOG_SEEDS=5000` runs more of them.
+fn seed_count(full: u64) -> u64 {
+    std::env::var("LOG_SEEDS").map_or(test_size::share(full), |it| it.parse().unwrap())
+}
+
 fn for_seeds(count: u64, run: impl Fn(u64)) {
-    for seed in
-        0..std::env::var("LOG_SEEDS").map_or(test_size::share(count), |it| it.parse().unwrap())
-    {
+    for seed in 0..seed_count(count) {
         let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| run(seed)));
         assert!(outcome.is_ok(), "seed {seed}");
     }
@@ -337,7 +339,7 @@ fn damage_in_one_place_costs_no_vote_and_only_named_groups_entries() {
             }
         }
     });
-    assert!(!test_size::is_full() || limping.into_inner().unwrap() > 50);
+    assert!(seed_count(30) < 30 || limping.into_inner().unwrap() > 50);
 }
 
 /// The second copy of a table is at the other end of the segment.

@@ -1,4 +1,6 @@
 //! The conflicts of a restore: what it would do that nobody has asked for.
+//!
+//! The frozen rules in `v7.rs` compare conflicts, so which ones are equal must never change.
 
 use crate::log::model::Action;
 
