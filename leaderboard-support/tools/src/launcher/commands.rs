@@ -55,12 +55,8 @@ pub(crate) fn spawn_stdin_reader() -> mpsc::Receiver<Command> {
     let (commands, received) = mpsc::channel(COMMANDS_MAX);
     std::thread::spawn(move || {
         let stdin = io::stdin();
-        for line in stdin.lock().lines() {
-            let Ok(line) = line else { break };
-            if line.trim().is_empty() {
-                continue;
-            }
-            if commands.blocking_send(parse(&line)).is_err() {
+        for command in read_commands(stdin.lock()) {
+            if commands.blocking_send(command).is_err() {
                 return;
             }
         }
@@ -69,6 +65,14 @@ pub(crate) fn spawn_stdin_reader() -> mpsc::Receiver<Command> {
         }
     });
     received
+}
+
+/// A line that is not UTF-8 is an invalid command, and not the end of the input.
+fn read_commands(input: impl BufRead) -> impl Iterator<Item = Command> {
+    let lines = input.split(b'\n').map_while(Result::ok);
+    lines
+        .filter(|line| !line.trim_ascii().is_empty())
+        .map(|line| parse(&String::from_utf8_lossy(&line)))
 }
 
 /// Parses a command. On the terminal the same letter undoes a command; the page names the
@@ -120,6 +124,12 @@ mod tests {
         for nonsense in ["k", "k x", "k 1 2", "c b", "cut", "load", "-1", "k -1", "k 99999"] {
             assert_eq!(parse(nonsense), Command::Invalid(nonsense.to_owned()));
         }
+    }
+
+    #[test]
+    fn input_after_line_that_is_not_utf8_is_still_read() {
+        let commands: Vec<_> = read_commands(&b"\xff\n \r\ns\r\n"[..]).collect();
+        assert_eq!(commands, [Command::Invalid("\u{fffd}".to_owned()), Command::Status]);
     }
 
     #[test]
