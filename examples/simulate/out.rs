@@ -9,6 +9,10 @@ static BROKEN: Mutex<Option<io::Error>> = Mutex::new(None);
 
 /// Prints a line on standard output, unless an earlier one failed.
 pub(crate) fn print_line(text: impl AsRef<str>) {
+    if cfg!(test) {
+        // The test harness captures only this macro, and tests print reports of failed campaigns.
+        return println!("{}", text.as_ref());
+    }
     let mut broken = BROKEN.lock().expect("nobody panics with it");
     if broken.is_none() {
         *broken = writeln!(io::stdout(), "{}", text.as_ref()).err();

@@ -26,7 +26,10 @@ fn main() -> ExitCode {
     // A filter asks for its tests by name, so they run at either size.
     let marks_slow = arguments.filter.is_none() || arguments.ignored;
     let slow = |trials: Vec<Trial>| {
-        trials.into_iter().map(|it| it.with_ignored_flag(marks_slow)).collect()
+        trials
+            .into_iter()
+            .map(|it| if marks_slow { it.with_kind("slow").with_ignored_flag(true) } else { it })
+            .collect()
     };
     let groups = [
         processes::trials(),
@@ -55,7 +58,7 @@ fn print_left_to_gate() {
   - the pages in a browser, the manual's transcripts, cut networks, and nodes under strace;
   - most files of earlier releases, and the other slow tests that are listed as ignored;
   - most cases of long random and exhaustive tests: it runs 1 in {}, and fewer states of the model.
-tests/README.md says how to run each of them.
+`-- --include-ignored` runs them too; tests/README.md has the optimised commands for that.
 ",
         test_size::DIVISOR
     );
