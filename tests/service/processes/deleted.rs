@@ -43,7 +43,8 @@ pub(crate) async fn backup_after_deleting_all_directories_is_complete(
                 polling.sleep_or_fail("the node does not miss its log").await?;
             }
             assert_eq!(client.add_score(address, &vote("late")).await?, Outcome::NotApplied);
-            assert!(cluster.log_of(id)?.contains("save a backup"));
+            // A thread of its own writes the log, perhaps after the answer.
+            cluster.wait_for_log(id, "save a backup").await?;
         }
         let status =
             cluster.run_command(&["status"], &[1, 2, 3]).await.expect_err("a log is missing");
