@@ -136,9 +136,7 @@ impl Cluster {
             None if self.uses_dns => name.clone(),
             None => ip.to_string(),
         };
-        world.set_name(&host, ip);
-        let has_it = |it: &&Rc<Server>| it.is_foreign.get() && it.machine.ip() == ip;
-        servers.borrow().iter().filter(has_it).for_each(|it| it.retire());
+        self.site.assign_address(&host, ip);
         let sync_time = Duration::from_millis(self.site.pick(&[2, 2, 2, 10, 40]).unwrap_or(2));
         let server = Server::new(world.machine_at(&name, ip), id, host, sync_time);
         if self.site.one_in(3) {

@@ -146,9 +146,9 @@ impl Operator {
             Kind::Move if may_change && cluster.uses_dns => {
                 let ip = site.allocate_address();
                 tracing::info!("{node} moves to {ip}");
+                site.assign_address(&node.host, ip);
                 node.machine.move_to(ip);
                 node.home.set(ip);
-                site.world.set_name(&node.host, ip);
             }
             Kind::RollingRestart => {
                 for server in site.shuffled(cluster.servers()) {

@@ -154,6 +154,17 @@ impl RunContext {
         self.world.unused_address()
     }
 
+    /// Points the name of a new or moving server at its address, and turns off any machine of a
+    /// former cluster there: a client that asks a node directly cannot tell when that one answers.
+    pub(crate) fn assign_address(&self, host: &str, ip: IpAddr) {
+        self.world.set_name(host, ip);
+        for server in self.servers.borrow().iter() {
+            if server.is_foreign.get() && server.machine.ip() == ip {
+                server.retire();
+            }
+        }
+    }
+
     /// Whether a procedure that needs some new addresses can begin.
     pub(crate) fn has_free_addresses(&self) -> bool {
         self.addresses_used.get() < ADDRESSES_MAX
