@@ -116,20 +116,22 @@ impl RestoreBoardArgs {
 }
 
 pub(super) async fn run(args: &RestoreBoardArgs) -> Result<(), Failure> {
-    let (request, client) = (args.request()?, args.endpoints.client()?.with_pool_size(1));
+    let request = args.request()?;
+    let client = args.endpoints.client()?.with_pool_size(1);
     let mut cluster = Cluster::connect(client, &args.source, &request.name).await?;
     // Before the replay, which may take minutes.
     let replaces = cluster.has_board().await?;
     if replaces {
         check_replacement(args, &request, cluster.is_own())?;
     }
-    let (mut runs, name) = (Runs::start(&request, &mut cluster).await?, &request.name);
+    let mut runs = Runs::start(&request, &mut cluster).await?;
+    let name = &request.name;
     if args.dry_run {
         let plan = runs.plan()?;
-        format!("{}{}", describe_plan(name, &plan), plan.conflicts)
-            .lines()
-            .map(sanitize)
-            .for_each(|it| print_line(&it));
+        let text = format!("{}{}", describe_plan(name, &plan), plan.conflicts);
+        for line in text.lines() {
+            print_line(&sanitize(line));
+        }
         return Ok(());
     }
     let review = |plan: &Plan<'_>| {
@@ -138,7 +140,9 @@ pub(super) async fn run(args: &RestoreBoardArgs) -> Result<(), Failure> {
             return Ok(false);
         }
         tell(&describe_plan(name, plan));
-        plan.conflicts.lines().for_each(|it| tell(&format!("conflict: {it}")));
+        for line in plan.conflicts.lines() {
+            tell(&format!("conflict: {line}"));
+        }
         confirm(
             name.as_str(),
             match plan.merges {
@@ -162,7 +166,9 @@ pub(super) async fn run(args: &RestoreBoardArgs) -> Result<(), Failure> {
 }
 
 fn tell(text: &str) {
-    text.lines().map(sanitize).for_each(|line| print_progress(&line));
+    for line in text.lines() {
+        print_progress(&sanitize(line));
+    }
 }
 
 fn needless(name: &BoardId) -> String {

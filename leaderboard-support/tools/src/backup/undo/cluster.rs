@@ -86,7 +86,8 @@ impl<'a> Cluster<'a> {
         body: Option<Bytes>,
         within: Duration,
     ) -> Result<Value, RequestError> {
-        let (path, key) = (board_path(self.name.as_str()) + suffix, new_idempotency_key());
+        let path = board_path(self.name.as_str()) + suffix;
+        let key = new_idempotency_key();
         let write = body.is_some().then(|| KeyedWrite::new(&key));
         let send = |endpoint, limit| {
             self.client.request_raw(endpoint, method, &path, body.clone(), write.as_ref(), limit)
@@ -99,7 +100,8 @@ impl<'a> Cluster<'a> {
         send: impl Fn(&'s str, Duration) -> F + Copy,
         within: Duration,
     ) -> Result<T, RequestError> {
-        let (policy, deadline) = (RetryPolicy::UntilAnswered, Instant::now() + within);
+        let policy = RetryPolicy::UntilAnswered;
+        let deadline = Instant::now() + within;
         loop {
             match self.client.try_endpoints(policy, send).await {
                 Err(error) if policy.should_retry(&error) && Instant::now() < deadline => {
@@ -113,7 +115,8 @@ impl<'a> Cluster<'a> {
     async fn fetch_backup(&self, endpoint: &str, limit: Duration) -> Result<Vec<u8>, RequestError> {
         let mut body =
             self.client.open_stream(endpoint, "/v1/backup", None, limit).await?.into_body();
-        let (bar, mut bytes) = (progress::byte_progress_bar("comparing", None), Vec::new());
+        let bar = progress::byte_progress_bar("comparing", None);
+        let mut bytes = Vec::new();
         while let Some(piece) = next_frame(&mut body, SILENCE_MAX).await? {
             bytes.extend_from_slice(&piece);
             bar.inc(piece.len() as u64);

@@ -138,8 +138,9 @@ pub(super) fn preview(live: Option<Board<'_>>, restored: Board<'_>) -> String {
             };
             let _ = writeln!(text, "  {label}: {}", Vec::from_iter(top).join(", "));
         }
-        if let Some(losers) =
-            live.filter(|_| season.is_none()).and_then(|it| describe_losers(it, restored))
+        if season.is_none()
+            && let Some(live) = live
+            && let Some(losers) = describe_losers(live, restored)
         {
             let _ = writeln!(text, "  loses most: {losers}");
         }
@@ -157,7 +158,9 @@ pub(super) fn preview(live: Option<Board<'_>>, restored: Board<'_>) -> String {
 
 /// `None` if no row comes, goes, gets another score, or is hidden or shown.
 fn describe_rows(old: Option<Scores<'_>>, new: Scores<'_>) -> Option<String> {
-    let (mut kept, mut changed, mut removed) = (0, 0, 0);
+    let mut kept = 0;
+    let mut changed = 0;
+    let mut removed = 0;
     for row in old.into_iter().flat_map(Scores::all_records) {
         let Some(score) = new.score_of(row.player) else {
             removed += 1;
@@ -176,7 +179,8 @@ fn describe_rows(old: Option<Scores<'_>>, new: Scores<'_>) -> Option<String> {
 fn describe_losers(live: Board<'_>, restored: Board<'_>) -> Option<String> {
     let mut losers: Vec<(i64, &str, Score, Option<Score>)> = Vec::new();
     for row in live.all_time().rows_at(0) {
-        let (old, new) = (row.place.score, restored.all_time().score_of(row.player));
+        let old = row.place.score;
+        let new = restored.all_time().score_of(row.player);
         let loss = new.map_or(old.get().abs().max(1), |new| lead(live.rules(), old, new));
         let rank = losers.partition_point(|it| it.0 >= loss);
         if loss > 0 && rank < SHOWN {

@@ -179,9 +179,16 @@ impl Mistake {
         counted: u64,
         is_listed: bool,
     ) -> Option<Result<(), String>> {
-        let import = import.filter(|_| counted > 0)?;
-        let undone = self.imports.remove(&import).filter(|_| import_offset != Some(0));
-        let undone = undone.or(is_listed.then_some(0))?;
+        if counted == 0 {
+            return None;
+        }
+        let import = import?;
+        let undone = match self.imports.remove(&import) {
+            // At offset 0, the same file is imported anew, which need not be a mistake.
+            Some(undone) if import_offset != Some(0) => undone,
+            _ if is_listed => 0,
+            _ => return None,
+        };
         let offset = import_offset.unwrap_or(undone);
         self.imports.insert(import, offset.saturating_add(counted));
         Some(if offset > undone {

@@ -114,7 +114,8 @@ impl<'a> Runs<'a> {
             Rebuild::begin(&source, &request.board, &request.goal, Undos::new())?;
         let mut runs =
             Self { request, first, rebuild, downloaded: None, is_own: site.is_own(), now_ms: 0 };
-        runs.update_from(site, source).await.map(|()| runs)
+        runs.update_from(site, source).await?;
+        Ok(runs)
     }
 
     /// Goes on to the present of the cluster.
@@ -209,7 +210,9 @@ impl<'a> Runs<'a> {
             if self.first.last.index >= through {
                 return Ok(None);
             }
-            if let Some(now_ms) = batch.complete_at_ms.filter(|_| through == u64::MAX) {
+            if through == u64::MAX
+                && let Some(now_ms) = batch.complete_at_ms
+            {
                 self.now_ms = self.now_ms.max(now_ms);
                 return Ok(None);
             }
@@ -251,10 +254,13 @@ impl<'a> Runs<'a> {
     }
 
     pub(super) fn plan(&self) -> Result<Plan<'_>, Failure> {
-        let (Self { first, rebuild, .. }, Request { board, name, goal }) = (self, self.request);
+        let Self { first, rebuild, .. } = self;
+        let Request { board, name, goal } = self.request;
         let at = EntryId { time_ms: self.now_ms.max(first.last.time_ms), ..first.last };
-        let (cluster, now) =
-            self.downloaded.as_ref().map_or((&first.state, at), |it| (&it.0, it.1));
+        let (cluster, now) = match &self.downloaded {
+            Some((state, last)) => (state, *last),
+            None => (&first.state, at),
+        };
         let mut restored = rebuild.settle(first, at)?;
         if self.downloaded.is_some() {
             restored.move_to(cluster, now);
@@ -264,8 +270,10 @@ impl<'a> Runs<'a> {
         // First with the board as the log has left it. That is the live one, unless this makes a copy,
         // or the log is another or has a gap at its end.
         let is_live = self.downloaded.is_none() && name == board;
-        let (mut conflicts, mut seals) = (rebuild.conflicts.clone(), rebuild.seals.clone());
-        let (original, live) = (first.state.board_at(board, at), cluster.board_at(name, now));
+        let mut conflicts = rebuild.conflicts.clone();
+        let mut seals = rebuild.seals.clone();
+        let original = first.state.board_at(board, at);
+        let live = cluster.board_at(name, now);
         let live_board = live.as_ref().map(Settled::board);
         let mut shown = BTreeSet::from_iter(
             rebuild.still_shown(restored.board(), original.as_ref().map(Settled::board)),
@@ -292,7 +300,8 @@ impl<'a> Runs<'a> {
             if !self.is_same_board() {
                 restored.keep_seals(live, rebuild.keeps_seals_through);
                 let mut seals = Seals::default();
-                [restored.board(), live].into_iter().for_each(|it| seals.note(it));
+                seals.note(restored.board());
+                seals.note(live);
                 restored.check_seals(&seals, Some(live));
                 conflicts.add_all(restored.take_conflicts(), None);
             }

@@ -55,7 +55,7 @@ pub(super) type Undos = BTreeMap<u64, EarlierUndo>;
 pub(super) struct EarlierUndo {
     /// The entry after which its second run began.
     start: u64,
-    /// What its operator has named.
+    /// The entries that its operator has named.
     named: Selection,
 }
 
@@ -74,10 +74,10 @@ pub(super) struct Rebuild {
     /// Whether it has left out anything with an effect. Until then, both runs are the same.
     has_diverged: bool,
 
-    // What it leaves out.
-    /// What the operator has named, with the further parts of those imports.
+    // The entries to leave out.
+    /// Those that the operator has named, with the further parts of those imports.
     named: Selection,
-    /// What earlier undos have left out.
+    /// Those that earlier undos have left out.
     inherited: Selection,
     pub(super) undos: Undos,
     /// Whether it has met an undo that it did not know at its start, and so has not left out enough.

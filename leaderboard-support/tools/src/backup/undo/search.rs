@@ -47,9 +47,11 @@ pub(super) fn last_state_with(source: &Source, board: &BoardId) -> Result<Replay
         {
             continue;
         }
-        let (mut replay, mut deletions) =
-            (Replay::at(source, base.index)?, Deletions { board, last: None });
-        span.map_or(Ok(()), |span| replay.run(source, span, end, Some(&mut deletions)))?;
+        let mut replay = Replay::at(source, base.index)?;
+        let mut deletions = Deletions { board, last: None };
+        if let Some(span) = span {
+            replay.run(source, span, end, Some(&mut deletions))?;
+        }
         if replay.state.board(board).is_some() {
             return Ok(replay);
         }

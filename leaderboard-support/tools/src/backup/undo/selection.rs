@@ -128,7 +128,8 @@ impl Extend<Item> for Selection {
                 && first <= to
             {
                 self.ranges.remove(&from);
-                (first, last) = (first.min(from), last.max(to));
+                first = first.min(from);
+                last = last.max(to);
             }
             self.ranges.insert(first, last);
         }

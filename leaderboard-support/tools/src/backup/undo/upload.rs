@@ -65,7 +65,8 @@ pub(super) async fn restore(
     consent: Consent,
     review: impl FnOnce(&Plan<'_>) -> Result<bool, Failure>,
 ) -> Result<Ending, Failure> {
-    let (mut review, mut attempts) = (Some(review), 1);
+    let mut review = Some(review);
+    let mut attempts = 1;
     let mut known = None;
     loop {
         let plan = runs.plan()?;
@@ -74,7 +75,8 @@ pub(super) async fn restore(
         }
         let known = known.get_or_insert_with(|| plan.conflicts.clone());
         let has_waited = review.take().map_or(Ok(false), |review| review(&plan))?;
-        let (replaces, merges) = (plan.replaces(), plan.merges);
+        let replaces = plan.replaces();
+        let merges = plan.merges;
         // Forced nodes also accept what comes during the upload, so they are forced only if they would
         // refuse: for a harm, or as they have before.
         let has_harm = plan.conflicts.kinds().any(|it| matches!(it, Kind::Harm(_)));
@@ -158,7 +160,8 @@ async fn send_parts(
         if let Some(ending) = consent.ending(&plan)? {
             return Ok(Err(ending));
         }
-        let (parts, has_replaced) = (plan.restored.parts(runs.name()), plan.replaces());
+        let parts = plan.restored.parts(runs.name());
+        let has_replaced = plan.replaces();
         let Plan { summary, has_import, conflicts: accepted, record, .. } = plan;
         let late = Conflicts::default();
         (parts, record, Restored { index: 0, has_replaced, summary, has_import, accepted, late })

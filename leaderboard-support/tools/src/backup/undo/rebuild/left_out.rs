@@ -168,7 +168,7 @@ fn is_in_force(action: &Action<'_>, state: &Leaderboard) -> bool {
     }
 }
 
-/// What an entry, which is no part of an import, has that its line in the history does not show.
+/// A warning if leaving out this entry removes scores that the operator may not expect. Not for imports.
 fn unexpected_scores(
     first: &Leaderboard,
     action: &Action<'_>,
