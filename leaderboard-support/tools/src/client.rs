@@ -1,8 +1,8 @@
 //! The HTTP client of the commands: requests to one address.
 //!
-//! `failover` tries one address after another; `download` saves long responses; `view` has the types
-//! of responses, `request_error` the errors, `keyed_write` what the attempts of a write share, and
-//! `args` the options that all commands share.
+//! `failover` tries one address after another; `cluster` keeps them to one cluster; `download` saves
+//! long responses; `view` has the types of responses, `request_error` the errors, `keyed_write` what
+//! the attempts of a write share, and `args` the options that all commands share.
 
 use std::error::Error as _;
 use std::io;
@@ -29,6 +29,7 @@ use leaderboard_app_http::routes::Route;
 use request_error::RequestError;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout};
 use view::{ClusterView, Refusal};
 
@@ -58,11 +59,13 @@ pub(crate) struct Client {
     key: Option<ApiKey>,
     /// Whether a `PUT` must not replace what exists.
     create_only: bool,
-    /// The route that the command is about to use, after it has looked at the cluster.
+    /// The route of the change that the command is about to make, after it has looked at the cluster.
     purpose: Option<&'static Route>,
     /// The id of the cluster, once it is known. Requests name it, so that no other cluster accepts
     /// them. Clones share it.
     cluster_id: Arc<OnceLock<HeaderValue>>,
+    /// Set once the other endpoints have not contradicted that id. Clones share it.
+    cross_check: Arc<OnceCell<()>>,
     /// Clones share it.
     latest_index: Arc<LatestIndex>,
 }
@@ -100,6 +103,7 @@ impl Client {
             create_only: false,
             purpose: None,
             cluster_id: Arc::default(),
+            cross_check: Arc::default(),
             latest_index: Arc::default(),
         }
     }
@@ -116,7 +120,8 @@ impl Client {
         Self { http: build_pool(&self.connector, count), ..self.clone() }
     }
 
-    /// The same client. If its key may not even look at the cluster, it asks for the scope of this route.
+    /// The same client, for a look at the cluster before a change. If its key may not even look, it
+    /// asks for the scope of this route.
     pub(crate) fn with_purpose(&self, route: &'static Route) -> Self {
         Self { purpose: Some(route), ..self.clone() }
     }
@@ -124,29 +129,6 @@ impl Client {
     /// The same client, but its `PUT` only creates.
     pub(crate) fn create_only(&self) -> Self {
         Self { create_only: true, ..self.clone() }
-    }
-
-    /// The same client, for a look at an address that may belong to another cluster.
-    pub(crate) fn for_any_cluster(&self) -> Self {
-        Self { cluster_id: Arc::default(), latest_index: Arc::default(), ..self.clone() }
-    }
-
-    /// The same client, for the cluster with this id only.
-    pub(crate) fn for_cluster(&self, id: u128) -> Self {
-        let id = HeaderValue::try_from(format!("{id:032x}")).expect("hexadecimal digits");
-        Self { cluster_id: Arc::new(id.into()), ..self.for_any_cluster() }
-    }
-
-    /// Keeps to the cluster of this view, unless it has one already. False if that is another one.
-    fn pin_cluster(&self, view: &ClusterView) -> bool {
-        // An empty node has no cluster yet.
-        let id = view.cluster_id.as_deref().filter(|_| view.commit_index > 0);
-        let Some(id) = id.and_then(|id| HeaderValue::from_str(id).ok()) else { return true };
-        match view.is_unconfirmed {
-            // A balancer would pass on requests that name the cluster, although it may be a stranger.
-            true => self.cluster_id.get().is_none_or(|own| *own == id),
-            false => *self.cluster_id.get_or_init(|| id.clone()) == id,
-        }
     }
 
     /// Sends one request to one address. With an idempotency key, it can be sent again, and takes
@@ -180,6 +162,10 @@ impl Client {
             self.learn_cluster(endpoint, limit / 2).await?;
             left = limit.saturating_sub(begin.elapsed());
         }
+        if method != Method::GET {
+            // The attempt keeps its whole limit, so that other endpoints which hang cannot fail it.
+            self.cross_check_cluster(limit).await.map_err(RequestError::Failed)?;
+        }
         loop {
             let said = self.request_once(endpoint, method, path, body.clone(), write, left).await;
             let Some(write) = write.filter(|it| !it.is_in_doubt()) else { return said };
@@ -198,18 +184,6 @@ impl Client {
                 }
             }
         }
-    }
-
-    /// Keeps to the cluster at this address, if it has one, so that a write which fails there does
-    /// not go on to another cluster.
-    async fn learn_cluster(&self, endpoint: &str, limit: Duration) -> Result<(), RequestError> {
-        let probe = self.send(endpoint, "/readyz?level=stale", Request::builder(), Bytes::new());
-        let answer = with_timeout(limit, probe).await;
-        let answer = answer.map_err(|error| RequestError::NotSent(error.reason()))?;
-        if let Some(id) = answer.headers().get(RAFT_CLUSTER).filter(|id| *id != "unconfirmed") {
-            self.cluster_id.get_or_init(|| id.clone());
-        }
-        Ok(())
     }
 
     async fn request_once(
@@ -447,6 +421,7 @@ fn root_cause(error: &legacy::Error) -> String {
     innermost
 }
 pub(crate) mod args;
+mod cluster;
 pub(crate) mod download;
 pub(crate) mod failover;
 pub(crate) mod keyed_write;

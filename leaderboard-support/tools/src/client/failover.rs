@@ -226,7 +226,12 @@ impl Client {
                     _ => RequestError::NotSent(request_error.reason()),
                 })
             });
-        described.await.map_err(|request_error| request_error.into_failure(self.guessing))
+        let found = described.await.map_err(|error| error.into_failure(self.guessing))?;
+        // Not only at the change itself: the command plans it, or finds it needless, from what it reads.
+        if self.purpose.is_some() {
+            self.cross_check_cluster(self.timeout).await?;
+        }
+        Ok(found)
     }
 
     fn name_scope_of_purpose(&self, refusal: Refusal) -> Refusal {
@@ -259,7 +264,7 @@ impl Client {
     /// leader's may come from an empty or isolated node.
     ///
     /// # Errors
-    /// If the endpoints are in several clusters: a request could go to any of them.
+    /// If the endpoints are in several clusters: the index of one means nothing in another.
     pub(crate) async fn fetch_commit_index(&self, view: &ClusterView) -> Result<u64, Failure> {
         if view.is_leader() {
             return Ok(view.commit_index);

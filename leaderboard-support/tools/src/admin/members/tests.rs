@@ -12,9 +12,9 @@ use tokio::net::TcpListener;
 
 use super::*;
 
-/// A node that knows no leader.
+/// A node that knows no other.
 #[derive(Clone, Copy, Default)]
-struct Follower {
+struct MockNode {
     cluster_id: &'static str,
     /// It grows with each change that the node refuses.
     commit_index: u64,
@@ -22,10 +22,16 @@ struct Follower {
     refusal: Option<(StatusCode, &'static str)>,
     /// It answers through a balancer that is not sure of its cluster.
     is_unconfirmed: bool,
+    leads: bool,
+    hangs: bool,
 }
 
-fn follower(cluster_id: &'static str, commit_index: u64) -> Follower {
-    Follower { cluster_id, commit_index, ..Follower::default() }
+fn follower(cluster_id: &'static str, commit_index: u64) -> MockNode {
+    MockNode { cluster_id, commit_index, ..MockNode::default() }
+}
+
+fn leader(cluster_id: &'static str) -> MockNode {
+    MockNode { leads: true, ..follower(cluster_id, 5) }
 }
 
 /// A change that a node has not refused as meant for another cluster.
@@ -41,13 +47,17 @@ fn refuse(status: StatusCode, code: &str) -> Response<String> {
     Response::builder().status(status).body(problem.to_string()).unwrap()
 }
 
-impl Follower {
+impl MockNode {
     async fn answer(
         self,
         request: Request<Incoming>,
         refused: Arc<AtomicU64>,
         changes: mpsc::Sender<Change>,
     ) -> Result<Response<String>, hyper::Error> {
+        if self.hangs {
+            return std::future::pending().await;
+        }
+        let is_probe = request.uri().path() == "/readyz";
         let named_cluster = request.headers().get(RAFT_CLUSTER);
         let named_cluster = named_cluster.map(|id| id.to_str().unwrap().to_owned());
         if named_cluster.as_ref().is_some_and(|id| id != self.cluster_id) {
@@ -62,26 +72,29 @@ impl Follower {
             }
         }
         let view = json!({
-            "cluster": "game", "node": 2, "role": "follower", "term": 1, "members": [], "digest": "",
+            "cluster": "game", "node": 2, "term": 1, "members": [], "digest": "",
+            "role": if self.leads { "leader" } else { "follower" }, "leader": self.leads.then_some(2),
             "last_index": 9, "applied_index": 0, "snapshot_index": 0, "cluster_id": self.cluster_id,
             "commit_index": self.commit_index + refused.load(Ordering::Relaxed),
         });
         let mut response = Response::new(view.to_string());
         if self.is_unconfirmed {
             response.headers_mut().insert(RAFT_CLUSTER, "unconfirmed".parse().unwrap());
+        } else if is_probe && self.commit_index > 0 {
+            response.headers_mut().insert(RAFT_CLUSTER, self.cluster_id.parse().unwrap());
         }
         Ok(response)
     }
 }
 
 /// Starts the nodes. Returns a client for them, and the changes that they get.
-async fn start(followers: &[Follower]) -> (Client, mpsc::Receiver<Change>) {
+async fn start(nodes: &[MockNode]) -> (Client, mpsc::Receiver<Change>) {
     let (changes, received) = mpsc::channel();
     let mut endpoints = Vec::new();
-    for &follower in followers {
+    for &node in nodes {
         let (refused, changes) = (Arc::new(AtomicU64::new(0)), changes.clone());
         let service =
-            service_fn(move |request| follower.answer(request, refused.clone(), changes.clone()));
+            service_fn(move |request| node.answer(request, refused.clone(), changes.clone()));
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         endpoints.push(listener.local_addr().unwrap().into());
         tokio::spawn(async move {
@@ -95,8 +108,8 @@ async fn start(followers: &[Follower]) -> (Client, mpsc::Receiver<Change>) {
 }
 
 /// Removes a member. Returns the result and the bodies of the requests.
-async fn remove_at(followers: &[Follower]) -> (Result<(), Failure>, Vec<Bytes>) {
-    let (client, changes) = start(followers).await;
+async fn remove_at(nodes: &[MockNode]) -> (Result<(), Failure>, Vec<Bytes>) {
+    let (client, changes) = start(nodes).await;
     (remove(&client, 1).await, changes.try_iter().map(|change| change.body).collect())
 }
 
@@ -121,7 +134,7 @@ async fn removal_at_endpoints_of_several_clusters_is_refused() {
 #[tokio::test]
 async fn removal_retried_after_other_changes_keeps_its_first_guard() {
     let refusal = Some((StatusCode::CONFLICT, "change_in_progress"));
-    let (removed, sent) = remove_at(&[Follower { refusal, ..follower("own", 5) }]).await;
+    let (removed, sent) = remove_at(&[MockNode { refusal, ..follower("own", 5) }]).await;
     assert!(removed.unwrap_err().message.contains("still the one that you mean"));
     assert_eq!(sent, [r#"{"as_of":5}"#; 3]);
 }
@@ -129,10 +142,10 @@ async fn removal_retried_after_other_changes_keeps_its_first_guard() {
 #[tokio::test]
 async fn change_refused_by_first_node_skips_other_clusters() {
     let refusal = Some((StatusCode::SERVICE_UNAVAILABLE, "no_leader"));
-    let followers =
-        [Follower { refusal, ..follower("own", 5) }, follower("other", 9), follower("own", 5)];
+    let nodes =
+        [MockNode { refusal, ..follower("own", 5) }, follower("other", 9), follower("own", 5)];
     for begins_with_view in [true, false] {
-        let (client, changes) = start(&followers).await;
+        let (client, changes) = start(&nodes).await;
         if begins_with_view {
             promote(&client, 4).await.unwrap();
         } else {
@@ -145,11 +158,70 @@ async fn change_refused_by_first_node_skips_other_clusters() {
     }
 }
 
+/// Makes each kind of change with a new client. Returns its result, and the clusters that it reached.
+async fn change_at(nodes: &[MockNode]) -> Vec<(Result<(), Failure>, Vec<&'static str>)> {
+    let mut outcomes = Vec::new();
+    for kind in ["removal", "promotion", "write"] {
+        let (client, changes) = start(nodes).await;
+        let result = match kind {
+            "removal" => remove(&client, 1).await,
+            "promotion" => promote(&client, 4).await,
+            _ => client.request(&Method::DELETE, "/v1/boards/b", None, Some("key")).await.map(drop),
+        };
+        outcomes.push((result, changes.try_iter().map(|change| change.at).collect()));
+    }
+    outcomes
+}
+
+#[tokio::test]
+async fn change_at_outnumbered_cluster_is_refused() {
+    let nodes = [leader("other"), follower("empty", 0), follower("own", 5), leader("own")];
+    for (result, reached) in change_at(&nodes).await {
+        assert!(reached.is_empty(), "{reached:?}");
+        assert!(result.unwrap_err().message.contains("different clusters"));
+    }
+}
+
+#[tokio::test]
+async fn look_at_outnumbered_cluster_fails_only_before_a_change() {
+    let (client, _) = start(&[leader("other"), follower("own", 5), leader("own")]).await;
+    client.fetch_any_view().await.unwrap();
+    let looked = client.with_purpose(&routes::IMPORT).fetch_any_view().await;
+    assert!(looked.is_err_and(|failure| failure.message.contains("different clusters")));
+}
+
+#[tokio::test]
+async fn change_at_first_cluster_that_none_outnumbers_is_sent() {
+    let hung = MockNode { hangs: true, ..MockNode::default() };
+    let unconfirmed = MockNode { is_unconfirmed: true, ..leader("other") };
+    for [second, third] in [
+        [leader("other"), follower("own", 5)],
+        [leader("other"), leader("third")],
+        [leader("other"), unconfirmed],
+        [follower("empty", 0); 2],
+        [hung, follower("own", 5)],
+        [hung; 2],
+    ] {
+        for (result, reached) in change_at(&[leader("own"), second, third]).await {
+            result.unwrap();
+            assert_eq!(reached, ["own"]);
+        }
+    }
+}
+
+#[tokio::test]
+async fn change_at_default_endpoints_goes_to_first_cluster() {
+    let (mut client, changes) = start(&[leader("own"), leader("other"), leader("other")]).await;
+    client.guessing = true;
+    promote(&client, 4).await.unwrap();
+    assert_eq!(changes.try_recv().unwrap().at, "own");
+}
+
 /// A named cluster would override the balancer's own refusal.
 #[tokio::test]
 async fn cluster_that_a_balancer_has_not_confirmed_is_not_named() {
     let (client, changes) =
-        start(&[Follower { is_unconfirmed: true, ..follower("stranger", 5) }]).await;
+        start(&[MockNode { is_unconfirmed: true, ..follower("stranger", 5) }]).await;
     promote(&client, 4).await.unwrap();
     assert_eq!(changes.try_recv().unwrap().named_cluster, None);
 }

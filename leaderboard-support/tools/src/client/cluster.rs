@@ -1,0 +1,126 @@
+//! The cluster that a command acts on. An outdated address may lead to a node of another one.
+//!
+//! A command's changes go only to the first cluster that names itself, and not even there if more
+//! endpoints answer for another. No majority is needed, because one endpoint that works must be enough.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use http::{HeaderValue, Request};
+use leaderboard_app_http::address::NodeAddress;
+use leaderboard_app_http::headers::RAFT_CLUSTER;
+use tokio::time::{Instant, timeout_at};
+
+use super::request_error::RequestError;
+use super::view::ClusterView;
+use super::{Client, with_timeout};
+use crate::exit::{FAILED, Failure};
+
+/// How long endpoints that hang can delay the first change of a command.
+const CROSS_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Client {
+    /// The same client, for a look at an address that may belong to another cluster.
+    pub(crate) fn for_any_cluster(&self) -> Self {
+        Self {
+            cluster_id: Arc::default(),
+            cross_check: Arc::default(),
+            latest_index: Arc::default(),
+            ..self.clone()
+        }
+    }
+
+    /// The same client, for the cluster with this id only.
+    pub(crate) fn for_cluster(&self, id: u128) -> Self {
+        let id = HeaderValue::try_from(format!("{id:032x}")).expect("hexadecimal digits");
+        Self { cluster_id: Arc::new(id.into()), ..self.for_any_cluster() }
+    }
+
+    /// Keeps to the cluster of this view, unless it has one already. False if that is another one.
+    pub(super) fn pin_cluster(&self, view: &ClusterView) -> bool {
+        // An empty node has no cluster yet.
+        let id = view.cluster_id.as_deref().filter(|_| view.commit_index > 0);
+        let Some(id) = id.and_then(|id| HeaderValue::from_str(id).ok()) else { return true };
+        match view.is_unconfirmed {
+            // A balancer would pass on requests that name the cluster, although it may be a stranger.
+            true => self.cluster_id.get().is_none_or(|own| *own == id),
+            false => *self.cluster_id.get_or_init(|| id.clone()) == id,
+        }
+    }
+
+    /// Keeps to the cluster at this address, if it has one, so that a write which fails there does
+    /// not go on to another cluster.
+    pub(super) async fn learn_cluster(
+        &self,
+        endpoint: &str,
+        limit: Duration,
+    ) -> Result<(), RequestError> {
+        let found = with_timeout(limit, self.fetch_cluster_id(endpoint)).await;
+        if let Some(id) = found.map_err(|error| RequestError::NotSent(error.reason()))? {
+            self.cluster_id.get_or_init(|| id);
+        }
+        Ok(())
+    }
+
+    /// `None` for an empty node, and for a balancer that is not sure of its cluster.
+    async fn fetch_cluster_id(&self, endpoint: &str) -> Result<Option<HeaderValue>, RequestError> {
+        let answer =
+            self.send(endpoint, "/readyz?level=stale", Request::builder(), Bytes::new()).await?;
+        Ok(answer.headers().get(RAFT_CLUSTER).filter(|id| *id != "unconfirmed").cloned())
+    }
+
+    /// Fails if more endpoints answer for another cluster than for this client's. Once it has passed,
+    /// it asks no more, so that a command does not stop halfway.
+    pub(super) async fn cross_check_cluster(&self, limit: Duration) -> Result<(), Failure> {
+        // Nobody has said that the default addresses belong together. Of two, neither outnumbers the other.
+        if self.guessing || self.endpoints.len() <= 2 {
+            return Ok(());
+        }
+        if let Some(own) = self.cluster_id.get() {
+            self.cross_check.get_or_try_init(|| self.compare_endpoints(own, limit)).await?;
+        }
+        Ok(())
+    }
+
+    async fn compare_endpoints(&self, own: &HeaderValue, limit: Duration) -> Result<(), Failure> {
+        let deadline = Instant::now() + limit.min(CROSS_CHECK_TIMEOUT);
+        // The probe needs no key, and a stranger should not get it.
+        let client = &Self { key: None, ..self.for_any_cluster() };
+        let mut probes = FuturesUnordered::new();
+        for endpoint in BTreeSet::from_iter(self.endpoints.iter().map(NodeAddress::as_str)) {
+            probes.push(async move { (endpoint, client.fetch_cluster_id(endpoint).await) });
+        }
+        let mut ours = Vec::new();
+        let mut others: BTreeMap<HeaderValue, Vec<&str>> = BTreeMap::new();
+        while let Ok(Some((endpoint, answer))) = timeout_at(deadline, probes.next()).await {
+            match answer {
+                Ok(Some(id)) if id == own => ours.push(endpoint),
+                Ok(Some(id)) => others.entry(id).or_default().push(endpoint),
+                Ok(None) | Err(_) => {}
+            }
+            let most_of_another = others.values().map(Vec::len).max().unwrap_or(0);
+            if most_of_another + probes.len() <= ours.len() {
+                return Ok(()); // The missing answers cannot change that.
+            }
+        }
+        // One endpoint has answered for this client's cluster before, even if it is silent now.
+        match others.into_values().find(|theirs| theirs.len() > ours.len().max(1)) {
+            Some(theirs) => Err(outnumbered_failure(theirs)),
+            None => Ok(()),
+        }
+    }
+}
+
+fn outnumbered_failure(mut theirs: Vec<&str>) -> Failure {
+    theirs.sort_unstable();
+    let message = format!(
+        "the endpoints belong to different clusters: the first that has answered is not in the \
+         cluster of {}. Name only nodes of one cluster in --endpoints",
+        theirs.join(", ")
+    );
+    Failure { exit_code: FAILED, message }
+}
