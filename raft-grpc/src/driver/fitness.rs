@@ -60,7 +60,7 @@ struct Report {
 }
 
 impl Voter {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             applied: LogIndex(0),
             report: None,

@@ -95,13 +95,24 @@ fn priority_of(voter: &Voter) -> u8 {
     voter.priority().unwrap_or(LEADER_PRIORITY_DEFAULT)
 }
 
+/// How much the core should want this voter as its successor.
+fn preference_for(voter: &Voter, is_any_fit: bool) -> u16 {
+    match voter.verdict {
+        Ok(_) => 1 + u16::from(priority_of(voter)),
+        // Not beside a fit voter, because the core puts a longer log before a higher preference.
+        Err(_) if !is_any_fit && voter.obstacle().is_none() => 1,
+        Err(_) => 0,
+    }
+}
+
 impl Driver {
     /// The handovers that nobody has asked for. Call this with new verdicts.
     pub(super) fn consider_handover(&mut self, now: Moment, status: &Status) {
         // The core chooses a successor itself when this leader is removed, is still loading, or its disk hangs.
-        for (&id, voter) in self.state.fitness.voters() {
-            let preference = voter.verdict.map_or(0, |_| 1 + u16::from(priority_of(voter)));
-            self.node.note_preference(id, preference);
+        let voters = self.state.fitness.voters();
+        let is_any_fit = voters.values().any(|it| it.verdict.is_ok());
+        for (&id, voter) in voters {
+            self.node.note_preference(id, preference_for(voter, is_any_fit));
         }
         let preferred = self.preferred_voters(status);
         self.handover.is_pending = !preferred.is_empty();
@@ -239,5 +250,22 @@ impl Driver {
         let fit = self.best_successor(&status).filter(|(_, unfit)| unfit.is_none());
         status.transferring_to.is_some()
             || self.node.transfer_leadership(now, fit.map(|(id, _)| id)).is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn voter_with_failing_connections_is_wanted_only_if_none_is_fit() {
+        let mut voter = Voter::new();
+        for (reason, as_last_resort) in
+            [(Unfit::Forwarding, 1), (Unfit::NewConnections, 1), (Unfit::StateMachine, 0)]
+        {
+            voter.verdict = Err(reason);
+            assert_eq!(preference_for(&voter, true), 0, "{reason}");
+            assert_eq!(preference_for(&voter, false), as_last_resort, "{reason}");
+        }
     }
 }
