@@ -34,6 +34,9 @@ pub(super) enum HostFault {
 
 use HostFault as F;
 
+/// The ten seconds for which an ended group waits for its snapshot, and a margin.
+const CLOSING_MAX: Duration = Duration::from_secs(12);
+
 const SHORT: &[HostFault] = &[
     F::PowerCut,
     F::PowerCut,
@@ -186,6 +189,15 @@ impl<S: StateMachine> SimHosts<S> {
             for group in self.groups() {
                 if self.takes_requests(victim, group).await {
                     self.fail(&format!("{group} outlives the disk of {victim}"));
+                }
+            }
+            let deadline = self.world.now() + CLOSING_MAX;
+            for group in self.groups() {
+                while self.status(victim, group).is_some() {
+                    if self.world.now() > deadline {
+                        self.fail(&format!("{group} never reports the failed disk of {victim}"));
+                    }
+                    self.sleep_ms(100..200).await;
                 }
             }
         }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use leaderboard_app::cli::run_embedded;
 use leaderboard_app::leaderboard::Leaderboard;
 use leaderboard_app_state::backup::Head;
+use leaderboard_app_state::board_time::AHEAD_MAX;
 use raft_core::LogPosition;
 use raft_testkit::Machine;
 use raft_wal::sim::Fault;
@@ -167,8 +168,8 @@ impl<'a> Archive<'a> {
             && let Err(violation) = self.check_time(&reach).await
         {
             // A known limit: after a pause, the messages that have waited look like clocks that lag.
-            let had_pause = site.has_happened(Kind::Pause) || site.has_happened(Kind::Suspend);
-            if !(had_pause && violation.contains("a clock was ahead")) {
+            let had_long_pause = site.longest_pause.get() >= AHEAD_MAX;
+            if !(had_long_pause && violation.contains("a clock was ahead")) {
                 return Err(violation);
             }
         }

@@ -235,7 +235,12 @@ impl Nemesis {
                 } else {
                     machine.suspend();
                 }
-                self.begin_fault(kind, Some(victim), move || machine.resume());
+                let since = site.world.now();
+                self.begin_fault(kind, Some(victim), move || {
+                    let pause = site.world.now().saturating_sub(since);
+                    site.longest_pause.update(|longest| longest.max(pause));
+                    machine.resume();
+                });
             }
             Kind::StateMachineStall if victim.id != 0 => {
                 machine.stall_threads(Some("apply"));

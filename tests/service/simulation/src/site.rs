@@ -40,6 +40,8 @@ pub(crate) struct RunContext {
     pub(crate) replicas: Rc<RefCell<Replicas>>,
     /// For how long writes have waited in each drill, scaled to the default election timeout.
     pub(crate) outages: RefCell<Vec<(Kind, Duration)>>,
+    /// The longest time for which a fault has paused or suspended a server.
+    pub(crate) longest_pause: Cell<Duration>,
     /// Consecutive seeds take them in turn, so that a short campaign has them all.
     pub(crate) drills: [Kind; 2],
     /// Whether all servers require API keys.
@@ -64,6 +66,7 @@ impl RunContext {
             drills,
             replicas,
             outages: RefCell::default(),
+            longest_pause: Cell::default(),
             has_api_keys: world.random().is_multiple_of(3) || drills.contains(&Kind::KeyRevoked),
             files,
             rng: RefCell::new(Rng::with_seed(world.random())),
