@@ -3,8 +3,6 @@
 //! The headings are tables here, not attributes of the options. One heading collects options of
 //! several crates, and a program that flattens those options into its own keeps its own headings.
 
-use std::fmt::Write as _;
-
 use clap::Command;
 use clap::builder::StyledStr;
 
@@ -144,24 +142,27 @@ pub(super) fn with_sections(program: Command) -> Command {
 /// also remove them from the man pages.
 fn with_command_groups(program: Command) -> Command {
     let header = program.get_styles().get_header();
-    let literal = program.get_styles().get_literal();
     let width = program.get_subcommands().map(|it| it.get_name().len()).max().unwrap_or_default();
     let mut groups = Vec::new();
     for Section { heading, names } in COMMANDS {
-        let mut group = format!("{header}{heading}:{header:#}");
+        // A stand-in with only these commands, so that clap wraps their descriptions in a column.
+        let mut group = Command::new(heading)
+            .help_template(format!("{header}{heading}:{header:#}\n{{subcommands}}"))
+            .disable_help_subcommand(true)
+            .max_term_width(COLUMNS_MAX);
         for name in names.split(' ') {
             let about = program.find_subcommand(name).and_then(Command::get_about);
             let about = about.expect("the table names only commands with a description");
-            let _ = write!(group, "\n  {literal}{name:width$}{literal:#}  {about}");
+            group = group.subcommand(Command::new(format!("{name:width$}")).about(about.clone()));
         }
-        groups.push(group);
+        groups.push(group.render_help().ansi().to_string());
     }
-    // clap wraps `before-help`, but not the text of a template.
+    let groups = groups.join("\n");
     let template = format!(
         "{{about}}\n\n{{usage-heading}} {{usage}}\n\n\
-         {{before-help}}{header}Options:{header:#}\n{{options}}{{after-help}}"
+         {groups}\n{header}Options:{header:#}\n{{options}}{{after-help}}"
     );
-    program.before_help(groups.join("\n\n")).help_template(template)
+    program.help_template(template)
 }
 
 fn with_option_headings(mut command: Command, path: &str) -> Command {

@@ -47,7 +47,7 @@ fn help_on_80_columns_fits_and_keeps_examples_whole() {
         }
         // Indented lines are tables and examples. A wrapped example cannot be pasted into a shell.
         let end = command.get_after_long_help().or(command.get_after_help());
-        for text in [command.get_before_help(), end].into_iter().flatten() {
+        if let Some(text) = end {
             for line in text.to_string().lines() {
                 if line.starts_with(' ') && !long.lines().any(|it| it == line) {
                     faults.push(format!("{name}: wrapped: {line}"));
@@ -62,6 +62,14 @@ fn help_on_80_columns_fits_and_keeps_examples_whole() {
 fn paragraph_on_narrow_terminal_fills_its_lines() {
     let help = printed_help("leaderboard --help", 60);
     assert!(help.contains("(foreign data directory, damaged log)"), "{help}");
+}
+
+#[test]
+fn command_description_on_narrow_terminal_stays_in_its_column() {
+    let help = printed_help("leaderboard --help", 60);
+    let column = |words| help.lines().find_map(|line| line.find(words)).expect(words);
+    assert_eq!(column("Run a whole cluster"), column("balancer and pages"), "{help}");
+    assert_eq!(column("Run a whole cluster"), column("Submit a score"), "{help}");
 }
 
 #[test]
