@@ -220,7 +220,7 @@ function fromOthers(member, teller) {
   if (state === "down") role = "not reachable";
   const behind = lag > 0 ? `, ${plural(lag, "entry", "entries")} behind` : "";
   const told = teller.voters?.find((voter) => voter.id === id)?.leader_priority;
-  const priority = known(told) ? `, priority ${told}` : "";
+  const priority = Number.isInteger(told) ? `, priority ${told}` : "";
   const note = `As ${node(teller.node)} sees it${behind}${priority}.`;
   return { id: String(id), address: http ?? raft ?? "", state, role, last, note };
 }

@@ -47,7 +47,9 @@ impl ProposeError {
 #[non_exhaustive]
 pub enum NotApplied {
     /// The node found no leader before the timeout. A majority of the nodes may be down.
-    #[error("no leader was found in time; check that a majority of the nodes is running")]
+    #[error(
+        "no leader was found in time; check that a majority of the nodes is running, and that this node can connect to them"
+    )]
     NoLeader,
     /// This node was removed from the cluster.
     #[error("this node is no longer a member of the cluster; stop it, and use another node")]
@@ -123,7 +125,9 @@ pub enum Unknown {
 #[non_exhaustive]
 pub enum ReadError {
     /// The node found no leader before the timeout. A majority of the nodes may be down.
-    #[error("no leader was found in time; check that a majority of the nodes is running")]
+    #[error(
+        "no leader was found in time; check that a majority of the nodes is running, and that this node can connect to them"
+    )]
     NoLeader,
     /// This node was removed from the cluster, so its state no longer gets updates.
     #[error("this node is no longer a member of the cluster; stop it, and use another node")]

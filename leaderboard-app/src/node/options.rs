@@ -118,6 +118,7 @@ pub(crate) struct NodeOptions {
     /// Of the fit voters, the one with the highest priority leads; 0 to 255. A node with 0 leads only if
     /// it must
     #[arg(long, env = "LEADERBOARD_LEADER_PRIORITY", value_name = "NUMBER", default_value_t = 1)]
+    #[arg(allow_negative_numbers = true)] // So that the error for -1 names the range.
     pub(crate) leader_priority: u8,
     /// How long a follower waits for its leader before it starts an election. Each wait is random, from one
     /// to two times this value (ms, s, m)

@@ -56,6 +56,7 @@ fn usage_error_exits_2_with_advice() {
             ],
             "say where with --advertise",
         ),
+        (vec!["node", "--leader-priority", "-1"], "0..=255"),
         (vec!["members", "add", "4", "a:1"], "<HTTP_ADDR>"),
         (vec!["certs", "--out", data, "--nodes", "1", "--cluster", "A B"], "lower-case"),
     ] {

@@ -159,7 +159,12 @@ fn report_stall(view: &ClusterView) -> Option<String> {
 /// The node's verdict on itself. A full disk has a report of its own, with more exact advice.
 fn report_unfit(view: &ClusterView) -> Option<String> {
     let why = view.unfit_detail.as_ref().filter(|_| !has_full_disk(view))?;
-    Some(format!("node {} is not fit: {}. See its log", view.node, sanitize(why)))
+    let mut report = format!("node {} is not fit: {}. See its log", view.node, sanitize(why));
+    if view.unfit.as_deref() == Some("forwarding") {
+        report +=
+            ". If the leader is the one that takes no connections, run `leaderboard transfer`";
+    }
+    Some(report)
 }
 
 /// Earlier releases have no verdict.

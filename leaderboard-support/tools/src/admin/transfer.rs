@@ -14,7 +14,7 @@ use crate::exit::{FAILED, Failure};
 use crate::output::{print_line, print_progress};
 
 pub(crate) const TRANSFER_HELP: &str = "\
-A node that is not fit to lead is waited for, up to --timeout, while writes go on.
+A node that lags, or whose disk is full, is waited for, up to --timeout, while writes go on.
 A fit voter with a higher --leader-priority gets the role back.
 
 Examples:
@@ -61,8 +61,8 @@ pub(crate) async fn run(args: &TransferArgs) -> Result<(), Failure> {
                 && let Some(preferred) = preferred_to(leader, &view)
             {
                 print_progress(&format!(
-                    "note: node {preferred} has a higher --leader-priority, and gets the role back \
-                     once it has been fit for a while"
+                    "note: node {preferred} has a higher --leader-priority. The role returns to a \
+                     voter with the highest, once that has been fit for a while"
                 ));
             }
             Ok(())

@@ -94,7 +94,7 @@ pub enum CertsError {
         source: rcgen::Error,
     },
     /// A node could not use the new certificate.
-    #[error("{source}; is the authority in {} that of the cluster {cluster:?}?", dir.display())]
+    #[error("{source}; is the authority in {} that of the cluster {cluster:?} (--cluster), and does ca.key belong to ca.pem?", dir.display())]
     Unusable {
         /// The directory of the authority.
         dir: PathBuf,

@@ -239,6 +239,7 @@ fn fitness_and_credentials_have_their_severity() {
         (certificate("refused"), Severity::Lasting, "would not survive a restart"),
         (json!({ "links": [blocked] }), Severity::Temporary, "new connections fail"),
         (json!({ "unfit": "forwarding", "unfit_detail": "x" }), Severity::Temporary, "not fit: x"),
+        (json!({ "unfit": "forwarding", "unfit_detail": "x" }), Severity::Temporary, "transfer"),
         (json!({ "unfit": "disk_full", "unfit_detail": "x" }), Severity::Lasting, "is full"),
     ] {
         let found = diagnose(&[&view(1, &fields)], &[]);
