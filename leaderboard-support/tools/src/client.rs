@@ -53,6 +53,8 @@ pub(crate) struct Client {
     http: Pool,
     connector: Connector,
     pub(crate) endpoints: Vec<NodeAddress>,
+    /// The endpoints before a command has narrowed them, or added the leader.
+    given_endpoints: Arc<[NodeAddress]>,
     pub(crate) timeout: Duration,
     /// The user has given no addresses, so these are the defaults.
     pub(crate) guessing: bool,
@@ -96,6 +98,7 @@ impl Client {
         Self {
             http,
             connector,
+            given_endpoints: endpoints.as_slice().into(),
             endpoints,
             timeout,
             guessing,

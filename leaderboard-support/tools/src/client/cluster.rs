@@ -77,7 +77,7 @@ impl Client {
     /// it asks no more, so that a command does not stop halfway.
     pub(super) async fn cross_check_cluster(&self, limit: Duration) -> Result<(), Failure> {
         // Nobody has said that the default addresses belong together. Of two, neither outnumbers the other.
-        if self.guessing || self.endpoints.len() <= 2 {
+        if self.guessing || self.given_endpoints.len() <= 2 {
             return Ok(());
         }
         if let Some(own) = self.cluster_id.get() {
@@ -91,7 +91,7 @@ impl Client {
         // The probe needs no key, and a stranger should not get it.
         let client = &Self { key: None, ..self.for_any_cluster() };
         let mut probes = FuturesUnordered::new();
-        for endpoint in BTreeSet::from_iter(self.endpoints.iter().map(NodeAddress::as_str)) {
+        for endpoint in BTreeSet::from_iter(self.given_endpoints.iter().map(NodeAddress::as_str)) {
             probes.push(async move { (endpoint, client.fetch_cluster_id(endpoint).await) });
         }
         let mut ours = Vec::new();

@@ -190,6 +190,14 @@ async fn look_at_outnumbered_cluster_fails_only_before_a_change() {
     assert!(looked.is_err_and(|failure| failure.message.contains("different clusters")));
 }
 
+/// `members reconcile` asks each endpoint by itself.
+#[tokio::test]
+async fn change_at_narrowed_endpoints_is_checked_against_all() {
+    let (mut client, _changes) = start(&[leader("other"), follower("own", 5), leader("own")]).await;
+    client.endpoints.truncate(1);
+    assert!(promote(&client, 4).await.unwrap_err().message.contains("different clusters"));
+}
+
 #[tokio::test]
 async fn change_at_first_cluster_that_none_outnumbers_is_sent() {
     let hung = MockNode { hangs: true, ..MockNode::default() };
