@@ -114,7 +114,15 @@ pub(crate) async fn check_liveness(
     let is_live = can_write_within(site, cluster, &nodes, LIVENESS_BOUND).await
         || has_retired_member() && can_write_within(site, cluster, &balancers, OUTAGE).await;
     if !is_live {
-        return Err(format!("liveness: {core:?} are healthy, but no write succeeds"));
+        let machines: Vec<_> = core.iter().map(|it| it.machine.name()).collect();
+        if !site.replicas.borrow().is_election_stalled_by_learner(&machines) {
+            return Err(format!("liveness: {core:?} are healthy, but no write succeeds"));
+        }
+        tracing::info!("liveness: a learner stalls the election, so all nodes are healed");
+        nemesis.heal_servers(&cluster.servers());
+        if !can_write_within(site, cluster, &nodes, LIVENESS_BOUND).await {
+            return Err("liveness: all nodes are healthy, but no write succeeds".to_owned());
+        }
     }
     // A leader that its followers hear may still be out of reach under its name.
     let is_reachable = cluster.nodes().iter().all(|it| it.impostors.get() == 0);

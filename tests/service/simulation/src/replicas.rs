@@ -108,6 +108,24 @@ impl Replicas {
         Ok(())
     }
 
+    /// The known limit of an interrupted promotion: no voter among these machines can win, but one
+    /// could if a node that takes itself for a learner did not have entries of a later term.
+    pub(crate) fn is_election_stalled_by_learner(&self, machines: &[&str]) -> bool {
+        let views: Vec<_> = machines.iter().filter_map(|it| self.views.get(*it)).collect();
+        let can_elect = |grants: fn(&Status, &Status) -> bool| {
+            views.iter().any(|candidate| {
+                let votes = |id| views.iter().any(|it| it.id == id && grants(it, candidate));
+                candidate.membership.is_voter(candidate.id) && candidate.membership.is_quorum(votes)
+            })
+        };
+        !can_elect(|node, candidate| node.last <= candidate.last)
+            && can_elect(|node, candidate| {
+                let is_learner =
+                    node.membership.contains(node.id) && !node.membership.is_voter(node.id);
+                node.last <= candidate.last || is_learner && node.last.term > candidate.last.term
+            })
+    }
+
     /// The moment that a fact shows, before it is [observed](Self::observe).
     pub(crate) fn moment_of(&self, machine: &str, fact: &dyn Any) -> Option<Moment> {
         if let Some(&name) = fact.downcast_ref() {
