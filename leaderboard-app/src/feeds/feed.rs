@@ -358,7 +358,8 @@ impl Feed {
             true => ListedPlayer::remembered(player, place, state.display_name(player)),
             false => ListedPlayer::remembered(player, Place::default(), None),
         };
-        let before: Vec<_> = before.into_iter().map(remembered).collect();
+        let mut before: Vec<_> = before.into_iter().map(remembered).collect();
+        step.list.copy_times_to(&mut before);
         (before != step.list.shown.rows)
             .then(|| step.list.shown.encode_delta(step.index.0, &before))
     }

@@ -1,5 +1,7 @@
 //! The list of a stream's client: the first rows of a ranking at some index.
 
+use std::collections::HashMap;
+
 use leaderboard_app_http::stream::{Head, List, ResyncReason, Row};
 use leaderboard_app_state::board::Board;
 use leaderboard_app_state::leaderboard::Leaderboard;
@@ -90,7 +92,7 @@ impl Subscription {
 }
 
 /// One row.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, PartialEq, Serialize)]
 pub(crate) struct ListedPlayer {
     player: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -108,15 +110,6 @@ impl ListedPlayer {
     pub(crate) fn remembered(player: &str, place: Place, display_name: Option<&str>) -> Self {
         let (player, display_name) = (Some(player.to_owned()), display_name.map(str::to_owned));
         Self { player, display_name, place, metadata: None, time_ms: None }
-    }
-}
-
-/// The time changes only with the place, so it is not compared.
-impl PartialEq for ListedPlayer {
-    fn eq(&self, other: &Self) -> bool {
-        let Self { player, display_name, place, metadata, time_ms: _ } = self;
-        (place, player, display_name, metadata)
-            == (&other.place, &other.player, &other.display_name, &other.metadata)
     }
 }
 
@@ -156,6 +149,16 @@ impl TopList {
             },
         });
         Self { shown: List { head: origin.head.clone(), rows: rows.collect() }, origin }
+    }
+
+    /// Gives rows from the history their present times, so that unchanged ones compare as equal. Only
+    /// a restore changes a time without the place, and the history begins anew with each restore.
+    pub(crate) fn copy_times_to(&self, remembered: &mut [ListedPlayer]) {
+        let times: HashMap<_, _> =
+            self.shown.rows.iter().map(|row| (&row.player, row.time_ms)).collect();
+        for row in remembered {
+            row.time_ms = times.get(&row.player).copied().flatten();
+        }
     }
 }
 

@@ -10,7 +10,7 @@ use raft_grpc::{LogIndex, LogPosition, Term, Timestamp};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Head, List, ListedPlayer, Order, RankingId, Subscription, TopList};
+use super::{Head, List, ListedPlayer, Order, Place, RankingId, Subscription, TopList};
 
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 pub(crate) struct Row {
@@ -147,4 +147,30 @@ fn new_top_player_yields_single_row_delta() {
     let expected = "event: delta\nid: 101\ndata: {\"index\":101,\"gone\":[\"player 100\"],\
                     \"rows\":[{\"at\":0,\"player\":\"zoë\",\"score\":5000}]}\n\n";
     assert_eq!(std::str::from_utf8(&message).unwrap(), expected);
+}
+
+/// A list whose only row has always the same place.
+fn list_with_time(time_ms: Option<u64>) -> TopList {
+    let mut list = empty_season(0);
+    let row = ListedPlayer::remembered("ann", Place::default(), None);
+    list.shown.rows.push(ListedPlayer { time_ms, ..row });
+    list
+}
+
+/// A restore can give a player the same place by another submission.
+#[test]
+fn row_with_only_another_time_is_in_delta() {
+    for (before, after) in [(Some(2), Some(1)), (Some(2), None), (None, Some(1))] {
+        let delta = list_with_time(after).shown.encode_change(9, &list_with_time(before).shown);
+        let row = &event_data(&delta)["rows"][0];
+        assert_eq!((row["player"].as_str(), row["time_ms"].as_u64()), (Some("ann"), after));
+    }
+}
+
+#[test]
+fn remembered_row_with_same_place_is_unchanged() {
+    let list = list_with_time(Some(1));
+    let mut remembered = [ListedPlayer::remembered("ann", Place::default(), None)];
+    list.copy_times_to(&mut remembered);
+    assert_eq!(list.shown.rows, remembered);
 }
