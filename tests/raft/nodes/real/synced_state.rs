@@ -141,6 +141,15 @@ impl ThreeNodes {
         self.sums[id.get() as usize - 1].clone()
     }
 
+    /// Until the leader notices the stop, it queues entries. They could arrive after the restart, and
+    /// spare the follower its copy.
+    async fn stop_follower(&mut self) {
+        self.cluster.stop(self.away).await.expect("it runs");
+        let has_noticed =
+            |status: &NodeStatus| status.peers.iter().any(|it| it.id == self.away && !it.connected);
+        assert!(self.leader.watch_status().wait_for(has_noticed).await.is_ok());
+    }
+
     /// Afterwards no running node has the entries that the stopped one needs.
     async fn compact_logs(&self) {
         let read = self.leader.read_within(Consistency::Linearizable, MINUTE).await;
@@ -181,7 +190,7 @@ async fn on_disk_state_is_copied_only_for_lagging_peer() {
     assert!(three.leader.watch_status().wait_for(is_compacted).await.is_ok());
     assert_eq!(three.copy_count(), 0);
 
-    three.cluster.stop(three.away).await.unwrap();
+    three.stop_follower().await;
     add_100(&three.leader).await;
     three.compact_logs().await;
     three.restart_follower().await;
@@ -207,7 +216,7 @@ async fn peer_fetches_state_copy_during_writes() {
         it.snapshot_bytes_per_second_max = COPY_BYTES as u64;
     };
     let mut three = ThreeNodes::start(slow).await;
-    three.cluster.stop(three.away).await.unwrap();
+    three.stop_follower().await;
     for _ in 0..3 {
         add_100(&three.leader).await;
     }
@@ -227,7 +236,7 @@ async fn peer_fetches_state_copy_during_writes() {
 #[ignore = "slow: left to the gate"]
 async fn failed_state_copy_does_not_block_compaction() {
     let mut three = ThreeNodes::start(configure_snapshots).await;
-    three.cluster.stop(three.away).await.unwrap();
+    three.stop_follower().await;
     add_100(&three.leader).await;
     three.compact_logs().await;
     // Either of the running nodes may lead by now.
