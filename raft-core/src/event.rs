@@ -53,6 +53,16 @@ pub enum Event {
         /// The reason.
         why: VoteRefusal,
     },
+    /// A majority would elect this node, but it does not take the role: its log lacks an entry that
+    /// a peer has [reported](crate::Node::note_committed) as committed. Unless the votes were late, that
+    /// majority runs on old copies of its disks.
+    #[non_exhaustive]
+    ElectionForgone {
+        /// The peer that has the entry.
+        peer: NodeId,
+        /// The entry.
+        committed: LogPosition,
+    },
     /// This node refused the leader's entries because its log lacks the entry before them; it
     /// hinted at where to look (§5.3).
     AppendRefused {
@@ -175,7 +185,8 @@ pub enum Ignored {
     /// Entries that are not contiguous, fall in term, have a term above the sender's, or replace
     /// entries that the same leader sent before. Nonsense.
     Malformed,
-    /// Entries that contradict committed ones. Nonsense.
+    /// A leader's entries, snapshot or read index that contradict committed entries. Nonsense, unless
+    /// disks were rolled back: see [`Node::contradicted_by`](crate::Node::contradicted_by).
     ContradictsCommit,
     /// AppendEntries of this term from a node that is not its leader. Nonsense.
     SecondLeader,

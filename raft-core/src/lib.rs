@@ -309,6 +309,14 @@
 //! transport reports, beside each peer's messages, the index that the peer has applied
 //! ([`Node::note_applied`]); without that report the leader assumes that the peer is ready.
 //!
+//! ## Disks that were rolled back
+//!
+//! Raft assumes that a disk never returns to an older state. A majority of old copies can elect a
+//! leader that lacks committed entries. If the transport reports the position of each peer's last
+//! applied entry ([`Node::note_committed`]), they cannot outvote a node from which they have heard
+//! ([`Event::ElectionForgone`]). If they have elected a leader without that node, it keeps its entries,
+//! and tells its caller to stop it ([`Node::contradicted_by`]).
+//!
 //! ## Snapshots
 //!
 //! A snapshot is the state machine as of one index; it replaces the log up to there (§7). The node

@@ -18,6 +18,7 @@ mod quiescence;
 mod read;
 mod replication;
 mod role;
+mod rollback;
 mod snapshot;
 mod time_abstraction;
 mod transfer;
@@ -32,6 +33,7 @@ use outbox::{Outbox, Sender};
 use pending_reads::MinIndexRead;
 use quiescence::Timeouts;
 use role::Role;
+use rollback::PeerCommit;
 use snapshot::Snapshots;
 
 use crate::config::Config;
@@ -103,6 +105,10 @@ pub struct Node {
     lost: LogPosition,
     /// Further losses, each of which binds the node only in the cluster with that id.
     losses: Vec<(DirectoryId, LogPosition)>,
+    /// The last entry that a peer has reported as committed.
+    peer_commit: Option<PeerCommit>,
+    /// Only for the caller: the node itself does not act on it.
+    contradicted_by: Option<NodeId>,
     /// Counts the request ids of this boot: campaigns, and requests for a read index.
     questions: u64,
     /// Runs of entries that were proposed here and whose fate is not known yet, in log order.
@@ -176,6 +182,8 @@ impl Node {
             cluster: None,
             lost,
             losses,
+            peer_commit: None,
+            contradicted_by: None,
             questions: 0,
             proposals: VecDeque::new(),
             change: None,
@@ -312,10 +320,15 @@ impl Node {
 
     /// Returns the [`LogBase`] to store with a snapshot of the state machine as of `index`, which
     /// must have been reported as applied. `None` if this node no longer has that entry, or if its
-    /// own disk does not have it yet: then ask again later. Pass the base back in
-    /// [`Input::SnapshotCut`] when the snapshot is durable.
+    /// own disk does not have the entry or the current term yet: then ask again later. Pass the base
+    /// back in [`Input::SnapshotCut`] when the snapshot is durable.
     #[must_use]
     pub fn snapshot_base(&self, index: LogIndex) -> Option<LogBase> {
+        // Back in an earlier term after a crash, the node could follow a deposed leader, and take that
+        // leader's entries for a contradiction of the snapshot.
+        if !self.outbox.is_durable(self.hard_state) {
+            return None;
+        }
         self.log_base_at(index)
     }
 

@@ -270,16 +270,15 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
     pub fn step(&mut self, id: NodeId, input: Input) {
         let now = self.clock(id);
         let cause = Cause::of(&input);
-        if let Input::Message(envelope) = &input
-            && let Some(sender) = self.replicas.get(&envelope.from)
-        {
-            // The transport sends this index beside each message.
-            let applied = sender.reported_applied_index();
-            self.node_mut(id).note_applied(envelope.from, applied);
-        }
         match input {
             Input::Message(envelope) => {
                 let origin = self.origins.get(&envelope.from).copied().unwrap_or_default();
+                // The transport sends this beside each message.
+                if let Some(sender) = self.replicas.get(&envelope.from) {
+                    let (index, position) = (sender.reported_applied_index(), sender.applied());
+                    self.node_mut(id).note_applied(envelope.from, index);
+                    self.node_mut(id).note_committed(envelope.from, origin, position);
+                }
                 self.node_mut(id).receive(now, origin, envelope);
             }
             input => self.node_mut(id).step(now, input),

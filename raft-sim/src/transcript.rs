@@ -138,6 +138,9 @@ pub fn event(id: NodeId, event: &Event) -> String {
         Event::GaveWay { applied, commit } => {
             format!("{id} gives way: it has applied {applied} of {commit}")
         }
+        Event::ElectionForgone { peer, committed, .. } => {
+            format!("{id} forgoes its election: it lacks {committed}, which {peer} has applied")
+        }
         Event::TransferStarted { to } => format!("{id} hands leadership over to {to}"),
         Event::TransferFailed { to } => format!("{id} leads on: {to} did not take over"),
         Event::Promoting { learner } => format!("{id} promotes {learner}: it has caught up"),

@@ -87,9 +87,9 @@ impl Node {
         kind: BallotKind,
         last: LogPosition,
     ) -> Option<VoteRefusal> {
-        // The candidate's log must be at least as up-to-date as this one (§5.4.1), and as the
-        // entries that this node may have had and lost.
-        let needed = self.log.last().max(self.lost_in(origin.cluster));
+        // The candidate's log must be at least as up-to-date as this one (§5.4.1), as the
+        // entries that this node may have had and lost, and as those that it knows to be committed.
+        let needed = self.log.last().max(self.lost_in(origin.cluster)).max(self.reported_commit());
         if last < needed {
             return Some(VoteRefusal::LogBehind { candidate: last, needed });
         }
@@ -146,7 +146,11 @@ impl Node {
         if !self.membership().is_quorum(|id| campaign.granted.contains(&id)) {
             return;
         }
-        match campaign.ballot.kind {
+        let kind = campaign.ballot.kind;
+        if self.try_forgo_election() {
+            return;
+        }
+        match kind {
             BallotKind::PreVote => {
                 self.become_candidate(BallotKind::Vote);
                 self.request_votes();

@@ -34,6 +34,8 @@ impl Node {
             cluster,
             lost,
             losses,
+            peer_commit,
+            contradicted_by: _,
             questions,
             proposals,
             change,
@@ -51,7 +53,7 @@ impl Node {
         (commit_index, handed_out, applied).hash(hasher);
         (election_deadline, campaigns_from, gave_way, sticky_until).hash(hasher);
         (incarnation, disks, voted_directory, cluster, lost, losses, questions).hash(hasher);
-        (proposals, change, reads_taken, patient_reads, snapshots).hash(hasher);
+        (peer_commit, proposals, change, reads_taken, patient_reads, snapshots).hash(hasher);
         outbox.fingerprint(hasher);
         (read_outcomes, proposal_outcomes, change_outcomes, events).hash(hasher);
     }

@@ -108,6 +108,8 @@ pub(super) struct FollowerReads {
 pub(super) struct ReadIndexRequest {
     pub(super) ticket: QuestionId,
     pub(super) lease: bool,
+    /// The commit index before the request left. A leader with the same history answers no less.
+    pub(super) commit: LogIndex,
     pub(super) reads: Vec<ReadId>,
     pub(super) retry_due: Instant,
 }

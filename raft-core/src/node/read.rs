@@ -184,7 +184,8 @@ impl Node {
         let ticket = QuestionId { life: self.config.seed, number: self.questions };
         let queued = core::mem::take(&mut reads.queued);
         let lease = !core::mem::take(&mut reads.queued_strict);
-        reads.asked = Some(ReadIndexRequest { ticket, lease, reads: queued, retry_due });
+        let commit = self.commit_index;
+        reads.asked = Some(ReadIndexRequest { ticket, lease, commit, reads: queued, retry_due });
         let to = leader.id;
         self.send(to, Message::ReadIndex { ticket, lease });
     }
@@ -249,18 +250,20 @@ impl Node {
         &mut self,
         from: NodeId,
         ticket: QuestionId,
-        index: Option<LogIndex>,
+        mut index: Option<LogIndex>,
     ) {
         let Role::Follower(Follower { leader: Some(leader), reads }) = &mut self.role else {
             return self.report_ignored_input(Some(from), Ignored::StaleReply);
         };
-        let fresh =
-            leader.id == from && reads.asked.as_ref().is_some_and(|asked| asked.ticket == ticket);
-        if !fresh {
+        let Some(asked) = reads.asked.take_if(|asked| leader.id == from && asked.ticket == ticket)
+        else {
             return self.report_ignored_input(Some(from), Ignored::StaleReply);
+        };
+        if index.is_some_and(|index| index < asked.commit) {
+            self.report_contradiction(from);
+            index = None;
         }
-        let answered = reads.asked.take().map_or(Vec::new(), |asked| asked.reads);
-        for id in answered {
+        for id in asked.reads {
             self.answer_read(Requester::Here(id), index.ok_or(ReadRefused::LeadershipLost));
         }
         // Without a round, no heartbeat has brought the commit index that these reads wait for.

@@ -32,6 +32,8 @@ impl<W: Workload> Simulation<W> {
             self.trouble.hearing = Some(envelope.clone());
         }
         self.cluster.step(to, Input::Message(envelope));
+        let leader = self.cluster.node(to).contradicted_by();
+        assert_eq!(leader, None, "{to} would stop, although no disk was rolled back");
         self.poll_soon(to);
     }
 

@@ -16,6 +16,7 @@
 //! | thesis §9.6 | pre-votes | `thesis_9_6_prevote` |
 //! | not in the texts | strangers, bounds, receipts of an earlier life | `own_rules` |
 //! | not in the texts | which directory and which cluster count | `own_identity` |
+//! | not in the texts | disks that were rolled back | `own_rollback` |
 //! | not in the texts | how much a leader sends to a slow follower | `own_sending` |
 //!
 //! Where the design departs from the text, the test says so and why that is safe.
@@ -26,6 +27,7 @@
 
 mod builders;
 mod own_identity;
+mod own_rollback;
 mod own_rules;
 mod own_sending;
 mod s5_elections;

@@ -1,0 +1,124 @@
+//! Rollback: disks that have returned to an older state. Raft assumes that this never happens, so a
+//! majority of old copies can elect a leader that lacks committed entries. Two rules limit the harm.
+//!
+//! 1. **A node that has heard of a committed entry elects no log that ends before it.** Every log
+//!    that may rightly win has all committed entries (§5.4.3), so this blocks no safe election.
+//! 2. **A node notes when its leader's log differs from its own committed entries**, so that its
+//!    caller can stop it: it may have the only copy of them.
+//!
+//! The second rule raises no false alarm. This node has learned its commit index from a leader of its
+//! own term or an earlier one, and a snapshot keeps that index only once that term is durable. So a
+//! leader that this node follows has all those entries, by leader completeness.
+
+use super::Node;
+use crate::entry::{Entry, Payload};
+use crate::event::{Event, Ignored};
+use crate::origin::Origin;
+use crate::types::{LogPosition, NodeId};
+
+/// A committed entry, and the peer that has reported it.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(super) struct PeerCommit {
+    peer: NodeId,
+    position: LogPosition,
+}
+
+impl Node {
+    /// Records that the entry at `position` is committed, as a peer reports beside its messages; call
+    /// this before feeding in those messages. `origin` is that of [`receive`](Self::receive), and a
+    /// report from another cluster is ignored.
+    ///
+    /// Until it restarts, this node then neither wins with a log that ends before that entry, nor votes
+    /// for one. So old copies of disks cannot outvote the peer. An only voter is exempt: no other node
+    /// could lead in its place, and its operator may have accepted the loss.
+    ///
+    /// Unlike the hint of [`note_applied`](Self::note_applied), **the report must be true**. The
+    /// position of the peer's last applied entry is.
+    #[doc(alias("rollback", "reverted log"))]
+    pub fn note_committed(&mut self, peer: NodeId, origin: Origin, position: LogPosition) {
+        if !self.shares_history_with(peer, origin) {
+            return;
+        }
+        if position > self.reported_commit() {
+            self.peer_commit = Some(PeerCommit { peer, position });
+        }
+        // A leader whose log ends before this one begins sends no entry that could be compared.
+        let is_leader = self.leader() == Some(peer)
+            && !self.membership().has_other_directory(peer, origin.directory);
+        if is_leader && self.contradicts_commit(position) {
+            self.report_contradiction(peer);
+        }
+    }
+
+    /// The first leader whose log has contradicted this node's committed entries, which only disks
+    /// that lose synced data can cause. The node keeps its entries, but its state is no longer that of
+    /// the cluster. **Serve no more reads, and do not restart it**: it would forget what is committed,
+    /// and let the leader erase what may be the only copy.
+    #[doc(alias("rollback", "divergence"))]
+    #[must_use]
+    pub const fn contradicted_by(&self) -> Option<NodeId> {
+        self.contradicted_by
+    }
+
+    pub(super) fn report_contradiction(&mut self, leader: NodeId) {
+        self.contradicted_by.get_or_insert(leader);
+        self.report_ignored_input(Some(leader), Ignored::ContradictsCommit);
+    }
+
+    /// The terms and indexes of one history mean nothing in another. After a restart, either node may
+    /// have the cluster's id in its log, and not know yet that it is committed.
+    fn shares_history_with(&self, peer: NodeId, origin: Origin) -> bool {
+        let members = self.membership();
+        let is_named = origin.directory.is_some() && origin.directory == members.directory(peer);
+        origin.cluster == self.cluster.or(members.cluster()) || origin.cluster.is_none() && is_named
+    }
+
+    /// The last entry that a peer has reported as committed.
+    pub(super) fn reported_commit(&self) -> LogPosition {
+        self.peer_commit.map_or(LogPosition::ZERO, |it| it.position)
+    }
+
+    /// Whether this node must forgo a majority of votes, because its log lacks a committed entry.
+    pub(super) fn try_forgo_election(&mut self) -> bool {
+        let Some(PeerCommit { peer, position }) = self.peer_commit else { return false };
+        let is_only_voter = self.membership().is_quorum(|id| id == self.config.id);
+        if self.log.last() >= position || is_only_voter {
+            return false;
+        }
+        self.events.push(Event::ElectionForgone { peer, committed: position });
+        true
+    }
+
+    /// Whether a log with an entry at this position lacks one that is committed here. Terms never fall
+    /// along a log, which also tells that of entries that this node has compacted, or has yet to get.
+    pub(super) fn contradicts_commit(&self, position: LogPosition) -> bool {
+        if position.index > self.commit_index {
+            return self.can_never_commit(position);
+        }
+        match self.log.term_at(position.index) {
+            Some(term) => term != position.term,
+            None => position.term > self.log.base().term,
+        }
+    }
+
+    /// Whether the entries of a leader, which follow on `prev`, are of another history than this log.
+    pub(super) fn is_contradicted_by(&self, prev: LogPosition, entries: &[Entry]) -> bool {
+        // The entries after this log's end follow from the last one that is compared.
+        let last = self.log.last().index;
+        let differs =
+            |entry: &Entry| self.contradicts_commit(entry.position()) || self.has_twin_of(entry);
+        self.contradicts_commit(prev)
+            || entries.iter().take_while(|it| it.index <= last).any(differs)
+    }
+
+    /// Whether this log has another command at the entry's position. Old copies of disks have forgotten
+    /// their votes, so they can elect a second leader of a term.
+    fn has_twin_of(&self, entry: &Entry) -> bool {
+        let Some(own) = self.log.get(entry.index).filter(|own| own.term == entry.term) else {
+            return false;
+        };
+        // An earlier release may have stored less of a configuration.
+        let has_command = |it: &Entry| matches!(it.payload, Payload::Command(_));
+        (has_command(own) || has_command(entry)) && own != entry
+    }
+}

@@ -1,0 +1,107 @@
+//! Disks that were rolled back: which reports block an election, and what contradicts a commit. The
+//! golden scripts `old_cop…` have whole elections.
+
+use raft_core::{
+    Config, Consistency, DirectoryId, LogIndex, LogPosition, Membership, Message, Origin,
+    QuestionId, Restored, RoleKind,
+};
+
+use crate::builders::{append, at, entries, heartbeat, n, snapshot, voters, with_learners};
+use crate::test_node::TestNode;
+
+const CLUSTER: Option<DirectoryId> = DirectoryId::new(10);
+const THIRD: Option<DirectoryId> = DirectoryId::new(30);
+
+fn empty_node(members: Membership) -> TestNode {
+    TestNode::start(Config::new(n(1), 1), Restored::empty(members))
+}
+
+#[test]
+fn report_blocks_election_only_if_of_same_history() {
+    let other = DirectoryId::new(77);
+    for (origin, is_blocked) in [
+        (Origin::new(THIRD, CLUSTER), true),
+        (Origin::new(other, CLUSTER), true), // It has replaced the member since.
+        (Origin::new(THIRD, None), true),    // It has restarted, and knows of no commit yet.
+        (Origin::new(other, None), false),
+        (Origin::new(THIRD, other), false), // Its cluster was restored from a backup.
+    ] {
+        let mut stand = empty_node(voters(&[1, 2, 3]).named(CLUSTER, THIRD.map(|it| (n(3), it))));
+        stand.node.note_committed(n(3), origin, at(9, 1));
+        stand.become_candidate();
+        assert_eq!(stand.role_and_term().0 == RoleKind::PreCandidate, is_blocked, "{origin:?}");
+    }
+}
+
+#[test]
+fn report_between_pre_vote_and_vote_blocks_election() {
+    let mut stand = TestNode::with_log(&[1, 2, 3], 1, &[1]);
+    stand.become_candidate();
+    stand.node.note_committed(n(3), Origin::default(), at(2, 1));
+    // The peer has restarted, and applies its log again.
+    stand.node.note_committed(n(3), Origin::default(), LogPosition::ZERO);
+    stand.receive_vote(2, true);
+    assert_eq!(stand.role_and_term().0, RoleKind::Candidate);
+}
+
+/// A log of a later term has the entry, or its history has lost that for good.
+#[test]
+fn report_blocks_no_log_that_reaches_it() {
+    for (log, reported) in [([1, 1], at(2, 1)), ([1, 2], at(9, 1))] {
+        let mut stand = TestNode::with_log(&[1, 2, 3], 2, &log);
+        stand.node.note_committed(n(3), Origin::default(), reported);
+        stand.win_election();
+    }
+}
+
+#[test]
+fn only_voter_leads_despite_report_of_learner() {
+    let mut stand = empty_node(with_learners(&[1], &[2]));
+    stand.node.note_committed(n(2), Origin::default(), at(9, 1));
+    stand.fire_timer();
+    assert!(stand.is_leader());
+}
+
+/// Node 1 has committed 1@1 2@2 3@2, and follows node 2 in term 5.
+fn follower() -> TestNode {
+    let mut stand = TestNode::new(&[1, 2, 3]);
+    stand.receive(2, 5, append(at(0, 0), entries(1, &[1, 2, 2, 2]), 3));
+    stand
+}
+
+#[test]
+fn leader_position_contradicts_commit_only_if_no_log_can_have_both() {
+    let contradicting = [at(1, 2), at(2, 1), at(3, 3), at(4, 1), at(9, 1)];
+    let fitting = [at(1, 1), at(3, 2), at(4, 3), at(9, 2)];
+    for position in contradicting.into_iter().chain(fitting) {
+        let mut stands = [follower(), follower(), follower()];
+        stands[0].receive(2, 5, heartbeat(position, 3));
+        let snapshot = snapshot(position, 10, voters(&[1, 2, 3]));
+        stands[1].receive(2, 5, Message::InstallSnapshot { snapshot });
+        stands[2].node.note_committed(n(2), Origin::default(), position);
+        let expected = contradicting.contains(&position).then_some(n(2));
+        assert_eq!(stands.map(|it| it.node.contradicted_by()), [expected; 3], "{position}");
+    }
+}
+
+/// Otherwise one returning survivor would stop a cluster that works.
+#[test]
+fn report_of_other_node_than_leader_contradicts_nothing() {
+    let mut stand = follower();
+    stand.node.note_committed(n(3), Origin::default(), at(9, 1));
+    assert_eq!(stand.node.contradicted_by(), None);
+}
+
+#[test]
+fn read_index_below_commit_at_request_is_contradiction() {
+    for index in [2, 3] {
+        let mut stand = follower();
+        stand.read(Consistency::Linearizable).unwrap();
+        // The answer is late, and a heartbeat has overtaken it.
+        stand.receive(2, 5, heartbeat(at(4, 2), 4));
+        let ticket = QuestionId { life: 1, number: 1 };
+        stand.receive(2, 5, Message::ReadIndexReply { ticket, index: Some(LogIndex(index)) });
+        assert_eq!(stand.node.contradicted_by().is_some(), index == 2);
+        assert_eq!(stand.reads[0].index.is_err(), index == 2);
+    }
+}
