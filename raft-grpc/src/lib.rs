@@ -124,7 +124,7 @@ mod status;
 mod telemetry;
 mod unfit;
 
-pub use api::backup::restore_backup;
+pub use api::backup::{BackupReader, restore_backup};
 pub use api::group::NodeTask;
 pub use api::handle::{Consistency, RaftHandle};
 pub use api::host::{GroupConfig, Host};

@@ -13,7 +13,10 @@ use crate::api::node::{configured_members, wal_config};
 use crate::config::NodeConfig;
 use crate::error::StartError;
 
+mod file;
 mod staging;
+
+pub use file::BackupReader;
 
 /// No cluster has ever reached this index.
 const INDEX_MAX: u64 = 1 << 62;
@@ -25,7 +28,7 @@ const LEFT_OUT: u64 = 1 << 32;
 /// Bootstraps from a backup: creates the data directory of a node whose cluster begins with a
 /// [snapshot](crate::StateMachine::snapshot) instead of an empty log. `position` is the last entry
 /// that the snapshot contains (dissertation §5.1: the state, and the last included index and term).
-/// Then start the node. A [`Host`](crate::Host) takes this as its group 0, and restores any group
+/// A [`BackupReader`] gives the three from a file. Then start the node. A [`Host`](crate::Host) takes this as its group 0, and restores any group
 /// with [`restore_group`](crate::Host::restore_group).
 ///
 /// Do this for **every** initial member, each with the same snapshot, position and time, and the
@@ -40,7 +43,7 @@ const LEFT_OUT: u64 = 1 << 32;
 /// part of the backup.
 ///
 /// # Errors
-/// If the configuration is invalid, or the directory is not empty or cannot be written.
+/// If the configuration is invalid, `snapshot` fails, or the directory is not empty or cannot be written.
 #[doc(alias = "bootstrap")]
 pub fn restore_backup(
     config: &NodeConfig,
@@ -100,12 +103,13 @@ pub(crate) fn write_initial_log(
             ended => Err(StartError::Backup(io::Error::other(format!("the log ended: {ended:?}")))),
         }
     };
-    // The new cluster has no votes yet; its terms continue after those of the old one. Recovery
-    // takes a snapshot of a later term than the log's for damage, so the term comes first.
     let state = HardState { term: base.position.term, voted_for: None };
-    commit(Write::detached(Some(state), None, Vec::new()))?;
     let mut writer = wal.snapshots().create(base).map_err(failed)?;
+    // First, so that the log stays empty if the backup is damaged.
     io::copy(snapshot, &mut writer).map_err(StartError::Backup)?;
+    // The new cluster has no votes yet; its terms continue after those of the old one. Recovery takes a
+    // snapshot of a later term than the log's for damage, so the term comes before the snapshot's name.
+    commit(Write::detached(Some(state), None, Vec::new()))?;
     writer.update_base(|base, digest| {
         let id = derive_cluster_id(&identity.cluster, group, base, digest);
         base.membership = base.membership.named(Some(id), []);

@@ -406,8 +406,9 @@ impl Host {
     /// [`restore_backup`](crate::restore_backup) for the arguments.
     ///
     /// The result is a new group with another id. It may have the number of the old one, once that
-    /// is [deleted](Self::delete_group) on all hosts; this call asks no other host. After an error or
-    /// a crash, delete the group here, and restore it again. What it has left never starts as an empty group.
+    /// is [deleted](Self::delete_group) on all hosts; this call asks no other host. If `snapshot`
+    /// fails, no log is left. After a crash or a failure of the disk, delete the group here, and restore it
+    /// again. What it has left never starts as an empty group.
     ///
     /// # Errors
     /// If the group has a log here, if `snapshot` or the disk fails, or

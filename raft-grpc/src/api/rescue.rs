@@ -13,6 +13,7 @@ use crate::driver::apply::Machine;
 use crate::error::Fatal;
 
 /// A state, with what [`restore_backup`](crate::restore_backup) needs to know about it.
+/// [`write_to`](Self::write_to) saves it.
 #[non_exhaustive]
 pub struct Backup {
     /// The name of the cluster that it comes from. Empty if a host has lost all segments that told it.

@@ -79,6 +79,13 @@ impl GroupLog {
         if tombstone.index_max > base.position.index {
             return Err(StartError::GroupDeleted(self.group));
         }
-        write_initial_log(|done| self.claim.open(config, done), self.group, base, snapshot)
+        let has_no_log = self.files() == GroupFiles::Deleted;
+        let written =
+            write_initial_log(|done| self.claim.open(config, done), self.group, base, snapshot);
+        if written.is_err() && has_no_log {
+            // If this fails too, the caller has the first error, and the log never starts.
+            let _ = self.claim.delete();
+        }
+        written
     }
 }
