@@ -32,6 +32,7 @@ use tracing_subscriber::EnvFilter;
 
 use crate::node::{self, NodeError, NodeOptions};
 
+mod contradiction;
 mod embedded;
 mod help;
 mod lone_node;
@@ -303,7 +304,7 @@ fn run_async<'a>(
         Command::Node(args) => Box::pin(async {
             node::run_with(NodeOptions::clone(args), shutdown)
                 .await
-                .map_err(|error| node_failure(&error))
+                .map_err(|error| node_failure(&error, args))
         }),
         Command::Balancer(args) => Box::pin(async {
             args.clone().run(shutdown).await.map_err(|error| balancer_failure(&error))
@@ -328,7 +329,13 @@ fn shutdown_signal(cli: &Cli) -> Result<BoxFuture<'static, ()>, Failure> {
     Ok(Box::pin(requested))
 }
 
-fn node_failure(error: &NodeError) -> Failure {
+fn node_failure(error: &NodeError, node: &NodeOptions) -> Failure {
+    if let NodeError::Fatal(Fatal::Contradicted { by, .. }) = error {
+        return Failure {
+            exit_code: REFUSED_FOR_SAFETY,
+            message: contradiction::explain(*by, node),
+        };
+    }
     if let NodeError::Fatal(fatal) | NodeError::Start(StartError::Snapshot(fatal)) = error
         && let Fatal::Restore { error, .. } = fatal
         && error.is::<TooLarge>()

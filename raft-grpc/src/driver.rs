@@ -2,12 +2,13 @@
 //! needs no lock. An [event loop](crate::event_loop) gives it its turns.
 
 use std::ops::ControlFlow;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use members::update_connections;
 use raft_core::{
-    Envelope, Event, GroupId, Input, Instant as Moment, LogIndex, Node, Output, SnapshotId,
+    Envelope, Event, GroupId, Input, Instant as Moment, LogIndex, LogPosition, Node, Output,
+    SnapshotId,
 };
 use raft_env::sim;
 use raft_wal::{Completion, Repair, Wal};
@@ -45,10 +46,11 @@ mod intake;
 mod members;
 mod quiescence;
 mod requests;
+mod rollback;
 mod shutdown;
 pub(crate) mod snapshots;
 mod spread;
-mod superseded;
+mod stored_verdict;
 mod watchdog;
 
 pub(crate) use bootstrap::Bootstrap;
@@ -58,7 +60,7 @@ pub(crate) use founding::Founder;
 pub(crate) use handover::Handover;
 pub(crate) use intake::Intake;
 pub(crate) use quiescence::{BusyGroups, Quiescence};
-pub(crate) use superseded::Superseded;
+pub(crate) use stored_verdict::StoredVerdict;
 pub(crate) use watchdog::Watchdog;
 
 /// While the log's write backlog has this many bytes, the driver takes no proposals.
@@ -113,10 +115,13 @@ pub(crate) struct Driver {
     pub(crate) shutdown_grace: Duration,
     pub(crate) event_logger: EventLogger,
     pub(crate) bootstrap: Bootstrap,
-    /// Only the groups of a host have these three.
+    /// Only the groups of a host have these two.
     pub(crate) founder: Option<Founder>,
     pub(crate) quiescence: Option<Quiescence>,
-    pub(crate) superseded: Option<Superseded>,
+    /// That the group has an older history. A log that has joined its group has that history itself.
+    pub(crate) superseded: Option<StoredVerdict>,
+    /// That a leader lacks entries that this node has committed.
+    pub(crate) contradicted: StoredVerdict,
     pub(crate) watchdog: Watchdog,
     pub(crate) handover: Handover,
     pub(crate) workers: Workers,
@@ -130,6 +135,8 @@ pub(crate) struct DriverState {
     proposals: PendingProposals,
     reads: PendingReads,
     applied: LogIndex,
+    /// The last applied entry, as the links report it to the peers.
+    pub(crate) reported: Arc<Mutex<LogPosition>>,
     /// Whether the last turn has set no timer: the group is idle, and waits for nothing.
     is_asleep: bool,
     /// When requests with gone callers are removed next.
@@ -161,8 +168,8 @@ pub(crate) struct DriverState {
 
 impl DriverState {
     /// Creates the state of a node whose state machine reflects the log up to `applied`.
-    pub(crate) fn starting_at(applied: LogIndex) -> Self {
-        Self { applied, ..Self::default() }
+    pub(crate) fn starting_at(applied: LogPosition) -> Self {
+        Self { applied: applied.index, reported: Arc::new(Mutex::new(applied)), ..Self::default() }
     }
 }
 
@@ -273,7 +280,8 @@ impl Driver {
         if !turn.notices.is_empty() {
             self.watchdog.check_now(now);
         }
-        // These four decide which input the node may take.
+        // These five decide which input the node may take.
+        self.stop_if_contradicted()?;
         self.stop_if_superseded()?;
         self.poll_founding(now)?;
         self.mark_joined_if_added()?;
@@ -316,12 +324,14 @@ impl Driver {
         }
         self.advance_snapshots(now);
 
-        for (peer, progress) in peer_progress.drain(..) {
+        for (peer, origin, progress) in peer_progress.drain(..) {
+            self.note_peer_commit(peer, origin, progress.applied);
             self.on_peer_progress(now, peer, progress);
         }
         for frame in frames.drain(..) {
             self.receive_frame(now, frame);
         }
+        self.stop_if_contradicted()?;
         for notice in notices.drain(..) {
             self.on_notice(now, notice);
         }
@@ -344,6 +354,7 @@ impl Driver {
         trail::log_applied(self.publisher.id(), index);
         self.node.step(now, Input::Applied(index));
         self.state.applied = index;
+        self.report_applied(index);
         self.state.reads.on_applied(index);
         true
     }

@@ -347,11 +347,13 @@ pub enum Fatal {
     },
     /// Directory id mismatch: this node has bootstrapped a cluster, or was restored, but its peers
     /// have a cluster in which its node id belongs to another data directory. A program should exit
-    /// with code 3.
+    /// with code 3. Later starts end the same way, unless `by` may be a stranger that has only answered
+    /// at a member's address.
     #[doc(alias = "DirectoryIdMismatch")]
     #[error(
         "{by} knows this node with another data directory, so this one is not part of the cluster. Put that directory \
-         back; or keep a copy of this one, empty it, start the node again, and remove and add it"
+         back; or keep a copy of this one, empty it, start the node again, and remove and add it. If {by} is \
+         of another cluster, stop it, remove any file `superseded-*` from this data directory, and start the node again"
     )]
     LostDirectory {
         /// The node that reports it.
@@ -388,6 +390,22 @@ pub enum Fatal {
     )]
     OlderHistory {
         /// The host that has it.
+        by: NodeId,
+    },
+    /// The leader lacks entries that this node has committed, because other disks were
+    /// [rolled back](crate::guide#disks-that-were-rolled-back). This node may have the only copy. It
+    /// refuses all reads, and every later start of this log ends the same way. A program should exit
+    /// with code 3, and **must not delete the log**.
+    #[doc(alias("rollback", "divergence"))]
+    #[error(
+        "the leader {by} lacks entries that this node has committed: nodes were started from old copies of their \
+         disks. This node may have the only copy of acknowledged writes, so it stays stopped. Save them with \
+         `rescue_backup`. To go on with them, and without the leader's later writes, restore that backup into a new \
+         cluster. To rejoin without them, remove this node from the members, start it with an empty log, and add it again"
+    )]
+    #[non_exhaustive]
+    Contradicted {
+        /// The leader.
         by: NodeId,
     },
     /// The log has a command that the state machine of this program does not

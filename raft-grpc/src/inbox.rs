@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Wake, Waker};
 
-use raft_core::{Envelope, LogIndex, NodeId, Origin, Term};
+use raft_core::{Envelope, LogPosition, NodeId, Origin, Term};
 use raft_env::sim;
 use raft_env::sync::lock;
 use raft_wal::Completion;
@@ -40,8 +40,8 @@ const PEER_PROGRESS_MAX: usize = 64;
 /// The progress that each node sends with its messages, so that a leader can choose a successor.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Progress {
-    /// Its state machine reflects the log up to this index.
-    pub(crate) applied: LogIndex,
+    /// The last entry that its state machine reflects. The term is 0 if it is not known.
+    pub(crate) applied: LogPosition,
     /// Its verdict on itself.
     pub(crate) unfit: Option<Unfit>,
     /// `None` from an earlier release.
@@ -128,7 +128,7 @@ pub(crate) struct InputBatch {
     pub(crate) completions: Vec<Completion>,
     pub(crate) frames: Vec<Frame>,
     pub(crate) notices: Vec<Notice>,
-    pub(crate) peer_progress: Vec<(NodeId, Progress)>,
+    pub(crate) peer_progress: Vec<(NodeId, Origin, Progress)>,
     pub(crate) proposals: VecDeque<Proposal>,
     pub(crate) reads: Vec<Read>,
     /// One new snapshot, one chunk for each peer, and the results of storing the requested chunks.
@@ -247,9 +247,9 @@ impl Inbox {
         let _ = self.push(notice, NOTICES_MAX, |it| it.is_closed, |it| &mut it.notices);
     }
 
-    pub(crate) fn report_progress(&self, peer: NodeId, progress: Progress) {
+    pub(crate) fn report_progress(&self, peer: NodeId, origin: Origin, progress: Progress) {
         let _ = self.push(
-            (peer, progress),
+            (peer, origin, progress),
             PEER_PROGRESS_MAX,
             |it| it.is_closed,
             |it| &mut it.peer_progress,

@@ -1,7 +1,7 @@
 //! Proposals and reads on the caller's side: finds the leader within the timeout, and never resends
 //! a command that may have been applied.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -50,6 +50,8 @@ pub(crate) struct Requests {
     pub(crate) draining: CancellationToken,
     /// Set when the driver has ended because the files of its log are missing.
     pub(crate) missing_log: OnceLock<MissingLog>,
+    /// Set when the state is known to be of another history than the cluster's.
+    pub(crate) is_contradicted: AtomicBool,
     pub(crate) in_flight: AtomicUsize,
     pub(crate) shedder: LoadShedder,
     pub(crate) meters: RequestMeters,

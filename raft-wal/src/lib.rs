@@ -97,6 +97,7 @@ mod format;
 mod identity;
 pub mod inspect;
 mod log;
+mod marker;
 mod meters;
 mod recovery;
 mod report;
@@ -118,13 +119,14 @@ pub use file_disk::FileDisk;
 pub use format::FORMAT_VERSION;
 pub use identity::Identity;
 pub use log::{Log, Repair};
+pub use marker::{Marker, MarkerKind};
 pub use recovery::{Damage, OpenedLog, RecoveryReport};
 pub use scrub::{ScrubJob, Scrubbed};
 pub use shared_disk::tombstone::Tombstone;
 pub use shared_disk::{
     GroupFiles, JOURNAL_HALF_BYTES, JOURNAL_HALF_BYTES_MIN, SharedDisk, SharedDiskStats,
 };
-pub use shared_log::{GroupLog, Plug, SharedLog, SharedLogSummary, SupersededMarker};
+pub use shared_log::{GroupLog, Plug, SharedLog, SharedLogSummary};
 pub use snapshots::{SnapshotReader, SnapshotStore, SnapshotWriter, snapshot_digest};
 pub use spare::{Spare, SpareJob};
 pub use wal::{Completion, Opened, Space, Wal, WalStats};

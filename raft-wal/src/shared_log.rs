@@ -30,6 +30,7 @@ mod group;
 mod groups;
 mod import_room;
 mod inspect;
+mod markers;
 mod queue;
 mod recovery;
 mod reopen;
@@ -37,14 +38,12 @@ mod scrub;
 mod segments;
 mod snapshot_work;
 mod start;
-mod superseded;
 mod writer;
 
 pub use claim::GroupLog;
 use files::Files;
 pub use inspect::SharedLogSummary;
 use queue::Shared;
-pub use superseded::SupersededMarker;
 use writer::Writer;
 
 /// One write-ahead log for many Raft groups. Each gets a [`Wal`](crate::Wal), and the writes of all that

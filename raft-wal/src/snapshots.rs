@@ -103,6 +103,10 @@ impl SnapshotStore {
         Self::with_held(disk, directory, held, false)
     }
 
+    pub(crate) fn disk_and_log_id(&self) -> (&Arc<dyn Disk>, u128) {
+        (&self.shared.disk, self.shared.directory)
+    }
+
     fn with_held(
         disk: Arc<dyn Disk>,
         directory: u128,

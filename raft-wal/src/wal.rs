@@ -18,6 +18,7 @@ use crate::file_disk::open_directory;
 use crate::format::batch::batch_encoded_len;
 use crate::identity::Identity;
 use crate::log::{Log, Repair};
+use crate::marker::{Marker, MarkerKind};
 use crate::recovery::{OpenedLog, RecoveryReport};
 use crate::snapshots::SnapshotStore;
 
@@ -324,6 +325,17 @@ impl Wal {
     /// ([`RecoveryReport::joined`]). That is durable before any later write.
     pub fn mark_joined(&self) {
         self.backend().enqueue(Job::MarkJoined);
+    }
+
+    /// The marker of a log that has its directory to itself. Waits for the disk.
+    ///
+    /// # Errors
+    /// If the directory cannot be listed.
+    #[doc(hidden)]
+    pub fn marker(&self, kind: MarkerKind) -> Result<Marker, OpenError> {
+        let (disk, log) = self.snapshots.disk_and_log_id();
+        let names = disk.list().map_err(DiskError::context("list", "the directory"))?;
+        Ok(Marker::find(Arc::clone(disk), kind.prefix(log), &names))
     }
 
     /// Set while a [`SharedLog`](crate::SharedLog) is over its budget, and wants this group to keep only

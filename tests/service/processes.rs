@@ -17,6 +17,7 @@ mod deleted;
 mod members;
 mod refusals;
 mod released;
+mod rollback;
 mod rolling;
 mod upgraded;
 
@@ -65,6 +66,9 @@ pub(crate) fn slow_trials() -> Vec<Trial> {
         }),
         trial("node_replacement_prints_next_command_at_each_step", |cluster, _| {
             Box::pin(members::node_replacement_prints_next_command_at_each_step(cluster))
+        }),
+        trial("contradicted_node_stays_stopped_and_its_advice_works", |cluster, keep| {
+            Box::pin(rollback::contradicted_node_stays_stopped_and_its_advice_works(cluster, keep))
         }),
         trial("garbage_connection_flood_keeps_memory_bounded", |cluster, keep| {
             Box::pin(refusals::garbage_connection_flood_keeps_memory_bounded(cluster, keep))

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use raft_core::{DirectoryId, Entry, GroupId, LogIndex, LogPosition, Membership, Node, Snapshot};
 use raft_env::random;
 use raft_state_machine::StateMachine;
-use raft_wal::{Completion, Opened, SharedLog, Wal, WalError};
+use raft_wal::{Completion, MarkerKind, Opened, SharedLog, Wal, WalError};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -23,7 +23,7 @@ use crate::driver::apply::{Applier, ApplyQueue, Machine};
 use crate::driver::snapshots::Snapshots;
 use crate::driver::{
     Bootstrap, BusyGroups, Driver, DriverState, EventLogger, Founder, Handover, Inheritance,
-    Intake, Quiescence, Superseded, Watchdog,
+    Intake, Quiescence, StoredVerdict, Watchdog,
 };
 use crate::error::{Fatal, StartError, catch_panic};
 use crate::event_loop::{EventLoop, OnEnd};
@@ -116,6 +116,27 @@ pub(crate) struct RecoveredGroup<'a> {
     joined: bool,
     lost: LogPosition,
     snapshot: Option<Snapshot>,
+    verdicts: Verdicts,
+}
+
+/// The verdicts that earlier runs may have stored on a log.
+struct Verdicts {
+    superseded: StoredVerdict,
+    contradicted: StoredVerdict,
+}
+
+impl Verdicts {
+    /// Blocks, unless the log is `shared`.
+    fn load(log: &Opened, group: GroupId, shared: Option<&SharedLog>) -> Result<Self, StartError> {
+        let load = |kind| match shared {
+            Some(shared) => Ok(shared.marker(group, log.identity.incarnation, kind)),
+            None => log.wal.marker(kind),
+        };
+        Ok(Self {
+            superseded: StoredVerdict::load(load(MarkerKind::Superseded)?),
+            contradicted: StoredVerdict::load(load(MarkerKind::Contradicted)?),
+        })
+    }
 }
 
 /// The stages after the log: the state machine and its snapshots.
@@ -157,7 +178,12 @@ impl<'a> GroupStart<'a> {
             let inbox = Arc::clone(&completions);
             open(Box::new(move |completion| inbox.push_completion(completion)))
         };
-        let opened = workers.run(move || saved.open_log(id, host, open)).await?;
+        let shared = self.host.as_ref().map(|host| host.log.clone());
+        let open = move || {
+            let opened = saved.open_log(id, host, open)?;
+            Ok((Verdicts::load(&opened, group, shared.as_ref())?, opened))
+        };
+        let (verdicts, opened) = workers.run(open).await?;
         let Opened { wal, mut restored, identity, report } = opened;
         let dir = config.data_dir.display();
         tracing::info!(target: LOG_TARGET, node = %id, group = group.0, %dir, "recovered: {report:?}");
@@ -197,6 +223,7 @@ impl<'a> GroupStart<'a> {
             joined: report.joined,
             lost,
             snapshot,
+            verdicts,
         })
     }
 }
@@ -261,13 +288,6 @@ impl RecoveredGroup<'_> {
         (Bootstrap::on_host(group, now, joined), (is_empty || joined).then(founder))
     }
 
-    /// A log that has joined its group has the older history, whatever was tried with it before.
-    fn superseded(&self) -> Option<Superseded> {
-        let log = &self.start.host.as_ref()?.log;
-        let load = || Superseded::load(log.superseded_marker(self.start.group, self.directory));
-        (!self.joined).then(load)
-    }
-
     fn requests(
         &self,
         network: &Network,
@@ -286,6 +306,7 @@ impl RecoveredGroup<'_> {
             accepts: CommandLimits { command_bytes_max: config.command_bytes_max, knows },
             draining: stop_tokens.draining.clone(),
             missing_log: OnceLock::new(),
+            is_contradicted: AtomicBool::new(self.verdicts.contradicted.by.is_some()),
             in_flight: AtomicUsize::new(0),
             shedder: LoadShedder::default(),
             meters: RequestMeters::new(*label),
@@ -300,12 +321,11 @@ impl RecoveredGroup<'_> {
         status: &watch::Receiver<NodeStatus>,
     ) -> (DriverState, AdminSender) {
         let orders = AdminSender::new(Arc::clone(&self.inbox));
-        let base = self.snapshot.as_ref().map_or(LogIndex(0), Snapshot::index);
+        let base = self.snapshot.as_ref().map_or(LogPosition::ZERO, |it| it.base.position);
         let state = DriverState::starting_at(base);
         let endpoint = GroupEndpoint {
             inbox: Arc::clone(&self.inbox),
-            base,
-            applied: self.applied.subscribe(),
+            applied: Arc::clone(&state.reported),
             unfit: state.fitness.shared_verdict(),
             priority: self.start.config.leader_priority,
             orders: orders.clone(),
@@ -338,8 +358,7 @@ impl RecoveredGroup<'_> {
         );
         let requests = Arc::new(self.requests(network, leadership, S::knows));
         let (state, orders) = self.register(network, requests.accepts, &status);
-        let superseded = self.superseded();
-        let Self { start, clock, inbox, applied, wal, mut node, .. } = self;
+        let Self { start, clock, inbox, applied, wal, mut node, joined, verdicts, .. } = self;
         let GroupStart { config, group, workers, stop_tokens, host, .. } = start;
         let StopTokens { draining, stopped } = stop_tokens.clone();
         let Stages { machine, apply, snapshots, state_length_min } = stages;
@@ -365,7 +384,8 @@ impl RecoveredGroup<'_> {
             bootstrap,
             founder,
             quiescence,
-            superseded,
+            superseded: (!joined).then_some(verdicts.superseded),
+            contradicted: verdicts.contradicted,
             watchdog: Watchdog::new(config.election_timeout),
             handover: Handover::new(config),
             workers: workers.clone(),

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::ops::Deref;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -183,8 +184,9 @@ impl<S: StateMachine> RaftHandle<S> {
     }
 
     async fn read_lock_until(&self, deadline: Instant) -> Result<ReadGuard<'_, S>, ReadError> {
+        let is_contradicted = || self.shared.requests.is_contradicted.load(Ordering::Acquire);
         let intact = |guard| match guard {
-            ReadGuard { is_intact: true, .. } => Ok(guard),
+            ReadGuard { is_intact: true, .. } if !is_contradicted() => Ok(guard),
             _ => Err(ReadError::ShuttingDown),
         };
         if let Some(guard) = self.machine.try_guard() {

@@ -112,7 +112,18 @@ impl Driver {
             return Ok(());
         }
         self.bootstrap.due = now.after(LATER_INTERVAL);
-        stop_if_refused(members, &answers)
+        stop_if_refused(members, &answers).inspect_err(|fatal| self.spare_if_stranger(fatal))
+    }
+
+    /// Keeps the verdict off the disk if a stranger may have answered at a member's address, so that a
+    /// restart cures it. A node of an older history also calls this one, at the address that it has always had.
+    fn spare_if_stranger(&mut self, fatal: &Fatal) {
+        if let Fatal::LostDirectory { by } = fatal
+            && !self.identity.is_host()
+            && !self.identity.evidence.callers().contains_key(by)
+        {
+            self.superseded = None;
+        }
     }
 
     /// Keeps an empty node from campaigning until all initial members are there or the bootstrap

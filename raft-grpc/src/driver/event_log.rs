@@ -74,6 +74,17 @@ impl EventLogger {
                 "{peer} lacks entries up to {acknowledged} that it had acknowledged, and gets them again: its disk loses \
                  what it has synced, or an old copy of its data directory was put back"
             ),
+            Event::ElectionForgone { peer, committed, .. } => {
+                if let Some(suppressed) = self.nonsense.allow() {
+                    tracing::warn!(
+                        target: LOG_TARGET, %node,
+                        suppressed,
+                        "does not lead, because it lacks the entry {committed}, which {peer} has applied. If that goes \
+                         on, most nodes run on old copies of their disks: let {peer} reach them. To go on without its \
+                         writes, stop {peer}, and restart the others"
+                    );
+                }
+            }
             // Late messages from before a disk was repaired, or from a new directory that seems
             // older to this node.
             Event::Ignored { from: Some(from), why: Ignored::StaleIncarnation } => {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use raft_core::{Instant as Moment, LogIndex, NodeId, PeerStatus, Status};
+use raft_core::{Instant as Moment, LogIndex, LogPosition, NodeId, PeerStatus, Status};
 use raft_env::sync::lock;
 
 use crate::inbox::Progress;
@@ -160,7 +160,7 @@ impl Fitness {
 
     /// Records a voter's report to this leader, and returns whether the verdict may have changed.
     pub(super) fn on_report(&mut self, peer: NodeId, progress: Progress) -> bool {
-        let Progress { applied, priority, unfit } = progress;
+        let Progress { applied: LogPosition { index: applied, .. }, priority, unfit } = progress;
         let report = Report { priority, unfit, is_apply_behind: applied < self.goal.applied };
         let voter = self.voters.entry(peer).or_insert_with(Voter::new);
         voter.applied = applied;

@@ -59,11 +59,19 @@ impl Driver {
         let DriverState { mut proposals, mut reads, .. } = state;
         proposals.fail_all(&Unknown::ShuttingDown);
         reads.fail_all();
-        if let Some(mut verdict) = self.superseded {
-            if let Err(Fatal::OlderHistory { by } | Fatal::LostDirectory { by }) = end {
-                verdict.by = Some(by);
+        let mut superseded = self.superseded;
+        if let Some(verdict) = &mut superseded
+            && let Err(Fatal::OlderHistory { by } | Fatal::LostDirectory { by }) = end
+        {
+            verdict.by = Some(by);
+        }
+        for verdict in superseded.into_iter().chain([self.contradicted]) {
+            let stored = verdict.store(self.workers.clone(), requests.draining.clone()).await;
+            if let (Err(_), Err(reason)) = (&stored, &end) {
+                tracing::error!(target: TARGET, node = %publisher.id(), "cannot store why the node stops, so a restart \
+                    would forget it: {reason}");
             }
-            end = verdict.store(self.workers.clone(), requests.draining.clone()).await.and(end);
+            end = stored.and(end);
         }
         if let (Err(fatal), None) = (&end, requests.missing_log.get()) {
             tracing::error!(target: TARGET, node = %publisher.id(), "the node stops: {fatal}");

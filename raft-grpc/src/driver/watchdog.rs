@@ -231,8 +231,8 @@ fn is_peer_active(leader: &Status, id: NodeId) -> bool {
 impl Driver {
     /// Takes the report that a peer sends beside its messages.
     pub(super) fn on_peer_progress(&mut self, now: Moment, peer: NodeId, progress: Progress) {
-        self.node.note_applied(peer, progress.applied);
-        self.watchdog.peers_applied = self.watchdog.peers_applied.max(progress.applied);
+        self.node.note_applied(peer, progress.applied.index);
+        self.watchdog.peers_applied = self.watchdog.peers_applied.max(progress.applied.index);
         if progress.unfit == Some(Unfit::Stopping) {
             self.handover.on_stopping(peer);
         }

@@ -305,11 +305,10 @@ impl MessageStream {
             }
             updates.record(&self.identity, &self.visit.peer, frame.groups)?;
             for report in frame.applied {
-                self.groups.report_progress(
-                    GroupId(report.group),
-                    peer,
-                    progress_from_wire(report),
-                );
+                let group = GroupId(report.group);
+                if let Some(origin) = updates.admit(&self.identity, &self.visit.peer, group) {
+                    self.groups.report_progress(group, peer, origin, progress_from_wire(report));
+                }
             }
             let envelopes = frame.envelopes.into_iter();
             let envelopes = envelopes.map(|envelope| self.decode_and_check(envelope));

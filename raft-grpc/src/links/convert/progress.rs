@@ -1,6 +1,6 @@
 //! Conversion of what a node reports about itself beside its messages.
 
-use raft_core::LogIndex;
+use raft_core::{LogIndex, LogPosition, Term};
 
 use crate::inbox::Progress;
 use crate::links::wire;
@@ -9,7 +9,8 @@ use crate::unfit::Unfit;
 pub(crate) fn progress_to_wire(group: u64, progress: Progress) -> wire::frame::Applied {
     wire::frame::Applied {
         group,
-        index: progress.applied.0,
+        index: progress.applied.index.0,
+        term: progress.applied.term.0,
         is_full: matches!(progress.unfit, Some(Unfit::DiskFull | Unfit::LogBudget)),
         unfit: progress.unfit.map_or(0, unfit_to_wire),
         priority: progress.priority.map(u32::from),
@@ -18,7 +19,7 @@ pub(crate) fn progress_to_wire(group: u64, progress: Progress) -> wire::frame::A
 
 pub(crate) fn progress_from_wire(report: wire::frame::Applied) -> Progress {
     Progress {
-        applied: LogIndex(report.index),
+        applied: LogPosition::new(Term(report.term), LogIndex(report.index)),
         unfit: unfit_from_wire(report.unfit).or(report.is_full.then_some(Unfit::DiskFull)),
         priority: report.priority.map(|it| u8::try_from(it).unwrap_or(u8::MAX)),
     }
@@ -60,7 +61,8 @@ mod tests {
     #[test]
     fn report_of_any_release_keeps_its_verdict() {
         for unfit in Unfit::OWN.map(Some).into_iter().chain([None]) {
-            let sent = Progress { applied: LogIndex(7), unfit, priority: Some(0) };
+            let applied = LogPosition::new(Term(3), LogIndex(7));
+            let sent = Progress { applied, unfit, priority: Some(0) };
             let got = progress_from_wire(progress_to_wire(1, sent));
             assert_eq!((got.applied, got.unfit, got.priority), (sent.applied, unfit, Some(0)));
         }

@@ -11,9 +11,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
-use raft_core::{Envelope, GroupId, LogIndex, NodeId, Origin, Status};
+use raft_core::{Envelope, GroupId, LogPosition, NodeId, Origin, Status};
 use raft_env::sync::lock;
-use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use crate::common::queue::SendError;
@@ -42,9 +41,8 @@ pub(crate) trait StatusSource: std::fmt::Debug + Send + Sync {
 #[derive(Debug)]
 pub(crate) struct GroupEndpoint {
     pub(crate) inbox: Arc<Inbox>,
-    /// The applied index of this node's state machine: at the start, and since then.
-    pub(crate) base: LogIndex,
-    pub(crate) applied: watch::Receiver<LogIndex>,
+    /// The last entry that this node's state machine reflects.
+    pub(crate) applied: Arc<Mutex<LogPosition>>,
     pub(crate) unfit: Arc<Mutex<Option<Unfit>>>,
     pub(crate) priority: u8,
     pub(crate) orders: AdminSender,
@@ -92,14 +90,20 @@ impl Groups {
     /// The progress of this node in a group, if the group runs here.
     pub(crate) fn progress(&self, group: GroupId) -> Option<Progress> {
         let endpoint = self.endpoint(group)?;
-        let applied = endpoint.base.max(*endpoint.applied.borrow());
+        let applied = *lock(&endpoint.applied);
         Some(Progress { applied, unfit: *lock(&endpoint.unfit), priority: Some(endpoint.priority) })
     }
 
     /// Notifies a group of the progress of a peer.
-    pub(crate) fn report_progress(&self, group: GroupId, peer: NodeId, progress: Progress) {
+    pub(crate) fn report_progress(
+        &self,
+        group: GroupId,
+        peer: NodeId,
+        origin: Origin,
+        progress: Progress,
+    ) {
         if let Some(endpoint) = self.endpoint(group) {
-            endpoint.inbox.report_progress(peer, progress);
+            endpoint.inbox.report_progress(peer, origin, progress);
         }
     }
 
@@ -193,8 +197,7 @@ mod tests {
         let (orders, is_behind) = (AdminSender::new(Arc::clone(&inbox)), AtomicBool::new(false));
         let endpoint = GroupEndpoint {
             inbox: Arc::clone(&inbox),
-            base: LogIndex(0),
-            applied: watch::channel(LogIndex(0)).1,
+            applied: Arc::default(),
             unfit: Arc::default(),
             priority: 1,
             orders,

@@ -301,6 +301,10 @@ pub mod frame {
         /// The sender's leader priority, up to 255. Absent before 0.1.4.
         #[prost(uint32, optional, tag = "5")]
         pub priority: ::core::option::Option<u32>,
+        /// The term of the entry at `index`. The receiver elects no log that ends before that entry. 0 if it is not known,
+        /// and before 0.1.5.
+        #[prost(uint64, tag = "6")]
+        pub term: u64,
     }
 }
 /// A message with its addresses.
@@ -1605,4 +1609,4 @@ pub mod raft_server {
 }
 /// The CRC-32C of `proto/raft.proto`.
 #[cfg(test)]
-pub(crate) const CHECKSUM: u32 = 390254175;
+pub(crate) const CHECKSUM: u32 = 1247509149;

@@ -159,6 +159,7 @@ fn rebootstrapped_node_stops_when_old_peers_return() {
         cluster.node(1).increment(1);
         (2..=3).for_each(|number| cluster.start(number));
         assert_stops(&mut cluster, 1, |end| matches!(end, Fatal::LostDirectory { .. }));
+        assert_stays_stopped(&mut cluster, 1);
         assert_eq!(read_sum(&cluster, 2), 10);
     });
 }
@@ -180,6 +181,57 @@ fn rebootstrapped_majority_stops_when_survivor_returns() {
             assert_stops(&mut cluster, number, |end| matches!(end, Fatal::LostDirectory { .. }));
         }
         assert!(cluster.node(1).status().raft.last.index < LogIndex(30), "it has taken nothing");
+        (2..=3).for_each(|number| assert_stays_stopped(&mut cluster, number));
+    });
+}
+
+/// Restarts a node after a power cut, where no other node can tell it anything.
+fn assert_stays_stopped(cluster: &mut Cluster, number: usize) {
+    cluster.machine(number).power_off();
+    cluster.isolate(number);
+    cluster.start(number);
+    assert_stops(cluster, number, |end| matches!(end, Fatal::LostDirectory { .. }));
+}
+
+#[test]
+fn node_stopped_by_leftover_cluster_runs_again_without_its_marker() {
+    simulate(|| {
+        let mut cluster = super::cluster_grown_from_one_node();
+        (1..=3).for_each(|number| cluster.kill(number));
+        cluster.machine(1).wipe();
+        cluster.start(1);
+        cluster.node(1).increment(1);
+        cluster.start(2);
+        assert_stops(&mut cluster, 1, |end| end.to_string().contains("`superseded-*`"));
+        cluster.kill(2);
+        let disk = cluster.machine(1).disk();
+        let marker = disk.names().into_iter().find(|name| name.starts_with("superseded-"));
+        assert!(disk.take(&marker.expect("the verdict is stored")));
+        cluster.start(1);
+        assert_eq!(read_sum(&cluster, 1), 1);
+    });
+}
+
+/// Node 3 of another cluster answers at the address of the third initial member, which has not run yet.
+#[test]
+fn nodes_stopped_by_stranger_during_bootstrap_run_after_restart() {
+    simulate(|| {
+        let [mut old, mut new] = two_clusters();
+        (1..=3).for_each(|number| old.start(number));
+        old.node(1).increment(10);
+        old.wait_for_cluster_id();
+        (1..=3).for_each(|number| old.kill(number));
+        let taken = old.address(3);
+        new.configs.iter_mut().for_each(|it| drop(it.peers.insert(id(3), taken.clone())));
+        (1..=2).for_each(|number| new.start(number));
+        new.node(1).increment(5);
+        old.start(3);
+        for number in 1..=2 {
+            assert_stops(&mut new, number, |end| matches!(end, Fatal::LostDirectory { .. }));
+        }
+        old.kill(3);
+        (1..=2).for_each(|number| new.start(number));
+        assert_eq!(read_sum(&new, 1), 5);
     });
 }
 

@@ -1,10 +1,10 @@
-//! The verdict that a group of a host has an older history. **It is durable before it is reported**:
-//! a supervisor restarts what has ended, and the next start may not be told in time.
+//! A verdict that keeps a log from running. **It is durable before it is reported**: a supervisor
+//! restarts what has ended, and the next start may not be told in time.
 
 use std::time::Duration;
 
 use raft_core::NodeId;
-use raft_wal::SupersededMarker;
+use raft_wal::Marker;
 use tokio_util::sync::CancellationToken;
 
 use crate::common::closing::close_with_timeout;
@@ -14,16 +14,16 @@ use crate::error::Fatal;
 /// The pause after an attempt that has found no space, or no descriptor.
 const SHORTAGE_PAUSE: Duration = Duration::from_millis(100);
 
-/// The verdict on a log that has not joined its group.
+/// One kind of verdict on a log, whether or not it has been passed.
 #[derive(Clone)]
-pub(crate) struct Superseded {
-    marker: SupersededMarker,
-    /// The host that has told of the older history, in this run or an earlier one.
-    pub(super) by: Option<NodeId>,
+pub(crate) struct StoredVerdict {
+    marker: Marker,
+    /// The node that has caused it, in this run or an earlier one.
+    pub(crate) by: Option<NodeId>,
 }
 
-impl Superseded {
-    pub(crate) fn load(marker: SupersededMarker) -> Self {
+impl StoredVerdict {
+    pub(crate) fn load(marker: Marker) -> Self {
         Self { by: marker.told_by(), marker }
     }
 

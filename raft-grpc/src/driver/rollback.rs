@@ -1,0 +1,37 @@
+//! Disks that were rolled back. The core has the rules; the driver carries the reports that they need,
+//! and keeps this promise: **a node whose committed entries a leader contradicts serves no more, keeps
+//! them, and stays stopped.** They may be the only copy, and a restart would let the leader erase them.
+
+use std::sync::atomic::Ordering;
+
+use raft_core::{LogIndex, LogPosition, NodeId, Origin, Term};
+use raft_env::sync::lock;
+
+use super::Driver;
+use crate::error::Fatal;
+
+/// Stands for a term that is not known. No entry has it.
+const UNKNOWN: Term = Term(0);
+
+impl Driver {
+    /// Has the links report this entry to the peers.
+    pub(super) fn report_applied(&self, index: LogIndex) {
+        // A snapshot of the leader may have replaced that part of the log meanwhile.
+        let term = self.node.position_at(index).map_or(UNKNOWN, |(position, _)| position.term);
+        *lock(&self.state.reported) = LogPosition::new(term, index);
+    }
+
+    pub(super) fn note_peer_commit(&mut self, peer: NodeId, origin: Origin, applied: LogPosition) {
+        if applied.term != UNKNOWN {
+            self.node.note_committed(peer, origin, applied);
+        }
+    }
+
+    /// Call this between the messages of a turn and its poll, so that nothing follows from them.
+    pub(super) fn stop_if_contradicted(&mut self) -> Result<(), Fatal> {
+        let Some(by) = self.contradicted.by.or(self.node.contradicted_by()) else { return Ok(()) };
+        self.contradicted.by = Some(by);
+        self.requests.is_contradicted.store(true, Ordering::Release);
+        Err(Fatal::Contradicted { by })
+    }
+}
