@@ -297,10 +297,8 @@ impl Feed {
             ResumePoint::Step(had) if step.from.contains(&had) => step.message.clone(),
             // This node has applied that entry too, and will soon publish it.
             ResumePoint::Elsewhere(had) if had >= step.index => return None,
-            // The history has no metadata, and no ended seasons.
-            _ if self.wanted.with_metadata || step.list.shown.head.sealed => {
-                step.snapshot_message()
-            }
+            // The history has no metadata. Nor does it tell which ended season `previous` meant.
+            _ if self.wanted.with_metadata || step.list.shown.head.ended => step.snapshot_message(),
             ResumePoint::Step(had) | ResumePoint::Elsewhere(had) => self.catch_up(had, step).await,
         })
     }

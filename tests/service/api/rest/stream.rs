@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use service_tests::client::Endpoint;
 use service_tests::cluster::free_address_array;
 use service_tests::polling::TEST_TIMEOUT;
+use service_tests::program::run_cli_ok;
 use tokio::sync::oneshot;
 
 use super::subscriber::{PAUSE, Subscriber};
@@ -372,5 +373,31 @@ async fn previous_season_stream_shows_corrections_seal_and_erased_players() {
     write(client, "POST", "boards/cup/seasons/summer:end", Value::Null).await;
     assert_eq!(expect_event(&mut follower, "resync").await["why"], "season_over");
     assert_eq!(expect_event(&mut follower, "snapshot").await["season"], "summer");
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn previous_season_stream_resumed_after_restore_and_reopening_has_right_rows() {
+    let server = Server::start().await;
+    let (client, target) = (server.client, "/v1/boards/cup/stream?season=previous");
+    for (method, season) in [("PUT", "spring"), ("PATCH", "summer")] {
+        write(client, method, "boards/cup", json!({ "season": season })).await;
+        write(client, "POST", "boards/cup/scores", json!({ "player": season, "score": 1 })).await;
+    }
+    write(client, "POST", "boards/cup/seasons/summer:end", Value::Null).await;
+    let directory = tempfile::tempdir().unwrap();
+    let (file, at) = (directory.path().join("backup"), client.0.to_string());
+    run_cli_ok(&format!("backup save {}", file.display()), &at);
+    run_cli_ok(&format!("backup restore-board {} cup --replace --yes", file.display()), &at);
+    let seen = subscribe(client, target).await.next_event().await.unwrap();
+    assert_eq!(seen.data["season"], "summer");
+
+    write(client, "POST", "boards/cup/seasons/summer:reopen", Value::Null).await;
+    // The feed of the first subscriber may still be there, and must have come to the reopening.
+    let mut fresh = subscribe(client, target).await;
+    while fresh.next_event().await.unwrap().data["season"] != "spring" {}
+    let mut resumed = Subscriber::start(client.0, target, seen.id).await.unwrap();
+    let first = resumed.next_event().await.unwrap();
+    assert_eq!((&*first.name, &first.data["rows"][0]["player"]), ("snapshot", &json!("spring")));
     server.stop().await;
 }
