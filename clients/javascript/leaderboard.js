@@ -1046,8 +1046,12 @@ function checkEtag(etag) {
 
 /** @param {string} endpoint */
 function parseEndpoint(endpoint) {
-  if (!/^https?:\/\/[^/?#@]+(\/[^?#]*)?$/i.test(endpoint)) throw new TypeError("An endpoint is a URL such as http://localhost:8080.");
-  return new URL(endpoint).href.replace(/\/+$/, "");
+  try {
+    if (/^https?:\/\/[^/?#@]+(\/[^?#]*)?$/i.test(endpoint)) return new URL(endpoint).href.replace(/\/+$/, "");
+  } catch {
+    // That error quotes the URL, which may have a password.
+  }
+  throw new TypeError("An endpoint is a URL such as http://localhost:8080.");
 }
 
 /** @param {unknown} token The error leaves it out, because it is secret. */

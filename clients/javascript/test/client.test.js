@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
-import { isDeepStrictEqual } from "node:util";
+import { inspect, isDeepStrictEqual } from "node:util";
 import { Leaderboard, LeaderboardError } from "raft-leaderboard-client";
 import { answer, closedUrl, Cluster, expire, freezeAfterSnapshot, hang, loseAnswer, pass, proxy, refuse, sinces, succeed, until } from "./servers.js";
 
@@ -238,6 +238,9 @@ test("large_integers_are_exact_or_refused", async () => {
 
 test("arguments_invalid_are_refused_before_sending", async () => {
   for (const endpoints of [[], "localhost:8080", "http://user:secret@localhost"]) assert.throws(() => connect(endpoints), TypeError);
+  for (const endpoint of ["http://user:hunter2", "http://user:hunter2/x@localhost"]) {
+    assert.throws(() => connect(endpoint), (error) => !inspect(error).includes("hunter2"));
+  }
   assert.throws(() => connect(balancer, { token: "secret\nkey" }), (error) => !error.message.includes("secret"));
   for (const board of ["", "..", "a/../../cluster", "..\\a", undefined]) await assert.rejects(admin.top(board), TypeError);
   for (const key of ["ü", Promise.resolve("key")]) await assert.rejects(admin.submit("default", "a", 1, { key }), TypeError);

@@ -16,6 +16,7 @@ import ssl
 import threading
 import time
 from collections.abc import Callable, Generator, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from http.client import HTTPException, HTTPMessage, HTTPResponse
 from typing import Any, Literal, TypeVar, cast
@@ -426,10 +427,12 @@ class Leaderboard(Methods):
 
 
 def _parse_endpoint(endpoint: str) -> SplitResult:
-    url = urlsplit(endpoint.rstrip("/"))
-    if not re.fullmatch(r"(?ai)https?://[\w.:\[\]-]+(/[\w./%~-]*)?", endpoint) or url.port == 0:
-        raise ValueError("An endpoint is a URL such as http://localhost:8080.")
-    return url
+    # The parser's errors quote parts of the URL, which may have a password.
+    with suppress(ValueError):
+        url = urlsplit(endpoint.rstrip("/"))
+        if re.fullmatch(r"(?ai)https?://[\w.:\[\]-]+(/[\w./%~-]*)?", endpoint) and url.port != 0:
+            return url
+    raise ValueError("An endpoint is a URL such as http://localhost:8080.")
 
 
 def _parse_index(text: str | None) -> int | None:

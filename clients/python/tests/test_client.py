@@ -260,6 +260,10 @@ class ClientTest(unittest.TestCase):
     def test_arguments_invalid_are_refused(self) -> None:
         for endpoints in ([], "localhost:8080", "http://user:secret@localhost", "http://localhost:x"):
             self.assertRaises(ValueError, connect, endpoints)
+        for endpoint in ("http://user:secret", "http://user:secret\u2100@a", "http://user:[secret]@a"):
+            with self.assertRaisesRegex(ValueError, "^An endpoint is") as refusal:
+                connect(endpoint)
+            self.assertIsNone(refusal.exception.__context__)
         self.assertRaisesRegex(ValueError, "^A token is [^:]*$", connect, CLUSTER.balancer, token="a\nb")
         self.assertRaises(ValueError, ADMIN.top, "..")
         self.assertRaises(ValueError, ADMIN.submit, "default", "a", 1, key="ü")
