@@ -88,6 +88,7 @@ fn reimport_of_corrected_file_applies_no_row_twice() {
     assert!(run_cli_ok(&with_mark("."), &at).ends_with("1 counted, 1 refused\n"));
     let (code, _, stderr) = run_cli(&with_mark(","), std::slice::from_ref(&at));
     assert!(code == Some(1) && stderr.contains("with other options"), "{stderr}");
+    assert!(stderr.contains("undo that import") && stderr.contains("delete the board"), "{stderr}");
     let list = fs::read_to_string(path("a.csv.refused.csv")).unwrap();
     assert!(list.contains("a,1.500"), "the refused attempt leaves it: {list}");
     assert!(run_cli_ok(&with_mark("."), &at).ends_with("0 counted, 1 refused\n"));

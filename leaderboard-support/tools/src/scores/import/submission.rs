@@ -282,8 +282,10 @@ impl Import<'_> {
         }
         let message = "the file was imported to this board before, with other options, or by \
                        an older program that read it differently. Rows that counted \
-                       then would count twice. Use the options of before; or --again, if none counted, or \
-                       all should count again";
+                       then would count twice. Use the options of before. To read the file in another way, \
+                       first take those rows out: delete the board and create it again, or undo that \
+                       import (see `leaderboard backup restore-board --help`) and then add --again. \
+                       Alone, --again is right only if no row counted, or all should count again";
         Err(Failure { exit_code: FAILED, message: message.to_owned() })
     }
 
