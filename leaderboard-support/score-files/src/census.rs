@@ -62,8 +62,21 @@ impl Census {
         self.cells.len() > 2
     }
 
+    pub(crate) const fn width(&self) -> usize {
+        self.cells.len()
+    }
+
+    pub(crate) const fn rows(&self) -> usize {
+        self.rows
+    }
+
+    /// The cells of a column that an offer shows.
+    pub(crate) fn first_cells(&self, at: usize) -> impl Iterator<Item = &str> {
+        self.first_rows.iter().map(move |row| row.text(at).trim())
+    }
+
     /// The number of players if these columns are joined to their names.
-    fn players(&self, parts: &[usize]) -> usize {
+    pub(crate) fn players(&self, parts: &[usize]) -> usize {
         let name = |row: usize| {
             let cells = parts.iter().filter_map(|at| self.cells.get(*at)?.get(row));
             let (mut hash, mut bytes) = (0_u64, 0);

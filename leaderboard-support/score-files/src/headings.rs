@@ -65,6 +65,9 @@ pub(crate) const PLAYER: [&[&str]; 6] = [
     &[KEY],
 ];
 
+/// The group of [`PLAYER`] with the words of result lists.
+const CONTESTANTS: usize = 2;
+
 /// From this group of [`PLAYER`] on, a name is weak: a column of an unknown name could be meant as well.
 pub(crate) const WEAK: usize = 3;
 
@@ -85,34 +88,44 @@ pub(crate) fn is_neither(name: &str) -> bool {
 /// Whether a heading, or its last word, describes a player, as those of result lists do. Such a column is
 /// the player or the score only if no other can be.
 pub(crate) fn is_attribute(text: &str) -> bool {
-    const ATTRIBUTES: [&str; 21] = [
-        "age",
-        "bib",
-        "bibno",
+    const ATTRIBUTES: [&str; 12] = [
         "category",
         "city",
         "class",
         "competition",
         "division",
         "event",
-        "gender",
         "nationality",
-        "num",
-        "number",
-        "pace",
         "race",
         "rownames",
-        "sex",
         "start",
-        "startnr",
         "state",
         "year",
     ];
-    let last_word = text.rsplit([' ', '_']).next().unwrap_or(text);
-    let names = [text, last_word].map(normalize_name);
-    names.iter().any(|name| is_neither(name) || ATTRIBUTES.contains(&&**name))
+    let is_listed = ends_in(text, |name| is_neither(name) || ATTRIBUTES.contains(&name));
+    (is_listed || is_trait(text) || is_start_number(text))
         // As in `Points this year`.
         && !text.split([' ', '_']).any(may_name_scores)
+}
+
+/// Whether a heading is that of an attribute whose values do not compete, as cities may.
+pub(crate) fn is_trait(text: &str) -> bool {
+    ends_in(text, |name| ["age", "gender", "pace", "sex"].contains(&name))
+}
+
+pub(crate) fn is_start_number(text: &str) -> bool {
+    ends_in(text, |name| ["bib", "bibno", "no", "nr", "num", "number", "startnr"].contains(&name))
+}
+
+/// Whether a heading is like `Runner Name`.
+pub(crate) fn is_contestant_name(text: &str) -> bool {
+    normalize_name(text).strip_suffix("name").is_some_and(|it| PLAYER[CONTESTANTS].contains(&it))
+}
+
+/// Whether a heading or its last word, normalised, passes the test.
+fn ends_in(text: &str, test: impl Fn(&str) -> bool) -> bool {
+    let last_word = text.rsplit([' ', '_']).next().unwrap_or(text);
+    [text, last_word].into_iter().any(|it| test(&normalize_name(it)))
 }
 
 /// Whether a heading is that of a score, or of a unit of time.

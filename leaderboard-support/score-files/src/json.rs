@@ -251,6 +251,13 @@ impl Json {
         }
     }
 
+    /// Whether the rows have keys, and so need no heading among them.
+    pub(crate) fn has_keys(&self) -> bool {
+        // The fields of a list have their numbers as names.
+        let is_key = |(name, number): (&String, usize)| name.parse() != Ok(number);
+        self.columns.as_ref().is_none_or(|it| it.names.iter().zip(1..).any(is_key))
+    }
+
     pub(crate) fn reading(&self) -> String {
         let place = match self.path.as_deref() {
             None | Some(OUTSIDE) => " lines".to_owned(),

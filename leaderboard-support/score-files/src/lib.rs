@@ -10,6 +10,7 @@
 //! | `text` | encodings and lines |
 //! | `csv`, `workbook`, `record` | the typed cells of a table |
 //! | `header`, `columns`, `headings` | which columns have the player, and which the score |
+//! | `passed_over` | the other columns that may have the player |
 //! | `table`, `json`, `lines`, `redis` | the rows of one format |
 //! | `number`, `clock`, `scaling` | scores as people write them |
 //! | `census`, `offer` | the answers in a question: how many players they give; plain or quoted for a shell |
@@ -37,6 +38,7 @@ mod notation;
 mod number;
 mod offer;
 mod options;
+mod passed_over;
 mod plan;
 mod reader;
 mod record;

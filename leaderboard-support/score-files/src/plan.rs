@@ -11,6 +11,7 @@ use super::header::Header;
 use super::namesakes::Namesakes;
 use super::notation::{Evidence, Notation};
 use super::options::Options;
+use super::passed_over::PassedOver;
 use super::rivals::Rivals;
 use super::rows::{Input, Rows};
 use super::scaling::read_score;
@@ -26,6 +27,8 @@ pub(crate) struct Plan {
     pub notation: Option<Notation>,
     /// The lines that sum up others.
     pub totals: BTreeSet<u64>,
+    /// For people: what was assumed without a question, and the options that say otherwise.
+    pub notices: Vec<String>,
 }
 
 impl Plan {
@@ -90,6 +93,8 @@ struct Findings {
     namesakes: Namesakes,
     rivals: Rivals,
     census: Census,
+    /// The line and the player of the first row with a score.
+    first_row: Option<(u64, String)>,
 }
 
 impl Findings {
@@ -101,10 +106,15 @@ impl Findings {
             Some(_) => {}
             None => self.totals.has_unreadable = true,
         }
-        let Some(columns) = rows.columns() else { return };
         // A repeated header, or a row without a score, says nothing about columns or people.
-        let has_score = cells.record.has_number(columns.score)
-            || columns.is_open[1] && cells.record.has_numbers();
+        let has_score = rows.columns().is_some_and(|columns| {
+            cells.record.has_number(columns.score)
+                || columns.is_open[1] && cells.record.has_numbers()
+        });
+        if self.first_row.is_none() && (has_score || is_readable) && !cells.row.player.is_empty() {
+            self.first_row = Some((cells.row.line, cells.row.player.clone()));
+        }
+        let Some(columns) = rows.columns() else { return };
         if has_score {
             self.rivals.observe(&cells.record, columns);
         }
@@ -120,7 +130,10 @@ impl Findings {
 
     /// The plan, or all questions that do not depend on the answer to another.
     fn conclude<R>(self, rows: &Rows<R>, mut options: Options) -> Result<Plan, RowError> {
-        let mut questions = Vec::new();
+        let (mut questions, mut notices) = (Vec::new(), Vec::new());
+        if let Some((line, player)) = &self.first_row {
+            notices.extend(rows.first_row_notice(*line, player, &options));
+        }
         if let Some(columns) = rows.columns() {
             let mut left = self.rivals.judge(columns, &options, self.namesakes.has_repeats());
             // Only once, so that a file takes a bounded number of passes.
@@ -130,26 +143,31 @@ impl Findings {
             for part in (0..2).filter(|part| columns.is_open[*part] || columns.is_tied[*part]) {
                 left[part] = columns.candidates(part);
             }
-            let why = self
+            let passed_over = PassedOver::find(columns, &self.census, &left, &options);
+            let doubt = passed_over.question().filter(|_| left[0].len() == 1);
+            let is_player_settled = left[0].len() == 1 && doubt.is_none();
+            notices.extend(passed_over.notice().filter(|_| doubt.is_none()));
+            let choice = self
                 .census
                 .question(columns, left.clone(), |at| self.rivals.needs_rounding(at, &options));
-            if !why.is_empty() {
-                let line = rows.header().map_or(1, |it| it.line.max(1));
-                questions.push(RowError::Stop { line, why });
-            }
-            if left[0].len() == 1 {
+            let line = rows.header().map_or(1, |it| it.line.max(1));
+            let asked = doubt.into_iter().chain([choice]).filter(|why| !why.is_empty());
+            questions.extend(asked.map(|why| RowError::Stop { line, why }));
+            if is_player_settled {
                 let is_sorted = rows.may_have_totals() && self.totals.is_sorted();
                 questions.extend(self.namesakes.check(columns, &self.census, is_sorted).err());
             }
             if left[1].len() > 1 {
-                return Err(join_questions(questions));
+                return Err(with_notices(join_questions(questions), &notices));
             }
         }
         let plan = self.settle_scores(rows, options, &mut questions);
         match plan {
             // The next pass comes to the same questions, and perhaps to more.
-            Some(plan) if questions.is_empty() || plan.notation.is_none() => Ok(plan),
-            _ => Err(join_questions(questions)),
+            Some(plan) if questions.is_empty() || plan.notation.is_none() => {
+                Ok(Plan { notices, ..plan })
+            }
+            _ => Err(with_notices(join_questions(questions), &notices)),
         }
     }
 
@@ -181,7 +199,7 @@ impl Findings {
             let stop = read_score(row, *mark, &options).err();
             questions.extend(stop.filter(|it| matches!(it, RowError::Stop { .. })));
         }
-        Some(Plan { totals: totals?, notation: Some(notation?), options })
+        Some(Plan { totals: totals?, notation: Some(notation?), options, notices: Vec::new() })
     }
 }
 
@@ -197,6 +215,14 @@ fn rule_out(columns: &Columns, left: &[Vec<usize>; 2], options: &mut Options) ->
 
 fn note<T>(questions: &mut Vec<RowError>, answer: Result<T, RowError>) -> Option<T> {
     answer.map_err(|question| questions.push(question)).ok()
+}
+
+/// A question with the notices, so that one answer can heed them too.
+pub(crate) fn with_notices(mut question: RowError, notices: &[String]) -> RowError {
+    if let RowError::Stop { why, .. } = &mut question {
+        why.extend(notices.iter().flat_map(|notice| ["\n", notice]));
+    }
+    question
 }
 
 fn join_questions(questions: Vec<RowError>) -> RowError {

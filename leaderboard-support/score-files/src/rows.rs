@@ -96,6 +96,25 @@ impl<R> Rows<R> {
         self.header().is_none_or(|it| it.refused_list.is_none() && (it.width > 2 || it.is_open()))
     }
 
+    /// What an import says of its first row, unless the file or an option shows that it is no heading.
+    /// No cell can tell a heading such as `Drivers,2024` from a player.
+    pub(crate) fn first_row_notice(
+        &self,
+        line: u64,
+        player: &str,
+        options: &Options,
+    ) -> Option<String> {
+        let remedy = match self {
+            Self::Sheet(.., table) | Self::Text(_, Layout::Table(_, table)) => table
+                .may_have_more_header(options)
+                .then(|| format!("if it is a heading, add --header-lines {line}"))?,
+            Self::Text(_, Layout::Json(json)) if json.has_keys() => return None,
+            Self::Text(_, Layout::Redis(_)) => return None,
+            Self::Text(..) => "if it is a heading, delete it".to_owned(),
+        };
+        Some(format!("In line {line}, {} counts as a player; {remedy}", quoted(player)))
+    }
+
     pub(crate) const fn is_comma_separated(&self) -> bool {
         matches!(self, Self::Text(_, Layout::Table(b',', _)))
     }

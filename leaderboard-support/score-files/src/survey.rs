@@ -7,7 +7,7 @@ use leaderboard_app_state::model::to_nfc;
 use super::census::Census;
 use super::namesakes::NameTally;
 use super::options::Options;
-use super::plan::Plan;
+use super::plan::{Plan, with_notices};
 use super::{BadRow, Input, Reader, Row, RowError, Scale};
 
 /// How many rows a dry run shows.
@@ -17,7 +17,7 @@ pub const PREVIEW_ROWS: usize = 5;
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Survey {
-    /// The format and the columns that were chosen, for people.
+    /// The format and the columns that were chosen, for people. Further lines say what was assumed.
     pub reading: String,
     /// The scale that was given, or follows from the file and the board.
     pub scale: Option<Scale>,
@@ -71,13 +71,14 @@ impl Survey {
                     survey.first_refused.get_or_insert_with(|| row.clone());
                     each(Err(row));
                 }
-                Err(stop) => return Err(stop),
+                Err(stop) => return Err(with_notices(stop, &survey.plan.notices)),
             }
         }
         (survey.players, survey.rare_repeat) = (names.players(), names.rare_repeat().cloned());
         survey.namesakes =
             reader.columns().and_then(|columns| with_refused.notice(columns, &census, survey.rows));
-        Ok(Self { reading: reader.reading(), scale: reader.scale(), ..survey })
+        let reading = [&[reader.reading()], &survey.plan.notices[..]].concat().join("\n");
+        Ok(Self { reading, scale: reader.scale(), ..survey })
     }
 }
 

@@ -1,7 +1,11 @@
 //! The rows of a table whose header is known, from CSV or from a sheet.
 
+use std::collections::BTreeSet;
+
+use super::columns::split_joined;
 use super::formula::unescape;
 use super::header::Header;
+use super::headings::{is_attribute, is_known_column, may_name_players, normalize_name};
 use super::number::{self, DecimalMark};
 use super::options::{Inclusion, Options};
 use super::record::{Cell, Kind, Record};
@@ -27,6 +31,8 @@ pub(crate) struct Table {
     padded_width: usize,
     /// In our own files, a space at the end belongs to a name from before it was refused.
     trims_names: bool,
+    /// The cells of the header's last line, if they would pass for a row where a long list repeats them.
+    numbered_header: Option<Vec<String>>,
 }
 
 impl Table {
@@ -49,7 +55,27 @@ impl Table {
         let padded_width =
             rows.filter(|cells| *cells > 1).min().unwrap_or_default().max(header.width);
         let is_ours = header.columns.are_of_export() || header.refused_list.is_some();
-        Ok(Self { header, padded_width, trims_names: !is_ours && !options.is_legacy })
+        let numbered_header = (records.iter().find(|it| it.line == header.line))
+            .filter(|it| it.has_number(header.columns.score) && !options.is_legacy)
+            .map(Record::texts);
+        let trims_names = !is_ours && !options.is_legacy;
+        Ok(Self { header, padded_width, trims_names, numbered_header })
+    }
+
+    /// Whether the heading of the players may be among the rows: what is above them could be a title.
+    /// A known or chosen heading of the players rules that out, and so do two other known headings.
+    pub(crate) fn may_have_more_header(&self, options: &Options) -> bool {
+        let Header { columns, .. } = &self.header;
+        let chosen = options.player_column.iter().flat_map(|it| split_joined(it));
+        let chosen: Vec<_> = chosen.map(normalize_name).collect();
+        let is_heading = |it: &String| may_name_players(it) || chosen.contains(&normalize_name(it));
+        // Too few lines may have been given, such as those of a title.
+        let is_answered =
+            options.header_lines.is_some_and(|it| it == 0 || self.numbered_header.is_some());
+        let known = columns.names.iter().filter(|it| is_known_column(it) || is_attribute(it));
+        !is_answered
+            && BTreeSet::from_iter(known).len() < 2
+            && !columns.names.get(columns.player).is_some_and(is_heading)
     }
 
     pub(crate) fn reading(&self) -> String {
@@ -112,6 +138,11 @@ impl Table {
                 .filter(|it| !it.is_empty()),
             why: String::new(),
         };
+        if self.numbered_header.as_ref().is_some_and(|it| cells.iter().map(|it| &it.text).eq(it)) {
+            // No number, so that it does not count unless it is corrected.
+            let score = format!("{} ?", row.score);
+            return BadRow { score, ..row }.reject("it repeats the header");
+        }
         // With more than two columns, an empty last cell may have been pushed out.
         let is_shifted = *width > 2 && cells.len() > self.padded_width;
         if is_shifted || cells.iter().skip(*width).any(|cell| !cell.text.is_empty()) {

@@ -344,7 +344,7 @@ impl RefusedRows {
             players,
             namesakes,
             rows: self.listed,
-            reading,
+            reading: with_parameter_names(&reading),
             preview,
         }
     }

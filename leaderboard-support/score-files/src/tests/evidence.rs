@@ -240,6 +240,98 @@ fn result_list_asks_only_what_its_columns_leave_open() {
     check(RESULT_LISTS, outcome);
 }
 
+/// The question, or else how the file was read.
+fn told(file: &str, words: &str) -> String {
+    let survey = Survey::with_options(Input::Text(Cursor::new(file)), options(words), drop);
+    survey.map_or_else(|question| question.to_string(), |survey| survey.reading)
+}
+
+#[test]
+fn heading_that_would_count_is_named_with_remedy() {
+    let years = "Drivers,2024,2025\na,210,190\nb,180,240";
+    let (titled, described) = (format!("Cup,,\n{years}"), format!("Cup,of,May\n{years}"));
+    for (file, words, line, remedy) in [
+        (years, "", 1, "--header-lines 1"),
+        (years, "score=3", 1, "--header-lines 1"),
+        (years, "player=1 score=3", 1, "--header-lines 1"),
+        (&titled, "score=3", 2, "--header-lines 2"),
+        (&titled, "score=3 header=1", 2, "--header-lines 2"),
+        (&described, "score=3", 2, "--header-lines 2"),
+        ("Cup,Points,Points\nDrivers,2024,2025\na,210,190", "", 2, "--header-lines 2"),
+        ("Drivers,2024\na,210", "", 1, "--header-lines 1"),
+        ("Drivers,2024\na,2.5", "", 1, "--header-lines 1"),
+        ("Drivers: 2024\na: 210", "", 1, "delete it"),
+        (r#"[["Drivers",2024],["a",210]]"#, "", 1, "delete it"),
+        (r#"[["Drivers",2024,2025],["a",210,9]]"#, "player=1 score=3", 1, "delete it"),
+    ] {
+        let told = told(file, words);
+        let notice = format!("In line {line}, \"Drivers\" counts as a player");
+        assert!(told.contains(&notice) && told.ends_with(remedy), "{file}: {told}");
+    }
+    assert_eq!(outcome(years, "score=3 header=1").as_deref(), Ok("a=190 b=240"));
+}
+
+#[test]
+fn first_row_below_certain_header_gets_no_notice() {
+    for (file, words) in [
+        ("Name,Laps\na,1", ""),
+        ("Place,Pilot,Points\n1,a,7", ""),
+        ("Pilot,Points\na,1", "player=Pilot"),
+        ("Drivers,2024\na,1", "header=1"),
+        ("a,1\nb,2", "header=0"),
+        (r#"[{"name":"a","score":1}]"#, ""),
+        (r#"{"a":1,"b":2}"#, ""),
+    ] {
+        assert!(!told(file, words).contains("counts as a player"), "{file}");
+    }
+}
+
+#[test]
+fn repeated_header_with_numbers_is_refused() {
+    let pages = "Drivers,2024,2025\na,210,190\nDrivers,2024,2025\nb,180,240";
+    for words in ["score=3 header=1", "player=Drivers score=2025"] {
+        assert_eq!(outcome(pages, words).as_deref(), Ok("a=190 !3 b=240"), "{words}");
+    }
+}
+
+#[rustfmt::skip]
+const WRONG_GUESSES: &[Case<'_>] = &[
+    ["Event,Time,Grade,Runner Name\nx,25:10,51.5%,a\ny,24:40,52.6%,a\nx,26:05,49.7%,a", "board=1 timed=1", "\"Runner Name\"", "player=4 score=Time", "a=1510 a=1480 a=1565"],
+    ["Course,Points,AthleteName\nx,5,a\ny,7,a\nz,4,a", "", "\"AthleteName\"", "player=3", "a=5 a=7 a=4"],
+    ["Quote,Points,Wer\n51%,5,a\n52%,7,a\n49%,4,a", "", "\"Wer\"", "player=Wer", "a=5 a=7 a=4"],
+    ["place,number,sex,time\n1,51,M,2:16:10\n2,27,M,2:37:02\n1,16,W,2:29:47", "board=1 timed=1", "--player-column \"number\"", "player=number", "51=8170 27=9422 16=8987"],
+    ["Gender,Chip,Points\nM,51,9\nM,27,7\nW,16,8\nW,9,3", "", "--player-column \"Chip\"", "player=Chip", "51=9 27=7 16=8 9=3"],
+    ["Division,Bib,Points\nA,51,9\nA,27,7\nB,16,8\nB,9,3", "", "--player-column \"Bib\"", "player=Bib", "51=9 27=7 16=8 9=3"],
+    ["Wer,Wo,Was,Points\na,x,k,10\nb,y,k,12\nc,z,k,9", "", "--player-column \"Was\"", "player=Was", "k=10 k=12 k=9"],
+];
+
+#[test]
+fn question_about_player_offers_ruled_out_column() {
+    check(WRONG_GUESSES, outcome);
+}
+
+#[test]
+fn plausible_guess_of_player_offers_other_column_without_question() {
+    for (file, rows, offered) in [
+        ("Pilot,Game,Points\na,x,9\nb,x,7\nc,x,4", "a=9 b=7 c=4", "Game"),
+        ("Pilot,Track Name,Points\na,x,9\nb,x,7\nc,x,4", "a=9 b=7 c=4", "Track Name"),
+        ("Uid,Game,Points\n17,x,9\n4,x,7\n23,x,4", "17=9 4=7 23=4", "Game"),
+        (
+            "Verein,Liga,Points\n1. FC A,x,9\n2. SV B,x,7\n3. TV C,x,4",
+            "1. FC A=9 2. SV B=7 3. TV C=4",
+            "Liga",
+        ),
+        ("team,points,keeper\na,9,x\nb,8,y\nc,6,z", "a=9 b=8 c=6", "keeper"),
+        ("Country,Number,Points\na,12,9\nb,30,7\nc,4,4", "a=9 b=7 c=4", "Number"),
+        ("No,Country,Points\n1,a,9\n2,b,7\n3,a,4", "a=9 b=7 a=4", "No"),
+        ("Country,Year,Points\na,2021,9\nb,2023,7\na,2024,4", "a=9 b=7 a=4", "Year"),
+    ] {
+        assert_eq!(outcome(file, "").as_deref(), Ok(rows), "{file}");
+        let told = told(file, "");
+        assert!(told.contains(&format!("--player-column \"{offered}\"")), "{file}: {told}");
+    }
+}
+
 #[test]
 fn open_questions_come_in_one_run() {
     for (file, asked) in [
@@ -268,7 +360,7 @@ fn offered_players_are_those_of_the_import_and_most_come_first() {
         r#"[{"user":"a","name":"x","score":1},{"user":"b","name":"x","score":2}]"#,
     ] {
         let (question, mut counts) = (outcome(file, "").unwrap_err(), Vec::new());
-        for line in question.lines().skip(1) {
+        for line in question.lines().skip(1).take_while(|it| it.starts_with("  --")) {
             let answer = options(&format!("player={}", line.split('"').nth(1).unwrap()));
             let survey =
                 Survey::with_options(Input::Text(Cursor::new(file)), answer, drop).unwrap();

@@ -1,0 +1,125 @@
+//! The columns that a guess of the player has passed over. An import always offers them. It asks
+//! first only if the column that it has taken is evidently wrong.
+//!
+//! Scripts rely on which files are a question, so [`PassedOver::speaks_against_guess`] must not grow.
+
+use super::census::Census;
+use super::columns::{Columns, LISTED_MAX};
+use super::headings::{
+    is_attribute, is_contestant_name, is_rank, is_start_number, is_trait, may_name_players,
+};
+use super::number::is_number;
+use super::options::Options;
+
+pub(crate) struct PassedOver<'a> {
+    columns: &'a Columns,
+    census: &'a Census,
+    /// In ascending order.
+    others: Vec<usize>,
+}
+
+impl<'a> PassedOver<'a> {
+    /// `left` has the columns that can still have the player, and the score.
+    pub(crate) fn find(
+        columns: &'a Columns,
+        census: &'a Census,
+        [players, scores]: &[Vec<usize>; 2],
+        options: &Options,
+    ) -> Self {
+        let mut found = Self { columns, census, others: Vec::new() };
+        if options.player_column.is_some() {
+            return found;
+        }
+        let is_guess = players.len() > 1 || !may_name_players(found.heading(columns.player));
+        let is_offered = |at: &usize| {
+            let was_candidate = options.ruled_out[0].binary_search(at).is_ok()
+                || columns.rivals[0].binary_search(at).is_ok() && found.has_text(*at);
+            let may_be_score = scores.binary_search(at).is_ok()
+                && (scores.len() == 1 || !is_start_number(found.heading(*at)));
+            players.binary_search(at).is_err()
+                && !may_be_score
+                && (was_candidate || is_guess && found.may_have_ids(*at))
+        };
+        found.others = (0..census.width()).filter(is_offered).take(LISTED_MAX).collect();
+        found
+    }
+
+    /// What an import says of them, if it does not ask for their sake.
+    pub(crate) fn notice(&self) -> Option<String> {
+        let lines = self.offer(&self.others);
+        (!lines.is_empty())
+            .then(|| format!("If the player is in another column, choose it:{lines}"))
+    }
+
+    /// The question, if the only column that is left for the player is evidently wrong.
+    pub(crate) fn question(&self) -> Option<String> {
+        self.speaks_against_guess().then(|| {
+            let lines = self.offer(&[&[self.columns.player], &self.others[..]].concat());
+            format!("several columns could have the player; choose one:{lines}")
+        })
+    }
+
+    fn speaks_against_guess(&self) -> bool {
+        let taken = self.columns.player;
+        let heading = self.heading(taken);
+        if may_name_players(heading) || is_contestant_name(heading) {
+            return false;
+        }
+        let has_measures = self.first_cells_are(taken, is_measure);
+        self.others.iter().any(|&at| {
+            // Countries or classes may compete, but then they have no start numbers.
+            let has_start_numbers = is_start_number(self.heading(at)) && !self.counts_rows(at);
+            let describes_them = is_trait(heading) || is_attribute(heading) && has_start_numbers;
+            is_contestant_name(self.heading(at))
+                || has_measures && self.has_text(at)
+                || describes_them && self.gives_more_players(at)
+        })
+    }
+
+    /// Whether a column has whole numbers that tell players apart, and are no ranks.
+    fn may_have_ids(&self, at: usize) -> bool {
+        let is_whole = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
+        let differs_in_each_row = || self.census.players(&[at]) == self.census.rows();
+        self.first_cells_are(at, is_whole)
+            && !is_rank(self.heading(at))
+            && (is_start_number(self.heading(at))
+                || !self.counts_rows(at) && differs_in_each_row() && self.gives_more_players(at))
+    }
+
+    fn gives_more_players(&self, at: usize) -> bool {
+        self.census.players(&[at]) > self.census.players(&[self.columns.player])
+    }
+
+    fn counts_rows(&self, at: usize) -> bool {
+        let counts_from = |first: u64| {
+            self.census.first_cells(at).zip(first..).all(|(it, n)| it.parse() == Ok(n))
+        };
+        counts_from(0) || counts_from(1)
+    }
+
+    fn has_text(&self, at: usize) -> bool {
+        self.census.first_cells(at).any(|text| !text.is_empty() && !is_number(text))
+    }
+
+    /// Whether some of the first cells are filled, and all of those pass the test.
+    fn first_cells_are(&self, at: usize, test: impl Fn(&str) -> bool) -> bool {
+        let mut filled = self.census.first_cells(at).filter(|text| !text.is_empty()).peekable();
+        filled.peek().is_some() && filled.all(test)
+    }
+
+    fn heading(&self, at: usize) -> &str {
+        self.columns.names.get(at).map_or("", String::as_str)
+    }
+
+    fn offer(&self, columns: &[usize]) -> String {
+        self.census.offer_players(self.columns, &Vec::from_iter(columns.iter().map(|at| vec![*at])))
+    }
+}
+
+/// Whether a text is a quantity, such as `51%`, `10.5 km` or `4:38/km`. A whole number may be an id.
+fn is_measure(text: &str) -> bool {
+    let end = text.find(|c: char| !c.is_ascii_digit() && !"+-.,:".contains(c));
+    let (number, unit) = text.split_at(end.unwrap_or(text.len()));
+    let has_parts = number.trim_end_matches(['.', ',', ':']).contains(['.', ',', ':']);
+    is_number(number) && (has_parts || unit.trim() == "%")
+}
