@@ -19,7 +19,7 @@ pub use leaderboard_app_http::build_info::set_commit;
 use leaderboard_app_http::listen::explain_bind_error;
 use leaderboard_app_http::protection;
 use leaderboard_app_http::protection::KeyArgs;
-use leaderboard_app_process::{config_file, open_files, shutdown, variables};
+use leaderboard_app_process::{config_file, open_files, secrets, shutdown, variables};
 use leaderboard_app_state::model::TooLarge;
 use leaderboard_app_tools::exit::{BAD_USAGE, DISK_FAILURE, FAILED, Failure, REFUSED_FOR_SAFETY};
 use leaderboard_app_tools::launcher::ClusterArgs;
@@ -177,15 +177,7 @@ where
 fn run(args: &[OsString], launcher: Option<PathBuf>) -> ExitCode {
     let mut cli = match parse(args) {
         Ok(cli) => cli,
-        Err(error) => {
-            let _ = error.print();
-            // The text after the usage names all options.
-            let message = error.to_string();
-            let message = message.split("\nUsage:").next().unwrap_or_default();
-            let _ = io::stderr()
-                .write_all(variables::env_hints_for_error(&command(), message, args).as_bytes());
-            return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(BAD_USAGE));
-        }
+        Err(error) => return report_usage(&error, args),
     };
     if let (Command::Balancer(balancer), Some(socket)) = (&mut cli.command, launcher) {
         balancer.launcher = Some(socket);
@@ -233,6 +225,23 @@ fn run(args: &[OsString], launcher: Option<PathBuf>) -> ExitCode {
             report_failure(exit_code, message.trim_end(), &cli)
         }
     }
+}
+
+/// Prints a usage error, the help or the version.
+fn report_usage(error: &clap::Error, args: &[OsString]) -> ExitCode {
+    let message = error.to_string();
+    let shown = secrets::redact(&message);
+    // Only clap prints in colour.
+    let _ = if error.use_stderr() && shown != message {
+        io::stderr().write_all(shown.as_bytes())
+    } else {
+        error.print()
+    };
+    // The text after the usage names all options.
+    let message = message.split("\nUsage:").next().unwrap_or_default();
+    let hints = variables::env_hints_for_error(&command(), message, args);
+    let _ = io::stderr().write_all(hints.as_bytes());
+    ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(BAD_USAGE))
 }
 
 /// Runs the command if it needs neither a cluster nor a runtime; otherwise returns `None`. Such a
@@ -283,7 +292,8 @@ fn parse_with_definition(
     if let Some(path) = config_file::find_config_path(&command, args) {
         (command, warnings) = config_file::with_file_defaults(command, &path, args)?;
     }
-    let matches = lone_node::with_single_node_defaults(command, args).try_get_matches_from(args)?;
+    let command = lone_node::with_single_node_defaults(command, args);
+    let matches = secrets::parse_discreetly(&mut secrets::with_discreet_help(command), args)?;
     Ok(Cli { warnings, ..Cli::from_arg_matches(&matches)? })
 }
 
@@ -385,6 +395,8 @@ fn print_or_fail(result: Result<String, CertsError>, cli: &Cli) -> ExitCode {
 
 /// Reports the error in the chosen log format.
 fn report_failure(exit_code: u8, message: &str, cli: &Cli) -> ExitCode {
+    // A program that embeds this may have a subscriber with another writer.
+    let message = secrets::redact(message);
     match cli.common.log_format {
         LogFormat::Human => {
             let _ = LogWriter::start().write_all(format!("leaderboard: {message}\n").as_bytes());

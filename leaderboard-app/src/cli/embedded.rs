@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::ffi::OsString;
 
 use clap::{CommandFactory as _, FromArgMatches as _};
-use leaderboard_app_process::variables;
+use leaderboard_app_process::{secrets, variables};
 use leaderboard_app_tools::exit::{BAD_USAGE, Failure};
 use leaderboard_app_tools::output::console;
 
@@ -37,7 +37,10 @@ pub async fn run_embedded(
         }
         Err(error) => {
             let exit_code = u8::try_from(error.exit_code()).unwrap_or(BAD_USAGE);
-            return Embedded { exit_code, output: error.to_string() };
+            return Embedded {
+                exit_code,
+                output: secrets::redact(&error.to_string()).into_owned(),
+            };
         }
     };
     let (ended, output) = console::capture(run_async(&cli, Box::pin(shutdown))).await;
@@ -45,7 +48,8 @@ pub async fn run_embedded(
     match ended {
         Ok(()) => Embedded { exit_code: 0, output },
         Err(Failure { exit_code, message }) => {
-            Embedded { exit_code, output: format!("{output}leaderboard: {}\n", message.trim_end()) }
+            let message = secrets::redact(message.trim_end());
+            Embedded { exit_code, output: format!("{output}leaderboard: {message}\n") }
         }
     }
 }
@@ -61,7 +65,7 @@ fn parse(args: Vec<String>) -> Result<Cli, clap::Error> {
     if changes_defaults {
         return parse_with_definition(cli_definition(), &args);
     }
-    Cli::from_arg_matches(&PARSER.with_borrow_mut(|parser| parser.try_get_matches_from_mut(args))?)
+    Cli::from_arg_matches(&PARSER.with_borrow_mut(|it| secrets::parse_discreetly(it, &args))?)
 }
 
 fn cli_definition() -> clap::Command {

@@ -57,7 +57,8 @@ impl FromStr for ListenAddress {
         }
         let (host, port) = text.rsplit_once(':').ok_or(HOST_PORT)?;
         let port = port.parse().map_err(|_| HOST_PORT)?;
-        if host.is_empty() || host.contains(char::is_whitespace) {
+        // A password before `@` must not reach a name server.
+        if host.is_empty() || host.contains(char::is_whitespace) || host.contains('@') {
             return Err(HOST_PORT);
         }
         Ok(match host.parse::<IpAddr>() {

@@ -38,7 +38,10 @@ pub fn with_file_defaults(
     };
     let table: Table = match text.parse() {
         Ok(table) => table,
-        Err(error) => return Err(fail(&mut command, ErrorKind::ValueValidation, &error)),
+        Err(error) => {
+            let what = explain_syntax_error(&error, &text);
+            return Err(fail(&mut command, ErrorKind::ValueValidation, &what));
+        }
     };
     let mut unknown = None;
     for (key, value) in &table {
@@ -73,6 +76,19 @@ pub fn with_file_defaults(
         }
     }
     Ok((command, warnings))
+}
+
+/// The place and the reason. The error's own text quotes the line, which may have a key.
+fn explain_syntax_error(error: &toml::de::Error, text: &str) -> String {
+    // The reason for a number beyond 64 bits quotes it, and it may be a key of digits.
+    let is_too_large = error.message().starts_with("invalid type: integer");
+    let reason = if is_too_large { "the number is too large" } else { error.message() };
+    let Some(before) = error.span().and_then(|span| text.get(..span.start)) else {
+        return format!("it is not TOML: {reason}");
+    };
+    let line = 1 + before.matches('\n').count();
+    let column = 1 + before.chars().rev().take_while(|c| *c != '\n').count();
+    format!("it is not TOML in line {line}, column {column}: {reason}")
 }
 
 fn find_option<'a>(command: &'a Command, key: &str) -> Option<&'a Arg> {

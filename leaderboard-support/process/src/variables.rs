@@ -55,11 +55,11 @@ fn mentions_option(message: &str, arg: &Arg, flag: &str, value: &str) -> bool {
     message.split(|c| !is_part(c)).any(|word| word == flag) || (is_file && message.contains(value))
 }
 
-fn env_value(arg: &Arg) -> Option<OsString> {
+pub(crate) fn env_value(arg: &Arg) -> Option<OsString> {
     arg.get_env().and_then(env::var_os)
 }
 
-fn visit_args(command: &Command, see: &mut impl FnMut(&Arg)) {
+pub(crate) fn visit_args(command: &Command, see: &mut impl FnMut(&Arg)) {
     command.get_arguments().for_each(&mut *see);
     command.get_subcommands().for_each(|command| visit_args(command, see));
 }

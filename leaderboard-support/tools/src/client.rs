@@ -76,6 +76,14 @@ pub(crate) struct Client {
 #[derive(Clone, Debug)]
 pub(crate) struct ApiKey(HeaderValue);
 
+impl ApiKey {
+    /// The key itself, for a child process.
+    pub(crate) fn reveal(&self) -> &str {
+        let key = self.0.to_str().ok().and_then(|header| header.strip_prefix("Bearer "));
+        key.expect("`bearer_header` has made the header")
+    }
+}
+
 impl FromStr for ApiKey {
     type Err = &'static str;
 
@@ -112,9 +120,8 @@ impl Client {
     }
 
     /// The launcher's client: each request names its address and its time limit, and connections
-    /// are kept. The key is sent as it was given, for the nodes to judge.
-    pub(crate) fn for_launcher(key: Option<&str>) -> Self {
-        let key = key.and_then(|key| format!("Bearer {key}").parse().ok()).map(ApiKey);
+    /// are kept.
+    pub(crate) fn for_launcher(key: Option<ApiKey>) -> Self {
         Self::new(Vec::new(), Duration::ZERO, false, key, None).with_pool_size(usize::MAX)
     }
 

@@ -14,6 +14,7 @@ mod import_export;
 mod log;
 mod moderation;
 mod scores;
+mod secrets;
 mod shown_scores;
 mod single_node;
 mod starting;

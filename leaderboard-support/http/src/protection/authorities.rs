@@ -5,13 +5,11 @@ use std::sync::Arc;
 
 use followed_files::{Content, FileError, Followed};
 use rustls::client::Resumption;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore};
 
 use super::reload_logger;
-use super::tls::ALPN;
+use super::tls::{ALPN, parse_certificates};
 use crate::health::{Credential, CredentialTrouble};
 
 /// Advice for operators who use TLS without naming an authority.
@@ -47,10 +45,8 @@ impl Authorities {
 }
 
 fn parse_client_config(contents: &[Content]) -> Result<ClientConfig, FileError> {
-    let [Content { path, bytes }] = contents else { unreachable!("authorities have one file") };
-    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(bytes).collect();
-    let certificates =
-        certificates.map_err(|why| FileError::new(path, format_args!("it is damaged: {why}")))?;
+    let [file @ Content { path, .. }] = contents else { unreachable!("authorities have one file") };
+    let certificates = parse_certificates(file)?;
     let mut roots = RootCertStore::empty();
     // A system's list may contain certificates that are too old to be parsed.
     let (usable, _) = roots.add_parsable_certificates(certificates);

@@ -132,12 +132,15 @@ fn parse_hex_hash(text: &str) -> Option<Hash> {
     Some(hash)
 }
 
-/// The header `Authorization` for this key, which is not printed.
+/// The header `Authorization` for this key, which is not printed. White space around the key is
+/// dropped, such as the line end of its file.
 pub fn bearer_header(key: &str) -> Result<HeaderValue, &'static str> {
+    let key = key.trim();
     let is_plain = !key.is_empty() && key.bytes().all(|byte| byte.is_ascii_graphic());
     let header = HeaderValue::try_from(format!("Bearer {key}")).ok().filter(|_| is_plain);
-    let mut header = header
-        .ok_or("a key contains no spaces: copy it from the output of `leaderboard key new`")?;
+    let mut header = header.ok_or(
+        "a key is one word of ASCII, without `Bearer`: copy it from the output of `leaderboard key new`",
+    )?;
     header.set_sensitive(true);
     Ok(header)
 }
@@ -160,6 +163,14 @@ mod tests {
             assert_eq!(found(nothing), None, "{nothing}");
         }
         assert!(KeyRing::parse(b"").unwrap().find(b"").is_none());
+    }
+
+    #[test]
+    fn bearer_header_drops_white_space_around_key_only() {
+        assert_eq!(bearer_header(" \tkey\r\n").unwrap(), "Bearer key");
+        for wrong in ["", "\n", "Bearer key", "k\ney", "këy"] {
+            assert!(bearer_header(wrong).is_err(), "{wrong:?}");
+        }
     }
 
     #[test]

@@ -13,7 +13,7 @@ use std::time::Duration;
 use followed_files::{Content, FileError, Followed, Validity, Validness, roughly};
 use raft_env::net;
 use raft_env::sync::lock;
-use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ServerConfig, SupportedProtocolVersion};
@@ -260,18 +260,36 @@ pub fn read_validity(certificate: &CertificateDer<'_>) -> Option<Validity> {
     Some(Validity { from: limit(0).unwrap_or(0), until: limit(u64::MAX)? })
 }
 
+/// The certificates in a file, which may be none.
+pub(super) fn parse_certificates(
+    file: &Content,
+) -> Result<Vec<CertificateDer<'static>>, FileError> {
+    let found: Result<_, _> = CertificateDer::pem_slice_iter(&file.bytes).collect();
+    found.map_err(|why| {
+        FileError::new(&file.path, format_args!("it is damaged: {}", explain_pem_error(&why)))
+    })
+}
+
+/// The error's own text quotes the faulty line, which may be all of a private key.
+fn explain_pem_error(error: &pem::Error) -> &'static str {
+    match error {
+        pem::Error::NoItemsFound => "no items found",
+        pem::Error::Base64Decode(_) => "a section is not in base64",
+        _ => "a section does not have BEGIN and END on lines of their own",
+    }
+}
+
 fn parse_certificate(
     contents: &[Content],
     versions: &[&'static SupportedProtocolVersion],
 ) -> Result<ServerCertificate, FileError> {
     let [certificate, key] = contents else { unreachable!("a certificate and its key") };
-    let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&certificate.bytes).collect();
-    let chain = chain
-        .map_err(|why| FileError::new(&certificate.path, format_args!("it is damaged: {why}")))?;
+    let chain = parse_certificates(certificate)?;
     if chain.is_empty() {
         return Err(FileError::new(&certificate.path, "it holds no certificate in PEM"));
     }
     let secret = PrivateKeyDer::from_pem_slice(&key.bytes).map_err(|why| {
+        let why = explain_pem_error(&why);
         FileError::new(&key.path, format_args!("it holds no private key in PEM: {why}"))
     })?;
     #[allow(deprecated, reason = "`ring` is not post-quantum, but quick to build")]

@@ -16,6 +16,7 @@ use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
 use super::relays::RelayRoute;
+use crate::client::ApiKey;
 use crate::data_home::data_dir;
 use crate::offline::certs;
 use crate::offline::certs::CertsArgs;
@@ -86,7 +87,7 @@ pub struct ClusterArgs {
     /// API key for this command's own requests. Showing the status needs the scope read, and the backup the scope backup; writing
     /// and checking scores needs admin
     #[arg(long, env = "LEADERBOARD_API_KEY", hide_env_values = true, value_name = "KEY")]
-    api_key: Option<String>,
+    api_key: Option<ApiKey>,
     /// File with the keys that sign player tokens; `leaderboard key new-secret` creates one
     #[arg(long, value_name = "FILE")]
     token_keys: Option<PathBuf>,
@@ -162,7 +163,7 @@ pub(crate) struct Plan {
     no_backup: bool,
     api_keys: Option<PathBuf>,
     no_api_keys: bool,
-    api_key: Option<String>,
+    api_key: Option<ApiKey>,
     player_arguments: Vec<OsString>,
 }
 
@@ -340,8 +341,8 @@ impl Plan {
     }
 
     /// The key for requests to the nodes, if they require one.
-    pub(crate) fn api_key(&self) -> Option<&str> {
-        self.api_key.as_deref()
+    pub(crate) fn api_key(&self) -> Option<&ApiKey> {
+        self.api_key.as_ref()
     }
 
     pub(crate) fn http_address(&self, id: u16) -> SocketAddr {
@@ -563,7 +564,7 @@ mod tests {
         for member in keys.processes().filter(|it| *it != Member::Backup) {
             assert_eq!(flag_value(&keys, member, "--api-keys"), "k", "{member}");
         }
-        assert_eq!(keys.api_key(), Some("s"));
+        assert_eq!(keys.api_key().map(ApiKey::reveal), Some("s"));
         let error = parse_plan(&["--listen", "0.0.0.0:8080"]).expect_err("open to others");
         assert!(error.contains("--no-api-keys"), "{error}");
         let open = parse_plan(&["--listen", "0.0.0.0:8080", "--no-api-keys"]).expect("it can run");

@@ -21,8 +21,8 @@ use super::plan::{Member, Plan, display_path};
 use super::process::{Process, describe_exit, is_permanent_failure, last_matching_line};
 use super::relays::Relays;
 use super::screen::{NodeRow, Screen};
-use crate::client::Client;
 use crate::client::view::ClusterView;
+use crate::client::{ApiKey, Client};
 use crate::exit::{FAILED, Failure};
 
 mod admin;
@@ -117,7 +117,7 @@ struct Launcher<'a> {
 
 impl<'a> Launcher<'a> {
     fn new(plan: &'a Plan, exe: PathBuf, relays: Option<Relays>) -> Self {
-        let client = Client::for_launcher(plan.api_key());
+        let client = Client::for_launcher(plan.api_key().cloned());
         Self {
             plan,
             screen: Screen::new(),
@@ -148,7 +148,7 @@ impl<'a> Launcher<'a> {
     /// Starts one process; returns its pid.
     fn start(&mut self, member: Member) -> Result<u32, String> {
         let log = self.plan.log_path(member);
-        let key = self.plan.api_key().filter(|_| member == Member::Backup);
+        let key = self.plan.api_key().filter(|_| member == Member::Backup).map(ApiKey::reveal);
         let (process, life) =
             Process::start(&self.exe, &self.plan.process_arguments(member), key, &log)
                 .map_err(|error| format!("cannot start {member}: {error}"))?;

@@ -241,7 +241,8 @@ impl Authority {
         } else {
             let pem = fs::read_to_string(&key_file);
             let pem = pem.map_err(|source| CertsError::File { file: key_file.clone(), source })?;
-            KeyPair::from_pem(&pem).map_err(sign)?
+            // The parser's error may quote a line of the key.
+            KeyPair::from_pem(&pem).map_err(|_| sign(rcgen::Error::CouldNotParseKeyPair))?
         };
         // The issuer's name follows from the cluster's name, as at the authority's creation.
         let issuer = Issuer::new(params, key);

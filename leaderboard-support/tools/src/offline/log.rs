@@ -9,7 +9,7 @@ use raft_wal::inspect::Inspector;
 use serde::Serialize;
 
 use crate::exit::{BAD_USAGE, DISK_FAILURE, FAILED, REFUSED_FOR_SAFETY};
-use crate::output::text;
+use crate::output::{print_progress, text};
 
 mod commands;
 mod dump;
@@ -194,7 +194,7 @@ pub fn run(args: &LogArgs) -> u8 {
             let (verdict, exit_code) = (error.json_verdict(), error.exit_code());
             let message = error.to_string();
             // Without a standard error the exit code must suffice.
-            let _ = writeln!(io::stderr(), "leaderboard: {}", text::escape_unprintable(&message));
+            print_progress(&format!("leaderboard: {}", text::escape_unprintable(&message)));
             if output == Output::Json && !matches!(error, LogError::Output(_)) {
                 let line = ErrorLine { kind: "error", verdict, message, exit_code };
                 // An error here is ignored, because the message is on standard error already.
