@@ -6,6 +6,7 @@ mod groups;
 mod guide;
 mod leases;
 mod operations;
+mod released;
 
 use std::time::Duration;
 

@@ -2,13 +2,14 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::fs;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use raft_grpc::{
-    Capture, CommandId, Consistency, EntriesError, GroupId, Inspector, LogIndex, NodeConfig,
-    NodeId, OrderError, RaftHandle, StateMachine,
+    Capture, CommandId, Consistency, EntriesError, GroupId, Inspector, LocalCluster, LogIndex,
+    NodeConfig, NodeId, OrderError, RaftHandle, StateMachine,
 };
 use raft_testkit::{Client, Observed, SimCluster, SimHosts, World};
 use recipes::exactly_once::{self, Add, encode_answer};
@@ -58,6 +59,24 @@ async fn on_restored<S: StateMachine + Default, T: 'static>(
 
 async fn count_at(node: RaftHandle<Counter>) -> u64 {
     node.query(Consistency::Linearizable, |it| it.count).await.unwrap()
+}
+
+#[tokio::test]
+async fn damaged_backup_is_refused_and_leaves_no_directory() {
+    let directory = tempfile::tempdir().unwrap();
+    let (directory, file) = (directory.path(), directory.path().join("state.backup"));
+    let old = LocalCluster::start(directory, 1, |_| Counter::default()).await.unwrap();
+    backup::save(old.node(n(1)).backup().await.unwrap(), directory).unwrap();
+    old.shutdown().await.unwrap();
+    let whole = fs::read(&file).unwrap();
+    let peers = BTreeMap::from([(n(1), "127.0.0.1:7081".to_owned())]);
+    let data = directory.join("restored");
+    let member = NodeConfig::new("restored", n(1), &data, ([127, 0, 0, 1], 7081).into(), peers);
+    fs::write(&file, &whole[..whole.len() - 1]).unwrap();
+    let error = backup::restore(directory, &member).unwrap_err();
+    assert!(error.to_string().contains("ends too early") && !data.exists(), "{error}");
+    fs::write(&file, whole).unwrap();
+    backup::restore(directory, &member).unwrap();
 }
 
 #[test]

@@ -8,8 +8,9 @@ use std::process::Command;
 use metrics_exporter_prometheus::PrometheusBuilder;
 use node_tests::real::{Counter, TEST_TIMEOUT, decode_number, free_address, id, number_command};
 use raft_grpc::{
-    Backup, Consistency, DirectoryId, GroupConfig, GroupId, Host, Inspector, LogIndex, LogPosition,
-    Membership, NodeConfig, NodeIo, RaftHandle, RaftService, StartError, Term, rescue_backup,
+    Backup, BackupReader, Consistency, DirectoryId, Fatal, GroupConfig, GroupId, Host, Inspector,
+    LogIndex, LogPosition, Membership, NodeConfig, NodeIo, RaftHandle, RaftService, StartError,
+    StateMachine as _, Term, rescue_backup,
 };
 use raft_wal::{SharedLog, WalConfig};
 use tempfile::TempDir;
@@ -352,6 +353,45 @@ async fn hosts_of_release_0_1_3_keep_promises_of_each_history() {
             host.shutdown().await;
         }
     }
+}
+
+/// `hosts-0.1.4.tar.gz` has a host of commit `ff4af7f0` that had lost its disk, and then founded the groups
+/// 0, 7 and 8 alone. Each added its number plus 100. Then `n2` told of older histories of 0 and 7.
+#[tokio::test]
+async fn host_of_release_0_1_4_keeps_its_verdicts() {
+    let dir = unpack_hosts("0.1.4");
+    let [config] = configs(dir.path());
+    for _life in 1..=2 {
+        let host = Host::start(config.clone()).await.unwrap();
+        let end_of = async |group| {
+            host.start_group(GroupId(group), Counter::default()).await.unwrap().1.wait().await
+        };
+        assert!(matches!(end_of(0).await, Err(Fatal::LostDirectory { by }) if by == id(2)));
+        assert!(matches!(end_of(7).await, Err(Fatal::OlderHistory { by }) if by == id(2)));
+        assert_eq!(add(&start_group(&host, 8).await, 0).await, 108);
+        host.shutdown().await;
+    }
+}
+
+#[tokio::test]
+async fn damaged_backup_leaves_no_log_of_group() {
+    let dir = tempfile::tempdir().unwrap();
+    let [config] = configs(dir.path());
+    let host = Host::start(config).await.unwrap();
+    let (state, mut whole) = (Counter { sum: 5, ..Counter::default() }.snapshot(), Vec::new());
+    let mut backup = start_group(&host, 1).await.backup().await.unwrap();
+    backup.state = state;
+    backup.write_to(&mut whole).unwrap();
+    let restore = async |bytes: &[u8]| {
+        let file = BackupReader::new(Cursor::new(bytes.to_vec())).unwrap();
+        host.restore_group(GroupId(2), [id(1)], file.position, file.timestamp, file).await
+    };
+    assert!(matches!(restore(&whole[..whole.len() - 1]).await, Err(StartError::Backup(_))));
+    assert_eq!(host.stored_groups(), [GroupId(1)]);
+    restore(&whole).await.unwrap();
+    restore(&whole).await.expect_err("the group has a log, which must stay");
+    assert_eq!(add(&start_group(&host, 2).await, 1).await, 6);
+    host.shutdown().await;
 }
 
 #[tokio::test]
