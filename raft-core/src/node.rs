@@ -33,7 +33,7 @@ use outbox::{Outbox, Sender};
 use pending_reads::MinIndexRead;
 use quiescence::Timeouts;
 use role::Role;
-use rollback::PeerCommit;
+use rollback::{CompactedTerms, PeerCommit};
 use snapshot::Snapshots;
 
 use crate::config::Config;
@@ -107,6 +107,7 @@ pub struct Node {
     losses: Vec<(DirectoryId, LogPosition)>,
     /// The last entry that a peer has reported as committed.
     peer_commit: Option<PeerCommit>,
+    compacted_terms: CompactedTerms,
     /// Only for the caller: the node itself does not act on it.
     contradicted_by: Option<NodeId>,
     /// Counts the request ids of this boot: campaigns, and requests for a read index.
@@ -183,6 +184,7 @@ impl Node {
             lost,
             losses,
             peer_commit: None,
+            compacted_terms: CompactedTerms::default(),
             contradicted_by: None,
             questions: 0,
             proposals: VecDeque::new(),

@@ -35,6 +35,7 @@ impl Node {
             lost,
             losses,
             peer_commit,
+            compacted_terms,
             contradicted_by: _,
             questions,
             proposals,
@@ -53,7 +54,8 @@ impl Node {
         (commit_index, handed_out, applied).hash(hasher);
         (election_deadline, campaigns_from, gave_way, sticky_until).hash(hasher);
         (incarnation, disks, voted_directory, cluster, lost, losses, questions).hash(hasher);
-        (peer_commit, proposals, change, reads_taken, patient_reads, snapshots).hash(hasher);
+        (peer_commit, compacted_terms).hash(hasher);
+        (proposals, change, reads_taken, patient_reads, snapshots).hash(hasher);
         outbox.fingerprint(hasher);
         (read_outcomes, proposal_outcomes, change_outcomes, events).hash(hasher);
     }

@@ -10,17 +10,54 @@
 //! own term or an earlier one, and a snapshot keeps that index only once that term is durable. So a
 //! leader that this node follows has all those entries, by leader completeness.
 
+use alloc::collections::VecDeque;
+
 use super::Node;
+use super::role::Role;
+use crate::entries::Entries;
 use crate::entry::{Entry, Payload};
 use crate::event::{Event, Ignored};
+use crate::log::Log;
+use crate::message::Message;
 use crate::origin::Origin;
-use crate::types::{LogPosition, NodeId};
+use crate::types::{LogIndex, LogPosition, NodeId, Term};
 
 /// A committed entry, and the peer that has reported it.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) struct PeerCommit {
     peer: NodeId,
     position: LogPosition,
+}
+
+/// How many terms of compacted entries a node remembers.
+const COMPACTED_TERMS_MAX: usize = 64;
+
+/// The terms of the entries that this node has compacted since its start, or since it has installed a
+/// snapshot: the first such entry of each term, in order.
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct CompactedTerms(VecDeque<LogPosition>);
+
+impl CompactedTerms {
+    /// Call this before the log is compacted up to `to`.
+    pub(super) fn record(&mut self, log: &Log, to: LogIndex) {
+        let mut index = log.base().index;
+        while index < to
+            && let Some(term) = log.term_at(index)
+        {
+            if self.0.back().is_none_or(|first| first.term != term) {
+                self.0.push_back(LogPosition::new(term, index));
+            }
+            if self.0.len() > COMPACTED_TERMS_MAX {
+                self.0.pop_front();
+            }
+            index = log.find_conflict_by_term(to, term).index.next();
+        }
+    }
+
+    /// `index` must lie before the log's base.
+    fn term_at(&self, index: LogIndex) -> Option<Term> {
+        self.0.iter().rfind(|first| first.index <= index).map(|first| first.term)
+    }
 }
 
 impl Node {
@@ -42,12 +79,22 @@ impl Node {
         if position > self.reported_commit() {
             self.peer_commit = Some(PeerCommit { peer, position });
         }
-        // A leader whose log ends before this one begins sends no entry that could be compared.
-        let is_leader = self.leader() == Some(peer)
-            && !self.membership().has_other_directory(peer, origin.directory);
-        if is_leader && self.contradicts_commit(position) {
-            self.report_contradiction(peer);
+        self.confront_if_diverged(peer, position);
+    }
+
+    /// Has a leader show a peer of another history an entry that proves it. Replication may show none: the
+    /// leader's log may end before the peer's begins, or the peer may need a snapshot, which would erase
+    /// its entries.
+    fn confront_if_diverged(&mut self, peer: NodeId, theirs: LogPosition) {
+        let Role::Leader(leader) = &self.role else { return };
+        if leader.peer(peer).is_none() || !self.contradicts_commit(theirs) {
+            return;
         }
+        let index = theirs.index.min(self.commit_index);
+        let own = self.committed_term_at(index).map(|term| LogPosition::new(term, index));
+        let (prev, commit) = (own.unwrap_or(self.log.base()), self.commit_index);
+        let (entries, round) = (Entries::default(), leader.round);
+        self.send(peer, Message::AppendEntries { prev, entries, commit, round });
     }
 
     /// The first leader whose log has contradicted this node's committed entries, which only disks
@@ -95,10 +142,14 @@ impl Node {
         if position.index > self.commit_index {
             return self.can_never_commit(position);
         }
-        match self.log.term_at(position.index) {
+        match self.committed_term_at(position.index) {
             Some(term) => term != position.term,
             None => position.term > self.log.base().term,
         }
+    }
+
+    fn committed_term_at(&self, index: LogIndex) -> Option<Term> {
+        self.log.term_at(index).or_else(|| self.compacted_terms.term_at(index))
     }
 
     /// Whether the entries of a leader, which follow on `prev`, are of another history than this log.

@@ -2,8 +2,8 @@
 //! golden scripts `old_cop…` have whole elections.
 
 use raft_core::{
-    Config, Consistency, DirectoryId, LogIndex, LogPosition, Membership, Message, Origin,
-    QuestionId, Restored, RoleKind,
+    Config, Consistency, DirectoryId, Envelope, Input, LogIndex, LogPosition, Membership, Message,
+    Origin, QuestionId, Restored, RoleKind,
 };
 
 use crate::builders::{append, at, entries, heartbeat, n, snapshot, voters, with_learners};
@@ -74,22 +74,49 @@ fn leader_position_contradicts_commit_only_if_no_log_can_have_both() {
     let contradicting = [at(1, 2), at(2, 1), at(3, 3), at(4, 1), at(9, 1)];
     let fitting = [at(1, 1), at(3, 2), at(4, 3), at(9, 2)];
     for position in contradicting.into_iter().chain(fitting) {
-        let mut stands = [follower(), follower(), follower()];
+        let mut stands = [follower(), follower()];
         stands[0].receive(2, 5, heartbeat(position, 3));
         let snapshot = snapshot(position, 10, voters(&[1, 2, 3]));
         stands[1].receive(2, 5, Message::InstallSnapshot { snapshot });
-        stands[2].node.note_committed(n(2), Origin::default(), position);
         let expected = contradicting.contains(&position).then_some(n(2));
-        assert_eq!(stands.map(|it| it.node.contradicted_by()), [expected; 3], "{position}");
+        assert_eq!(stands.map(|it| it.node.contradicted_by()), [expected; 2], "{position}");
     }
 }
 
 /// Otherwise one returning survivor would stop a cluster that works.
 #[test]
-fn report_of_other_node_than_leader_contradicts_nothing() {
+fn report_of_diverged_peer_stops_no_follower() {
     let mut stand = follower();
     stand.node.note_committed(n(3), Origin::default(), at(9, 1));
     assert_eq!(stand.node.contradicted_by(), None);
+}
+
+#[test]
+fn leader_with_compacted_log_confronts_only_diverged_peer() {
+    let mut stand = TestNode::with_log(&[1, 2, 3], 4, &[1, 2, 2, 4]);
+    stand.win_election();
+    stand.receive_all_acks();
+    stand.take_snapshot(5, b"state");
+    assert_eq!(stand.node.compact_log(0), at(5, 5));
+    for (reported, proof) in [
+        (at(1, 1), None),
+        (at(3, 2), None),
+        (at(4, 4), None),
+        (at(9, 5), None),
+        (at(2, 1), Some(at(2, 2))),
+        (at(3, 3), Some(at(3, 2))),
+        (at(9, 4), Some(at(5, 5))),
+    ] {
+        stand.clear_output();
+        stand.node.note_committed(n(3), Origin::default(), reported);
+        stand.step(Input::Timer);
+        let prev = |envelope: &Envelope| match envelope.message {
+            Message::AppendEntries { prev, .. } => prev,
+            _ => panic!("{envelope}"),
+        };
+        assert_eq!(stand.messages.first().map(prev), proof, "{reported}");
+        assert_eq!(stand.node.contradicted_by(), None);
+    }
 }
 
 #[test]

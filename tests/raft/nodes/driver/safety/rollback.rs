@@ -93,15 +93,15 @@ fn old_copies_beside_running_survivor_lose_nothing() {
 }
 
 /// Node 1 has the sum 201, and is cut off. The others have elected a leader without its last 200
-/// writes. Before those writes, `elections` moves the role away and back so many times.
+/// writes. Before those writes, the role moves so many times, each in a new term.
 fn forked(cluster: Cluster, elections: usize) -> Cluster {
     let mut cluster = led_cluster(cluster);
     let images = [2, 3].map(|number| take_image(&cluster, number));
-    for _ in 0..elections {
-        make_leader(&cluster, 2);
-        make_leader(&cluster, 1);
+    for leader in [2, 1].into_iter().cycle().take(elections) {
+        make_leader(&cluster, leader);
     }
     cluster.node(1).increment(200);
+    cluster.wait_for_convergence();
     cluster.isolate(1);
     for (number, image) in (2..).zip(&images) {
         roll_back(&mut cluster, number, image);
@@ -174,11 +174,25 @@ fn contradicted_node_with_compacted_log_stops() {
     });
 }
 
+/// The leader's log begins after the node's ends, and a snapshot would erase the node's entries.
+#[test]
+fn contradicted_node_that_needs_snapshot_stops() {
+    simulate(|| {
+        let cluster = forked(Cluster::with_frequent_snapshots(3), 0);
+        cluster.node(2).increment(600);
+        let last = cluster.node(1).status().raft.last.index;
+        wait_until("compaction", || (2..=3).all(|number| cluster.log_base(number) > last));
+        world().heal();
+        assert_contradicted(&cluster.node(1));
+        assert_eq!(rescued_sum(cluster.machine(1), None), 201);
+    });
+}
+
 /// The survivor has the later term, so it wins. The others have acknowledged a write meanwhile.
 #[test]
 fn old_copies_with_own_writes_stop_when_survivor_leads() {
     simulate(|| {
-        let cluster = forked(Cluster::new(3), 3);
+        let cluster = forked(Cluster::new(3), 6);
         assert_eq!(cluster.propose(2, 2), Ok(3));
         world().heal();
         for number in 2..=3 {
@@ -187,6 +201,31 @@ fn old_copies_with_own_writes_stop_when_survivor_leads() {
         }
         assert_eq!(rescued_sum(cluster.machine(1), None), 201);
     });
+}
+
+/// Whatever terms the histories have, also the same one: **the nodes that answer linearizable reads
+/// agree, and each node keeps its writes or follows a leader that has them.**
+#[test]
+#[ignore = "slow: left to the gate"]
+fn forks_of_any_shape_end_with_one_history_and_keep_the_other() {
+    for (elections, writes) in (0..4).flat_map(|it| [(it, 0), (it, 3)]) {
+        for make in [Cluster::new, Cluster::with_frequent_snapshots] {
+            simulate(move || {
+                println!("{elections} elections, {writes} writes");
+                let cluster = forked(make(3), elections);
+                cluster.node(2).increment(writes);
+                advance_time(Duration::from_millis(world().random() % 3000));
+                world().heal();
+                let read = |number| cluster.node(number).read(Consistency::Linearizable).ok();
+                let sums = Vec::from_iter((0..2).flat_map(|_| 1..=3).filter_map(read));
+                assert!(sums.windows(2).all(|it| it[0] == it[1]), "{sums:?}");
+                assert_eq!(rescued_sum(cluster.machine(1), None), 201);
+                if writes > 0 {
+                    assert_eq!(rescued_sum(cluster.machine(2), None), 1 + writes);
+                }
+            });
+        }
+    }
 }
 
 #[test]
