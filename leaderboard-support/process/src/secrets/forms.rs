@@ -15,7 +15,7 @@ const KEY_BYTES_MIN: usize = 16;
 type Finder = fn(text: &str, after_mark: usize) -> Option<Range<usize>>;
 
 /// The mark of each form, and where its secret is.
-const FORMS: [(&str, Finder); 12] = [
+const FORMS: [(&str, Finder); 10] = [
     // An API key, a secret for tokens, such a secret of any make in its line, and a token.
     ("lbk_", find_key),
     ("lbs_", find_key),
@@ -24,9 +24,6 @@ const FORMS: [(&str, Finder); 12] = [
     ("HS512 ", find_signing_secret),
     ("eyJ", find_token),
     ("PRIVATE KEY-----", find_pem_body),
-    // The errors of rustls quote a faulty line of PEM as numbers, and it may be all of a key.
-    ("illegal section start: [", find_listed_bytes),
-    ("missing section end marker: [", find_listed_bytes),
     ("://", find_user_of_url),
     ("@", find_password_of_address),
     ("password=", find_parameter),
@@ -96,10 +93,6 @@ fn find_pem_body(text: &str, start: usize) -> Option<Range<usize>> {
     (!is_end).then(|| start..start + text[body].trim_end().len())
 }
 
-fn find_listed_bytes(text: &str, start: usize) -> Option<Range<usize>> {
-    Some(span(text, start, |c| c.is_ascii_digit() || ", ".contains(c)))
-}
-
 /// `user:password` in `redis://user:password@host`. The password may contain `@` and `/`.
 fn find_user_of_url(text: &str, start: usize) -> Option<Range<usize>> {
     let (user, _) = text[word(text, start)].rsplit_once('@')?;
@@ -138,7 +131,6 @@ mod tests {
                 "-----BEGIN EC PRIVATE KEY-----…\n-----END EC PRIVATE KEY----- is no file",
             ),
             (r#"{"a":"BEGIN PRIVATE KEY-----\nS\"x"}"#, r#"{"a":"BEGIN PRIVATE KEY-----…\"x"}"#),
-            ("illegal section start: [45, 45]", "illegal section start: […]"),
             ("redis://:S@host/0: no such file", "redis://…@host/0: no such file"),
             ("https://me:a/ü@S@host:1 and http://S@b", "https://…@host:1 and http://…@b"),
             ("at me:S@host:1", "at me:…@host:1"),

@@ -17,6 +17,8 @@ use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
 
 use super::CertificateNames;
 
+const PEM_RULE: &str = "a section is base64 between a BEGIN line and an END line";
+
 /// The ALPN protocol of both sides: HTTP/2.
 const ALPN: &[u8] = b"h2";
 
@@ -51,8 +53,9 @@ impl Credentials {
         }
         let roots = Arc::new(roots);
         let chain = parse_certificates(&certificate.bytes).map_err(|why| of_certificate(&why))?;
-        let secret = PrivateKeyDer::from_pem_slice(&key.bytes).map_err(|why| {
-            FileError::new(&key.path, format_args!("it holds no private key in PEM: {why}"))
+        // The parser's error quotes the faulty line, which may be all of the key.
+        let secret = PrivateKeyDer::from_pem_slice(&key.bytes).map_err(|_| {
+            FileError::new(&key.path, format_args!("it holds no private key in PEM: {PEM_RULE}"))
         })?;
 
         #[allow(deprecated, reason = "`ring` is not post-quantum, but quick to build")]
@@ -109,7 +112,8 @@ fn issuer_validity(
 /// Parses at least one certificate.
 fn parse_certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    let found = found.map_err(|why| format!("it is damaged: {why}"))?;
+    // Without the parser's error, because the file may have a private key too.
+    let found = found.map_err(|_| format!("it is damaged: {PEM_RULE}"))?;
     if found.is_empty() {
         return Err("it holds no certificate in PEM".to_owned());
     }
