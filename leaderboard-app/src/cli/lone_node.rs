@@ -19,7 +19,14 @@ pub(super) fn with_single_node_defaults(command: Command, args: &[OsString]) -> 
     let by_hostname = is_set("id_from_hostname");
     // An empty variable is a template that nobody has filled in: each machine would found a cluster.
     let is_left_out = |variable| std::env::var_os(variable).is_none();
+    // A malformed value of the configuration file is missing from the matches.
+    let is_in_file = |option| {
+        let mut options =
+            command.find_subcommand("node").into_iter().flat_map(Command::get_arguments);
+        options.any(|arg| arg.get_id() == option && !arg.get_default_values().is_empty())
+    };
     let is_alone = !(is_set("join") || by_hostname)
+        && !["id", "peers"].into_iter().any(is_in_file)
         && option_value(node, "id").is_none()
         && option_value(node, "peers").is_none()
         && ["LEADERBOARD_ID", "LEADERBOARD_PEERS"].into_iter().all(is_left_out);

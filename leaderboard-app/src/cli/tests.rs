@@ -46,6 +46,15 @@ fn node_without_options_is_single_node_cluster() {
 }
 
 #[test]
+fn malformed_id_or_peers_in_file_start_no_single_node() {
+    for line in ["peers = ['1=a:1', 'b:2']", "id = 0"] {
+        let file = temp_config(&format!("[node]\n{line}\n"));
+        let parsed = parse_line(&format!("leaderboard node --config {}", file.path().display()));
+        assert_eq!(parsed.map(drop).unwrap_err().exit_code(), 2, "{line}");
+    }
+}
+
+#[test]
 fn cluster_node_requires_id_and_peers() {
     let args = parse_node_args(NODE);
     assert_eq!((args.id.get(), args.peers.len()), (2, 2));
