@@ -1,11 +1,12 @@
 //! The result of one attempt: what a node's answer means for the request, and for the node.
 
-use http::header::CONTENT_TYPE;
-use http::{HeaderMap, Method, Response, StatusCode, Version};
+use http::{Method, Response, StatusCode, Version};
 use http_body_util::{BodyExt, Limited};
 use leaderboard_app_http::body::Body;
-use leaderboard_app_http::headers::{COALESCE_BY, IDEMPOTENCY_RECORDED, RAFT_ADDRESS, RAFT_NODE};
-use serde::Deserialize;
+use leaderboard_app_http::headers::{
+    COALESCE_BY, IDEMPOTENCY_RECORDED, RAFT_ADDRESS, RAFT_CLUSTER,
+};
+use leaderboard_app_http::node_answer::{self, REFUSAL_BYTES_MAX, RetryAdvice, is_problem_json};
 
 use super::cluster::ClusterClaim;
 use super::failover::Successor;
@@ -18,9 +19,6 @@ use super::retry::Cause;
 /// disk that no other node can replace.
 const LASTING: [&str; 2] = ["overloaded", "disk_full"];
 
-/// Maximum bytes of a refusal. A longer one is not from a node.
-const REFUSAL_BYTES_MAX: usize = 64 << 10;
-
 /// How one attempt ended.
 pub(crate) enum AttemptResult {
     /// With an answer for the client.
@@ -31,7 +29,7 @@ pub(crate) enum AttemptResult {
     Misdirected(ClusterClaim),
     /// Without a connection: the node has not seen the request.
     Unreachable(String),
-    /// After the request was sent, without an answer.
+    /// After the request was sent, without an answer of a node.
     Broken(String),
     /// Like `Broken`, but the node answers no probes either. The request may be the cause.
     Stalled,
@@ -46,32 +44,10 @@ pub(crate) struct Rejection {
     code: String,
 }
 
-/// The fields of a node's problem document that decide what to do next.
-#[derive(Deserialize)]
-struct RetryAdvice {
-    code: String,
-    outcome: Outcome,
-    retry: Retry,
-}
-
 impl AttemptResult {
     /// Whether the request leaves a node that gives no sign of life.
     pub(crate) fn leaves_stalled(&self) -> bool {
         matches!(self, Self::Stalled | Self::LeaderChanged(Successor { leaves_stalled: true, .. }))
-    }
-
-    /// Takes no success from a server that has got the address of a node: every node names itself.
-    pub(crate) fn require_node_header(self, must_be_named: bool) -> Self {
-        match &self {
-            Self::Answered(answer)
-                if must_be_named
-                    && answer.status().is_success()
-                    && !answer.headers().contains_key(RAFT_NODE) =>
-            {
-                Self::Broken("another server answers at the node's address".to_owned())
-            }
-            _ => self,
-        }
     }
 
     /// The status of an answer that may indicate a fault of this node, not of the request or the
@@ -96,6 +72,11 @@ impl Rejection {
         self.code == "overloaded"
     }
 
+    /// Whether a balancer has refused the request, because it could pass it to no node.
+    pub(crate) fn is_dead_end(&self) -> bool {
+        self.code == "no_node_reachable" && self.outcome == Outcome::NotApplied
+    }
+
     pub(crate) fn cause(&self) -> Cause {
         match self.response.status() {
             _ if LASTING.contains(&self.code.as_str()) => Cause::Lasting,
@@ -118,6 +99,9 @@ pub(crate) async fn classify_response(
     mut answer: Response<Body>,
     request: &ClientRequest,
 ) -> AttemptResult {
+    if let Err(stranger) = node_answer::check(&mut answer, &request.method).await {
+        return AttemptResult::Broken(stranger.to_string());
+    }
     let status = answer.status();
     if status.is_informational() {
         return AttemptResult::Broken(format!("the node answered with status {status}"));
@@ -127,8 +111,11 @@ pub(crate) async fn classify_response(
     }
     let headers = answer.headers_mut();
     remove_hop_by_hop(headers);
-    headers.remove(RAFT_ADDRESS);
-    headers.remove(COALESCE_BY);
+    // Nodes send these two only with their cluster's id, which most answers lack.
+    if headers.contains_key(RAFT_CLUSTER) {
+        headers.remove(RAFT_ADDRESS);
+        headers.remove(COALESCE_BY);
+    }
     *answer.version_mut() = Version::HTTP_11;
     match may_be_retryable_rejection(&answer) {
         true => Box::pin(classify_problem(answer, request)).await,
@@ -172,10 +159,4 @@ fn may_be_retryable_rejection(answer: &Response<Body>) -> bool {
     let may_be =
         [StatusCode::SERVICE_UNAVAILABLE, StatusCode::GATEWAY_TIMEOUT, StatusCode::BAD_REQUEST];
     may_be.contains(&answer.status()) && is_problem_json(answer.headers())
-}
-
-fn is_problem_json(headers: &HeaderMap) -> bool {
-    let problem = b"application/problem+json";
-    let start = headers.get(CONTENT_TYPE).and_then(|value| value.as_bytes().get(..problem.len()));
-    start.is_some_and(|start| start.eq_ignore_ascii_case(problem))
 }

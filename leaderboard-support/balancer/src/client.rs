@@ -1,11 +1,10 @@
-//! Connections to the nodes: pooled, with limits on connection time and on idle connections.
+//! The HTTP client for probes, and the limits of all pools of connections to the nodes.
 
 use std::error::Error;
 use std::fmt::Write;
 use std::time::Duration;
 
-use bytes::Bytes;
-use http::header::{AUTHORIZATION, CONNECTION};
+use http::header::{CONNECTION, VIA};
 use http::uri::PathAndQuery;
 use http::{HeaderValue, Request, Response};
 use http_body_util::Full;
@@ -13,9 +12,11 @@ use hyper::body::Incoming;
 use hyper_util::client::legacy;
 use leaderboard_app_http::address::NodeAddress;
 use leaderboard_app_http::connector::Connector;
-use leaderboard_app_http::headers::RAFT_CLUSTER;
+use leaderboard_app_http::greeting::PROBE_TARGET;
 use leaderboard_app_http::pool::Pool;
 use raft_env::resolver::Resolver;
+
+use crate::loops::OwnVia;
 
 /// Idle connections kept per node.
 const IDLE_CONNECTIONS_MAX: usize = 64;
@@ -24,68 +25,47 @@ const IDLE_CONNECTIONS_MAX: usize = 64;
 /// connection looks like one that broke, and costs a retry.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Sends requests to nodes; a clone shares the connections.
+/// Sends probes; a clone shares the connections. These may lead to any server, so they carry nothing
+/// else.
 #[derive(Clone, Debug)]
-pub(crate) struct NodeClient {
+pub(crate) struct ProbeClient {
     http: Pool,
     resolver: Resolver,
+    via: OwnVia,
 }
 
-impl NodeClient {
-    pub(crate) fn new(connector: Connector) -> Self {
-        let resolver = connector.resolver().clone();
-        let http = Pool::new(connector, |pool| {
-            pool.pool_idle_timeout(IDLE_TIMEOUT)
-                .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
-                // Repeats only requests of which no byte was sent, on a connection found closed.
-                .retry_canceled_requests(true)
-        });
-        Self { http, resolver }
+impl ProbeClient {
+    pub(crate) fn new(connector: Connector, via: OwnVia) -> Self {
+        Self { resolver: connector.resolver().clone(), http: new_pool(connector), via }
     }
 
     pub(crate) fn resolver(&self) -> &Resolver {
         &self.resolver
     }
 
-    /// Sends a request to a node; resolves when the head of the answer is there.
-    pub(crate) async fn send(
-        &self,
-        node: &NodeAddress,
-        target: PathAndQuery,
-        mut request: Request<Full<Bytes>>,
-    ) -> Result<Response<Incoming>, legacy::Error> {
-        *request.uri_mut() = node.uri(target);
-        self.http.request(request).await
-    }
-
     /// Sends a probe. Unless it `keeps_connection`, the next one connects anew.
     pub(crate) async fn probe(
         &self,
         node: &NodeAddress,
-        target: &'static str,
         keeps_connection: bool,
     ) -> Result<Response<Incoming>, legacy::Error> {
         let mut request = Request::new(Full::default());
+        *request.uri_mut() = node.uri(PathAndQuery::from_static(PROBE_TARGET));
+        request.headers_mut().insert(VIA, self.via.value());
         if !keeps_connection {
             request.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
-        self.send(node, PathAndQuery::from_static(target), request).await
+        self.http.request(request).await
     }
+}
 
-    /// Sends a `GET` request of the balancer itself, with the API key of a client, and for the nodes
-    /// of one cluster only.
-    pub(crate) async fn get(
-        &self,
-        node: &NodeAddress,
-        target: &'static str,
-        key: Option<HeaderValue>,
-        cluster: Option<HeaderValue>,
-    ) -> Result<Response<Incoming>, legacy::Error> {
-        let mut request = Request::new(Full::default());
-        request.headers_mut().extend(key.map(|key| (AUTHORIZATION, key)));
-        request.headers_mut().extend(cluster.map(|id| (RAFT_CLUSTER, id)));
-        self.send(node, PathAndQuery::from_static(target), request).await
-    }
+pub(crate) fn new_pool(connector: Connector) -> Pool {
+    Pool::new(connector, |pool| {
+        pool.pool_idle_timeout(IDLE_TIMEOUT)
+            .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
+            // Repeats only requests of which no byte was sent, on a connection found closed.
+            .retry_canceled_requests(true)
+    })
 }
 
 /// The error and its causes on one line, because only a cause says "connection refused".

@@ -12,7 +12,7 @@ use leaderboard_app_http::headers::RAFT_LEADER;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-use super::client::NodeClient;
+use super::client::ProbeClient;
 use super::health;
 use super::node::{Node, header_u64};
 use super::nodes::Nodes;
@@ -54,7 +54,7 @@ impl Failover {
     pub(crate) async fn run_leader_polling(
         &self,
         nodes: &Nodes,
-        client: &NodeClient,
+        client: &ProbeClient,
         limit: Duration,
     ) {
         loop {
@@ -78,7 +78,7 @@ impl Failover {
     async fn poll_node(
         &self,
         (at, node): (usize, &Arc<Node>),
-        client: &NodeClient,
+        client: &ProbeClient,
         limit: Duration,
     ) {
         loop {

@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
 use super::budget::RetryBudgets;
-use super::client::{NodeClient, error_chain};
+use super::client::{ProbeClient, error_chain};
 use super::cluster::{ClusterClaim, FOREIGN, NO_CLUSTER};
 use super::config::{BalancerConfig, WritesTo};
 use super::failover::{Failover, SLOW};
@@ -33,6 +33,7 @@ use super::request::ClientRequest;
 use crate::attempt::{AttemptResult, classify_response, is_final_for_all_attempts};
 use crate::coalesce::{Coalescer, Flight, Turn};
 use crate::failures::{Failures, Limit, SILENT};
+use crate::pool_slot::AnswerTimer;
 use crate::retry::{Cause, Event, RetryState, Step};
 
 /// Log filters depend on this name.
@@ -82,7 +83,7 @@ impl RetryCounters {
 #[derive(Debug)]
 pub(crate) struct Forwarder {
     nodes: Arc<Nodes>,
-    client: NodeClient,
+    client: ProbeClient,
     try_timeout: Duration,
     writes: WritesTo,
     retries: RetryCounters,
@@ -92,7 +93,7 @@ pub(crate) struct Forwarder {
 }
 
 impl Forwarder {
-    pub(crate) fn new(nodes: Arc<Nodes>, client: NodeClient, config: &BalancerConfig) -> Self {
+    pub(crate) fn new(nodes: Arc<Nodes>, client: ProbeClient, config: &BalancerConfig) -> Self {
         Self {
             nodes,
             client,
@@ -113,10 +114,6 @@ impl Forwarder {
 
     pub(crate) fn nodes(&self) -> &Nodes {
         &self.nodes
-    }
-
-    pub(crate) fn client(&self) -> &NodeClient {
-        &self.client
     }
 
     pub(crate) fn retry_counters(&self) -> &RetryCounters {
@@ -195,6 +192,9 @@ impl Forwarder {
                 (state, round) = (next, self.nodes.attempt_order_from(None));
                 continue;
             };
+            if request.is_relayed && node.is_balancer() && !node.is_healthy() {
+                continue; // It may be waiting for this balancer: see `loops`.
+            }
             if last_step.is_some() && request.time_left() < RETRY_MIN {
                 break Limit::Deadline;
             }
@@ -400,7 +400,8 @@ impl Forwarder {
         // A process that hangs still accepts connections. Only its silence reveals it, and a
         // probe notices that sooner than this request would.
         let stall = node.wait_unresponsive();
-        let mut sending = pin!(self.send(node, request, limit));
+        let timer = AnswerTimer::default();
+        let mut sending = pin!(send(node, request, limit, &timer));
         if let Ok(tried) = timeout(limit.min(SLOW), &mut sending).await {
             return Ok(tried);
         }
@@ -415,40 +416,47 @@ impl Forwarder {
             }
         };
         // Boxed, so that the future of a quick request stays small.
-        Box::pin(timeout(limit.saturating_sub(SLOW), slow)).await
+        Box::pin(timer.timeout(limit.saturating_sub(SLOW), (limit, request.deadline), slow)).await
     }
+}
 
-    async fn send(&self, node: &Node, request: &ClientRequest, limit: Duration) -> AttemptResult {
-        let tried = match send_multiplexed(node, request, limit).await {
-            Ok(answer) => classify_response(answer.map(Body::Full), request).await,
-            Err(MuxError::Broken(error)) => AttemptResult::Broken(error),
-            // Boxed, so that the future of a multiplexed request stays small.
-            Err(MuxError::UseSeparate) => Box::pin(self.send_pooled(node, request, limit)).await,
-        };
-        if request.is_write() && sim::buggify("the answer to a write is lost", 8) {
-            return AttemptResult::Broken("the connection has closed".to_owned());
-        }
-        let tried = tried.require_node_header(request.is_write() && node.id().is_some());
-        if let AttemptResult::Unreachable(error) | AttemptResult::Broken(error) = &tried {
-            debug!(target: LOG_TARGET, node = %node.address(), method = %request.method, error, "a try failed");
-        }
-        tried
+async fn send(
+    node: &Node,
+    request: &ClientRequest,
+    limit: Duration,
+    timer: &AnswerTimer,
+) -> AttemptResult {
+    let mut tried = match send_multiplexed(node, request, limit).await {
+        Ok(answer) => classify_response(answer.map(Body::Full), request).await,
+        Err(MuxError::Broken(error)) => AttemptResult::Broken(error),
+        // Boxed, so that the future of a multiplexed request stays small.
+        Err(MuxError::UseSeparate) => Box::pin(send_pooled(node, request, limit, timer)).await,
+    };
+    if request.is_write() && sim::buggify("the answer to a write is lost", 8) {
+        return AttemptResult::Broken("the connection has closed".to_owned());
     }
+    if matches!(&tried, AttemptResult::Refused(refusal) if refusal.is_dead_end()) {
+        node.set_balancer(true);
+        tried = AttemptResult::Unreachable("it is a balancer that reaches no node".to_owned());
+    }
+    if let AttemptResult::Unreachable(error) | AttemptResult::Broken(error) = &tried {
+        debug!(target: LOG_TARGET, node = %node.address(), method = %request.method, error, "a try failed");
+    }
+    tried
+}
 
-    /// Sends a request on a separate connection.
-    async fn send_pooled(
-        &self,
-        node: &Node,
-        request: &ClientRequest,
-        limit: Duration,
-    ) -> AttemptResult {
-        let message = upstream_request(request, limit);
-        let sent = self.client.send(node.address(), request.target.clone(), message).await;
-        match sent {
-            Ok(answer) => classify_response(answer.map(Body::new), request).await,
-            Err(error) if error.is_connect() => AttemptResult::Unreachable(error_chain(&error)),
-            Err(error) => AttemptResult::Broken(error_chain(&error)),
-        }
+/// Sends a request on a separate connection.
+async fn send_pooled(
+    node: &Node,
+    request: &ClientRequest,
+    limit: Duration,
+    timer: &AnswerTimer,
+) -> AttemptResult {
+    let message = upstream_request(request, limit);
+    match node.send_pooled(request.target.clone(), message, timer).await {
+        Ok(answer) => classify_response(answer.map(Body::new), request).await,
+        Err(error) if error.is_connect() => AttemptResult::Unreachable(error_chain(&error)),
+        Err(error) => AttemptResult::Broken(error_chain(&error)),
     }
 }
 

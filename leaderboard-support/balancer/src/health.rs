@@ -3,24 +3,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{Response, StatusCode};
-use hyper::body::Incoming;
+use http::{Method, StatusCode};
+use leaderboard_app_http::body::{Body, Response};
 use leaderboard_app_http::headers::RAFT_LEADER;
+use leaderboard_app_http::node_answer;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
-use super::client::{NodeClient, error_chain};
+use super::client::{ProbeClient, error_chain};
 use super::cluster::{ClusterClaim, FOREIGN};
 use super::config::BalancerConfig;
+use super::loops::has_passed_balancer;
 use super::node::{Node, header_u64};
 use super::nodes::Nodes;
 
 /// Log filters depend on this name.
 const LOG_TARGET: &str = "leaderboard_app::balancer::health";
-
-/// Probes check whether the node can serve its own state. Linearizable reads are the wrong test: a
-/// node without a leader is not down, and refuses requests in a way that the balancer understands.
-const PROBE_TARGET: &str = "/readyz?level=stale";
 
 /// The pause before the first probe of a node that is down. Often only one connection broke.
 const BACK_OFF_MIN: Duration = Duration::from_millis(100);
@@ -33,7 +31,7 @@ const BACK_OFF_MAX: Duration = Duration::from_secs(1);
 pub(crate) async fn run_probe_loop(
     node: Arc<Node>,
     nodes: Arc<Nodes>,
-    client: NodeClient,
+    client: ProbeClient,
     config: BalancerConfig,
 ) {
     let mut back_off = BACK_OFF_MIN;
@@ -76,7 +74,7 @@ pub(crate) async fn run_probe_loop(
 pub(crate) async fn check_ready(
     node: &Node,
     nodes: &Nodes,
-    client: &NodeClient,
+    client: &ProbeClient,
     limit: Duration,
 ) -> Result<(), String> {
     match probe_once(node, nodes, client, limit).await {
@@ -98,19 +96,25 @@ enum ProbeResult {
     ForeignCluster,
 }
 
-/// Sends a probe. The time limit begins when the node's address is known.
+/// Sends a probe, and returns a node's answer. The time limit begins when the address is known.
 pub(crate) async fn send_probe(
     node: &Node,
-    client: &NodeClient,
+    client: &ProbeClient,
     limit: Duration,
     keeps_connection: bool,
-) -> Result<Response<Incoming>, String> {
+) -> Result<Response, String> {
     let host = node.address().authority().host();
     client.resolver().prefetch(host).await.map_err(|error| error.to_string())?;
-    let probe = client.probe(node.address(), PROBE_TARGET, keeps_connection);
+    let probe = async {
+        let answer = client.probe(node.address(), keeps_connection).await;
+        let mut answer = answer.map_err(|error| error_chain(&error))?.map(Body::new);
+        node_answer::check(&mut answer, &Method::GET).await.map_err(|it| it.to_string())?;
+        node.set_balancer(has_passed_balancer(answer.headers()));
+        Ok(answer)
+    };
     let error = match timeout(limit, probe).await {
         Ok(Ok(answer)) => return Ok(answer),
-        Ok(Err(error)) => error_chain(&error),
+        Ok(Err(error)) => error,
         Err(_) => format!("no answer to a probe within {limit:?}"),
     };
     Err(match client.resolver().trouble(host) {
@@ -122,7 +126,7 @@ pub(crate) async fn send_probe(
 async fn probe_once(
     node: &Node,
     nodes: &Nodes,
-    client: &NodeClient,
+    client: &ProbeClient,
     limit: Duration,
 ) -> ProbeResult {
     // An open connection would stay with a stranger or a removed node after the name has moved.
@@ -153,6 +157,9 @@ async fn probe_once(
         Ok(response) if response.status() == StatusCode::BAD_REQUEST => ProbeResult::NotReady(
             "it refuses the probe as malformed; if it uses TLS, name it as https://HOST:PORT"
                 .to_owned(),
+        ),
+        Ok(_) if node.is_balancer() => ProbeResult::NotReady(
+            "it is this balancer itself, or another one that has no ready node".to_owned(),
         ),
         Ok(response) => {
             ProbeResult::NotReady(format!("a probe was answered with {}", response.status()))

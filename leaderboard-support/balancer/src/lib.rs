@@ -13,14 +13,14 @@
 //! 2. `server`: hyper parses the requests; connections, headers and waiting times are bounded.
 //! 3. `request` checks the request, buffers its body and rewrites its headers; `origin` adds the
 //!    client's address for the nodes; `session` remembers which state a browser has seen, so that
-//!    no other node shows it an older one.
+//!    no other node shows it an older one. `loops` ends circles of balancers.
 //! 4. `forward` tries nodes until one answers or the deadline passes, over a multiplexed connection
-//!    (`mux_slot`, `leaderboard_app_http::mux`) or a separate one (`client`). `attempt` classifies
+//!    (`mux_slot`, `leaderboard_app_http::mux`) or a separate one (`pool_slot`). `attempt` classifies
 //!    each answer; `retry` decides on the next step; `budget` limits retries; `failures` words the
 //!    answer if no node gives one; `failover` ends attempts that wait for a replaced leader;
 //!    `reply` streams the answer to the client. `coalesce` and `streams` let many clients share one
 //!    request to a node.
-//! 5. `nodes`, `node` and `health` track which nodes answer, from requests and from probes;
+//! 5. `nodes`, `node` and `health` track which nodes answer, from requests and from probes (`client`);
 //!    `circuit_breaker` ejects a node that fails; `rotation` picks the next node; `cluster` keeps
 //!    nodes of other clusters out; `members` notices nodes that join or leave the cluster.
 //! 6. `status` serves `GET /lb/status` and `GET /lb/cluster`, `prometheus` serves `GET /lb/metrics`.
@@ -44,11 +44,13 @@ mod forward;
 pub mod fuzz;
 mod health;
 mod launcher;
+mod loops;
 mod members;
 mod mux_slot;
 mod node;
 mod nodes;
 mod origin;
+mod pool_slot;
 mod problem;
 mod prometheus;
 mod proximity;

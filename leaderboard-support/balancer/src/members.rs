@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use super::client::NodeClient;
+use super::client::ProbeClient;
 use super::cluster::{ServedCluster, UNCONFIRMED};
 use super::config::BalancerConfig;
 use super::health;
@@ -36,7 +36,7 @@ const NODES_MAX: usize = 64;
 /// Follows the members, and probes all nodes in use.
 pub(crate) struct MemberDiscovery {
     pub(crate) nodes: Arc<Nodes>,
-    pub(crate) client: NodeClient,
+    pub(crate) client: ProbeClient,
     pub(crate) connector: Connector,
     pub(crate) config: BalancerConfig,
     /// The balancer's own address, which is never one of a node.
@@ -87,11 +87,7 @@ impl MemberDiscovery {
                 used.push(Arc::new(Node::new(address, &self.connector, id)));
             }
             self.add_new_members(&told, &all, &mut used, &mut left, &mut refused).await;
-            // A node in --nodes may turn out to be one that was found under another name.
-            let mut ids = BTreeSet::new();
-            let is_twin =
-                |node: &mut Arc<Node>| told.verified_id(node).is_some_and(|id| !ids.insert(id));
-            left.extend(used.extract_if(.., is_twin));
+            left.extend(told.extract_twins(&mut used));
             let is_gone = |node: &Arc<Node>| node.id().is_some_and(|id| told.has_left(id));
             if !used.iter().all(is_gone) {
                 left.extend(used.extract_if(.., |node| is_gone(node)));
@@ -187,14 +183,12 @@ impl MemberDiscovery {
         for node in all.iter().filter(|node| node.is_healthy()) {
             asked += 1;
             if node.id().is_none() {
-                continue; // It is no node of a version that can tell.
+                continue; // It has not answered yet.
             }
-            let (address, client) = (node.address().clone(), self.client.clone());
+            let node = Arc::clone(node);
             let (key, limit) = (self.config.nodes_key.clone(), self.config.probe_timeout);
             let cluster = choice.map(|choice| choice.id.clone());
-            answers.spawn(async move {
-                fetch_cluster_view(&address, &client, key, cluster, limit).await.ok()
-            });
+            answers.spawn(async move { fetch_cluster_view(&node, key, cluster, limit).await.ok() });
         }
         let answers = answers.join_all().await;
         if choice.is_none() && answers.iter().flatten().any(|it| it.get("cluster_id").is_some()) {
@@ -290,6 +284,19 @@ impl MemberReports {
                 && !node.is_down()
                 && node.lock_reported_cluster().id() == self.cluster.as_ref()
         })
+    }
+
+    /// Removes all but one address of each node: one in --nodes may turn out to be a node that was
+    /// found under another name. A balancer answers with the number of any node, and must not take
+    /// that node's place. Those of earlier releases show only in that they advertise no address.
+    fn extract_twins(&self, used: &mut Vec<Arc<Node>>) -> Vec<Arc<Node>> {
+        let mut by_merit = used.clone();
+        by_merit.sort_by_cached_key(|node| {
+            (node.is_balancer(), node.lock_reported_cluster().advertises(node.address()).is_none())
+        });
+        let mut ids = BTreeSet::new();
+        by_merit.retain(|node| self.verified_id(node).is_some_and(|id| !ids.insert(id)));
+        used.extract_if(.., |node| by_merit.iter().any(|twin| Arc::ptr_eq(twin, node))).collect()
     }
 
     fn is_majority(&self, count: usize) -> bool {

@@ -11,8 +11,8 @@ use leaderboard_app_http::mux::MuxClient;
 use tokio::time::{Instant, timeout};
 use tracing::debug;
 
-/// Time limit for opening a multiplexed connection.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time limit for opening a multiplexed connection, with its greeting.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The pause after a failed attempt to open a multiplexed connection.
 const PAUSE: Duration = Duration::from_millis(250);

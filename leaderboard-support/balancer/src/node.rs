@@ -4,7 +4,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use http::{HeaderMap, HeaderName, HeaderValue};
+use bytes::Bytes;
+use http::uri::PathAndQuery;
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
+use http_body_util::Full;
+use hyper::body::Incoming;
+use hyper_util::client::legacy;
 use leaderboard_app_http::address::NodeAddress;
 use leaderboard_app_http::connector::Connector;
 use leaderboard_app_http::headers::{COALESCE_BY, COALESCE_BY_VALUE, RAFT_LEADER, RAFT_NODE};
@@ -18,6 +23,7 @@ use super::counters::GaugeGuard;
 use super::rotation;
 use crate::circuit_breaker::{Availability, CircuitBreaker, FIRST_SHARE, Transition};
 use crate::mux_slot::MuxSlot;
+use crate::pool_slot::{AnswerTimer, PoolSlot};
 use crate::proximity::RoundTrips;
 
 /// The log target of everything about nodes.
@@ -41,10 +47,13 @@ pub(crate) struct Node {
     has_no_leader: AtomicBool,
     /// The node lets identical reads share a request.
     allows_coalescing: AtomicBool,
+    /// The address leads to a balancer, which answers for any of its nodes.
+    is_balancer: AtomicBool,
     round_trips: Mutex<RoundTrips>,
     /// The node is no longer in use. It may still have requests.
     has_left: watch::Sender<bool>,
     mux_slot: MuxSlot,
+    pool_slot: PoolSlot,
     ejection: Mutex<CircuitBreaker>,
     /// Wakes the prober when a request has found the node down.
     went_down: Notify,
@@ -60,6 +69,8 @@ pub(crate) struct Node {
 impl Node {
     /// A node with this number, if it is known already.
     pub(crate) fn new(address: NodeAddress, connector: &Connector, id: Option<u64>) -> Self {
+        // Only these connections carry keys and the requests of clients.
+        let connector = connector.clone().with_greeting();
         Self {
             address,
             id: AtomicU64::new(id.unwrap_or(0)),
@@ -67,9 +78,11 @@ impl Node {
             was_advertised: AtomicBool::new(false),
             has_no_leader: AtomicBool::new(false),
             allows_coalescing: AtomicBool::new(false),
+            is_balancer: AtomicBool::new(false),
             round_trips: Mutex::default(),
             has_left: watch::Sender::new(false),
             mux_slot: MuxSlot::new(connector.clone()),
+            pool_slot: PoolSlot::new(connector),
             ejection: Mutex::new(CircuitBreaker::new(Instant::now())),
             went_down: Notify::new(),
             silent: watch::Sender::new(false),
@@ -139,6 +152,30 @@ impl Node {
         self.mux_slot.get_or_connect(&self.address, key)
     }
 
+    /// Sends a request on a separate connection.
+    pub(crate) async fn send_pooled(
+        &self,
+        target: PathAndQuery,
+        mut request: Request<Full<Bytes>>,
+        timer: &AnswerTimer,
+    ) -> Result<Response<Incoming>, legacy::Error> {
+        *request.uri_mut() = self.address.uri(target);
+        self.pool_slot.send(request, timer).await
+    }
+
+    fn invalidate_connections(&self) {
+        self.mux_slot.invalidate();
+        self.pool_slot.invalidate();
+    }
+
+    pub(crate) fn is_balancer(&self) -> bool {
+        self.is_balancer.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_balancer(&self, is_balancer: bool) {
+        self.is_balancer.store(is_balancer, Ordering::Relaxed);
+    }
+
     pub(crate) fn is_healthy(&self) -> bool {
         self.lock_breaker().availability == Availability::In
     }
@@ -172,8 +209,9 @@ impl Node {
     }
 
     fn on_breaker_open(&self, is_news: bool, error: &str) {
-        // A connection can be dead while new ones work, and TCP takes long to notice.
-        self.mux_slot.invalidate();
+        // A connection can be dead while new ones work, and TCP takes long to notice. One through a
+        // proxy can lead to another server by now.
+        self.invalidate_connections();
         if is_news {
             warn!(target: LOG, node = %self.address, error, "node is down");
             self.went_down.notify_one();
@@ -236,10 +274,10 @@ impl Node {
         self.record_node_id(headers);
         let allows = headers.get(COALESCE_BY) == Some(&COALESCE_BY_VALUE);
         self.allows_coalescing.store(allows, Ordering::Relaxed);
-        let has_no_leader = headers.contains_key(RAFT_NODE) && !headers.contains_key(RAFT_LEADER);
+        let has_no_leader = !headers.contains_key(RAFT_LEADER);
         if self.has_no_leader.swap(has_no_leader, Ordering::Relaxed) && !has_no_leader {
-            // The name may have moved from a replaced machine, to which the connection still leads.
-            self.mux_slot.invalidate();
+            // The name may have moved from a replaced machine, to which connections still lead.
+            self.invalidate_connections();
         }
     }
 

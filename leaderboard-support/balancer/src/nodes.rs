@@ -215,7 +215,10 @@ impl Nodes {
     pub(crate) fn leader(&self) -> Option<Arc<Node>> {
         let leader = self.leader.load(Ordering::Relaxed);
         let leads = |node: &&Arc<Node>| {
-            node.id() == Some(leader) && node.is_healthy() && !node.is_half_open_and_busy()
+            node.id() == Some(leader)
+                && !node.is_balancer()
+                && node.is_healthy()
+                && !node.is_half_open_and_busy()
         };
         self.all().iter().find(leads).cloned()
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
-use http::header::{FORWARDED, HeaderMap, HeaderName, HeaderValue, VIA};
+use http::header::{FORWARDED, HeaderMap, HeaderName, HeaderValue};
 use leaderboard_app_http::headers::{FORWARDED_FOR, FORWARDED_HOST, FORWARDED_PROTO};
 use leaderboard_app_http::protection::Proxies;
 
@@ -57,7 +57,6 @@ impl Origin {
         if let Some(host) = host {
             headers.entry(FORWARDED_HOST).or_insert(host);
         }
-        headers.append(VIA, HeaderValue::from_static("1.1 leaderboard-balancer"));
     }
 }
 

@@ -37,9 +37,10 @@ use super::session::{Session, parse_index};
 const ALLOWED_METHODS: &str = "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS";
 
 /// Room for the headers that are set later: `Host`, `Content-Length`, `Request-Timeout`,
-/// `Raft-Cluster`, `Idempotency-Since` and `Player-Token-Required`. The bytes include the method and the version.
-const LATER_HEADERS: usize = 6;
-const LATER_HEAD_BYTES: usize = 512;
+/// `Raft-Cluster`, `Idempotency-Since`, `Player-Token-Required` and `Via`. The bytes include the
+/// method and the version.
+const LATER_HEADERS: usize = 7;
+const LATER_HEAD_BYTES: usize = 543;
 
 /// The longest body of a score with its metadata, with room to spare.
 const SMALL_BODY_BYTES: usize = 8 << 10;
@@ -64,6 +65,8 @@ pub(crate) struct ClientRequest {
     pub(crate) announces_timeout: bool,
     /// The client has named a cluster. It may be a balancer that takes this one for its node.
     pub(crate) names_cluster: bool,
+    /// The client is a balancer: see [`loops`](crate::loops).
+    pub(crate) is_relayed: bool,
     /// The request is a write with a key, and the client has set no `Idempotency-Since`.
     needs_since: bool,
     is_unconfirmed: bool,
@@ -80,6 +83,7 @@ impl ClientRequest {
             is_page: false,
             target,
             names_cluster: headers.contains_key(RAFT_CLUSTER),
+            is_relayed: false,
             headers,
             body: Bytes::new(),
             deadline: Instant::now() + limit,
@@ -272,6 +276,7 @@ where
         target,
         needs_since,
         names_cluster,
+        is_relayed: false,
         is_unconfirmed: names_cluster
             && headers[RAFT_CLUSTER].as_bytes().ends_with(UNCONFIRMED_SUFFIX),
         headers,

@@ -3,7 +3,7 @@
 //!
 //! | the attempt ended with                 | the node           | next step                       | charged |
 //! |----------------------------------------|--------------------|---------------------------------|---------|
-//! | no connection, or 421                  | has not acted      | next node                       | no      |
+//! | no connection to a node, or 421        | has not acted      | next node                       | no      |
 //! | 421 from the cluster that is served by now | has not acted  | next node, also in a new round  | no      |
 //! | 421 for the cluster that the client named | has not acted   | refuse                          |         |
 //! | a broken connection, or no answer      | may have acted     | next node                       | yes     |

@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use http::header::AUTHORIZATION;
+use http::header::{AUTHORIZATION, VIA};
 use http::{HeaderValue, Request, Response};
 use hyper::body::{Body as _, Incoming};
 use leaderboard_app_http::connection::exchange::TrackedBody;
@@ -24,11 +24,12 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::{Instrument as _, debug_span};
 
-use super::client::NodeClient;
+use super::client::ProbeClient;
 use super::config::BalancerConfig;
 use super::counters::GaugeGuard;
 use super::forward::Forwarder;
 use super::launcher;
+use super::loops::{self, Arrival, BALANCER_VIA, OwnVia};
 use super::members::MemberDiscovery;
 use super::nodes::Nodes;
 use super::origin::Origin;
@@ -53,6 +54,7 @@ struct Shared {
     guard: Arc<Guard>,
     bodies: Arc<BodyBudget>,
     keys: KeyGenerator,
+    via: OwnVia,
     /// Turns true when the balancer stops.
     stopping: watch::Receiver<bool>,
 }
@@ -74,7 +76,8 @@ pub(crate) async fn serve(
     let resolver = Resolver::new(config.connect_timeout);
     let connector = Connector::with_resolver(resolver, config.connect_timeout, authorities.clone());
     let nodes = Arc::new(Nodes::new(&config.nodes, &connector, config.slow_start));
-    let client = NodeClient::new(connector.clone());
+    let via = OwnVia::new();
+    let client = ProbeClient::new(connector.clone(), via.clone());
     let members = MemberDiscovery {
         nodes: Arc::clone(&nodes),
         client: client.clone(),
@@ -99,6 +102,7 @@ pub(crate) async fn serve(
         guard: Arc::clone(&guard),
         bodies: BodyBudget::new(config.bodies_bytes_max),
         keys: KeyGenerator::default(),
+        via,
         stopping: stop.subscribe(),
         config,
     });
@@ -215,6 +219,11 @@ async fn handle_request(
         let answer = shared.status.handle(own, request, &shared.forwarder);
         return Box::pin(answer).await.map(ReplyBody::from);
     }
+    let is_relayed = match shared.via.arrival(request.headers()) {
+        Arrival::Direct => false,
+        Arrival::Relayed => true,
+        Arrival::Looped => return loops::refusal().map(ReplyBody::from),
+    };
     counters.requests.fetch_add(1, Ordering::Relaxed);
     let _counted = GaugeGuard::new(&counters.in_flight);
     let usage = match route.is_followed(request.method()) {
@@ -225,8 +234,11 @@ async fn handle_request(
         Ok(reservation) => reservation,
         Err(why) => return problem::over_quota(&why).map(ReplyBody::from),
     };
-    let answer = forward(shared, request, route, origin, caller, scopes).await;
+    let answer = forward(shared, request, route, origin, is_relayed, caller, scopes).await;
     let mut answer = answer.unwrap_or_else(|problem| problem.response().map(ReplyBody::from));
+    if is_relayed {
+        answer.headers_mut().insert(VIA, BALANCER_VIA);
+    }
     if let Some(reservation) = reservation {
         answer.extensions_mut().insert(reservation);
     }
@@ -239,12 +251,15 @@ async fn forward(
     request: &mut Request<TrackedBody<Incoming>>,
     route: &routes::Path,
     origin: &Origin,
+    is_relayed: bool,
     Caller { token, key_name, .. }: Caller,
     scopes: Option<Scopes>,
 ) -> Result<Response<ReplyBody>, Problem> {
     let Shared { config, bodies, keys, .. } = shared;
     let mut request =
         request::validate_and_buffer(request, route, origin, config, bodies, keys).await?;
+    request.headers.append(VIA, if is_relayed { shared.via.value() } else { BALANCER_VIA });
+    request.is_relayed = is_relayed;
     request.headers.remove(API_KEY_NAME);
     if let Some(name) = key_name.and_then(|it| it.parse().ok()) {
         request.headers.insert(API_KEY_NAME, name);

@@ -6,30 +6,34 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE};
+use http::uri::PathAndQuery;
 use http::{HeaderValue, Method, Request, Response, StatusCode};
-use http_body_util::{BodyExt, Limited};
-use leaderboard_app_http::address::NodeAddress;
+use http_body_util::{BodyExt, Full, Limited};
+use leaderboard_app_http::body::Body;
+use leaderboard_app_http::headers::RAFT_CLUSTER;
 use leaderboard_app_http::health::view::{ClusterView, most_authoritative_view};
 use leaderboard_app_http::health::{
     CredentialTrouble, Finding, HealthCheck, report_unconfirmed_balancer,
 };
 use leaderboard_app_http::protection::{Authorities, Guard};
 use leaderboard_app_http::routes::BalancerPath;
-use leaderboard_app_http::{recorder, routes};
+use leaderboard_app_http::{node_answer, recorder, routes};
 use serde::{Deserialize as _, Serialize};
 use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::budget::{BudgetSnapshot, WINDOW};
-use super::client::{NodeClient, error_chain};
+use super::client::error_chain;
 use super::cluster;
 use super::config::BalancerConfig;
 use super::counters::Counters;
 use super::forward::Forwarder;
 use super::problem::{Code, Problem};
 use crate::circuit_breaker::Availability;
+use crate::node::Node;
+use crate::pool_slot::AnswerTimer;
 use crate::prometheus;
 
 /// Maximum bytes of a node's description of itself.
@@ -236,12 +240,11 @@ impl StatusHandler {
         }
         let (all, mut asked) = (forwarder.nodes().all(), JoinSet::new());
         for (index, node) in all.iter().enumerate() {
-            let (address, client) = (node.address().clone(), forwarder.client().clone());
-            let (limit, key) = (self.probe_timeout, key.cloned());
+            let (node, limit, key) = (Arc::clone(node), self.probe_timeout, key.cloned());
             let cluster = forwarder.nodes().cluster_id();
-            asked.spawn(async move {
-                (index, fetch_cluster_view(&address, &client, key, cluster, limit).await)
-            });
+            asked.spawn(
+                async move { (index, fetch_cluster_view(&node, key, cluster, limit).await) },
+            );
         }
         let mut said: Vec<_> = asked.join_all().await;
         said.sort_by_key(|(index, _)| *index);
@@ -306,28 +309,32 @@ fn member_views<'a>(said: impl Iterator<Item = &'a Value>) -> Vec<ClusterView> {
 
 /// Requests `GET /v1/cluster` from a node, which must belong to `cluster` if that is given.
 pub(crate) async fn fetch_cluster_view(
-    node: &NodeAddress,
-    client: &NodeClient,
+    node: &Node,
     key: Option<HeaderValue>,
     cluster: Option<HeaderValue>,
     limit: Duration,
 ) -> Result<Value, String> {
+    let mut request = Request::new(Full::default());
+    request.headers_mut().extend(key.map(|key| (AUTHORIZATION, key)));
+    request.headers_mut().extend(cluster.map(|id| (RAFT_CLUSTER, id)));
+    let (target, timer) =
+        (PathAndQuery::from_static(routes::CLUSTER.pattern), AnswerTimer::default());
     let asking = async {
-        let answer = client
-            .get(node, routes::CLUSTER.pattern, key, cluster)
-            .await
-            .map_err(|error| error_chain(&error))?;
+        let answer = node.send_pooled(target, request, &timer).await;
+        let mut answer = answer.map_err(|error| error_chain(&error))?.map(Body::new);
+        node_answer::check(&mut answer, &Method::GET).await.map_err(|it| it.to_string())?;
         if answer.status() == StatusCode::MISDIRECTED_REQUEST {
             return Err(cluster::FOREIGN.to_owned());
         }
         if answer.status() != StatusCode::OK {
             return Err(format!("/v1/cluster was answered with {}", answer.status()));
         }
-        let body = Limited::new(answer.into_body(), DESCRIPTION_BYTES_MAX).collect().await;
+        let body =
+            Body::new(Limited::new(answer.into_body(), DESCRIPTION_BYTES_MAX)).collect().await;
         let body = body.map_err(|error| format!("/v1/cluster broke off: {error}"))?.to_bytes();
         serde_json::from_slice(&body).map_err(|error| format!("/v1/cluster is not JSON: {error}"))
     };
-    let answered = timeout(limit, asking).await;
+    let answered = timer.timeout(limit, (limit, Instant::now() + 2 * limit), asking).await;
     answered.unwrap_or_else(|_| Err(format!("no answer within {limit:?}")))
 }
 

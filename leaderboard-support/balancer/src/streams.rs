@@ -146,7 +146,7 @@ impl Streams {
         let _joining =
             timeout(request.time_left() / 2, self.joins.acquire()).await.map_err(busy)?;
         // The client is a balancer, which shares the stream itself.
-        if request.headers.contains_key(SHARED_STREAM) {
+        if request.is_relayed || request.headers.contains_key(SHARED_STREAM) {
             return self.pass_on(self.forwarder.forward(request).await, permit);
         }
         let authorization = request.headers.get(AUTHORIZATION).and_then(copy);

@@ -22,6 +22,7 @@ use tokio_rustls::TlsConnector;
 use tower_service::Service;
 
 use crate::address::NodeAddress;
+use crate::greeting::greet;
 use crate::protection::Authorities;
 #[cfg(target_os = "linux")]
 use crate::server::VANISHED_TIMEOUT;
@@ -39,6 +40,7 @@ pub struct Connector {
     /// How long the other side may take to accept, and then for its part of the TLS handshake.
     connect_timeout: Duration,
     authorities: Option<Authorities>,
+    greets: bool,
 }
 
 /// A connection for HTTP, in plaintext or TLS.
@@ -64,7 +66,14 @@ impl Connector {
         tcp.set_keepalive_interval(Some(KEEPALIVE));
         #[cfg(target_os = "linux")]
         tcp.set_tcp_user_timeout(Some(VANISHED_TIMEOUT));
-        Self { tcp, resolver, connect_timeout, authorities }
+        Self { tcp, resolver, connect_timeout, authorities, greets: false }
+    }
+
+    /// The same connector, but it returns a connection only after a node has answered a probe.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_greeting(self) -> Self {
+        Self { greets: true, ..self }
     }
 
     pub fn resolver(&self) -> &Resolver {
@@ -77,6 +86,20 @@ impl Connector {
         let uri = address.uri(PathAndQuery::from_static("/"));
         poll_fn(|cx| connector.poll_ready(cx)).await.map_err(io::Error::other)?;
         connector.call(uri).await.map_err(io::Error::other)
+    }
+
+    async fn open(&mut self, uri: &Uri) -> Result<HttpConnection, Box<dyn Error + Send + Sync>> {
+        let stream = TokioIo::new(self.dial(uri).await?);
+        if uri.scheme() != Some(&Scheme::HTTPS) {
+            return Ok(stream.into());
+        }
+        let authorities =
+            self.authorities.as_ref().ok_or("no certificate authority is configured")?;
+        let connector = TlsConnector::from(authorities.current());
+        let name = DefaultServerNameResolver::default().resolve(uri)?;
+        let shaking = timeout(self.connect_timeout, connector.connect(name, TokioIo::new(stream)));
+        let stream = shaking.await.map_err(|_| "no TLS handshake in time")?;
+        Ok(stream.map_err(|error| explain_tls_error(&error))?.into())
     }
 
     async fn dial(&mut self, uri: &Uri) -> Result<Socket, Box<dyn Error + Send + Sync>> {
@@ -102,17 +125,12 @@ impl Service<Uri> for Connector {
     fn call(&mut self, uri: Uri) -> Self::Future {
         let mut this = self.clone();
         Box::pin(async move {
-            let stream = TokioIo::new(this.dial(&uri).await?);
-            if uri.scheme() != Some(&Scheme::HTTPS) {
-                return Ok(stream.into());
+            let mut connection = this.open(&uri).await?;
+            if this.greets && !greet(&mut connection, &uri).await? {
+                // A proxy in front of the node may take only one request on each connection.
+                return this.open(&uri).await;
             }
-            let authorities = this.authorities.ok_or("no certificate authority is configured")?;
-            let connector = TlsConnector::from(authorities.current());
-            let name = DefaultServerNameResolver::default().resolve(&uri)?;
-            let shaking =
-                timeout(this.connect_timeout, connector.connect(name, TokioIo::new(stream)));
-            let stream = shaking.await.map_err(|_| "no TLS handshake in time")?;
-            Ok(stream.map_err(|error| explain_tls_error(&error))?.into())
+            Ok(connection)
         })
     }
 }

@@ -11,6 +11,7 @@
 //! | [`address`], [`connector`], [`pool`], [`socket`] | connections to a node |
 //! | [`byte_size`], [`duration`], [`hex`], [`integer`], [`threads`] | values of options and parameters |
 //! | [`recorder`], [`build_info`] | metrics, and the version that they name |
+//! | `node_answer`, `greeting` | whether a node answers, or another server at its address |
 //! | `listen` | addresses to listen on, which may have host names |
 //! | `advice`, `escape` | suggested commands and foreign text, safe for a shell and a terminal |
 //! | `stream` | the list of a live ranking, and its events |
@@ -33,6 +34,8 @@ pub mod duration;
 #[doc(hidden)]
 pub mod escape;
 pub mod etag;
+#[doc(hidden)]
+pub mod greeting;
 pub mod headers;
 #[doc(hidden)]
 pub mod health;
@@ -42,6 +45,8 @@ pub mod keyed_hash;
 #[doc(hidden)]
 pub mod listen;
 pub mod mux;
+#[doc(hidden)]
+pub mod node_answer;
 pub mod openapi;
 pub mod page_cache;
 pub mod pool;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::AUTHORIZATION;
+use http::header::{AUTHORIZATION, VIA};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use leaderboard_app_http::headers::{RAFT_CLUSTER, RAFT_INDEX, RAFT_LEADER};
 use leaderboard_app_http::stream::Bookmark;
@@ -20,6 +20,7 @@ use super::events::Events;
 use super::feed::Feed;
 use super::position::Position;
 use crate::forward::Forwarder;
+use crate::loops::BALANCER_VIA;
 use crate::node::header_u64;
 use crate::request::ClientRequest;
 
@@ -127,6 +128,8 @@ impl Upstream {
         let (viewer, authorization) = self.feed.pick_viewer().ok_or(OpenError::Unavailable)?;
         let viewer = self.has_tokens.then_some(viewer);
         let mut headers = HeaderMap::new();
+        // Otherwise two balancers could feed this list to each other for ever.
+        headers.insert(VIA, BALANCER_VIA);
         headers.extend(authorization.map(|it| (AUTHORIZATION, it)));
         headers.extend(self.cluster.clone().map(|it| (RAFT_CLUSTER, it)));
         let target = self.target.parse().map_err(|_| OpenError::Refused)?;

@@ -241,17 +241,6 @@ async fn node_without_cluster_id_serves_only_status() {
 }
 
 #[tokio::test]
-async fn success_without_node_header_has_unknown_outcome() {
-    let node =
-        fake::Node::start(|_: &SeenRequest| Action::ok("counted").with_header("raft-node", "1"))
-            .await;
-    let front = TestBalancer::start(&[&node]).await;
-    assert_eq!(post_vote(&front).await, 200);
-    node.set_behaviour(|_: &SeenRequest| Action::ok("welcome to a web server"));
-    assert_eq!(front.post("/add_vote", "{}").await.json()["outcome"], "unknown");
-}
-
-#[tokio::test]
 async fn unknown_outcome_write_is_not_retried_across_clusters() {
     let cluster = Arc::new(Mutex::new("first"));
     let node = fake::Node::start(move |seen: &SeenRequest| {
@@ -342,6 +331,7 @@ async fn leaderless_node_is_left_when_its_name_moves() {
         }
     };
     with_timeout("a multiplexed connection", connecting).await;
+    wait_until("a probe", || replaced.was_probed()).await;
     name.1.send_if_modified(|target| {
         *target = Some(member.address);
         false // Open connections stay.

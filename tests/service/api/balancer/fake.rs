@@ -4,10 +4,11 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::poll_fn;
-use http::{HeaderMap, Method, Request, Response, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
@@ -15,6 +16,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use leaderboard_app_http::greeting::GREETING_VIA;
 use leaderboard_app_http::headers::{COALESCE_BY, COALESCE_BY_VALUE};
 use raft_env::net::{Listener, Stream};
 use serde_json::json;
@@ -115,8 +117,12 @@ struct SharedState {
     seen: Mutex<Vec<SeenRequest>>,
     behaviour: Mutex<Arc<Behaviour>>,
     probes: Mutex<ProbeReply>,
+    was_probed: AtomicBool,
     knows_trunks: AtomicBool,
     trunks: AtomicU64,
+    /// The status with which another web server answers in the node's place.
+    stranger: Mutex<Option<StatusCode>>,
+    delay: Mutex<Duration>,
 }
 
 /// How a fake node answers probes.
@@ -129,7 +135,10 @@ pub(crate) enum ProbeReply {
     /// Ready, and lets reads share a request.
     Coalescing,
     Ready,
+    /// Ready, and closes the connection.
+    Closing,
     NotReady,
+    /// Answers only greetings, so that requests still arrive.
     Silent,
 }
 
@@ -142,8 +151,11 @@ impl Node {
             seen: Mutex::default(),
             behaviour: Mutex::new(Arc::new(behaviour)),
             probes: Mutex::new(ProbeReply::Ready),
+            was_probed: AtomicBool::new(false),
             knows_trunks: AtomicBool::new(false),
             trunks: AtomicU64::new(0),
+            stranger: Mutex::default(),
+            delay: Mutex::default(),
         });
         let mut node = Self { address: listener.local_addr(), desk, serving: None };
         node.serve(listener);
@@ -183,6 +195,23 @@ impl Node {
 
     pub(crate) fn set_probe_reply(&self, probes: ProbeReply) {
         *self.desk.probes.lock().unwrap() = probes;
+    }
+
+    /// Lets another web server answer with this status, also on open connections. It records
+    /// probes too, and begins with no requests.
+    pub(crate) fn set_stranger(&self, status: Option<StatusCode>) {
+        *self.desk.stranger.lock().unwrap() = status;
+        self.desk.seen.lock().unwrap().clear();
+    }
+
+    /// Delays each answer on a separate connection, also to probes.
+    pub(crate) fn set_delay(&self, delay: Duration) {
+        *self.desk.delay.lock().unwrap() = delay;
+    }
+
+    /// Greetings do not count.
+    pub(crate) fn was_probed(&self) -> bool {
+        self.desk.was_probed.load(Ordering::Relaxed)
     }
 
     pub(crate) fn requests(&self) -> Vec<SeenRequest> {
@@ -232,36 +261,18 @@ async fn handle(
     desk: &SharedState,
     upgrade: &Mutex<Option<OnUpgrade>>,
 ) -> io::Result<Response<ChannelBody>> {
-    if request.uri().path() == "/readyz" {
-        let probes = *desk.probes.lock().unwrap();
-        return Ok(match probes {
-            ProbeReply::MemberOf(cluster) => {
-                let mut ready = empty_response(StatusCode::OK);
-                ready.headers_mut().insert("raft-node", 1.into());
-                ready.headers_mut().insert("raft-cluster", cluster.parse().expect("it is text"));
-                ready
-            }
-            ProbeReply::IdAndLeader(node, leader) => {
-                let mut ready = empty_response(StatusCode::OK);
-                ready.headers_mut().insert("raft-node", node.into());
-                if leader != 0 {
-                    ready.headers_mut().insert("raft-leader", leader.into());
-                }
-                ready
-            }
-            ProbeReply::Coalescing => {
-                let mut ready = empty_response(StatusCode::OK);
-                ready.headers_mut().insert("raft-node", 1.into());
-                ready.headers_mut().insert("raft-leader", 1.into());
-                ready.headers_mut().insert(COALESCE_BY, COALESCE_BY_VALUE.clone());
-                ready
-            }
-            ProbeReply::Ready => empty_response(StatusCode::OK),
-            ProbeReply::NotReady => empty_response(StatusCode::SERVICE_UNAVAILABLE),
-            ProbeReply::Silent => std::future::pending().await,
-        });
+    let delay = *desk.delay.lock().unwrap();
+    if !delay.is_zero() {
+        tokio::time::sleep(delay).await;
     }
-    if request.uri().path() == "/v1/trunk" {
+    let is_node = desk.stranger.lock().unwrap().is_none();
+    if is_node && request.uri().path() == "/readyz" {
+        let probes = *desk.probes.lock().unwrap();
+        let is_greeting = request.headers().get("via").is_some_and(|via| via == GREETING_VIA);
+        desk.was_probed.fetch_or(!is_greeting, Ordering::Relaxed);
+        return Ok(named(answer_probe(probes, is_greeting).await));
+    }
+    if is_node && request.uri().path() == "/v1/trunk" {
         if !desk.knows_trunks.load(Ordering::Relaxed) {
             return Ok(empty_response(StatusCode::NOT_FOUND));
         }
@@ -275,14 +286,51 @@ async fn handle(
     match desk.respond(Request::from_parts(head, body), None).await? {
         FakeResponse::Streamed(pieces) if are_events => {
             let response = Response::builder().header("content-type", "text/event-stream");
-            Ok(response.body(channel_body(pieces)).expect("the header is valid"))
+            Ok(named(response.body(channel_body(pieces)).expect("the header is valid")))
         }
         FakeResponse::Full(response) => {
             Ok(response.map(|body| body.map_err(|never| match never {}).boxed()))
         }
-        FakeResponse::Streamed(pieces) => Ok(Response::new(channel_body(pieces))),
+        FakeResponse::Streamed(pieces) => Ok(named(Response::new(channel_body(pieces)))),
         FakeResponse::None => Err(io::Error::other("told to give no answer")),
     }
+}
+
+async fn answer_probe(probes: ProbeReply, is_greeting: bool) -> Response<ChannelBody> {
+    let mut ready = empty_response(StatusCode::OK);
+    let headers = ready.headers_mut();
+    match probes {
+        ProbeReply::MemberOf(cluster) => {
+            headers.insert("raft-node", 1.into());
+            headers.insert("raft-cluster", cluster.parse().expect("it is text"));
+        }
+        ProbeReply::IdAndLeader(node, leader) => {
+            headers.insert("raft-node", node.into());
+            if leader != 0 {
+                headers.insert("raft-leader", leader.into());
+            }
+        }
+        ProbeReply::Coalescing => {
+            headers.insert("raft-node", 1.into());
+            headers.insert("raft-leader", 1.into());
+            headers.insert(COALESCE_BY, COALESCE_BY_VALUE.clone());
+        }
+        ProbeReply::Ready => drop(headers.insert("raft-leader", NO_NUMBER)),
+        ProbeReply::Closing => drop(headers.insert("connection", "close".parse().unwrap())),
+        ProbeReply::NotReady => *ready.status_mut() = StatusCode::SERVICE_UNAVAILABLE,
+        ProbeReply::Silent if is_greeting => {}
+        ProbeReply::Silent => std::future::pending().await,
+    }
+    ready
+}
+
+/// Names a node or a leader for tests in which numbers play no part.
+const NO_NUMBER: HeaderValue = HeaderValue::from_static("fake");
+
+/// Makes it the answer of a node.
+fn named<B>(mut response: Response<B>) -> Response<B> {
+    response.headers_mut().entry("raft-node").or_insert(NO_NUMBER);
+    response
 }
 
 fn empty_response<B: Default>(status: StatusCode) -> Response<B> {
@@ -308,21 +356,23 @@ impl SharedState {
         let target = head.uri.to_string();
         if target == mux::WHICH_WAY {
             let way = if trunk.is_some() { mux::MULTIPLEXED } else { "alone" };
-            return Ok(FakeResponse::Full(Response::new(way.into())));
+            return Ok(FakeResponse::Full(named(Response::new(way.into()))));
         }
         let seen = SeenRequest { method: head.method, target, headers: head.headers, body, trunk };
         self.seen.lock().unwrap().push(seen.clone());
+        if let Some(status) = *self.stranger.lock().unwrap() {
+            return Ok(FakeResponse::Full(empty_response(status)));
+        }
         let behaviour = Arc::clone(&self.behaviour.lock().unwrap());
         match behaviour(&seen) {
-            Action::Reply(response) => Ok(FakeResponse::Full(response)),
+            Action::Reply(response) => Ok(FakeResponse::Full(named(response))),
             Action::Stream(pieces) => Ok(FakeResponse::Streamed(pieces)),
             Action::Disconnect => Err(io::Error::other("told to break")),
             Action::NoResponse => Ok(FakeResponse::None),
             Action::Hang => std::future::pending().await,
             Action::Wait(told, text) => {
                 told.notified().await;
-                let named = Response::builder().header("raft-node", "fake");
-                Ok(FakeResponse::Full(named.body(text.into()).expect("the header is valid")))
+                Ok(FakeResponse::Full(named(Response::new(text.into()))))
             }
         }
     }

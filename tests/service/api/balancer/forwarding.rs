@@ -10,8 +10,10 @@ use super::fake::{Action, Node, SeenRequest, streaming_behaviour};
 use super::harness::{TestBalancer, test_config};
 use super::mux::{Transport, both_ways};
 
+// On a busy machine, one node could seem nearer than the others.
+both_ways![simulate: requests_are_distributed_evenly];
+
 both_ways![run:
-    requests_are_distributed_evenly,
     request_is_forwarded_without_hop_by_hop_headers,
     trusted_proxy_forwarded_headers_are_extended,
     response_is_relayed_without_hop_by_hop_headers,

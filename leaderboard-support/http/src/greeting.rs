@@ -1,0 +1,68 @@
+//! The greeting: a probe without a key, as the first request on a new connection.
+//!
+//! An address can pass to another server at any moment, but a connection stays with the process that
+//! has accepted it. So a connection whose greeting a node has answered is safe for keys and writes.
+
+use std::error::Error;
+use std::future::pending;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{HOST, VIA};
+use http::{HeaderValue, Method, Request, Uri};
+use http_body_util::{BodyExt as _, Empty, Limited};
+use hyper::client::conn::http1;
+use hyper::rt::{Read, Write};
+use raft_env::sim;
+use tokio::time::timeout;
+
+use crate::body::Body;
+use crate::node_answer::{self, REFUSAL_BYTES_MAX};
+
+/// Probes check whether the node can serve its own state. Linearizable reads are the wrong test: a
+/// node without a leader is not down, and refuses requests in a way that the balancer understands.
+pub const PROBE_TARGET: &str = "/readyz?level=stale";
+
+/// The `Via` of a greeting. A balancer answers it itself: to forward it, it would greet in turn.
+pub const GREETING_VIA: &str = "1.1 leaderboard-balancer (greeting)";
+
+/// Requests have their own time limits. This one ends a greeting for which none waits any more.
+const GREETING_TIMEOUT: Duration = Duration::from_secs(60);
+
+type AnyError = Box<dyn Error + Send + Sync>;
+
+/// Greets the server of `uri`. Returns whether it keeps the connection open.
+///
+/// # Errors
+/// If no node or balancer answers. It need not be ready.
+pub(crate) async fn greet(
+    connection: &mut (impl Read + Write + Unpin),
+    uri: &Uri,
+) -> Result<bool, AnyError> {
+    let host = uri.authority().map_or("", |authority| authority.as_str());
+    let request = Request::get(PROBE_TARGET)
+        .header(HOST, host)
+        .header(VIA, HeaderValue::from_static(GREETING_VIA))
+        .body(Empty::<Bytes>::new())?;
+    let (mut sender, driver) = http1::handshake(connection).await?;
+    let asking = async {
+        let mut answer = sender.send_request(request).await?.map(Body::new);
+        let checked = node_answer::check(&mut answer, &Method::GET).await;
+        checked.inspect_err(|_| sim::probe("another server answers a greeting"))?;
+        Body::new(Limited::new(answer.into_body(), REFUSAL_BYTES_MAX)).collect().await?;
+        Ok(sender.ready().await.is_ok())
+    };
+    let driving = async {
+        // The sender reports the end of the connection, and its reason.
+        let _ = driver.await;
+        pending().await
+    };
+    let greeting = async {
+        tokio::select! {
+            biased;
+            asked = asking => asked,
+            never = driving => never,
+        }
+    };
+    timeout(GREETING_TIMEOUT, greeting).await.map_err(|_| "no answer to a probe")?
+}
