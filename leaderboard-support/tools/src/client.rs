@@ -16,13 +16,14 @@ use http::request::Builder;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::body::Incoming;
 use hyper_util::client::legacy;
 use keyed_write::{KeyedWrite, LatestIndex};
 use leaderboard_app_http::address::{NodeAddress, NodeAddressError};
+use leaderboard_app_http::body::Body;
 use leaderboard_app_http::connector::Connector;
-use leaderboard_app_http::headers::{IDEMPOTENCY_SINCE, RAFT_CLUSTER};
+use leaderboard_app_http::headers::{IDEMPOTENCY_SINCE, RAFT_CLUSTER, REQUEST_ID};
 use leaderboard_app_http::model::missing_scope;
+use leaderboard_app_http::node_answer;
 use leaderboard_app_http::pool::Pool;
 use leaderboard_app_http::protection::{Authorities, bearer_header};
 use leaderboard_app_http::routes::Route;
@@ -249,7 +250,7 @@ impl Client {
         path: &str,
         last_event_id: Option<&str>,
         limit: Duration,
-    ) -> Result<Response<Incoming>, RequestError> {
+    ) -> Result<Response<Body>, RequestError> {
         let mut request = Request::builder().header("request-timeout", timeout_header(limit));
         if let Some(id) = last_event_id {
             request = request.header("last-event-id", id);
@@ -271,7 +272,7 @@ impl Client {
         path: &str,
         request: Builder,
         body: Bytes,
-    ) -> Result<Response<Incoming>, RequestError> {
+    ) -> Result<Response<Body>, RequestError> {
         if let Some(probe) = normalization_probe(path) {
             let answer = self.send_unchecked(endpoint, probe, Request::builder(), Bytes::new());
             let status = answer.await.map_err(|it| RequestError::NotSent(it.reason()))?.status();
@@ -296,7 +297,7 @@ impl Client {
         path: &str,
         mut request: Builder,
         body: Bytes,
-    ) -> Result<Response<Incoming>, RequestError> {
+    ) -> Result<Response<Body>, RequestError> {
         if let Some(ApiKey(key)) = &self.key {
             request = request.header(AUTHORIZATION, key);
         }
@@ -305,10 +306,18 @@ impl Client {
         }
         let request = request.uri(uri(endpoint, path)?).body(Full::new(body));
         let request = request.map_err(|error| RequestError::NotSent(error.to_string()))?;
+        let method = request.method().clone();
         let answer = self.http.request(request).await.map_err(|error| {
             let why = root_cause(&error);
             if error.is_connect() { RequestError::NotSent(why) } else { RequestError::Broken(why) }
         })?;
+        let mut answer = answer.map(Body::new);
+        // A balancer's report on itself names no node. Commands ask for it only where one has answered.
+        let is_report = path.starts_with("/lb/") && answer.headers().contains_key(REQUEST_ID);
+        if !is_report {
+            let checked = node_answer::check(&mut answer, &method).await;
+            checked.map_err(|stranger| RequestError::from_stranger(stranger, &method))?;
+        }
         self.latest_index.record(answer.headers());
         Ok(answer)
     }
@@ -366,14 +375,13 @@ async fn with_timeout<T>(
 }
 
 /// Reads an answer to its end: JSON, or a refusal.
-async fn read_response(answer: Response<Incoming>) -> Result<Bytes, RequestError> {
+async fn read_response(answer: Response<Body>) -> Result<Bytes, RequestError> {
     let (head, body) = answer.into_parts();
-    let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await;
+    let body = Body::new(Limited::new(body, ANSWER_BYTES_MAX)).collect().await;
     let body = body.map_err(|error| RequestError::Broken(error.to_string()))?.to_bytes();
     if head.status.is_success() {
         return Ok(body);
     }
-    // The status tells enough if a proxy sends an error page.
     let refusal = Refusal::from_response(head.status, &parse_response(&body).unwrap_or_default());
     let offers_renewal = head.headers.contains_key(IDEMPOTENCY_SINCE);
     let missing_scope = missing_scope(&head.headers);
@@ -392,7 +400,7 @@ pub(crate) fn parse_response<T: DeserializeOwned>(body: &[u8]) -> Result<T, Requ
 /// The next piece of a body, or `None` at its end. The connection counts as lost after this time
 /// without data.
 pub(crate) async fn next_frame(
-    body: &mut Incoming,
+    body: &mut Body,
     silence_max: Duration,
 ) -> Result<Option<Bytes>, RequestError> {
     match timeout(silence_max, body.frame()).await {

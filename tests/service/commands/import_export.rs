@@ -187,7 +187,7 @@ fn export_cut_off_behind_proxy_fails() {
         for mut client in proxy.incoming().flatten() {
             BufReader::new(&client).lines().map_while(Result::ok).find(String::is_empty);
             let _ = client
-                .write_all(b"HTTP/1.0 200 OK\r\nExport-Rows: 2\r\n\r\nplayer,score\nada,41\nbo,3");
+                .write_all(b"HTTP/1.0 200 OK\r\nraft-node: 1\r\nExport-Rows: 2\r\n\r\nplayer,score\nada,41\nbo,3");
         }
     });
     let directory = tempfile::tempdir().unwrap();

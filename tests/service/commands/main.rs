@@ -18,6 +18,7 @@ mod secrets;
 mod shown_scores;
 mod single_node;
 mod starting;
+mod strangers;
 mod tls;
 mod undo;
 

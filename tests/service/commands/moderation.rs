@@ -279,7 +279,10 @@ fn start_mock(answer: fn(&str) -> (u16, Value)) -> [String; 1] {
         for mut stream in listener.incoming().flatten() {
             let (status, body) = answer(&BufReader::new(&stream).lines().next().unwrap().unwrap());
             let length = body.to_string().len();
-            let _ = write!(stream, "HTTP/1.1 {status} -\r\ncontent-length: {length}\r\n\r\n{body}");
+            let _ = write!(
+                stream,
+                "HTTP/1.1 {status} -\r\nraft-node: 1\r\ncontent-length: {length}\r\n\r\n{body}"
+            );
             // An unread body would reset the connection.
             let _ = std::io::copy(&mut stream, &mut std::io::sink());
         }

@@ -172,7 +172,12 @@ fn run_top_with_mock_response(body: &str, output: &str) -> (Option<i32>, String)
     // The request for the board's rules fails.
     drop(listener);
     BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
-    write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len()).unwrap();
+    write!(
+        stream,
+        "HTTP/1.1 200 OK\r\nraft-node: 1\r\ncontent-length: {}\r\n\r\n{body}",
+        body.len()
+    )
+    .unwrap();
     let done = top.wait_with_output().unwrap();
     (done.status.code(), String::from_utf8(done.stdout).unwrap())
 }
@@ -299,8 +304,11 @@ fn start_mock(body: &'static str) -> (String, mpsc::Receiver<String>) {
             let head = BufReader::new(&stream).lines().map_while(Result::ok);
             let head: Vec<_> = head.take_while(|line| !line.is_empty()).collect();
             let _ = seen.send(head[0].clone());
-            let _ =
-                write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+            let _ = write!(
+                stream,
+                "HTTP/1.1 200 OK\r\nraft-node: 1\r\ncontent-length: {}\r\n\r\n{body}",
+                body.len()
+            );
             // An unread body would reset the connection.
             let _ = std::io::copy(&mut stream, &mut std::io::sink());
         }
@@ -374,7 +382,10 @@ fn write_that_fails_in_one_cluster_does_not_go_on_to_another() {
         for mut stream in listener.incoming().flatten() {
             let lines = BufReader::new(&stream).lines();
             lines.map_while(Result::ok).take_while(|line| !line.is_empty()).for_each(drop);
-            let answer = format!("HTTP/1.1 503 -\r\nraft-cluster: {:032x}\r\n\r\n{refusal}", 1);
+            let answer = format!(
+                "HTTP/1.1 503 -\r\nraft-node: 1\r\nraft-cluster: {:032x}\r\n\r\n{refusal}",
+                1
+            );
             let _ = stream.write_all(answer.as_bytes());
         }
     });

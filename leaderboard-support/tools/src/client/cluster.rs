@@ -12,6 +12,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use http::{HeaderValue, Request};
 use leaderboard_app_http::address::NodeAddress;
+use leaderboard_app_http::greeting::PROBE_TARGET;
 use leaderboard_app_http::headers::RAFT_CLUSTER;
 use tokio::time::{Instant, timeout_at};
 
@@ -60,7 +61,11 @@ impl Client {
         limit: Duration,
     ) -> Result<(), RequestError> {
         let found = with_timeout(limit, self.fetch_cluster_id(endpoint)).await;
-        if let Some(id) = found.map_err(|error| RequestError::NotSent(error.reason()))? {
+        let found = found.map_err(|error| match error {
+            RequestError::Broken(why) => RequestError::NotSent(why),
+            error => error,
+        });
+        if let Some(id) = found? {
             self.cluster_id.get_or_init(|| id);
         }
         Ok(())
@@ -68,8 +73,7 @@ impl Client {
 
     /// `None` for an empty node, and for a balancer that is not sure of its cluster.
     async fn fetch_cluster_id(&self, endpoint: &str) -> Result<Option<HeaderValue>, RequestError> {
-        let answer =
-            self.send(endpoint, "/readyz?level=stale", Request::builder(), Bytes::new()).await?;
+        let answer = self.send(endpoint, PROBE_TARGET, Request::builder(), Bytes::new()).await?;
         Ok(answer.headers().get(RAFT_CLUSTER).filter(|id| *id != "unconfirmed").cloned())
     }
 

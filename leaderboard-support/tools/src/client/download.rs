@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http_body::Body as _;
-use hyper::body::Incoming;
+use leaderboard_app_http::body::Body;
 use leaderboard_app_http::headers::EXPORT_ROWS;
 use leaderboard_app_score_files::{Format, RowCounter};
 
@@ -109,7 +109,7 @@ fn report_cut(request_error: RequestError) -> RequestError {
 /// The body of a file. Behind a proxy that speaks HTTP/1.0, a cut looks like the end, so the rows of
 /// an export are counted.
 struct Download {
-    body: Incoming,
+    body: Body,
     /// The announced number of rows, and those that have come.
     rows: Option<(u64, RowCounter)>,
 }

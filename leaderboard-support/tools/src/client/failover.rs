@@ -49,8 +49,9 @@ impl RetryPolicy {
                 // This node is stopping or knows no leader, for example.
                 Self::UntilAccepted => {
                     use StatusCode as S;
-                    refusal.may_try_again
-                        && matches!(refusal.status, S::SERVICE_UNAVAILABLE | S::MISDIRECTED_REQUEST)
+                    let passes =
+                        matches!(refusal.status, S::SERVICE_UNAVAILABLE | S::MISDIRECTED_REQUEST);
+                    refusal.may_try_again && (passes || refusal.is_from_stranger())
                 }
                 Self::UntilAnswered => refusal.may_try_again || refusal.unknown,
             },
@@ -76,6 +77,11 @@ impl Client {
             let limit = if hurries { self.timeout.min(ATTEMPT_TIMEOUT) } else { self.timeout };
             match ask(endpoint.as_str(), limit).await {
                 Err(request_error) if policy.should_retry(&request_error) => match request_error {
+                    // A node's refusal says more.
+                    RequestError::Refused(it) if it.is_from_stranger() => {
+                        let detail = format!("{endpoint}: {}", it.detail);
+                        refused.get_or_insert(RequestError::Refused(Refusal { detail, ..it }));
+                    }
                     RequestError::Refused(_) => refused = Some(request_error),
                     request_error => {
                         failures.push(format!("{endpoint}: {}", request_error.reason()));
@@ -194,6 +200,9 @@ impl Client {
                 match probed {
                     Err(RequestError::Broken(why) | RequestError::NotSent(why)) => {
                         Err(RequestError::NotSent(why))
+                    }
+                    Err(RequestError::Refused(it)) if it.is_from_stranger() => {
+                        Err(RequestError::Refused(it))
                     }
                     _ => self.request_json(endpoint, method, path, body, None, limit).await,
                 }

@@ -109,7 +109,8 @@ mod tests {
                     since = since.or(value.map(|it| it.parse().unwrap()));
                 }
                 sinces.push(since);
-                let answer = format!("HTTP/1.1 {status} -\r\n{headers}\r\n\r\n{body}");
+                let answer =
+                    format!("HTTP/1.1 {status} -\r\nraft-node: 1\r\n{headers}\r\n\r\n{body}");
                 lines.get_mut().write_all(answer.as_bytes()).await.unwrap();
             }
             sinces

@@ -1,7 +1,9 @@
 //! Why a request was not carried out, with advice for the user.
 
+use http::Method;
 use leaderboard_app_http::advice::{self, Argument::Named};
 use leaderboard_app_http::connector::INVALID_CERTIFICATE;
+use leaderboard_app_http::node_answer::Stranger;
 
 use super::view::Refusal;
 use crate::exit::{FAILED, Failure};
@@ -11,15 +13,26 @@ use crate::exit::{FAILED, Failure};
 pub(crate) enum RequestError {
     /// It was not sent, or may be sent again. After several addresses, each has a line.
     NotSent(String),
-    /// It was sent, and there is no answer.
+    /// It was sent, and there is no answer of a node.
     Broken(String),
-    /// A node has refused it.
+    /// A node has refused it, or a proxy cannot reach one.
     Refused(Refusal),
     /// The command itself failed, so that another node cannot help.
     Failed(Failure),
 }
 
 impl RequestError {
+    /// The error after a stranger's answer. The stranger may be a proxy that has passed the request on.
+    pub(super) fn from_stranger(stranger: Stranger, method: &Method) -> Self {
+        let is_write = !method.is_safe();
+        match stranger.status.is_server_error() {
+            // A proxy answers so while the balancer behind it restarts, so waiting may help.
+            true => Self::Refused(Refusal::from_stranger(stranger, is_write)),
+            false if is_write => Self::Broken(stranger.to_string()),
+            false => Self::NotSent(stranger.to_string()),
+        }
+    }
+
     /// Whether the request may have been carried out.
     pub(crate) fn is_outcome_unknown(&self) -> bool {
         match self {

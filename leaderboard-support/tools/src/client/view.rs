@@ -3,9 +3,13 @@
 use http::StatusCode;
 pub(crate) use leaderboard_app_http::health::view::{ClusterView, MemberView};
 use leaderboard_app_http::model::Scope;
+use leaderboard_app_http::node_answer::Stranger;
 use serde_json::Value;
 
 use crate::output::escape::sanitize;
+
+/// The code of a refusal that stands for a stranger's answer. No node has it.
+const NOT_A_NODE: &str = "not_a_node";
 
 /// Why something was refused (RFC 9457).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +31,22 @@ pub(crate) struct Refusal {
 }
 
 impl Refusal {
-    /// Parses an unsuccessful response, whatever server has sent it.
+    /// A stranger's error, which may pass. `unknown`: the request may have changed something.
+    pub(crate) fn from_stranger(stranger: Stranger, unknown: bool) -> Self {
+        Self {
+            code: NOT_A_NODE.to_owned(),
+            detail: stranger.to_string(),
+            may_try_again: !unknown,
+            unknown,
+            ..Self::from_response(stranger.status, &Value::Null)
+        }
+    }
+
+    pub(crate) fn is_from_stranger(&self) -> bool {
+        self.code == NOT_A_NODE
+    }
+
+    /// Parses an unsuccessful response.
     pub(crate) fn from_response(status: StatusCode, body: &Value) -> Self {
         let text = |name: &str| body.get(name).and_then(Value::as_str);
         let detail = match text("detail") {
@@ -36,7 +55,7 @@ impl Refusal {
         };
         let unknown = match text("outcome") {
             Some(outcome) => outcome != "not_applied",
-            // The response is from neither a node nor a balancer.
+            // The response is no problem document.
             None => status.is_server_error(),
         };
         Self {

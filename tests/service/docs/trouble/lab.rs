@@ -142,7 +142,8 @@ async fn proxy(listener: TcpListener, target: SocketAddr, wire: watch::Receiver<
 pub(super) async fn start_stub_server(answer: &Value) -> Result<SocketAddr> {
     let (listener, body) = (TcpListener::bind(unique_loopback()).await?, answer.to_string());
     let address = listener.local_addr()?;
-    let answer = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+    let answer =
+        format!("HTTP/1.1 200 OK\r\nraft-node: 1\r\ncontent-length: {}\r\n\r\n{body}", body.len());
     tokio::spawn(async move {
         while let Ok((mut client, _)) = listener.accept().await {
             if client.read(&mut [0; 4096]).await.is_ok() {

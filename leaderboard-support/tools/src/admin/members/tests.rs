@@ -7,7 +7,7 @@ use hyper::body::{Bytes, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use leaderboard_app_http::headers::RAFT_CLUSTER;
+use leaderboard_app_http::headers::{RAFT_CLUSTER, RAFT_NODE};
 use tokio::net::TcpListener;
 
 use super::*;
@@ -44,7 +44,7 @@ struct Change {
 
 fn refuse(status: StatusCode, code: &str) -> Response<String> {
     let problem = json!({ "code": code, "outcome": "not_applied", "retry": "safe" });
-    Response::builder().status(status).body(problem.to_string()).unwrap()
+    Response::builder().status(status).header(RAFT_NODE, 2).body(problem.to_string()).unwrap()
 }
 
 impl MockNode {
@@ -78,6 +78,7 @@ impl MockNode {
             "commit_index": self.commit_index + refused.load(Ordering::Relaxed),
         });
         let mut response = Response::new(view.to_string());
+        response.headers_mut().insert(RAFT_NODE, 2.into());
         if self.is_unconfirmed {
             response.headers_mut().insert(RAFT_CLUSTER, "unconfirmed".parse().unwrap());
         } else if is_probe && self.commit_index > 0 {

@@ -1,0 +1,81 @@
+//! Another web server at an address in `--endpoints`.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
+
+use service_tests::program::{ChildProcess, leaderboard_command, node_command, wait_until_ready};
+
+/// With `X-Request-Id`, as behind a balancer of an earlier release.
+const ANSWERS: [&str; 5] = [
+    "HTTP/1.1 200 OK\r\nx-request-id: 1\r\ncontent-length: 2\r\n\r\n{}",
+    "HTTP/1.1 302 Found\r\nlocation: /\r\ncontent-length: 0\r\n\r\n",
+    "HTTP/1.1 404 -\r\ncontent-type: application/problem+json\r\ncontent-length: 2\r\n\r\n{}",
+    "HTTP/1.1 500 -\r\ncontent-length: 0\r\n\r\n",
+    "220 ready\r\n",
+];
+
+/// Gives these answers in turn, and the last one for ever. Returns its address.
+fn start_server(answers: &[&'static str]) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (address, mut answers) = (listener.local_addr().unwrap().to_string(), answers.to_vec());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+            let answer = if answers.len() > 1 { answers.remove(0) } else { answers[0] };
+            let _ = stream.write_all(answer.as_bytes());
+            // An unread body would reset the connection.
+            let _ = std::io::copy(&mut stream, &mut std::io::sink());
+        }
+    });
+    address
+}
+
+/// Whether the command succeeds, and all that it prints.
+fn run_at(words: &str, endpoints: &str) -> (bool, String) {
+    let mut command = leaderboard_command(&Vec::from_iter(words.split(' ')));
+    let done = command.args(["--endpoints", endpoints]).output().unwrap();
+    (done.status.success(), String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into())
+}
+
+#[test]
+fn command_with_stranger_as_first_endpoint_uses_next() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut node = ChildProcess::start(node_command(directory.path()));
+    let at = node.http_address();
+    wait_until_ready(&at);
+    for (answer, score) in ANSWERS.into_iter().zip(1..) {
+        let endpoints = format!("{},{at}", start_server(&[answer]));
+        for (words, told) in [
+            ("submit default ann 1", &*format!("ann has {score},")),
+            ("export default -", &format!("ann,{score}")),
+            (&format!("boards create a/{score}"), ""),
+            ("transfer 1", ""),
+        ] {
+            let (is_done, said) = run_at(words, &endpoints);
+            assert!(is_done && said.contains(told), "{answer}: {words}: {said}");
+        }
+    }
+}
+
+#[test]
+fn command_with_only_stranger_fails_and_write_has_unknown_outcome() {
+    for answer in &ANSWERS[..4] {
+        let at = start_server(&[answer]);
+        for words in ["boards delete b --yes", "export b -", "watch b"] {
+            let (is_done, said) = run_at(&format!("{words} --timeout 150ms"), &at);
+            assert!(!is_done && said.contains("not a leaderboard node"), "{words}: {said}");
+            assert_eq!(said.contains("outcome is unknown"), words.contains("delete"), "{said}");
+        }
+    }
+}
+
+#[test]
+fn command_behind_proxy_waits_for_balancer_and_takes_its_refusal() {
+    let at = start_server(&[
+        "HTTP/1.1 502 Bad Gateway\r\ncontent-length: 0\r\n\r\n",
+        "HTTP/1.1 401 -\r\ncontent-type: application/problem+json\r\ncontent-length: 63\r\n\r\n\
+         {\"code\":\"key_required\",\"outcome\":\"not_applied\",\"retry\":\"never\"}",
+    ]);
+    let (is_done, said) = run_at("boards list", &at);
+    assert!(!is_done && said.contains("LEADERBOARD_API_KEY"), "{said}");
+}
