@@ -83,6 +83,8 @@ kinds! {
         NamePasses,
         /// A node of another cluster gets the address of a member.
         AddressPasses,
+        /// A node goes, and another web server gets its address.
+        WebServerAnswers,
         /// A retired machine boots with its old disk.
         RetiredBoots,
     }

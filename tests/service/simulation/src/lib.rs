@@ -19,6 +19,7 @@ mod server;
 mod site;
 #[cfg(test)]
 mod tests;
+mod web_server;
 
 pub use kinds::Kind;
 pub use scenario::{Report, run};

@@ -1,6 +1,7 @@
 //! Faults of machines and of the network. Each ends after a while, and loses no synced data.
 
 mod aimed;
+mod stranger;
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -28,6 +29,8 @@ pub(crate) struct Nemesis {
     kinds: Vec<Kind>,
     /// Nodes of another cluster.
     strangers: Servers,
+    /// The machine of another web server. It is off unless it has borrowed an address.
+    web_server: Rc<Server>,
     faults: Vec<Fault>,
     /// Faults are few and long, so that a member misses whole procedures.
     is_lasting: bool,
@@ -44,6 +47,7 @@ impl Nemesis {
             site: Rc::clone(site),
             kinds,
             strangers,
+            web_server: stranger::add_web_server(site),
             faults: vec![],
             is_lasting,
             passes_from: Duration::ZERO,
@@ -377,6 +381,7 @@ impl Nemesis {
                     server.impostors.update(|count| count - 1);
                 });
             }
+            Kind::WebServerAnswers if may_pass => self.give_address_to_web_server(victim, cluster),
             Kind::AddressPasses if may_pass => {
                 let stranger =
                     site.pick(&self.strangers).filter(|it| it.machine.ip() == it.home.get());
