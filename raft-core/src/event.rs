@@ -53,11 +53,11 @@ pub enum Event {
         /// The reason.
         why: VoteRefusal,
     },
-    /// A majority would elect this node, but it does not take the role: its log lacks an entry that
-    /// a peer has [reported](crate::Node::note_committed) as committed. Unless the votes were late, that
-    /// majority runs on old copies of its disks.
+    /// This node has refused a vote that it would have given, or the role although it has the votes: the
+    /// log lacks an entry that a peer has [reported](crate::Node::note_committed) as committed. If a
+    /// majority lacks it, that majority runs on old copies of its disks.
     #[non_exhaustive]
-    ElectionForgone {
+    ElectionBlocked {
         /// The peer that has the entry.
         peer: NodeId,
         /// The entry.

@@ -314,7 +314,7 @@
 //! Raft assumes that a disk never returns to an older state. A majority of old copies can elect a
 //! leader that lacks committed entries. If the transport reports the position of each peer's last
 //! applied entry ([`Node::note_committed`]), they cannot outvote a node from which they have heard
-//! ([`Event::ElectionForgone`]). If they have elected a leader without that node, it keeps its entries,
+//! ([`Event::ElectionBlocked`]). If they have elected a leader without that node, it keeps its entries,
 //! and tells its caller to stop it ([`Node::contradicted_by`]).
 //!
 //! ## Snapshots

@@ -394,12 +394,12 @@ pub enum Fatal {
     },
     /// The leader lacks entries that this node has committed, because other disks were
     /// [rolled back](crate::guide#disks-that-were-rolled-back). This node may have the only copy. It
-    /// refuses all reads, and every later start of this log ends the same way. A program should exit
-    /// with code 3, and **must not delete the log**.
+    /// refuses all reads but [`read_stale`](crate::RaftHandle::read_stale), and every later start of this
+    /// log ends the same way. A program should exit with code 3, and **must not delete the log**.
     #[doc(alias("rollback", "divergence"))]
     #[error(
         "the leader {by} lacks entries that this node has committed: nodes were started from old copies of their \
-         disks. This node may have the only copy of acknowledged writes, so it stays stopped. Save them with \
+         disks, or an only voter has accepted a loss of data. This node may have the only copy of acknowledged writes, so it stays stopped. Save them with \
          `rescue_backup`. To go on with them, and without the leader's later writes, restore that backup into a new \
          cluster. To rejoin without them, remove this node from the members, start it with an empty log, and add it again"
     )]

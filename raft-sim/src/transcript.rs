@@ -138,8 +138,8 @@ pub fn event(id: NodeId, event: &Event) -> String {
         Event::GaveWay { applied, commit } => {
             format!("{id} gives way: it has applied {applied} of {commit}")
         }
-        Event::ElectionForgone { peer, committed, .. } => {
-            format!("{id} forgoes its election: it lacks {committed}, which {peer} has applied")
+        Event::ElectionBlocked { peer, committed, .. } => {
+            format!("{id} elects no log without {committed}, which {peer} has applied")
         }
         Event::TransferStarted { to } => format!("{id} hands leadership over to {to}"),
         Event::TransferFailed { to } => format!("{id} leads on: {to} did not take over"),

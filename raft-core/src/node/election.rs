@@ -58,7 +58,10 @@ impl Node {
         ballot: Ballot,
         last: LogPosition,
     ) {
-        let refusal = self.vote_rejection_reason(from, origin, ballot.kind, last);
+        let refusal = self.vote_rejection_reason(from, origin, ballot.kind, last).or_else(|| {
+            let needed = self.block_election_of(last)?;
+            Some(VoteRefusal::LogBehind { candidate: last, needed })
+        });
         match refusal {
             Some(why) => self.events.push(Event::VoteRefused { candidate: from, why }),
             // A pre-vote promises nothing and resets no timer.
@@ -87,9 +90,9 @@ impl Node {
         kind: BallotKind,
         last: LogPosition,
     ) -> Option<VoteRefusal> {
-        // The candidate's log must be at least as up-to-date as this one (§5.4.1), as the
-        // entries that this node may have had and lost, and as those that it knows to be committed.
-        let needed = self.log.last().max(self.lost_in(origin.cluster)).max(self.reported_commit());
+        // The candidate's log must be at least as up-to-date as this one (§5.4.1), and as the
+        // entries that this node may have had and lost.
+        let needed = self.log.last().max(self.lost_in(origin.cluster));
         if last < needed {
             return Some(VoteRefusal::LogBehind { candidate: last, needed });
         }
@@ -147,7 +150,7 @@ impl Node {
             return;
         }
         let kind = campaign.ballot.kind;
-        if self.try_forgo_election() {
+        if self.block_election_of(self.log.last()).is_some() {
             return;
         }
         match kind {

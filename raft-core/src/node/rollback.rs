@@ -65,9 +65,9 @@ impl Node {
     /// this before feeding in those messages. `origin` is that of [`receive`](Self::receive), and a
     /// report from another cluster is ignored.
     ///
-    /// Until it restarts, this node then neither wins with a log that ends before that entry, nor votes
-    /// for one. So old copies of disks cannot outvote the peer. An only voter is exempt: no other node
-    /// could lead in its place, and its operator may have accepted the loss.
+    /// This node then neither wins with a log that ends before that entry, nor votes for one, until it
+    /// restarts or follows a leader that commits. So old copies of disks cannot outvote the peer.
+    /// An only voter is exempt: no other node could lead, and its operator may have accepted the loss.
     ///
     /// Unlike the hint of [`note_applied`](Self::note_applied), **the report must be true**. The
     /// position of the peer's last applied entry is.
@@ -76,10 +76,15 @@ impl Node {
         if !self.shares_history_with(peer, origin) {
             return;
         }
-        if position > self.reported_commit() {
+        if matches!(self.role, Role::Leader(_)) {
+            return self.confront_if_diverged(peer, position);
+        }
+        // A leader that has committed in its term has decided the history. If that lacks an entry, it is
+        // too late, and the entry's report would only block the next election.
+        let is_decided = self.leader() == Some(peer) && position.term == self.hard_state.term;
+        if is_decided || self.peer_commit.is_none_or(|known| position > known.position) {
             self.peer_commit = Some(PeerCommit { peer, position });
         }
-        self.confront_if_diverged(peer, position);
     }
 
     /// Has a leader show a peer of another history an entry that proves it. Replication may show none: the
@@ -120,20 +125,14 @@ impl Node {
         origin.cluster == self.cluster.or(members.cluster()) || origin.cluster.is_none() && is_named
     }
 
-    /// The last entry that a peer has reported as committed.
-    pub(super) fn reported_commit(&self) -> LogPosition {
-        self.peer_commit.map_or(LogPosition::ZERO, |it| it.position)
-    }
-
-    /// Whether this node must forgo a majority of votes, because its log lacks a committed entry.
-    pub(super) fn try_forgo_election(&mut self) -> bool {
-        let Some(PeerCommit { peer, position }) = self.peer_commit else { return false };
-        let is_only_voter = self.membership().is_quorum(|id| id == self.config.id);
-        if self.log.last() >= position || is_only_voter {
-            return false;
+    /// Checks a log that the other rules would elect, and returns the reported entry that it lacks.
+    pub(super) fn block_election_of(&mut self, last: LogPosition) -> Option<LogPosition> {
+        let PeerCommit { peer, position } = self.peer_commit.filter(|it| last < it.position)?;
+        if self.membership().is_quorum(|id| id == self.config.id) {
+            return None; // The only voter.
         }
-        self.events.push(Event::ElectionForgone { peer, committed: position });
-        true
+        self.events.push(Event::ElectionBlocked { peer, committed: position });
+        Some(position)
     }
 
     /// Whether a log with an entry at this position lacks one that is committed here. Terms never fall

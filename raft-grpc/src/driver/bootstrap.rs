@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use raft_core::{
-    Admission, Envelope, Founding, GroupId, Instant as Moment, LogPosition, Membership, Message,
-    NodeId, NotAdmitted,
+    Admission, DirectoryId, Envelope, Founding, GroupId, Instant as Moment, LogPosition,
+    Membership, Message, NodeId, NotAdmitted,
 };
 
 use super::Driver;
@@ -117,10 +117,12 @@ impl Driver {
 
     /// Keeps the verdict off the disk if a stranger may have answered at a member's address, so that a
     /// restart cures it. A node of an older history also calls this one, at the address that it has always had.
+    /// If this history was restored, an operator has chosen it, and the caller is left over.
     fn spare_if_stranger(&mut self, fatal: &Fatal) {
+        let is_restored = self.node.membership().cluster().is_some_and(DirectoryId::is_restored);
         if let Fatal::LostDirectory { by } = fatal
             && !self.identity.is_host()
-            && !self.identity.evidence.callers().contains_key(by)
+            && (is_restored || !self.identity.evidence.callers().contains_key(by))
         {
             self.superseded = None;
         }

@@ -74,40 +74,41 @@ impl EventLogger {
                 "{peer} lacks entries up to {acknowledged} that it had acknowledged, and gets them again: its disk loses \
                  what it has synced, or an old copy of its data directory was put back"
             ),
-            Event::ElectionForgone { peer, committed, .. } => {
+            Event::ElectionBlocked { peer, committed, .. } => {
                 if let Some(suppressed) = self.nonsense.allow() {
                     tracing::warn!(
                         target: LOG_TARGET, %node,
                         suppressed,
-                        "does not lead, because it lacks the entry {committed}, which {peer} has applied. If that goes \
-                         on, most nodes run on old copies of their disks: let {peer} reach them. To go on without its \
+                        "elects no log without the entry {committed}, which {peer} has applied. If most nodes lack \
+                         it, they run on old copies of their disks: let {peer} reach them. To go on without its \
                          writes, stop {peer}, and restart the others"
                     );
                 }
             }
-            // Late messages from before a disk was repaired, or from a new directory that seems
-            // older to this node.
-            Event::Ignored { from: Some(from), why: Ignored::StaleIncarnation } => {
-                if let Some(suppressed) = self.nonsense.allow() {
-                    tracing::warn!(
-                        target: LOG_TARGET, %node,
-                        suppressed,
-                        "ignored {from}: it speaks for an older disk than it had; if that goes on, its clock was \
-                         behind when its data directory was made: make it anew with a right clock"
-                    );
-                }
-            }
-            Event::Ignored { from, why } if is_protocol_violation(*why) => {
-                if let Some(suppressed) = self.nonsense.allow() {
-                    let from = from.map(tracing::field::display);
-                    tracing::warn!(target: LOG_TARGET, %node, from, suppressed, "ignored an invalid message: {why:?}");
-                }
-            }
-            Event::Ignored { from, why } => {
-                let from = from.map(tracing::field::display);
-                tracing::trace!(target: LOG_TARGET, %node, from, "ignored: {why:?}");
-            }
+            Event::Ignored { from, why } => self.log_ignored(node, *from, *why),
             event => tracing::debug!(target: LOG_TARGET, %node, ?event),
+        }
+    }
+
+    fn log_ignored(&mut self, node: NodeId, from: Option<NodeId>, why: Ignored) {
+        // Late messages from before a disk was repaired, or from a new directory that seems older to
+        // this node.
+        if let (Some(from), Ignored::StaleIncarnation) = (from, why) {
+            if let Some(suppressed) = self.nonsense.allow() {
+                tracing::warn!(
+                    target: LOG_TARGET, %node,
+                    suppressed,
+                    "ignored {from}: it speaks for an older disk than it had; if that goes on, its clock was \
+                     behind when its data directory was made: make it anew with a right clock"
+                );
+            }
+            return;
+        }
+        let from = from.map(tracing::field::display);
+        if !is_protocol_violation(why) {
+            tracing::trace!(target: LOG_TARGET, %node, from, "ignored: {why:?}");
+        } else if let Some(suppressed) = self.nonsense.allow() {
+            tracing::warn!(target: LOG_TARGET, %node, from, suppressed, "ignored an invalid message: {why:?}");
         }
     }
 }

@@ -55,6 +55,18 @@ fn report_blocks_no_log_that_reaches_it() {
 }
 
 #[test]
+fn report_of_leader_that_has_committed_ends_block() {
+    for (reported, role) in [(at(1, 1), RoleKind::PreCandidate), (at(2, 2), RoleKind::Candidate)] {
+        let mut stand = TestNode::new(&[1, 2, 3]);
+        stand.receive(2, 2, append(at(0, 0), entries(1, &[1, 2]), 1));
+        stand.node.note_committed(n(3), Origin::default(), at(9, 2));
+        stand.node.note_committed(n(2), Origin::default(), reported);
+        stand.become_candidate();
+        assert_eq!(stand.role_and_term().0, role, "{reported}");
+    }
+}
+
+#[test]
 fn only_voter_leads_despite_report_of_learner() {
     let mut stand = empty_node(with_learners(&[1], &[2]));
     stand.node.note_committed(n(2), Origin::default(), at(9, 1));

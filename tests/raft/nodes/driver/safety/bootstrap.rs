@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use node_tests::simulated::{
-    Cluster, Counter, block_on, id, simulate, wait_for, wait_until, world,
+    Cluster, Counter, advance_time, block_on, id, simulate, wait_for, wait_until, world,
 };
 use raft_grpc::{
     Fatal, Joining, LogIndex, LogPosition, RoleKind, StateMachine as _, Term, Timestamp,
@@ -286,6 +286,25 @@ fn restore_from_backup(cluster: &Cluster, number: usize, sum: u64) {
     let restored =
         cluster.machine(number).spawn(async { raft_env::task::spawn_blocking(restore).await });
     block_on(restored).expect("no panic").expect("it is new");
+}
+
+/// Each node meets those of the first restore that have not had their turn yet.
+#[test]
+fn nodes_restored_again_one_by_one_run_after_restart() {
+    simulate(|| {
+        let mut cluster = Cluster::new(3);
+        for addend in [1, 2] {
+            for number in 1..=3 {
+                cluster.machine(number).wipe();
+                restore_from_backup(&cluster, number, 7);
+                cluster.start(number);
+                advance_time(Duration::from_secs(2));
+            }
+            (1..=3).for_each(|number| cluster.kill(number));
+            (1..=3).for_each(|number| cluster.start(number));
+            assert_eq!(cluster.propose(1, addend), Ok(7 + addend));
+        }
+    });
 }
 
 #[test]

@@ -154,10 +154,25 @@ fn contradicted_node_stays_stopped_until_rescued_and_replaced() {
         cluster.kill(1);
         assert_eq!(rescued_sum(cluster.machine(1), None), 201);
 
-        // Its reports block no election of the others.
-        make_leader(&cluster, 5 - cluster.leader());
         replace_node(&mut cluster, 1);
         assert_eq!(cluster.wait_for_convergence().0, 3);
+    });
+}
+
+/// Both histories have the same term, so the survivor's report lies beyond the logs of the others.
+#[test]
+fn report_of_replaced_survivor_blocks_no_election() {
+    simulate(|| {
+        let mut cluster = forked(Cluster::new(3), 1);
+        assert_eq!(cluster.propose(2, 2), Ok(3));
+        let leader = cluster.wait_for_new_leader(1);
+        cluster.set_links(Link::default(), |from, to| from != leader && to != leader);
+        advance_time(8 * SECOND);
+        world().heal();
+        assert_contradicted(&cluster.node(1));
+        replace_node(&mut cluster, 1);
+        cluster.kill(leader);
+        cluster.wait_for_new_leader(leader);
     });
 }
 
