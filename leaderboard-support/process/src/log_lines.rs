@@ -6,8 +6,6 @@ use std::sync::{Condvar, Mutex, MutexGuard, Once, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use crate::secrets::redact;
-
 /// Log filters depend on this name.
 const LOG_TARGET: &str = "leaderboard_app::cli::log_lines";
 
@@ -28,7 +26,7 @@ struct Queue {
     writes: bool,
 }
 
-/// Accepts whole lines, leaves out the secrets in them, and never fails.
+/// Accepts whole lines, and never fails.
 #[derive(Clone, Copy)]
 pub struct LogWriter;
 
@@ -52,11 +50,9 @@ impl LogWriter {
 
 impl Write for LogWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let text = str::from_utf8(line).map(redact);
-        let shown = text.as_ref().map_or(line, |text| text.as_bytes());
         let mut queue = lock_queue();
-        if queue.waiting.len() + shown.len() <= WAITING_BYTES_MAX {
-            queue.waiting.extend_from_slice(shown);
+        if queue.waiting.len() + line.len() <= WAITING_BYTES_MAX {
+            queue.waiting.extend_from_slice(line);
             CHANGED.notify_all();
         } else {
             queue.lost += 1;

@@ -65,9 +65,6 @@ pub(crate) const PLAYER: [&[&str]; 6] = [
     &[KEY],
 ];
 
-/// The group of [`PLAYER`] with the words of result lists.
-const CONTESTANTS: usize = 2;
-
 /// From this group of [`PLAYER`] on, a name is weak: a column of an unknown name could be meant as well.
 pub(crate) const WEAK: usize = 3;
 
@@ -115,11 +112,6 @@ pub(crate) fn is_trait(text: &str) -> bool {
 
 pub(crate) fn is_start_number(text: &str) -> bool {
     ends_in(text, |name| ["bib", "bibno", "no", "nr", "num", "number", "startnr"].contains(&name))
-}
-
-/// Whether a heading is like `Runner Name`.
-pub(crate) fn is_contestant_name(text: &str) -> bool {
-    normalize_name(text).strip_suffix("name").is_some_and(|it| PLAYER[CONTESTANTS].contains(&it))
 }
 
 /// Whether a heading or its last word, normalised, passes the test.

@@ -5,9 +5,7 @@
 
 use super::census::Census;
 use super::columns::{Columns, LISTED_MAX};
-use super::headings::{
-    is_attribute, is_contestant_name, is_rank, is_start_number, is_trait, may_name_players,
-};
+use super::headings::{is_rank, is_start_number, is_trait, may_name_players};
 use super::number::is_number;
 use super::options::Options;
 
@@ -62,17 +60,14 @@ impl<'a> PassedOver<'a> {
     fn speaks_against_guess(&self) -> bool {
         let taken = self.columns.player;
         let heading = self.heading(taken);
-        if may_name_players(heading) || is_contestant_name(heading) {
+        if may_name_players(heading) {
             return false;
         }
-        let has_measures = self.first_cells_are(taken, is_measure);
+        let unit = self.census.first_cells(taken).find_map(unit_of_measure);
+        let has_measures =
+            unit.is_some() && self.first_cells_are(taken, |text| unit_of_measure(text) == unit);
         self.others.iter().any(|&at| {
-            // Countries or classes may compete, but then they have no start numbers.
-            let has_start_numbers = is_start_number(self.heading(at)) && !self.counts_rows(at);
-            let describes_them = is_trait(heading) || is_attribute(heading) && has_start_numbers;
-            is_contestant_name(self.heading(at))
-                || has_measures && self.has_text(at)
-                || describes_them && self.gives_more_players(at)
+            has_measures && self.has_text(at) || is_trait(heading) && self.gives_more_players(at)
         })
     }
 
@@ -116,10 +111,10 @@ impl<'a> PassedOver<'a> {
     }
 }
 
-/// Whether a text is a quantity, such as `51%`, `10.5 km` or `4:38/km`. A whole number may be an id.
-fn is_measure(text: &str) -> bool {
-    let end = text.find(|c: char| !c.is_ascii_digit() && !"+-.,:".contains(c));
-    let (number, unit) = text.split_at(end.unwrap_or(text.len()));
+/// The unit of a quantity, such as `51%`, `10.5 km` or `4:38/km`. A whole number may be an id.
+fn unit_of_measure(text: &str) -> Option<&str> {
+    let (number, unit) =
+        text.split_at(text.find(|c: char| !c.is_ascii_digit() && !"+-.,:".contains(c))?);
     let has_parts = number.trim_end_matches(['.', ',', ':']).contains(['.', ',', ':']);
-    is_number(number) && (has_parts || unit.trim() == "%")
+    (is_number(number) && (has_parts || unit.trim() == "%")).then(|| unit.trim())
 }

@@ -2,7 +2,6 @@
 
 use clap::ValueEnum;
 pub(crate) use leaderboard_app_http::escape;
-use leaderboard_app_process::secrets::redact;
 
 pub(crate) mod cluster_options;
 pub mod console;
@@ -39,5 +38,5 @@ pub(crate) fn print_json(json: &impl ToString) {
 /// Writes a line about the progress to standard error.
 pub(crate) fn print_progress(line: &str) {
     let line = cluster_options::add_to_advice(line);
-    let _ = console::write(std::io::stderr(), format!("{}\n", redact(&line)).as_bytes());
+    let _ = console::write(std::io::stderr(), format!("{line}\n").as_bytes());
 }

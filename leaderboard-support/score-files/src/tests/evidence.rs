@@ -297,11 +297,9 @@ fn repeated_header_with_numbers_is_refused() {
 #[rustfmt::skip]
 const WRONG_GUESSES: &[Case<'_>] = &[
     ["Event,Time,Grade,Runner Name\nx,25:10,51.5%,a\ny,24:40,52.6%,a\nx,26:05,49.7%,a", "board=1 timed=1", "\"Runner Name\"", "player=4 score=Time", "a=1510 a=1480 a=1565"],
-    ["Course,Points,AthleteName\nx,5,a\ny,7,a\nz,4,a", "", "\"AthleteName\"", "player=3", "a=5 a=7 a=4"],
     ["Quote,Points,Wer\n51%,5,a\n52%,7,a\n49%,4,a", "", "\"Wer\"", "player=Wer", "a=5 a=7 a=4"],
     ["place,number,sex,time\n1,51,M,2:16:10\n2,27,M,2:37:02\n1,16,W,2:29:47", "board=1 timed=1", "--player-column \"number\"", "player=number", "51=8170 27=9422 16=8987"],
     ["Gender,Chip,Points\nM,51,9\nM,27,7\nW,16,8\nW,9,3", "", "--player-column \"Chip\"", "player=Chip", "51=9 27=7 16=8 9=3"],
-    ["Division,Bib,Points\nA,51,9\nA,27,7\nB,16,8\nB,9,3", "", "--player-column \"Bib\"", "player=Bib", "51=9 27=7 16=8 9=3"],
     ["Wer,Wo,Was,Points\na,x,k,10\nb,y,k,12\nc,z,k,9", "", "--player-column \"Was\"", "player=Was", "k=10 k=12 k=9"],
 ];
 
@@ -321,6 +319,9 @@ fn plausible_guess_of_player_offers_other_column_without_question() {
             "1. FC A=9 2. SV B=7 3. TV C=4",
             "Liga",
         ),
+        ("Horse,Rider Name,Points\na,x,9\nb,x,7\nc,x,4", "a=9 b=7 c=4", "Rider Name"),
+        ("Model,Vendor,Score\n3.5 a,x,9\n4.1 b,x,7", "3.5 a=9 4.1 b=7", "Vendor"),
+        ("Division,Bib,Points\nA,51,9\nA,27,7\nB,16,8", "A=9 A=7 B=8", "Bib"),
         ("team,points,keeper\na,9,x\nb,8,y\nc,6,z", "a=9 b=8 c=6", "keeper"),
         ("Country,Number,Points\na,12,9\nb,30,7\nc,4,4", "a=9 b=7 c=4", "Number"),
         ("No,Country,Points\n1,a,9\n2,b,7\n3,a,4", "a=9 b=7 a=4", "No"),
