@@ -26,9 +26,10 @@ use leaderboard_app_tools::launcher::ClusterArgs;
 use leaderboard_app_tools::offline::certs::{CertsArgs, CertsError};
 use leaderboard_app_tools::offline::log::LogArgs;
 use leaderboard_app_tools::offline::{certs, generated, log};
-use leaderboard_app_tools::{ClientCommand, exit, launcher};
+use leaderboard_app_tools::{ClientCommand, audit, exit, launcher};
 use raft_grpc::{Fatal, StartError};
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::fmt::writer::MakeWriterExt as _;
 
 use crate::node::{self, NodeError, NodeOptions};
 
@@ -395,7 +396,6 @@ fn print_or_fail(result: Result<String, CertsError>, cli: &Cli) -> ExitCode {
 
 /// Reports the error in the chosen log format.
 fn report_failure(exit_code: u8, message: &str, cli: &Cli) -> ExitCode {
-    // A program that embeds this may have a subscriber with another writer.
     let message = secrets::redact(message);
     match cli.common.log_format {
         LogFormat::Human => {
@@ -419,9 +419,13 @@ fn start_logging(Cli { command, common, warnings }: &Cli) {
         common.log.as_deref().unwrap_or(if command.is_service() { "info" } else { "warn" });
     let colour = std::io::stderr().is_terminal()
         && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+    // A player must not hide from the audit log by an id that looks like a secret.
+    let writer = LogWriter::start
+        .with_filter(|line| line.target() == audit::LOG_TARGET)
+        .or_else(|| secrets::Redacting(LogWriter::start()));
     let lines = tracing_subscriber::fmt()
         .with_env_filter(EnvFilter::new(filter))
-        .with_writer(LogWriter::start)
+        .with_writer(writer)
         .with_ansi(colour);
     // A program that embeds this may have a subscriber already, which then stays.
     let _ = match common.log_format {

@@ -25,8 +25,7 @@ pub(super) fn with_single_node_defaults(command: Command, args: &[OsString]) -> 
             command.find_subcommand("node").into_iter().flat_map(Command::get_arguments);
         options.any(|arg| arg.get_id() == option && !arg.get_default_values().is_empty())
     };
-    let is_alone = !(is_set("join") || by_hostname)
-        && !["id", "peers"].into_iter().any(is_in_file)
+    let is_alone = !(is_set("join") || by_hostname || is_in_file("id") || is_in_file("peers"))
         && option_value(node, "id").is_none()
         && option_value(node, "peers").is_none()
         && ["LEADERBOARD_ID", "LEADERBOARD_PEERS"].into_iter().all(is_left_out);

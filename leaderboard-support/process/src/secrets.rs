@@ -2,9 +2,11 @@
 //!
 //! An option that takes a secret says so with `hide_env_values`, and then no usage error or help
 //! shows its value, however malformed. A secret in any other place, such as a key where the name of
-//! its file belongs, is known by its form: all that goes to standard error passes [`redact`].
+//! its file belongs, is known by its form: errors and log lines pass [`redact`]. The audit log and
+//! the reports of commands do not, because players choose names in them.
 
 use std::ffi::{OsStr, OsString};
+use std::io::{self, Write};
 
 use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, ArgMatches, Command};
@@ -15,6 +17,20 @@ mod forms;
 
 use forms::HIDDEN;
 pub use forms::redact;
+
+/// Passes on whole lines without the secrets in them.
+pub struct Redacting<W>(pub W);
+
+impl<W: Write> Write for Redacting<W> {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        self.0.write_all(redact(&String::from_utf8_lossy(line)).as_bytes())?;
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
 
 /// The same command, but its help shows no secret from a variable or the configuration file.
 pub fn with_discreet_help(command: Command) -> Command {

@@ -213,3 +213,13 @@ fn advice_with_one_value_keeps_it() {
         assert_eq!(parsed_value(&import, "sheet"), name);
     }
 }
+
+#[test]
+fn names_that_look_like_secrets_stay_in_audit_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut node, at) = start_single_node(&dir.path().join("data"));
+    let player = "lbk_0123456789abcdefXY";
+    let ban = leaderboard_command(&["players", "ban", "-y", player, "--endpoints", &at]);
+    assert_eq!(run(ban).0, Some(0));
+    assert!(node.wait_for_log("banned").contains(player));
+}

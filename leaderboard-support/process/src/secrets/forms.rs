@@ -1,6 +1,7 @@
 //! The forms by which a secret is known within any text.
 //!
-//! No secret includes a double quote or half of an escape, so that a line of JSON stays JSON.
+//! No secret includes a double quote or half of an escape, so that a line of JSON stays JSON. None
+//! includes the quote that ends a word of a suggested command: a shell would then run a player's name.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -10,6 +11,9 @@ pub(super) const HIDDEN: &str = "…";
 
 /// A shorter word after the mark of a key is rather a name, or a part of a sentence.
 const KEY_BYTES_MIN: usize = 16;
+
+/// Each mark may cost a pass over its word, and a client can fill a path with marks.
+const MARKS_PER_WORD_MAX: usize = 32;
 
 /// Finds the secret that belongs to a mark in the text.
 type Finder = fn(text: &str, after_mark: usize) -> Option<Range<usize>>;
@@ -23,7 +27,7 @@ const FORMS: [(&str, Finder); 10] = [
     ("HS384 ", find_signing_secret),
     ("HS512 ", find_signing_secret),
     ("eyJ", find_token),
-    ("PRIVATE KEY-----", find_pem_body),
+    ("KEY-----", find_pem_body),
     ("://", find_user_of_url),
     ("@", find_password_of_address),
     ("password=", find_parameter),
@@ -34,8 +38,14 @@ const FORMS: [(&str, Finder); 10] = [
 pub fn redact(text: &str) -> Cow<'_, str> {
     let mut secrets = Vec::new();
     for (mark, find) in FORMS.into_iter().filter(|(mark, _)| text.contains(mark)) {
-        let found = text.match_indices(mark).filter_map(|(at, _)| find(text, at + mark.len()));
-        secrets.extend(found.filter(|secret| !secret.is_empty()));
+        let mut word_start = 0;
+        for word in text.split_inclusive(char::is_whitespace) {
+            for (at, _) in word.match_indices(mark).take(MARKS_PER_WORD_MAX) {
+                secrets
+                    .extend(find(text, word_start + at + mark.len()).filter(|it| !it.is_empty()));
+            }
+            word_start += word.len();
+        }
     }
     if secrets.is_empty() {
         return Cow::Borrowed(text);
@@ -72,12 +82,17 @@ fn word(text: &str, start: usize) -> Range<usize> {
     span(text, start, |c| !c.is_whitespace())
 }
 
+/// The rest of a word, without the quotes that end it.
+fn rest_of_word(text: &str, start: usize) -> Range<usize> {
+    span(text, start, |c| !c.is_whitespace() && !"'`".contains(c))
+}
+
 fn find_key(text: &str, start: usize) -> Option<Range<usize>> {
     Some(span(text, start, |c| c.is_ascii_alphanumeric())).filter(|it| it.len() >= KEY_BYTES_MIN)
 }
 
 fn find_signing_secret(text: &str, start: usize) -> Option<Range<usize>> {
-    Some(word(text, start)).filter(|it| it.len() >= KEY_BYTES_MIN)
+    Some(rest_of_word(text, start)).filter(|it| it.len() >= KEY_BYTES_MIN)
 }
 
 fn find_token(text: &str, start: usize) -> Option<Range<usize>> {
@@ -112,7 +127,7 @@ fn find_password_of_address(text: &str, start: usize) -> Option<Range<usize>> {
 }
 
 fn find_parameter(text: &str, start: usize) -> Option<Range<usize>> {
-    Some(word(text, start))
+    Some(rest_of_word(text, start))
 }
 
 #[cfg(test)]
@@ -135,12 +150,20 @@ mod tests {
             ("https://me:a/ü@S@host:1 and http://S@b", "https://…@host:1 and http://…@b"),
             ("at me:S@host:1", "at me:…@host:1"),
             ("redis://host?password=S", "redis://host?password=…"),
+            ("`hide ';a;password=S'` `hide 'HS256 S'`", "`hide ';a;password=…'` `hide 'HS256 …'`"),
         ] {
             assert_eq!(
                 redact(&text.replace('S', secret).replace(&format!("H{secret}"), "HS")),
                 shown
             );
         }
+    }
+
+    /// With quadratic time this would take minutes.
+    #[test]
+    fn word_full_of_marks_takes_linear_time() {
+        let text = "@".repeat(50_000) + ":";
+        assert!(redact(&text) == text);
     }
 
     #[test]

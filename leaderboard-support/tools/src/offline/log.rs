@@ -4,12 +4,13 @@ use std::io::{self, BufWriter, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand, ValueEnum};
+use leaderboard_app_process::secrets::redact;
 use raft_wal::OpenError;
 use raft_wal::inspect::Inspector;
 use serde::Serialize;
 
 use crate::exit::{BAD_USAGE, DISK_FAILURE, FAILED, REFUSED_FOR_SAFETY};
-use crate::output::{print_progress, text};
+use crate::output::text;
 
 mod commands;
 mod dump;
@@ -192,9 +193,9 @@ pub fn run(args: &LogArgs) -> u8 {
         Err(LogError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => 0,
         Err(error) => {
             let (verdict, exit_code) = (error.json_verdict(), error.exit_code());
-            let message = error.to_string();
+            let message = redact(&error.to_string()).into_owned();
             // Without a standard error the exit code must suffice.
-            print_progress(&format!("leaderboard: {}", text::escape_unprintable(&message)));
+            let _ = writeln!(io::stderr(), "leaderboard: {}", text::escape_unprintable(&message));
             if output == Output::Json && !matches!(error, LogError::Output(_)) {
                 let line = ErrorLine { kind: "error", verdict, message, exit_code };
                 // An error here is ignored, because the message is on standard error already.
