@@ -276,7 +276,7 @@ impl Client {
         if let Some(probe) = normalization_probe(path) {
             let answer = self.send_unchecked(endpoint, probe, Request::builder(), Bytes::new());
             let status = answer.await.map_err(|it| RequestError::NotSent(it.reason()))?.status();
-            if status.is_success() || status.is_redirection() {
+            if status.is_success() {
                 let message = format!(
                     "{endpoint}: a proxy may turn the `/` or `.` in this name into another route, so \
                      nothing was sent. Let it pass on paths unchanged, or name a node in --endpoints"

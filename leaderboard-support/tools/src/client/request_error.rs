@@ -29,6 +29,9 @@ impl RequestError {
             // A proxy answers so while the balancer behind it restarts, so waiting may help.
             true => Self::Refused(Refusal::from_stranger(stranger, is_write)),
             false if is_write => Self::Broken(stranger.to_string()),
+            false if stranger.status.is_redirection() => {
+                Self::NotSent(format!("{stranger}; a proxy must pass on paths unchanged"))
+            }
             false => Self::NotSent(stranger.to_string()),
         }
     }
