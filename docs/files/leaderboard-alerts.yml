@@ -41,7 +41,7 @@ groups:
         annotations:
           summary: The scores on {{ $labels.instance }} differ from the leader's
           action: In `leaderboard status`, compare DIGEST between nodes with the same APPLIED. Remove the node that differs, which may be the
-            leader, and add it again with an empty directory. Report the bug with its log.
+            leader, and add it again with an empty directory. Keep the old one. Report the bug with its log.
 
       - alert: LeaderboardFails
         expr: >

@@ -8,7 +8,7 @@ use std::time::Duration;
 use members::update_connections;
 use raft_core::{
     Envelope, Event, GroupId, Input, Instant as Moment, LogIndex, LogPosition, Node, Output,
-    SnapshotId,
+    SnapshotId, Timestamp,
 };
 use raft_env::sim;
 use raft_wal::{Completion, Repair, Wal};
@@ -136,7 +136,7 @@ pub(crate) struct DriverState {
     reads: PendingReads,
     applied: LogIndex,
     /// The last applied entry, as the links report it to the peers.
-    pub(crate) reported: Arc<Mutex<LogPosition>>,
+    pub(crate) reported: Arc<Mutex<(LogPosition, Timestamp)>>,
     /// Whether the last turn has set no timer: the group is idle, and waits for nothing.
     is_asleep: bool,
     /// When requests with gone callers are removed next.
@@ -168,8 +168,9 @@ pub(crate) struct DriverState {
 
 impl DriverState {
     /// Creates the state of a node whose state machine reflects the log up to `applied`.
-    pub(crate) fn starting_at(applied: LogPosition) -> Self {
-        Self { applied: applied.index, reported: Arc::new(Mutex::new(applied)), ..Self::default() }
+    pub(crate) fn starting_at(applied: LogPosition, timestamp: Timestamp) -> Self {
+        let reported = Arc::new(Mutex::new((applied, timestamp)));
+        Self { applied: applied.index, reported, ..Self::default() }
     }
 }
 
@@ -325,7 +326,7 @@ impl Driver {
         self.advance_snapshots(now);
 
         for (peer, origin, progress) in peer_progress.drain(..) {
-            self.note_peer_commit(peer, origin, progress.applied);
+            self.note_peer_commit(peer, origin, &progress);
             self.on_peer_progress(now, peer, progress);
         }
         for frame in frames.drain(..) {

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Wake, Waker};
 
-use raft_core::{Envelope, LogPosition, NodeId, Origin, Term};
+use raft_core::{Envelope, LogPosition, NodeId, Origin, Term, Timestamp};
 use raft_env::sim;
 use raft_env::sync::lock;
 use raft_wal::Completion;
@@ -42,6 +42,8 @@ const PEER_PROGRESS_MAX: usize = 64;
 pub(crate) struct Progress {
     /// The last entry that its state machine reflects. The term is 0 if it is not known.
     pub(crate) applied: LogPosition,
+    /// The timestamp of that entry.
+    pub(crate) timestamp: Timestamp,
     /// Its verdict on itself.
     pub(crate) unfit: Option<Unfit>,
     /// `None` from an earlier release.

@@ -275,9 +275,11 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
                 let origin = self.origins.get(&envelope.from).copied().unwrap_or_default();
                 // The transport sends this beside each message.
                 if let Some(sender) = self.replicas.get(&envelope.from) {
-                    let (index, position) = (sender.reported_applied_index(), sender.applied());
-                    self.node_mut(id).note_applied(envelope.from, index);
-                    self.node_mut(id).note_committed(envelope.from, origin, position);
+                    let (from, index) = (envelope.from, sender.reported_applied_index());
+                    self.node_mut(id).note_applied(from, index);
+                    if let Some((position, timestamp)) = self.node(from).position_at(index) {
+                        self.node_mut(id).note_committed(from, origin, position, timestamp);
+                    }
                 }
                 self.node_mut(id).receive(now, origin, envelope);
             }

@@ -35,6 +35,7 @@ use crate::disk::{Disk, NamedFile};
 use crate::error::{DiskError, OpenError};
 use crate::file_disk::LOCK_FILE;
 use crate::identity::{IDENTITY_FILE, Identity, StoredIdentity, is_temp_file_name};
+use crate::marker::is_marker;
 use crate::recovery::findings::DirectoryScan;
 use crate::recovery::group::StoredLog;
 use crate::recovery::plan;
@@ -430,6 +431,7 @@ fn file_kind_from_name(name: &str) -> FileKind {
         LOCK_FILE => FileKind::Lock,
         _ if is_temp_file_name(name) => FileKind::Temporary,
         _ if is_quarantined(name) => FileKind::PutAside,
+        _ if is_marker(name) => FileKind::Marker,
         _ if segment_files(&[name.to_owned()]).is_err() => {
             FileKind::Unreadable("no segment has such a name".to_owned())
         }

@@ -36,7 +36,8 @@ impl MarkerKind {
 
     /// The name up to the node's number. It has the id of the log, so that a marker which outlives a
     /// deletion binds no later log.
-    pub(crate) fn prefix(self, log: u128) -> String {
+    #[must_use]
+    pub fn prefix(self, log: u128) -> String {
         format!("{}{log:032x}-", self.word())
     }
 }

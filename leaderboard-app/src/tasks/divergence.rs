@@ -62,7 +62,7 @@ fn log_divergence(difference: Option<Difference>) {
         %leader,
         "this node's state differs from the leader's: see with `leaderboard status` whose digest \
          differs from the others' at the \
-         same index, remove that node, and add it again with an empty directory"
+         same index, remove that node, and add it again with an empty directory. Keep the old one"
     );
 }
 

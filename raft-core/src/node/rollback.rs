@@ -20,7 +20,7 @@ use crate::event::{Event, Ignored};
 use crate::log::Log;
 use crate::message::Message;
 use crate::origin::Origin;
-use crate::types::{LogIndex, LogPosition, NodeId, Term};
+use crate::types::{LogIndex, LogPosition, NodeId, Term, Timestamp};
 
 /// A committed entry, and the peer that has reported it.
 #[derive(Clone, Copy, Debug, Hash)]
@@ -61,45 +61,72 @@ impl CompactedTerms {
 }
 
 impl Node {
-    /// Records that the entry at `position` is committed, as a peer reports beside its messages; call
-    /// this before feeding in those messages. `origin` is that of [`receive`](Self::receive), and a
-    /// report from another cluster is ignored.
+    /// Records that the entry with this position and timestamp is committed, as a peer reports beside
+    /// its messages; call this before feeding in those messages. `origin` is that of
+    /// [`receive`](Self::receive), and a report from another cluster is ignored.
     ///
     /// This node then neither wins with a log that ends before that entry, nor votes for one, until it
-    /// restarts or follows a leader that commits. So old copies of disks cannot outvote the peer.
+    /// restarts or commits under another leader. So old copies of disks cannot outvote the peer.
     /// An only voter is exempt: no other node could lead, and its operator may have accepted the loss.
     ///
-    /// Unlike the hint of [`note_applied`](Self::note_applied), **the report must be true**. The
-    /// position of the peer's last applied entry is.
+    /// Unlike the hint of [`note_applied`](Self::note_applied), **the report must be true**. That
+    /// of [`position_at`](Self::position_at) for the peer's last applied entry is.
     #[doc(alias("rollback", "reverted log"))]
-    pub fn note_committed(&mut self, peer: NodeId, origin: Origin, position: LogPosition) {
+    pub fn note_committed(
+        &mut self,
+        peer: NodeId,
+        origin: Origin,
+        position: LogPosition,
+        timestamp: Timestamp,
+    ) {
         if !self.shares_history_with(peer, origin) {
             return;
         }
         if matches!(self.role, Role::Leader(_)) {
-            return self.confront_if_diverged(peer, position);
+            return self.confront_if_diverged(peer, position, timestamp);
         }
-        // A leader that has committed in its term has decided the history. If that lacks an entry, it is
-        // too late, and the entry's report would only block the next election.
-        let is_decided = self.leader() == Some(peer) && position.term == self.hard_state.term;
-        if is_decided || self.peer_commit.is_none_or(|known| position > known.position) {
+        if self.peer_commit.is_none_or(|known| position > known.position) {
             self.peer_commit = Some(PeerCommit { peer, position });
         }
     }
 
-    /// Has a leader show a peer of another history an entry that proves it. Replication may show none: the
-    /// leader's log may end before the peer's begins, or the peer may need a snapshot, which would erase
-    /// its entries.
-    fn confront_if_diverged(&mut self, peer: NodeId, theirs: LogPosition) {
-        let Role::Leader(leader) = &self.role else { return };
-        if leader.peer(peer).is_none() || !self.contradicts_commit(theirs) {
-            return;
+    /// Forgets another peer's report once this node's leader has committed in its term. If that history
+    /// lacks the entry, it is too late, and the report would only block the next election.
+    pub(super) fn forget_overruled_report(&mut self, leader: NodeId) {
+        if self.peer_commit.is_some_and(|report| report.peer != leader)
+            && self.log.term_at(self.commit_index) == Some(self.hard_state.term)
+        {
+            self.peer_commit = None;
         }
-        let index = theirs.index.min(self.commit_index);
-        let own = self.committed_term_at(index).map(|term| LogPosition::new(term, index));
-        let (prev, commit) = (own.unwrap_or(self.log.base()), self.commit_index);
-        let (entries, round) = (Entries::default(), leader.round);
-        self.send(peer, Message::AppendEntries { prev, entries, commit, round });
+    }
+
+    /// Has a leader show a peer of another history an entry that proves it, once in each round.
+    /// Replication may show none: the leader's log may end before the peer's begins, the two may seem to
+    /// match, or the peer may need a snapshot, which would erase its entries.
+    fn confront_if_diverged(&mut self, peer: NodeId, theirs: LogPosition, timestamp: Timestamp) {
+        let Some((prev, entries)) = self.proof_of_divergence(theirs, timestamp) else { return };
+        let Role::Leader(leader) = &mut self.role else { return };
+        let (round, commit) = (leader.round, self.commit_index);
+        if let Some(progress) = leader.peer_mut(peer).filter(|it| it.confronted < round) {
+            progress.confronted = round;
+            self.send(peer, Message::AppendEntries { prev, entries, commit, round });
+        }
+    }
+
+    /// A part of this log that no log with this committed entry can have, as `prev` and its entries.
+    fn proof_of_divergence(
+        &self,
+        theirs: LogPosition,
+        timestamp: Timestamp,
+    ) -> Option<(LogPosition, Entries)> {
+        let own_at = |index| Some(LogPosition::new(self.committed_term_at(index)?, index));
+        if self.contradicts_commit(theirs) {
+            let own = own_at(theirs.index.min(self.commit_index));
+            return Some((own.unwrap_or(self.log.base()), Entries::default()));
+        }
+        let is_twin = |own: &&Entry| own.term == theirs.term && own.timestamp != timestamp;
+        let twin = self.log.get(theirs.index).filter(is_twin)?;
+        Some((own_at(twin.index.prev())?, Entries::from_iter([twin.clone()])))
     }
 
     /// The first leader whose log has contradicted this node's committed entries, which only disks
@@ -161,7 +188,7 @@ impl Node {
             || entries.iter().take_while(|it| it.index <= last).any(differs)
     }
 
-    /// Whether this log has another command at the entry's position. Old copies of disks have forgotten
+    /// Whether this log has another entry at the same position. Old copies of disks have forgotten
     /// their votes, so they can elect a second leader of a term.
     fn has_twin_of(&self, entry: &Entry) -> bool {
         let Some(own) = self.log.get(entry.index).filter(|own| own.term == entry.term) else {
@@ -169,6 +196,6 @@ impl Node {
         };
         // An earlier release may have stored less of a configuration.
         let has_command = |it: &Entry| matches!(it.payload, Payload::Command(_));
-        (has_command(own) || has_command(entry)) && own != entry
+        own.timestamp != entry.timestamp || (has_command(own) || has_command(entry)) && own != entry
     }
 }

@@ -321,8 +321,9 @@ impl RecoveredGroup<'_> {
         status: &watch::Receiver<NodeStatus>,
     ) -> (DriverState, AdminSender) {
         let orders = AdminSender::new(Arc::clone(&self.inbox));
-        let base = self.snapshot.as_ref().map_or(LogPosition::ZERO, |it| it.base.position);
-        let state = DriverState::starting_at(base);
+        let base = self.snapshot.as_ref().map(|it| (it.base.position, it.base.timestamp));
+        let (position, timestamp) = base.unwrap_or_default();
+        let state = DriverState::starting_at(position, timestamp);
         let endpoint = GroupEndpoint {
             inbox: Arc::clone(&self.inbox),
             applied: Arc::clone(&state.reported),

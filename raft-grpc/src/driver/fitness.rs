@@ -160,7 +160,8 @@ impl Fitness {
 
     /// Records a voter's report to this leader, and returns whether the verdict may have changed.
     pub(super) fn on_report(&mut self, peer: NodeId, progress: Progress) -> bool {
-        let Progress { applied: LogPosition { index: applied, .. }, priority, unfit } = progress;
+        let Progress { applied: LogPosition { index: applied, .. }, priority, unfit, .. } =
+            progress;
         let report = Report { priority, unfit, is_apply_behind: applied < self.goal.applied };
         let voter = self.voters.entry(peer).or_insert_with(Voter::new);
         voter.applied = applied;

@@ -4,11 +4,12 @@
 
 use std::sync::atomic::Ordering;
 
-use raft_core::{LogIndex, LogPosition, NodeId, Origin, Term};
+use raft_core::{LogIndex, LogPosition, NodeId, Origin, Term, Timestamp};
 use raft_env::sync::lock;
 
 use super::Driver;
 use crate::error::Fatal;
+use crate::inbox::Progress;
 
 /// Stands for a term that is not known. No entry has it.
 const UNKNOWN: Term = Term(0);
@@ -17,13 +18,13 @@ impl Driver {
     /// Has the links report this entry to the peers.
     pub(super) fn report_applied(&self, index: LogIndex) {
         // A snapshot of the leader may have replaced that part of the log meanwhile.
-        let term = self.node.position_at(index).map_or(UNKNOWN, |(position, _)| position.term);
-        *lock(&self.state.reported) = LogPosition::new(term, index);
+        let unknown = (LogPosition::new(UNKNOWN, index), Timestamp(0));
+        *lock(&self.state.reported) = self.node.position_at(index).unwrap_or(unknown);
     }
 
-    pub(super) fn note_peer_commit(&mut self, peer: NodeId, origin: Origin, applied: LogPosition) {
-        if applied.term != UNKNOWN {
-            self.node.note_committed(peer, origin, applied);
+    pub(super) fn note_peer_commit(&mut self, peer: NodeId, origin: Origin, report: &Progress) {
+        if report.applied.term != UNKNOWN {
+            self.node.note_committed(peer, origin, report.applied, report.timestamp);
         }
     }
 

@@ -93,6 +93,8 @@ pub enum FileKind {
     Unreadable(String),
     /// A file of another program.
     Foreign,
+    /// An empty file that stores why a node must not run on this log.
+    Marker,
 }
 
 /// Planned action: what recovery would do with a file.

@@ -3,7 +3,7 @@
 
 use raft_core::{
     Config, Consistency, DirectoryId, Envelope, Input, LogIndex, LogPosition, Membership, Message,
-    Origin, QuestionId, Restored, RoleKind,
+    Origin, QuestionId, Restored, RoleKind, Timestamp,
 };
 
 use crate::builders::{append, at, entries, heartbeat, n, snapshot, voters, with_learners};
@@ -27,7 +27,7 @@ fn report_blocks_election_only_if_of_same_history() {
         (Origin::new(THIRD, other), false), // Its cluster was restored from a backup.
     ] {
         let mut stand = empty_node(voters(&[1, 2, 3]).named(CLUSTER, THIRD.map(|it| (n(3), it))));
-        stand.node.note_committed(n(3), origin, at(9, 1));
+        stand.node.note_committed(n(3), origin, at(9, 1), Timestamp(0));
         stand.become_candidate();
         assert_eq!(stand.role_and_term().0 == RoleKind::PreCandidate, is_blocked, "{origin:?}");
     }
@@ -37,9 +37,9 @@ fn report_blocks_election_only_if_of_same_history() {
 fn report_between_pre_vote_and_vote_blocks_election() {
     let mut stand = TestNode::with_log(&[1, 2, 3], 1, &[1]);
     stand.become_candidate();
-    stand.node.note_committed(n(3), Origin::default(), at(2, 1));
+    stand.node.note_committed(n(3), Origin::default(), at(2, 1), Timestamp(0));
     // The peer has restarted, and applies its log again.
-    stand.node.note_committed(n(3), Origin::default(), LogPosition::ZERO);
+    stand.node.note_committed(n(3), Origin::default(), LogPosition::ZERO, Timestamp(0));
     stand.receive_vote(2, true);
     assert_eq!(stand.role_and_term().0, RoleKind::Candidate);
 }
@@ -49,27 +49,27 @@ fn report_between_pre_vote_and_vote_blocks_election() {
 fn report_blocks_no_log_that_reaches_it() {
     for (log, reported) in [([1, 1], at(2, 1)), ([1, 2], at(9, 1))] {
         let mut stand = TestNode::with_log(&[1, 2, 3], 2, &log);
-        stand.node.note_committed(n(3), Origin::default(), reported);
+        stand.node.note_committed(n(3), Origin::default(), reported, Timestamp(0));
         stand.win_election();
     }
 }
 
 #[test]
-fn report_of_leader_that_has_committed_ends_block() {
-    for (reported, role) in [(at(1, 1), RoleKind::PreCandidate), (at(2, 2), RoleKind::Candidate)] {
+fn report_ends_only_when_another_leader_has_committed_in_its_term() {
+    for (reporter, commit, is_blocked) in [(3, 2, false), (3, 1, true), (2, 2, true)] {
         let mut stand = TestNode::new(&[1, 2, 3]);
-        stand.receive(2, 2, append(at(0, 0), entries(1, &[1, 2]), 1));
-        stand.node.note_committed(n(3), Origin::default(), at(9, 2));
-        stand.node.note_committed(n(2), Origin::default(), reported);
+        stand.node.note_committed(n(reporter), Origin::default(), at(9, 2), Timestamp(0));
+        stand.receive(2, 2, append(at(0, 0), entries(1, &[1, 2]), commit));
         stand.become_candidate();
-        assert_eq!(stand.role_and_term().0, role, "{reported}");
+        let role = stand.role_and_term().0;
+        assert_eq!(role == RoleKind::PreCandidate, is_blocked, "{reporter}, {commit}");
     }
 }
 
 #[test]
 fn only_voter_leads_despite_report_of_learner() {
     let mut stand = empty_node(with_learners(&[1], &[2]));
-    stand.node.note_committed(n(2), Origin::default(), at(9, 1));
+    stand.node.note_committed(n(2), Origin::default(), at(9, 1), Timestamp(0));
     stand.fire_timer();
     assert!(stand.is_leader());
 }
@@ -99,7 +99,7 @@ fn leader_position_contradicts_commit_only_if_no_log_can_have_both() {
 #[test]
 fn report_of_diverged_peer_stops_no_follower() {
     let mut stand = follower();
-    stand.node.note_committed(n(3), Origin::default(), at(9, 1));
+    stand.node.note_committed(n(3), Origin::default(), at(9, 1), Timestamp(0));
     assert_eq!(stand.node.contradicted_by(), None);
 }
 
@@ -119,8 +119,10 @@ fn leader_with_compacted_log_confronts_only_diverged_peer() {
         (at(3, 3), Some(at(3, 2))),
         (at(9, 4), Some(at(5, 5))),
     ] {
+        stand.fire_timer();
+        stand.receive_all_acks();
         stand.clear_output();
-        stand.node.note_committed(n(3), Origin::default(), reported);
+        stand.node.note_committed(n(3), Origin::default(), reported, Timestamp(0));
         stand.step(Input::Timer);
         let prev = |envelope: &Envelope| match envelope.message {
             Message::AppendEntries { prev, .. } => prev,
@@ -128,6 +130,21 @@ fn leader_with_compacted_log_confronts_only_diverged_peer() {
         };
         assert_eq!(stand.messages.first().map(prev), proof, "{reported}");
         assert_eq!(stand.node.contradicted_by(), None);
+    }
+}
+
+#[test]
+fn leader_sends_twin_of_reported_entry_once_in_a_round() {
+    let mut stand = TestNode::with_log(&[1, 2, 3], 2, &[1, 2, 2]);
+    stand.win_election();
+    stand.receive_all_acks();
+    for (timestamp, messages) in [(0, 0), (7, 1), (7, 0)] {
+        stand.clear_output();
+        stand.node.note_committed(n(3), Origin::default(), at(2, 2), Timestamp(timestamp));
+        stand.step(Input::Timer);
+        let sent = stand.take_sent_to(3);
+        assert_eq!(sent.len(), messages, "{sent:?}");
+        assert!(sent.iter().all(|it| it.contains("prev=1@1") && it.contains("[2@2")), "{sent:?}");
     }
 }
 

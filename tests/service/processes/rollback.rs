@@ -77,6 +77,11 @@ pub(crate) async fn contradicted_node_stays_stopped_and_its_advice_works(
     cluster.restart(SURVIVOR)?;
     assert_eq!(cluster.wait_for_exit(SURVIVOR).await?, Some(3));
 
+    let directory = cluster.directory_of(SURVIVOR).display().to_string();
+    let verified = leaderboard_command(&["log", "verify", &directory]).output()?;
+    assert_eq!(verified.status.code(), Some(3));
+    assert!(String::from_utf8(verified.stdout)?.contains("and stops: a leader lacks"));
+
     let log = cluster.log_of(SURVIVOR)?;
     let advice = log.lines().last().ok_or("the log is empty")?;
     assert!(advice.contains("may have the only copy"), "{advice}");

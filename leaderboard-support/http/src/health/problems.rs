@@ -314,7 +314,8 @@ fn report_divergence(views: &[&ClusterView], reference: &ClusterView) -> Option<
             let (odd, sound) = (name_nodes(odd.into_iter().flatten()), name_nodes(sound));
             return Some(format!(
                 "the state of {odd} differs from that of the majority, {sound}: remove {odd} \
-                 (`leaderboard members remove`), and add it again with an empty directory"
+                 (`leaderboard members remove`), and add it again with an empty directory. Keep the old \
+                 one: if the others run on old copies of their disks, it has scores that they lack"
             ));
         }
         let others = name_nodes(odd[1..].iter().copied().flatten());

@@ -1,6 +1,6 @@
 //! Conversion of what a node reports about itself beside its messages.
 
-use raft_core::{LogIndex, LogPosition, Term};
+use raft_core::{LogIndex, LogPosition, Term, Timestamp};
 
 use crate::inbox::Progress;
 use crate::links::wire;
@@ -11,6 +11,7 @@ pub(crate) fn progress_to_wire(group: u64, progress: Progress) -> wire::frame::A
         group,
         index: progress.applied.index.0,
         term: progress.applied.term.0,
+        timestamp: progress.timestamp.0,
         is_full: matches!(progress.unfit, Some(Unfit::DiskFull | Unfit::LogBudget)),
         unfit: progress.unfit.map_or(0, unfit_to_wire),
         priority: progress.priority.map(u32::from),
@@ -20,6 +21,7 @@ pub(crate) fn progress_to_wire(group: u64, progress: Progress) -> wire::frame::A
 pub(crate) fn progress_from_wire(report: wire::frame::Applied) -> Progress {
     Progress {
         applied: LogPosition::new(Term(report.term), LogIndex(report.index)),
+        timestamp: Timestamp(report.timestamp),
         unfit: unfit_from_wire(report.unfit).or(report.is_full.then_some(Unfit::DiskFull)),
         priority: report.priority.map(|it| u8::try_from(it).unwrap_or(u8::MAX)),
     }
@@ -62,9 +64,10 @@ mod tests {
     fn report_of_any_release_keeps_its_verdict() {
         for unfit in Unfit::OWN.map(Some).into_iter().chain([None]) {
             let applied = LogPosition::new(Term(3), LogIndex(7));
-            let sent = Progress { applied, unfit, priority: Some(0) };
+            let sent = Progress { applied, timestamp: Timestamp(9), unfit, priority: Some(0) };
             let got = progress_from_wire(progress_to_wire(1, sent));
             assert_eq!((got.applied, got.unfit, got.priority), (sent.applied, unfit, Some(0)));
+            assert_eq!(got.timestamp, sent.timestamp);
         }
         let earlier =
             progress_from_wire(wire::frame::Applied { is_full: true, ..Default::default() });

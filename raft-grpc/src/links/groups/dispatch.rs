@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
-use raft_core::{Envelope, GroupId, LogPosition, NodeId, Origin, Status};
+use raft_core::{Envelope, GroupId, LogPosition, NodeId, Origin, Status, Timestamp};
 use raft_env::sync::lock;
 use tokio::time::{Instant, timeout_at};
 
@@ -42,7 +42,7 @@ pub(crate) trait StatusSource: std::fmt::Debug + Send + Sync {
 pub(crate) struct GroupEndpoint {
     pub(crate) inbox: Arc<Inbox>,
     /// The last entry that this node's state machine reflects.
-    pub(crate) applied: Arc<Mutex<LogPosition>>,
+    pub(crate) applied: Arc<Mutex<(LogPosition, Timestamp)>>,
     pub(crate) unfit: Arc<Mutex<Option<Unfit>>>,
     pub(crate) priority: u8,
     pub(crate) orders: AdminSender,
@@ -90,8 +90,13 @@ impl Groups {
     /// The progress of this node in a group, if the group runs here.
     pub(crate) fn progress(&self, group: GroupId) -> Option<Progress> {
         let endpoint = self.endpoint(group)?;
-        let applied = *lock(&endpoint.applied);
-        Some(Progress { applied, unfit: *lock(&endpoint.unfit), priority: Some(endpoint.priority) })
+        let (applied, timestamp) = *lock(&endpoint.applied);
+        Some(Progress {
+            applied,
+            timestamp,
+            unfit: *lock(&endpoint.unfit),
+            priority: Some(endpoint.priority),
+        })
     }
 
     /// Notifies a group of the progress of a peer.

@@ -305,6 +305,9 @@ pub mod frame {
         /// and before 0.1.5.
         #[prost(uint64, tag = "6")]
         pub term: u64,
+        /// The timestamp of that entry. It tells apart two histories that have used the same term.
+        #[prost(uint64, tag = "7")]
+        pub timestamp: u64,
     }
 }
 /// A message with its addresses.
@@ -1609,4 +1612,4 @@ pub mod raft_server {
 }
 /// The CRC-32C of `proto/raft.proto`.
 #[cfg(test)]
-pub(crate) const CHECKSUM: u32 = 1247509149;
+pub(crate) const CHECKSUM: u32 = 1724541038;

@@ -43,6 +43,7 @@ fn state_label(kind: &FileKind) -> &'static str {
         FileKind::Temporary => "temporary",
         FileKind::PutAside => "put aside",
         FileKind::Unreadable(_) => "unreadable",
+        FileKind::Marker => "marker",
         // A file of another program, or of a kind that a later version of the library has added.
         _ => "foreign",
     }
@@ -130,6 +131,7 @@ fn kind_label(kind: &FileKind) -> &'static str {
         FileKind::Temporary => "temporary",
         FileKind::PutAside => "broken",
         FileKind::Unreadable(_) => "unreadable",
+        FileKind::Marker => "marker",
         _ => "foreign",
     }
 }

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use raft_core::{LogPosition, NodeId, Snapshot};
 use raft_wal::inspect::{Fate, Inspection, Opening, Record, Start};
-use raft_wal::{Damage, OpenError};
+use raft_wal::{Damage, MarkerKind, OpenError};
 use serde::Serialize;
 
 use super::records::MembersField;
@@ -63,6 +63,7 @@ impl Verdict {
         Some(match &inspection.start {
             Start::Refuse(error) if error.is_disk_failure() => Self::Unreadable,
             Start::Refuse(_) => Self::Refused,
+            Start::Open(_) if stored_verdict(inspection).is_some() => Self::Refused,
             Start::Open(opening) if opening.report.limping => Self::Limping,
             Start::Open(_) if !inspection.is_sound() => Self::Damaged,
             Start::Open(opening) if opening.report.torn_bytes > 0 => Self::Torn,
@@ -115,6 +116,26 @@ impl Verdict {
     }
 }
 
+/// The reason for which a marker stops the node as soon as it has opened the log.
+fn stored_verdict(inspection: &Inspection) -> Option<&'static str> {
+    let Start::Open(opening) = &inspection.start else { return None };
+    let log = inspection.identity.as_ref()?.identity.incarnation;
+    let has = |kind: MarkerKind| {
+        let prefix = kind.prefix(log);
+        inspection.files.iter().any(|file| file.name.starts_with(&prefix))
+    };
+    if has(MarkerKind::Contradicted) {
+        return Some(
+            "a leader lacks entries that this node has committed, so this may be the only copy of \
+             acknowledged scores; do not remove the marker. The node's log says how to save them",
+        );
+    }
+    (has(MarkerKind::Superseded) && !opening.report.joined).then_some(
+        "this node has bootstrapped a second cluster, and then met a member of the first. The node's \
+         log says what to do",
+    )
+}
+
 struct Findings<'a> {
     inspection: &'a Inspection,
     verdict: Verdict,
@@ -158,6 +179,9 @@ impl Findings<'_> {
         match &self.inspection.start {
             Start::Open(opening) => {
                 words.push(("start", describe_recovery(opening)));
+                words.extend(
+                    stored_verdict(self.inspection).map(|why| ("", format!("and stops: {why}"))),
+                );
                 for (fate, told) in
                     [(Fate::PutAside, "sets aside, as .broken:"), (Fate::Removed, "removes")]
                 {
@@ -183,7 +207,10 @@ impl Findings<'_> {
     fn json_report(&self) -> Report<'_> {
         let inspection = self.inspection;
         let start = match &inspection.start {
-            Start::Open(opening) => StartField::Opens(OpeningField::from_opening(opening)),
+            Start::Open(opening) => match stored_verdict(inspection) {
+                Some(why) => StartField::Refused { message: why.to_owned() },
+                None => StartField::Opens(OpeningField::from_opening(opening)),
+            },
             Start::Refuse(error) => StartField::Refused { message: error.to_string() },
             _ => StartField::Begins,
         };

@@ -176,6 +176,22 @@ fn report_of_replaced_survivor_blocks_no_election() {
     });
 }
 
+/// Both histories have an entry of the same term at the survivor's last index, and a later leader has no
+/// reason to send that entry.
+#[test]
+fn contradicted_node_whose_log_seems_to_match_stops() {
+    simulate(|| {
+        let mut cluster = forked(Cluster::new(3), 1);
+        cluster.node(2).increment(300);
+        let survivor = cluster.take_node(1);
+        assert_eq!(survivor.status().raft.last.term, cluster.node(2).status().raft.last.term);
+        make_leader(&cluster, cluster.follower());
+        world().heal();
+        assert_contradicted(&survivor);
+        assert_eq!(rescued_sum(cluster.machine(1), None), 201);
+    });
+}
+
 /// The leader's whole log ends before the node's begins, and nobody reads or writes.
 #[test]
 fn contradicted_node_with_compacted_log_stops() {
