@@ -320,7 +320,11 @@ fn plausible_guess_of_player_offers_other_column_without_question() {
             "Liga",
         ),
         ("Horse,Rider Name,Points\na,x,9\nb,x,7\nc,x,4", "a=9 b=7 c=4", "Rider Name"),
-        ("Model,Vendor,Score\n3.5 a,x,9\n4.1 b,x,7", "3.5 a=9 4.1 b=7", "Vendor"),
+        (
+            "Model,Vendor,Score\n3.5 a,x,9\n4.1 b,x,7\n2.0 c,x,4",
+            "3.5 a=9 4.1 b=7 2.0 c=4",
+            "Vendor",
+        ),
         ("Division,Bib,Points\nA,51,9\nA,27,7\nB,16,8", "A=9 A=7 B=8", "Bib"),
         ("team,points,keeper\na,9,x\nb,8,y\nc,6,z", "a=9 b=8 c=6", "keeper"),
         ("Country,Number,Points\na,12,9\nb,30,7\nc,4,4", "a=9 b=7 c=4", "Number"),
