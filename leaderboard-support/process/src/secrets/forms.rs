@@ -12,7 +12,8 @@ pub(super) const HIDDEN: &str = "…";
 /// A shorter word after the mark of a key is rather a name, or a part of a sentence.
 const KEY_BYTES_MIN: usize = 16;
 
-/// Each mark may cost a pass over its word, and a client can fill a path with marks.
+/// Each mark may cost a pass over its word, and a client can fill a path with marks. After so many,
+/// the rest of the word is hidden.
 const MARKS_PER_WORD_MAX: usize = 32;
 
 /// Finds the secret that belongs to a mark in the text.
@@ -40,13 +41,13 @@ pub fn redact(text: &str) -> Cow<'_, str> {
     for (mark, find) in FORMS.into_iter().filter(|(mark, _)| text.contains(mark)) {
         let mut word_start = 0;
         for word in text.split_inclusive(char::is_whitespace) {
-            for (at, _) in word.match_indices(mark).take(MARKS_PER_WORD_MAX) {
-                secrets
-                    .extend(find(text, word_start + at + mark.len()).filter(|it| !it.is_empty()));
-            }
+            let mut marks = word.match_indices(mark).map(|(at, _)| word_start + at + mark.len());
+            secrets.extend(marks.by_ref().take(MARKS_PER_WORD_MAX).filter_map(|at| find(text, at)));
+            secrets.extend(marks.next().map(|at| rest_of_word(text, at)));
             word_start += word.len();
         }
     }
+    secrets.retain(|secret| !secret.is_empty());
     if secrets.is_empty() {
         return Cow::Borrowed(text);
     }
@@ -82,9 +83,9 @@ fn word(text: &str, start: usize) -> Range<usize> {
     span(text, start, |c| !c.is_whitespace())
 }
 
-/// The rest of a word, without the quotes that end it.
+/// The rest of a word, without the quotes that end it. Those within it escape a character, and come in pairs.
 fn rest_of_word(text: &str, start: usize) -> Range<usize> {
-    span(text, start, |c| !c.is_whitespace() && !"'`".contains(c))
+    start..start + text[word(text, start)].trim_end_matches(|c| "'`\\),.:;".contains(c)).len()
 }
 
 fn find_key(text: &str, start: usize) -> Option<Range<usize>> {
@@ -149,7 +150,8 @@ mod tests {
             ("redis://:S@host/0: no such file", "redis://…@host/0: no such file"),
             ("https://me:a/ü@S@host:1 and http://S@b", "https://…@host:1 and http://…@b"),
             ("at me:S@host:1", "at me:…@host:1"),
-            ("redis://host?password=S", "redis://host?password=…"),
+            ("redis://host?password=a'S", "redis://host?password=…"),
+            (r"'password=S'\''S'\\' ;a'", r"'password=…'\\' ;a'"),
             ("`hide ';a;password=S'` `hide 'HS256 S'`", "`hide ';a;password=…'` `hide 'HS256 …'`"),
         ] {
             assert_eq!(
@@ -163,7 +165,7 @@ mod tests {
     #[test]
     fn word_full_of_marks_takes_linear_time() {
         let text = "@".repeat(50_000) + ":";
-        assert!(redact(&text) == text);
+        assert_eq!(redact(&text), "@".repeat(MARKS_PER_WORD_MAX + 1) + "…:");
     }
 
     #[test]
