@@ -42,7 +42,7 @@ impl<'a> PassedOver<'a> {
         found
     }
 
-    /// What an import says of them, if it does not ask for their sake.
+    /// The notice that offers them, if the import does not ask for their sake.
     pub(crate) fn notice(&self) -> Option<String> {
         let lines = self.offer(&self.others);
         (!lines.is_empty())

@@ -96,7 +96,7 @@ impl<R> Rows<R> {
         self.header().is_none_or(|it| it.refused_list.is_none() && (it.width > 2 || it.is_open()))
     }
 
-    /// What an import says of its first row, unless the file or an option shows that it is no heading.
+    /// The notice about the first row, unless the file or an option shows that it is no heading.
     /// No cell can tell a heading such as `Drivers,2024` from a player.
     pub(crate) fn first_row_notice(
         &self,

@@ -1,4 +1,4 @@
-//! What release 0.1.4 (commit ff4af7f0) has stored in users' logs, snapshots and backups. That program
+//! The formats that release 0.1.4 (commit ff4af7f0) has stored in users' logs, snapshots and backups. That program
 //! wrote all bytes in this file and in `state-0.1.4.backup`, and they never change.
 
 use std::fs;

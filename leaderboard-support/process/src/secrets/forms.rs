@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-/// What stands in the place of a secret.
+/// The placeholder for a secret.
 pub(super) const HIDDEN: &str = "…";
 
 /// A shorter word after the mark of a key is rather a name, or a part of a sentence.
