@@ -165,7 +165,7 @@ impl<S: StateMachine> SimCluster<S> {
         self.members().into_iter().filter(|&other| other != id).for_each(|it| self.cut(id, it));
     }
 
-    /// Ends all faults: restores all links, ends pauses, stalls and slow syncs, and starts the
+    /// Ends all faults: restores all links, ends pauses, stalls and slowness, and starts the
     /// members that are down, except those with a [failure](Self::failure).
     pub fn heal(&self) {
         tracing::info!("all faults end");
@@ -174,7 +174,7 @@ impl<S: StateMachine> SimCluster<S> {
             let node = self.node(id);
             node.machine.resume();
             node.machine.stall_threads(None);
-            node.machine.set_sync_time(None);
+            node.machine.end_slowness();
             node.machine.power_off_after(u32::MAX);
             if node.is_down() && node.failure().is_none() {
                 self.restart(id);

@@ -8,13 +8,12 @@ use raft_env::sync::{lock, wait_while};
 use raft_env::{Disk, DiskFile};
 use raft_wal::sim::SimDisk;
 
-/// The longest sync of a healthy disk.
-pub(crate) const SYNC_TIME_MAX: Duration = Duration::from_millis(2);
+use crate::slowness::{Slowness, Work};
 
 /// The state of a machine's disk beside its content.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct DiskControl {
-    pub(crate) sync_time_max: Duration,
+    pub(crate) slowness: Slowness,
     /// How many more changes succeed before the power fails.
     pub(crate) changes_left: Option<u32>,
     /// A thread waits for the machine to be turned off.
@@ -25,17 +24,20 @@ pub(crate) struct DiskControl {
     pub(crate) lacks_descriptors: bool,
 }
 
-impl Default for DiskControl {
-    fn default() -> Self {
-        Self {
-            sync_time_max: SYNC_TIME_MAX,
-            changes_left: None,
-            has_lost_power: false,
-            is_hurried: false,
-            is_deleted: false,
-            lacks_descriptors: false,
-        }
+/// Blocks the thread for as long as this work takes, or until that time is changed.
+pub(crate) fn spend_time(control: &Mutex<DiskControl>, work: Work) {
+    if work != Work::Sync && !lock(control).slowness.takes_time(work) {
+        return;
     }
+    let range = lock(control).slowness.time_of(work);
+    let spread = range.end().saturating_sub(*range.start());
+    let time = *range.start() + spread.mul_f64((raft_env::random() % 1024) as f64 / 1024.0);
+    sleep_while(control, time, |control| control.slowness.time_of(work) == range);
+}
+
+fn sleep_while(control: &Mutex<DiskControl>, time: Duration, lasts: impl Fn(&DiskControl) -> bool) {
+    let lasts = |control: &mut DiskControl| !control.is_hurried && lasts(control);
+    drop(wait_while(&Condvar::new(), control, Some(time), lasts));
 }
 
 /// A disk or a file, with the control of its machine.
@@ -53,7 +55,7 @@ impl<T> Timed<T> {
             return Ok(());
         }
         drop(control);
-        self.sleep_while(Duration::MAX, |_| true);
+        sleep_while(&self.control, Duration::MAX, |_| true);
         Err(io::Error::other("the power has failed"))
     }
 
@@ -67,15 +69,8 @@ impl<T> Timed<T> {
     }
 
     fn simulate_sync_delay(&self) -> io::Result<()> {
-        let max = lock(&self.control).sync_time_max;
-        let time = max.mul_f64((raft_env::random() % 1024) as f64 / 1024.0);
-        self.sleep_while(time, |control| control.sync_time_max == max);
+        spend_time(&self.control, Work::Sync);
         self.maybe_lose_power()
-    }
-
-    fn sleep_while(&self, time: Duration, lasts: impl Fn(&DiskControl) -> bool) {
-        let lasts = |control: &mut DiskControl| !control.is_hurried && lasts(control);
-        drop(wait_while(&Condvar::new(), &self.control, Some(time), lasts));
     }
 
     fn wrap_file(&self, inner: Box<dyn DiskFile>) -> Box<dyn DiskFile> {
@@ -90,6 +85,9 @@ impl Disk for Timed<SimDisk> {
     }
 
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
+        if name.contains("snapshot-") && name.ends_with(".tmp") {
+            spend_time(&self.control, Work::Snapshot);
+        }
         self.maybe_lose_power()?;
         if lock(&self.control).is_deleted {
             return Err(io::ErrorKind::NotFound.into());

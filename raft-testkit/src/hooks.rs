@@ -4,14 +4,18 @@ use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use fastrand::Rng;
+use raft_core::{Entry, Payload};
 use raft_env::sim::Hooks;
+use raft_env::sync::lock;
 use raft_grpc::{Fact, GroupId};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::disk::{DiskControl, spend_time};
 use crate::invariants::{Invariants, NodeDisk};
+use crate::slowness::Work;
 use crate::trace::Trace;
 
 /// Swarm testing: a run uses one in so many of the knobs, and of the places to buggify.
@@ -19,6 +23,9 @@ const ACTIVE_ONE_IN: u8 = 3;
 
 /// A lowered knob is at most this many doublings above its minimum.
 const DOUBLINGS_MAX: u32 = 4;
+
+/// The branch that a slow state machine always takes, because only a thread can wait.
+const APPLY_ON_THREAD: &str = "a quick batch goes to the apply thread";
 
 pub(crate) type Observer = Box<dyn FnMut(&str, &dyn Any) -> Result<(), String>>;
 
@@ -47,6 +54,7 @@ pub(crate) struct ProcessHooks {
     world: Rc<WorldHooks>,
     machine: Arc<str>,
     disk: RefCell<NodeDisk>,
+    control: Arc<Mutex<DiskControl>>,
     group_disks: RefCell<BTreeMap<GroupId, NodeDisk>>,
     /// The group that the next fact concerns.
     next_group: Cell<Option<GroupId>>,
@@ -57,15 +65,32 @@ pub(crate) struct ProcessHooks {
 }
 
 impl ProcessHooks {
-    pub(crate) fn new(world: Rc<WorldHooks>, machine: Arc<str>, disk: NodeDisk, seed: u64) -> Self {
-        let rng = Rng::with_seed(seed).into();
+    pub(crate) fn new(
+        world: Rc<WorldHooks>,
+        machine: Arc<str>,
+        disk: NodeDisk,
+        control: Arc<Mutex<DiskControl>>,
+        seed: u64,
+    ) -> Self {
+        let (rng, disk) = (Rng::with_seed(seed).into(), disk.into());
         let (group_disks, next_group, traced_knobs) = Default::default();
-        Self { world, machine, disk: disk.into(), group_disks, next_group, seed, rng, traced_knobs }
+        Self { world, machine, disk, control, group_disks, next_group, seed, rng, traced_knobs }
     }
 
     /// Whether the process is being killed, and only runs its destructors.
     fn is_dead(&self) -> bool {
         self.world.trace.lock_lines().is_muted
+    }
+
+    /// Spends the time of the work that this fact reports, before its result shows anywhere.
+    fn spend_time_for(&self, fact: &dyn Any) {
+        match fact.downcast_ref() {
+            Some(Fact::Applied { entry: Entry { payload: Payload::Command(_), .. }, .. }) => {
+                spend_time(&self.control, Work::Apply);
+            }
+            Some(Fact::Restored { .. }) => spend_time(&self.control, Work::Restore),
+            _ => {}
+        }
     }
 
     fn show_watchers(&self, fact: &dyn Any) {
@@ -106,6 +131,9 @@ impl Hooks for ProcessHooks {
     }
 
     fn buggify(&self, name: &'static str, one_in: u32) -> bool {
+        if name == APPLY_ON_THREAD && lock(&self.control).slowness.takes_time(Work::Apply) {
+            return true;
+        }
         let is_taken = self.world.buggifies.get()
             && rng_for(name, self.world.seed).u8(..ACTIVE_ONE_IN) == 0
             && self.rng.borrow_mut().u32(..one_in.max(1)) == 0;
@@ -136,6 +164,7 @@ impl Hooks for ProcessHooks {
         if self.is_dead() || self.world.violation.borrow().is_some() {
             return;
         }
+        self.spend_time_for(fact);
         self.show_watchers(fact);
         if let Err(violation) = self.check(fact) {
             Trace::report_failure(&violation);

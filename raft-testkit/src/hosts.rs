@@ -151,7 +151,7 @@ impl<S: StateMachine> SimHosts<S> {
         self.host(id).boot();
     }
 
-    /// Ends all faults: restores all links, ends pauses, stalls and slow syncs, and starts the hosts
+    /// Ends all faults: restores all links, ends pauses, stalls and slowness, and starts the hosts
     /// that are down.
     pub fn heal(&self) {
         tracing::info!("all faults end");
@@ -159,7 +159,7 @@ impl<S: StateMachine> SimHosts<S> {
         for (&id, host) in &self.hosts {
             host.machine.resume();
             host.machine.stall_threads(None);
-            host.machine.set_sync_time(None);
+            host.machine.end_slowness();
             host.machine.power_off_after(u32::MAX);
             // As a supervisor would, after the errors of the run's own faults.
             let was_faulty = host.troubles().excuse.take() > Excuse::Nothing;

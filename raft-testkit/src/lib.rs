@@ -10,7 +10,9 @@ mod invariants;
 mod machine;
 mod observed;
 mod process;
+mod promise;
 mod reference;
+mod slowness;
 mod sockets;
 mod threads;
 mod trace;
@@ -23,6 +25,8 @@ pub use machine::{Machine, Task};
 pub use observed::Observed;
 #[doc(hidden)]
 pub use observed::PlantedFailure;
+pub use promise::{Pauses, Promise};
 pub use reference::Boot;
+pub use slowness::Work;
 pub use sockets::Dns;
 pub use world::World;

@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
@@ -14,11 +15,12 @@ use raft_env::sync::lock;
 use raft_wal::sim::SimDisk;
 use tokio::sync::oneshot;
 
-use crate::disk::{DiskControl, SYNC_TIME_MAX};
+use crate::disk::DiskControl;
 use crate::fabric::Fabric;
 use crate::hooks::{ProcessHooks, WorldHooks};
 use crate::invariants::NodeDisk;
 use crate::process::{Hardware, Process};
+use crate::slowness::{SYNC_TIME_MAX, Slowness, Work};
 use crate::sockets::{Dns, NetworkRegistry, Sockets};
 use crate::trace::Trace;
 
@@ -111,7 +113,8 @@ impl Machine {
                 (shared.fabric.borrow().host_id_of(self.ip()), shared.rng.borrow_mut().fork());
             let (hardware, name) = (hardware.borrow().clone(), Arc::clone(&self.0.name));
             let disk = NodeDisk::new(hardware.disk.clone(), Arc::clone(&hardware.control));
-            let hooks = ProcessHooks::new(Rc::clone(&shared.hooks), name, disk, !rng.get_seed());
+            let (world, control) = (Rc::clone(&shared.hooks), Arc::clone(&hardware.control));
+            let hooks = ProcessHooks::new(world, name, disk, control, !rng.get_seed());
             Process::start(hardware, hooks, host, rng, shared.now.get())
         });
         let (done, result) = oneshot::channel();
@@ -144,7 +147,7 @@ impl Machine {
             self.0.shared.trace.lock_lines().is_muted = false;
         }
         let mut control = lock(&control);
-        *control = DiskControl { sync_time_max: control.sync_time_max, ..DiskControl::default() };
+        *control = DiskControl { slowness: control.slowness.clone(), ..DiskControl::default() };
     }
 
     /// Power loss: a random part of what is not synced is lost, and nothing answers at its address.
@@ -232,7 +235,19 @@ impl Machine {
     /// Syncs in flight end now.
     #[doc(alias = "fsync_latency")]
     pub fn set_sync_time(&self, max: Option<Duration>) {
-        self.with_disk_control(|control| control.sync_time_max = max.unwrap_or(SYNC_TIME_MAX));
+        self.slow_down(Work::Sync, Duration::ZERO..=max.unwrap_or(SYNC_TIME_MAX));
+    }
+
+    /// Lets this work take a random time within the range, also after a restart. It applies to any
+    /// state machine on `raft-grpc`. If the range changes, such work in progress ends now.
+    #[doc(alias("fail_slow", "gray_failure"))]
+    pub fn slow_down(&self, work: Work, time: RangeInclusive<Duration>) {
+        self.with_disk_control(|control| control.slowness.set(work, time));
+    }
+
+    /// Gives all work the speed of a healthy machine. Slow work in progress ends now.
+    pub fn end_slowness(&self) {
+        self.with_disk_control(|control| control.slowness = Slowness::default());
     }
 
     /// Lets the process fail to open files, as at its limit of descriptors; or no longer.

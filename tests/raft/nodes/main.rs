@@ -9,5 +9,6 @@ mod testkit {
     mod own_io;
     mod sim_cluster;
     mod sim_hosts;
+    mod slowness;
     mod world;
 }
