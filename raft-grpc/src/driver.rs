@@ -8,7 +8,7 @@ use std::time::Duration;
 use members::update_connections;
 use raft_core::{
     Envelope, Event, GroupId, Input, Instant as Moment, LogIndex, LogPosition, Node, Output,
-    SnapshotId, Timestamp,
+    Timestamp,
 };
 use raft_env::sim;
 use raft_wal::{Completion, Repair, Wal};
@@ -18,11 +18,11 @@ use tokio::time::Instant;
 use crate::common::clock::Clock;
 use crate::common::workers::Workers;
 use crate::driver::apply::ApplyQueue;
-use crate::driver::fitness::Fitness;
+use crate::driver::compaction::Compaction;
 use crate::driver::full_disk::DiskSpace;
 use crate::driver::snapshots::Snapshots;
 use crate::error::Fatal;
-use crate::inbox::admin::{Answer, PendingChanges, PendingTransfer};
+use crate::inbox::admin::{PendingChanges, PendingTransfer};
 use crate::inbox::pending::{PendingProposals, PendingReads};
 use crate::inbox::{Frame, InputBatch, InputGate, Notice, QueueDepths};
 use crate::links::handshake::Identity;
@@ -38,30 +38,26 @@ mod bootstrap;
 mod cluster_history;
 mod compaction;
 mod event_log;
-mod fitness;
 mod founding;
 pub(crate) mod full_disk;
-mod handover;
 mod intake;
+mod leadership;
 mod members;
 mod quiescence;
 mod requests;
 mod rollback;
 mod shutdown;
 pub(crate) mod snapshots;
-mod spread;
 mod stored_verdict;
-mod watchdog;
 
 pub(crate) use bootstrap::Bootstrap;
 pub(crate) use cluster_history::Inheritance;
 pub(crate) use event_log::EventLogger;
 pub(crate) use founding::Founder;
-pub(crate) use handover::Handover;
 pub(crate) use intake::Intake;
+pub(crate) use leadership::Policy;
 pub(crate) use quiescence::{BusyGroups, Quiescence};
 pub(crate) use stored_verdict::StoredVerdict;
-pub(crate) use watchdog::Watchdog;
 
 /// While the log's write backlog has this many bytes, the driver takes no proposals.
 const BACKLOG_BYTES_MAX_FOR_PROPOSALS: u64 = 16 << 20;
@@ -122,8 +118,7 @@ pub(crate) struct Driver {
     pub(crate) superseded: Option<StoredVerdict>,
     /// That a leader lacks entries that this node has committed.
     pub(crate) contradicted: StoredVerdict,
-    pub(crate) watchdog: Watchdog,
-    pub(crate) handover: Handover,
+    pub(crate) leadership: Policy,
     pub(crate) workers: Workers,
     pub(crate) state: DriverState,
 }
@@ -147,19 +142,10 @@ pub(crate) struct DriverState {
     handing_over: bool,
     /// The data that the log needs again to repair damage.
     repair: Repair,
-    /// Whether to take a snapshot as soon as no other is in progress.
-    snapshot_due: bool,
-    /// Whether the snapshot in progress is for the budget of the host.
-    is_trimming: bool,
-    /// The bytes of the log that do not count against that budget.
-    exempt_bytes: u64,
-    /// The callers that wait for the next snapshot, and those that wait for the one in progress.
-    wants_snapshot: Vec<Answer<SnapshotId>>,
-    awaits_snapshot: Vec<Answer<SnapshotId>>,
+    compaction: Compaction,
     changes: PendingChanges,
     transfer: PendingTransfer,
     full_disk: DiskSpace,
-    pub(crate) fitness: Fitness,
     /// When a leader next checks whether its log names the directories of all members.
     naming_due: Moment,
     /// Whether the connections know that the latest members are committed.
@@ -261,7 +247,7 @@ impl Driver {
         let previous_is_done = backlog == 0 || self.state.proposals.is_empty();
         // After a long wait for the budget, they get the next leader or a refusal.
         let awaits_room = self.state.full_disk.is_low_on_space()
-            && self.state.fitness.own() != Some(Unfit::LogBudget);
+            && self.leadership.unfit() != Some(Unfit::LogBudget);
         InputGate {
             frames: backlog < BACKLOG_BYTES_MAX_FOR_MESSAGES,
             proposals: previous_is_done
@@ -275,11 +261,11 @@ impl Driver {
     fn step_node(&mut self, now: Moment, turn: &mut InputBatch) -> Result<(), Fatal> {
         self.resume_if_idle(now);
         if self.state.is_asleep {
-            self.resume_watchdog(now);
+            self.resume_leadership(now);
         }
         // A notice may tell of trouble, and a turn without one comes from ordinary work.
         if !turn.notices.is_empty() {
-            self.watchdog.check_now(now);
+            self.leadership.check_now(now);
         }
         // These five decide which input the node may take.
         self.stop_if_contradicted()?;
@@ -312,7 +298,7 @@ impl Driver {
             match completion {
                 Completion::Durable(receipt) => self.node.step(now, Input::Written(receipt)),
                 Completion::Failed(error) => return Err(Fatal::Disk(error)),
-                Completion::Damaged(Repair::Snapshot) => self.state.snapshot_due = true,
+                Completion::Damaged(Repair::Snapshot) => self.state.compaction.request_snapshot(),
                 Completion::Damaged(repair) => self.state.repair = repair,
             }
         }
@@ -376,7 +362,7 @@ impl Driver {
             self.node.step(now, Input::Timer);
         }
         self.record_directory_ids(now);
-        self.run_watchdog(now);
+        self.review_leadership(now);
         self.sweep(now);
         Ok(())
     }
@@ -488,18 +474,16 @@ impl Driver {
             trail::log_committed(self.publisher.id(), &entries);
             let waiters = self.state.proposals.take_committed(&entries);
             self.apply.push(entries, waiters);
-            self.state.snapshot_due |= sim::buggify("a snapshot is taken early", 20);
+            *snapshot_due |= sim::buggify("a snapshot is taken early", 20);
         }
-        self.state.snapshot_due |= std::mem::take(snapshot_due);
+        if std::mem::take(snapshot_due) {
+            self.state.compaction.request_snapshot();
+        }
         for outcome in reads.drain(..) {
             self.state.reads.on_outcome(outcome, self.state.applied);
         }
         // After everything that was just pushed, so the snapshot reflects it.
-        if self.state.snapshot_due && self.snapshots.begin_snapshot(&self.apply) {
-            self.state.snapshot_due = false;
-            self.state.is_trimming = self.should_trim();
-            self.state.awaits_snapshot.append(&mut self.state.wants_snapshot);
-        }
+        self.begin_snapshot_if_due();
         self.dispatch_events(now);
     }
 
@@ -513,14 +497,13 @@ impl Driver {
                 (&self.identity, &self.links),
                 settled,
             );
-            if matches!(event, Event::Role { .. } | Event::TransferFailed { .. }) {
-                self.state.fitness.report_verdict();
-            }
-            if let Event::Role { leader, .. } = event {
-                self.handover.on_role(now, leader);
-                self.watchdog.on_role();
-                self.state.fitness.forget_voters();
-                self.publisher.set_voters(self.state.fitness.voter_statuses());
+            match event {
+                Event::Role { leader, .. } => {
+                    self.leadership.on_role(now, leader, raft_env::random() as u8);
+                    self.publisher.set_voters(self.leadership.voters());
+                }
+                Event::TransferFailed { .. } => self.leadership.on_transfer_failed(),
+                _ => {}
             }
             // In this order, so that the caller of a transfer finds the new leader published.
             self.publisher.on_event(&event);

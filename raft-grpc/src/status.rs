@@ -296,10 +296,6 @@ impl Publisher {
         self.id
     }
 
-    pub(crate) fn is_stalled(&self) -> bool {
-        self.status.borrow().stall.is_some()
-    }
-
     pub(crate) fn set_founding(&self, wait: Option<FoundingWait>) {
         self.status.send_if_modified(|it| std::mem::replace(&mut it.founding, wait) != wait);
     }

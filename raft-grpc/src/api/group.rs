@@ -22,8 +22,8 @@ use crate::config::NodeConfig;
 use crate::driver::apply::{Applier, ApplyQueue, Machine};
 use crate::driver::snapshots::Snapshots;
 use crate::driver::{
-    Bootstrap, BusyGroups, Driver, DriverState, EventLogger, Founder, Handover, Inheritance,
-    Intake, Quiescence, StoredVerdict, Watchdog,
+    Bootstrap, BusyGroups, Driver, DriverState, EventLogger, Founder, Inheritance, Intake, Policy,
+    Quiescence, StoredVerdict,
 };
 use crate::error::{Fatal, StartError, catch_panic};
 use crate::event_loop::{EventLoop, OnEnd};
@@ -319,15 +319,16 @@ impl RecoveredGroup<'_> {
         network: &Network,
         accepts: CommandLimits,
         status: &watch::Receiver<NodeStatus>,
-    ) -> (DriverState, AdminSender) {
+    ) -> (DriverState, Policy, AdminSender) {
         let orders = AdminSender::new(Arc::clone(&self.inbox));
         let base = self.snapshot.as_ref().map(|it| (it.base.position, it.base.timestamp));
         let (position, timestamp) = base.unwrap_or_default();
         let state = DriverState::starting_at(position, timestamp);
+        let policy = Policy::new(self.start.config, self.start.group, raft_env::random() as u8);
         let endpoint = GroupEndpoint {
             inbox: Arc::clone(&self.inbox),
             applied: Arc::clone(&state.reported),
-            unfit: state.fitness.shared_verdict(),
+            unfit: policy.shared_verdict(),
             priority: self.start.config.leader_priority,
             orders: orders.clone(),
             accepts,
@@ -335,7 +336,7 @@ impl RecoveredGroup<'_> {
             is_behind: AtomicBool::new(false),
         };
         network.groups.register(self.start.group, endpoint);
-        (state, orders)
+        (state, policy, orders)
     }
 
     /// Starts the driver on this loop. The only group of a node stops the network when it ends.
@@ -358,7 +359,7 @@ impl RecoveredGroup<'_> {
             priority,
         );
         let requests = Arc::new(self.requests(network, leadership, S::knows));
-        let (state, orders) = self.register(network, requests.accepts, &status);
+        let (state, policy, orders) = self.register(network, requests.accepts, &status);
         let Self { start, clock, inbox, applied, wal, mut node, joined, verdicts, .. } = self;
         let GroupStart { config, group, workers, stop_tokens, host, .. } = start;
         let StopTokens { draining, stopped } = stop_tokens.clone();
@@ -387,8 +388,7 @@ impl RecoveredGroup<'_> {
             quiescence,
             superseded: (!joined).then_some(verdicts.superseded),
             contradicted: verdicts.contradicted,
-            watchdog: Watchdog::new(config.election_timeout),
-            handover: Handover::new(config),
+            leadership: policy,
             workers: workers.clone(),
             state,
         };

@@ -1,7 +1,7 @@
 //! Admin requests in the driver: membership changes, leadership transfers and snapshots.
 
 use raft_core::{
-    ChangeRefusal, Instant as Moment, LogIndex, LogPosition, RoleKind, SnapshotId, TransferRefusal,
+    ChangeRefusal, Instant as Moment, LogIndex, LogPosition, RoleKind, TransferRefusal,
 };
 
 use super::Driver;
@@ -11,17 +11,6 @@ use crate::inbox::admin::{
 use crate::inbox::committed::CommittedEntries;
 
 impl Driver {
-    pub(super) fn complete_snapshot_requests(
-        &mut self,
-        snapshot: Option<SnapshotId>,
-        else_why: &'static str,
-    ) {
-        for answer in self.state.awaits_snapshot.drain(..) {
-            // The caller may have given up.
-            let _ = answer.send(snapshot.ok_or(OrderError::NoSnapshot(else_why)));
-        }
-    }
-
     /// Carries out an operator's request, or starts to.
     pub(super) fn handle_admin(&mut self, now: Moment, order: AdminRequest) {
         match order {
@@ -49,13 +38,7 @@ impl Driver {
                 }
                 Err(why) => drop(answer.send(Err(why))),
             },
-            AdminRequest::Snapshot(answer) => {
-                self.state.snapshot_due = true;
-                // While a snapshot is in progress, requests whose callers have given up must not
-                // accumulate.
-                self.state.wants_snapshot.retain(|waiting| !waiting.is_closed());
-                self.state.wants_snapshot.push(answer);
-            }
+            AdminRequest::Snapshot(answer) => self.state.compaction.request_snapshot_for(answer),
             AdminRequest::PurgeLog(answer) => self.purge_log(now, answer),
             AdminRequest::ReadLog(after, bytes_max, answer) => {
                 drop(answer.send(Ok(CommittedEntries::read(&self.node, after, bytes_max))));

@@ -210,6 +210,11 @@ impl ApplyQueue {
         self.lacks_room.load(Ordering::Relaxed)
     }
 
+    /// Whether an idle group needs turns, to see when the state machine has room again.
+    pub(crate) fn needs_timer(&self) -> bool {
+        self.is_disk_full()
+    }
+
     /// Captures the state after all pushed entries; the result arrives as [`WorkerResult::Captured`].
     pub(crate) fn request_state_capture(&self) {
         self.send(Job::Capture);

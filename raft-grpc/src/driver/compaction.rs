@@ -1,14 +1,65 @@
 //! When the driver takes a snapshot, and what it does with the result.
 
-use raft_core::{Input, Instant as Moment, Snapshot};
+use raft_core::{Input, Instant as Moment, Snapshot, SnapshotId};
+use raft_wal::Wal;
 
 use super::Driver;
 use crate::common::saved_state;
 use crate::error::Fatal;
+use crate::inbox::admin::{Answer, OrderError};
 use crate::inbox::worker_result::WorkerResult;
 use crate::unfit::Unfit;
 
+/// The reasons for the next snapshot, and for the one in progress.
+#[derive(Debug, Default)]
+pub(super) struct Compaction {
+    /// Whether to take a snapshot as soon as no other is in progress.
+    is_due: bool,
+    /// Whether the snapshot in progress is for the budget of the host.
+    is_trimming: bool,
+    /// The bytes of the log that do not count against that budget.
+    exempt_bytes: u64,
+    /// The callers that wait for the snapshot in progress, and those that wait for the next.
+    callers: Vec<Answer<SnapshotId>>,
+    next_callers: Vec<Answer<SnapshotId>>,
+}
+
+impl Compaction {
+    pub(super) const fn request_snapshot(&mut self) {
+        self.is_due = true;
+    }
+
+    pub(super) fn request_snapshot_for(&mut self, caller: Answer<SnapshotId>) {
+        self.is_due = true;
+        // While a snapshot is in progress, requests whose callers have given up must not accumulate.
+        self.next_callers.retain(|waiting| !waiting.is_closed());
+        self.next_callers.push(caller);
+    }
+
+    /// Whether an idle group needs turns, because a trim waits for a peer.
+    pub(super) fn needs_timer(&self, wal: &Wal) -> bool {
+        self.exempt_bytes > 0 || wal.trim_request().is_some() && !self.is_trimming
+    }
+
+    fn answer_callers(&mut self, snapshot: Option<SnapshotId>, else_why: &'static str) {
+        for answer in self.callers.drain(..) {
+            // The caller may have given up.
+            let _ = answer.send(snapshot.ok_or(OrderError::NoSnapshot(else_why)));
+        }
+    }
+}
+
 impl Driver {
+    pub(super) fn begin_snapshot_if_due(&mut self) {
+        if self.state.compaction.is_due && self.snapshots.begin_snapshot(&self.apply) {
+            let is_trimming = self.should_trim();
+            let compaction = &mut self.state.compaction;
+            compaction.is_due = false;
+            compaction.is_trimming = is_trimming;
+            compaction.callers.append(&mut compaction.next_callers);
+        }
+    }
+
     /// Handles the results of work on snapshots.
     pub(super) fn on_worker_result(
         &mut self,
@@ -22,10 +73,10 @@ impl Driver {
             }
             WorkerResult::SnapshotTaken(cut) => {
                 let taken = cut.as_ref().map(Snapshot::id);
-                self.complete_snapshot_requests(taken, "there is no room on the disk");
+                self.state.compaction.answer_callers(taken, "there is no room on the disk");
                 if cut.is_some() && self.snapshots.is_copying() {
                     // Another one now would replace the copy before a peer has fetched it.
-                    self.state.snapshot_due = !self.state.wants_snapshot.is_empty();
+                    self.state.compaction.is_due = !self.state.compaction.next_callers.is_empty();
                 }
                 if let Some(input) = self.snapshots.finish_snapshot(cut, &self.node) {
                     self.node.step(now, input);
@@ -49,24 +100,23 @@ impl Driver {
     pub(super) fn advance_snapshots(&mut self, now: Moment) {
         if !self.snapshots.start_writing(&self.node) {
             let newest = self.node.status().snapshot;
-            self.complete_snapshot_requests(newest, "there is nothing to keep yet");
+            self.state.compaction.answer_callers(newest, "there is nothing to keep yet");
             self.finish_trim();
         }
         self.serve_state_copy_requests(now);
         self.exempt_entries_for_peers();
-        self.state.snapshot_due |= !self.state.is_trimming && self.should_trim();
+        self.state.compaction.is_due |= !self.state.compaction.is_trimming && self.should_trim();
     }
 
     /// The most bytes that a peer lacks. One that says that it cannot store or apply them does not count.
     fn catch_up_bytes(&self) -> u64 {
         let is_stuck = |id| {
-            let verdict = self.state.fitness.voters().get(&id).map(|voter| voter.verdict);
+            let voter = self.leadership.voters().find(|voter| voter.id == id);
             matches!(
-                verdict,
-                Some(Err(Unfit::DiskFull
-                    | Unfit::LogBudget
-                    | Unfit::StateMachine
-                    | Unfit::LargePackets))
+                voter.and_then(|voter| voter.unfit),
+                Some(
+                    Unfit::DiskFull | Unfit::LogBudget | Unfit::StateMachine | Unfit::LargePackets
+                )
             )
         };
         let lags = self.node.peer_lag_bytes().filter(|(id, _)| !is_stuck(*id));
@@ -77,29 +127,29 @@ impl Driver {
     /// would otherwise need one snapshot after the other, for ever.
     fn exempt_entries_for_peers(&mut self) {
         let is_asked = self.wal.trim_request().is_some();
-        if !is_asked && self.state.exempt_bytes == 0 {
+        if !is_asked && self.state.compaction.exempt_bytes == 0 {
             return;
         }
         let snapshot_bytes = self.node.status().snapshot.map_or(0, |it| it.length);
         // The entries are there until the trim is done, also if no peer needs them any more.
-        let kept = if is_asked { self.state.exempt_bytes } else { 0 };
-        self.state.exempt_bytes = self.catch_up_bytes().max(kept).min(snapshot_bytes);
-        self.wal.exempt_from_budget(self.state.exempt_bytes);
+        let kept = if is_asked { self.state.compaction.exempt_bytes } else { 0 };
+        self.state.compaction.exempt_bytes = self.catch_up_bytes().max(kept).min(snapshot_bytes);
+        self.wal.exempt_from_budget(self.state.compaction.exempt_bytes);
     }
 
     /// A trim waits for a peer that would lose entries by it, but not at the price of an outage.
-    pub(super) fn should_trim(&self) -> bool {
+    fn should_trim(&self) -> bool {
         let Some(kept_bytes) = self.wal.trim_request() else { return false };
         let lacking = self.catch_up_bytes();
         lacking <= kept_bytes
             // Up to the exemption, the next check of the budget may release the group.
-            || self.wal.is_throttled() && lacking > self.state.exempt_bytes
-            || self.state.fitness.own() == Some(Unfit::LogBudget)
+            || self.wal.is_throttled() && lacking > self.state.compaction.exempt_bytes
+            || self.leadership.unfit() == Some(Unfit::LogBudget)
     }
 
     /// Gives the host back what the snapshot that has just ended replaces, if it has asked for that.
     fn finish_trim(&mut self) {
-        if std::mem::take(&mut self.state.is_trimming)
+        if std::mem::take(&mut self.state.compaction.is_trimming)
             && let Some(bytes) = self.wal.trim_request()
         {
             self.wal.trim(self.node.compact_log(bytes));
@@ -114,7 +164,7 @@ impl Driver {
         let is_marker =
             self.node.status().snapshot.is_some_and(saved_state::is_placeholder_snapshot);
         if is_marker && self.snapshots.is_copy_backoff_over() {
-            self.state.snapshot_due = true;
+            self.state.compaction.is_due = true;
             return;
         }
         // They learn that the requested snapshot is gone, and ask again when the leader offers one.

@@ -2,7 +2,7 @@
 //!
 //! Writes become durable in order, so a vote after commands that wait for space would wait too, and
 //! delay an election. So the log gets only commands that certainly fit, and the last space is
-//! reserved for votes. A leader refuses proposals and [hands over](super::handover).
+//! reserved for votes. A leader refuses proposals and [hands over](super::leadership).
 //! A follower drops messages with commands: to the leader they seem lost, so it
 //! sends few of them, and heartbeats still arrive. Both serve reads. When there is space again,
 //! writes resume automatically.
@@ -49,6 +49,11 @@ impl DiskSpace {
     /// the disk is full: then they are refused.
     pub(crate) fn is_low_on_space(&self) -> bool {
         !self.is_full() && self.room < self.normal_batch_bytes_max()
+    }
+
+    /// Whether an idle group needs turns: the log does not tell when its next segment is prepared.
+    pub(crate) fn needs_timer(&self) -> bool {
+        self.is_low_on_space()
     }
 
     /// Whether the disk is full.

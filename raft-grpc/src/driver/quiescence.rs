@@ -4,7 +4,7 @@
 //! | who | is idle while | wakes when |
 //! |---|---|---|
 //! | a follower | its log is committed, and its leader's host is up in the epoch of the last AppendEntries | that host is down or has reconnected, the leader resigns, a request does not reach it, or a member asks for votes |
-//! | a leader | no [handover](super::handover) is near, and each peer is down, or has the whole log and has answered since the last disturbance | a member's host comes or goes, or a member stops the group, suspects it, asks for votes or changes its fitness |
+//! | a leader | no [handover](super::leadership) is near, and each peer is down, or has the whole log and has answered since the last disturbance | a member's host comes or goes, or a member stops the group, suspects it, asks for votes or changes its fitness |
 //!
 //! All of this concerns liveness only: reads and leases need heartbeats as ever.
 
@@ -17,10 +17,9 @@ use raft_core::{
 };
 use tokio::sync::watch;
 
-use super::Driver;
+use super::{Driver, DriverState};
 use crate::inbox::Notice;
 use crate::links::failure_detector::{Presence, Presences};
-use crate::unfit::Unfit;
 
 /// How often an idle group has a turn while the driver waits for something that does not wake it.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -201,8 +200,10 @@ impl Driver {
     /// Decides whether the node is idle after this turn, and returns when its timer is due.
     pub(super) fn node_deadline(&mut self, now: Moment) -> Option<Moment> {
         let deadline = self.node.deadline();
-        let watches_voters =
-            self.quiescence.as_ref().is_some_and(|it| self.watches_voters(|id| it.is_down(id)));
+        let watches_voters = self
+            .quiescence
+            .as_ref()
+            .is_some_and(|it| self.leadership.needs_heartbeats(|id| it.is_down(id)));
         let Some(this) = &mut self.quiescence else { return Some(deadline) };
         let needs_heartbeats = |id| this.presences.of(id) == Presence::Unmonitored;
         this.is_idle = match this.leads {
@@ -215,24 +216,39 @@ impl Driver {
         if !this.is_idle {
             return Some(deadline);
         }
-        self.has_polled_duties().then(|| now.after(POLL_INTERVAL))
+        self.needs_timer().then(|| now.after(POLL_INTERVAL))
     }
 
-    fn has_polled_duties(&self) -> bool {
-        let (Some(this), disk) = (&self.quiescence, &self.state.full_disk) else { return true };
+    /// Whether a part of the driver waits for something that gives an idle group no turn.
+    fn needs_timer(&self) -> bool {
+        let Some(this) = &self.quiescence else { return true };
+        // Without `..`, so that a new part cannot be forgotten.
+        let DriverState {
+            applied,
+            give_up_at,
+            compaction,
+            full_disk,
+            // An input, or the node's own timer, ends each wait of these.
+            output: _,
+            proposals: _,
+            reads: _,
+            reported: _,
+            is_asleep: _,
+            sweep_due: _,
+            handing_over: _,
+            repair: _,
+            changes: _,
+            transfer: _,
+            naming_due: _,
+            are_members_settled: _,
+        } = &self.state;
         let can_be_named = |id| id == self.identity.id || !this.is_down(id);
-        // The log wakes all groups when its disk has room again.
-        self.state.fitness.own().is_some_and(|reason| reason != Unfit::DiskFull)
-            || self.apply.is_disk_full()
-            || disk.is_low_on_space()
-            || self.state.applied < this.commit
-            || self.publisher.is_stalled()
-            || self.watchdog.is_probing()
-            || self.watchdog.has_new_role
-            // A trim that waits for a peer.
-            || self.state.exempt_bytes > 0
-            || self.wal.trim_request().is_some() && !self.state.is_trimming
-            || self.state.give_up_at.is_some()
+        self.leadership.needs_timer()
+            || compaction.needs_timer(&self.wal)
+            || full_disk.needs_timer()
+            || self.apply.needs_timer()
+            || *applied < this.commit
+            || give_up_at.is_some()
             || this.leads.is_some() && self.has_unnamed_member(can_be_named)
     }
 }

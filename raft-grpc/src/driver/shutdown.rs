@@ -13,7 +13,7 @@ const TARGET: &str = "raft_grpc::driver";
 impl Driver {
     /// Whether a node that was asked to stop has nothing in flight, or its grace period is over.
     pub(super) fn is_drained(&mut self, now: Moment) -> bool {
-        self.state.fitness.report_stopping();
+        self.leadership.on_stopping();
         let give_up_at = *self.state.give_up_at.get_or_insert(now.after(self.shutdown_grace));
         let DriverState { proposals, reads, .. } = &self.state;
         let in_flight = !proposals.is_empty() || !reads.is_empty() || self.requests.in_flight() > 0;

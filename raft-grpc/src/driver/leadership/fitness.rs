@@ -7,23 +7,18 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use raft_core::{Instant as Moment, LogIndex, LogPosition, NodeId, PeerStatus, Status};
+use raft_core::{Instant as Moment, LogIndex, LogPosition, NodeId, PeerStatus};
 use raft_env::sync::lock;
 
+use super::observation::{LinkSymptoms, Observation};
 use crate::inbox::Progress;
-use crate::status::Stall;
 use crate::unfit::{Unfit, VoterFitness};
 
-/// What a node knows about itself.
-pub(super) struct Symptoms {
-    pub(super) is_disk_full: bool,
-    pub(super) is_throttled: bool,
-    pub(super) stall: Option<Stall>,
-    pub(super) cannot_forward: bool,
-}
+pub(super) type Voters = BTreeMap<NodeId, Voter>;
 
 #[derive(Debug, Default)]
-pub(crate) struct Fitness {
+pub(super) struct Fitness {
+    stall_timeout: Duration,
     own: Option<Unfit>,
     /// A copy for the links, which report it.
     reported: Arc<Mutex<Option<Unfit>>>,
@@ -33,7 +28,7 @@ pub(crate) struct Fitness {
     next_goal: Goal,
     next_goal_at: Moment,
     /// The other voters, while this node leads.
-    voters: BTreeMap<NodeId, Voter>,
+    voters: Voters,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -59,6 +54,12 @@ struct Report {
     is_apply_behind: bool,
 }
 
+/// Whether this reason keeps a node from taking over when it is needed. Failed connections between
+/// it and its leader do not: the leader may be to blame, and then a handover is the cure.
+const fn is_obstacle(reason: &Unfit) -> bool {
+    !matches!(reason, Unfit::Forwarding | Unfit::NewConnections)
+}
+
 impl Voter {
     pub(super) fn new() -> Self {
         Self {
@@ -73,12 +74,8 @@ impl Voter {
         self.report?.priority
     }
 
-    /// What keeps it from taking over when it is needed. Failed connections between the two do not:
-    /// the leader may be to blame, and then a handover is the cure.
     pub(super) fn obstacle(&self) -> Option<Unfit> {
-        self.verdict
-            .err()
-            .filter(|reason| !matches!(reason, Unfit::Forwarding | Unfit::NewConnections))
+        self.verdict.err().filter(is_obstacle)
     }
 
     /// Whether its leader must not sleep on this verdict. A voter tells by itself when a trouble that
@@ -93,32 +90,40 @@ impl Voter {
         }
     }
 
-    fn judge(&self, now: Moment, peer: &PeerStatus, link: Option<Unfit>) -> Result<Moment, Unfit> {
-        if !peer.recently_active || link == Some(Unfit::Unreachable) {
+    fn judge(&self, now: Moment, peer: &PeerStatus, link: LinkSymptoms) -> Result<Moment, Unfit> {
+        if !peer.recently_active || link.is_down {
             return Err(Unfit::Unreachable);
         }
         let report = self.report.ok_or(Unfit::Unreachable)?;
         match report.unfit {
-            Some(reason) if reason != Unfit::Forwarding => Err(reason),
-            _ if link == Some(Unfit::LargePackets) => Err(Unfit::LargePackets),
+            Some(reason) if is_obstacle(&reason) => Err(reason),
+            _ if link.loses_large_packets => Err(Unfit::LargePackets),
             _ if peer.loading.is_some() || now < self.lags_until => Err(Unfit::Lagging),
             Some(reason) => Err(reason),
-            None if link == Some(Unfit::NewConnections) => Err(Unfit::NewConnections),
+            None if link.fails_to_connect_anew => Err(Unfit::NewConnections),
             None => Ok(self.verdict.unwrap_or(now)),
         }
     }
 }
 
 impl Fitness {
+    pub(super) fn new(stall_timeout: Duration) -> Self {
+        Self { stall_timeout, ..Self::default() }
+    }
+
+    pub(super) fn own_obstacle(&self) -> Option<Unfit> {
+        self.own.filter(is_obstacle)
+    }
+
     pub(super) const fn own(&self) -> Option<Unfit> {
         self.own
     }
 
-    pub(crate) fn shared_verdict(&self) -> Arc<Mutex<Option<Unfit>>> {
+    pub(super) fn shared_verdict(&self) -> Arc<Mutex<Option<Unfit>>> {
         Arc::clone(&self.reported)
     }
 
-    pub(super) const fn voters(&self) -> &BTreeMap<NodeId, Voter> {
+    pub(super) const fn voters(&self) -> &Voters {
         &self.voters
     }
 
@@ -142,8 +147,7 @@ impl Fitness {
     /// Tells the peers that this node gives up its role on purpose, until the next [verdict](Self::report_verdict).
     /// A node that could not lead anyway keeps its reason, so that a restart does not pardon its failure.
     pub(super) fn report_stopping(&self) {
-        let obstacle = self.own.filter(|reason| *reason != Unfit::Forwarding);
-        *lock(&self.reported) = obstacle.or(Some(Unfit::Stopping));
+        *lock(&self.reported) = self.own_obstacle().or(Some(Unfit::Stopping));
     }
 
     /// Reports hold only for the term in which they came.
@@ -168,40 +172,28 @@ impl Fitness {
         voter.report.replace(report) != Some(report) || voter.verdict == Err(Unfit::Unreachable)
     }
 
-    /// Returns whether the verdict has changed.
-    pub(super) fn judge_self(
-        &mut self,
-        now: Moment,
-        symptoms: &Symptoms,
-        stall_timeout: Duration,
-    ) -> bool {
+    /// `stalled` is the finding of the watchdog.
+    pub(super) fn judge_self(&mut self, seen: &Observation, stalled: Option<Unfit>) {
+        let now = seen.now;
         // For a shorter time, that is ordinary backpressure.
-        self.throttled_since = symptoms.is_throttled.then(|| self.throttled_since.unwrap_or(now));
-        let is_held_back = self.throttled_since.is_some_and(|at| now.since(at) >= stall_timeout);
-        let verdict = match symptoms.stall {
-            _ if symptoms.is_disk_full => Some(Unfit::DiskFull),
+        self.throttled_since = seen.is_throttled.then(|| self.throttled_since.unwrap_or(now));
+        let is_held_back =
+            self.throttled_since.is_some_and(|at| now.since(at) >= self.stall_timeout);
+        let verdict = match stalled {
+            _ if seen.is_disk_full => Some(Unfit::DiskFull),
             _ if is_held_back => Some(Unfit::LogBudget),
-            Some(Stall::Apply) => Some(Unfit::StateMachine),
-            Some(Stall::Replication) => Some(Unfit::LargePackets),
-            // If no majority stores this leader's entries, the trouble is the others'.
-            Some(Stall::Commit) | None => symptoms.cannot_forward.then_some(Unfit::Forwarding),
+            Some(reason) => Some(reason),
+            None => seen.cannot_forward.then_some(Unfit::Forwarding),
         };
-        if verdict == self.own {
-            return false;
+        if verdict != self.own {
+            self.own = verdict;
+            self.report_verdict();
         }
-        self.own = verdict;
-        self.report_verdict();
-        true
     }
 
     /// A follower calls this too, so that it has a goal as soon as it leads.
-    pub(super) fn judge_voters(
-        &mut self,
-        now: Moment,
-        status: &Status,
-        election_timeout: Duration,
-        link_trouble: impl Fn(NodeId) -> Option<Unfit>,
-    ) {
+    pub(super) fn judge_voters(&mut self, seen: &Observation) {
+        let &Observation { now, ref status, election_timeout, .. } = seen;
         if now >= self.next_goal_at {
             self.goal = self.next_goal;
             self.next_goal = Goal { committed: status.commit, applied: status.applied };
@@ -221,7 +213,7 @@ impl Fitness {
                 // A slow disk catches up for a moment after each sync.
                 voter.lags_until = now.after(election_timeout);
             }
-            voter.verdict = voter.judge(now, peer, link_trouble(peer.id));
+            voter.verdict = voter.judge(now, peer, seen.link(peer.id));
         }
     }
 }

@@ -1,0 +1,185 @@
+//! Leadership: the driver shows the [`Policy`] what its detectors find, and carries out the
+//! decision. The files below this one have the rules, and no access to the driver.
+
+mod fitness;
+mod handover;
+mod observation;
+mod policy;
+mod spread;
+mod watchdog;
+
+use std::time::Duration;
+
+use observation::{LinkSymptoms, Observation};
+use policy::Decision;
+pub(crate) use policy::Policy;
+use raft_core::{Instant as Moment, NodeId, RoleKind};
+use raft_env::sim;
+
+use super::Driver;
+use crate::inbox::Progress;
+use crate::inbox::admin::{Lag, OrderError};
+use crate::status::Stall;
+use crate::unfit::Unfit;
+
+/// Log filters depend on these names.
+const LOG_TARGET: &str = "raft_grpc::driver";
+const STALL_LOG_TARGET: &str = "raft_grpc::driver::watchdog";
+
+impl Driver {
+    /// Publishes whether this node makes progress and is fit, and has it give way if not.
+    pub(super) fn review_leadership(&mut self, now: Moment) {
+        if !self.leadership.is_due(now, self.state.full_disk.is_full()) {
+            return;
+        }
+        let seen = self.observe(now);
+        sim::probe("a status is built");
+        let was_unfit = self.leadership.unfit();
+        let decision = self.leadership.decide(&seen);
+        self.publisher.set_stall(self.leadership.stall());
+        if self.leadership.unfit() != was_unfit {
+            self.publisher.set_unfit(self.leadership.unfit());
+            if self.quiescence.is_some() && seen.status.leader.is_some() && !seen.leads() {
+                // The answer takes the verdict to an idle leader.
+                self.links.request_heartbeat(self.group);
+            }
+        }
+        self.publisher.set_voters(self.leadership.voters());
+        // The core chooses a successor itself when this leader is removed, is still loading, or its disk hangs.
+        for (voter, preference) in self.leadership.preferences() {
+            self.node.note_preference(voter, preference);
+        }
+        self.carry_out(decision, &seen);
+        self.give_others_head_start(now);
+    }
+
+    fn observe(&self, now: Moment) -> Observation {
+        let status = self.node.status();
+        let symptoms = |peer| LinkSymptoms {
+            is_down: !self.links.is_connected(peer),
+            is_stalled: self.links.was_recently_stalled(peer),
+            loses_large_packets: self.links.loses_large_packets(peer),
+            fails_to_connect_anew: self.links.fails_to_connect_anew(peer),
+        };
+        let follows = status.leader.filter(|&leader| leader != status.id);
+        Observation {
+            now,
+            election_timeout: self.stretched_election_timeout(),
+            is_disk_full: self.state.full_disk.is_full(),
+            is_throttled: self.wal.is_throttled(),
+            cannot_forward: follows.is_some_and(|leader| self.links.cannot_forward_to(leader)),
+            links: status.peers.iter().map(|peer| (peer.id, symptoms(peer.id))).collect(),
+            status,
+        }
+    }
+
+    fn carry_out(&mut self, decision: Decision, seen: &Observation) {
+        let node = seen.status.id;
+        match decision {
+            Decision::Stay => {}
+            Decision::StepDown(stall) => {
+                tracing::warn!(target: STALL_LOG_TARGET, %node, "steps down, so that a node whose entries get through leads");
+                self.publisher.count_step_down(stall);
+                self.node.step_down(seen.now);
+            }
+            Decision::HandOverAsUnfit(to, reason @ Unfit::StateMachine) => {
+                if self.begin_handover(seen, to) {
+                    tracing::warn!(target: STALL_LOG_TARGET, %node, "{reason}: {to} is to lead");
+                    self.publisher.count_step_down(Stall::Apply);
+                }
+            }
+            Decision::HandOverAsUnfit(to, reason) => {
+                if self.begin_handover(seen, to) {
+                    tracing::warn!(target: LOG_TARGET, %node, "{reason}: {to} is to lead");
+                }
+            }
+            Decision::HandOverByPriority(to) => {
+                if self.begin_handover(seen, to) {
+                    tracing::info!(target: LOG_TARGET, %node, "{to} is preferred and fit, so it is to lead");
+                }
+            }
+        }
+    }
+
+    fn begin_handover(&mut self, seen: &Observation, to: NodeId) -> bool {
+        let has_begun = self.node.transfer_leadership(seen.now, Some(to)).is_ok();
+        if has_begun {
+            self.leadership.on_handover_begun(seen, to);
+        }
+        has_begun
+    }
+
+    fn give_others_head_start(&mut self, now: Moment) {
+        let (led_until, timeout) = (self.node.led_until(), self.stretched_election_timeout());
+        if self.node.role().0 != RoleKind::Leader
+            && let Some(earliest) = self.leadership.earliest_campaign(now, led_until, timeout)
+        {
+            self.node.postpone_campaign(earliest);
+        }
+    }
+
+    fn stretched_election_timeout(&self) -> Duration {
+        let slack = self.quiescence.as_ref().map_or(Duration::ZERO, |it| it.slack);
+        self.leadership.election_timeout().saturating_add(slack)
+    }
+
+    /// Call this in the first turn after the group has slept.
+    pub(super) fn resume_leadership(&mut self, now: Moment) {
+        self.leadership.on_wake(now);
+        self.give_others_head_start(now);
+    }
+
+    /// Takes the report that a peer sends beside its messages.
+    pub(super) fn on_peer_progress(&mut self, now: Moment, peer: NodeId, progress: Progress) {
+        self.node.note_applied(peer, progress.applied.index);
+        self.leadership.on_report(peer, progress);
+        if self.node.role().0 == RoleKind::Leader && self.node.membership().voters().contains(&peer)
+        {
+            self.leadership.on_report_to_leader(now, peer, progress);
+        }
+    }
+
+    /// Finds out whose links have lost the proposals of a follower.
+    pub(super) fn probe_voters(&mut self, now: Moment, bytes: u32) {
+        if self.node.role().0 == RoleKind::Leader {
+            self.leadership.on_unreached(now);
+            let members = self.node.membership();
+            for voter in members.nodes().filter(|&id| members.is_voter(id)) {
+                self.links.probe(voter, bytes);
+            }
+        }
+    }
+
+    /// Begins the transfer that a caller wants. The caller repeats it while the target is unfit.
+    pub(super) fn hand_over_on_request(
+        &mut self,
+        now: Moment,
+        to: Option<NodeId>,
+    ) -> Result<NodeId, OrderError> {
+        let seen = self.observe(now);
+        let successor = self.leadership.choose_successor(&seen, to);
+        self.publisher.set_voters(self.leadership.voters());
+        // The core has more exact refusals for the other cases.
+        if let Some((id, Some(reason))) = successor
+            && let Some(peer) = seen.status.peers.iter().find(|peer| peer.id == id)
+            && peer.recently_active
+            && peer.loading.is_none()
+            && seen.status.transferring_to.is_none()
+        {
+            return Err(OrderError::NotCaughtUp { id, lag: Lag::Unfit(reason) });
+        }
+        let to = self.node.transfer_leadership(now, successor.map(|(id, _)| id))?;
+        self.leadership.on_stopping();
+        Ok(to)
+    }
+
+    /// Returns whether a transfer is under way. An unfit successor is better than none.
+    pub(super) fn hand_over_at_shutdown(&mut self, now: Moment) -> bool {
+        let seen = self.observe(now);
+        let successor = self.leadership.choose_successor(&seen, None);
+        self.publisher.set_voters(self.leadership.voters());
+        let fit = successor.filter(|(_, obstacle)| obstacle.is_none());
+        seen.status.transferring_to.is_some()
+            || self.node.transfer_leadership(now, fit.map(|(id, _)| id)).is_ok()
+    }
+}

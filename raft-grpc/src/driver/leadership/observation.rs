@@ -1,0 +1,47 @@
+//! The input of the leadership policy.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft_core::{Instant as Moment, NodeId, RoleKind, Status};
+
+/// The state of a node at one moment, and the findings of its detectors.
+#[derive(Clone, Debug)]
+pub(super) struct Observation {
+    pub(super) now: Moment,
+    pub(super) status: Status,
+    /// With the slack of a busy host.
+    pub(super) election_timeout: Duration,
+    pub(super) is_disk_full: bool,
+    /// Whether the budget of a host holds the log back.
+    pub(super) is_throttled: bool,
+    /// Whether proposals do not reach the leader that this node follows.
+    pub(super) cannot_forward: bool,
+    /// The links to the other members; empty unless this node leads.
+    pub(super) links: BTreeMap<NodeId, LinkSymptoms>,
+}
+
+/// The default is a healthy link.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct LinkSymptoms {
+    pub(super) is_down: bool,
+    /// Entries have recently not got through.
+    pub(super) is_stalled: bool,
+    pub(super) loses_large_packets: bool,
+    pub(super) fails_to_connect_anew: bool,
+}
+
+impl Observation {
+    pub(super) fn leads(&self) -> bool {
+        self.status.role == RoleKind::Leader
+    }
+
+    pub(super) fn link(&self, peer: NodeId) -> LinkSymptoms {
+        self.links.get(&peer).copied().unwrap_or_default()
+    }
+
+    /// Whether this peer answers the heartbeats of this leader.
+    pub(super) fn is_active(&self, peer: NodeId) -> bool {
+        self.status.peers.iter().any(|it| it.id == peer && it.recently_active)
+    }
+}

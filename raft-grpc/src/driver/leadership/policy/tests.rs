@@ -1,0 +1,310 @@
+//! Each row holds one trouble at the leader of three voters, and gives the first decision with its time.
+
+use raft_core::{
+    Config, LogIndex, LogPosition, Membership, Node, PeerStatus, Restored, RoleKind, Term,
+    Timestamp,
+};
+
+use super::Decision::{HandOverAsUnfit, HandOverByPriority, StepDown};
+use super::*;
+
+fn n(number: u64) -> NodeId {
+    NodeId::new(number).unwrap()
+}
+
+fn at(ms: u64) -> Moment {
+    Moment::from_nanos(ms * 1_000_000)
+}
+
+/// The input of one check at node 1. Without trouble, all nodes apply one entry for each check.
+struct Check {
+    ms: u64,
+    seen: Observation,
+    /// Those of nodes 2 and 3.
+    reports: [Progress; 2],
+}
+
+impl Check {
+    fn healthy(ms: u64) -> Self {
+        let restored = Restored::empty(Membership::new([1, 2, 3].map(n)).unwrap());
+        let mut status = Node::new(Config::new(n(1), 1), restored, at(0)).unwrap().status();
+        status.role = RoleKind::Leader;
+        status.last = LogPosition::new(Term(1), LogIndex(2 + ms / 100));
+        status.commit = status.last.index;
+        status.applied = status.last.index;
+        for id in [2, 3] {
+            let mut peer = PeerStatus::new(n(id));
+            peer.match_index = status.last.index;
+            peer.recently_active = true;
+            status.peers.push(peer);
+        }
+        let report = Progress {
+            applied: status.last,
+            timestamp: Timestamp(0),
+            unfit: None,
+            priority: Some(1),
+        };
+        let seen = Observation {
+            now: at(ms),
+            status,
+            election_timeout: Duration::from_millis(300),
+            is_disk_full: false,
+            is_throttled: false,
+            cannot_forward: false,
+            links: [2, 3].map(|id| (n(id), Default::default())).into(),
+        };
+        Self { ms, seen, reports: [report; 2] }
+    }
+
+    fn set_applied(&mut self, nodes: &[usize], index: u64) {
+        for &node in nodes {
+            match node {
+                1 => self.seen.status.applied = LogIndex(index),
+                _ => self.reports[node - 2].applied.index = LogIndex(index),
+            }
+        }
+    }
+
+    fn stop_commits(&mut self) {
+        self.seen.status.commit = LogIndex(1);
+        self.set_applied(&[1, 2, 3], 1);
+        for peer in &mut self.seen.status.peers {
+            peer.match_index = LogIndex(1);
+        }
+    }
+
+    fn lose_entries(&mut self) {
+        self.stop_commits();
+        for link in self.seen.links.values_mut() {
+            link.is_stalled = true;
+        }
+    }
+
+    fn silence_node_3(&mut self) {
+        self.seen.status.peers[1].recently_active = false;
+    }
+}
+
+type Trouble = fn(&mut Check);
+
+/// The name, the trouble, and the first decision with its time in milliseconds.
+type Row = (&'static str, Trouble, Option<(u64, Decision)>);
+
+fn policy() -> Policy {
+    let config = NodeConfig::new("test", n(1), "data", ([0; 4], 0).into(), Default::default());
+    Policy::new(&config, GroupId(0), 0)
+}
+
+/// The decisions of 40 seconds. No handover succeeds.
+fn decisions(policy: &mut Policy, trouble: Trouble) -> Vec<(u64, Decision)> {
+    let mut decisions = Vec::new();
+    for ms in (0..=40_000).step_by(100) {
+        let mut check = Check::healthy(ms);
+        trouble(&mut check);
+        for (peer, report) in [2, 3].into_iter().zip(check.reports) {
+            policy.on_report(n(peer), report);
+            policy.on_report_to_leader(at(ms), n(peer), report);
+        }
+        let decision = policy.decide(&check.seen);
+        if let HandOverAsUnfit(to, _) | HandOverByPriority(to) = decision {
+            policy.on_handover_begun(&check.seen, to);
+        }
+        if decision != Decision::Stay {
+            decisions.push((ms, decision));
+        }
+    }
+    decisions
+}
+
+fn assert_rows(rows: &[Row]) {
+    for (name, trouble, expected) in rows {
+        assert_eq!(decisions(&mut policy(), *trouble).first(), expected.as_ref(), "{name}");
+    }
+}
+
+#[test]
+fn leader_that_commits_nothing_steps_down_only_for_a_majority() {
+    assert_rows(&[
+        ("no trouble", |_| {}, None),
+        ("entries are lost", Check::lose_entries, Some((2000, StepDown(Stall::Replication)))),
+        (
+            "entries are lost, and a voter is silent",
+            |it| {
+                it.lose_entries();
+                it.silence_node_3();
+            },
+            Some((6000, StepDown(Stall::Replication))),
+        ),
+        ("no disk stores them", Check::stop_commits, None),
+        (
+            "one voter stores them, and the other is silent",
+            |it| {
+                it.stop_commits();
+                it.silence_node_3();
+                it.seen.status.peers[0].match_index = LogIndex(2);
+            },
+            Some((6000, StepDown(Stall::Commit))),
+        ),
+    ]);
+}
+
+#[test]
+fn step_down_that_may_be_in_vain_waits_for_end_of_probation() {
+    let all = decisions(&mut policy(), |it| {
+        it.lose_entries();
+        it.silence_node_3();
+    });
+    assert_eq!(Vec::from_iter(all.iter().map(|it| it.0)), [6000, 36_300]);
+}
+
+#[test]
+fn unreached_leader_steps_down_only_if_its_own_links_are_bad() {
+    for (bad_links, expected) in [(1, Decision::Stay), (2, StepDown(Stall::Replication))] {
+        let (mut policy, mut seen) = (policy(), Check::healthy(0).seen);
+        for link in seen.links.values_mut().take(bad_links) {
+            link.loses_large_packets = true;
+        }
+        assert_eq!(policy.decide(&seen), Decision::Stay);
+        policy.on_unreached(at(0));
+        assert_eq!(policy.decide(&seen), expected);
+    }
+}
+
+#[test]
+fn leader_without_room_hands_over_to_best_fit_voter() {
+    let to = |id| Some((0, HandOverAsUnfit(n(id), Unfit::DiskFull)));
+    assert_rows(&[
+        ("full disk", |it| it.seen.is_disk_full = true, to(2)),
+        (
+            "a voter is preferred",
+            |it| {
+                it.seen.is_disk_full = true;
+                it.reports[1].priority = Some(2);
+            },
+            to(3),
+        ),
+        (
+            "a voter cannot forward",
+            |it| {
+                it.seen.is_disk_full = true;
+                it.reports[0].unfit = Some(Unfit::Forwarding);
+            },
+            to(3),
+        ),
+        (
+            "only that voter answers",
+            |it| {
+                it.seen.is_disk_full = true;
+                it.reports[0].unfit = Some(Unfit::Forwarding);
+                it.silence_node_3();
+            },
+            to(2),
+        ),
+        (
+            "no voter is fit",
+            |it| {
+                it.seen.is_disk_full = true;
+                it.reports[0].unfit = Some(Unfit::DiskFull);
+                it.silence_node_3();
+            },
+            None,
+        ),
+        (
+            "held back",
+            |it| it.seen.is_throttled = true,
+            Some((2000, HandOverAsUnfit(n(2), Unfit::LogBudget))),
+        ),
+        ("short backpressure", |it| it.seen.is_throttled = it.ms % 2000 > 0, None),
+    ]);
+}
+
+#[test]
+fn failed_handover_is_followed_by_pause_and_other_target() {
+    let all = decisions(&mut policy(), |it| it.seen.is_disk_full = true);
+    let to = |id| HandOverAsUnfit(n(id), Unfit::DiskFull);
+    assert_eq!(all[..3], [(0, to(2)), (2000, to(3)), (4000, to(2))]);
+}
+
+#[test]
+fn leader_that_applies_late_hands_over_only_to_better_voter() {
+    let to = |id, ms| Some((ms, HandOverAsUnfit(n(id), Unfit::StateMachine)));
+    assert_rows(&[
+        ("it hangs", |it| it.set_applied(&[1], 1), to(2, 2100)),
+        ("a voter hangs too", |it| it.set_applied(&[1, 2], 1), to(3, 2100)),
+        ("all hang", |it| it.set_applied(&[1, 2, 3], 1), None),
+        ("all are slow", |it| it.set_applied(&[1, 2, 3], it.ms / 1000), None),
+        (
+            "it is a second behind",
+            |it| it.set_applied(&[1], it.ms.saturating_sub(1000) / 100),
+            None,
+        ),
+    ]);
+}
+
+#[test]
+fn preferred_voter_gets_role_only_when_settled() {
+    assert_rows(&[
+        (
+            "it is fit",
+            |it| it.reports[1].priority = Some(2),
+            Some((6000, HandOverByPriority(n(3)))),
+        ),
+        (
+            "it is silent now and then",
+            |it| {
+                it.reports[1].priority = Some(2);
+                it.seen.status.peers[1].recently_active = it.ms % 5000 > 0;
+            },
+            None,
+        ),
+        (
+            "it applies nothing",
+            |it| {
+                it.reports[1].priority = Some(2);
+                it.set_applied(&[3], 1);
+            },
+            None,
+        ),
+        (
+            "it stores nothing",
+            |it| {
+                it.reports[1].priority = Some(2);
+                it.seen.status.peers[1].match_index = LogIndex(1);
+            },
+            None,
+        ),
+        (
+            "the members change",
+            |it| {
+                it.reports[1].priority = Some(2);
+                it.seen.status.membership_index = it.seen.status.commit.next();
+            },
+            None,
+        ),
+    ]);
+}
+
+#[test]
+fn preferred_voter_that_does_not_take_over_waits_twice_as_long() {
+    let all = decisions(&mut policy(), |it| it.reports[1].priority = Some(2));
+    assert_eq!(Vec::from_iter(all.iter().map(|it| it.0)), [6000, 18_000]);
+}
+
+#[test]
+fn follower_with_obstacle_lets_others_campaign_first() {
+    let rows: [(Trouble, u8, Option<u64>); 4] = [
+        (|_| {}, 1, None),
+        (|_| {}, 0, Some(600)),
+        (|it| it.seen.cannot_forward = true, 1, None),
+        (|it| it.seen.is_disk_full = true, 1, Some(1200)),
+    ];
+    for (trouble, priority, expected) in rows {
+        let (mut policy, mut check) = (policy(), Check::healthy(0));
+        policy.handover.priority = priority;
+        check.seen.status.role = RoleKind::Follower;
+        trouble(&mut check);
+        assert_eq!(policy.decide(&check.seen), Decision::Stay);
+        let earliest = policy.earliest_campaign(at(0), at(0), check.seen.election_timeout);
+        assert_eq!(earliest, expected.map(at));
+    }
+}

@@ -1,0 +1,206 @@
+//! The watchdog: health is progress. A heartbeat shows that a small packet arrived, not that
+//! entries replicate or apply. A leader that makes no progress gives up its role if another node
+//! could do better, and then lets the others campaign first.
+//!
+//! *T* is the stall timeout: four election timeouts, and at least two seconds. "The others" are the
+//! voters without this node. They must be a majority to replace it, because a shorter log does not
+//! get its vote.
+//!
+//! | row | stands still | situation | [`Stall`] | a leader |
+//! |--:|---|---|---|---|
+//! | 1 | commit index, for *T* | entries reach no majority; the others that answer heartbeats are one | `Replication` | steps down |
+//! | 2 | commit index, for *T* | entries reach no majority; too few others answer | `Replication` | steps down after 3 *T*, if all the others are a majority |
+//! | 3 | commit index, for 3 *T* | entries reach a majority, which does not store them | `Commit` | steps down, if the others that have stored more or do not answer are a majority |
+//! | 4 | applied index | a peer has been ahead for *T*, and for as long as it took to get there | `Apply` | [hands over](super::handover) |
+//! | 5 | applied index, for 3 *T* | otherwise: the entry may be slow everywhere | `Apply` | stays |
+//! | 6 | a follower's proposals, on their way here | probes show that large packets pass to or from no majority | `Replication` | steps down, if the others that answer heartbeats are a majority |
+//!
+//! Rows 1 to 3 and 6 apply only to a leader, and take precedence. In rows 2 and 3 the silent voters may
+//! be down, in row 6 all links may be bad, and each step-down interrupts reads, so a node steps down only once in [`PROBATION`].
+
+use std::time::Duration;
+
+use raft_core::{Instant as Moment, LogIndex, NodeId};
+
+use super::observation::Observation;
+use crate::status::Stall;
+use crate::unfit::Unfit;
+
+/// A standstill that no other node would avoid counts as a stall after this multiple of the stall
+/// timeout.
+const SHARED_STALL_FACTOR: u32 = 3;
+
+/// How long a node that has stepped down lets the others campaign first. It cannot tell whether its
+/// entries would get through again.
+const PROBATION: Duration = Duration::from_secs(30);
+
+/// For how long a leader watches its links after a follower's proposals were lost. A stall shows
+/// within a few seconds.
+const PROBING_TIME: Duration = Duration::from_secs(8);
+
+/// Watches the commit index and the applied index of a node.
+#[derive(Debug, Default)]
+pub(super) struct Watchdog {
+    stall_timeout: Duration,
+    commit_stall: Option<Stall>,
+    apply_stall: Option<Stall>,
+    commit: Option<StuckIndex>,
+    apply: Option<StuckIndex>,
+    /// The greatest applied index that another node has reported since the last check.
+    peers_applied: LogIndex,
+    /// When another node was first seen to have applied what this one waits for.
+    overtaken_at: Option<Moment>,
+    /// Whether row 4 holds.
+    is_overtaken: bool,
+    deposed_at: Option<Moment>,
+    /// When a follower has last reported lost proposals.
+    unreached_at: Option<Moment>,
+}
+
+/// An index that has not moved, though it had a goal.
+#[derive(Clone, Copy, Debug)]
+struct StuckIndex {
+    index: LogIndex,
+    goal: LogIndex,
+    since: Moment,
+}
+
+impl StuckIndex {
+    fn track(before: Option<Self>, index: LogIndex, goal: LogIndex, now: Moment) -> Option<Self> {
+        let new = Self { index, goal, since: now };
+        (index < goal).then(|| before.filter(|it| it.index == index).unwrap_or(new))
+    }
+}
+
+impl Watchdog {
+    pub(super) fn new(stall_timeout: Duration) -> Self {
+        Self { stall_timeout, ..Self::default() }
+    }
+
+    pub(super) fn observe(&mut self, seen: &Observation) {
+        self.apply_stall = self.detect_apply_stall(seen);
+        self.commit_stall = self.detect_commit_stall(seen);
+        self.unreached_at.take_if(|at| !seen.leads() || seen.now.since(*at) > PROBING_TIME);
+    }
+
+    pub(super) fn stall(&self) -> Option<Stall> {
+        self.commit_stall.or(self.apply_stall)
+    }
+
+    /// The part of this node that is to blame.
+    pub(super) fn unfit(&self) -> Option<Unfit> {
+        match self.apply_stall.or(self.commit_stall)? {
+            Stall::Apply => Some(Unfit::StateMachine),
+            Stall::Replication => Some(Unfit::LargePackets),
+            // If no majority stores this leader's entries, the trouble is the others'.
+            Stall::Commit => None,
+        }
+    }
+
+    pub(super) const fn is_overtaken(&self) -> bool {
+        self.is_overtaken
+    }
+
+    /// Rows 1 to 3, and 6.
+    pub(super) fn reason_to_step_down(&self, seen: &Observation) -> Option<Stall> {
+        if self.is_unreachable(seen) {
+            return Some(Stall::Replication);
+        }
+        self.commit_stall.filter(|&stall| self.should_step_down(stall, seen))
+    }
+
+    pub(super) fn on_peer_applied(&mut self, index: LogIndex) {
+        self.peers_applied = self.peers_applied.max(index);
+    }
+
+    pub(super) const fn begin_probing(&mut self, now: Moment) {
+        self.unreached_at = Some(now);
+    }
+
+    pub(super) const fn begin_probation(&mut self, at: Moment) {
+        self.deposed_at = Some(at);
+    }
+
+    /// When this node stepped down, if that was less than [`PROBATION`] ago.
+    pub(super) fn probation_start(&self, now: Moment) -> Option<Moment> {
+        self.deposed_at.filter(|at| now.since(*at) < PROBATION)
+    }
+
+    pub(super) fn needs_timer(&self) -> bool {
+        self.stall().is_some() || self.unreached_at.is_some()
+    }
+
+    /// Row 6: whether a leader that proposals do not reach is to blame.
+    fn is_unreachable(&self, seen: &Observation) -> bool {
+        let members = &seen.status.membership;
+        let passes_large_packets = |id| seen.is_active(id) && !seen.link(id).loses_large_packets;
+        self.unreached_at.is_some()
+            && self.probation_start(seen.now).is_none()
+            && !members.is_quorum(|id| id == seen.status.id || passes_large_packets(id))
+            && members.is_quorum(|id| seen.is_active(id))
+    }
+
+    fn is_long_stall(&self, standstill: StuckIndex, now: Moment) -> bool {
+        now.since(standstill.since) >= self.stall_timeout.saturating_mul(SHARED_STALL_FACTOR)
+    }
+
+    /// Rows 4 and 5: whether the state machine hangs.
+    fn detect_apply_stall(&mut self, seen: &Observation) -> Option<Stall> {
+        let &Observation { now, ref status, .. } = seen;
+        let peers_applied = std::mem::take(&mut self.peers_applied);
+        // A restore shows no progress until it ends.
+        let is_restoring = status.snapshot.is_some_and(|it| it.position.index > status.applied);
+        let goal = if is_restoring { status.applied } else { status.commit };
+        self.apply = StuckIndex::track(self.apply, status.applied, goal, now);
+        let Some(standstill) = self.apply.filter(|it| it.since < now) else {
+            self.overtaken_at = None;
+            self.is_overtaken = false;
+            return None;
+        };
+        if peers_applied >= standstill.goal {
+            self.overtaken_at.get_or_insert(now);
+        }
+        // An entry may be slow everywhere, so this node gets twice the time that the fastest took.
+        let is_late =
+            |at: Moment| now.since(at) >= self.stall_timeout.max(at.since(standstill.since));
+        self.is_overtaken = self.overtaken_at.is_some_and(is_late);
+        (self.is_overtaken || self.is_long_stall(standstill, now)).then_some(Stall::Apply)
+    }
+
+    /// Rows 1 to 3: why the commit index of a leader stands still, if it does.
+    fn detect_commit_stall(&mut self, seen: &Observation) -> Option<Stall> {
+        let &Observation { now, ref status, .. } = seen;
+        let goal = if seen.leads() { status.last.index } else { status.commit };
+        self.commit = StuckIndex::track(self.commit, status.commit, goal, now);
+        let standstill = self.commit.filter(|it| now.since(it.since) >= self.stall_timeout)?;
+        let gets_entries = |id| id == status.id || seen.is_active(id) && !seen.link(id).is_stalled;
+        if !status.membership.is_quorum(gets_entries) {
+            return Some(Stall::Replication);
+        }
+        self.is_long_stall(standstill, now).then_some(Stall::Commit)
+    }
+
+    /// Rows 1 to 3: whether a leader with this stall should step down.
+    fn should_step_down(&self, stall: Stall, seen: &Observation) -> bool {
+        let &Observation { now, ref status, .. } = seen;
+        let Some(standstill) = self.commit else { return false };
+        let others_are_majority = |counts: &dyn Fn(NodeId) -> bool| {
+            status.membership.is_quorum(|id| id != status.id && counts(id))
+        };
+        let answers = |id| seen.is_active(id);
+        let has_stored_more =
+            |id| status.peers.iter().any(|it| it.id == id && it.match_index > status.commit);
+        let is_due = self.is_long_stall(standstill, now) && self.probation_start(now).is_none();
+        match stall {
+            // Row 1.
+            Stall::Replication if others_are_majority(&answers) => true,
+            // Row 2. A voter that this node does not hear may still reach the others.
+            Stall::Replication => is_due && others_are_majority(&|_| true),
+            // Row 3.
+            Stall::Commit => {
+                is_due && others_are_majority(&|id| has_stored_more(id) || !answers(id))
+            }
+            Stall::Apply => false,
+        }
+    }
+}
