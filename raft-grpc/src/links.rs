@@ -16,6 +16,7 @@ pub(crate) mod port;
 pub(crate) mod probe;
 pub(crate) mod receipts;
 pub(crate) mod service;
+pub(crate) mod simulated_date;
 pub(crate) mod throttle;
 pub(crate) mod transport;
 pub(crate) mod wire;

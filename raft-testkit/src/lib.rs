@@ -12,6 +12,7 @@ mod observed;
 mod process;
 mod promise;
 mod reference;
+mod reset_filter;
 mod slowness;
 mod sockets;
 mod threads;

@@ -14,6 +14,8 @@ use raft_env::net::{Accept, Listener, Network, Pending, Stream};
 use raft_env::sync::lock;
 use turmoil_net::shim::tokio::net::{TcpListener, TcpStream};
 
+use crate::reset_filter::ResetFilter;
+
 /// How the name server answers a machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -64,7 +66,7 @@ impl Network for Sockets {
         let ip = if address.ip().is_loopback() { self.ip } else { address.ip() };
         let port = lock(&self.directory).ports.get(&SocketAddr::new(ip, address.port())).copied();
         address.set_port(port.unwrap_or(address.port()));
-        Box::pin(async move { Ok(Stream::new(TcpStream::connect(address).await?)) })
+        Box::pin(async move { Ok(to_stream(TcpStream::connect(address).await?)) })
     }
 
     fn lookup(&self, host: String) -> Pending<Vec<SocketAddr>> {
@@ -85,6 +87,10 @@ impl Network for Sockets {
     }
 }
 
+fn to_stream(socket: TcpStream) -> Stream {
+    Stream::new(ResetFilter::new(socket))
+}
+
 struct Port {
     listener: TcpListener,
     public: SocketAddr,
@@ -100,6 +106,6 @@ impl Drop for Port {
 impl Accept for Port {
     fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<io::Result<(Stream, SocketAddr)>> {
         let accepting: Pin<&mut _> = pin!(self.listener.accept());
-        accepting.poll(cx).map_ok(|(stream, address)| (Stream::new(stream), address))
+        accepting.poll(cx).map_ok(|(stream, address)| (to_stream(stream), address))
     }
 }

@@ -15,6 +15,7 @@ use tower_service::Service as Call;
 use crate::config::security::CertificateNames;
 use crate::links::connect::MESSAGE_BYTES_MAX;
 use crate::links::service::Service;
+use crate::links::simulated_date::with_simulated_date;
 use crate::links::transport::Remote;
 use crate::links::wire::raft_server::RaftServer;
 
@@ -87,13 +88,14 @@ where
 
     fn call(&mut self, request: http::Request<B>) -> Self::Future {
         let Some(mut server) = lock(&self.server).clone() else {
-            return Box::pin(async { Ok(Status::unavailable("no node runs here").into_http()) });
+            let refusal = async { Ok(Status::unavailable("no node runs here").into_http()) };
+            return with_simulated_date(Box::pin(refusal));
         };
         let mut request = request.map(Body::new);
         let extensions = request.extensions_mut();
         let address = extensions.get().and_then(TcpConnectInfo::remote_addr);
         let names = extensions.get().map(|PeerCertificate(names)| Arc::clone(names));
         extensions.insert(Remote { address, names, has_read: None });
-        server.call(request)
+        with_simulated_date(server.call(request))
     }
 }

@@ -26,6 +26,7 @@ use tower_service::Service as Call;
 
 use crate::links::connect::MESSAGE_BYTES_MAX;
 use crate::links::service::Service;
+use crate::links::simulated_date::with_simulated_date;
 use crate::links::wire::raft_server::RaftServer;
 
 /// The largest request to the health or reflection service: names are short.
@@ -128,13 +129,14 @@ impl Call<http::Request<Body>> for PortServices {
         let until_stopped =
             |body| CancellableBody { body, stop: Box::pin(self.stop.clone().cancelled_owned()) };
         // "/package.Service/Method"
-        match request.uri().path().split('/').nth(1) {
+        let answer = match request.uri().path().split('/').nth(1) {
             Some(HealthServer::<HealthService>::NAME) => self.health.call(request),
             Some(REFLECTION) => serve_reflection(REFLECTION, request.map(until_stopped)),
             Some(OLD_REFLECTION) => serve_reflection(OLD_REFLECTION, request.map(until_stopped)),
             // For an unknown path this service returns UNIMPLEMENTED.
             _ => self.raft.call(request),
-        }
+        };
+        with_simulated_date(answer)
     }
 }
 

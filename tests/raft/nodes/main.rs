@@ -7,6 +7,7 @@ mod real;
 /// Tests of the simulator itself.
 mod testkit {
     mod own_io;
+    mod real_clock;
     mod sim_cluster;
     mod sim_hosts;
     mod slowness;

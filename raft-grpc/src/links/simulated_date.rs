@@ -1,0 +1,24 @@
+//! The `Date` header of answers in a simulation.
+
+use std::convert::Infallible;
+
+use tonic::body::Body;
+use tonic::codegen::BoxFuture;
+use tonic::codegen::http::header::DATE;
+use tonic::codegen::http::{HeaderValue, Response};
+
+type Answer = BoxFuture<Response<Body>, Infallible>;
+
+/// Gives a simulated answer a fixed date. hyper would read the real clock, and HTTP/2 compresses
+/// dates to different lengths, so a seed would not replay.
+pub(crate) fn with_simulated_date(answer: Answer) -> Answer {
+    if !raft_env::is_simulated() {
+        return answer;
+    }
+    Box::pin(async move {
+        let mut response = answer.await?;
+        let date = HeaderValue::from_static("Thu, 01 Jan 1970 00:00:00 GMT");
+        response.headers_mut().insert(DATE, date);
+        Ok(response)
+    })
+}
