@@ -34,6 +34,9 @@ pub struct Config {
     /// steps down. At least four times `heartbeat_interval`; 300 ms unless set. With leases it must
     /// be the same on all members, and may only be changed while leases are off everywhere, because
     /// a lease relies on the time for which the others refuse their votes.
+    ///
+    /// It is a lower bound: a node that measures slow answers or syncs gives an
+    /// [election](crate::Node::election_latency), a quorum and a transfer more time.
     #[doc(alias = "jitter")]
     pub election_timeout: Duration,
     /// How often an idle leader shows that it is alive; 50 ms unless set.

@@ -492,6 +492,7 @@ mod entries;
 mod entry;
 mod event;
 mod input;
+mod latency;
 mod log;
 mod membership;
 mod message;

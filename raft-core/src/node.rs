@@ -4,7 +4,9 @@
 //! conversation. Private items of this file are visible only to those files.
 
 mod apply_lag;
+mod backoff;
 mod change;
+mod check_quorum;
 mod commit;
 mod election;
 mod fingerprint;
@@ -19,6 +21,7 @@ mod read;
 mod replication;
 mod role;
 mod rollback;
+mod slow_disk;
 mod snapshot;
 mod time_abstraction;
 mod transfer;
@@ -26,6 +29,7 @@ mod transfer;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
+use backoff::Backoff;
 use bytes::Bytes;
 use change::PendingChange;
 use identity::PeerDisk;
@@ -34,6 +38,7 @@ use pending_reads::MinIndexRead;
 use quiescence::Timeouts;
 use role::Role;
 use rollback::{CompactedTerms, PeerCommit};
+use slow_disk::Overtaken;
 use snapshot::Snapshots;
 
 use crate::config::Config;
@@ -41,6 +46,7 @@ use crate::configurations::Configurations;
 use crate::entry::Entry;
 use crate::event::{Event, Ignored};
 use crate::input::Input;
+use crate::latency::Stopwatch;
 use crate::log::Log;
 use crate::membership::Membership;
 use crate::message::{Message, QuestionId};
@@ -85,8 +91,12 @@ pub struct Node {
     handed_out: LogIndex,
     /// The state machine has reported these as applied.
     applied: LogIndex,
-    /// When this node campaigns, unless it leads.
+    /// When this node campaigns, unless it leads or backs off.
     election_deadline: Instant,
+    backoff: Backoff,
+    /// Times entries from this log to their commit.
+    commit_time: Stopwatch,
+    overtaken: Option<Overtaken>,
     /// The caller does not allow it to campaign earlier.
     campaigns_from: Instant,
     /// It has not loaded its state, and has let one election timeout pass for the other nodes: it
@@ -174,6 +184,9 @@ impl Node {
             handed_out: applied,
             applied,
             election_deadline,
+            backoff: Backoff::default(),
+            commit_time: Stopwatch::default(),
+            overtaken: None,
             campaigns_from: Instant::default(),
             gave_way: false,
             sticky_until,
@@ -279,8 +292,8 @@ impl Node {
 
     /// Hands leadership (thesis §3.10) to the voter `to`, or to the one with most of the log, and
     /// returns its id. A node that is known to be loading its state is refused. The leader refuses
-    /// proposals until the target leads, or an election timeout has passed
-    /// ([`Event::TransferFailed`]).
+    /// proposals until the target leads, or an election timeout and three
+    /// [commit latencies](Self::commit_latency) have both passed ([`Event::TransferFailed`]).
     ///
     /// # Errors
     /// The reason why the transfer did not begin. Nothing has changed then.
@@ -501,7 +514,7 @@ impl Node {
             id: peer.id,
             match_index: peer.match_index,
             next_index: peer.next_index,
-            recently_active: peer.is_active(self.now, self.config.election_timeout),
+            recently_active: peer.is_active(self.now, self.contact_timeout(leader)),
             loading: self.lagging_peer_applied_index(peer),
             pace: match peer.pace {
                 ReplicationState::Probe { .. } => PeerPace::Probe,

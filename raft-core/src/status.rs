@@ -89,7 +89,7 @@ pub struct PeerStatus {
     pub match_index: LogIndex,
     /// The next index to send to it (§5.3, nextIndex).
     pub next_index: LogIndex,
-    /// Whether it answered within the last election timeout.
+    /// Whether it answered within the last election timeout, or two round trips if that is longer.
     pub recently_active: bool,
     /// Apply lag: the applied index of the peer, if its state machine is known to lag behind the
     /// log.

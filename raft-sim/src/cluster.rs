@@ -1,11 +1,13 @@
 //! A cluster of nodes in one thread. A node moves only when a method is called.
 
+mod driver_calls;
 mod losses;
 mod requests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+pub(crate) use driver_calls::DriverCall;
 use raft_core::{
     Clocks, Config, DirectoryId, Input, Instant, LogIndex, Membership, Node, NodeId, Origin, Output,
 };
@@ -54,6 +56,11 @@ pub struct Cluster<D = Disk, M = DigestMachine> {
     origins: BTreeMap<NodeId, Origin>,
     /// Nodes that stopped because of a disk error, with that error. The caller empties the list.
     pub failed: Vec<(NodeId, WalError)>,
+    /// The idle nodes whose timers stand still, and when each node last woke from that.
+    asleep: BTreeSet<NodeId>,
+    pub(crate) woken_at: BTreeMap<NodeId, Instant>,
+    /// By how much the timeouts of a node are stretched.
+    pub(crate) slack: BTreeMap<NodeId, Duration>,
     config: Box<dyn Fn(NodeId, u64) -> Config>,
     empty_disk: Box<dyn Fn(NodeId, Membership) -> D>,
     new_machine: Box<dyn Fn() -> M>,
@@ -83,6 +90,9 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
             past_lives: BTreeMap::new(),
             origins: BTreeMap::new(),
             failed: Vec::new(),
+            asleep: BTreeSet::new(),
+            woken_at: BTreeMap::new(),
+            slack: BTreeMap::new(),
             config: Box::new(config),
             empty_disk: Box::new(empty_disk),
             new_machine: Box::new(new_machine),
@@ -165,6 +175,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
     }
 
     fn node_mut(&mut self, id: NodeId) -> &mut Node {
+        self.wake(id);
         let member = self.members.get_mut(&id).unwrap_or_else(|| panic!("there is no {id}"));
         member.node.as_mut().unwrap_or_else(|| panic!("{id} does not run"))
     }
@@ -176,10 +187,15 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
     pub fn restart(&mut self, id: NodeId) -> Result<(), OpenError> {
         let member = self.members.get_mut(&id).unwrap_or_else(|| panic!("there is no {id}"));
         assert!(member.node.is_none(), "{id} runs already");
+        self.asleep.remove(&id);
+        self.slack.remove(&id);
         member.lives += 1;
         member.clocks = Clocks::default();
         let mut config = (self.config)(id, member.lives);
-        (config.directory, config.joined) = (member.directory, member.joined);
+        // Every other life, so that both ways to tell a node that it has joined are checked.
+        let joins_later = member.joined && member.lives.is_multiple_of(2);
+        config.directory = member.directory;
+        config.joined = member.joined && !joins_later;
         let mut restored = member.disk.start()?;
         let saved = self.saved.get(&id).map_or(LogIndex(0), |replica| replica.applied().index);
         let newer = restored.snapshot.as_ref().filter(|snapshot| snapshot.index() > saved);
@@ -200,8 +216,11 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
         {
             losses.extend(losses::split_by_cluster(&mut restored, own));
         }
-        let node =
+        let mut node =
             Node::with_losses(config, restored, losses, now).expect("a disk of ours restores");
+        if joins_later {
+            node.mark_joined();
+        }
         member.node = Some(node);
         self.checker.on_restart(&self.members, id, &found);
         self.reference.catch_up(&self.checker.committed);
@@ -241,6 +260,9 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
 
     /// When the timer of a node expires, in true time.
     pub fn deadline(&self, id: NodeId) -> Instant {
+        if self.asleep.contains(&id) {
+            return Instant::FAR_FUTURE;
+        }
         let deadline = self.node(id).deadline();
         self.members[&id].pace.true_time(deadline)
     }

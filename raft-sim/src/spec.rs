@@ -177,6 +177,7 @@ impl Spec {
             log,
             commit_index: base.index.max(held.index),
             asked: None,
+            open_pre_votes: Vec::new(),
             votes_granted: BTreeSet::new(),
             pre_votes_granted: BTreeSet::new(),
             match_index: BTreeMap::new(),

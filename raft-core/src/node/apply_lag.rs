@@ -43,6 +43,13 @@ impl Node {
         }
     }
 
+    /// The bytes of the committed entries in this node's log that are not reported as applied. No
+    /// compaction can drop them, so a caller limits its memory by withholding further entries.
+    #[must_use]
+    pub fn unapplied_bytes(&self) -> u64 {
+        self.log.bytes_between(self.applied, self.commit_index)
+    }
+
     /// Whether this node's own state machine has loaded its state.
     pub(super) fn is_state_machine_caught_up(&self) -> bool {
         self.is_applied_index_caught_up(self.applied)
@@ -108,7 +115,7 @@ impl Node {
             // A slow leader is better than one that the caller knows to be unfit.
             is_loaded && peer.preference != Some(0)
         };
-        let able = leader.peers.iter().filter(|peer| self.can_take_over(peer));
+        let able = leader.peers.iter().filter(|peer| self.can_take_over(leader, peer));
         let Some(to) = able.filter(is_ready).max_by_key(|it| (it.preference, it.match_index))
         else {
             return;

@@ -226,7 +226,7 @@ impl Node {
         if self.config.promotion == Promotion::Manual {
             return;
         }
-        let (last, within) = (self.log.last().index, self.config.election_timeout);
+        let (last, within) = (self.log.last().index, self.catch_up_timeout());
         let Role::Leader(leader) = &mut self.role else {
             return;
         };

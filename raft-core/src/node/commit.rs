@@ -5,8 +5,9 @@ use super::role::{Follower, Role};
 use crate::entries::Committed;
 use crate::entry::Entry;
 use crate::event::Event;
+use crate::latency::Decay;
 use crate::output::{Fate, ProposalOutcome};
-use crate::types::{Instant, LogIndex, LogPosition};
+use crate::types::{LogIndex, LogPosition};
 
 impl Node {
     /// Commits the entries that a majority has on disk, if the last one is of the leader's own
@@ -28,25 +29,6 @@ impl Node {
         }
     }
 
-    /// When a leader steps down because its disk hangs: an election timeout after it handed out a
-    /// write whose entries are already committed without it. If the other disks are no faster, it
-    /// stays.
-    pub(super) fn disk_stall_deadline(&self) -> Instant {
-        match self.outbox.oldest_write() {
-            Some((since, index)) if index <= self.commit_index => {
-                since.after(self.config.election_timeout)
-            }
-            _ => Instant::FAR_FUTURE,
-        }
-    }
-
-    /// Steps down, because a leader that cannot write sooner or later stops the whole cluster. It
-    /// asks the best successor to campaign at once.
-    pub(super) fn step_down_on_disk_stall(&mut self) {
-        self.events.push(Event::DiskHangs { term: self.hard_state.term });
-        self.step_down_and_transfer();
-    }
-
     /// Commits what the leader has committed, as far as this log is known to match the leader's
     /// (§5.3).
     pub(super) fn learn_commit_index(&mut self, leader_commit: LogIndex) {
@@ -62,6 +44,10 @@ impl Node {
     pub(super) fn set_commit_index(&mut self, index: LogIndex) {
         debug_assert!(index > self.commit_index && index <= self.log.last().index);
         self.commit_index = index;
+        if let Some(took) = self.commit_time.stop_at(index.0, self.now) {
+            self.commit_time.estimate.record(took, Decay::Slow, self.config.election_timeout);
+        }
+        self.compare_disk_with_commit();
         self.learn_cluster_id();
         self.events.push(Event::Committed { index });
         self.resolve_proposals();

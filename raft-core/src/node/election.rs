@@ -6,6 +6,7 @@
 use alloc::vec::Vec;
 
 use super::Node;
+use super::backoff::Wait;
 use super::role::{Campaign, Role};
 use crate::event::{Event, Ignored, VoteRefusal};
 use crate::message::{Ballot, BallotKind, Message};
@@ -40,6 +41,9 @@ impl Node {
             return;
         };
         let ballot = campaign.ballot;
+        if !ballot.kind.binds() {
+            self.backoff.on_ballot_sent(ballot, self.now);
+        }
         let last = self.log.last();
         let membership = self.membership();
         let others =
@@ -74,10 +78,14 @@ impl Node {
                 self.hard_state.voted_for = Some(from);
                 self.voted_directory = origin.directory;
                 self.reset_election_timer();
+                self.await_election(Wait::OtherCandidate, ballot.kind);
             }
         }
         if matches!(refusal, Some(VoteRefusal::LogBehind { .. })) {
             self.cancel_campaign_deferral();
+        }
+        if ballot.kind.binds() {
+            self.on_rival_candidate(from, last);
         }
         // The outbox keeps the reply until the vote is durable.
         self.send(from, Message::RequestVoteReply { ballot, granted: refusal.is_none() });
@@ -104,6 +112,9 @@ impl Node {
 
     /// Handles an answer to this node's request for votes.
     pub(super) fn on_request_vote_reply(&mut self, from: NodeId, ballot: Ballot, granted: bool) {
+        // In this order, so that one stray answer does not vouch for itself.
+        let is_in_time = self.is_pre_vote_in_time(ballot);
+        self.measure_vote_reply(from, ballot);
         let is_voter = self.membership().is_voter(from);
         let campaign = match &mut self.role {
             Role::PreCandidate(campaign) | Role::Candidate(campaign)
@@ -111,6 +122,7 @@ impl Node {
             {
                 campaign
             }
+            Role::PreCandidate(campaign) if is_in_time => campaign,
             _ => return self.report_ignored_input(Some(from), Ignored::StaleReply),
         };
         if !is_voter {
@@ -133,6 +145,7 @@ impl Node {
                     // Only now do the requests for votes leave, and the answers need their time.
                     let least = self.now.after(self.config.election_timeout);
                     self.election_deadline = self.election_deadline.max(least);
+                    self.backoff.on_ballot_sent(campaign.ballot, self.now);
                 }
                 campaign.record_vote(id);
             }

@@ -25,6 +25,9 @@ impl Node {
             handed_out,
             applied,
             election_deadline,
+            backoff,
+            commit_time,
+            overtaken,
             campaigns_from,
             gave_way,
             sticky_until,
@@ -54,6 +57,7 @@ impl Node {
         (commit_index, handed_out, applied).hash(hasher);
         (election_deadline, campaigns_from, gave_way, sticky_until).hash(hasher);
         (incarnation, disks, voted_directory, cluster, lost, losses, questions).hash(hasher);
+        (backoff, commit_time, overtaken).hash(hasher);
         (peer_commit, compacted_terms).hash(hasher);
         (proposals, change, reads_taken, patient_reads, snapshots).hash(hasher);
         outbox.fingerprint(hasher);

@@ -103,9 +103,9 @@ impl Outbox {
         }
     }
 
-    /// The oldest write that is not durable: when it was handed out, and the last index of its log.
-    pub(super) fn oldest_write(&self) -> Option<(Instant, LogIndex)> {
-        self.writes.front().map(|write| (write.since, write.mark.index))
+    /// When the oldest write that is not durable was handed out.
+    pub(super) fn oldest_write(&self) -> Option<Instant> {
+        self.writes.front().map(|write| write.since)
     }
 
     /// Notes that the log was truncated: writes in flight count only up to the entry before `from`.
@@ -166,6 +166,9 @@ impl Node {
         let snapshot = self.snapshots.unwritten.take().map(Box::new);
         let (truncate_from, entries) = self.log.take_unwritten();
         let mark = LogMark { term: self.hard_state.term, index: self.log.last().index };
+        if !entries.is_empty() && mark.index > self.commit_index {
+            self.commit_time.start(mark.index.0, self.now);
+        }
         let outbox = &mut self.outbox;
         outbox.last_number += 1;
         outbox.written = self.hard_state;
@@ -184,9 +187,18 @@ impl Node {
 
     /// Handles the receipt of a durable write.
     pub(super) fn on_written(&mut self, receipt: &Receipt) {
+        let (stored_vote, since) = (self.outbox.durable, self.outbox.oldest_write());
         match self.outbox.on_write_receipt(&receipt.ticket) {
             Ok(Some(index)) => {
                 self.log.set_durable_index(index);
+                if self.outbox.durable != stored_vote
+                    && self.leader().is_none()
+                    && let Some(since) = since
+                {
+                    self.backoff
+                        .on_vote_stored(self.now.since(since), self.config.election_timeout);
+                }
+                self.compare_disk_with_commit();
                 self.count_own_vote();
                 self.advance_commit_index(); // This disk counts like that of any voter.
             }

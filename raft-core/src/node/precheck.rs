@@ -120,8 +120,8 @@ impl Node {
             Message::SnapshotChunk { snapshot, offset, bytes } => {
                 return self.on_snapshot_chunk(from, snapshot, offset, bytes);
             }
-            Message::RequestVoteReply { .. }
-            | Message::AppendEntriesReply { .. }
+            Message::RequestVoteReply { ballot, .. } => self.measure_vote_reply(from, ballot),
+            Message::AppendEntriesReply { .. }
             | Message::ReadIndexReply { .. }
             | Message::TimeoutNow => {}
         }

@@ -61,7 +61,7 @@ impl Node {
         let needs_nothing = |peer: &Progress| match is_down(peer.id) {
             _ if peer.departing.is_some() => false,
             // Not before the status shows it.
-            true => !peer.is_active(self.now, self.config.election_timeout),
+            true => !peer.is_active(self.now, self.contact_timeout(leader)),
             false => {
                 (peer.match_index, peer.commit_told) == (self.commit_index, self.commit_index)
                     && peer.last_contact > since

@@ -288,6 +288,9 @@ impl Leader {
 }
 
 /// The latest round that a majority, the leader included, has confirmed.
-fn confirmed_round(membership: &crate::membership::Membership, leader: &Leader) -> Round {
+pub(super) fn confirmed_round(
+    membership: &crate::membership::Membership,
+    leader: &Leader,
+) -> Round {
     membership.quorum_value(|id| leader.peer(id).map_or(leader.round, |peer| peer.confirmed))
 }

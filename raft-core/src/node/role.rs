@@ -5,9 +5,11 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use super::Node;
+use super::backoff::{Backoff, Wait};
 use super::pending_reads::{FollowerReads, Lease, PendingRead};
 use crate::entry::{Entry, Payload};
 use crate::event::Event;
+use crate::latency::{Estimate, Stopwatch};
 use crate::message::{Ballot, BallotKind, Round};
 use crate::progress::Progress;
 use crate::refusal::ReadRefused;
@@ -62,6 +64,8 @@ pub(super) struct Leader {
     pub(super) opening: LogIndex,
     /// The last round of leadership confirmation that was started.
     pub(super) round: Round,
+    /// Times heartbeats until a majority has answered.
+    pub(super) round_trip: Stopwatch,
     pub(super) heartbeat_due: Instant,
     pub(super) reads: VecDeque<PendingRead>,
     pub(super) lease: Lease,
@@ -171,6 +175,7 @@ impl Node {
         self.change_role(Role::Candidate(campaign));
         self.events.push(Event::Voted { term, candidate: id });
         self.reset_election_timer();
+        self.await_election(Wait::OwnElection, kind);
     }
 
     /// Becomes the leader, and opens the term with an entry of its own, so that the entries of
@@ -181,10 +186,15 @@ impl Node {
         let last = self.log.last().index;
         let others = self.membership().nodes().filter(|&id| id != self.config.id);
         let peers = others.map(|id| Progress::new(id, last, self.now)).collect();
+        // The first answers may take as long as the votes did.
+        let mut round_trip = Stopwatch::default();
+        round_trip.estimate = Estimate::new(self.election_latency(), self.config.election_timeout);
+        self.backoff = Backoff::default();
         self.change_role(Role::Leader(Leader {
             peers,
             opening: last.next(),
             round: Round(1),
+            round_trip,
             heartbeat_due: self.now.after(self.config.heartbeat_interval),
             gave_way: false,
             reads: VecDeque::new(),
@@ -202,6 +212,11 @@ impl Node {
     /// Changes the role, and fails the reads that wait in the old one. Every change of role goes
     /// through here.
     fn change_role(&mut self, role: Role) {
+        if !matches!(role, Role::PreCandidate(_)) {
+            self.backoff.close_pre_votes();
+        }
+        // The time without a leader is no latency.
+        self.commit_time.cancel();
         let before = core::mem::replace(&mut self.role, role);
         match before {
             Role::Leader(leader) => self.fail_leader_reads(leader.reads),
@@ -227,19 +242,20 @@ impl Node {
     /// nothing.
     fn is_disk_stalled(&self) -> bool {
         let oldest = self.outbox.oldest_write();
-        oldest.is_some_and(|(since, _)| self.now.since(since) >= self.config.election_timeout)
+        oldest.is_some_and(|since| self.now.since(since) >= self.config.election_timeout)
     }
 
     /// Restarts the election timer, with jitter so that split votes are rare (§5.2).
     pub(super) fn reset_election_timer(&mut self) {
         let timeout = self.random.jittered_timeout(self.config.election_timeout);
         self.election_deadline = self.now.after(timeout);
+        self.backoff.wait = Wait::Configured;
         self.gave_way = false;
     }
 
     /// When this node campaigns, or `FAR_FUTURE` if it may not.
     pub(super) fn election_timer(&self) -> Instant {
-        let due = self.election_deadline.max(self.campaigns_from);
+        let due = self.election_deadline.after(self.election_backoff()).max(self.campaigns_from);
         if self.may_campaign() { due } else { Instant::FAR_FUTURE }
     }
 

@@ -9,14 +9,15 @@
 use super::Node;
 use super::role::Role;
 use crate::alarm::{Alarm, TimeNormalizer};
+use crate::latency::Stopwatch;
 use crate::random::Random;
 
 impl Node {
     /// Time abstraction for model checking: normalizes every deadline of this node. One that has
     /// expired when `passed` fires, or by [`Alarm::ORIGIN`] if that is `None`, moves to the past;
     /// any other moves to where its [`Alarm`] fires (so a deadline that was set just now expires
-    /// only in the next call). This also resets the random numbers, and sets the clock to
-    /// [`Alarm::ORIGIN`].
+    /// only in the next call). This also resets the random numbers and the measured latencies, and
+    /// sets the clock to [`Alarm::ORIGIN`].
     ///
     /// # Panics
     /// If leases are on: a lease is made of nothing but time.
@@ -34,12 +35,23 @@ impl Node {
         self.patient_reads.iter_mut().for_each(|read| read.normalize_time(forgetting));
         self.snapshots.normalize_time(forgetting, timeout);
         self.outbox.normalize_time(forgetting, timeout);
+        // A latency only moves a deadline, and the caller tries each deadline at every step.
+        self.backoff.normalize_time();
+        self.commit_time = Stopwatch::default();
+        match (&self.role, &mut self.overtaken) {
+            (Role::Leader(_), Some(it)) => {
+                forgetting.normalize_timer_start(&mut it.since, timeout, Alarm::Disk);
+            }
+            // Only a leader acts on it, and a new leader has all its entries on disk.
+            _ => self.overtaken = None,
+        }
         match &mut self.role {
             Role::Follower(follower) => follower.reads.normalize_time(forgetting),
             Role::PreCandidate(_) | Role::Candidate(_) => {}
             Role::Leader(leader) => {
                 forgetting.normalize_deadline(&mut leader.heartbeat_due, Alarm::Heartbeat);
                 leader.lease.clear();
+                leader.round_trip = Stopwatch::default();
                 if let Some(transfer) = &mut leader.transfer {
                     forgetting.normalize_deadline(&mut transfer.deadline, Alarm::Transfer);
                 }

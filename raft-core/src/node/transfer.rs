@@ -2,7 +2,7 @@
 //! leader refuses proposals → `send_timeout_now` → `on_timeout_now` at the target, which
 //! campaigns with the leader's consent.
 //!
-//! If the target does not take over within an election timeout, the leader goes on leading. But it
+//! If the target does not take over in time, the leader goes on leading. But it
 //! cannot take back its consent to an election, so it has no lease for the rest of the term.
 
 use super::Node;
@@ -25,7 +25,7 @@ impl Node {
         let to = match to {
             Some(id) if id == self.config.id => return Err(TransferRefusal::AlreadyLeads),
             Some(id) if !self.membership().is_voter(id) => return Err(TransferRefusal::NotAVoter),
-            Some(id) => leader.peer(id).filter(|peer| self.can_take_over(peer)),
+            Some(id) => leader.peer(id).filter(|peer| self.can_take_over(leader, peer)),
             None => self.best_successor(leader),
         };
         let peer = to.ok_or(TransferRefusal::NotAlive)?;
@@ -33,7 +33,7 @@ impl Node {
         if let Some(applied) = self.lagging_peer_applied_index(peer) {
             return Err(TransferRefusal::Loading { to, applied, commit: self.commit_index });
         }
-        let deadline = self.now.after(self.config.election_timeout);
+        let deadline = self.now.after(self.catch_up_timeout());
         if let Role::Leader(leader) = &mut self.role {
             leader.transfer = Some(Transfer { to, deadline, due: true });
         }
@@ -43,6 +43,7 @@ impl Node {
 
     /// Tells a leader how much the caller wants this peer as its successor. If the leader chooses
     /// one itself, it takes the highest among equal logs, and one with 0 only if it cannot stay.
+    /// A leader that is loading its state takes the highest of all, because its target can catch up.
     pub fn note_preference(&mut self, peer: NodeId, preference: u16) {
         if let Role::Leader(leader) = &mut self.role
             && let Some(peer) = leader.peer_mut(peer)
@@ -54,7 +55,7 @@ impl Node {
     /// The preferred active voter, or that with most of the log on disk; one that is loading its
     /// state only if all are.
     fn best_successor<'a>(&self, leader: &'a Leader) -> Option<&'a Progress> {
-        let able = leader.peers.iter().filter(|peer| self.can_take_over(peer));
+        let able = leader.peers.iter().filter(|peer| self.can_take_over(leader, peer));
         let rank = |peer: &Progress| {
             let is_loaded = self.lagging_peer_applied_index(peer).is_none();
             let is_wanted = peer.preference > Some(0) && peer.match_index >= self.commit_index;
@@ -65,10 +66,10 @@ impl Node {
         able.reduce(|a, b| if rank(b) > rank(a) { b } else { a })
     }
 
-    pub(super) fn can_take_over(&self, peer: &Progress) -> bool {
+    pub(super) fn can_take_over(&self, leader: &Leader, peer: &Progress) -> bool {
         // In a joint phase, a voter that is being removed would have to step down at once.
         self.membership().voters().contains(&peer.id)
-            && peer.is_active(self.now, self.config.election_timeout)
+            && peer.is_active(self.now, self.contact_timeout(leader))
     }
 
     /// Tells the target to campaign, once it has the whole log: the others refuse their votes to a

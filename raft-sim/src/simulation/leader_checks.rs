@@ -6,15 +6,14 @@ use raft_core::{Instant, LogIndex, Membership, NodeId, RoleKind, Status, Term};
 use super::Simulation;
 use crate::machine::Workload;
 
-/// The unfinished writes of a leader's disk.
+/// Entries that a leader has committed, and that its own disk lacks.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PendingWrites {
     /// The life of the node, and its term.
     of: (u64, Term),
     /// The durable index when this was recorded.
     durable: LogIndex,
-    /// The last index given to the disk at that time; and that time, by the clock of the node.
-    given: LogIndex,
+    /// That time, by the clock of the node.
     since: Instant,
 }
 
@@ -25,7 +24,8 @@ impl<W: Workload> Simulation<W> {
         // With the slowest clocks an election timeout lasts twice as long.
         let lately = self.max_election_timeout() * 3;
         let heard = |&&id: &&NodeId| {
-            let last = self.heard.get(&(leader, id));
+            // An idle leader relies on its failure detector.
+            let last = self.heard.get(&(leader, id)).max(self.cluster.woken_at.get(&leader));
             id == leader || last.is_some_and(|&last| self.cluster.now.since(last) <= lately)
         };
         let (voters, living) =
@@ -40,28 +40,34 @@ impl<W: Workload> Simulation<W> {
             self.unfinished.remove(&id);
             return;
         }
-        let Status { term, durable, last, .. } = self.cluster.node(id).status();
+        let Status { term, durable, commit, .. } = self.cluster.node(id).status();
         let of = (self.boot_count(id), term);
         let same = |it: &PendingWrites| it.of == of && it.durable == durable;
-        if durable == last.index {
+        if durable >= commit {
             self.unfinished.remove(&id);
         } else if !self.unfinished.get(&id).is_some_and(same) {
             let since = self.cluster.clock(id);
-            self.unfinished.insert(id, PendingWrites { of, durable, given: last.index, since });
+            self.unfinished.insert(id, PendingWrites { of, durable, since });
         }
     }
 
     /// When its timer expires, a leader must step down if its disk has hung for an election timeout
-    /// with entries that are committed without it.
+    /// and three commit latencies, with entries that are committed without it.
     pub(super) fn check_disk_stall_step_down(&self, id: NodeId) {
+        let node = self.cluster.node(id);
+        let is_overtaken = node.is_disk_overtaken(self.cluster.clock(id));
+        assert!(!is_overtaken || node.leader() != Some(id), "{id} leads on with a slow disk");
         let Some(unfinished) = self.unfinished.get(&id) else { return };
-        let PendingWrites { of, durable, given, since } = *unfinished;
-        let hangs = self.cluster.clock(id).since(since) >= self.max_election_timeout();
+        let PendingWrites { of, durable, since } = *unfinished;
+        let slack = self.cluster.slack.get(&id).copied().unwrap_or_default();
+        let patience =
+            (self.max_election_timeout() + slack).max(self.cluster.node(id).commit_latency() * 3);
+        let hangs = self.cluster.clock(id).since(since) >= patience;
         if !hangs || self.cluster.node(id).role().0 != RoleKind::Leader {
             return;
         }
         let now = self.cluster.node(id).status();
         let same = of == (self.boot_count(id), now.term) && now.durable == durable;
-        assert!(!same || now.commit < given, "{id} leads on with a disk that hangs");
+        assert!(!same, "{id} leads on with a disk that hangs");
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use raft_core::{Entry, Envelope, LogIndex, LogPosition, Membership, NodeId, Payload};
 
 use super::{SimEvent, Simulation};
-use crate::cluster::n;
+use crate::cluster::{DriverCall, n};
 use crate::kinds::{Kind, Moment};
 use crate::machine::Workload;
 use crate::storage::Storage;
@@ -30,6 +30,7 @@ impl<W: Workload> Simulation<W> {
         if !self.may_inject_fault() {
             return;
         }
+        self.call_as_driver();
         if self.random.f64() < self.options.churn {
             return self.churn_membership();
         }
@@ -52,6 +53,27 @@ impl<W: Workload> Simulation<W> {
             }
             _ => self.wipe_or_damage_disk(),
         }
+    }
+
+    fn call_as_driver(&mut self) {
+        let (Some(id), Some(peer)) = (self.pick_running_node(), self.pick_running_node()) else {
+            return;
+        };
+        let time = self.random_delay(self.options.election_timeout / 2);
+        let call = match self.random.u8(..10) {
+            0 => DriverCall::StepDown,
+            1 => DriverCall::PostponeCampaign(time * 4),
+            2 => DriverCall::StretchTimeouts(time),
+            3 => DriverCall::Prefer(peer, self.random.u16(..3)),
+            4 => DriverCall::AssumeSnapshotLength(self.random.u64(..1000)),
+            5 => DriverCall::Trim,
+            // Only after a poll does a node know whether it is idle.
+            _ if self.unpolled.contains(&id) => return,
+            _ => DriverCall::Sleep,
+        };
+        self.trace(|| format!("the driver of {id} calls {call:?}"));
+        self.cluster.call_as_driver(id, call);
+        self.poll_soon(id);
     }
 
     pub(super) fn pick_running_node(&mut self) -> Option<NodeId> {

@@ -100,8 +100,7 @@ Report {
     reborn,
     /// Runs that lost too much to require progress at the end.
     hopeless,
-    /// Runs at whose end nobody could win an election, because a node that counts on another's vote did not
-    /// lack what that one has.
+    /// Always 0: a run in which a healthy majority cannot win an election fails.
     unwinnable,
     /// Reads by lease at a node that takes itself to lead, just after another node committed something.
     asked_old_leaders,

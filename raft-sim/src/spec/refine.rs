@@ -151,7 +151,9 @@ impl Spec {
             return;
         }
         match envelope.message {
-            Message::RequestVoteReply { ballot, granted: true } if server.asked == Some(ballot) => {
+            Message::RequestVoteReply { ballot, granted: true }
+                if server.asked == Some(ballot) || server.open_pre_votes.contains(&ballot) =>
+            {
                 if ballot.kind.binds() {
                     server.votes_granted.insert(envelope.from);
                 } else {
@@ -206,6 +208,7 @@ impl Spec {
             RoleKind::PreCandidate => {
                 require(server.role != RoleKind::Leader, "PreVote", "a leader does not campaign")?;
                 server.pre_votes_granted.clear();
+                server.open_pre_votes.clear();
                 server.role = RoleKind::PreCandidate;
                 Ok(())
             }

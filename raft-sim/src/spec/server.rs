@@ -19,6 +19,8 @@ pub(super) struct Server {
     pub(super) commit_index: LogIndex,
     /// The ballot of its last request for votes; answers to any other do not count.
     pub(super) asked: Option<Ballot>,
+    /// Except for these: the pre-votes since it has last had another role.
+    pub(super) open_pre_votes: Vec<Ballot>,
     /// The servers that voted for it in its current term, and those that granted a pre-vote for the
     /// next.
     pub(super) votes_granted: BTreeSet<NodeId>,
@@ -68,13 +70,14 @@ impl Server {
     pub(super) fn start_ballot(&mut self, ballot: Ballot) {
         if self.asked.replace(ballot) != Some(ballot) {
             self.votes_granted.clear();
-            self.pre_votes_granted.clear();
+            self.open_pre_votes.extend((!ballot.kind.binds()).then_some(ballot));
         }
     }
 
     pub(super) fn enter_term(&mut self, term: Term, voted_for: Option<NodeId>) {
         (self.current_term, self.voted_for, self.consent) = (term, voted_for, false);
         self.asked = None;
+        self.open_pre_votes.clear();
         self.votes_granted.clear();
         self.pre_votes_granted.clear();
         self.announced.clear();

@@ -18,6 +18,7 @@
 //! | not in the texts | which directory and which cluster count | `own_identity` |
 //! | not in the texts | disks that were rolled back | `own_rollback` |
 //! | not in the texts | how much a leader sends to a slow follower | `own_sending` |
+//! | not in the texts | disks and links that are slower than the timeout | `own_slowness` |
 //!
 //! Where the design departs from the text, the test says so and why that is safe.
 //!
@@ -30,6 +31,7 @@ mod own_identity;
 mod own_rollback;
 mod own_rules;
 mod own_sending;
+mod own_slowness;
 mod s5_elections;
 mod s5_replication;
 mod s5_safety;

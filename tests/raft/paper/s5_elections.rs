@@ -430,7 +430,9 @@ fn candidate_resets_timer_at_election_start() {
     stand.advance(patience - 10);
     stand.receive_vote(2, true);
     assert_eq!(stand.role_and_term(), (RoleKind::Candidate, 1));
-    assert!((ELECTION_TIMEOUT..2 * ELECTION_TIMEOUT).contains(&stand.millis_until_timer()));
+    // The votes get twice the time that the pre-vote took, and the usual jitter.
+    let least = 2 * (patience - 10);
+    assert!((least..least + ELECTION_TIMEOUT).contains(&stand.millis_until_timer()));
 }
 
 /// §5.2: election timeouts are random, new for every wait, and differ between servers, so that

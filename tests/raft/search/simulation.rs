@@ -148,11 +148,10 @@ fn check_fault_coverage(total: &Report, seeds: u64) {
     let (damaged, refusals, limping) = (disks.disks_damaged, disks.refusals, disks.limping);
     assert!(refusals <= damaged / 2, "{refusals} refusals of {damaged} damaged disks");
     assert!(limping <= damaged / 4, "{limping} starts that limp of {damaged} damaged disks");
-    // About three runs in two thousand lose too many disks to continue, and hardly ever can no node
-    // win an election. More such runs mean a defect in the nodes or in these excuses.
-    let (hopeless, unwinnable) = (total.hopeless, total.unwinnable);
+    // About three runs in two thousand lose too many disks to continue. More such runs mean a defect in
+    // the nodes or in this excuse.
+    let hopeless = total.hopeless;
     assert!(hopeless <= seeds / 200, "too much was lost in {hopeless} runs of {seeds}");
-    assert!(unwinnable <= seeds / 1000, "nobody could win in {unwinnable} runs of {seeds}");
 }
 
 #[test]

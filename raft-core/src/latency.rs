@@ -1,0 +1,90 @@
+//! Estimates of latency, from which a node lengthens its timeouts. Safety depends on none of them.
+
+use core::time::Duration;
+
+use crate::types::Instant;
+
+/// One sample raises an estimate to at most so many election timeouts, or to twice its value. A
+/// single late answer may come from a hang that is over.
+const FIRST_STEP_MAX: u32 = 4;
+
+/// No estimate exceeds so many election timeouts.
+const ESTIMATE_MAX: u32 = 16;
+
+/// How much an estimate falls with one lower sample.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Decay {
+    /// By half, for timeouts that delay a failover.
+    Quick = 2,
+    /// By a sixteenth, so that it stays near the top of samples that vary widely.
+    Slow = 16,
+}
+
+/// A decaying maximum of samples.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(crate) struct Estimate(Duration);
+
+impl Estimate {
+    pub(crate) fn new(latency: Duration, election_timeout: Duration) -> Self {
+        Self(latency.min(election_timeout.saturating_mul(ESTIMATE_MAX)))
+    }
+
+    pub(crate) const fn get(self) -> Duration {
+        self.0
+    }
+
+    pub(crate) fn record(&mut self, sample: Duration, decay: Decay, election_timeout: Duration) {
+        self.0 = if sample <= self.0 {
+            sample.max(self.0 - self.0 / decay as u32)
+        } else {
+            let step =
+                election_timeout.saturating_mul(FIRST_STEP_MAX).max(self.0.saturating_mul(2));
+            sample.min(step).min(election_timeout.saturating_mul(ESTIMATE_MAX))
+        };
+    }
+}
+
+/// Estimates how long a rising number takes to reach a goal. Like TCP, it times one goal at a time.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(crate) struct Stopwatch {
+    running: Option<(u64, Instant)>,
+    pub(crate) estimate: Estimate,
+}
+
+impl Stopwatch {
+    pub(crate) const fn is_running(&self) -> bool {
+        self.running.is_some()
+    }
+
+    /// Does nothing while it times another goal.
+    pub(crate) fn start(&mut self, goal: u64, now: Instant) {
+        self.running.get_or_insert((goal, now));
+    }
+
+    /// Returns the time that the goal took, if it is reached.
+    pub(crate) fn stop_at(&mut self, reached: u64, now: Instant) -> Option<Duration> {
+        let (_, since) = self.running.take_if(|(goal, _)| *goal <= reached)?;
+        Some(now.since(since))
+    }
+
+    pub(crate) const fn cancel(&mut self) {
+        self.running = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn estimate_rises_in_steps_to_its_cap_and_decays() {
+        let mut estimate = Estimate::default();
+        let mut record = |ms, decay| {
+            estimate.record(Duration::from_millis(ms), decay, Duration::from_millis(100));
+            estimate.get().as_millis()
+        };
+        assert_eq!([60_000; 4].map(|ms| record(ms, Decay::Quick)), [400, 800, 1600, 1600]);
+        assert_eq!(record(1, Decay::Slow), 1500);
+        assert_eq!([1, 700].map(|ms| record(ms, Decay::Quick)), [750, 700]);
+    }
+}

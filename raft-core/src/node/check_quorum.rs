@@ -1,0 +1,46 @@
+//! CheckQuorum (thesis §6.2): a leader that hears from no majority steps down. Reads and leases do not
+//! rely on this, so the timeout may follow the round trip.
+
+use core::time::Duration;
+
+use super::Node;
+use super::read::confirmed_round;
+use super::role::{Leader, Role};
+use crate::event::Event;
+use crate::latency::Decay;
+use crate::types::Instant;
+
+impl Node {
+    /// Call this when a peer has confirmed a round.
+    pub(super) fn measure_round_trip(&mut self) {
+        let Role::Leader(leader) = &mut self.role else {
+            return;
+        };
+        if !leader.round_trip.is_running() {
+            return;
+        }
+        let confirmed = confirmed_round(self.configurations.current(), leader);
+        if let Some(took) = leader.round_trip.stop_at(confirmed.0, self.now) {
+            leader.round_trip.estimate.record(took, Decay::Quick, self.config.election_timeout);
+        }
+    }
+
+    /// For how long a peer counts as active after its last answer.
+    pub(super) fn contact_timeout(&self, leader: &Leader) -> Duration {
+        self.timeout_for(leader.round_trip.estimate.get())
+    }
+
+    /// The time at which a leader steps down unless it hears from a majority.
+    pub(super) fn quorum_deadline(&self, leader: &Leader) -> Instant {
+        let heard = |id| leader.peer(id).map_or(self.now, |peer| peer.last_contact);
+        self.membership().quorum_value(heard).after(self.contact_timeout(leader))
+    }
+
+    /// A leader that hears from no majority cannot commit, and may have been replaced.
+    pub(super) fn step_down_without_quorum(&mut self) {
+        let term = self.hard_state.term;
+        self.abort_transfer();
+        self.events.push(Event::QuorumLost { term });
+        self.become_follower(term);
+    }
+}

@@ -1,0 +1,190 @@
+//! Slow is not down: elections end, and leaders stay, while syncs and round trips take longer than the
+//! election timeout. Unlike the other tests here, these let time pass for a whole cluster.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use raft_core::{
+    Config, Input, Instant, LogIndex, Membership, Node, NodeId, Output, Restored, RoleKind, Term,
+    Timestamp,
+};
+
+/// All times are in milliseconds.
+const STEP: u64 = 10;
+const WRITE_INTERVAL: u64 = 500;
+
+/// The times of a sync, and of a message in one direction.
+type Slowness = (RangeInclusive<u64>, RangeInclusive<u64>);
+
+const QUICK: Slowness = (0..=0, 0..=0);
+const SLOW: [Slowness; 7] = [
+    (380..=420, 0..=0),
+    (100..=500, 0..=0),
+    (0..=2000, 0..=0),
+    (0..=0, 200..=200),
+    (0..=0, 1000..=1000),
+    (0..=0, 500..=1000),
+    (900..=1000, 250..=500),
+];
+
+struct TimedCluster {
+    now: u64,
+    random: fastrand::Rng,
+    slowness: Slowness,
+    nodes: BTreeMap<NodeId, Node>,
+    /// Inputs by the time of their arrival.
+    agenda: BTreeMap<u64, Vec<(NodeId, Input)>>,
+    /// The last arrival on each link, which keeps its order.
+    links: BTreeMap<(NodeId, NodeId), u64>,
+    /// The beginning and the end of each node's last sync.
+    syncs: BTreeMap<NodeId, (u64, u64)>,
+    committed: LogIndex,
+}
+
+impl TimedCluster {
+    fn new(seed: u64) -> Self {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let members = Membership::new((1..=5 - 2 * (seed % 2)).filter_map(NodeId::new)).unwrap();
+        let start = |id| {
+            let (config, empty) =
+                (Config::new(id, random.u64(..)), Restored::empty(members.clone()));
+            (id, Node::new(config, empty, Instant::default()).unwrap())
+        };
+        let nodes = members.nodes().map(start).collect();
+        let (agenda, links, syncs, committed) = Default::default();
+        let mut cluster =
+            Self { now: 0, random, slowness: QUICK, nodes, agenda, links, syncs, committed };
+        cluster.run(2000);
+        cluster
+    }
+
+    fn clock(&self) -> Instant {
+        Instant::from_nanos(self.now * 1_000_000)
+    }
+
+    /// Returns the longest time without a commit.
+    fn run(&mut self, time: u64) -> u64 {
+        let (mut last_commit, mut longest) = (self.now, 0);
+        for _ in 0..time / STEP {
+            let before = self.committed;
+            self.step();
+            longest = longest.max(self.now - last_commit);
+            if self.committed > before {
+                last_commit = self.now;
+            }
+        }
+        longest
+    }
+
+    fn step(&mut self) {
+        self.now += STEP;
+        let now = self.clock();
+        for id in Vec::from_iter(self.nodes.keys().copied()) {
+            if self.now.is_multiple_of(WRITE_INTERVAL) {
+                self.feed(id, |node| drop(node.propose(now, Timestamp(0), vec![Bytes::new()])));
+            }
+            if self.nodes[&id].deadline() <= now {
+                self.feed(id, |node| node.step(now, Input::Timer));
+            }
+        }
+        while let Some(due) = self.agenda.first_entry().filter(|it| *it.key() <= self.now) {
+            for (id, input) in due.remove() {
+                self.feed(id, |node| node.step(now, input));
+            }
+        }
+    }
+
+    fn feed(&mut self, id: NodeId, input: impl FnOnce(&mut Node)) {
+        let Some(node) = self.nodes.get_mut(&id) else { return };
+        let mut output = Output::default();
+        input(node);
+        node.poll(&mut output);
+        if let Some(write) = output.write {
+            // Group commit: a write joins a sync that has not begun.
+            let (begin, end) = self.syncs.entry(id).or_default();
+            if *begin <= self.now {
+                *begin = self.now.max(*end);
+                *end = *begin + self.random.u64(self.slowness.0.clone());
+            }
+            self.agenda.entry(*end).or_default().push((id, Input::Written(write.into_receipt())));
+        }
+        for envelope in output.messages {
+            let arrival = self.links.entry((id, envelope.to)).or_default();
+            *arrival = (self.now + self.random.u64(self.slowness.1.clone())).max(*arrival);
+            self.agenda.entry(*arrival).or_default().push((envelope.to, Input::Message(envelope)));
+        }
+        for entry in output.committed.drain_entries() {
+            self.committed = self.committed.max(entry.index);
+        }
+    }
+
+    fn leader(&self) -> Option<NodeId> {
+        self.nodes.iter().find(|(_, node)| node.role().0 == RoleKind::Leader).map(|(&id, _)| id)
+    }
+
+    fn term(&self) -> Option<Term> {
+        self.nodes.values().map(|node| node.role().1).max()
+    }
+
+    fn kill_leader(&mut self) {
+        self.nodes.remove(&self.leader().expect("there is a leader"));
+    }
+
+    /// 10 s + 10 d.
+    fn bound(&self) -> u64 {
+        10_000 + 10 * (self.slowness.0.end() + 2 * self.slowness.1.end())
+    }
+}
+
+fn with_each_slowness(test: impl Fn(&mut TimedCluster)) {
+    let seeds = std::env::var("SEEDS").map_or(test_size::share(2), |it| it.parse().unwrap());
+    for seed in 1..=seeds {
+        for slowness in SLOW {
+            println!("seed {seed}, {slowness:?}");
+            test(&mut TimedCluster { slowness, ..TimedCluster::new(seed) });
+        }
+    }
+}
+
+#[test]
+fn shared_slowness_elects_leader_that_stays() {
+    with_each_slowness(|cluster| {
+        let bound = cluster.bound();
+        for is_killed in [false, true] {
+            if is_killed {
+                cluster.kill_leader();
+            }
+            // A whole write must follow the first commit within the bound.
+            assert!(cluster.run(bound) < bound * 3 / 4);
+            let term = cluster.term();
+            assert!(cluster.run(bound) < bound / 4);
+            assert_eq!(cluster.term(), term);
+        }
+    });
+}
+
+#[test]
+fn failover_after_end_of_slowness_takes_configured_time() {
+    with_each_slowness(|cluster| {
+        cluster.run(cluster.bound());
+        cluster.slowness = QUICK;
+        cluster.run(5000);
+        cluster.kill_leader();
+        // Two election timeouts, and as many for a split vote.
+        assert!(cluster.run(2000) <= 1200);
+    });
+}
+
+#[test]
+fn transfer_under_shared_slowness_reaches_its_target() {
+    with_each_slowness(|cluster| {
+        cluster.run(cluster.bound());
+        let (now, mut target) = (cluster.clock(), None);
+        cluster.feed(cluster.leader().unwrap(), |node| {
+            target = node.transfer_leadership(now, None).ok()
+        });
+        cluster.run(cluster.bound() / 2);
+        assert!(target.is_some() && cluster.leader() == target);
+    });
+}
