@@ -135,12 +135,12 @@ groups:
           action: Read its log, and restart it unless all nodes hang at the same entry.
 
       - alert: LeaderboardNodeUnfit
-        expr: raft_unfit{reason!~"disk_full|state_machine"} > 0
+        expr: raft_unfit{reason!="disk_full"} > 0 unless on (job, instance) raft_stalled{cause="apply"} > 0
         for: 1m
         labels: { severity: ticket }
         annotations:
-          summary: The node {{ $labels.instance }} is not fit ({{ $labels.reason }}), so writes fail there
-          action: Run `leaderboard status`, which names the cause. Check firewalls, certificates and the MTU.
+          summary: The node {{ $labels.instance }} is not fit ({{ $labels.reason }}), so requests may fail there
+          action: Run `leaderboard status`, which names the cause. Check its disk, firewalls, certificates and the MTU.
 
       - alert: LeaderboardLeaderGaveWay
         expr: increase(raft_stall_step_downs_total[1h]) > 0

@@ -34,6 +34,7 @@ use crate::unfit::Unfit;
 
 mod admin_requests;
 pub(crate) mod apply;
+mod apply_backlog;
 mod bootstrap;
 mod cluster_history;
 mod compaction;
@@ -367,7 +368,8 @@ impl Driver {
         Ok(())
     }
 
-    /// Removes the requests whose callers have given up, and updates the members of the links.
+    /// Removes the requests whose callers have given up, updates the members of the links, and logs
+    /// elections that go on.
     fn sweep(&mut self, now: Moment) {
         if now < self.state.sweep_due {
             return;
@@ -376,10 +378,12 @@ impl Driver {
         self.state.proposals.remove_abandoned();
         self.links.set_members(self.group, self.node.membership());
         self.state.reads.remove_abandoned();
+        self.log_leader_search();
     }
 
     fn receive_frame(&mut self, now: Moment, Frame { origin, envelopes }: Frame) {
-        for envelope in envelopes {
+        for mut envelope in envelopes {
+            apply_backlog::withhold_commands_if_full(&self.node, &mut envelope.message);
             if self.bootstrap.admits_message(&envelope)
                 && self.founding_admits(origin, &envelope)
                 && self.has_room_for(&envelope)
@@ -513,7 +517,7 @@ impl Driver {
                 self.links.resign(self.group, led);
             }
             self.state.transfer.on_event(self.publisher.id(), &event);
-            self.event_logger.log_event(self.publisher.id(), &event, || self.links.any_refusal());
+            self.event_logger.log_event(self.publisher.id(), &event);
         }
     }
 }

@@ -15,7 +15,7 @@ pub enum Unfit {
     DiskFull,
     /// The [log budget](crate::guide::groups#the-log-budget) of its host has held it back for seconds.
     LogBudget,
-    /// Its state machine does not apply the committed entries.
+    /// Its state machine does not apply the committed entries, or stays seconds behind another voter's.
     StateMachine,
     /// Its links lose large packets.
     LargePackets,
@@ -25,18 +25,26 @@ pub enum Unfit {
     /// Its leader cannot open a new connection to it, so followers could not forward commands to it.
     /// Only its leader knows this. It takes over in the same cases as with `Forwarding`.
     NewConnections,
-    /// It is more than an election timeout behind. Only its leader knows this.
+    /// It is more than an election timeout behind, and more than slow commits explain. Only its leader knows this.
     Lagging,
     /// It does not answer. Only its leader knows this.
     Unreachable,
     /// It is shutting down or hands over on request, as it tells its peers.
     Stopping,
+    /// Its disk hangs, or stays far behind those of a majority. Its leader calls that `Lagging`.
+    SlowDisk,
 }
 
 impl Unfit {
     /// What a node can find out about itself.
-    pub(crate) const OWN: [Self; 5] =
-        [Self::DiskFull, Self::LogBudget, Self::StateMachine, Self::LargePackets, Self::Forwarding];
+    pub(crate) const OWN: [Self; 6] = [
+        Self::DiskFull,
+        Self::LogBudget,
+        Self::StateMachine,
+        Self::LargePackets,
+        Self::Forwarding,
+        Self::SlowDisk,
+    ];
 
     /// Its name in metrics and with serde, such as `disk_full`.
     #[must_use]
@@ -51,6 +59,7 @@ impl Unfit {
             Self::Lagging => "lagging",
             Self::Unreachable => "unreachable",
             Self::Stopping => "stopping",
+            Self::SlowDisk => "slow_disk",
         }
     }
 }
@@ -60,13 +69,14 @@ impl fmt::Display for Unfit {
         f.write_str(match self {
             Self::DiskFull => "its disk is full",
             Self::LogBudget => "its log is over the budget, and waits for a snapshot",
-            Self::StateMachine => "its state machine hangs",
+            Self::StateMachine => "its state machine hangs, or is far behind",
             Self::LargePackets => "its links lose large packets",
             Self::Forwarding => "it cannot forward commands to its leader",
             Self::NewConnections => "new connections to it fail",
             Self::Lagging => "it does not keep up with the leader",
             Self::Unreachable => "it does not answer",
             Self::Stopping => "it is shutting down",
+            Self::SlowDisk => "its disk is much slower than the others'",
         })
     }
 }

@@ -142,8 +142,8 @@ impl Driver {
         let Some(kept_bytes) = self.wal.trim_request() else { return false };
         let lacking = self.catch_up_bytes();
         lacking <= kept_bytes
-            // Up to the exemption, the next check of the budget may release the group.
-            || self.wal.is_throttled() && lacking > self.state.compaction.exempt_bytes
+            // Beyond the exemption, a snapshot is less for the peer to fetch than the entries.
+            || lacking > self.state.compaction.exempt_bytes
             || self.leadership.unfit() == Some(Unfit::LogBudget)
     }
 

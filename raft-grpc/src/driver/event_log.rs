@@ -5,37 +5,35 @@ use std::time::Duration;
 use raft_core::{Event, Ignored, NodeId, RoleKind, Term};
 use tokio::time::Instant;
 
+use super::Driver;
 use crate::links::throttle::Throttle;
 
 /// Log filters depend on this name.
 const LOG_TARGET: &str = "raft_grpc::driver::tell";
 
 /// How often a node that finds no leader logs this again.
-const SEARCH_INTERVAL: Duration = Duration::from_secs(60);
+const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A node may be cut off for days. When its term has stayed for this long, it logs only this often.
+const QUIET_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Logs the events of a node.
 #[derive(Debug)]
 pub(crate) struct EventLogger {
     nonsense: Throttle,
-    search: LeaderSearch,
+    search: Option<LeaderSearch>,
 }
 
 impl EventLogger {
     pub(crate) fn new() -> Self {
-        Self { nonsense: Throttle::new(Duration::from_secs(1)), search: LeaderSearch::default() }
+        Self { nonsense: Throttle::new(Duration::from_secs(1)), search: None }
     }
 
-    /// `refusal` returns the node that refuses this one, and its reason.
-    pub(super) fn log_event(
-        &mut self,
-        node: NodeId,
-        event: &Event,
-        refusal: impl FnOnce() -> Option<(NodeId, String)>,
-    ) {
+    pub(super) fn log_event(&mut self, node: NodeId, event: &Event) {
         if let Event::Role { role: RoleKind::Leader, .. } | Event::Role { leader: Some(_), .. } =
             event
         {
-            self.search = LeaderSearch::default();
+            self.search = None;
         }
         match event {
             Event::Role { role, term, leader } => match (role, leader) {
@@ -45,7 +43,7 @@ impl EventLogger {
                 (RoleKind::Follower, Some(leader)) => {
                     tracing::info!(target: LOG_TARGET, %node, "follows {leader} in term {term}");
                 }
-                (role, _) => self.search.log_leaderless_role(node, *role, *term, refusal),
+                (role, _) => self.log_leaderless_role(node, *role, *term),
             },
             Event::GaveWay { applied, commit } => tracing::info!(
                 target: LOG_TARGET, %node,
@@ -90,6 +88,16 @@ impl EventLogger {
         }
     }
 
+    fn log_leaderless_role(&mut self, node: NodeId, role: RoleKind, term: Term) {
+        let search = self.search.get_or_insert_with(|| LeaderSearch::new(term, Instant::now()));
+        if search.logged_roles.contains(&role) {
+            tracing::debug!(target: LOG_TARGET, %node, "is a {role} in term {term}, without a leader");
+        } else {
+            search.logged_roles.push(role);
+            tracing::info!(target: LOG_TARGET, %node, "is a {role} in term {term}, without a leader");
+        }
+    }
+
     fn log_ignored(&mut self, node: NodeId, from: Option<NodeId>, why: Ignored) {
         // Late messages from before a disk was repaired, or from a new directory that seems older to
         // this node.
@@ -115,62 +123,60 @@ impl EventLogger {
 
 /// The search for a leader. Without a majority the node repeats the same roles, about twice a
 /// second.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct LeaderSearch {
     logged_roles: Vec<RoleKind>,
-    /// When the search was logged last.
-    last: Option<Instant>,
-}
-
-/// The log message about the search.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum SearchMessage {
-    Role,
-    NoEnd,
-    Nothing,
+    term: Term,
+    term_since: Instant,
+    logged_at: Instant,
 }
 
 impl LeaderSearch {
-    fn log_leaderless_role(
-        &mut self,
-        node: NodeId,
-        role: RoleKind,
-        term: Term,
-        refusal: impl FnOnce() -> Option<(NodeId, String)>,
-    ) {
-        match self.choose_log_message(role, Instant::now()) {
-            SearchMessage::Role => {
-                tracing::info!(target: LOG_TARGET, %node, "is a {role} in term {term}, without a leader");
-            }
-            SearchMessage::NoEnd => match refusal() {
-                Some((peer, why)) => tracing::warn!(
-                    target: LOG_TARGET, %node,
-                    "still finds no leader, in term {term}: it is refused by {peer}, which says: {why}"
-                ),
-                None => tracing::warn!(
-                    target: LOG_TARGET, %node,
-                    "still finds no leader, in term {term}: a majority of the voters must run and reach each other"
-                ),
-            },
-            SearchMessage::Nothing => {
-                tracing::debug!(target: LOG_TARGET, %node, "is a {role} in term {term}, without a leader");
-            }
-        }
+    const fn new(term: Term, now: Instant) -> Self {
+        Self { logged_roles: Vec::new(), term, term_since: now, logged_at: now }
     }
 
-    /// Logs each role once, then from time to time that the search continues.
-    fn choose_log_message(&mut self, role: RoleKind, now: Instant) -> SearchMessage {
-        let is_quiet = |last| now.saturating_duration_since(last) < SEARCH_INTERVAL;
-        let message = if !self.logged_roles.contains(&role) {
-            self.logged_roles.push(role);
-            SearchMessage::Role
-        } else if self.last.is_some_and(is_quiet) {
-            return SearchMessage::Nothing;
+    /// Whether to log now that the search goes on.
+    fn poll_reminder(&mut self, term: Term, now: Instant) -> bool {
+        if term != self.term {
+            self.term = term;
+            self.term_since = now;
+        }
+        let is_quiet = now > self.term_since + QUIET_INTERVAL;
+        let is_due =
+            now >= self.logged_at + if is_quiet { QUIET_INTERVAL } else { SEARCH_INTERVAL };
+        if is_due {
+            self.logged_at = now;
+        }
+        is_due
+    }
+}
+
+impl Driver {
+    /// Logs from time to time why a voter has no leader. A node that waits for a disk has no events.
+    pub(super) fn log_leader_search(&mut self) {
+        let Some(search) = &mut self.event_logger.search else { return };
+        let (node, (role, term)) = (self.publisher.id(), self.node.role());
+        let takes_part = role != RoleKind::Follower || self.node.membership().is_voter(node);
+        if !takes_part || !search.poll_reminder(term, Instant::now()) {
+            return;
+        }
+        let latency = self.node.election_latency();
+        let reason = if let Some((peer, why)) = self.links.any_refusal() {
+            format!("it is refused by {peer}, which says: {why}")
+        } else if latency >= self.leadership.election_timeout() / 2 {
+            format!(
+                "a vote takes {} ms or more, so elections get more time. Check the disks and the links, and that a \
+                 majority of the voters runs",
+                latency.as_millis()
+            )
+        } else if self.wal.backlog_bytes() > 0 {
+            "it waits for its disk".to_owned()
         } else {
-            SearchMessage::NoEnd
+            "a majority of the voters must run and reach each other, with disks that answer"
+                .to_owned()
         };
-        self.last = Some(now);
-        message
+        tracing::warn!(target: LOG_TARGET, %node, "still finds no leader, in term {term}: {reason}");
     }
 }
 
@@ -194,19 +200,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn leaderless_log_messages_are_rate_limited() {
-        use RoleKind::{Candidate, Follower, PreCandidate};
+    fn leader_search_is_logged_less_often_while_term_stays() {
         let start = Instant::now();
-        let mut search = LeaderSearch::default();
-        let mut messages = Vec::new();
-        for half_seconds in 0..600 {
-            let now = start + Duration::from_millis(500) * half_seconds;
-            let roles = if half_seconds == 9 { [Candidate, Follower] } else { [PreCandidate; 2] };
-            messages.extend(roles.map(|role| search.choose_log_message(role, now)));
-        }
-        messages.retain(|message| *message != SearchMessage::Nothing);
-        assert_eq!(messages[..3], [SearchMessage::Role; 3]);
-        // Once a minute after the last new role, which comes after 4.5 seconds.
-        assert_eq!(messages[3..], [SearchMessage::NoEnd; 4]);
+        let mut search = LeaderSearch::new(Term(1), start);
+        let logged = Vec::from_iter((0..=210).filter(|&second| {
+            search.poll_reminder(Term(1 + second / 200), start + Duration::from_secs(second))
+        }));
+        assert_eq!(logged[..12], Vec::from_iter((5..=60).step_by(5)));
+        assert_eq!(logged[12..], [120, 180, 200, 205, 210]);
     }
 }

@@ -1,6 +1,7 @@
 //! Leadership: the driver shows the [`Policy`] what its detectors find, and carries out the
 //! decision. The files below this one have the rules, and no access to the driver.
 
+mod apply_lag;
 mod fitness;
 mod handover;
 mod observation;
@@ -65,6 +66,8 @@ impl Driver {
         Observation {
             now,
             election_timeout: self.stretched_election_timeout(),
+            commit_latency: self.node.commit_latency(),
+            is_disk_overtaken: self.node.is_disk_overtaken(now),
             is_disk_full: self.state.full_disk.is_full(),
             is_throttled: self.wal.is_throttled(),
             cannot_forward: follows.is_some_and(|leader| self.links.cannot_forward_to(leader)),
@@ -114,7 +117,8 @@ impl Driver {
         if self.node.role().0 != RoleKind::Leader
             && let Some(earliest) = self.leadership.earliest_campaign(now, led_until, timeout)
         {
-            self.node.postpone_campaign(earliest);
+            // On slow links, the others need that long to be heard.
+            self.node.postpone_campaign(earliest.after(self.node.commit_latency()));
         }
     }
 
@@ -132,9 +136,9 @@ impl Driver {
     /// Takes the report that a peer sends beside its messages.
     pub(super) fn on_peer_progress(&mut self, now: Moment, peer: NodeId, progress: Progress) {
         self.node.note_applied(peer, progress.applied.index);
-        self.leadership.on_report(peer, progress);
-        if self.node.role().0 == RoleKind::Leader && self.node.membership().voters().contains(&peer)
-        {
+        let is_voter = self.node.membership().voters().contains(&peer);
+        self.leadership.on_report(peer, progress, is_voter);
+        if self.node.role().0 == RoleKind::Leader && is_voter {
             self.leadership.on_report_to_leader(now, peer, progress);
         }
     }

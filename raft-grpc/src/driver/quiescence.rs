@@ -216,11 +216,11 @@ impl Driver {
         if !this.is_idle {
             return Some(deadline);
         }
-        self.needs_timer().then(|| now.after(POLL_INTERVAL))
+        self.needs_timer(now).then(|| now.after(POLL_INTERVAL))
     }
 
     /// Whether a part of the driver waits for something that gives an idle group no turn.
-    fn needs_timer(&self) -> bool {
+    fn needs_timer(&self, now: Moment) -> bool {
         let Some(this) = &self.quiescence else { return true };
         // Without `..`, so that a new part cannot be forgotten.
         let DriverState {
@@ -247,6 +247,7 @@ impl Driver {
             || compaction.needs_timer(&self.wal)
             || full_disk.needs_timer()
             || self.apply.needs_timer()
+            || self.node.is_disk_overtaken(now)
             || *applied < this.commit
             || give_up_at.is_some()
             || this.leads.is_some() && self.has_unnamed_member(can_be_named)

@@ -306,8 +306,9 @@ fn obstacle(status: &NodeStatus, is_for_stale_reads: bool) -> Option<String> {
         (stall, _) if is_for_stale_reads && stall != Some(Stall::Apply) => None,
         // A fit leader stalls too, if no majority stores its entries.
         (Some(stall), _) => Some(stall.to_string()),
-        // If all disks are full, the cluster must still get reads.
-        (None, Some(Unfit::DiskFull) | None) => None,
+        // If all disks are full, the cluster must still get reads. A slow disk delays no request:
+        // the others commit without it.
+        (None, Some(Unfit::DiskFull | Unfit::SlowDisk) | None) => None,
         (None, Some(unfit)) => Some(unfit.to_string()),
     }
 }

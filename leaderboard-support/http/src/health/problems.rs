@@ -58,6 +58,7 @@ pub fn diagnose(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<Finding>
         }
         found.extend(inodes);
         found.extend(report_corruption(view));
+        found.extend(report_slow_disk(view).map(|text| Severity::Note.to_finding(text)));
     }
     found.extend(report_passed_over(reference).map(|text| Severity::Note.to_finding(text)));
     found.extend(report_memory_full(&active).map(|text| Severity::AllowsRestart.to_finding(text)));
@@ -156,15 +157,30 @@ fn report_stall(view: &ClusterView) -> Option<String> {
     Some(format!("the commit index stands still at {commit}: node {node} leads, but {cause}"))
 }
 
-/// The node's verdict on itself. A full disk has a report of its own, with more exact advice.
+/// The node's verdict on itself. A full or slow disk has a report of its own, with more exact advice.
 fn report_unfit(view: &ClusterView) -> Option<String> {
-    let why = view.unfit_detail.as_ref().filter(|_| !has_full_disk(view))?;
+    let why =
+        view.unfit_detail.as_ref().filter(|_| !has_full_disk(view) && !has_slow_disk(view))?;
     let mut report = format!("node {} is not fit: {}. See its log", view.node, sanitize(why));
     if view.unfit.as_deref() == Some("forwarding") {
         report +=
             ". If the leader is the one that takes no connections, run `leaderboard transfer`";
     }
     Some(report)
+}
+
+fn has_slow_disk(view: &ClusterView) -> bool {
+    view.unfit.as_deref() == Some("slow_disk")
+}
+
+/// That alone is no problem: the others commit without it.
+fn report_slow_disk(view: &ClusterView) -> Option<String> {
+    has_slow_disk(view).then(|| {
+        format!(
+            "the disk of node {} hangs, or is much slower than the others': check that disk",
+            view.node
+        )
+    })
 }
 
 /// Earlier releases have no verdict.

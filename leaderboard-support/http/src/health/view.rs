@@ -27,7 +27,7 @@ pub struct ClusterView {
     /// `replication` if its entries reach no majority, or `commit` if no majority stores them.
     pub stall: Option<String>,
     /// Set while this node finds itself unfit to lead: `disk_full`, `log_budget`, `state_machine`,
-    /// `large_packets` or `forwarding`.
+    /// `slow_disk`, `large_packets` or `forwarding`.
     pub unfit: Option<String>,
     /// The same in words.
     pub unfit_detail: Option<String>,

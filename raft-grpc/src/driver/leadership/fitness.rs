@@ -23,10 +23,12 @@ pub(super) struct Fitness {
     /// A copy for the links, which report it.
     reported: Arc<Mutex<Option<Unfit>>>,
     throttled_since: Option<Moment>,
-    /// How far a peer must be: as far as this node was an election timeout ago.
+    /// When the disk was first and last seen overtaken.
+    disk_overtaken: Option<(Moment, Moment)>,
+    /// How far a peer must be: as far as this node was an election timeout ago, or some slow commits ago.
     goal: Goal,
     next_goal: Goal,
-    next_goal_at: Moment,
+    next_goal_since: Option<Moment>,
     /// The other voters, while this node leads.
     voters: Voters,
 }
@@ -179,10 +181,12 @@ impl Fitness {
         self.throttled_since = seen.is_throttled.then(|| self.throttled_since.unwrap_or(now));
         let is_held_back =
             self.throttled_since.is_some_and(|at| now.since(at) >= self.stall_timeout);
+        let is_disk_slow = self.judge_disk(seen);
         let verdict = match stalled {
             _ if seen.is_disk_full => Some(Unfit::DiskFull),
             _ if is_held_back => Some(Unfit::LogBudget),
             Some(reason) => Some(reason),
+            None if is_disk_slow => Some(Unfit::SlowDisk),
             None => seen.cannot_forward.then_some(Unfit::Forwarding),
         };
         if verdict != self.own {
@@ -191,13 +195,29 @@ impl Fitness {
         }
     }
 
+    /// Whether the disk stays overtaken. Short gaps do not count: it catches up with each sync.
+    fn judge_disk(&mut self, seen: &Observation) -> bool {
+        if seen.is_disk_overtaken {
+            let first = self.disk_overtaken.map_or(seen.now, |(first, _)| first);
+            self.disk_overtaken = Some((first, seen.now));
+        }
+        self.disk_overtaken.take_if(|(_, last)| seen.now.since(*last) >= self.stall_timeout);
+        self.disk_overtaken.is_some_and(|(first, last)| last.since(first) >= self.stall_timeout)
+    }
+
+    pub(super) fn needs_timer(&self) -> bool {
+        // The log wakes all groups when its disk has room again.
+        self.own.is_some_and(|reason| reason != Unfit::DiskFull) || self.disk_overtaken.is_some()
+    }
+
     /// A follower calls this too, so that it has a goal as soon as it leads.
     pub(super) fn judge_voters(&mut self, seen: &Observation) {
         let &Observation { now, ref status, election_timeout, .. } = seen;
-        if now >= self.next_goal_at {
+        let lag_max = seen.allow_for_latency(election_timeout);
+        if self.next_goal_since.is_none_or(|since| now.since(since) >= lag_max) {
             self.goal = self.next_goal;
             self.next_goal = Goal { committed: status.commit, applied: status.applied };
-            self.next_goal_at = now.after(election_timeout);
+            self.next_goal_since = Some(now);
         }
         // In a joint phase, a voter that is being removed would have to step down at once.
         let stays = |id: &NodeId| status.membership.voters().contains(id);

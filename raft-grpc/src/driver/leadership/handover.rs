@@ -40,7 +40,7 @@ pub(super) struct Handover {
     stall_timeout: Duration,
     pub(super) priority: u8,
     spreads: bool,
-    /// Each attempt stops writes for up to an election timeout, so a failed one is followed by a pause.
+    /// Each attempt stops writes for a while, so a failed one is followed by a pause.
     next_attempt: Moment,
     /// The target of the last attempt in this term, which has therefore failed.
     last_target: Option<NodeId>,
@@ -93,7 +93,9 @@ impl Handover {
 
     pub(super) fn record_attempt(&mut self, seen: &Observation, to: NodeId) {
         self.last_target = Some(to);
-        self.next_attempt = seen.now.after(self.stall_timeout);
+        // With slow disks or links, the attempt itself takes long.
+        self.next_attempt =
+            seen.now.after(seen.allow_for_latency(Duration::ZERO)).after(self.stall_timeout);
     }
 
     pub(super) fn is_paused(&self, now: Moment) -> bool {

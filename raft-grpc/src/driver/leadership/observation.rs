@@ -12,6 +12,10 @@ pub(super) struct Observation {
     pub(super) status: Status,
     /// With the slack of a busy host.
     pub(super) election_timeout: Duration,
+    /// How long a commit has lately taken.
+    pub(super) commit_latency: Duration,
+    /// Whether the disk is clearly behind those of a majority.
+    pub(super) is_disk_overtaken: bool,
     pub(super) is_disk_full: bool,
     /// Whether the budget of a host holds the log back.
     pub(super) is_throttled: bool,
@@ -34,6 +38,11 @@ pub(super) struct LinkSymptoms {
 impl Observation {
     pub(super) fn leads(&self) -> bool {
         self.status.role == RoleKind::Leader
+    }
+
+    /// Lengthens a timeout for which healthy nodes may be too slow just now.
+    pub(super) fn allow_for_latency(&self, timeout: Duration) -> Duration {
+        timeout.max(self.commit_latency.saturating_mul(3))
     }
 
     pub(super) fn link(&self, peer: NodeId) -> LinkSymptoms {

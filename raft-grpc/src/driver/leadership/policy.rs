@@ -92,6 +92,7 @@ impl Policy {
         self.decide_handover(seen)
     }
 
+    #[expect(clippy::match_same_arms, reason = "each arm has its own reason")]
     fn decide_handover(&mut self, seen: &Observation) -> Decision {
         let (status, voters) = (&seen.status, self.fitness.voters());
         let preferred = self.handover.poll_preferred(seen, voters);
@@ -103,6 +104,8 @@ impl Policy {
             Some(Unfit::StateMachine) if !self.watchdog.is_overtaken() => Decision::Stay,
             // It steps down instead, because the voters that it reaches may share its trouble.
             Some(Unfit::LargePackets) => Decision::Stay,
+            // The core steps down if this disk is overtaken in this term too.
+            Some(Unfit::SlowDisk) => Decision::Stay,
             Some(reason) => match self.handover.best_successor(status, voters) {
                 Some((to, None)) => Decision::HandOverAsUnfit(to, reason),
                 _ => Decision::Stay,
@@ -184,8 +187,11 @@ impl Policy {
     }
 
     /// Takes the report that a peer sends beside its messages.
-    pub(super) fn on_report(&mut self, peer: NodeId, progress: Progress) {
-        self.watchdog.on_peer_applied(progress.applied.index);
+    pub(super) fn on_report(&mut self, peer: NodeId, progress: Progress, is_voter: bool) {
+        // A quick learner could not take over.
+        if is_voter {
+            self.watchdog.on_voter_applied(progress.applied.index);
+        }
         if progress.unfit == Some(Unfit::Stopping) {
             self.handover.on_stopping(peer);
         }
@@ -216,10 +222,7 @@ impl Policy {
 
     /// Whether an idle group needs turns, because time alone can change a verdict.
     pub(crate) fn needs_timer(&self) -> bool {
-        // The log wakes all groups when its disk has room again.
-        self.unfit().is_some_and(|reason| reason != Unfit::DiskFull)
-            || self.has_new_role
-            || self.watchdog.needs_timer()
+        self.fitness.needs_timer() || self.has_new_role || self.watchdog.needs_timer()
     }
 
     /// Whether an otherwise idle leader must go on learning about its voters.
@@ -230,7 +233,7 @@ impl Policy {
             || voters.any(|(&id, it)| could_relieve(it) || it.needs_watching(is_down(id)))
     }
 
-    pub(super) const fn election_timeout(&self) -> Duration {
+    pub(crate) const fn election_timeout(&self) -> Duration {
         self.election_timeout
     }
 

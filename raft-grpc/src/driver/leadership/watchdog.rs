@@ -10,8 +10,8 @@
 //! |--:|---|---|---|---|
 //! | 1 | commit index, for *T* | entries reach no majority; the others that answer heartbeats are one | `Replication` | steps down |
 //! | 2 | commit index, for *T* | entries reach no majority; too few others answer | `Replication` | steps down after 3 *T*, if all the others are a majority |
-//! | 3 | commit index, for 3 *T* | entries reach a majority, which does not store them | `Commit` | steps down, if the others that have stored more or do not answer are a majority |
-//! | 4 | applied index | a peer has been ahead for *T*, and for as long as it took to get there | `Apply` | [hands over](super::handover) |
+//! | 3 | commit index, for 3 *T* and three commit latencies | entries reach a majority, which does not store them | `Commit` | steps down, if the others that have stored more or do not answer are a majority |
+//! | 4 | applied index, or it is slow | another voter [stays ahead](super::apply_lag) | `Apply`, if it stands still for *T* | [hands over](super::handover) |
 //! | 5 | applied index, for 3 *T* | otherwise: the entry may be slow everywhere | `Apply` | stays |
 //! | 6 | a follower's proposals, on their way here | probes show that large packets pass to or from no majority | `Replication` | steps down, if the others that answer heartbeats are a majority |
 //!
@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use raft_core::{Instant as Moment, LogIndex, NodeId};
 
+use super::apply_lag::ApplyLag;
 use super::observation::Observation;
 use crate::status::Stall;
 use crate::unfit::Unfit;
@@ -46,12 +47,7 @@ pub(super) struct Watchdog {
     apply_stall: Option<Stall>,
     commit: Option<StuckIndex>,
     apply: Option<StuckIndex>,
-    /// The greatest applied index that another node has reported since the last check.
-    peers_applied: LogIndex,
-    /// When another node was first seen to have applied what this one waits for.
-    overtaken_at: Option<Moment>,
-    /// Whether row 4 holds.
-    is_overtaken: bool,
+    apply_lag: ApplyLag,
     deposed_at: Option<Moment>,
     /// When a follower has last reported lost proposals.
     unreached_at: Option<Moment>,
@@ -61,13 +57,12 @@ pub(super) struct Watchdog {
 #[derive(Clone, Copy, Debug)]
 struct StuckIndex {
     index: LogIndex,
-    goal: LogIndex,
     since: Moment,
 }
 
 impl StuckIndex {
     fn track(before: Option<Self>, index: LogIndex, goal: LogIndex, now: Moment) -> Option<Self> {
-        let new = Self { index, goal, since: now };
+        let new = Self { index, since: now };
         (index < goal).then(|| before.filter(|it| it.index == index).unwrap_or(new))
     }
 }
@@ -89,6 +84,9 @@ impl Watchdog {
 
     /// The part of this node that is to blame.
     pub(super) fn unfit(&self) -> Option<Unfit> {
+        if self.is_overtaken() {
+            return Some(Unfit::StateMachine);
+        }
         match self.apply_stall.or(self.commit_stall)? {
             Stall::Apply => Some(Unfit::StateMachine),
             Stall::Replication => Some(Unfit::LargePackets),
@@ -98,7 +96,7 @@ impl Watchdog {
     }
 
     pub(super) const fn is_overtaken(&self) -> bool {
-        self.is_overtaken
+        self.apply_lag.is_overtaken()
     }
 
     /// Rows 1 to 3, and 6.
@@ -109,8 +107,8 @@ impl Watchdog {
         self.commit_stall.filter(|&stall| self.should_step_down(stall, seen))
     }
 
-    pub(super) fn on_peer_applied(&mut self, index: LogIndex) {
-        self.peers_applied = self.peers_applied.max(index);
+    pub(super) fn on_voter_applied(&mut self, index: LogIndex) {
+        self.apply_lag.on_voter_applied(index);
     }
 
     pub(super) const fn begin_probing(&mut self, now: Moment) {
@@ -147,24 +145,13 @@ impl Watchdog {
     /// Rows 4 and 5: whether the state machine hangs.
     fn detect_apply_stall(&mut self, seen: &Observation) -> Option<Stall> {
         let &Observation { now, ref status, .. } = seen;
-        let peers_applied = std::mem::take(&mut self.peers_applied);
+        self.apply_lag.observe(now, status, self.stall_timeout);
         // A restore shows no progress until it ends.
         let is_restoring = status.snapshot.is_some_and(|it| it.position.index > status.applied);
         let goal = if is_restoring { status.applied } else { status.commit };
         self.apply = StuckIndex::track(self.apply, status.applied, goal, now);
-        let Some(standstill) = self.apply.filter(|it| it.since < now) else {
-            self.overtaken_at = None;
-            self.is_overtaken = false;
-            return None;
-        };
-        if peers_applied >= standstill.goal {
-            self.overtaken_at.get_or_insert(now);
-        }
-        // An entry may be slow everywhere, so this node gets twice the time that the fastest took.
-        let is_late =
-            |at: Moment| now.since(at) >= self.stall_timeout.max(at.since(standstill.since));
-        self.is_overtaken = self.overtaken_at.is_some_and(is_late);
-        (self.is_overtaken || self.is_long_stall(standstill, now)).then_some(Stall::Apply)
+        let standstill = self.apply.filter(|it| now.since(it.since) >= self.stall_timeout)?;
+        (self.is_overtaken() || self.is_long_stall(standstill, now)).then_some(Stall::Apply)
     }
 
     /// Rows 1 to 3: why the commit index of a leader stands still, if it does.
@@ -177,7 +164,8 @@ impl Watchdog {
         if !status.membership.is_quorum(gets_entries) {
             return Some(Stall::Replication);
         }
-        self.is_long_stall(standstill, now).then_some(Stall::Commit)
+        let is_unusual = now.since(standstill.since) >= seen.allow_for_latency(self.stall_timeout);
+        (is_unusual && self.is_long_stall(standstill, now)).then_some(Stall::Commit)
     }
 
     /// Rows 1 to 3: whether a leader with this stall should step down.

@@ -34,7 +34,7 @@ pub(super) fn unfit_to_wire(reason: Unfit) -> i32 {
         Unfit::StateMachine => wire::Unfit::StateMachine,
         Unfit::LargePackets => wire::Unfit::LargePackets,
         Unfit::Forwarding => wire::Unfit::Forwarding,
-        Unfit::Lagging => wire::Unfit::Lagging,
+        Unfit::Lagging | Unfit::SlowDisk => wire::Unfit::Lagging,
         // No node reports `NewConnections` of itself, and no transfer is refused for it.
         Unfit::Unreachable | Unfit::NewConnections => wire::Unfit::Unreachable,
         Unfit::Stopping => wire::Unfit::Stopping,
@@ -62,7 +62,9 @@ mod tests {
 
     #[test]
     fn report_of_any_release_keeps_its_verdict() {
-        for unfit in Unfit::OWN.map(Some).into_iter().chain([None]) {
+        // The wire has no word of its own for a slow disk.
+        assert_eq!(unfit_from_wire(unfit_to_wire(Unfit::SlowDisk)), Some(Unfit::Lagging));
+        for unfit in Unfit::OWN.map(|it| (it != Unfit::SlowDisk).then_some(it)) {
             let applied = LogPosition::new(Term(3), LogIndex(7));
             let sent = Progress { applied, timestamp: Timestamp(9), unfit, priority: Some(0) };
             let got = progress_from_wire(progress_to_wire(1, sent));

@@ -1,8 +1,8 @@
 //! Each row holds one trouble at the leader of three voters, and gives the first decision with its time.
 
 use raft_core::{
-    Config, LogIndex, LogPosition, Membership, Node, PeerStatus, Restored, RoleKind, Term,
-    Timestamp,
+    Config, LogIndex, LogPosition, Membership, Node, PeerStatus, Restored, RoleKind, SnapshotId,
+    Term, Timestamp,
 };
 
 use super::Decision::{HandOverAsUnfit, HandOverByPriority, StepDown};
@@ -48,6 +48,8 @@ impl Check {
             now: at(ms),
             status,
             election_timeout: Duration::from_millis(300),
+            commit_latency: Duration::ZERO,
+            is_disk_overtaken: false,
             is_disk_full: false,
             is_throttled: false,
             cannot_forward: false,
@@ -102,7 +104,7 @@ fn decisions(policy: &mut Policy, trouble: Trouble) -> Vec<(u64, Decision)> {
         let mut check = Check::healthy(ms);
         trouble(&mut check);
         for (peer, report) in [2, 3].into_iter().zip(check.reports) {
-            policy.on_report(n(peer), report);
+            policy.on_report(n(peer), report, true);
             policy.on_report_to_leader(at(ms), n(peer), report);
         }
         let decision = policy.decide(&check.seen);
@@ -231,6 +233,29 @@ fn leader_that_applies_late_hands_over_only_to_better_voter() {
     assert_rows(&[
         ("it hangs", |it| it.set_applied(&[1], 1), to(2, 2100)),
         ("a voter hangs too", |it| it.set_applied(&[1, 2], 1), to(3, 2100)),
+        ("it is slow", |it| it.set_applied(&[1], it.ms / 1000), to(2, 4100)),
+        (
+            "it restores a snapshot",
+            |it| {
+                it.set_applied(&[1], 0);
+                it.seen.status.snapshot = Some(SnapshotId {
+                    position: it.seen.status.last,
+                    length: 1,
+                    digest: Default::default(),
+                });
+            },
+            to(2, 2100),
+        ),
+        (
+            "all hang for 3 s, and it goes on",
+            |it| it.set_applied(if it.ms < 3000 { &[1, 2, 3] } else { &[1] }, 1),
+            to(2, 6000),
+        ),
+        (
+            "all hang for 30 s, and it goes on",
+            |it| it.set_applied(if it.ms < 30_000 { &[1, 2, 3] } else { &[1] }, 1),
+            to(2, 34_000),
+        ),
         ("all hang", |it| it.set_applied(&[1, 2, 3], 1), None),
         ("all are slow", |it| it.set_applied(&[1, 2, 3], it.ms / 1000), None),
         (
@@ -307,4 +332,39 @@ fn follower_with_obstacle_lets_others_campaign_first() {
         let earliest = policy.earliest_campaign(at(0), at(0), check.seen.election_timeout);
         assert_eq!(earliest, expected.map(at));
     }
+}
+
+#[test]
+fn overtaken_node_is_unfit_until_it_keeps_up() {
+    let rows: [(Trouble, Unfit, [u64; 2]); 2] = [
+        (|it| it.set_applied(&[1], it.ms / 400), Unfit::StateMachine, [2900, 30_000]),
+        (|it| it.seen.is_disk_overtaken = it.ms % 1000 >= 300, Unfit::SlowDisk, [2300, 31_900]),
+    ];
+    for (trouble, reason, [begin, end]) in rows {
+        let (mut policy, mut changes) = (policy(), Vec::new());
+        for ms in (0..40_000).step_by(100) {
+            let (mut check, before) = (Check::healthy(ms), policy.unfit());
+            check.seen.status.role = RoleKind::Follower;
+            if ms < 30_000 {
+                trouble(&mut check);
+            }
+            policy.on_report(n(2), check.reports[0], true);
+            policy.decide(&check.seen);
+            assert_eq!(policy.stall(), None, "it makes progress");
+            if policy.unfit() != before {
+                changes.push((ms, policy.unfit()));
+            }
+        }
+        assert_eq!(changes, [(begin, Some(reason)), (end, None)]);
+    }
+}
+
+#[test]
+fn voter_that_is_one_slow_commit_behind_is_fit() {
+    let all = decisions(&mut policy(), |it| {
+        it.reports[1].priority = Some(2);
+        it.seen.commit_latency = Duration::from_secs(1);
+        it.set_applied(&[3], it.ms.saturating_sub(1000) / 100);
+    });
+    assert_eq!(all.first(), Some(&(6000, HandOverByPriority(n(3)))));
 }
