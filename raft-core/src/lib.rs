@@ -153,8 +153,12 @@
 //! transfer](#leadership-transfer) is exempt.) This stickiness outlasts a change of term, because a
 //! node may learn of a newer term while the leader of the older one still relies on its lease (see
 //! [Reads](#reads)). A leader steps down when it has heard from no majority for an election timeout
-//! (thesis §6.2, [`Event::QuorumLost`]), or when its disk hangs while the others' do not
+//! (thesis §6.2, [`Event::QuorumLost`]), or when its disk stays far behind the others'
 //! ([`Event::DiskHangs`]).
+//!
+//! The configured timeout is a lower bound. A node that measures slow answers or syncs gives an
+//! election more time ([`Node::election_latency`]), and a leader waits two round trips for its
+//! majority. Silence lengthens nothing, and stickiness and leases use only the configured timeout.
 //!
 //! ## Replication
 //!
@@ -224,8 +228,8 @@
 //! ([`ChangeRefusal::WouldLoseQuorum`]). With [`Promotion::WhenCaughtUp`] the leader makes a
 //! learner a voter by itself when it has caught up. Catching up goes in rounds, each of which
 //! replicates the entries that the log held when the round began, until one takes less than an
-//! election timeout. A voter that is to become a learner is already listed as one in the joint
-//! phase, and still votes until that phase ends.
+//! election timeout or three [commits](Node::commit_latency). A voter that is to become a learner is
+//! already listed as one in the joint phase, and still votes until that phase ends.
 //!
 //! ```
 //! # use raft_core::{Config, Input, Instant, Node, Output, Restored};
@@ -300,7 +304,7 @@
 //! ([`ProposeRefusal::Transferring`]), brings the target up to date, and tells it to campaign at
 //! once ([`Message::TimeoutNow`]). The target's requests for votes say that the leader has agreed
 //! ([`BallotKind::Transfer`]), so the voters do not wait until the leader is silent. If the target
-//! does not lead within an election timeout, the leader goes on ([`Event::TransferFailed`]).
+//! does not lead in time, the leader goes on ([`Event::TransferFailed`]).
 //!
 //! A node with the whole log may still be restoring a snapshot or applying a long log; as a leader
 //! it would answer no client until that is done. While another node can lead, the leader does not

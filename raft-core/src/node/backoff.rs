@@ -96,7 +96,7 @@ impl Backoff {
 impl Node {
     /// Election backoff: how long a vote takes, with its round trip and its sync, as far as this node
     /// has measured since it last knew a leader. An election gets two to four times as long, if that
-    /// is more than the [election timeout](crate::Config::election_timeout).
+    /// is more than the [election timeout](crate::Config::election_timeout). It is at most 16 of those.
     #[doc(alias("backoff", "adaptive timeout"))]
     #[must_use]
     pub fn election_latency(&self) -> Duration {
@@ -104,7 +104,8 @@ impl Node {
         // Until a vote has shown better, the voter's disk counts as being as slow as this one.
         let of_voter =
             |it: &VoterLatency| it.vote.get().max(it.pre_vote.get().saturating_add(sync));
-        self.backoff.voters.values().map(of_voter).max().unwrap_or(sync)
+        let slowest = self.backoff.voters.values().map(of_voter).max().unwrap_or(sync);
+        Estimate::new(slowest, self.config.election_timeout).get()
     }
 
     /// How much longer than configured the election timer runs.

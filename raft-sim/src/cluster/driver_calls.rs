@@ -52,7 +52,12 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
             }
         }
         self.node(id).check_invariants();
-        self.checker.on_step(&self.members, id, &Cause::Operator(None));
+        // A driver steps down when a timer of its own has expired.
+        let cause = match call {
+            DriverCall::StepDown => Cause::Timer,
+            _ => Cause::Operator(None),
+        };
+        self.checker.on_step(&self.members, id, &cause);
     }
 
     /// Restarts the timers of a node that sleeps.

@@ -87,7 +87,13 @@ impl TimedCluster {
             if self.nodes[&id].deadline() <= now {
                 self.feed(id, |node| node.step(now, Input::Timer));
             }
+            // Before the next node, or the coarse steps would split votes on quick links.
+            self.deliver_due();
         }
+    }
+
+    fn deliver_due(&mut self) {
+        let now = self.clock();
         while let Some(due) = self.agenda.first_entry().filter(|it| *it.key() <= self.now) {
             for (id, input) in due.remove() {
                 self.feed(id, |node| node.step(now, input));
@@ -171,8 +177,7 @@ fn failover_after_end_of_slowness_takes_configured_time() {
         cluster.slowness = QUICK;
         cluster.run(5000);
         cluster.kill_leader();
-        // Two election timeouts, and as many for a split vote.
-        assert!(cluster.run(2000) <= 1200);
+        assert!(cluster.run(2000) <= 600);
     });
 }
 

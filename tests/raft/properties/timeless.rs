@@ -89,7 +89,9 @@ fn fired_timer_expires_all_earlier_deadlines() {
             let later = with_normalized_time(&node, Some(alarm));
             assert!(later.deadline() == Alarm::ORIGIN || later.deadline() > alarm.rings_at());
             // A follower whose disk hangs no longer waits for its election.
-            let hangs = alarm >= Alarm::Disk && node.status().durable < node.status().last.index;
+            let status = node.status();
+            let lacks_vote = node.snapshot_base(status.applied).is_none();
+            let hangs = alarm >= Alarm::Disk && (status.durable < status.last.index || lacks_vote);
             if !hangs || node.role().0 == raft_core::RoleKind::Leader {
                 assert_eq!(later.deadline() == Alarm::ORIGIN, node.deadline() <= alarm.rings_at());
             }
