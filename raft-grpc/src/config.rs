@@ -65,7 +65,7 @@ pub struct NodeConfig {
     pub security: PeerSecurity,
     /// A follower that hears nothing from a leader starts an election after a random time between
     /// this value and twice this value; 300 ms unless set. At least four times
-    /// `heartbeat_interval`.
+    /// `heartbeat_interval`. While disks or links are slow, an election gets more time by itself.
     pub election_timeout: Duration,
     /// How often an idle leader sends heartbeats; 50 ms unless set.
     pub heartbeat_interval: Duration,

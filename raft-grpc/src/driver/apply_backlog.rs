@@ -26,3 +26,48 @@ fn is_full(node: &Node) -> bool {
         >= sim::knob("bytes that a follower has not applied", BACKLOG_BYTES_MAX, 16 << 10) as u64
         && node.status().snapshot.is_none_or(|snapshot| backlog >= snapshot.length)
 }
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use raft_core::{
+        Config, Envelope, GroupId, Incarnation, Input, Instant, LogIndex, Membership, NodeId,
+        Output, Restored, Round, Term, Timestamp,
+    };
+
+    use super::*;
+
+    /// Offers committed entries to the node, and returns how many it takes.
+    fn offer(node: &mut Node, payloads: &[&Payload]) -> u64 {
+        let (prev, term) = (node.last(), Term(1));
+        let entry = |(index, &payload): (u64, &&Payload)| Entry {
+            index: LogIndex(index),
+            term,
+            timestamp: Timestamp(0),
+            payload: payload.clone(),
+        };
+        let entries = Vec::from_iter((prev.index.0 + 1..).zip(payloads).map(entry)).into();
+        let mut message =
+            Message::AppendEntries { prev, entries, commit: LogIndex(1000), round: Round(1) };
+        withhold_commands_if_full(node, &mut message);
+        let [from, to] = [1, 2].map(|id| NodeId::new(id).unwrap());
+        let envelope =
+            Envelope { group: GroupId(0), from, to, term, incarnation: Incarnation(0), message };
+        node.step(Instant::default(), Input::Message(envelope));
+        node.poll(&mut Output::default());
+        node.last().index.0 - prev.index.0
+    }
+
+    #[test]
+    fn follower_at_limit_takes_no_commands_until_it_has_applied_some() {
+        let ids = [1, 2].map(|id| NodeId::new(id).unwrap());
+        let empty = Restored::empty(Membership::new(ids).unwrap());
+        let mut node = Node::new(Config::new(ids[1], 1), empty, Instant::default()).unwrap();
+        let command = &Payload::Command(Bytes::from(vec![0; 1 << 20]));
+        assert_eq!((0..100).map(|_| offer(&mut node, &[command])).sum::<u64>(), 64);
+        let members = &Payload::Membership(node.membership().clone());
+        assert_eq!(offer(&mut node, &[&Payload::Noop, members, command]), 2);
+        node.step(Instant::default(), Input::Applied(LogIndex(1)));
+        assert_eq!(offer(&mut node, &[command]), 1);
+    }
+}

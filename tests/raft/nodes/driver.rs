@@ -19,6 +19,7 @@ mod removal;
 mod requests;
 mod safety;
 mod shutdown;
+mod slow_nodes;
 mod snapshots;
 mod stalls;
 mod turns;

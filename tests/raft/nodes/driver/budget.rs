@@ -347,3 +347,24 @@ fn host_with_smaller_budget_joins_group_with_long_log() {
         assert!(hosts.status(all[1], GroupId(1)).unwrap().raft.membership.is_voter(all[1]));
     });
 }
+
+#[test]
+fn trim_beside_follower_with_hung_disk_pauses_no_write() {
+    World::run(1, async |world| {
+        let hosts = Hosts::start(&world, 3, BUDGET).await;
+        let state = Ballast::default();
+        *lock(&state.snapshots) = Snapshots::Slow;
+        for id in hosts.0.hosts() {
+            hosts.start_group(id, 1, state.clone()).await;
+        }
+        assert!(hosts.write(1, 8).await);
+        let [first, second, third] = hosts.0.hosts()[..] else { panic!("three hosts") };
+        let is_third_leader = hosts.status(first, 1).await.raft.leader == Some(third);
+        let stuck = if is_third_leader { second } else { third };
+        hosts.0.machine(stuck).set_sync_time(Some(1_000_000 * SECOND));
+        for _ in 0..40 {
+            assert_eq!(world.timeout(SECOND / 2, hosts.write(1, BUDGET / 16)).await, Some(true));
+            world.sleep(SECOND / 8).await;
+        }
+    });
+}

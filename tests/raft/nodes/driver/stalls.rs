@@ -12,6 +12,12 @@ fn term(cluster: &Cluster, number: usize) -> Term {
     cluster.node(number).status().raft.term
 }
 
+/// The times are those of `docs/guarantees.md`.
+fn assert_paused_at_most(seconds: u64, since: Duration) {
+    let pause = world().now() - since;
+    assert!(pause <= Duration::from_secs(seconds), "writes have paused for {pause:?}");
+}
+
 #[test]
 fn leader_losing_large_packets_steps_down_and_reports_links() {
     simulate(|| {
@@ -20,9 +26,11 @@ fn leader_losing_large_packets_steps_down_and_reports_links() {
         let old = cluster.leader();
         cluster.set_links(Link::with_mtu(1450), |from, _| from == old);
         let handle = cluster.node(old);
+        let since = world().now();
         let outcome = block_on(handle.submit(vec![0; 100_000].into()));
         assert_eq!(outcome.err(), Some(NotApplied::Superseded.into()));
         assert_eq!(cluster.propose(cluster.wait_for_new_leader(old), 1), Ok(2));
+        assert_paused_at_most(5, since);
         assert!(handle.status().peers.iter().all(|link| link.connected && link.stalled));
         assert!(count_lines_with(&["makes no progress", "check the MTU"]) > 0);
     });
@@ -122,10 +130,12 @@ fn leader_with_hung_state_machine_transfers_leadership() {
         let old = cluster.leader();
         let handle = cluster.node(old);
         let blocks_apply = handle.block_apply();
+        let since = world().now();
         let soon = Duration::from_millis(200);
         handle.with_timeout(soon).propose(10).expect_err("it hangs");
         let new = cluster.wait_for_new_leader(old);
         assert_eq!(cluster.propose(new, 100), Ok(111));
+        assert_paused_at_most(3, since);
         assert_eq!(
             (handle.status().stall, handle.handle.leader()),
             (Some(Stall::Apply), Some(id(new)))
@@ -165,8 +175,10 @@ fn stalled_leader_reaching_one_follower_steps_down() {
         let (old, unheard) = (cluster.leader(), cluster.follower());
         cluster.set_links(Link::with_mtu(1450), |from, _| from == old);
         world().cut(cluster.machine(old), cluster.machine(unheard));
+        let since = world().now();
         let _stuck = cluster.node(old).submit(vec![0; 100_000].into());
         assert_eq!(cluster.propose(cluster.wait_for_new_leader(old), 1), Ok(2));
+        assert_paused_at_most(8, since);
     });
 }
 
