@@ -96,6 +96,7 @@ pub struct Node {
     backoff: Backoff,
     /// Times entries from this log to their commit.
     commit_time: Stopwatch,
+    commit_time_expiry: Instant,
     overtaken: Option<Overtaken>,
     /// The caller does not allow it to campaign earlier.
     campaigns_from: Instant,
@@ -186,6 +187,7 @@ impl Node {
             election_deadline,
             backoff: Backoff::default(),
             commit_time: Stopwatch::default(),
+            commit_time_expiry: Instant::default(),
             overtaken: None,
             campaigns_from: Instant::default(),
             gave_way: false,

@@ -383,9 +383,9 @@ impl Driver {
 
     fn receive_frame(&mut self, now: Moment, Frame { origin, envelopes }: Frame) {
         for mut envelope in envelopes {
-            apply_backlog::withhold_commands_if_full(&self.node, &mut envelope.message);
             if self.bootstrap.admits_message(&envelope)
                 && self.founding_admits(origin, &envelope)
+                && apply_backlog::admit(&self.node, &mut envelope.message)
                 && self.has_room_for(&envelope)
             {
                 if self.quiescence.as_mut().is_some_and(|it| it.on_message(now, &envelope)) {

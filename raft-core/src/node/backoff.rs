@@ -124,7 +124,7 @@ impl Node {
         self.backoff.wait = wait;
         if kind == BallotKind::Transfer {
             // No pre-vote has measured anything, but a commit takes a round trip and a sync too.
-            self.backoff.voters.entry(self.config.id).or_default().vote = self.commit_time.estimate;
+            self.backoff.voters.entry(self.config.id).or_default().vote = self.commit_estimate();
         }
     }
 

@@ -11,6 +11,15 @@ use crate::latency::Decay;
 use crate::types::Instant;
 
 impl Node {
+    /// Keeps a leader from stepping down before `until` for lack of answers, and replaces an earlier such
+    /// time. This is for a leader that was [idle](Self::is_idle), and so does not know how slow its links have
+    /// become, while the caller's failure detector sees a majority.
+    pub fn postpone_quorum_check(&mut self, until: Instant) {
+        if let Role::Leader(leader) = &mut self.role {
+            leader.excused_until = until;
+        }
+    }
+
     /// Call this when a peer has confirmed a round.
     pub(super) fn measure_round_trip(&mut self) {
         let Role::Leader(leader) = &mut self.role else {
@@ -33,7 +42,10 @@ impl Node {
     /// The time at which a leader steps down unless it hears from a majority.
     pub(super) fn quorum_deadline(&self, leader: &Leader) -> Instant {
         let heard = |id| leader.peer(id).map_or(self.now, |peer| peer.last_contact);
-        self.membership().quorum_value(heard).after(self.contact_timeout(leader))
+        self.membership()
+            .quorum_value(heard)
+            .after(self.contact_timeout(leader))
+            .max(leader.excused_until)
     }
 
     /// A leader that hears from no majority cannot commit, and may have been replaced.

@@ -5,7 +5,6 @@ use super::role::{Follower, Role};
 use crate::entries::Committed;
 use crate::entry::Entry;
 use crate::event::Event;
-use crate::latency::Decay;
 use crate::output::{Fate, ProposalOutcome};
 use crate::types::{LogIndex, LogPosition};
 
@@ -44,9 +43,7 @@ impl Node {
     pub(super) fn set_commit_index(&mut self, index: LogIndex) {
         debug_assert!(index > self.commit_index && index <= self.log.last().index);
         self.commit_index = index;
-        if let Some(took) = self.commit_time.stop_at(index.0, self.now) {
-            self.commit_time.estimate.record(took, Decay::Slow, self.config.election_timeout);
-        }
+        self.measure_commit();
         self.compare_disk_with_commit();
         self.learn_cluster_id();
         self.events.push(Event::Committed { index });

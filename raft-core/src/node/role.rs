@@ -66,6 +66,8 @@ pub(super) struct Leader {
     pub(super) round: Round,
     /// Times heartbeats until a majority has answered.
     pub(super) round_trip: Stopwatch,
+    /// Until then the caller vouches for a majority.
+    pub(super) excused_until: Instant,
     pub(super) heartbeat_due: Instant,
     pub(super) reads: VecDeque<PendingRead>,
     pub(super) lease: Lease,
@@ -195,6 +197,7 @@ impl Node {
             opening: last.next(),
             round: Round(1),
             round_trip,
+            excused_until: Instant::default(),
             heartbeat_due: self.now.after(self.config.heartbeat_interval),
             gave_way: false,
             reads: VecDeque::new(),

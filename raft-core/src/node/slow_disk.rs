@@ -6,11 +6,16 @@ use core::time::Duration;
 
 use super::Node;
 use crate::event::Event;
+use crate::latency::{Decay, Estimate};
 use crate::types::{Instant, LogIndex};
 
 /// A node that keeps up needs at most so many commit latencies for what the others have: it may be in
 /// the middle of another sync, and syncs vary.
 const CATCH_UP_COMMITS: u32 = 3;
+
+/// The commit latency is forgotten so many election timeouts after a commit last came near it. A group
+/// with few writes would otherwise keep it long after the slowness has ended.
+const MEMORY_TIMEOUTS: u32 = 100;
 
 /// Entries are committed, and not yet on this node's disk.
 #[derive(Clone, Copy, Debug, Hash)]
@@ -21,11 +26,30 @@ pub(super) struct Overtaken {
 }
 
 impl Node {
-    /// How long entries have lately taken from this node's log to their commit, at the most. It stays
-    /// below 16 election timeouts, and does not change while nothing is committed.
+    /// How long entries have lately taken from this node's log to their commit, at the most. It is
+    /// at most 16 election timeouts, and zero if nothing has confirmed it for 100.
     #[must_use]
-    pub const fn commit_latency(&self) -> Duration {
-        self.commit_time.estimate.get()
+    pub fn commit_latency(&self) -> Duration {
+        self.commit_estimate().get()
+    }
+
+    pub(super) fn commit_estimate(&self) -> Estimate {
+        if self.now < self.commit_time_expiry {
+            self.commit_time.estimate
+        } else {
+            Estimate::default()
+        }
+    }
+
+    /// Call this when the commit index has risen.
+    pub(super) fn measure_commit(&mut self) {
+        let Some(took) = self.commit_time.stop_at(self.commit_index.0, self.now) else { return };
+        let (mut estimate, timeout) = (self.commit_estimate(), self.config.election_timeout);
+        if took >= estimate.get() / 2 {
+            self.commit_time_expiry = self.now.after(timeout.saturating_mul(MEMORY_TIMEOUTS));
+        }
+        estimate.record(took, Decay::Slow, timeout);
+        self.commit_time.estimate = estimate;
     }
 
     /// Whether this node's disk is clearly slower than those of a majority: it has lacked committed

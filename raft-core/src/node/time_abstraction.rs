@@ -38,6 +38,7 @@ impl Node {
         // A latency only moves a deadline, and the caller tries each deadline at every step.
         self.backoff.normalize_time();
         self.commit_time = Stopwatch::default();
+        self.commit_time_expiry = Alarm::ORIGIN;
         match (&self.role, &mut self.overtaken) {
             (Role::Leader(_), Some(it)) => {
                 forgetting.normalize_timer_start(&mut it.since, timeout, Alarm::Disk);
@@ -52,6 +53,7 @@ impl Node {
                 forgetting.normalize_deadline(&mut leader.heartbeat_due, Alarm::Heartbeat);
                 leader.lease.clear();
                 leader.round_trip = Stopwatch::default();
+                leader.excused_until = Alarm::ORIGIN;
                 if let Some(transfer) = &mut leader.transfer {
                     forgetting.normalize_deadline(&mut transfer.deadline, Alarm::Transfer);
                 }

@@ -7,15 +7,22 @@ use raft_env::sim;
 /// Four times what the state machine gets at once.
 const BACKLOG_BYTES_MAX: usize = 64 << 20;
 
-/// Removes the commands from a message for a node that is at its limit. The rest still passes: as a
-/// heartbeat, with the commit index, and with the empty and membership entries before the commands.
-pub(super) fn withhold_commands_if_full(node: &Node, message: &mut Message) {
-    let Message::AppendEntries { entries, .. } = message else { return };
-    let is_command = |entry: &Entry| matches!(entry.payload, Payload::Command(_));
-    if let Some(first_command) = entries.iter().position(is_command)
-        && is_full(node)
-    {
-        *entries = entries[..first_command].to_vec().into();
+/// Returns whether the node may receive this message. At its limit, entries lose their commands. The rest
+/// still passes: as a heartbeat, with the commit index, and with the empty and membership entries before.
+pub(super) fn admit(node: &Node, message: &mut Message) -> bool {
+    match message {
+        Message::AppendEntries { entries, .. } => {
+            let is_command = |entry: &Entry| matches!(entry.payload, Payload::Command(_));
+            if let Some(first_command) = entries.iter().position(is_command)
+                && is_full(node)
+            {
+                *entries = entries[..first_command].to_vec().into();
+            }
+            true
+        }
+        // It would empty the log, but not the queue of the state machine, which would grow with each one.
+        Message::InstallSnapshot { .. } => !is_full(node),
+        _ => true,
     }
 }
 
@@ -31,8 +38,8 @@ fn is_full(node: &Node) -> bool {
 mod tests {
     use bytes::Bytes;
     use raft_core::{
-        Config, Envelope, GroupId, Incarnation, Input, Instant, LogIndex, Membership, NodeId,
-        Output, Restored, Round, Term, Timestamp,
+        Config, Envelope, GroupId, Incarnation, Input, Instant, LogBase, LogIndex, Membership,
+        NodeId, Output, Restored, Round, Snapshot, Term, Timestamp,
     };
 
     use super::*;
@@ -49,7 +56,7 @@ mod tests {
         let entries = Vec::from_iter((prev.index.0 + 1..).zip(payloads).map(entry)).into();
         let mut message =
             Message::AppendEntries { prev, entries, commit: LogIndex(1000), round: Round(1) };
-        withhold_commands_if_full(node, &mut message);
+        assert!(admit(node, &mut message));
         let [from, to] = [1, 2].map(|id| NodeId::new(id).unwrap());
         let envelope =
             Envelope { group: GroupId(0), from, to, term, incarnation: Incarnation(0), message };
@@ -67,7 +74,17 @@ mod tests {
         assert_eq!((0..100).map(|_| offer(&mut node, &[command])).sum::<u64>(), 64);
         let members = &Payload::Membership(node.membership().clone());
         assert_eq!(offer(&mut node, &[&Payload::Noop, members, command]), 2);
+        let base = LogBase {
+            position: node.last(),
+            timestamp: Timestamp(0),
+            membership: node.membership().clone(),
+            membership_index: LogIndex(0),
+        };
+        let mut snapshot =
+            Message::InstallSnapshot { snapshot: Snapshot { base, length: 1, digest: 0 } };
+        assert!(!admit(&node, &mut snapshot));
         node.step(Instant::default(), Input::Applied(LogIndex(1)));
+        assert!(admit(&node, &mut snapshot));
         assert_eq!(offer(&mut node, &[command]), 1);
     }
 }

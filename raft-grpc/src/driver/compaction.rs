@@ -108,15 +108,14 @@ impl Driver {
         self.state.compaction.is_due |= !self.state.compaction.is_trimming && self.should_trim();
     }
 
-    /// The most bytes that a peer lacks. One that says that it cannot store or apply them does not count.
+    /// The most bytes that a peer lacks. One that says that it cannot store them does not count. One
+    /// whose state machine is behind does: it may be restoring the snapshot that they follow.
     fn catch_up_bytes(&self) -> u64 {
         let is_stuck = |id| {
             let voter = self.leadership.voters().find(|voter| voter.id == id);
             matches!(
                 voter.and_then(|voter| voter.unfit),
-                Some(
-                    Unfit::DiskFull | Unfit::LogBudget | Unfit::StateMachine | Unfit::LargePackets
-                )
+                Some(Unfit::DiskFull | Unfit::LogBudget | Unfit::LargePackets)
             )
         };
         let lags = self.node.peer_lag_bytes().filter(|(id, _)| !is_stuck(*id));

@@ -29,6 +29,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const SLACK_PER_GROUP: Duration = Duration::from_micros(50);
 const BUSY_GROUPS_WITHOUT_SLACK: u32 = 16;
 
+/// After so long without a message, a leader's links may have become slow. Their first answers then get
+/// the second time, unless the failure detector has news.
+const LONG_SILENCE: Duration = Duration::from_secs(5);
+const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// The number of a host's groups whose timers run.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BusyGroups(Arc<AtomicU32>);
@@ -42,6 +47,8 @@ pub(crate) struct Quiescence {
     pub(super) slack: Duration,
     /// Whether the node's timers stand still since the last turn.
     is_idle: bool,
+    /// When the last message came.
+    heard_at: Moment,
     /// A leader must hear from its peers after this.
     disturbed_at: Moment,
     /// The sender of the last AppendEntries, and its presence then.
@@ -63,6 +70,7 @@ impl Quiescence {
             is_busy: false,
             slack: Duration::ZERO,
             is_idle: false,
+            heard_at: Moment::default(),
             disturbed_at: Moment::default(),
             trusted: None,
             resigned: None,
@@ -77,6 +85,7 @@ impl Quiescence {
         now: Moment,
         &Envelope { from, term, ref message, .. }: &Envelope,
     ) -> bool {
+        self.heard_at = now;
         match message {
             Message::AppendEntries { .. } => {
                 let has_resigned = self.resigned.is_some_and(|it| it.0 == from && it.1 >= term);
@@ -187,12 +196,16 @@ impl Driver {
         self.node.stretch_timeouts(this.slack);
         if this.is_idle {
             self.node.resume(now, |id| this.is_down(id));
+            if now.since(this.heard_at) >= LONG_SILENCE {
+                self.node.postpone_quorum_check(now.after(FIRST_ANSWER_TIMEOUT));
+            }
         }
         if this.detector.has_changed().unwrap_or(false) {
             let before =
                 std::mem::replace(&mut this.presences, this.detector.borrow_and_update().clone());
             if self.node.membership().nodes().any(|id| before.of(id) != this.presences.of(id)) {
                 this.disturbed_at = this.disturbed_at.max(now);
+                self.node.postpone_quorum_check(now);
             }
         }
     }

@@ -14,6 +14,7 @@ pub(crate) enum DriverCall {
     StepDown,
     /// Until this long after the node has lost its leader.
     PostponeCampaign(Duration),
+    PostponeQuorumCheck(Duration),
     StretchTimeouts(Duration),
     Prefer(NodeId, u16),
     AssumeSnapshotLength(u64),
@@ -37,6 +38,7 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
                 node.stretch_timeouts(slack);
                 self.slack.insert(id, slack);
             }
+            DriverCall::PostponeQuorumCheck(time) => node.postpone_quorum_check(now.after(time)),
             DriverCall::Prefer(peer, preference) => node.note_preference(peer, preference),
             DriverCall::AssumeSnapshotLength(bytes) => node.assume_snapshot_length(bytes),
             DriverCall::Trim => {

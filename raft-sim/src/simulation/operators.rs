@@ -67,6 +67,7 @@ impl<W: Workload> Simulation<W> {
             3 => DriverCall::Prefer(peer, self.random.u16(..3)),
             4 => DriverCall::AssumeSnapshotLength(self.random.u64(..1000)),
             5 => DriverCall::Trim,
+            6 => DriverCall::PostponeQuorumCheck(time * 4),
             // Only after a poll does a node know whether it is idle.
             _ if self.unpolled.contains(&id) => return,
             _ => DriverCall::Sleep,

@@ -193,3 +193,13 @@ fn transfer_under_shared_slowness_reaches_its_target() {
         assert!(target.is_some() && cluster.leader() == target);
     });
 }
+
+#[test]
+fn commit_latency_after_end_of_slowness_is_forgotten() {
+    let mut cluster = TimedCluster { slowness: (1000..=1000, 0..=0), ..TimedCluster::new(1) };
+    cluster.run(5000);
+    assert!(cluster.nodes.values().all(|node| node.commit_latency().as_secs() >= 1));
+    cluster.slowness = QUICK;
+    cluster.run(35_000);
+    assert!(cluster.nodes.values().all(|node| node.commit_latency().is_zero()));
+}

@@ -33,6 +33,11 @@ impl ApplyLag {
         self.is_overtaken
     }
 
+    /// How far a voter must be, to be better than this node.
+    pub(super) fn goal(&self) -> Option<LogIndex> {
+        self.goal.map(|goal| goal.index)
+    }
+
     pub(super) fn on_voter_applied(&mut self, index: LogIndex) {
         self.others_applied = self.others_applied.max(index);
     }

@@ -210,8 +210,9 @@ impl Fitness {
         self.own.is_some_and(|reason| reason != Unfit::DiskFull) || self.disk_overtaken.is_some()
     }
 
-    /// A follower calls this too, so that it has a goal as soon as it leads.
-    pub(super) fn judge_voters(&mut self, seen: &Observation) {
+    /// A follower calls this too, so that it has a goal as soon as it leads. `apply_goal` is the index that
+    /// this node's own state machine is trying to reach.
+    pub(super) fn judge_voters(&mut self, seen: &Observation, apply_goal: Option<LogIndex>) {
         let &Observation { now, ref status, election_timeout, .. } = seen;
         let lag_max = seen.allow_for_latency(election_timeout);
         if self.next_goal_since.is_none_or(|since| now.since(since) >= lag_max) {
@@ -227,9 +228,9 @@ impl Fitness {
             // A new leader does not know the peer's log before its first acknowledgement.
             let lacks_entries =
                 peer.match_index > LogIndex(0) && peer.match_index < self.goal.committed;
-            let hangs_too =
-                self.own == Some(Unfit::StateMachine) && voter.applied <= status.applied;
-            if lacks_entries || hangs_too || voter.report.is_some_and(|it| it.is_apply_behind) {
+            let is_slow_too =
+                self.own == Some(Unfit::StateMachine) && Some(voter.applied) < apply_goal;
+            if lacks_entries || is_slow_too || voter.report.is_some_and(|it| it.is_apply_behind) {
                 // A slow disk catches up for a moment after each sync.
                 voter.lags_until = now.after(election_timeout);
             }

@@ -83,7 +83,7 @@ impl Policy {
         self.has_new_role = false;
         self.watchdog.observe(seen);
         self.fitness.judge_self(seen, self.watchdog.unfit());
-        self.fitness.judge_voters(seen);
+        self.fitness.judge_voters(seen, self.watchdog.apply_goal());
         if let Some(stall) = self.watchdog.reason_to_step_down(seen) {
             // The others take this node for alive for one more election timeout.
             self.watchdog.begin_probation(seen.now.after(self.election_timeout));
@@ -134,7 +134,7 @@ impl Policy {
         seen: &Observation,
         named: Option<NodeId>,
     ) -> Option<(NodeId, Option<Unfit>)> {
-        self.fitness.judge_voters(seen);
+        self.fitness.judge_voters(seen, self.watchdog.apply_goal());
         let voters = self.fitness.voters();
         match named {
             Some(id) => Some((id, voters.get(&id).and_then(Voter::obstacle))),

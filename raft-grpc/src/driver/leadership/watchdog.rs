@@ -99,6 +99,10 @@ impl Watchdog {
         self.apply_lag.is_overtaken()
     }
 
+    pub(super) fn apply_goal(&self) -> Option<LogIndex> {
+        self.apply_lag.goal()
+    }
+
     /// Rows 1 to 3, and 6.
     pub(super) fn reason_to_step_down(&self, seen: &Observation) -> Option<Stall> {
         if self.is_unreachable(seen) {

@@ -8,6 +8,7 @@ use node_tests::simulated::{
     Cluster, Node, RunningHost, advance_time, id, number_command, simulate, wait_until, world,
 };
 use raft_grpc::{Consistency, Fact, RoleKind};
+use raft_testkit::Link;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -134,5 +135,21 @@ fn hung_state_machines_stop_only_their_groups() {
         assert_eq!(nodes[0].with_timeout(SECOND).propose(2), Ok(4));
         drop(hung);
         assert_eq!(nodes[20].read(Consistency::Linearizable), Ok(4));
+    });
+}
+
+#[test]
+fn idle_leader_stays_when_links_have_become_slow() {
+    simulate(|| {
+        let cluster = Cluster::new(3);
+        let (_hosts, nodes) = idle_group(&cluster);
+        let term = nodes[0].status().raft.term;
+        // In steps, so that the failure detector sees no gap.
+        for step in 1..=6 {
+            cluster.set_links(Link::delayed(SECOND / 20 * step), |_, _| true);
+            advance_time(SECOND);
+        }
+        assert_eq!(nodes[0].propose(1), Ok(6));
+        assert_eq!(nodes[0].status().raft.term, term);
     });
 }

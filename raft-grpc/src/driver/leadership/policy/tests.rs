@@ -256,6 +256,14 @@ fn leader_that_applies_late_hands_over_only_to_better_voter() {
             |it| it.set_applied(if it.ms < 30_000 { &[1, 2, 3] } else { &[1] }, 1),
             to(2, 34_000),
         ),
+        (
+            "a voter is hardly quicker",
+            |it| {
+                it.set_applied(&[1], it.ms / 1000);
+                it.set_applied(&[2], 1 + it.ms / 1000);
+            },
+            to(3, 4100),
+        ),
         ("all hang", |it| it.set_applied(&[1, 2, 3], 1), None),
         ("all are slow", |it| it.set_applied(&[1, 2, 3], it.ms / 1000), None),
         (
