@@ -12,10 +12,10 @@ use alloc::collections::{BTreeMap, VecDeque};
 use core::time::Duration;
 
 use super::Node;
-use super::role::Role;
 use crate::alarm::Alarm;
 use crate::latency::{Decay, Estimate};
 use crate::message::{Ballot, BallotKind};
+use crate::status::RoleKind;
 use crate::types::{Instant, LogPosition, NodeId};
 
 /// How many ballots a node remembers. They are an election timeout apart or more.
@@ -130,7 +130,7 @@ impl Node {
 
     /// Breaks the tie of a split vote. Jitter cannot, if a message takes longer than its range.
     pub(super) fn on_rival_candidate(&mut self, rival: NodeId, last: LogPosition) {
-        if matches!(self.role, Role::Candidate(_))
+        if self.role.kind() == RoleKind::Candidate
             && (last, rival) > (self.log.last(), self.config.id)
         {
             self.backoff.wait = Wait::OtherCandidate;

@@ -7,7 +7,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use raft_core::{GroupId, Instant as Moment, NodeId};
+use raft_core::{GroupId, Instant as Moment, NodeId, RoleKind, Term};
 
 use super::fitness::{Fitness, Voter};
 use super::handover::{Handover, preference_for};
@@ -31,6 +31,10 @@ const STALL_ELECTION_TIMEOUTS: u32 = 4;
 const LOWEST_PRIORITY_DELAY: u32 = 2;
 const UNFIT_DELAY: u32 = 4;
 
+/// A node that has stepped down has the longest log, and wins again if the others' links are too slow for
+/// their head start. So each sign of that doubles the delay, up to so many times.
+const DELAY_DOUBLINGS_MAX: u32 = 2;
+
 /// The action that the policy wants of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Decision {
@@ -47,6 +51,12 @@ pub(crate) struct Policy {
     election_timeout: Duration,
     /// In 256ths of an election timeout. It keeps several unfit nodes from campaigning at once.
     jitter: u8,
+    /// Since the probation began.
+    delay_doublings: u32,
+    /// The term at the last check.
+    term: Term,
+    /// When the others last began a term during the probation.
+    others_campaigned_at: Moment,
     check_due: Moment,
     /// Whether role or leader have changed since the last check.
     has_new_role: bool,
@@ -64,6 +74,9 @@ impl Policy {
         Self {
             election_timeout,
             jitter,
+            delay_doublings: 0,
+            term: Term(0),
+            others_campaigned_at: Moment::default(),
             check_due: Moment::default(),
             has_new_role: false,
             watchdog: Watchdog::new(stall_timeout),
@@ -84,12 +97,32 @@ impl Policy {
         self.watchdog.observe(seen);
         self.fitness.judge_self(seen, self.watchdog.unfit());
         self.fitness.judge_voters(seen, self.watchdog.apply_goal());
-        if let Some(stall) = self.watchdog.reason_to_step_down(seen) {
+        let reason_to_step_down = self.watchdog.reason_to_step_down(seen);
+        self.extend_head_start(seen, reason_to_step_down.is_some());
+        if let Some(stall) = reason_to_step_down {
             // The others take this node for alive for one more election timeout.
             self.watchdog.begin_probation(seen.now.after(self.election_timeout));
             return Decision::StepDown(stall);
         }
         self.decide_handover(seen)
+    }
+
+    fn extend_head_start(&mut self, seen: &Observation, steps_down: bool) {
+        let status = &seen.status;
+        let has_new_term = std::mem::replace(&mut self.term, status.term) < status.term;
+        if self.watchdog.probation_start(seen.now).is_none() {
+            self.delay_doublings = 0;
+            return;
+        }
+        // Their pre-vote has found a majority, but their vote is slow or split.
+        let others_campaign =
+            has_new_term && status.role == RoleKind::Follower && status.leader.is_none();
+        if others_campaign {
+            self.others_campaigned_at = seen.now;
+        }
+        if others_campaign || steps_down {
+            self.delay_doublings = DELAY_DOUBLINGS_MAX.min(self.delay_doublings + 1);
+        }
     }
 
     #[expect(clippy::match_same_arms, reason = "each arm has its own reason")]
@@ -159,11 +192,13 @@ impl Policy {
     ) -> Option<Moment> {
         let probation_start = self.watchdog.probation_start(now);
         let timeouts = match self.handover.priority {
-            _ if self.fitness.own_obstacle().is_some() || probation_start.is_some() => UNFIT_DELAY,
+            _ if probation_start.is_some() => UNFIT_DELAY << self.delay_doublings,
+            _ if self.fitness.own_obstacle().is_some() => UNFIT_DELAY,
             0 => LOWEST_PRIORITY_DELAY,
             _ => return None,
         };
-        let leaderless_from = led_until.max(probation_start.unwrap_or_default());
+        let leaderless_from =
+            led_until.max(probation_start.unwrap_or_default()).max(self.others_campaigned_at);
         let jitter = self.election_timeout / 256 * u32::from(self.jitter);
         Some(leaderless_from.after(election_timeout.saturating_mul(timeouts)).after(jitter))
     }

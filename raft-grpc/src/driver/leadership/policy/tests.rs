@@ -376,3 +376,22 @@ fn voter_that_is_one_slow_commit_behind_is_fit() {
     });
     assert_eq!(all.first(), Some(&(6000, HandOverByPriority(n(3)))));
 }
+
+#[test]
+fn head_start_after_step_down_grows_while_others_campaign() {
+    let mut policy = policy();
+    let mut earliest_campaign = |ms, role, term| {
+        let mut check = Check::healthy(ms);
+        check.lose_entries();
+        check.seen.status.role = role;
+        check.seen.status.term = Term(term);
+        policy.decide(&check.seen);
+        policy.earliest_campaign(at(ms), at(0), check.seen.election_timeout)
+    };
+    assert_eq!(earliest_campaign(0, RoleKind::Leader, 1), None);
+    assert_eq!(earliest_campaign(2000, RoleKind::Leader, 1), Some(at(2300 + 1200)));
+    assert_eq!(earliest_campaign(3000, RoleKind::Follower, 2), Some(at(3000 + 2400)));
+    assert_eq!(earliest_campaign(4000, RoleKind::Follower, 3), Some(at(4000 + 4800)));
+    assert_eq!(earliest_campaign(5000, RoleKind::Follower, 4), Some(at(5000 + 4800)));
+    assert_eq!(earliest_campaign(33_000, RoleKind::Follower, 5), None);
+}
