@@ -10,7 +10,7 @@
 //! |--:|---|---|---|---|
 //! | 1 | commit index, for *T* | entries reach no majority; the others that answer heartbeats are one | `Replication` | steps down |
 //! | 2 | commit index, for *T* | entries reach no majority; too few others answer | `Replication` | steps down after 3 *T*, if all the others are a majority |
-//! | 3 | commit index, for 3 *T* and three commit latencies | entries reach a majority, which does not store them | `Commit` | steps down, if the others that have stored more or do not answer are a majority |
+//! | 3 | commit index, for 3 *T* and three commit latencies | entries reach a majority, which does not store them | `Commit` | steps down, if the others that have stored more, do not answer, or wait for a snapshot from its hung disk are a majority |
 //! | 4 | applied index, or it is slow | another voter [stays ahead](super::apply_lag) | `Apply`, if it stands still for *T* | [hands over](super::handover) |
 //! | 5 | applied index, for 3 *T* | otherwise: the entry may be slow everywhere | `Apply` | stays |
 //! | 6 | a follower's proposals, on their way here | probes show that large packets pass to or from no majority | `Replication` | steps down, if the others that answer heartbeats are a majority |
@@ -20,7 +20,7 @@
 
 use std::time::Duration;
 
-use raft_core::{Instant as Moment, LogIndex, NodeId};
+use raft_core::{Instant as Moment, LogIndex, NodeId, PeerPace};
 
 use super::apply_lag::ApplyLag;
 use super::observation::Observation;
@@ -182,6 +182,12 @@ impl Watchdog {
         let answers = |id| seen.is_active(id);
         let has_stored_more =
             |id| status.peers.iter().any(|it| it.id == id && it.match_index > status.commit);
+        // A snapshot for a peer comes from this node's disk.
+        let awaits_own_disk = |id| {
+            let mut peers = status.peers.iter();
+            status.durable <= status.commit
+                && peers.any(|it| it.id == id && matches!(it.pace, PeerPace::Snapshot { .. }))
+        };
         let is_due = self.is_long_stall(standstill, now) && self.probation_start(now).is_none();
         match stall {
             // Row 1.
@@ -190,7 +196,10 @@ impl Watchdog {
             Stall::Replication => is_due && others_are_majority(&|_| true),
             // Row 3.
             Stall::Commit => {
-                is_due && others_are_majority(&|id| has_stored_more(id) || !answers(id))
+                is_due
+                    && others_are_majority(&|id| {
+                        has_stored_more(id) || !answers(id) || awaits_own_disk(id)
+                    })
             }
             Stall::Apply => false,
         }

@@ -139,6 +139,16 @@ fn leader_that_commits_nothing_steps_down_only_for_a_majority() {
         ),
         ("no disk stores them", Check::stop_commits, None),
         (
+            "one voter stores them, and the other waits for a snapshot from the hung disk",
+            |it| {
+                it.stop_commits();
+                it.seen.status.durable = LogIndex(1);
+                it.seen.status.peers[0].match_index = LogIndex(2);
+                it.seen.status.peers[1].pace = raft_core::PeerPace::Snapshot { held: 0 };
+            },
+            Some((6000, StepDown(Stall::Commit))),
+        ),
+        (
             "one voter stores them, and the other is silent",
             |it| {
                 it.stop_commits();
