@@ -101,7 +101,7 @@ pub enum Unknown {
     #[error("the connection to the leader broke while the command was on its way")]
     ConnectionLost,
     /// The leader lost its leadership while the command was being replicated, and does not know
-    /// whether its successors kept it.
+    /// whether its successors kept it, or does not answer the node that forwarded the command.
     #[error("the leader changed while the command was being replicated")]
     LeadershipLost,
     /// The node stopped while the command was being replicated.

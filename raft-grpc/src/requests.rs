@@ -20,12 +20,14 @@ use crate::error::{NotApplied, ProposeError, ReadError, Unknown};
 use crate::inbox::pending::{Answer, Applied, CommandLimits, Failure, Proposal, ReadFailure};
 use crate::inbox::{Inbox, Notice, Read};
 use crate::links::forward::Forwarders;
-use crate::status::Leadership;
+use crate::links::peer::Links;
+use crate::status::{Leadership, NodeStatus};
 use crate::telemetry::facts::{self, Fact};
 use crate::telemetry::meters::RequestMeters;
 use crate::telemetry::trail;
 
 mod admin_routing;
+mod deposed;
 mod shedding;
 
 pub(crate) use admin_routing::send_to_leader;
@@ -44,6 +46,9 @@ pub(crate) struct Requests {
     pub(crate) may_quiesce: bool,
     pub(crate) forwarders: Arc<Forwarders>,
     pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) links: Arc<Links>,
+    pub(crate) status: watch::Receiver<NodeStatus>,
+    pub(crate) applied: watch::Receiver<LogIndex>,
     pub(crate) time: Arc<ClusterTime>,
     pub(crate) accepts: CommandLimits,
     /// Cancelled when the node refuses new requests.
@@ -183,21 +188,29 @@ impl Requests {
     async fn propose_at(&self, leader: NodeId, command: Bytes, deadline: Instant) -> Answer {
         trail::log_sent_to(leader);
         let (proposal, ticket) = Proposal::local(command);
-        let permit = self.shedder.admit(leader, proposal.size_bytes(), deadline)?;
-        if leader == self.id {
+        let permit = self
+            .shedder
+            .admit(leader, proposal.size_bytes(), deadline, || self.has_applied_all())?;
+        let answer = if leader == self.id {
             self.inbox.try_push_proposal(proposal).map_err(|refused| match refused {
                 SendError::Full(_) => Failure::from(NotApplied::Busy),
                 SendError::Closed(_) => NotApplied::ShuttingDown.into(),
             })?;
+            ticket.wait_until(deadline).await
         } else {
             self.forwarders.forward(self.group, leader, proposal)?;
-        }
-        let answer = ticket.wait_until(deadline).await;
+            self.await_forwarded(leader, ticket, deadline).await
+        };
         permit.finish(&answer);
         if matches!(answer, Err(Failure::Final(ProposeError::Unknown(Unknown::Timeout)))) {
             self.suspect_leader();
         }
         answer
+    }
+
+    fn has_applied_all(&self) -> bool {
+        let commit = self.status.borrow().raft.commit;
+        *self.applied.borrow() >= commit
     }
 
     /// Starts the election timer of an idle follower: the leader's host may be up while the leader

@@ -292,6 +292,7 @@ impl RecoveredGroup<'_> {
         &self,
         network: &Network,
         leadership: watch::Receiver<Leadership>,
+        status: &watch::Receiver<NodeStatus>,
         knows: fn(&[u8]) -> bool,
     ) -> Requests {
         let GroupStart { config, group, stop_tokens, label, host, .. } = &self.start;
@@ -302,6 +303,9 @@ impl RecoveredGroup<'_> {
             may_quiesce: host.is_some(),
             forwarders: Arc::clone(&network.forwarders),
             leadership,
+            links: Arc::clone(&network.links),
+            status: status.clone(),
+            applied: self.applied.subscribe(),
             time: Arc::clone(&network.links.time),
             accepts: CommandLimits { command_bytes_max: config.command_bytes_max, knows },
             draining: stop_tokens.draining.clone(),
@@ -358,7 +362,7 @@ impl RecoveredGroup<'_> {
             self.start.label,
             priority,
         );
-        let requests = Arc::new(self.requests(network, leadership, S::knows));
+        let requests = Arc::new(self.requests(network, leadership, &status, S::knows));
         let (state, policy, orders) = self.register(network, requests.accepts, &status);
         let Self { start, clock, inbox, applied, wal, mut node, joined, verdicts, .. } = self;
         let GroupStart { config, group, workers, stop_tokens, host, .. } = start;

@@ -32,7 +32,7 @@ pub(crate) const ORDERS_MAX: usize = 64;
 const LOG_READS_MAX: usize = 4;
 
 /// How long to wait before a request that is not possible yet is retried.
-const RETRY_PAUSE: Duration = Duration::from_millis(50);
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// No retry begins with less time left: it might time out, and then the caller would learn neither
 /// the reason of the refusals nor that nothing was done.

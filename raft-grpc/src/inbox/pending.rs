@@ -187,21 +187,32 @@ pub(crate) struct Ticket {
 impl Ticket {
     /// Waits for the answer, or until `deadline`.
     pub(crate) async fn wait_until(mut self, deadline: Instant) -> Answer {
-        match timeout_at(deadline, &mut self.answer).await {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(_dropped)) if self.claimed.load(Ordering::Acquire) => {
+        self.answer_by(deadline).await.unwrap_or_else(|| self.time_out())
+    }
+
+    /// The answer, if it comes by then. Otherwise the wait may go on.
+    pub(crate) async fn answer_by(&mut self, moment: Instant) -> Option<Answer> {
+        Some(match timeout_at(moment, &mut self.answer).await.ok()? {
+            Ok(answer) => answer,
+            Err(_dropped) if self.claimed.load(Ordering::Acquire) => {
                 Err(Unknown::ShuttingDown.into())
             }
-            Ok(Err(_dropped)) => Err(NotApplied::ShuttingDown.into()),
-            Err(_elapsed) if !self.claimed.swap(true, Ordering::AcqRel) => {
-                sim::probe("a proposal times out in a queue");
-                Err(NotApplied::Timeout.into())
-            }
-            Err(_elapsed) => {
-                let late = self.answer.try_recv();
-                late.unwrap_or_else(|_| Err(Unknown::Timeout.into()))
-            }
+            Err(_dropped) => Err(NotApplied::ShuttingDown.into()),
+        })
+    }
+
+    /// Keeps the command out of every log. Returns false if it is too late for that.
+    pub(crate) fn withdraw(&self) -> bool {
+        !self.claimed.swap(true, Ordering::AcqRel)
+    }
+
+    /// Ends the wait at its deadline.
+    pub(crate) fn time_out(mut self) -> Answer {
+        if self.withdraw() {
+            sim::probe("a proposal times out in a queue");
+            return Err(NotApplied::Timeout.into());
         }
+        self.answer.try_recv().unwrap_or_else(|_| Err(Unknown::Timeout.into()))
     }
 }
 

@@ -2,16 +2,19 @@
 
 use std::error::Error;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::NodeId;
 use raft_env::random;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Status, Streaming};
 
 use crate::links::handshake::{Identity, Peer, Refusal, check_release};
+use crate::links::pace::SLOW_TIMEOUT;
 use crate::links::receipts::{RECEIPTS, ReceiptTimer};
 use crate::links::transport::Connector;
 use crate::links::wire;
@@ -39,7 +42,8 @@ pub(crate) const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// data sent before it.
 pub(crate) const BULK_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The timeouts for opening a connection, and for the handshake on it.
+/// The timeouts for opening a connection, and for the handshake on it, unless the peer is
+/// [known to be slow](super::pace).
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -120,8 +124,9 @@ pub(crate) async fn connect(
     connect_to(identity, peer, &address, KEEPALIVE_TIMEOUT).await
 }
 
-/// The request sender and the reply stream of a connection for Raft messages.
-pub(crate) type PeerStream = (mpsc::Sender<wire::PeerRequest>, Streaming<wire::PeerReply>);
+/// The request sender and the reply stream for Raft messages, and their connection.
+pub(crate) type PeerStream =
+    (mpsc::Sender<wire::PeerRequest>, Streaming<wire::PeerReply>, RaftClient<Channel>);
 
 /// Opens a stream for Raft messages to this address, and waits until both sides have accepted it.
 /// The timer runs from then on.
@@ -139,7 +144,7 @@ pub(crate) async fn open_peer_stream(
     let _ = requests.send(wire::PeerRequest { content }).await;
     let mut request = tonic::Request::new(ReceiverStream::new(outgoing));
     request.metadata_mut().insert(RECEIPTS, 1.into());
-    with_handshake_timeout(async {
+    with_handshake_timeout(identity, peer, async {
         let (metadata, mut replies, _) = client.peer(request).await?.into_parts();
         let reply = replies.message().await?.and_then(|reply| reply.content);
         let welcome = match reply {
@@ -152,7 +157,7 @@ pub(crate) async fn open_peer_stream(
         check_release(&metadata).map_err(LinkError::Refused)?;
         let peer = identity.check_welcome(welcome, peer).map_err(LinkError::Refused)?;
         timer.reset(true);
-        Ok(((requests, replies), peer))
+        Ok(((requests, replies, client), peer))
     })
     .await
 }
@@ -174,7 +179,7 @@ pub(crate) async fn open_forward_stream(
     let content = Some(wire::forward_request::Content::Hello(hello));
     // The queue is empty, so this does not wait.
     let _ = requests.send(wire::ForwardRequest { content }).await;
-    with_handshake_timeout(async {
+    with_handshake_timeout(identity, peer, async {
         let mut replies = client.forward(ReceiverStream::new(outgoing)).await?.into_inner();
         let welcome = match replies.message().await?.and_then(|reply| reply.content) {
             Some(wire::forward_reply::Content::Welcome(welcome)) => Some(welcome),
@@ -192,15 +197,7 @@ pub(crate) async fn connect_to(
     address: &str,
     keepalive_timeout: Duration,
 ) -> Result<RaftClient<Channel>, LinkError> {
-    let connector = Connector::new(
-        &identity.security,
-        identity.resolver.clone(),
-        identity.network.clone(),
-        peer,
-        CONNECT_TIMEOUT,
-    );
     let endpoint = Endpoint::from_shared(format!("http://{address}"))?
-        .connect_timeout(CONNECT_TIMEOUT)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
@@ -208,7 +205,21 @@ pub(crate) async fn connect_to(
         .keep_alive_while_idle(true);
     let host = endpoint.uri().host().unwrap_or_default();
     identity.resolver.prefetch(host).await.map_err(LinkError::Dns)?;
-    let connected = endpoint.connect_with_connector(connector).await;
+    let pace = identity.paces.of(peer);
+    let attempt = |timeout| {
+        let (resolver, network) = (identity.resolver.clone(), identity.network.clone());
+        let connector = Connector::new(&identity.security, resolver, network, peer, timeout);
+        let (endpoint, pace) = (endpoint.clone().connect_timeout(timeout), Arc::clone(&pace));
+        async move {
+            let begun = Instant::now();
+            endpoint.connect_with_connector(connector).await.inspect(|_| pace.record_success(begun))
+        }
+    };
+    let (begun, timeout) = (Instant::now(), pace.timeout(CONNECT_TIMEOUT));
+    let connected = attempt(timeout).await;
+    if connected.is_err() && begun.elapsed() >= timeout && pace.record_timeout(timeout) {
+        tokio::spawn(attempt(SLOW_TIMEOUT));
+    }
     let channel = connected.map_err(|error| match identity.resolver.trouble(host) {
         Some(dns) => LinkError::Outdated { dns, error },
         None => LinkError::Connect(error),
@@ -218,9 +229,12 @@ pub(crate) async fn connect_to(
 
 /// Waits for the handshake, with a timeout.
 pub(crate) async fn with_handshake_timeout<T>(
+    identity: &Identity,
+    peer: NodeId,
     greeting: impl Future<Output = Result<T, LinkError>>,
 ) -> Result<T, LinkError> {
-    let greeting = tokio::time::timeout(GREETING_TIMEOUT, greeting).await;
+    let timeout = identity.paces.of(peer).timeout(GREETING_TIMEOUT);
+    let greeting = tokio::time::timeout(timeout, greeting).await;
     greeting.unwrap_or(Err(LinkError::Silent))
 }
 

@@ -2,6 +2,9 @@
 //! opened on first use. The stream uses pipelining: a proposal does not wait for the answers to
 //! earlier ones.
 //!
+//! The stream has a connection of its own. If the leader takes no new connections, it shares one that
+//! the link has open. A stream that was kept open for that case would cost an idle host its pings.
+//!
 //! A proposal that may have reached the leader is never resent: if the stream breaks, all proposals
 //! without an answer have an unknown outcome. Proposals that still wait in the queue were certainly
 //! not sent, and their callers look for the leader again.
@@ -12,7 +15,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::convert::Infallible;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use prost::Message as _;
 use raft_core::{GroupId, NodeId};
@@ -44,6 +49,9 @@ pub(crate) const UNDER_WAY_MAX: usize = 16_384;
 /// The limits of one group's queue for one stream.
 const QUEUE_PROPOSALS_MAX: usize = 4096;
 const QUEUE_BYTES_MAX: u64 = 16 << 20;
+
+/// How long a new connection has before the link's connection is tried beside it.
+const HEAD_START: Duration = Duration::from_millis(500);
 
 /// The forwarding streams to other nodes, each opened on first use. Only nodes that have led get
 /// one, so there are not many.
@@ -164,6 +172,12 @@ impl Forwarders {
     }
 }
 
+/// The connection that carries a stream.
+enum Carrier {
+    Own,
+    Link,
+}
+
 /// The task of one stream. It may be cancelled at any time: dropping a waiter answers it.
 struct Forwarder {
     identity: Arc<Identity>,
@@ -179,7 +193,7 @@ struct Forwarder {
 impl Forwarder {
     async fn run(mut self) {
         let Self { peer, .. } = self;
-        let node = self.identity.id;
+        let (node, links) = (self.identity.id, Arc::clone(&self.links));
         while let Some(first) = self.queue.recv().await {
             let mut first = Some(first);
             let mut under_way = InFlight::default();
@@ -187,7 +201,15 @@ impl Forwarder {
             let is_connected = connected.is_ok();
             self.links.set_forwarding(peer, is_connected);
             let Err(why) = match connected {
-                Ok(stream) => self.forward(&mut first, stream, &mut under_way).await,
+                Ok((stream, Carrier::Own)) => {
+                    self.forward(&mut first, stream, &mut under_way).await
+                }
+                // That connection is slow to notice the loss of the peer.
+                Ok((stream, Carrier::Link)) => tokio::select! {
+                    biased;
+                    end = self.forward(&mut first, stream, &mut under_way) => end,
+                    () = links.await_disconnection(peer) => Err(LinkError::Closed),
+                },
                 Err(why) => Err(why),
             };
             self.links.set_forwarding(peer, false);
@@ -213,11 +235,37 @@ impl Forwarder {
         }
     }
 
-    async fn open(&mut self) -> Result<ForwardStream, LinkError> {
-        let client = connect(&self.identity, self.peer, self.backoff.failures()).await?;
-        let hello = self.identity.hello_message(self.peer);
-        self.longest_bytes = hello.encoded_len();
-        open_forward_stream(&self.identity, self.peer, client, hello).await
+    async fn open(&mut self) -> Result<(ForwardStream, Carrier), LinkError> {
+        let (identity, links, peer) = (&self.identity, &self.links, self.peer);
+        let (failures, longest_bytes) = (self.backoff.failures(), &mut self.longest_bytes);
+        let mut own = pin!(async {
+            let client = connect(identity, peer, failures).await?;
+            let hello = identity.hello_message(peer);
+            *longest_bytes = hello.encoded_len();
+            let opened = open_forward_stream(identity, peer, client, hello).await;
+            opened.map(|stream| (stream, Carrier::Own))
+        });
+        let mut shared = pin!(async {
+            let (client, hello) = (links.spare_connection(peer)?, identity.hello_message(peer));
+            let stream = open_forward_stream(identity, peer, client, hello).await.ok()?;
+            links.check_connection_now(peer);
+            Some((stream, Carrier::Link))
+        });
+        let opened = match tokio::time::timeout(HEAD_START, &mut own).await {
+            Ok(opened) => opened,
+            Err(_elapsed) => tokio::select! {
+                biased;
+                opened = &mut own => opened,
+                opened = &mut shared => match opened {
+                    Some(opened) => return Ok(opened),
+                    None => return own.await,
+                },
+            },
+        };
+        match opened {
+            Ok(opened) => Ok(opened),
+            Err(why) => shared.await.ok_or(why),
+        }
     }
 
     /// Sends proposals and handles answers until the stream breaks. `first` keeps its value if it
@@ -230,7 +278,7 @@ impl Forwarder {
     ) -> Result<Infallible, LinkError> {
         let ForwardStream { requests, mut replies, peer } = stream;
         let identity = Arc::clone(&self.identity);
-        let mut refused = std::pin::pin!(identity.wait_for_revocation(peer));
+        let mut refused = pin!(identity.wait_for_revocation(peer));
         self.backoff.reset();
         let mut updates = SentUpdates::default();
         tracing::debug!(target: "raft_grpc::forward", node = %self.identity.id, "forwarding to {}", self.peer);

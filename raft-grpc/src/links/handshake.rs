@@ -17,6 +17,7 @@ use tonic::metadata::MetadataMap;
 use crate::config::security::{CertificateNames, Security};
 use crate::links::address_book::AddressBook;
 use crate::links::convert::{decode_node_id, decode_raw_directory_id, directory_id_to_wire};
+use crate::links::pace::Paces;
 use crate::links::receipts::RECEIPTS;
 use crate::links::wire;
 
@@ -55,6 +56,7 @@ pub(crate) struct Identity {
     life: u64,
     pub(crate) book: AddressBook,
     pub(crate) resolver: Resolver,
+    pub(crate) paces: Paces,
     /// The replacement for TCP, if there is one.
     pub(crate) network: Option<Arc<dyn Network>>,
     /// How this node and the others authenticate each other.
@@ -121,6 +123,7 @@ impl Identity {
             id,
             incarnation,
             life: random(),
+            paces: Paces::default(),
             book,
             resolver: Resolver::new(LOOKUP_TIMEOUT),
             network: None,

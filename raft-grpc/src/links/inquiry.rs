@@ -260,7 +260,8 @@ impl Inquiries {
             to: host.get(),
             groups: groups.iter().map(|(group, _)| group.0).collect(),
         };
-        let reply = with_handshake_timeout(async { Ok(client.inquire(request).await?) }).await?;
+        let asking = async { Ok(client.inquire(request).await?) };
+        let reply = with_handshake_timeout(&self.identity, host, asking).await?;
         *kept = Some(client);
         Ok(reply.into_inner())
     }

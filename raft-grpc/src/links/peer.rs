@@ -12,6 +12,7 @@ mod check;
 mod lane;
 mod linger;
 mod members;
+mod presence;
 mod probe;
 mod state;
 
@@ -238,7 +239,7 @@ impl Links {
     }
 
     fn spawn_link(&self, peer: NodeId) -> Link {
-        let state = Arc::new(LinkState::new(peer));
+        let state = Arc::new(LinkState::new(peer, self.identity.paces.of(peer)));
         let stop = self.stop.child_token();
         let task = |queue| LinkTask {
             identity: Arc::clone(&self.identity),
@@ -426,7 +427,7 @@ impl LinkTask {
     async fn connect_and_send(&mut self) -> Result<std::convert::Infallible, LinkError> {
         let mut addresses = self.identity.book.watch();
         let state = Arc::clone(&self.state);
-        let ((requests, mut replies), peer) =
+        let ((requests, mut replies, _), peer) =
             self.connect(KEEPALIVE_TIMEOUT, &state.urgent).await?;
         *self.state.lock_handshake_result() = HandshakeResult::Welcome(peer.greeting.clone());
         let (identity, keepalive) = (Arc::clone(&self.identity), peer.keepalive);
@@ -448,6 +449,8 @@ impl LinkTask {
                     first = self.queue.recv() => Due::Frame(Some(first.ok_or(LinkError::Closed)?)),
                     () = state.keepalive.notified(), if sends_keepalives => Due::Frame(None),
                     _ = addresses.changed() => Due::Addresses,
+                    // Every release takes the same addresses again without any effect.
+                    () = state.is_ping_due.notified() => Due::Addresses,
                     why = &mut refused => return Err(LinkError::Refused(why)),
                 };
                 Ok::<_, LinkError>((room, first))

@@ -1,13 +1,16 @@
 //! The probe before an existing member is added again or promoted: the node at the address must be
 //! that member.
 
-use raft_core::GroupId;
-use tokio::time::{Instant, timeout};
+use raft_core::{GroupId, TransferRefusal};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::config::is_valid_contact;
-use crate::inbox::admin::{AdminOutcome, AdminSender, LeaderRequest, MembershipEdit, OrderError};
+use crate::inbox::admin::{
+    AdminOutcome, AdminSender, LeaderRequest, MembershipEdit, OrderError, RETRY_PAUSE,
+};
 use crate::links::connect::{KEEPALIVE_TIMEOUT, LinkError, open_peer_stream};
 use crate::links::handshake::{Identity, Reason};
+use crate::links::pace::SLOW_TIMEOUT;
 use crate::links::receipts::ReceiptTimer;
 
 /// Executes an admin request on this node, unless the request mistakes another node for a member.
@@ -19,7 +22,17 @@ pub(crate) async fn probe_then_execute(
     deadline: Instant,
 ) -> Result<AdminOutcome, OrderError> {
     probe_member(identity, group, order, deadline).await?;
-    orders.execute(order, deadline).await
+    // Over slow links, a new leader needs longer to hear from all voters than one transfer waits.
+    let patience = SLOW_TIMEOUT.min(deadline.saturating_duration_since(Instant::now()) / 2);
+    let begun = Instant::now();
+    loop {
+        let end = orders.execute(order, deadline).await;
+        let is_unheard = end == Err(OrderError::Transfer(TransferRefusal::NotAlive));
+        if !(is_unheard && identity.paces.is_any_slow() && begun.elapsed() < patience) {
+            return end;
+        }
+        sleep(RETRY_PAUSE).await;
+    }
 }
 
 /// Refuses to add or promote a member if another node answers at the given address. If the member's

@@ -21,6 +21,9 @@ const INTERVAL: Duration = Duration::from_millis(200);
 /// stalled. An idle one has keepalive pings.
 const STALLED_AFTER: Duration = Duration::from_millis(2500);
 
+/// The same on a slow link, where a new connection takes three round trips until its first receipt.
+const SLOW_STALLED_AFTER: Duration = Duration::from_secs(7);
+
 /// Sends a receipt for each interval in which `has_read` was set, or for all if nobody sets it.
 pub(crate) async fn send_receipts(
     has_read: Option<&AtomicBool>,
@@ -51,9 +54,14 @@ impl ReceiptTimer {
     }
 
     /// Whether this connection is stalled while `other` works. A peer that is gone stalls neither.
-    pub(crate) fn is_stalled_relative_to(&self, other: &Self) -> bool {
+    pub(crate) fn is_stalled_relative_to(&self, other: &Self, is_slow: bool) -> bool {
+        let limit = if is_slow { SLOW_STALLED_AFTER } else { STALLED_AFTER };
         let (own, other) = (*self.lock_start_time(), *other.lock_start_time());
-        own.zip(other).is_some_and(|(own, other)| other >= own + STALLED_AFTER)
+        own.zip(other).is_some_and(|(own, other)| other >= own + limit)
+    }
+
+    pub(crate) fn has_receipt_since(&self, moment: Instant) -> bool {
+        self.lock_start_time().is_some_and(|last| last >= moment)
     }
 
     fn lock_start_time(&self) -> MutexGuard<'_, Option<Instant>> {

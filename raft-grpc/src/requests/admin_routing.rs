@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use raft_core::{GroupId, NodeId};
+use raft_core::NodeId;
 use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Status};
 
@@ -75,7 +75,7 @@ async fn send_with_redirects(
         let end = if leader == identity.id {
             probe_then_execute(identity, orders, requests.group, wanted, deadline).await
         } else {
-            match forward_once(identity, requests.group, leader, wanted, deadline).await {
+            match forward_once(identity, requests, leader, wanted, deadline).await {
                 Ok(end) => end,
                 Err(HandshakeRefused(lasting)) => {
                     refused_by.take_if(|(earlier, _)| *earlier != leader);
@@ -114,23 +114,33 @@ struct HandshakeRefused(OrderError);
 /// not started; with the node itself as the leader if that node accepts no forwarded requests.
 async fn forward_once(
     identity: &Identity,
-    group: GroupId,
+    requests: &Requests,
     leader: NodeId,
     wanted: &LeaderRequest,
     deadline: Instant,
 ) -> Result<Result<AdminOutcome, OrderError>, HandshakeRefused> {
     let not_begun = || Ok(Err(OrderError::NotLeader { leader: None }));
-    let connected = timeout_at(deadline, connect(identity, leader, 0)).await;
-    let mut client = match connected {
+    let (Requests { links, .. }, group, begun) = (requests, requests.group, Instant::now());
+    let connecting = async {
+        // A leader without free descriptors lets the connection open, and never reads from it.
+        match links.spare_connection(leader).filter(|_| links.fails_to_connect_anew(leader)) {
+            Some(spare) => Ok(spare),
+            None => connect(identity, leader, 0).await,
+        }
+    };
+    let mut client = match timeout_at(deadline, connecting).await {
         Ok(Ok(client)) => client,
         Ok(Err(why)) => {
             tracing::debug!(target: "raft_grpc::orders::route", node = %identity.id, "cannot ask {leader}: {why}");
+            links.check_connection_now(leader);
             return not_begun();
         }
         Err(_elapsed) => return not_begun(),
     };
     let left = deadline.saturating_duration_since(Instant::now());
-    let left = left.saturating_sub(MARGIN_MAX.min(left / 10));
+    // Connecting took a round trip, and the next one may take longer.
+    let round_trip = (2 * begun.elapsed()).min(left / 2);
+    let left = left.saturating_sub(round_trip + MARGIN_MAX.min(left / 10));
     let request = wire::OrderRequest {
         hello: Some(identity.hello_for_group(leader, group)),
         timeout_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX),

@@ -3,6 +3,9 @@
 //! Replicating it would serve nobody, leave its outcome unknown, and make the next ones late too.
 //! The queue is judged from outside, by how fast this node's proposals leave it. That covers a slow
 //! link, disk or state machine alike, at the leader and at a follower that forwards.
+//!
+//! A slow sync or round trip looks like such a queue, but serves all waiting proposals at once. So a
+//! queue that fits into one batch is not shed while answers come in time and the state machine keeps up.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
@@ -18,6 +21,9 @@ use crate::inbox::pending::{Answer, Failure};
 /// Overload can cause elections, so what it has shown outlasts the leader. But the leader may have
 /// been the cause, so a sample from an earlier one counts as at least this many bytes.
 const INHERITED_BYTES_MIN: u64 = 64 << 10;
+
+/// So many bytes take hardly longer to send and to sync than one proposal does.
+const BATCH_BYTES: u64 = 64 << 10;
 
 /// For this long after a standing queue, a short one counts as the effect of shedding. Otherwise all
 /// who were refused would be admitted at once.
@@ -58,6 +64,7 @@ struct Sample {
     latency: Duration,
     bytes: u64,
     taken: Instant,
+    is_timeout: bool,
 }
 
 /// A proposal in the queue.
@@ -76,6 +83,7 @@ impl LoadShedder {
         leader: NodeId,
         bytes: u64,
         deadline: Instant,
+        has_applied_all: impl FnOnce() -> bool,
     ) -> Result<Permit<'_>, NotApplied> {
         let begun = Instant::now();
         let mut queue = lock(&self.0);
@@ -90,7 +98,9 @@ impl LoadShedder {
         if queue.waiting == 0 && !is_congested {
             queue.last.take_if(|last| begun > last.taken + last.latency);
         }
-        if queue.sheds(deadline.saturating_duration_since(begun)) {
+        if queue.sheds(deadline.saturating_duration_since(begun))
+            && !(queue.is_one_batch_with(bytes) && has_applied_all())
+        {
             return Err(NotApplied::Busy);
         }
         queue.waiting += bytes;
@@ -100,10 +110,14 @@ impl LoadShedder {
 }
 
 impl Queue {
+    fn is_one_batch_with(&self, bytes: u64) -> bool {
+        self.waiting + bytes <= BATCH_BYTES && self.last.is_some_and(|last| !last.is_timeout)
+    }
+
     /// Whether the queue is too long for this budget. An empty one never is, so there are always
     /// new samples.
     fn sheds(&mut self, budget: Duration) -> bool {
-        let Some(Sample { latency, bytes, taken }) = self.last else { return false };
+        let Some(Sample { latency, bytes, taken, .. }) = self.last else { return false };
         // The wait is `waiting` over the rate of the sample. A third of the budget is a reserve.
         let needed = latency.as_micros() * u128::from(self.waiting);
         if 3 * needed <= 2 * budget.as_micros() * u128::from(bytes) {
@@ -150,7 +164,8 @@ impl Permit<'_> {
         // A timeout shows only that this proposal takes longer, not that nothing moves. For a large
         // one, it shows no high rate either.
         let bytes = (queue.applied - self.applied_before).max(self.bytes.min(INHERITED_BYTES_MIN));
-        let sample = Sample { latency, bytes, taken: self.begun + latency };
+        let sample =
+            Sample { latency, bytes, taken: self.begun + latency, is_timeout: answer.is_err() };
         queue.last = Some(if is_current { sample } else { sample.inherited() });
     }
 }
@@ -175,7 +190,7 @@ mod tests {
     const BUDGET: Duration = Duration::from_secs(2);
 
     fn admit(shedder: &LoadShedder, leader: u64) -> Option<Permit<'_>> {
-        shedder.admit(NodeId::new(leader).unwrap(), 1000, Instant::now() + BUDGET).ok()
+        shedder.admit(NodeId::new(leader).unwrap(), 1000, Instant::now() + BUDGET, || false).ok()
     }
 
     /// Those of 100 proposals that are admitted.
@@ -216,7 +231,8 @@ mod tests {
     /// A caller with this budget times out, and then is refused.
     async fn shed_impatient_caller(shedder: &LoadShedder, budget_ms: u64) {
         let budget = Duration::from_millis(budget_ms);
-        let hurry = || shedder.admit(NodeId::new(1).unwrap(), 1000, Instant::now() + budget);
+        let hurry =
+            || shedder.admit(NodeId::new(1).unwrap(), 1000, Instant::now() + budget, || false);
         let (first, _second) = (hurry().unwrap(), hurry());
         advance(budget).await;
         first.finish(&Err(Failure::Final(Unknown::Timeout.into())));
@@ -253,7 +269,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn timeout_of_large_proposal_keeps_shedding() {
         let shedder = LoadShedder::default();
-        let large = shedder.admit(NodeId::new(1).unwrap(), 1 << 20, Instant::now() + BUDGET);
+        let large =
+            shedder.admit(NodeId::new(1).unwrap(), 1 << 20, Instant::now() + BUDGET, || false);
         time_out(large.unwrap()).await;
         assert!(burst(&shedder, 1).len() < 50);
     }

@@ -3,6 +3,7 @@
 mod budget;
 mod damage;
 mod failover;
+mod forwarding;
 mod group_life;
 mod groups;
 mod host_faults;
@@ -19,6 +20,8 @@ mod removal;
 mod requests;
 mod safety;
 mod shutdown;
+mod slow_disks;
+mod slow_links;
 mod slow_nodes;
 mod snapshots;
 mod stalls;

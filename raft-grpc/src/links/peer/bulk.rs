@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::Envelope;
+use raft_env::sync::lock;
 use tokio_util::sync::CancellationToken;
 
 use super::linger::Linger;
@@ -29,6 +30,7 @@ impl LinkTask {
                     _ = connected.changed() => LinkError::Closed,
                     Err(why) = self.connect_and_send_entries() => why,
                 };
+                lock(&self.state.entry_connection).take();
                 let (peer, node) = (self.peer, self.identity.id);
                 tracing::debug!(target: "raft_grpc::peer::bulk", %node, "cannot send entries to \
                     {peer}: {why}");
@@ -37,13 +39,16 @@ impl LinkTask {
             }
         })
         .await;
+        lock(&self.state.entry_connection).take();
     }
 
     async fn connect_and_send_entries(&mut self) -> Result<std::convert::Infallible, LinkError> {
         let state = Arc::clone(&self.state);
         state.entries.start();
         let timer = &state.entries;
-        let ((requests, mut replies), _) = self.connect(BULK_KEEPALIVE_TIMEOUT, timer).await?;
+        let ((requests, mut replies, client), _) =
+            self.connect(BULK_KEEPALIVE_TIMEOUT, timer).await?;
+        *lock(&state.entry_connection) = Some(client);
         self.backoff.reset();
         let (mut linger, mut updates) = (Linger::default(), SentUpdates::default());
         loop {
@@ -97,7 +102,7 @@ impl LinkTask {
     async fn connect_and_send_chunks(&mut self, first: Envelope) -> Result<(), LinkError> {
         let state = Arc::clone(&self.state);
         let timer = &state.pieces;
-        let ((requests, mut replies), _) = self.connect(BULK_KEEPALIVE_TIMEOUT, timer).await?;
+        let ((requests, mut replies, _), _) = self.connect(BULK_KEEPALIVE_TIMEOUT, timer).await?;
         self.backoff.reset();
         let (mut next, mut updates) = (Some(first), SentUpdates::default());
         while let Some(piece) = next {

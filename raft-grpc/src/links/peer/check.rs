@@ -9,6 +9,7 @@ use std::time::Duration;
 use raft_core::NodeId;
 use raft_env::sync::lock;
 use tokio::time::{Instant, sleep, timeout};
+use tonic::transport::Channel;
 
 use super::Links;
 use super::state::LinkState;
@@ -18,6 +19,7 @@ use crate::links::connect::{
 };
 use crate::links::groups::dispatch::Groups;
 use crate::links::handshake::Identity;
+use crate::links::wire::raft_client::RaftClient;
 
 const LOG_TARGET: &str = "raft_grpc::connect";
 
@@ -97,6 +99,12 @@ impl Links {
         self.with_state(peer, |link| link.is_check_due.notify_one());
     }
 
+    /// An open connection to this peer, for requests that cannot get one of their own. It is that for
+    /// entries, so that no heartbeat waits behind a large command.
+    pub(crate) fn spare_connection(&self, peer: NodeId) -> Option<RaftClient<Channel>> {
+        self.with_state(peer, |link| lock(&link.entry_connection).clone())?
+    }
+
     /// Records whether a stream for proposals to this peer is open.
     pub(crate) fn set_forwarding(&self, peer: NodeId, is_open: bool) {
         let Some(link) = self.read_links().get(&peer).map(|it| Arc::clone(&it.state)) else {
@@ -116,7 +124,8 @@ impl Links {
     /// Whether proposals do not reach this leader, although its heartbeats may arrive.
     pub(crate) fn cannot_forward_to(&self, leader: NodeId) -> bool {
         let cannot_forward = |link: &LinkState| {
-            let needs_connection = !link.is_forwarding.load(Ordering::Relaxed);
+            let needs_connection = !link.is_forwarding.load(Ordering::Relaxed)
+                && lock(&link.entry_connection).is_none();
             link.was_recently_stalled()
                 || needs_connection && lock(&link.new_connection_error).is_some()
         };

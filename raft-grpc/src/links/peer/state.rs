@@ -2,17 +2,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use metrics::Counter;
 use raft_core::{GroupId, NodeId, Term};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
+use tonic::transport::Channel;
 
 use super::HandshakeResult;
 use crate::links::handshake::Refusal;
+use crate::links::pace::Pace;
 use crate::links::receipts::ReceiptTimer;
+use crate::links::wire::raft_client::RaftClient;
 use crate::telemetry::meters::dropped_messages_counter;
 
 /// How long a link counts as stalled after its stalled connection has ended.
@@ -34,6 +37,11 @@ pub(super) struct LinkState {
     pub(super) is_check_due: Notify,
     /// Whether a stream for proposals is open.
     pub(super) is_forwarding: AtomicBool,
+    /// The connection for entries, while it is open.
+    pub(super) entry_connection: Mutex<Option<RaftClient<Channel>>>,
+    pace: Arc<Pace>,
+    /// Asks for a request that has no other purpose than its receipt.
+    pub(super) is_ping_due: Notify,
     /// The timer of each lane.
     pub(super) urgent: ReceiptTimer,
     pub(super) entries: ReceiptTimer,
@@ -68,7 +76,7 @@ pub(super) struct ProbeState {
 }
 
 impl LinkState {
-    pub(super) fn new(peer: NodeId) -> Self {
+    pub(super) fn new(peer: NodeId, pace: Arc<Pace>) -> Self {
         Self {
             connected: watch::Sender::new(false),
             dropped: AtomicU64::new(0),
@@ -80,6 +88,9 @@ impl LinkState {
             new_connection_error: Mutex::default(),
             is_check_due: Notify::new(),
             is_forwarding: AtomicBool::new(false),
+            entry_connection: Mutex::default(),
+            pace,
+            is_ping_due: Notify::new(),
             urgent: ReceiptTimer::default(),
             entries: ReceiptTimer::default(),
             pieces: ReceiptTimer::default(),
@@ -110,7 +121,8 @@ impl LinkState {
     }
 
     fn is_stalled(&self) -> bool {
-        let is_stalled = |timer: &ReceiptTimer| timer.is_stalled_relative_to(&self.urgent);
+        let is_stalled =
+            |timer: &ReceiptTimer| timer.is_stalled_relative_to(&self.urgent, self.pace.is_slow());
         self.is_connected() && (is_stalled(&self.entries) || is_stalled(&self.pieces))
     }
 
@@ -119,6 +131,9 @@ impl LinkState {
     pub(super) fn was_recently_stalled(&self) -> bool {
         let mut stalled_at = self.stalled_at.lock().unwrap_or_else(PoisonError::into_inner);
         if self.is_stalled() {
+            if stalled_at.is_none_or(|at| at.elapsed() >= STALL_REMEMBERED) {
+                self.is_check_due.notify_one(); // The check finds out whether the link is only slow.
+            }
             *stalled_at = Some(Instant::now());
         }
         self.is_connected() && stalled_at.is_some_and(|at| at.elapsed() < STALL_REMEMBERED)

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use node_tests::simulated::{Counter, number_command};
-use raft_grpc::Unfit;
 use raft_testkit::{SimCluster, World};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -25,7 +24,7 @@ fn wrong_name_of_leader_shows_and_clears_without_writes() {
         world.set_name(machine.name(), world.unused_address());
         world.sleep(30 * SECOND).await;
         assert_eq!(seen(0), (true, None), "its stream for proposals is open");
-        assert_eq!(seen(1), (true, Some(Unfit::Forwarding)));
+        assert_eq!(seen(1), (true, None), "it can forward on the connection for entries");
         world.set_name(machine.name(), machine.ip());
         world.sleep(8 * SECOND).await;
         assert_eq!([seen(0), seen(1)], [(false, None); 2]);

@@ -1,0 +1,72 @@
+//! The wait for a forwarded proposal, whose leader may be deposed meanwhile.
+//!
+//! A deposed leader that runs still answers, however slow its disk, its link or its state machine is.
+//! A dead one does not, and its connection takes seconds to show that. Receipts tell them apart.
+
+use std::time::Duration;
+
+use raft_core::NodeId;
+use tokio::time::{Instant, sleep};
+
+use super::Requests;
+use crate::error::Unknown;
+use crate::inbox::pending::{Answer, Failure, Ticket};
+
+/// Nearly all answers come within this time. Their callers never subscribe to changes of the leader.
+const USUAL_WAIT: Duration = Duration::from_millis(100);
+
+/// The bounds of the time for which a deposed leader may be silent.
+const GRACE_MIN: Duration = Duration::from_millis(500);
+const GRACE_MAX: Duration = Duration::from_millis(2500);
+
+/// A receipt leaves up to so long after its cause.
+const RECEIPT_DELAY: Duration = Duration::from_millis(250);
+
+/// How long a deposed leader that runs has for its answer. Its state machine may hang.
+const PATIENCE: Duration = Duration::from_secs(6);
+
+impl Requests {
+    /// Waits for the answer of `leader`, unless that was deposed and will not answer.
+    pub(super) async fn await_forwarded(
+        &self,
+        leader: NodeId,
+        mut ticket: Ticket,
+        deadline: Instant,
+    ) -> Answer {
+        // After a redirect, this node may still believe in the predecessor.
+        let (begun, believed) = (Instant::now(), self.leadership.borrow().leader);
+        if let Some(answer) = ticket.answer_by(deadline.min(begun + USUAL_WAIT)).await {
+            return answer;
+        }
+        // Boxed, so that the future of every proposal stays small.
+        Box::pin(async move {
+            let successor = tokio::select! {
+                biased;
+                answer = ticket.answer_by(deadline) => return answer.unwrap_or_else(|| ticket.time_out()),
+                Some(successor) = self.successor_of(leader, believed) => successor,
+            };
+            if ticket.withdraw() {
+                return Err(Failure::NotLeader { hint: Some(successor) });
+            }
+            // The wait so far includes an election, and so a round trip.
+            let grace = (begun.elapsed() + RECEIPT_DELAY).clamp(GRACE_MIN, GRACE_MAX);
+            tokio::select! {
+                biased;
+                answer = ticket.wait_until(deadline) => answer,
+                () = self.links.await_silence(leader, grace) => Err(Unknown::LeadershipLost.into()),
+                () = sleep(PATIENCE) => Err(Unknown::LeadershipLost.into()),
+            }
+        })
+        .await
+    }
+
+    /// `None` if this node has ended.
+    async fn successor_of(&self, leader: NodeId, mut believed: Option<NodeId>) -> Option<NodeId> {
+        let mut leadership = self.leadership.clone();
+        let known = leadership.wait_for(|known| {
+            believed = believed.filter(|_| known.leader == believed);
+            believed.is_none() && known.leader.is_some_and(|it| it != leader)
+        });
+        known.await.ok()?.leader
+    }
+}
