@@ -1,10 +1,11 @@
 //! A user's state machine under the real driver, on the machines of a [`World`].
 
+mod lasting_fault;
 mod node;
 mod oracle;
 mod random_run;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
@@ -17,6 +18,7 @@ use raft_grpc::{
 };
 
 use crate::boot_tasks::BootTasks;
+use crate::lasting::timeouts;
 use crate::observed::{Journal, Observed};
 use crate::reference::Boot;
 use crate::{Machine, World};
@@ -43,6 +45,7 @@ pub struct SimCluster<S: StateMachine> {
     members: RefCell<Vec<NodeId>>,
     factory: Factory<S>,
     configure: Box<Configure>,
+    has_default_timeouts: Cell<bool>,
     journal: Journal,
     tasks: Rc<BootTasks<S>>,
 }
@@ -74,6 +77,7 @@ impl<S: StateMachine> SimCluster<S> {
             members: RefCell::new((1..=size).filter_map(NodeId::new).collect()),
             factory: Rc::new(RefCell::new(make)),
             configure: Box::new(configure),
+            has_default_timeouts: Cell::new(true),
             journal: Journal::default(),
             tasks: Rc::new(BootTasks::new()),
         };
@@ -103,7 +107,9 @@ impl<S: StateMachine> SimCluster<S> {
         (config.join, config.security) = (join, PeerSecurity::Plaintext);
         (config.segment_bytes, config.trailing_bytes_max) = (32 << 10, 256);
         (config.snapshot_after_bytes, config.snapshot_after_bytes_max) = (1 << 10, 1 << 10);
+        let defaults = timeouts(&config);
         (self.configure)(&mut config);
+        self.has_default_timeouts.update(|so_far| so_far && timeouts(&config) == defaults);
         let node = Node::new(self.world.machine(&id.to_string()), config, Rc::clone(&self.tasks));
         node.boot(&self.factory, &self.journal, false);
         self.nodes.borrow_mut().insert(id, Rc::new(node));
@@ -237,10 +243,11 @@ impl<S: StateMachine> SimCluster<S> {
             return Err(NotApplied::ShuttingDown.into());
         }
         let (command, journal) = (command.into(), self.journal.clone());
+        journal.lock_records().attempts.record_attempt(id, self.world.now());
         let propose = async move |node: RaftHandle<_>| {
-            let applied = node.propose(command.clone()).await?;
-            journal.record_ack(id, &command, &applied);
-            Ok(applied)
+            let outcome = node.propose(command.clone()).await;
+            journal.record_outcome(id, &command, &outcome);
+            outcome
         };
         self.call(id, propose).await.unwrap_or(Err(Unknown::ShuttingDown.into()))
     }

@@ -2,6 +2,7 @@
 
 mod checks;
 mod faults;
+mod lasting_fault;
 mod operator;
 mod process;
 mod random_run;
@@ -21,6 +22,7 @@ use raft_grpc::{
     PeerSecurity, ProposeError, RaftHandle, ReadError, StateMachine, Unknown,
 };
 
+use crate::lasting::timeouts;
 use crate::observed::{Journal, Observed};
 use crate::reference::{Boot, Sample};
 use crate::{Machine, World};
@@ -49,6 +51,7 @@ pub struct SimHosts<S: StateMachine> {
     proposals: RefCell<BTreeMap<GroupId, u64>>,
     /// The number of Raft messages so far.
     messages: Rc<Cell<u64>>,
+    has_default_timeouts: bool,
 }
 
 impl<S: StateMachine> SimHosts<S> {
@@ -71,13 +74,16 @@ impl<S: StateMachine> SimHosts<S> {
     ) -> Self {
         let ids = || (1..=size).filter_map(NodeId::new);
         let program = Rc::new(Program::new(make));
+        let mut has_default_timeouts = true;
         let start_host = |id: NodeId| {
             let peers = ids().map(|id| (id, address_of(id))).collect();
             let mut config = NodeConfig::new("sim", id, "data", ([0; 4], PORT).into(), peers);
             (config.security, config.founding_patience) = (PeerSecurity::Plaintext, TRY_TIME / 4);
             (config.segment_bytes, config.trailing_bytes_max) = (128 << 10, 256);
             (config.snapshot_after_bytes, config.snapshot_after_bytes_max) = (1 << 10, 1 << 10);
+            let defaults = timeouts(&config);
             configure(&mut config);
+            has_default_timeouts &= timeouts(&config) == defaults;
             let host = SimHost::new(world.machine(&id.to_string()), config, &program);
             host.boot();
             (id, host)
@@ -91,7 +97,15 @@ impl<S: StateMachine> SimHosts<S> {
             Ok(())
         });
         let (voters, proposals) = Default::default();
-        Self { world: world.clone(), hosts, program, voters, proposals, messages }
+        Self {
+            world: world.clone(),
+            hosts,
+            program,
+            voters,
+            proposals,
+            messages,
+            has_default_timeouts,
+        }
     }
 
     /// Runs a task of your program for each group on each host, now and after each later start of a
@@ -205,10 +219,11 @@ impl<S: StateMachine> SimHosts<S> {
     ) -> Result<Applied, ProposeError> {
         self.host(id).handle(group).ok_or(NotApplied::ShuttingDown)?;
         let (command, journal) = (command.into(), self.journal(group));
+        journal.lock_records().attempts.record_attempt(id, self.world.now());
         let propose = async move |node: RaftHandle<_>| {
-            let applied = node.propose(command.clone()).await?;
-            journal.record_ack(id, &command, &applied);
-            Ok(applied)
+            let outcome = node.propose(command.clone()).await;
+            journal.record_outcome(id, &command, &outcome);
+            outcome
         };
         self.call_group(id, group, propose).await.unwrap_or(Err(Unknown::ShuttingDown.into()))
     }

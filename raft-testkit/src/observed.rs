@@ -9,9 +9,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use raft_grpc::{
-    Applied, AppliedEntry, Capture, DirectoryId, LogIndex, LogPosition, NodeId, RaftHandle,
-    RestoreError, StateMachine, SyncState,
+    Applied, AppliedEntry, Capture, DirectoryId, LogIndex, LogPosition, NodeId, ProposeError,
+    RaftHandle, RestoreError, StateMachine, SyncState,
 };
+
+use crate::lasting::Attempts;
 
 /// The longest time before a capture or a sync begins.
 const DELAY_MS_MAX: u64 = 40;
@@ -30,6 +32,7 @@ pub(crate) struct Records {
     pub(crate) acknowledged: LogIndex,
     /// Whether the test has proposed a command, other than with a handle of its own.
     pub(crate) has_proposals: bool,
+    pub(crate) attempts: Attempts,
     /// The first contradiction. A panic on the node would only stop that node.
     pub(crate) violation: Option<String>,
     /// How many references have replayed the commands.
@@ -69,7 +72,19 @@ impl Journal {
         }
     }
 
-    pub(crate) fn record_ack(&self, id: NodeId, command: &Bytes, applied: &Applied) {
+    pub(crate) fn record_outcome(
+        &self,
+        id: NodeId,
+        command: &Bytes,
+        outcome: &Result<Applied, ProposeError>,
+    ) {
+        self.lock_records().attempts.record_outcome(id, outcome);
+        if let Ok(applied) = outcome {
+            self.record_ack(id, command, applied);
+        }
+    }
+
+    fn record_ack(&self, id: NodeId, command: &Bytes, applied: &Applied) {
         let (mut records, Applied { position, response }) = (self.lock_records(), applied);
         records.acknowledged = records.acknowledged.max(position.index);
         let is_same = |it: &Record| {

@@ -14,6 +14,7 @@ use raft_grpc::{
 use super::SimCluster;
 use crate::Link;
 use crate::observed::users_handle;
+use crate::random_slowness::slow_down_at_random;
 use crate::reference::Sample;
 
 const CLIENTS: u64 = 4;
@@ -104,7 +105,9 @@ impl<S: StateMachine> SimCluster<S> {
     /// dropped.
     ///
     /// # Panics
-    /// If the check fails, a node stops with an error, or no command has succeeded.
+    /// If the check fails, a node stops with an error, or no command has succeeded. With default
+    /// timeouts, also if a lasting fault stops the writes at a healthy node for longer than
+    /// [promised](crate::Promise).
     #[doc(alias("fault_injection", "nemesis", "chaos"))]
     pub async fn run_with_faults<T: PartialEq + Debug + 'static>(
         &self,
@@ -147,9 +150,13 @@ impl<S: StateMachine> SimCluster<S> {
                 let reading = self.sample_state(id, Consistency::Stale, view);
                 samples.extend(self.world.timeout(CLIENT_TIMEOUT, reading).await.flatten());
             }
-            for _ in 0..self.random_in(1..4) {
-                self.inject_fault().await;
-                self.sleep_ms(1..500).await;
+            if self.has_default_timeouts.get() && self.random_in(0..6) == 0 {
+                self.hold_fault().await;
+            } else {
+                for _ in 0..self.random_in(1..4) {
+                    self.inject_fault().await;
+                    self.sleep_ms(1..500).await;
+                }
             }
             self.heal();
         }
@@ -207,8 +214,8 @@ impl<S: StateMachine> SimCluster<S> {
                 disk.set_capacity(None);
             }
             _ => {
-                tracing::info!("the disk of {id} is slow");
-                machine.set_sync_time(Some(Duration::from_millis(200)));
+                let all = Vec::from_iter(self.members().into_iter().map(|it| self.machine(it)));
+                slow_down_at_random(&self.world, &machine, &all);
             }
         }
     }
@@ -229,16 +236,16 @@ impl<S: StateMachine> SimCluster<S> {
         }
     }
 
-    fn random_in(&self, range: Range<u64>) -> u64 {
+    pub(super) fn random_in(&self, range: Range<u64>) -> u64 {
         fastrand::Rng::with_seed(self.world.random()).u64(range)
     }
 
-    fn random_member(&self) -> NodeId {
+    pub(super) fn random_member(&self) -> NodeId {
         let members = self.members();
         members[self.random_in(0..members.len() as u64) as usize]
     }
 
-    async fn sleep_ms(&self, range: Range<u64>) {
+    pub(super) async fn sleep_ms(&self, range: Range<u64>) {
         self.world.sleep(Duration::from_millis(self.random_in(range))).await;
     }
 }

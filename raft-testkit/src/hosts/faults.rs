@@ -1,17 +1,13 @@
 //! The faults of the random run: short ones at any time, and those that last until all groups have
 //! taken a write.
 
-use std::time::Duration;
-
-use raft_grpc::{Consistency, GroupId, NodeId, ReadError, StateMachine};
+use raft_grpc::{GroupId, NodeId, StateMachine};
 use raft_wal::sim::{Fault, FaultRule, Operation};
 
 use super::process::Excuse;
 use super::{SimHosts, TEST_TIMEOUT};
-use crate::Link;
-
-/// So many proposals without an answer show that a group is down, and not that its clients only read.
-const PROPOSALS_MIN: u64 = 20;
+use crate::random_slowness::slow_down_at_random;
+use crate::{Link, Work};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HostFault {
@@ -24,7 +20,9 @@ pub(super) enum HostFault {
     LargePacketsLost,
     Pause,
     HungApply,
-    SlowDisk,
+    /// Of a random kind and degree, at this host or at all.
+    Slowness,
+    HungDisk,
     /// One operation fails, and the system drops its cache.
     DiskError,
     FailedDisk,
@@ -33,9 +31,6 @@ pub(super) enum HostFault {
 }
 
 use HostFault as F;
-
-/// The ten seconds for which an ended group waits for its snapshot, and a margin.
-const CLOSING_MAX: Duration = Duration::from_secs(12);
 
 const SHORT: &[HostFault] = &[
     F::PowerCut,
@@ -49,7 +44,8 @@ const SHORT: &[HostFault] = &[
     F::OneWayCut,
     F::Pause,
     F::HungApply,
-    F::SlowDisk,
+    F::Slowness,
+    F::Slowness,
     F::DiskError,
     F::DiskError,
     F::DiskError,
@@ -64,6 +60,7 @@ pub(super) const LASTING: &[HostFault] = &[
     F::LargePacketsLost,
     F::Pause,
     F::HungApply,
+    F::HungDisk,
     F::FailedDisk,
     F::FullDisk,
     F::NoDescriptors,
@@ -132,7 +129,11 @@ impl<S: StateMachine> SimHosts<S> {
             }),
             F::Pause => machine.pause(),
             F::HungApply => machine.stall_threads(Some("apply")),
-            F::SlowDisk => machine.set_sync_time(Some(Duration::from_millis(200))),
+            F::Slowness => {
+                let all = Vec::from_iter(others().chain([machine.clone()]));
+                slow_down_at_random(&self.world, &machine, &all);
+            }
+            F::HungDisk => machine.slow_down(Work::Sync, TEST_TIMEOUT..=TEST_TIMEOUT),
             // Before the first commands, nobody knows whether the state machines keep files.
             _ if self.has_state_files() || self.proposals.borrow().is_empty() => {}
             F::DiskError => {
@@ -156,61 +157,5 @@ impl<S: StateMachine> SimHosts<S> {
                 machine.exhaust_descriptors(true);
             }
         }
-    }
-
-    /// Holds a fault until each group that has a majority without the victim has taken a write.
-    pub(super) async fn hold_fault(&self, victim: NodeId, fault: HostFault) {
-        self.inject(victim, fault);
-        self.sleep_ms(300..600).await; // Earlier proposals have ended by then.
-        let progress = |group| {
-            let proposals = self.proposals.borrow().get(&group).copied().unwrap_or_default();
-            (group, self.journal(group).lock_records().acknowledged, proposals)
-        };
-        let has_majority = |group: &GroupId| {
-            self.voters(*group).len() > 2 || !self.voters(*group).contains(&victim)
-        };
-        let mut waiting =
-            Vec::from_iter(self.groups().into_iter().filter(has_majority).map(progress));
-        let deadline = self.world.now() + TEST_TIMEOUT / 2;
-        while !waiting.is_empty()
-            && !self.proposals.borrow().is_empty()
-            && self.world.now() < deadline
-        {
-            self.sleep_ms(100..200).await;
-            waiting.retain(|it| progress(it.0).1 == it.1);
-        }
-        if let Some((group, ..)) =
-            waiting.iter().find(|it| progress(it.0).2 >= it.2 + PROPOSALS_MIN)
-        {
-            self.fail(&format!("{group} takes no write while {victim} has the fault {fault:?}"));
-        }
-        if fault == F::FailedDisk && self.host(victim).troubles().has_failed.get() {
-            self.sleep_ms(500..600).await;
-            for group in self.groups() {
-                if self.takes_requests(victim, group).await {
-                    self.fail(&format!("{group} outlives the disk of {victim}"));
-                }
-            }
-            let deadline = self.world.now() + CLOSING_MAX;
-            for group in self.groups() {
-                while self.status(victim, group).is_some() {
-                    if self.world.now() > deadline {
-                        self.fail(&format!("{group} never reports the failed disk of {victim}"));
-                    }
-                    self.sleep_ms(100..200).await;
-                }
-            }
-        }
-        self.heal();
-    }
-
-    /// A group that has ended keeps its handle while it waits for a snapshot that is slow or hangs.
-    async fn takes_requests(&self, id: NodeId, group: GroupId) -> bool {
-        if self.status(id, group).is_none() {
-            return false;
-        }
-        let read = self.query(id, group, Consistency::Linearizable, |_| ());
-        let answer = self.world.timeout(Duration::from_millis(10), read).await;
-        answer != Some(Err(ReadError::ShuttingDown))
     }
 }

@@ -6,6 +6,7 @@ mod real;
 
 /// Tests of the simulator itself.
 mod testkit {
+    mod availability;
     mod own_io;
     mod real_clock;
     mod sim_cluster;

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use node_tests::drill::Drill;
 use node_tests::fitness::{Group, Trouble, assert_highest_leads};
 use node_tests::seeds::{run_seeds, variable};
 use node_tests::simulated::{Counter, number_command};
@@ -79,8 +80,9 @@ fn random_run_with_priorities_takes_writes_and_settles() {
                 },
             );
             run.await;
-            Group::Alone(&cluster).assert_writes_beside_trouble(&world).await;
-            assert_highest_leads(&world, &[Group::Alone(&cluster)]).await;
+            let group = [Group::Alone(&cluster)];
+            assert_highest_leads(&world, &group).await;
+            Drill::new(&world, &group[0], None).run_at_one_node().await;
         });
     });
 }

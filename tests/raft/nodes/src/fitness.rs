@@ -1,16 +1,15 @@
-//! The promise of fitness, as an oracle for one group and for hosts: **while a majority is fit, writes
-//! succeed; and a node at which they don't, says why.**
+//! One group, alone or on hosts: the troubles that make its nodes unfit, and who must lead without any.
 
 use std::time::Duration;
 
-use raft_grpc::{GroupId, NodeId, NodeStatus, StateMachine};
+use raft_grpc::{GroupId, NodeId, NodeStatus, ProposeError, StateMachine};
 use raft_testkit::{Link, Machine, SimCluster, SimHosts, World};
 
 /// Longer than the MTU of [`Trouble::LargePackets`], and not quick.
-const COMMAND: &[u8] = &[0; 2000];
+pub const COMMAND: &[u8] = &[0; 2000];
 
-/// In this time the nodes must have found out what is wrong.
-const GRACE: Duration = Duration::from_secs(40);
+/// The first wait of a preferred node, the probation after a step-down, and a margin.
+const PREFERENCE_DELAY_MAX: Duration = Duration::from_secs(6 + 30 + 4);
 
 /// A fault under which a node still answers heartbeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,32 +39,43 @@ pub enum Group<'a, S: StateMachine> {
 }
 
 impl<S: StateMachine> Group<'_, S> {
-    fn voters(&self) -> Vec<NodeId> {
+    pub fn voters(&self) -> Vec<NodeId> {
         match *self {
             Self::Alone(cluster) => cluster.members(),
             Self::OnHosts(hosts, group) => hosts.voters(group),
         }
     }
 
-    fn machine(&self, id: NodeId) -> Machine {
+    pub fn machine(&self, id: NodeId) -> Machine {
         match *self {
             Self::Alone(cluster) => cluster.machine(id),
             Self::OnHosts(hosts, _) => hosts.machine(id),
         }
     }
 
-    fn status(&self, id: NodeId) -> Option<NodeStatus> {
+    pub fn status(&self, id: NodeId) -> Option<NodeStatus> {
         match *self {
             Self::Alone(cluster) => cluster.status(id),
             Self::OnHosts(hosts, group) => hosts.status(id, group),
         }
     }
 
-    pub async fn write(&self, id: NodeId) -> bool {
+    pub fn restart(&self, id: NodeId) {
         match *self {
-            Self::Alone(cluster) => cluster.propose(id, COMMAND).await.is_ok(),
-            Self::OnHosts(hosts, group) => hosts.propose(id, group, COMMAND).await.is_ok(),
+            Self::Alone(cluster) => cluster.restart(id),
+            Self::OnHosts(hosts, _) => hosts.restart(id),
         }
+    }
+
+    pub async fn propose(&self, id: NodeId) -> Result<(), ProposeError> {
+        match *self {
+            Self::Alone(cluster) => cluster.propose(id, COMMAND).await.map(drop),
+            Self::OnHosts(hosts, group) => hosts.propose(id, group, COMMAND).await.map(drop),
+        }
+    }
+
+    pub async fn write(&self, id: NodeId) -> bool {
+        self.propose(id).await.is_ok()
     }
 
     pub fn inject(&self, world: &World, victim: NodeId, trouble: Trouble) {
@@ -94,36 +104,6 @@ impl<S: StateMachine> Group<'_, S> {
         }
     }
 
-    /// Gives one voter, more often the leader, a random trouble, until the promise has held for
-    /// enough writes in a row to fill a small log.
-    pub async fn assert_writes_beside_trouble(&self, world: &World) {
-        let voters = self.voters();
-        let any = voters[world.random() as usize % voters.len()];
-        let leader = self.status(any).and_then(|it| it.raft.leader);
-        let victim = leader.filter(|_| world.random().is_multiple_of(2)).unwrap_or(any);
-        let trouble = Trouble::ALL[world.random() as usize % Trouble::ALL.len()];
-        world.set_buggify(false);
-        self.inject(world, victim, trouble);
-        let says_why =
-            || self.status(victim).is_some_and(|it| it.unfit.is_some() || it.raft.leader.is_none());
-        let (deadline, mut in_a_row) = (world.now() + GRACE, 0);
-        for &id in voters.iter().cycle() {
-            let is_excused = || id == victim && says_why();
-            if is_excused() || self.write(id).await || is_excused() {
-                in_a_row += 1;
-                if in_a_row == 60 {
-                    break;
-                }
-            } else {
-                let status = self.status(id);
-                assert!(world.now() < deadline, "{trouble:?} at {victim}: no write at {status:?}");
-                in_a_row = 0;
-                world.sleep(Duration::from_millis(50)).await;
-            }
-        }
-        self.heal();
-    }
-
     /// The leader that all voters know, if none of them has a higher priority.
     fn highest_leader(&self) -> Option<NodeStatus> {
         let all: Vec<_> =
@@ -142,8 +122,8 @@ impl<S: StateMachine> Group<'_, S> {
 pub async fn assert_highest_leads<S: StateMachine>(world: &World, groups: &[Group<'_, S>]) {
     let terms =
         || groups.iter().map(|it| Some(it.highest_leader()?.raft.term)).collect::<Option<Vec<_>>>();
-    // Each handover during the faults has doubled the wait.
-    let deadline = world.now() + Duration::from_secs(420);
+    // Each handover by priority doubles the wait, so the next wait is the first plus all that have passed.
+    let deadline = 2 * world.now() + PREFERENCE_DELAY_MAX;
     // What the faults have begun, such as a step-down, may still end.
     world.sleep(Duration::from_secs(3)).await;
     while terms().is_none() {

@@ -5,6 +5,7 @@
 #![allow(missing_docs, reason = "only tests use it")]
 
 mod counter;
+pub mod drill;
 pub mod fitness;
 pub mod logs;
 pub mod real;

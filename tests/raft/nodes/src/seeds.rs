@@ -3,6 +3,23 @@
 use std::panic::catch_unwind;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use raft_testkit::World;
+
+/// Prints the whole trace when it is dropped.
+pub struct PrintTrace(World);
+
+impl PrintTrace {
+    pub fn of_single_seed(world: &World) -> Option<Self> {
+        variable("SEED").map(|_| Self(world.clone()))
+    }
+}
+
+impl Drop for PrintTrace {
+    fn drop(&mut self) {
+        println!("{}", self.0.trace());
+    }
+}
+
 pub fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|value| value.parse().expect("it is a number"))
 }

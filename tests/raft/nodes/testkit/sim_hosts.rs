@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::select;
+use node_tests::drill::Drill;
 use node_tests::fitness::{Group, assert_highest_leads};
-use node_tests::seeds::{run_seeds, variable};
+use node_tests::seeds::{PrintTrace, run_seeds, variable};
 use node_tests::simulated::{Counter, number_command};
 use raft_env::sync::lock;
 use raft_grpc::{
@@ -144,10 +145,11 @@ fn run(seed: u64) {
             world.set_buggify(true);
         }
         let has_leases = seed.is_multiple_of(3);
+        let budget = (seed % 4 == 1).then_some(2 << 10);
         let configure = |it: &mut NodeConfig| {
             it.lease_clock_drift_ppm = has_leases.then_some(10_000);
-            if seed % 4 == 1 {
-                (it.log_bytes_max, it.snapshot_after_bytes) = (2 << 10, 1 << 20);
+            if let Some(budget) = budget {
+                (it.log_bytes_max, it.snapshot_after_bytes) = (budget, 1 << 20);
             }
             it.segment_bytes = 64 << 10;
             if seed % 7 < 4 {
@@ -164,27 +166,19 @@ fn run(seed: u64) {
             replica: Replica { name: (group, boot.id), troubles: Arc::clone(&shared) },
         };
         let hosts = SimHosts::start_with(&world, 4 + seed / 6 % 2, make, configure);
-        let _print = variable("SEED").map(|_| PrintTrace(world.clone()));
+        let _print = PrintTrace::of_single_seed(&world);
         let view =
             |Tenant { counter, .. }: &Tenant| (counter.sum, counter.commands, counter.digest);
         let faults = hosts.run_with_faults(RUN_TIME, view, async |it| session(seed, it).await);
         select(pin!(faults), pin!(trouble_snapshots(&world, &hosts, &troubles))).await;
         lock(&troubles).clear();
-        if let Some(group) = hosts.groups().into_iter().find(|&it| hosts.voters(it).len() > 2) {
-            Group::OnHosts(&hosts, group).assert_writes_beside_trouble(&world).await;
-        }
         world.set_buggify(false);
         let groups = hosts.groups().into_iter().map(|group| Group::OnHosts(&hosts, group));
         assert_highest_leads(&world, &Vec::from_iter(groups)).await;
+        if let Some(group) = hosts.groups().into_iter().find(|&it| hosts.voters(it).len() > 2) {
+            Drill::new(&world, &Group::OnHosts(&hosts, group), budget).run_at_one_node().await;
+        }
     });
-}
-
-struct PrintTrace(World);
-
-impl Drop for PrintTrace {
-    fn drop(&mut self) {
-        println!("{}", self.0.trace());
-    }
 }
 
 #[test]
