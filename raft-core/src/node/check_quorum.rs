@@ -10,6 +10,10 @@ use crate::event::Event;
 use crate::latency::Decay;
 use crate::types::Instant;
 
+/// A round trip raises the estimate by at most this part of itself. So slow links lengthen the timeout,
+/// but the retransmissions of a leader that loses packets do not: the others do better without it.
+const RISE_DIVISOR: u32 = 16;
+
 impl Node {
     /// Keeps a leader from stepping down before `until` for lack of answers, and replaces an earlier such
     /// time. This is for a leader that was [idle](Self::is_idle), and so does not know how slow its links have
@@ -29,9 +33,12 @@ impl Node {
             return;
         }
         let confirmed = confirmed_round(self.configurations.current(), leader);
-        if let Some(took) = leader.round_trip.stop_at(confirmed.0, self.now) {
-            leader.round_trip.estimate.record(took, Decay::Quick, self.config.election_timeout);
-        }
+        let Some(took) = leader.round_trip.stop_at(confirmed.0, self.now) else { return };
+        let known = leader.round_trip.estimate.get();
+        let is_outdated = self.now < leader.excused_until;
+        let sample =
+            if is_outdated { took } else { took.min(known.saturating_add(took / RISE_DIVISOR)) };
+        leader.round_trip.estimate.record(sample, Decay::Quick, self.config.election_timeout);
     }
 
     /// For how long a peer counts as active after its last answer.

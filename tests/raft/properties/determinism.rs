@@ -12,7 +12,7 @@ use raft_core::Instant;
 
 /// The digest of the runs with the seeds 1 to 8. Replace it after an intended change of the
 /// protocol.
-const EXPECTED: u64 = 10_072_584_890_689_079_789;
+const EXPECTED: u64 = 8_931_059_493_155_539_179;
 
 const STEPS: usize = 10_000;
 
