@@ -385,7 +385,11 @@ impl Driver {
         for mut envelope in envelopes {
             if self.bootstrap.admits_message(&envelope)
                 && self.founding_admits(origin, &envelope)
-                && apply_backlog::admit(&self.node, &mut envelope.message)
+                && apply_backlog::admit(
+                    &self.node,
+                    self.apply.queued_bytes(),
+                    &mut envelope.message,
+                )
                 && self.has_room_for(&envelope)
             {
                 if self.quiescence.as_mut().is_some_and(|it| it.on_message(now, &envelope)) {

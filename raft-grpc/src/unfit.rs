@@ -22,7 +22,7 @@ pub enum Unfit {
     /// It follows a leader, to which it cannot forward commands. It still takes over on request, or
     /// from an unfit leader, because that may be the cure.
     Forwarding,
-    /// Its leader cannot open a new connection to it, so followers could not forward commands to it.
+    /// Its leader cannot open a new connection to it, so nodes that restart could not reach it.
     /// Only its leader knows this. It takes over in the same cases as with `Forwarding`.
     NewConnections,
     /// It is more than an election timeout behind, and more than slow commits explain. Only its leader knows this.

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::ops::ControlFlow;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::RecvTimeoutError::Disconnected;
 use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
@@ -90,6 +90,10 @@ struct Batch {
 }
 
 impl Batch {
+    fn size_bytes(&self) -> u64 {
+        self.entries.iter().map(Entry::size_bytes).sum()
+    }
+
     /// Skips entries that a later snapshot contains. Their proposers do not learn the responses.
     fn fail_waiters(self) {
         for (_, waiter) in self.waiters {
@@ -149,6 +153,8 @@ struct Backlog {
     stopping: AtomicBool,
     /// How many queued batches have somebody who waits for them.
     awaited: AtomicUsize,
+    /// The size of the queued batches.
+    bytes: AtomicU64,
     /// The number of jobs that the state does not reflect yet: queued, running, skipped or failed.
     unfinished: AtomicUsize,
 }
@@ -205,6 +211,10 @@ impl ApplyQueue {
         self.send(Job::Restore(snapshot, store));
     }
 
+    pub(crate) fn queued_bytes(&self) -> u64 {
+        self.backlog.bytes.load(Ordering::Relaxed)
+    }
+
     /// Whether the state machine waits for room on its disk.
     pub(crate) fn is_disk_full(&self) -> bool {
         self.lacks_room.load(Ordering::Relaxed)
@@ -222,6 +232,7 @@ impl ApplyQueue {
 
     fn send(&self, job: Job) {
         if let Job::Apply(batch) = &job {
+            self.backlog.bytes.fetch_add(batch.size_bytes(), Ordering::Relaxed);
             self.backlog
                 .awaited
                 .fetch_add(usize::from(!batch.waiters.is_empty()), Ordering::Relaxed);
@@ -305,12 +316,13 @@ impl<S: StateMachine> Applier<S> {
         &self,
         job: Job,
         room: &DiskFullRetry,
-        Backlog { stopping, awaited, unfinished }: &Backlog,
+        Backlog { stopping, awaited, bytes, unfinished }: &Backlog,
         Progress { is_behind, taken, cluster }: &mut Progress,
     ) -> Result<(), Fatal> {
         *taken += 1;
         match job {
             Job::Apply(mut batch) => {
+                bytes.fetch_sub(batch.size_bytes(), Ordering::Relaxed);
                 awaited.fetch_sub(usize::from(!batch.waiters.is_empty()), Ordering::Relaxed);
                 // If nobody waits for them or for later ones, the next start applies them.
                 *is_behind |= batch.waiters.is_empty()

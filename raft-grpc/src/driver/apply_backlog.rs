@@ -9,7 +9,9 @@ const BACKLOG_BYTES_MAX: usize = 64 << 20;
 
 /// Returns whether the node may receive this message. At its limit, entries lose their commands. The rest
 /// still passes: as a heartbeat, with the commit index, and with the empty and membership entries before.
-pub(super) fn admit(node: &Node, message: &mut Message) -> bool {
+///
+/// `queued_bytes` wait for the state machine. They include entries from before an installed snapshot.
+pub(super) fn admit(node: &Node, queued_bytes: u64, message: &mut Message) -> bool {
     match message {
         Message::AppendEntries { entries, .. } => {
             let is_command = |entry: &Entry| matches!(entry.payload, Payload::Command(_));
@@ -21,7 +23,9 @@ pub(super) fn admit(node: &Node, message: &mut Message) -> bool {
             true
         }
         // It would empty the log, but not the queue of the state machine, which would grow with each one.
-        Message::InstallSnapshot { .. } => !is_full(node),
+        Message::InstallSnapshot { .. } => {
+            !is_full(node) && queued_bytes < BACKLOG_BYTES_MAX as u64 / 2
+        }
         _ => true,
     }
 }
@@ -56,7 +60,7 @@ mod tests {
         let entries = Vec::from_iter((prev.index.0 + 1..).zip(payloads).map(entry)).into();
         let mut message =
             Message::AppendEntries { prev, entries, commit: LogIndex(1000), round: Round(1) };
-        assert!(admit(node, &mut message));
+        assert!(admit(node, 0, &mut message));
         let [from, to] = [1, 2].map(|id| NodeId::new(id).unwrap());
         let envelope =
             Envelope { group: GroupId(0), from, to, term, incarnation: Incarnation(0), message };
@@ -82,9 +86,10 @@ mod tests {
         };
         let mut snapshot =
             Message::InstallSnapshot { snapshot: Snapshot { base, length: 1, digest: 0 } };
-        assert!(!admit(&node, &mut snapshot));
+        assert!(!admit(&node, 0, &mut snapshot));
         node.step(Instant::default(), Input::Applied(LogIndex(1)));
-        assert!(admit(&node, &mut snapshot));
+        assert!(admit(&node, 0, &mut snapshot));
+        assert!(!admit(&node, 32 << 20, &mut snapshot));
         assert_eq!(offer(&mut node, &[command]), 1);
     }
 }
