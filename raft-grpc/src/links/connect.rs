@@ -218,7 +218,7 @@ pub(crate) async fn connect_to(
     let (begun, timeout) = (Instant::now(), pace.timeout(CONNECT_TIMEOUT));
     let connected = attempt(timeout).await;
     if connected.is_err() && begun.elapsed() >= timeout && pace.record_timeout(timeout) {
-        tokio::spawn(attempt(SLOW_TIMEOUT));
+        tokio::spawn(identity.paces.stop.clone().run_until_cancelled_owned(attempt(SLOW_TIMEOUT)));
     }
     let channel = connected.map_err(|error| match identity.resolver.trouble(host) {
         Some(dns) => LinkError::Outdated { dns, error },

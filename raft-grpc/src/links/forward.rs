@@ -208,7 +208,7 @@ impl Forwarder {
                 Ok((stream, Carrier::Link)) => tokio::select! {
                     biased;
                     end = self.forward(&mut first, stream, &mut under_way) => end,
-                    () = links.await_disconnection(peer) => Err(LinkError::Closed),
+                    () = links.await_loss_of_spare(peer) => Err(LinkError::Closed),
                 },
                 Err(why) => Err(why),
             };

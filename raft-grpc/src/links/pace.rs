@@ -12,6 +12,7 @@ use std::time::Duration;
 use raft_core::NodeId;
 use raft_env::sync::lock;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 /// Enough for the two round trips of TCP and TLS, if each takes two seconds.
 pub(crate) const SLOW_TIMEOUT: Duration = Duration::from_secs(5);
@@ -21,11 +22,15 @@ const QUICK_CONNECT_MAX: Duration = Duration::from_millis(700);
 
 /// The pace of each peer, for as long as its link holds it.
 #[derive(Debug, Default)]
-pub(crate) struct Paces(Mutex<BTreeMap<NodeId, Weak<Pace>>>);
+pub(crate) struct Paces {
+    all: Mutex<BTreeMap<NodeId, Weak<Pace>>>,
+    /// Ends the scouts.
+    pub(crate) stop: CancellationToken,
+}
 
 impl Paces {
     pub(crate) fn of(&self, peer: NodeId) -> Arc<Pace> {
-        let mut all = lock(&self.0);
+        let mut all = lock(&self.all);
         all.retain(|_, pace| pace.strong_count() > 0);
         let pace = all.get(&peer).and_then(Weak::upgrade).unwrap_or_default();
         all.insert(peer, Arc::downgrade(&pace));
@@ -33,7 +38,7 @@ impl Paces {
     }
 
     pub(crate) fn is_any_slow(&self) -> bool {
-        lock(&self.0).values().filter_map(Weak::upgrade).any(|pace| pace.is_slow())
+        lock(&self.all).values().filter_map(Weak::upgrade).any(|pace| pace.is_slow())
     }
 }
 

@@ -1,8 +1,9 @@
 //! Forwarding admin requests to the leader. A request that the leader may have started is never
 //! sent again.
 //!
-//! Each request gets its own connection, because requests are rare. A leader whose version accepts
-//! no forwarded requests refuses them before it does anything.
+//! Each request gets its own connection, because requests are rare. While new connections to the
+//! leader fail, it uses one that the link has open. A leader whose version accepts no forwarded requests
+//! refuses them before it does anything.
 
 use std::time::Duration;
 
@@ -148,7 +149,11 @@ async fn forward_once(
         as_of: wanted.expected_membership_index().map(|index| index.0),
         group: group.0,
     };
-    Ok(match timeout_at(deadline, client.order(request)).await {
+    let reply = timeout_at(deadline, client.order(request)).await;
+    if !matches!(reply, Ok(Ok(_))) {
+        links.check_connection_now(leader);
+    }
+    Ok(match reply {
         Ok(Ok(reply)) => {
             let wire::OrderReply { welcome, outcome } = reply.into_inner();
             match identity.check_welcome(welcome, leader) {

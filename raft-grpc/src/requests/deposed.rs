@@ -22,7 +22,7 @@ const GRACE_MAX: Duration = Duration::from_millis(2500);
 /// A receipt leaves up to so long after its cause.
 const RECEIPT_DELAY: Duration = Duration::from_millis(250);
 
-/// How long a deposed leader that runs has for its answer. Its state machine may hang.
+/// How long a deposed leader that runs may apply later than this node. Its state machine may hang.
 const PATIENCE: Duration = Duration::from_secs(6);
 
 impl Requests {
@@ -48,16 +48,24 @@ impl Requests {
             if ticket.withdraw() {
                 return Err(Failure::NotLeader { hint: Some(successor) });
             }
-            // The wait so far includes an election, and so a round trip.
+            // The wait so far is an estimate of a round trip, because it mostly includes an election.
             let grace = (begun.elapsed() + RECEIPT_DELAY).clamp(GRACE_MIN, GRACE_MAX);
             tokio::select! {
                 biased;
                 answer = ticket.wait_until(deadline) => answer,
                 () = self.links.await_silence(leader, grace) => Err(Unknown::LeadershipLost.into()),
-                () = sleep(PATIENCE) => Err(Unknown::LeadershipLost.into()),
+                () = self.await_end_of_patience() => Err(Unknown::LeadershipLost.into()),
             }
         })
         .await
+    }
+
+    /// The command may be slow everywhere, so the time counts from when this node has applied its log.
+    async fn await_end_of_patience(&self) {
+        let last = self.status.borrow().raft.last.index;
+        let mut applied = self.applied.clone();
+        let _ = applied.wait_for(|applied| *applied >= last).await; // It fails if this node has ended.
+        sleep(PATIENCE).await;
     }
 
     /// `None` if this node has ended.

@@ -25,6 +25,10 @@ const INHERITED_BYTES_MIN: u64 = 64 << 10;
 /// So many bytes take hardly longer to send and to sync than one proposal does.
 const BATCH_BYTES: u64 = 64 << 10;
 
+/// A batch may be twice as long as the last one, or have so many proposals: the first slow sync
+/// serves only one.
+const BATCH_PROPOSALS_MIN: u64 = 64;
+
 /// For this long after a standing queue, a short one counts as the effect of shedding. Otherwise all
 /// who were refused would be admitted at once.
 const HYSTERESIS: Duration = Duration::from_secs(10);
@@ -46,6 +50,8 @@ struct Queue {
     /// The shortest latency with that leader, which has the least queueing in it.
     base_latency: Option<Duration>,
     last: Option<Sample>,
+    /// When a queue that was too long has last met a backlog of the state machine.
+    backlog_seen: Option<Instant>,
     /// A sliding-window maximum: each is shorter than the one before it, and expires later. So
     /// impatient callers neither end nor prolong what protects the others.
     congestions: VecDeque<Congestion>,
@@ -98,10 +104,15 @@ impl LoadShedder {
         if queue.waiting == 0 && !is_congested {
             queue.last.take_if(|last| begun > last.taken + last.latency);
         }
-        if queue.sheds(deadline.saturating_duration_since(begun))
-            && !(queue.is_one_batch_with(bytes) && has_applied_all())
-        {
-            return Err(NotApplied::Busy);
+        if queue.sheds(deadline.saturating_duration_since(begun)) {
+            // A backlog is remembered, because a burst is admitted before any of it is committed.
+            if !has_applied_all() {
+                queue.backlog_seen = Some(begun);
+            }
+            let keeps_up = queue.backlog_seen.is_none_or(|at| begun > at + HYSTERESIS);
+            if !(keeps_up && queue.is_one_batch_with(bytes)) {
+                return Err(NotApplied::Busy);
+            }
         }
         queue.waiting += bytes;
         let (epoch, applied_before) = (queue.epoch, queue.applied);
@@ -111,7 +122,8 @@ impl LoadShedder {
 
 impl Queue {
     fn is_one_batch_with(&self, bytes: u64) -> bool {
-        self.waiting + bytes <= BATCH_BYTES && self.last.is_some_and(|last| !last.is_timeout)
+        let Some(last) = self.last.filter(|last| !last.is_timeout) else { return false };
+        self.waiting + bytes <= (2 * last.bytes).max(BATCH_PROPOSALS_MIN * bytes).min(BATCH_BYTES)
     }
 
     /// Whether the queue is too long for this budget. An empty one never is, so there are always
@@ -206,6 +218,21 @@ mod tests {
     async fn apply(permit: Permit<'_>) {
         advance(Duration::from_millis(80)).await;
         permit.finish(&Ok(Applied { position: LogPosition::default(), response: "".into() }));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_answer_admits_one_batch_unless_state_machine_has_lagged() {
+        let shedder = LoadShedder::default();
+        apply(admit(&shedder, 1).unwrap()).await;
+        let slow = admit(&shedder, 1).unwrap();
+        advance(BUDGET / 2).await;
+        apply(slow).await;
+        let admitted = |has_applied_all: bool| {
+            let (leader, deadline) = (NodeId::new(1).unwrap(), Instant::now() + BUDGET);
+            let admit = |_| shedder.admit(leader, 100, deadline, || has_applied_all).ok();
+            Vec::from_iter((0..1000).filter_map(admit))
+        };
+        assert_eq!([true, false, true].map(|it| admitted(it).len()), [64, 13, 13]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -102,7 +102,10 @@ impl Links {
     /// An open connection to this peer, for requests that cannot get one of their own. It is that for
     /// entries, so that no heartbeat waits behind a large command.
     pub(crate) fn spare_connection(&self, peer: NodeId) -> Option<RaftClient<Channel>> {
-        self.with_state(peer, |link| lock(&link.entry_connection).clone())?
+        self.with_state(peer, |link| {
+            let spare = lock(&link.entry_connection).clone();
+            spare.filter(|_| !link.are_entries_stalled())
+        })?
     }
 
     /// Records whether a stream for proposals to this peer is open.

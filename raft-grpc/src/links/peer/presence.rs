@@ -3,15 +3,22 @@
 use std::time::Duration;
 
 use raft_core::NodeId;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Links;
+use super::state::LinkState;
+use crate::links::connect::KEEPALIVE_INTERVAL;
 
 impl Links {
-    /// Returns when the link to this peer is down.
-    pub(crate) async fn await_disconnection(&self, peer: NodeId) {
-        if let Some(mut connected) = self.with_state(peer, |link| link.connected.subscribe()) {
-            let _ = connected.changed().await; // A link that is dropped is down too.
+    /// Returns when the link to this peer is down, or its connection for entries is stalled.
+    pub(crate) async fn await_loss_of_spare(&self, peer: NodeId) {
+        let Some(mut connected) = self.with_state(peer, |link| link.connected.subscribe()) else {
+            return;
+        };
+        while self.with_state(peer, LinkState::are_entries_stalled) == Some(false) {
+            if timeout(KEEPALIVE_INTERVAL, connected.changed()).await.is_ok() {
+                return;
+            }
         }
     }
 

@@ -120,6 +120,10 @@ impl LinkState {
         *self.connected.borrow()
     }
 
+    pub(super) fn are_entries_stalled(&self) -> bool {
+        self.entries.is_stalled_relative_to(&self.urgent, self.pace.is_slow())
+    }
+
     fn is_stalled(&self) -> bool {
         let is_stalled =
             |timer: &ReceiptTimer| timer.is_stalled_relative_to(&self.urgent, self.pace.is_slow());

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use node_tests::simulated::{Counter, number_command};
-use raft_grpc::{Consistency, NodeId, ProposeError, Unknown};
+use raft_grpc::{Consistency, NodeId, ProposeError, Unfit, Unknown};
 use raft_testkit::{Link, SimCluster, Work, World};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -32,6 +32,18 @@ fn forwarded_write_at_silent_leader_ends_unknown_soon_and_is_not_resent() {
         assert!(world.now() < elected + SECOND, "it ends after {:?}", world.now() - elected);
         assert_eq!(outcome, Err(Unknown::LeadershipLost.into()));
         assert_eq!(cluster.query(follower, Consistency::Linearizable, |it| it.sum).await, Ok(1));
+    });
+}
+
+#[test]
+#[ignore = "slow: left to the gate"]
+fn follower_whose_large_writes_are_lost_says_it_cannot_forward() {
+    World::run(1, async |world| {
+        let (cluster, [leader, follower, _]) = start(&world).await;
+        world.set_link(&cluster.machine(follower), &cluster.machine(leader), Link::with_mtu(1200));
+        cluster.propose(follower, vec![0; 2000]).await.unwrap_err();
+        let says_why = || cluster.status(follower).unwrap().unfit == Some(Unfit::Forwarding);
+        assert!(world.timeout(6 * SECOND, world.until(says_why)).await.is_some());
     });
 }
 
