@@ -60,8 +60,10 @@ pub(crate) fn timeouts(config: &NodeConfig) -> [Duration; 3] {
     [config.election_timeout, config.heartbeat_interval, config.request_timeout]
 }
 
-/// Whether the user's own `apply` or snapshots may be the reason for a pause. A run does not know
-/// how long they take.
-pub(crate) fn waits_for_state_machine(status: &NodeStatus) -> bool {
-    status.raft.applied < status.raft.commit || status.unfit == Some(Unfit::LogBudget)
+/// Whether the user's own `apply` or snapshots, or a fault that the test has given the disk, may be the
+/// reason for a pause.
+pub(crate) fn has_own_trouble(status: &NodeStatus) -> bool {
+    status.raft.applied < status.raft.commit
+        || status.raft.durable < status.raft.last.index
+        || matches!(status.unfit, Some(Unfit::LogBudget | Unfit::DiskFull))
 }

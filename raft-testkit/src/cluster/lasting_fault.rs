@@ -4,7 +4,7 @@ use raft_grpc::{NodeId, NodeStatus, StateMachine};
 
 use super::{SimCluster, TEST_TIMEOUT};
 use crate::Work;
-use crate::lasting::{Attempts, waits_for_state_machine};
+use crate::lasting::{Attempts, has_own_trouble};
 
 impl<S: StateMachine> SimCluster<S> {
     /// Holds a fault of one node, more often of the leader, until no caller waits at another node.
@@ -47,7 +47,7 @@ impl<S: StateMachine> SimCluster<S> {
         let is_waiting = |&id: &NodeId| {
             let waiting = self.journal.lock_records().attempts.is_waiting(id, self.world.now());
             waiting.unwrap_or_else(|pause| {
-                if others.iter().any(waits_for_state_machine) {
+                if others.iter().any(has_own_trouble) {
                     return false;
                 }
                 self.fail(&format!("writes at {id} pause for {pause:?} while {victim} has a fault"))

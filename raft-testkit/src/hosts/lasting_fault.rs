@@ -6,7 +6,7 @@ use raft_grpc::{Consistency, GroupId, NodeId, ReadError, StateMachine};
 
 use super::faults::HostFault;
 use super::{SimHosts, TEST_TIMEOUT};
-use crate::lasting::{Attempts, waits_for_state_machine};
+use crate::lasting::{Attempts, has_own_trouble};
 
 /// So many proposals without an answer show that a group is down, and not that its clients only read.
 const PROPOSALS_MIN: u64 = 20;
@@ -83,7 +83,7 @@ impl<S: StateMachine> SimHosts<S> {
             let waiting =
                 self.journal(group).lock_records().attempts.is_waiting(id, self.world.now());
             waiting.unwrap_or_else(|pause| {
-                if others.iter().any(waits_for_state_machine) {
+                if others.iter().any(has_own_trouble) || self.has_second_fault(group, victim) {
                     return false;
                 }
                 self.fail(&format!("writes to {group} at {id} pause for {pause:?} while {victim} has the fault {fault:?}"))
@@ -91,6 +91,17 @@ impl<S: StateMachine> SimHosts<S> {
         };
         let healthy = others.iter().map(|it| it.raft.id).filter(|&id| !lacks_link(id));
         self.has_default_timeouts && healthy.filter(is_waiting).count() > 0
+    }
+
+    /// Whether the test has stopped or cut off another voter.
+    fn has_second_fault(&self, group: GroupId, victim: NodeId) -> bool {
+        let others = || self.voters(group).into_iter().filter(|&id| id != victim);
+        others().any(|id| {
+            let machine = self.machine(id);
+            !machine.is_running()
+                || self.status(id, group).is_none()
+                || others().any(|it| self.world.is_partitioned(&machine, &self.machine(it)))
+        })
     }
 
     /// A group that has ended keeps its handle while it waits for a snapshot that is slow or hangs.

@@ -81,20 +81,44 @@ impl<'a, S: StateMachine> Drill<'a, S> {
 
     /// Checks the first sentence for another group on the same hosts, which has been idle.
     pub async fn wake(&mut self, group: &'a Group<'a, S>) {
-        self.tell("the callers go to an idle group".into());
+        self.tell("the callers go to an idle group");
         (self.group, self.callers) = (group, Callers::new(self.world, group));
         self.draw_load();
         self.hold(Duration::ZERO).await;
     }
 
     async fn hold_at(&mut self, victim: NodeId, fault: Fault) {
-        let (leader, term) = (self.leader(), self.term());
+        let leader = self.leader();
         // Long enough to fill twice the budget.
         let time = HOLD_MIN.max(self.callers.interval * self.commands_per_budget() * 5 / 2);
         self.inject(victim, fault).await;
         if victim == leader {
-            return self.hold(time).await;
+            self.hold(time).await;
+        } else {
+            self.hold_beside_bystander(time).await;
         }
+        if let Fault::Unfit(_) = fault {
+            self.await_write_or_reason(victim).await;
+        }
+    }
+
+    /// A node at which writes fail says why.
+    async fn await_write_or_reason(&mut self, victim: NodeId) {
+        let (group, begin, limit) = (self.group, self.world.now(), self.promise().pause_max());
+        let says_why = || {
+            group.status(victim).is_some_and(|it| it.unfit.is_some() || it.raft.leader.is_none())
+        };
+        self.callers.visit(victim);
+        while !says_why() && !self.callers.has_written_since(victim, begin) {
+            if self.world.now() > begin + limit {
+                self.fail(&format!("{victim} takes no write, and does not say why"));
+            }
+            self.step(limit).await;
+        }
+    }
+
+    async fn hold_beside_bystander(&mut self, time: Duration) {
+        let term = self.term();
         // A forwarded write has two round trips, and it waits for the sync that is in progress. A
         // new segment of the log takes two more syncs.
         let usual_pause = 4 * self.shared.latency();
@@ -120,7 +144,7 @@ impl<'a, S: StateMachine> Drill<'a, S> {
     async fn recover_followers_from_shared_hang(&mut self) {
         let work = pick(self.world, &[Work::Apply, Work::Apply, Work::Sync]);
         let (leader, time) = (self.leader(), pick(self.world, &[1, 5, 15, 30]) * SECOND);
-        self.tell(format!(
+        self.tell(&format!(
             "{work:?} hangs at all for {time:?}, and at the leader {leader} for ever"
         ));
         for id in self.group.voters() {
@@ -140,7 +164,7 @@ impl<'a, S: StateMachine> Drill<'a, S> {
         self.inject(self.follower(), fault).await;
         self.hold(HOLD_MIN).await;
         let leader = self.leader();
-        self.tell(format!("the leader {leader} is down for a moment"));
+        self.tell(&format!("the leader {leader} is down for a moment"));
         self.group.machine(leader).kill();
         self.callers.run_for(Duration::from_millis(self.world.random() % 2000)).await;
         self.group.restart(leader);
@@ -149,7 +173,7 @@ impl<'a, S: StateMachine> Drill<'a, S> {
     }
 
     fn share(&mut self, slowness: Slowness) {
-        self.tell(format!("all have {slowness:?}"));
+        self.tell(&format!("all have {slowness:?}"));
         self.shared = slowness;
         self.group.voters().into_iter().for_each(|id| slowness.inject(self.world, self.group, id));
         self.draw_load();
@@ -157,7 +181,7 @@ impl<'a, S: StateMachine> Drill<'a, S> {
 
     async fn inject(&mut self, victim: NodeId, fault: Fault) {
         let role = if victim == self.leader() { "leader" } else { "follower" };
-        self.tell(format!("the {role} {victim} has {fault:?}"));
+        self.tell(&format!("the {role} {victim} has {fault:?}"));
         self.victim = Some(victim);
         // Some faults are harder to notice for a node without callers of its own.
         if pick(self.world, &[true, false]) {
@@ -234,7 +258,7 @@ impl<'a, S: StateMachine> Drill<'a, S> {
         pick(self.world, &voters)
     }
 
-    fn tell(&mut self, event: String) {
+    fn tell(&mut self, event: &str) {
         tracing::info!("drill: {event}");
         self.story.push(format!("at {:?}, {event}", self.world.now()));
     }

@@ -46,7 +46,8 @@ impl Caller<'_> {
             match write.now_or_never() {
                 None => return true,
                 Some(Ok(())) => {
-                    (is_acknowledged, self.written) = (true, self.written.max(Some(*begun)))
+                    is_acknowledged = true;
+                    self.written = self.written.max(Some(*begun));
                 }
                 Some(Err(error)) => {
                     self.retry_at = error.is_retry_safe().then_some(now + RETRY_PAUSE);
@@ -88,6 +89,10 @@ impl<'a, S: StateMachine> Callers<'a, S> {
         while self.world.now() < end {
             self.step().await;
         }
+    }
+
+    pub(super) fn visit(&mut self, id: NodeId) {
+        self.callers.entry(id).or_default();
     }
 
     pub(super) fn leave(&mut self, id: NodeId) {
