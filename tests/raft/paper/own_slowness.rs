@@ -45,11 +45,12 @@ struct TimedCluster {
 impl TimedCluster {
     fn new(seed: u64) -> Self {
         let mut random = fastrand::Rng::with_seed(seed);
-        let members = Membership::new((1..=5 - 2 * (seed % 2)).filter_map(NodeId::new)).unwrap();
+        let members = Membership::new((1..=5 - 2 * (seed % 2)).filter_map(NodeId::new))
+            .expect("there are voters");
         let start = |id| {
             let (config, empty) =
                 (Config::new(id, random.u64(..)), Restored::empty(members.clone()));
-            (id, Node::new(config, empty, Instant::default()).unwrap())
+            (id, Node::new(config, empty, Instant::default()).expect("the defaults are valid"))
         };
         let nodes = members.nodes().map(start).collect();
         let (agenda, links, syncs, committed) = Default::default();
@@ -144,7 +145,8 @@ impl TimedCluster {
 }
 
 fn with_each_slowness(test: impl Fn(&mut TimedCluster)) {
-    let seeds = std::env::var("SEEDS").map_or(test_size::share(2), |it| it.parse().unwrap());
+    let seeds = std::env::var("SEEDS")
+        .map_or(test_size::share(2), |it| it.parse().expect("SEEDS is a number"));
     for seed in 1..=seeds {
         for slowness in SLOW {
             println!("seed {seed}, {slowness:?}");
@@ -187,7 +189,7 @@ fn transfer_under_shared_slowness_reaches_its_target() {
         cluster.run(cluster.bound());
         let (now, mut target) = (cluster.clock(), None);
         cluster.feed(cluster.leader().unwrap(), |node| {
-            target = node.transfer_leadership(now, None).ok()
+            target = node.transfer_leadership(now, None).ok();
         });
         cluster.run(cluster.bound() / 2);
         assert!(target.is_some() && cluster.leader() == target);
