@@ -18,7 +18,7 @@ use time::format_description::well_known::Rfc3339;
 use crate::cluster::{Cluster, endpoints};
 use crate::credentials::BACKUP_KEY;
 use crate::kinds::Kind;
-use crate::oracles::LIVENESS_BOUND;
+use crate::oracles::PATIENCE;
 use crate::site::{RunContext, Violation};
 
 /// How many mistakes the operator tries to undo, before the faults of the archive's machine begin.
@@ -191,7 +191,7 @@ impl<'a> Archive<'a> {
 
     /// Without faults the backup catches up, and then keeps up.
     pub(crate) async fn check_after_faults(&self) -> Result<(), Violation> {
-        let (site, deadline) = (self.site, self.site.world.now() + LIVENESS_BOUND);
+        let (site, deadline) = (self.site, self.site.world.now() + PATIENCE);
         let leader = site.last_leader(&self.cluster.nodes());
         let goal = leader.and_then(|it| site.replicas.borrow().commit_of(it.machine.name()));
         loop {

@@ -28,7 +28,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::rc::Rc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 pub(crate) use browse::run_browser;
 use http::Request;
@@ -77,6 +77,8 @@ struct HistoryState {
     api_key: Option<&'static str>,
     /// The clients should finish their operations.
     is_stopped: bool,
+    /// The clients should begin no write for now.
+    are_writes_held: bool,
     acknowledged: u64,
     /// For each idempotency key, how many attempts were not answered with `not_applied`.
     open_attempts: BTreeMap<String, u32>,
@@ -165,6 +167,17 @@ impl History {
     /// Lets the clients end after their current operations.
     pub(crate) fn stop(&self) {
         self.shared.borrow_mut().is_stopped = true;
+    }
+
+    /// Keeps the clients from beginning writes, or no longer. Probes still write.
+    pub(crate) fn hold_writes(&self, are_held: bool) {
+        self.shared.borrow_mut().are_writes_held = are_held;
+    }
+
+    async fn wait_while_writes_are_held(&self) {
+        while self.shared.borrow().are_writes_held {
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
     }
 
     fn is_stopped(&self) -> bool {

@@ -16,6 +16,9 @@ use crate::kinds::Kind;
 use crate::server::{HTTP_PORT, RAFT_PORT, Server};
 use crate::site::RunContext;
 
+/// The election timeout for which the manual gives its times.
+const DEFAULT_ELECTION_TIMEOUT: Duration = Duration::from_millis(300);
+
 pub(crate) type Servers = Vec<Rc<Server>>;
 
 pub(crate) struct Cluster {
@@ -57,9 +60,7 @@ impl Cluster {
         ids: &[u64],
         history: History,
     ) -> Rc<Self> {
-        // Heartbeats are most of the work, so the default of 300 ms is rare.
-        let election =
-            site.pick(&[300, 600, 1000, 1000, 1000, 1000, 1000, 1000]).unwrap_or_default();
+        let election = random_election_timeout_ms(site);
         let heartbeat = if election == 300 { 50 } else { election / 4 };
         let keys = site.pick(&[" --keys-max 3", " --keys-max 30", "", ""]).unwrap_or_default();
         // A backup may be too large for that.
@@ -73,7 +74,7 @@ impl Cluster {
              {keys}{memory}",
             access_options(site)
         );
-        let uses_dns = site.one_in(2);
+        let uses_dns = site.one_in(2) || site.drills.contains(&Kind::LeaderLosesName);
         let priorities =
             if site.one_in(2) { [1; 5] } else { [(); 5].map(|()| site.random_in(0..=2)) };
         let cluster = Rc::new_cyclic(|this| Self {
@@ -166,6 +167,11 @@ impl Cluster {
             own = random_options(&self.site);
         }
         node.command_line.replace(format!("{line}{join} {options} {own}"));
+    }
+
+    /// The election timeout, as a multiple of the default.
+    pub(crate) fn time_scale(&self) -> f64 {
+        self.election_timeout.div_duration_f64(DEFAULT_ELECTION_TIMEOUT)
     }
 
     pub(crate) fn priority_of(&self, node: &Server) -> u64 {
@@ -316,6 +322,15 @@ impl Cluster {
             client.await;
         }
     }
+}
+
+/// Heartbeats are most of the work, so the default of 300 ms is rare, unless slowness should exceed it.
+fn random_election_timeout_ms(site: &RunContext) -> u64 {
+    let shared = [Kind::AllSlow, Kind::AllSlowAndLeaderLost];
+    if site.drills.iter().any(|it| shared.contains(it)) && site.one_in(2) {
+        return 300;
+    }
+    site.pick(&[300, 600, 1000, 1000, 1000, 1000, 1000, 1000]).unwrap_or_default()
 }
 
 const fn access_options(site: &RunContext) -> &'static str {

@@ -4,6 +4,8 @@
 
 mod conditions;
 mod outages;
+mod promise;
+mod slow;
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -16,15 +18,10 @@ use crate::cluster::{Cluster, Servers, endpoints};
 use crate::kinds::Kind;
 use crate::leadership::hasten_handover;
 use crate::operator::Operator;
-use crate::oracles::{LIVENESS_BOUND, check_status};
+use crate::oracles::{PATIENCE, check_status};
+use crate::pauses::{OUTAGE_MAX, pause_max};
 use crate::server::Server;
 use crate::site::{RunContext, Violation};
-
-/// The longest that writes may wait for a new leader, with the default election timeout.
-const OUTAGE_MAX: Duration = Duration::from_secs(5);
-
-/// The election timeout for which the manual gives its times.
-const DEFAULT_ELECTION_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// How soon `status` must name a condition. A stall takes up to twelve election timeouts to show.
 const DIAGNOSIS_TIME: Duration = Duration::from_secs(25);
@@ -64,11 +61,11 @@ pub(crate) async fn run_drills(
     operator: &Operator,
 ) -> Result<(), Violation> {
     hasten_handover(site, cluster).await?;
-    for kind in site.drills {
+    for &kind in &site.drills {
         let Some(drill) = Drill::new(site, cluster, operator) else { break };
         tracing::info!("drill: {kind:?}");
         site.count_event(kind);
-        let ended = site.world.timeout(3 * LIVENESS_BOUND, drill.run(kind)).await;
+        let ended = site.world.timeout(3 * PATIENCE, drill.run(kind)).await;
         let ended = ended.unwrap_or_else(|| Err("liveness: the repair does not end".to_owned()));
         ended.map_err(|why| format!("{why}, in the drill {kind:?}"))?;
         drill.heal();
@@ -92,20 +89,41 @@ impl<'a> Drill<'a> {
     }
 
     async fn run(&self, kind: Kind) -> Result<(), Violation> {
-        self.expect_write(LIVENESS_BOUND).await?;
-        match Kind::OUTAGE_DRILLS.contains(&kind) {
-            true => self.fail_leader_under_viewers(kind).await,
-            false => self.hold_condition(kind).await,
+        self.expect_write(self.pause_max()).await?;
+        match kind {
+            _ if Kind::SLOWNESS_DRILLS.contains(&kind) => self.hold_slowness(kind).await,
+            _ if Kind::OUTAGE_DRILLS.contains(&kind) => self.fail_leader_under_viewers(kind).await,
+            Kind::LinkDown
+            | Kind::FollowerLags
+            | Kind::FollowerDiskFull
+            | Kind::ClockApart
+            | Kind::LogDamaged
+            | Kind::SnapshotDamaged => self.expect_no_disturbance(self.hold_condition(kind)).await,
+            Kind::LeaderDiskFull => {
+                let callers = self.callers(&self.followers, Duration::ZERO);
+                self.expect_bounded_pauses(&callers, self.hold_condition(kind)).await
+            }
+            _ => self.hold_condition(kind).await,
         }
+    }
+
+    fn all_but_first_follower(&self) -> Servers {
+        [&[Rc::clone(&self.leader)], &self.followers[1..]].concat()
+    }
+
+    fn pause_max(&self) -> Duration {
+        pause_max(self.cluster, self.promise(Duration::ZERO))
     }
 
     fn heal(&self) {
         self.site.world.heal();
+        self.cluster.history.hold_writes(false);
         for server in self.cluster.servers() {
             let machine = &server.machine;
             machine.resume();
             machine.stall_threads(None);
-            machine.set_sync_time(Some(server.sync_time));
+            server.end_slowness();
+            self.site.world.set_name(&server.host, server.home.get());
             machine.set_clock_offset_ms(0);
             machine.disk().set_capacity(None);
             server.is_enabled.set(true);
@@ -134,20 +152,16 @@ impl<'a> Drill<'a> {
     /// While a healthy majority exists, a write must succeed within the time of the manual.
     async fn expect_service(&self) -> Result<Duration, Violation> {
         let within = if self.is_round_robin() {
-            LIVENESS_BOUND
+            self.pause_max()
         } else {
-            OUTAGE_MAX.mul_f64(self.time_scale())
+            OUTAGE_MAX.mul_f64(self.cluster.time_scale())
         };
         self.expect_write(within).await
     }
 
     /// The manual's times are for the default. Such a balancer may try each follower first.
     fn is_round_robin(&self) -> bool {
-        self.balancer.command_line.borrow().contains("round-robin")
-    }
-
-    fn time_scale(&self) -> f64 {
-        self.cluster.election_timeout.div_duration_f64(DEFAULT_ELECTION_TIMEOUT)
+        self.balancer.is_round_robin.get()
     }
 
     /// Lets the log grow by so many large writes.
@@ -168,7 +182,7 @@ impl<'a> Drill<'a> {
 
     /// A node at which writes fail must not be ready, or else must report its full disk.
     async fn expect_write_or_reason(&self, node: &Server) -> Result<(), Violation> {
-        let (site, deadline) = (self.site, self.site.world.now() + LIVENESS_BOUND);
+        let (site, deadline) = (self.site, self.site.world.now() + self.pause_max());
         while site.world.now() < deadline {
             let (history, at) = (self.cluster.history.clone(), node.http_ip_address());
             let status = format!("status --endpoints {at}");

@@ -55,6 +55,8 @@ kinds! {
         DiskFull,
         /// A disk is slow, or hangs.
         DiskSlow,
+        /// Links, syncs, `apply` or snapshots are slow by some degree, at one node or at all.
+        Slowness,
         /// An operation of a disk fails.
         DiskError,
         /// A state machine is slow, or hangs.
@@ -177,6 +179,20 @@ kinds! {
         StrangerAnswers,
         /// An API key that has a stream is revoked.
         KeyRevoked,
+    }
+    SLOWNESS_DRILLS: {
+        /// All nodes are equally slow.
+        AllSlow,
+        /// The same, and they have to elect a leader.
+        AllSlowAndLeaderLost,
+        /// The leader is slow.
+        LeaderSlow,
+        /// All state machines hang, and only those of the followers recover.
+        LeaderHangsLongest,
+        /// A follower is slow.
+        FollowerSlow,
+        /// The leader keeps its connections but gets no new ones, and a balancer restarts.
+        LeaderLosesName,
     }
     OTHERS: {
         /// The limits inside the product are lowered, and rare branches taken on purpose.

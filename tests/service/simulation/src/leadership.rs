@@ -22,6 +22,12 @@ fn leads_one_of(site: &RunContext, cluster: &Cluster, nodes: &Servers) -> bool {
     site.last_leader(&cluster.nodes()).is_some_and(|it| nodes.contains(&it))
 }
 
+/// Whether a node leads that is going to hand over to a voter with a higher priority.
+pub(crate) fn is_handover_due(site: &RunContext, cluster: &Cluster) -> bool {
+    let both = preferred(cluster).zip(site.last_leader(&cluster.nodes()));
+    both.is_some_and(|(preferred, leader)| !preferred.contains(&leader))
+}
+
 async fn await_leader(
     site: &RunContext,
     cluster: &Cluster,

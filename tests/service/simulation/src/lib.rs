@@ -9,14 +9,17 @@ mod credentials;
 mod drills;
 mod kinds;
 mod leadership;
+mod liveness;
 mod nemesis;
 mod operator;
 mod oracles;
+mod pauses;
 pub mod reach;
 mod replicas;
 mod scenario;
 mod server;
 mod site;
+mod slowness;
 #[cfg(test)]
 mod tests;
 mod web_server;

@@ -1,6 +1,7 @@
 //! Faults of machines and of the network. Each ends after a while, and loses no synced data.
 
 mod aimed;
+mod slow;
 mod stranger;
 
 use std::rc::Rc;
@@ -38,6 +39,8 @@ pub(crate) struct Nemesis {
     passes_from: Duration,
     /// Until then, no fault waits for a rare moment.
     ambush_from: Duration,
+    /// The time of a lookup in the latest [`Kind::SlowDns`].
+    slow_lookup_time: Duration,
 }
 
 impl Nemesis {
@@ -52,6 +55,7 @@ impl Nemesis {
             is_lasting,
             passes_from: Duration::ZERO,
             ambush_from: Duration::ZERO,
+            slow_lookup_time: Duration::ZERO,
         }
     }
 
@@ -170,6 +174,9 @@ impl Nemesis {
         self.inject_link_fault(kind, &victim, cluster);
         self.inject_dns_fault(kind, &victim, cluster);
         self.inject_aimed_fault(kind, cluster).await;
+        if kind == Kind::Slowness {
+            self.inject_slowness(&victim, cluster);
+        }
         if kind == Kind::Blackout {
             site.retired_with_data()
                 .iter()
@@ -283,12 +290,11 @@ impl Nemesis {
                 self.begin_fatal_fault(kind, victim, move || disk.set_capacity(None));
             }
             Kind::DiskSlow => {
-                // Not in between: a leader stays while it makes progress, however slowly.
                 let hangs = self.site.one_in(3);
                 let max = if hangs {
                     Duration::from_secs(1 << 20)
                 } else {
-                    self.site.random_duration(20..=1500)
+                    self.site.random_duration(20..=16_000)
                 };
                 machine.set_sync_time(Some(max));
                 let usual = Some(victim.sync_time);
@@ -356,7 +362,8 @@ impl Nemesis {
             && cluster.directly_queryable_members().len() == nodes.len();
         match kind {
             Kind::SlowDns if cluster.uses_dns => {
-                let dns = Dns::Slow(site.random_duration(200..=6400));
+                self.slow_lookup_time = site.random_duration(200..=6400);
+                let dns = Dns::Slow(self.slow_lookup_time);
                 let machines: Vec<_> =
                     cluster.servers().iter().map(|it| it.machine.clone()).collect();
                 machines.iter().for_each(|it| it.set_dns(dns));

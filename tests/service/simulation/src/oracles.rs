@@ -1,4 +1,4 @@
-//! Liveness, honesty and agreement, judged by answers to requests and by exit codes.
+//! Quorums, honesty and agreement, judged by answers to requests and by exit codes.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -8,20 +8,18 @@ use std::time::Duration;
 use futures_util::future::{Either, select, select_all};
 
 use crate::clients::History;
-use crate::cluster::{Cluster, Servers, endpoints, is_majority};
+use crate::cluster::{Cluster, endpoints};
 use crate::kinds::Kind;
 use crate::leadership::check_highest_leads;
 use crate::nemesis::Nemesis;
 use crate::server::Server;
 use crate::site::{RunContext, Violation};
 
-/// How soon a write must succeed once a majority is healthy, whatever is wrong with the others. It
-/// covers a restart, a slow name server, the backoff of connections, and the 30 s for which a
-/// stalled leader may stay after it has stepped down in vain.
-pub(crate) const LIVENESS_BOUND: Duration = Duration::from_secs(45);
+/// How long a run waits for something whose time is not promised.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(45);
 
 /// For how long writes must have failed before `status` has to say so.
-const OUTAGE: Duration = Duration::from_secs(14);
+pub(crate) const OUTAGE: Duration = Duration::from_secs(14);
 
 /// How long a node may take to notice that a peer is gone: its keepalive takes four seconds.
 const DETECTION_TIME: Duration = Duration::from_secs(5);
@@ -29,9 +27,6 @@ const DETECTION_TIME: Duration = Duration::from_secs(5);
 /// The timeouts of successive probes: a leader that is slow but makes progress may stay.
 const PROBE_TIMEOUTS: [Duration; 3] =
     [Duration::from_secs(2), Duration::from_secs(4), Duration::from_secs(16)];
-
-/// A leader that commits within this time has no reason to shed the writes of a balancer.
-const QUICK_WRITE: Duration = Duration::from_secs(1);
 
 /// Tries large writes at all these servers, again and again. Returns whether one succeeds in time.
 pub(crate) async fn can_write_within(
@@ -43,7 +38,7 @@ pub(crate) async fn can_write_within(
     can_write_with_timeouts(site, cluster, at, time, &PROBE_TIMEOUTS).await
 }
 
-async fn can_write_with_timeouts(
+pub(crate) async fn can_write_with_timeouts(
     site: &RunContext,
     cluster: &Cluster,
     at: &[Rc<Server>],
@@ -69,73 +64,6 @@ async fn can_write_with_timeouts(
     };
     let any = select_all(at.iter().map(write_at));
     site.world.timeout(time, any).await.is_some()
-}
-
-/// Heals a random majority, and a balancer with its links, and no more. Writes must then succeed at
-/// some node, and at that balancer.
-///
-/// Either the faulty nodes stay so, or it `swaps`: others take their place, and the majority has to
-/// do with nodes that have missed much.
-pub(crate) async fn check_liveness(
-    site: &RunContext,
-    cluster: &Cluster,
-    nemesis: &mut Nemesis,
-    swaps: bool,
-) -> Result<(), Violation> {
-    let configurations = cluster.voter_sets();
-    let mut core: Servers = cluster.nodes().into_iter().filter(|it| it.is_sound.get()).collect();
-    let mut order = site.shuffled(core.clone());
-    order.sort_by_key(|it| nemesis.has_fault_on(it) == swaps);
-    for node in order {
-        let without: Servers = core.iter().filter(|it| **it != node).cloned().collect();
-        if configurations.iter().all(|voters| is_majority(&without, voters)) {
-            core = without;
-        }
-    }
-    let balancers = Vec::from_iter(site.pick(&cluster.balancers.borrow()));
-    tracing::info!("liveness: {core:?} and {balancers:?} are healthy");
-    if swaps {
-        let mut hit = cluster.nodes();
-        hit.retain(|it| !core.contains(it) || site.one_in(2));
-        nemesis.power_off_all(&hit);
-    }
-    nemesis.heal_servers(&core);
-    for node in cluster.nodes() {
-        balancers.iter().for_each(|it| nemesis.heal_link(it, &node));
-    }
-    nemesis.heal_servers(&balancers);
-    site.count_event(Kind::LivenessCheck);
-    let mut nodes = cluster.nodes();
-    nodes.retain(|it| !it.is_lost.get() && it.holds.get() == 0);
-    // A retired member that has booted again may lead. Probes avoid its address, and faults may
-    // keep the others from forwarding to it, but the balancer reaches it.
-    let has_retired_member =
-        || cluster.nodes().iter().any(|it| it.is_retired.get() && it.has_process());
-    let is_live = can_write_within(site, cluster, &nodes, LIVENESS_BOUND).await
-        || has_retired_member() && can_write_within(site, cluster, &balancers, OUTAGE).await;
-    if !is_live {
-        let machines: Vec<_> = core.iter().map(|it| it.machine.name()).collect();
-        if !site.replicas.borrow().is_election_stalled_by_learner(&machines) {
-            return Err(format!("liveness: {core:?} are healthy, but no write succeeds"));
-        }
-        tracing::info!("liveness: a learner stalls the election, so all nodes are healed");
-        nemesis.heal_servers(&cluster.servers());
-        if !can_write_within(site, cluster, &nodes, LIVENESS_BOUND).await {
-            return Err("liveness: all nodes are healthy, but no write succeeds".to_owned());
-        }
-    }
-    // A leader that its followers hear may still be out of reach under its name.
-    let is_reachable = cluster.nodes().iter().all(|it| it.impostors.get() == 0);
-    if is_reachable
-        && !can_write_within(site, cluster, &balancers, LIVENESS_BOUND).await
-        // A slow leader sheds writes that have only the balancer's `--try-timeout`.
-        && can_write_with_timeouts(site, cluster, &nodes, OUTAGE, &[QUICK_WRITE]).await
-    {
-        return Err(format!(
-            "liveness: {core:?} are healthy, but no write succeeds at {balancers:?}"
-        ));
-    }
-    Ok(())
 }
 
 /// Leaves only a minority and the retired machines running. No write may succeed then.
@@ -206,7 +134,7 @@ pub(crate) async fn check_final_state(
     site: &RunContext,
     cluster: &Cluster,
 ) -> Result<(), Violation> {
-    let stopped = site.world.timeout(3 * LIVENESS_BOUND, cluster.stop_clients()).await;
+    let stopped = site.world.timeout(3 * PATIENCE, cluster.stop_clients()).await;
     stopped.ok_or("liveness: without faults, a client gets no certain answer")?;
     let members = cluster.members.borrow().clone();
     check_status(site, &members).await?;

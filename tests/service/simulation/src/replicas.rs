@@ -108,24 +108,6 @@ impl Replicas {
         Ok(())
     }
 
-    /// The known limit of an interrupted promotion: no voter among these machines can win, but one
-    /// could if a node that takes itself for a learner did not have entries of a later term.
-    pub(crate) fn is_election_stalled_by_learner(&self, machines: &[&str]) -> bool {
-        let views: Vec<_> = machines.iter().filter_map(|it| self.views.get(*it)).collect();
-        let can_elect = |grants: fn(&Status, &Status) -> bool| {
-            views.iter().any(|candidate| {
-                let votes = |id| views.iter().any(|it| it.id == id && grants(it, candidate));
-                candidate.membership.is_voter(candidate.id) && candidate.membership.is_quorum(votes)
-            })
-        };
-        !can_elect(|node, candidate| node.last <= candidate.last)
-            && can_elect(|node, candidate| {
-                let is_learner =
-                    node.membership.contains(node.id) && !node.membership.is_voter(node.id);
-                node.last <= candidate.last || is_learner && node.last.term > candidate.last.term
-            })
-    }
-
     /// The moment that a fact shows, before it is [observed](Self::observe).
     pub(crate) fn moment_of(&self, machine: &str, fact: &dyn Any) -> Option<Moment> {
         if let Some(&name) = fact.downcast_ref() {
@@ -220,6 +202,16 @@ impl Replicas {
 
     pub(crate) fn commit_of(&self, machine: &str) -> Option<u64> {
         self.views.get(machine).map(|view| view.commit.0)
+    }
+
+    pub(crate) fn term_of(&self, machine: &str) -> Option<Term> {
+        self.views.get(machine).map(|view| view.term)
+    }
+
+    /// Whether the leader on this machine has lately had an answer from the node with this number.
+    pub(crate) fn hears(&self, machine: &str, id: u64) -> bool {
+        let mut peers = self.views.get(machine).into_iter().flat_map(|view| &view.peers);
+        peers.any(|peer| peer.id.get() == id && peer.recently_active)
     }
 
     /// The term in which the machine led when it was last seen.

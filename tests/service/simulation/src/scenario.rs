@@ -18,11 +18,12 @@ use crate::clients::{History, MIDNIGHT};
 use crate::cluster::Cluster;
 use crate::drills::run_drills;
 use crate::kinds::Kind;
+use crate::liveness::check_liveness;
 use crate::nemesis::Nemesis;
 use crate::operator::Operator;
 use crate::oracles::{
-    LIVENESS_BOUND, can_write_within, check_commands, check_final_state, check_liveness,
-    check_minority, check_refusals, check_status, check_status_shows_faults,
+    PATIENCE, can_write_within, check_commands, check_final_state, check_minority, check_refusals,
+    check_status, check_status_shows_faults,
 };
 use crate::site::{RunContext, Violation};
 
@@ -107,8 +108,7 @@ async fn supervise(site: &RunContext, history: &History) -> Violation {
         if let Some(panic) = site.world.take_panics().into_iter().next() {
             return panic;
         }
-        let past = site.world.now().as_millis() % SUPERVISION_INTERVAL.as_millis();
-        site.world.sleep(SUPERVISION_INTERVAL - Duration::from_millis(past as u64)).await;
+        site.sleep_to_multiple_of(SUPERVISION_INTERVAL).await;
     }
 }
 
@@ -141,7 +141,7 @@ async fn run_scenario(site: &Rc<RunContext>, history: &History) -> Result<(), Vi
                 false => probe_quorums(site, &cluster, &mut nemesis, &operator).await,
             }
         };
-        let ended = site.world.timeout(6 * LIVENESS_BOUND, change).await;
+        let ended = site.world.timeout(6 * PATIENCE, change).await;
         ended.ok_or("liveness: with a majority, a change of the members does not end")??;
         time /= 2;
     }
@@ -172,8 +172,7 @@ async fn launch(site: &RunContext, cluster: &Rc<Cluster>) -> Result<(), Violatio
     }
     if cluster.has_little_memory {
         // A probe needs no more memory once its board and its player exist.
-        can_write_within(site, cluster, &cluster.directly_queryable_members(), LIVENESS_BOUND)
-            .await;
+        can_write_within(site, cluster, &cluster.directly_queryable_members(), PATIENCE).await;
     }
     cluster.start_clients();
     if cluster.directly_queryable_members().len() == cluster.nodes().len() {
@@ -231,7 +230,7 @@ async fn run_faults(
     let backup = OptionFuture::from(archive.as_ref().map(|it| it.run_with_faults(until)))
         .map(Option::transpose);
     let all = try_join4(faults, operator.run_procedures(cluster, until), errands, backup);
-    let ended = site.world.timeout(time + 6 * LIVENESS_BOUND, all).await;
+    let ended = site.world.timeout(time + 6 * PATIENCE, all).await;
     ended.ok_or("liveness: without faults, a procedure of the manual does not end")??;
     OptionFuture::from(archive.as_ref().map(Archive::check_after_faults)).await.unwrap_or(Ok(()))
 }

@@ -62,6 +62,10 @@ pub(crate) struct Server {
     pub(crate) has_disk_trouble: Cell<bool>,
     /// How many faults have given its name or address to another.
     pub(crate) impostors: Cell<u32>,
+    /// The `--try-timeout` with which a balancer runs.
+    pub(crate) try_timeout: Cell<Option<Duration>>,
+    /// Whether a balancer runs with `--writes round-robin`.
+    pub(crate) is_round_robin: Cell<bool>,
     process: RefCell<Option<Process>>,
     not_before: Cell<Duration>,
 }
@@ -88,6 +92,8 @@ impl Server {
             disk_faults: Cell::new(0),
             has_disk_trouble: Cell::new(false),
             impostors: Cell::new(0),
+            try_timeout: Cell::default(),
+            is_round_robin: Cell::default(),
             process: RefCell::default(),
             not_before: Cell::default(),
         })
@@ -114,6 +120,11 @@ impl Server {
             words[at + 1] = value;
             words.join(" ")
         });
+    }
+
+    pub(crate) fn end_slowness(&self) {
+        self.machine.end_slowness();
+        self.machine.set_sync_time(Some(self.sync_time));
     }
 
     pub(crate) fn has_process(&self) -> bool {
@@ -227,6 +238,10 @@ impl Server {
         let line = self.command_line.borrow();
         tracing::info!("{self} starts at {}: {line}", self.machine.ip());
         self.has_disk_trouble.set(self.disk_faults.get() > 0);
+        let try_timeout = args.iter().skip_while(|it| *it != "--try-timeout").nth(1);
+        let seconds = try_timeout.and_then(|it| it.strip_suffix('s')?.parse().ok());
+        self.try_timeout.set(seconds.map(Duration::from_secs));
+        self.is_round_robin.set(line.contains("round-robin"));
         let (terminate, terminated) = oneshot::channel();
         let ended = self.machine.spawn(run_embedded(args, terminated.map(drop)));
         self.process.replace(Some(Process { ended, terminate: Some(terminate) }));

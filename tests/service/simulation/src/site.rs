@@ -23,6 +23,9 @@ use crate::server::Server;
 /// How many of the world's addresses are for servers.
 const ADDRESSES_MAX: usize = 20;
 
+/// Of so many consecutive seeds, one has each drill with slowness, and the rest have none.
+const SLOWNESS_PERIOD: u64 = 10;
+
 /// A broken promise, in words.
 pub(crate) type Violation = String;
 
@@ -43,7 +46,7 @@ pub(crate) struct RunContext {
     /// The longest time for which a fault has paused or suspended a server.
     pub(crate) longest_pause: Cell<Duration>,
     /// Consecutive seeds take them in turn, so that a short campaign has them all.
-    pub(crate) drills: [Kind; 2],
+    pub(crate) drills: Vec<Kind>,
     /// Whether all servers require API keys.
     pub(crate) has_api_keys: bool,
     /// The only real files: the operator's backups, and the credentials.
@@ -62,8 +65,9 @@ impl RunContext {
         credentials::write_files(files.path(), &[credentials::VISITOR_KEY]);
         let drills = [Kind::OUTAGE_DRILLS, Kind::CONDITION_DRILLS]
             .map(|kinds| kinds[(seed % kinds.len() as u64) as usize]);
+        let slow = Kind::SLOWNESS_DRILLS.get((seed % SLOWNESS_PERIOD) as usize).copied();
         Self {
-            drills,
+            drills: drills.into_iter().chain(slow).collect(),
             replicas,
             outages: RefCell::default(),
             longest_pause: Cell::default(),
@@ -110,6 +114,12 @@ impl RunContext {
 
     pub(crate) async fn sleep_random(&self, millis: RangeInclusive<u64>) {
         self.world.sleep(self.random_duration(millis)).await;
+    }
+
+    /// All that look around at this interval so share one step of the world.
+    pub(crate) async fn sleep_to_multiple_of(&self, interval: Duration) {
+        let past = self.world.now().as_millis() % interval.as_millis();
+        self.world.sleep(interval.saturating_sub(Duration::from_millis(past as u64))).await;
     }
 
     pub(crate) fn pick<T: Clone>(&self, items: &[T]) -> Option<T> {

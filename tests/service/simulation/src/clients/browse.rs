@@ -47,6 +47,7 @@ pub(crate) async fn run_browser(history: History, seed: u64, endpoints: Endpoint
     let (mut rng, mut bodies) = (Rng::with_seed(seed), BTreeMap::new());
     let mut session = (endpoints.are_balancers && rng.bool()).then(Session::default);
     while !history.is_stopped() {
+        history.wait_while_writes_are_held().await;
         if let Some(endpoint) = rng.choice((endpoints.usual)()) {
             history.write_odd_board(&endpoint, &mut rng).await;
         }

@@ -61,6 +61,7 @@ pub(crate) async fn run_tally(history: History, seed: u64, endpoints: Endpoints)
     let seal_after = rng.u64(1..=SEAL_AFTER_SECONDS_MAX);
     let mut client = Client { history: &history, rng, endpoints, seal_after, answered: Vec::new() };
     while !history.is_stopped() {
+        history.wait_while_writes_are_held().await;
         match client.rng.u8(..11) {
             _ if !history.shared.borrow().tally.has_board => client.create_board().await,
             0..3 => client.submit().await,

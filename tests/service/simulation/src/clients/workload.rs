@@ -179,6 +179,7 @@ impl Client {
     /// Sends a write until its outcome is certain. After an attempt with an unknown outcome, only a
     /// success or a recorded refusal settles it (`docs/errors.md`).
     async fn write(&mut self, board: BoardId, mut operation: Operation) -> Option<Answer> {
+        self.history.wait_while_writes_are_held().await;
         if let Action::Claim(player, score, _) = operation.action
             && !self.history.is_protected()
         {
@@ -263,6 +264,7 @@ impl Client {
 
     /// Sends an answered write again. It is not recorded, so any effect of it is a violation.
     async fn resend_answered_write(&mut self) {
+        self.history.wait_while_writes_are_held().await;
         let (number, call, first) = self.replays[self.rng.usize(..self.replays.len())].clone();
         tracing::info!(target: "client", "#{number} again");
         match self.attempt(number, &call).await {

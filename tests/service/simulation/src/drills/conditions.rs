@@ -60,7 +60,8 @@ impl Drill<'_> {
                     _ => (Kind::DeleteDirectory, format!("the log of node {other} is missing")),
                 };
                 operator.inject_data_loss(loss, follower);
-                self.expect_status(&[Rc::clone(leader)], &symptom).await?;
+                self.expect_no_disturbance(self.expect_status(&[Rc::clone(leader)], &symptom))
+                    .await?;
                 operator.replace_node(cluster, follower).await;
                 return Ok(());
             }

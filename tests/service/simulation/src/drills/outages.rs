@@ -7,9 +7,10 @@ use std::time::Duration;
 use futures_util::future::join;
 use raft_testkit::Link;
 
-use super::{Drill, FOR_EVER, OUTAGE_MAX, SETTLING_TIME, STREAM_TIME, usual_outage_max};
+use super::{Drill, FOR_EVER, SETTLING_TIME, STREAM_TIME, usual_outage_max};
 use crate::kinds::Kind;
-use crate::oracles::{LIVENESS_BOUND, can_write_within};
+use crate::oracles::can_write_within;
+use crate::pauses::OUTAGE_MAX;
 use crate::replicas::Moment;
 use crate::site::Violation;
 
@@ -85,17 +86,20 @@ impl Drill<'_> {
             _ => unreachable!("{kind:?} is no outage"),
         };
         let isolated = Vec::from_iter((kind == Kind::LeaderCutOff).then(|| Rc::clone(leader)));
-        join(self.measure_outage(kind), self.cluster.check_isolated(&isolated)).await.0?;
-        if let Some(stream) = stream {
-            self.expect_stream_to_give_up(stream).await?;
-        }
-        self.expect_status(&[Rc::clone(&followers[1])], &symptom).await
+        let drill = async {
+            join(self.measure_outage(kind), self.cluster.check_isolated(&isolated)).await.0?;
+            if let Some(stream) = stream {
+                self.expect_stream_to_give_up(stream).await?;
+            }
+            self.expect_status(&[Rc::clone(&followers[1])], &symptom).await
+        };
+        self.expect_bounded_pauses(&self.callers(followers, Duration::ZERO), drill).await
     }
 
     async fn measure_outage(&self, kind: Kind) -> Result<(), Violation> {
         let waited = self.expect_service().await?;
         if !self.is_round_robin() {
-            self.site.outages.borrow_mut().push((kind, waited.div_f64(self.time_scale())));
+            self.site.outages.borrow_mut().push((kind, waited.div_f64(self.cluster.time_scale())));
         }
         Ok(())
     }
@@ -116,7 +120,8 @@ impl Drill<'_> {
         let line = format!("transfer {} --endpoints {}", successor.id, leader.http_address());
         let transfer = site.run_command_for(&site.observer, &line, Duration::from_millis(100));
         join(cut, transfer).await;
-        self.measure_outage(Kind::SuccessorLost).await?;
+        let callers = self.callers(&self.all_but_first_follower(), Duration::ZERO);
+        self.expect_bounded_pauses(&callers, self.measure_outage(Kind::SuccessorLost)).await?;
         self.fill(2).await?;
         if moment == Moment::Campaigned {
             // Its requests are gone for good, so only its term tells of the election.
@@ -139,7 +144,7 @@ impl Drill<'_> {
             for inside in &company {
                 majority.iter().for_each(|it| site.world.cut(&inside.machine, &it.machine));
             }
-            let write = can_write_within(site, cluster, majority, LIVENESS_BOUND);
+            let write = can_write_within(site, cluster, majority, self.pause_max());
             join(write, cluster.check_isolated(&company)).await.0
         };
         let transfer = site.run_command_for(&site.observer, &line, SETTLING_TIME);

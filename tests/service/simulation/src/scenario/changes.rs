@@ -4,9 +4,10 @@ use futures_util::future::join;
 
 use crate::cluster::Cluster;
 use crate::kinds::Kind;
+use crate::liveness::check_liveness;
 use crate::nemesis::Nemesis;
 use crate::operator::Operator;
-use crate::oracles::{check_liveness, check_minority, check_status};
+use crate::oracles::{check_minority, check_status};
 use crate::site::{RunContext, Violation};
 
 /// Changes the members, and then runs the set of nodes that is least likely to know its size.

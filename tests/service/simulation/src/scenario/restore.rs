@@ -9,11 +9,12 @@ use super::launch;
 use crate::clients::History;
 use crate::cluster::{Cluster, endpoints, peer_list};
 use crate::kinds::Kind;
+use crate::liveness::check_liveness;
 use crate::nemesis::Nemesis;
 use crate::operator::Operator;
 use crate::oracles::{
-    LIVENESS_BOUND, can_write_within, check_final_state, check_history, check_liveness,
-    check_replicas, check_status_shows_faults,
+    PATIENCE, can_write_within, check_final_state, check_history, check_replicas,
+    check_status_shows_faults,
 };
 use crate::replicas::Moment;
 use crate::site::{RunContext, Violation};
@@ -26,7 +27,7 @@ pub(super) async fn restore_backup(
     operator: &Operator,
 ) -> Result<Rc<Cluster>, Violation> {
     let first = ("first", save_backup(site, old, "first").await?);
-    can_write_within(site, old, &old.directly_queryable_members(), LIVENESS_BOUND).await;
+    can_write_within(site, old, &old.directly_queryable_members(), PATIENCE).await;
     site.sleep_random(100..=2000).await;
     let second = ("second", save_backup(site, old, "second").await?);
     let ((mut right, mut taken), (wrong, _)) =
@@ -80,8 +81,7 @@ pub(super) async fn restore_backup(
     check_history(&old.history).map_err(|why| format!("after the restore: {why}"))?;
     if let Some(odd) = odd {
         check_status_shows_faults(site, &new, nemesis).await?;
-        let replaced =
-            site.world.timeout(3 * LIVENESS_BOUND, operator.replace_node(&new, &odd)).await;
+        let replaced = site.world.timeout(3 * PATIENCE, operator.replace_node(&new, &odd)).await;
         replaced.ok_or("liveness: a node that was restored wrongly cannot be replaced")?;
     }
     Ok(new)
@@ -94,7 +94,7 @@ async fn save_backup(
     name: &str,
 ) -> Result<(u64, u64), Violation> {
     let line = format!("backup save $FILES/{name} --endpoints {}", endpoints(&cluster.servers()));
-    let deadline = site.world.now() + LIVENESS_BOUND;
+    let deadline = site.world.now() + PATIENCE;
     while site.world.now() < deadline {
         let begin = cluster.history.tick();
         if site.run_command(&site.observer, &line).await.exit_code == 0 {
