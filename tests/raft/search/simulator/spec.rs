@@ -155,12 +155,15 @@ fn grant_vote(asked: &Output) -> Envelope {
 
 #[test]
 #[should_panic(expected = "Timeout of n1 has no explanation: nobody would vote for it")]
-fn spec_rejects_counting_stale_pre_vote() {
+fn spec_rejects_counting_pre_vote_from_before_a_heartbeat() {
     let mut watched = CheckedNode::in_cluster_of(3);
     let answers = [1, 2].map(|_| {
+        let cause = watched.step(Input::Message(append_from(2, 1, 0)));
+        watched.check_step_against_spec(&cause);
+        watched.run_until_idle();
         let cause = watched.step(Input::Timer);
         watched.check_step_against_spec(&cause);
-        grant_vote(&watched.poll())
+        Envelope { term: Term(1), ..grant_vote(&watched.poll()) }
     });
     let _counted = watched.step(Input::Message(answers[1].clone()));
     watched.check_step_against_spec(&Cause::Receive(answers[0].clone()));
