@@ -160,7 +160,15 @@ fn spec_rejects_counting_pre_vote_from_before_a_heartbeat() {
     let answers = [1, 2].map(|_| {
         let cause = watched.step(Input::Message(append_from(2, 1, 0)));
         watched.check_step_against_spec(&cause);
-        watched.run_until_idle();
+        // The answers are dropped, because the specification does not know this leader.
+        let mut output = Output::default();
+        watched.node.poll(&mut output);
+        if let Some(write) = output.write.take() {
+            watched.disk.write(&write);
+            let cause = watched.step(Input::Written(write.into_receipt()));
+            watched.check_step_against_spec(&cause);
+            watched.node.poll(&mut output);
+        }
         let cause = watched.step(Input::Timer);
         watched.check_step_against_spec(&cause);
         Envelope { term: Term(1), ..grant_vote(&watched.poll()) }
