@@ -8,8 +8,8 @@ use std::future::pending;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{HOST, VIA};
-use http::{HeaderValue, Method, Request, Uri};
+use http::header::{CONNECTION, HOST, VIA};
+use http::{HeaderValue, Method, Request, Uri, Version};
 use http_body_util::{BodyExt as _, Empty, Limited};
 use hyper::client::conn::http1;
 use hyper::rt::{Read, Write};
@@ -34,7 +34,8 @@ type AnyError = Box<dyn Error + Send + Sync>;
 /// Greets the server of `uri`. Returns whether it keeps the connection open.
 ///
 /// # Errors
-/// If no node or balancer answers. It need not be ready.
+/// If no node or balancer answers. It need not be ready. Also if the connection ends unannounced: the
+/// node may have died, and the next connection may reach another server.
 pub(crate) async fn greet(
     connection: &mut (impl Read + Write + Unpin),
     uri: &Uri,
@@ -49,8 +50,18 @@ pub(crate) async fn greet(
         let mut answer = sender.send_request(request).await?.map(Body::new);
         let checked = node_answer::check(&mut answer, &Method::GET).await;
         checked.inspect_err(|_| sim::probe("another server answers a greeting"))?;
+        let says_close = |value: &HeaderValue| {
+            let mut options = value.as_bytes().split(|byte| *byte == b',');
+            options.any(|it| it.trim_ascii().eq_ignore_ascii_case(b"close"))
+        };
+        let may_close = answer.version() == Version::HTTP_10
+            || answer.headers().get_all(CONNECTION).iter().any(says_close);
         Body::new(Limited::new(answer.into_body(), REFUSAL_BYTES_MAX)).collect().await?;
-        Ok(sender.ready().await.is_ok())
+        match sender.ready().await {
+            Ok(()) => Ok(true),
+            Err(_) if may_close => Ok(false),
+            Err(error) => Err(error.into()),
+        }
     };
     let driving = async {
         // The sender reports the end of the connection, and its reason.
@@ -65,4 +76,27 @@ pub(crate) async fn greet(
         }
     };
     timeout(GREETING_TIMEOUT, greeting).await.map_err(|_| "no answer to a probe")?
+}
+
+#[cfg(test)]
+mod tests {
+    use hyper_util::rt::TokioIo;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn connection_that_ends_unannounced_fails_the_greeting() {
+        for (header, expected) in [("", None), ("connection: close\r\n", Some(false))] {
+            let (client, mut server) = tokio::io::duplex(1024);
+            tokio::spawn(async move {
+                server.read_u8().await.unwrap();
+                let answer =
+                    format!("HTTP/1.1 200 OK\r\nraft-node: 1\r\n{header}content-length: 0\r\n\r\n");
+                server.write_all(answer.as_bytes()).await.unwrap();
+            });
+            let greeted = greet(&mut TokioIo::new(client), &Uri::from_static("http://node")).await;
+            assert_eq!(greeted.ok(), expected, "{header:?}");
+        }
+    }
 }
