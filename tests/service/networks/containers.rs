@@ -93,6 +93,9 @@ pub(super) async fn compose_with_tls_follows_replaced_keys(keep: &Path) -> Resul
     start_all(&mut containers, &[BALANCER_SECRETS]).await?;
     start_all(&mut containers, &[0, 1, 2, BALANCER]).await?;
     assert_has_only_balancer_files(&containers, BALANCER).await?;
+    // The key is the operator's, so a bare `chmod 600` would lock the node out.
+    let log = std::fs::read_to_string(keep.join("leaderboard-0.log"))?;
+    assert!(log.contains("chown it to the node's user 10001, and only then chmod"), "{log}");
 
     let expect = async |key: &str, path: &str, status: u16| {
         let curl = format!(

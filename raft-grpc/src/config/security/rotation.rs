@@ -140,10 +140,20 @@ impl Rotation {
 
 /// Warns if every user of this machine can read the private key.
 fn warn_if_world_readable(node: NodeId, key: &Path) {
-    use std::os::unix::fs::PermissionsExt as _;
-    let everyone = |metadata: std::fs::Metadata| metadata.permissions().mode() & 0o004 != 0;
-    if std::fs::metadata(key).is_ok_and(everyone) {
-        let key = key.display();
-        tracing::warn!(target: LOG_TARGET, %node, "every user of this machine can read the private key {key}: chmod 600");
-    }
+    use std::os::unix::fs::MetadataExt as _;
+    let Some(file) = std::fs::metadata(key).ok().filter(|it| it.mode() & 0o004 != 0) else {
+        return;
+    };
+    let user = rustix::process::geteuid().as_raw();
+    let advice = if file.uid() == user {
+        "chmod 600".to_owned()
+    } else {
+        // The mode alone would lock this node out, and a container cannot see its host's directories.
+        format!(
+            "in a container, leave it so if a directory above it is private on the host; elsewhere, \
+             chown it to the node's user {user}, and only then chmod 600"
+        )
+    };
+    let key = key.display();
+    tracing::warn!(target: LOG_TARGET, %node, "every user of this machine can read the private key {key}: {advice}");
 }
