@@ -60,3 +60,22 @@ impl Stream {
         }
     }
 }
+
+/// A connection's error in a few words, such as "connection refused". The errors around that cause
+/// only name the layers that have passed it on.
+#[doc(hidden)]
+#[must_use]
+pub fn root_cause(mut error: &(dyn std::error::Error + 'static)) -> String {
+    while let Some(source) = error.source() {
+        error = source;
+    }
+    let text = error.to_string();
+    let Some(error) = error.downcast_ref::<io::Error>() else { return text };
+    if matches!(error.get_ref(), Some(inner) if inner.is::<tokio::time::error::Elapsed>()) {
+        return "connection timed out".to_owned();
+    }
+    match text.split_once(" (os error") {
+        Some((words, _)) if error.raw_os_error().is_some() => words.to_lowercase(),
+        _ => text,
+    }
+}

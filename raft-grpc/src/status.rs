@@ -1,5 +1,7 @@
 //! The status that a node publishes about itself.
 
+mod sync_times;
+
 use std::cell::OnceCell;
 use std::time::Duration;
 
@@ -8,6 +10,7 @@ use raft_core::{
 };
 use raft_env::sim;
 use raft_wal::{Space, Wal, WalStats};
+use sync_times::SyncTimes;
 use tokio::sync::watch;
 
 use crate::inbox::QueueDepths;
@@ -139,8 +142,8 @@ impl std::fmt::Display for Stall {
         f.write_str(match self {
             Self::Apply => "its state machine does not apply the committed entries",
             Self::Replication => {
-                "its heartbeats reach a majority, but its entries do not: the network may lose \
-                 large packets, so check the MTU"
+                "its heartbeats reach a majority, but its entries do not: look for packet loss, delay \
+                 and busy processors, and check the MTU"
             }
             Self::Commit => {
                 "no majority stores its entries: check the other nodes' disks, and the bandwidth"
@@ -173,13 +176,25 @@ pub struct LogStatus {
     pub backlog_bytes: u64,
     /// Counters of writes, and of damage found by checks.
     pub stats: WalStats,
+    /// The median time of three recent syncs. Zero after a minute without a sync, but an idle group
+    /// of a [`Host`](crate::Host) keeps its last value.
+    pub recent_sync: Duration,
+    /// For how long the current sync has been running, in whole seconds. It grows while the disk hangs.
+    pub pending_sync: Duration,
 }
 
 impl LogStatus {
     fn from_wal(wal: &Wal, lost: LogPosition, status: &Status) -> Self {
         let limping_until = (status.last < lost).then_some(lost);
         let backlog_bytes = wal.backlog_bytes();
-        Self { space: wal.space(), limping_until, backlog_bytes, stats: wal.stats() }
+        Self {
+            space: wal.space(),
+            limping_until,
+            backlog_bytes,
+            stats: wal.stats(),
+            recent_sync: Duration::ZERO,
+            pending_sync: Duration::ZERO,
+        }
     }
 }
 
@@ -239,6 +254,7 @@ pub(crate) struct Publisher {
     leadership: watch::Sender<Leadership>,
     chronicle: EventBuffer,
     gauges: StatusGauges,
+    syncs: SyncTimes,
     /// Whether the status must be published at the end of this turn.
     pub(crate) is_urgent: bool,
 }
@@ -281,6 +297,7 @@ impl Publisher {
             leadership,
             chronicle,
             gauges: StatusGauges::new(label, leader_priority),
+            syncs: SyncTimes::default(),
             is_urgent: false,
         };
         let peers = links.statuses();
@@ -391,8 +408,19 @@ impl Publisher {
             self.gauges
                 .set_link_up(*id, Some(*connected && !stalled && new_connection_error.is_none()));
             if *stalled {
-                tracing::warn!(%node, "small messages reach {id}, but large ones do not: check the MTU");
+                tracing::warn!(%node, "small messages reach {id}, but large ones are late or lost: look for packet \
+                    loss, delay and busy processors, and check the MTU");
             }
+        }
+    }
+
+    fn time_syncs(&mut self, now: Moment, log: &mut LogStatus) {
+        // Waiting for room does not make the disk slow.
+        self.syncs.observe(now, &log.stats, log.backlog_bytes > 0 && log.space == Space::Ample);
+        (log.recent_sync, log.pending_sync) = (self.syncs.recent(now), self.syncs.pending(now));
+        if self.syncs.poll_warning(now) {
+            let (node, seconds) = (self.id, log.pending_sync.as_secs());
+            tracing::warn!(%node, "its disk hangs: a sync has been running for {seconds} s. Check the disk");
         }
     }
 
@@ -410,6 +438,7 @@ impl Publisher {
         let (raft, (peers, is_rejected), queues) = (node.status(), links.get(), queues());
         let was_removed = was_removed(&raft);
         let mut log = LogStatus::from_wal(wal, self.lost, &raft);
+        self.time_syncs(now, &mut log);
         if is_full {
             log.space = Space::Low;
         }

@@ -70,7 +70,7 @@ impl fmt::Display for Unfit {
             Self::DiskFull => "its disk is full",
             Self::LogBudget => "its log is over the budget, and waits for a snapshot",
             Self::StateMachine => "its state machine hangs, or is far behind",
-            Self::LargePackets => "its links lose large packets",
+            Self::LargePackets => "its links delay or lose large packets",
             Self::Forwarding => "it cannot forward commands to its leader",
             Self::NewConnections => "new connections to it fail",
             Self::Lagging => "it does not keep up with the leader",

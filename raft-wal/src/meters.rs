@@ -1,8 +1,19 @@
 //! The metrics of the log. Without a recorder they cost almost nothing.
 
-use std::time::Duration;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
 
 use metrics::{Counter, Gauge, Histogram, Label};
+use raft_env::sync::lock;
+
+/// Log filters depend on this name.
+const LOG_TARGET: &str = "raft_wal::wal::writer";
+
+/// A longer sync deserves a warning.
+const SYNC_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// The least time between two such warnings.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The metrics of one log.
 pub(crate) struct Meters {
@@ -12,6 +23,7 @@ pub(crate) struct Meters {
     scrubbed_bytes: Counter,
     damages: Counter,
     repairs: Counter,
+    warned_at: Mutex<Option<Instant>>,
 }
 
 impl Meters {
@@ -27,6 +39,7 @@ impl Meters {
             scrubbed_bytes: metrics::counter!("wal_scrubbed_bytes_total", labels()),
             damages: metrics::counter!("wal_damages_total", labels()),
             repairs: metrics::counter!("wal_repairs_total", labels()),
+            warned_at: Mutex::default(),
         };
         // Report all metrics from the start.
         meters.set_space_low(false);
@@ -36,11 +49,18 @@ impl Meters {
         meters
     }
 
-    /// Records a batch that was written and synced.
+    /// Records a batch that was written and synced, and warns of a slow disk.
     pub(crate) fn record_sync(&self, took: Duration, entries: u64) {
         self.sync_seconds.record(took);
         // Below 2^32, so nothing is lost.
         self.batch_entries.record(entries as f64);
+        if took > SYNC_TIME_MAX {
+            let (now, mut warned_at) = (raft_env::now(), lock(&self.warned_at));
+            if warned_at.is_none_or(|at| now >= at + WARNING_INTERVAL) {
+                *warned_at = Some(now);
+                tracing::warn!(target: LOG_TARGET, ?took, "the log's disk is slow");
+            }
+        }
     }
 
     /// Records whether the disk is full.

@@ -27,7 +27,6 @@ mod writer;
 
 use timers::Timers;
 use writer::Writer;
-pub(crate) use writer::warn_if_slow;
 
 /// The outcome of a write, or a change in the state of the log.
 #[derive(Debug)]

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_core::NodeId;
+use raft_env::net::root_cause;
 use raft_env::random;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -52,11 +53,11 @@ pub(crate) const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) enum LinkError {
     #[error("its address is not known")]
     NoAddress,
-    #[error("cannot connect: {}", error_chain(.0))]
+    #[error("{}", root_cause(.0))]
     Connect(#[from] tonic::transport::Error),
     #[error("{0}")]
     Dns(io::Error),
-    #[error("{dns}, and cannot connect to its last known address: {}", error_chain(.error))]
+    #[error("{dns}, and cannot connect to its last known address: {}", root_cause(.error))]
     Outdated { dns: String, error: tonic::transport::Error },
     #[error("{}", describe_status(.0))]
     Status(#[from] Status),
@@ -91,26 +92,8 @@ impl LinkError {
     }
 }
 
-/// An error with its causes on one line: tonic's errors have the details only in their sources.
-fn error_chain(error: &dyn Error) -> String {
-    append_causes(error.to_string(), error)
-}
-
-/// Appends the causes of an error to a line, unless the line ends with them already.
-fn append_causes(mut line: String, error: &dyn Error) -> String {
-    let mut source = error.source();
-    while let Some(error) = source {
-        let next = error.to_string();
-        if !line.ends_with(&next) {
-            line = format!("{line}: {next}");
-        }
-        source = error.source();
-    }
-    line
-}
-
 fn describe_status(status: &Status) -> String {
-    append_causes(status.message().to_owned(), status)
+    status.source().map_or_else(|| status.message().to_owned(), root_cause)
 }
 
 /// Opens a connection to `peer` at its known address. `failures` is the number of failed attempts
@@ -397,10 +380,13 @@ mod tests {
         assert_eq!(error.to_string(), "DNS is slow to resolve n2.test");
     }
 
-    #[test]
-    fn error_chain_omits_repeated_cause() {
-        let inner = std::io::Error::other("the cause");
-        let outer = std::io::Error::other(inner);
-        assert_eq!(error_chain(&outer), "the cause");
+    #[tokio::test]
+    async fn link_error_of_closed_port_is_two_words() {
+        // Bound without listening: it refuses connections, and no other test gets the port.
+        let closed = tokio::net::TcpSocket::new_v4().unwrap();
+        closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let endpoint = Endpoint::from_shared(format!("http://{}", closed.local_addr().unwrap()));
+        let error = endpoint.unwrap().connect().await.unwrap_err();
+        assert_eq!(LinkError::Connect(error).to_string(), "connection refused");
     }
 }

@@ -27,7 +27,7 @@ use crate::log::Log;
 use crate::recovery::group::StoredLog;
 use crate::report::Damage;
 use crate::shared_disk::tombstone::Tombstone;
-use crate::wal::{Completion, Job, OnRewritten, warn_if_slow};
+use crate::wal::{Completion, Job, OnRewritten};
 
 /// The room that a row is given for its details. If they are longer, they take some of the reserve.
 const DETAILS_BYTES: u64 = 2 * 512;
@@ -473,7 +473,6 @@ impl Writer {
         stats.bytes += bytes;
         drop(stats);
         self.shared.meters.record_sync(took, entries);
-        warn_if_slow(took);
     }
 
     /// Does what is due by the clock.

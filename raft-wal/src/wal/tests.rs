@@ -181,9 +181,3 @@ fn rewrite_callback_reports_no_space_and_rejection() {
     rewrite(1).unwrap();
     wal.close().unwrap();
 }
-
-#[test]
-fn slow_sync_threshold_is_one_second() {
-    assert!(!writer::is_slow_sync(Duration::from_secs(1)));
-    assert!(writer::is_slow_sync(Duration::from_millis(1001)));
-}

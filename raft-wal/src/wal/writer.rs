@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use raft_core::{Entry, LogBase, Write};
 use raft_env::now;
@@ -265,7 +264,6 @@ impl Writer {
         stats.total_sync += took;
         drop(stats);
         self.meters.record_sync(took, entries);
-        warn_if_slow(took);
         for write in batch.drain(..) {
             (self.on_completion)(Completion::Durable(write.into_receipt()));
         }
@@ -381,15 +379,4 @@ impl Writer {
             tracing::info!("there is room on the disk again");
         }
     }
-}
-
-pub(crate) fn warn_if_slow(took: Duration) {
-    if is_slow_sync(took) {
-        tracing::warn!(?took, "the log's disk is slow");
-    }
-}
-
-/// Whether a batch took so long that it deserves a warning.
-pub(super) fn is_slow_sync(took: Duration) -> bool {
-    took > Duration::from_secs(1)
 }
