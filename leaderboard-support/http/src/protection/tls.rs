@@ -77,7 +77,7 @@ pub(super) struct ServerCertificate {
     certificate: PathBuf,
     /// `None` if the certificate's validity cannot be parsed.
     validity: Option<Validity>,
-    /// That of its issuer, if the file has the certificate of that too.
+    /// That of the first to expire among the other certificates in the file.
     issuer_validity: Option<Validity>,
 }
 
@@ -109,14 +109,15 @@ impl Tls {
     pub(super) fn expiry_warning_loop(&self) -> impl Future<Output = ()> + Send + 'static {
         metrics::describe_gauge!(
             "http_certificate_expires_timestamp_seconds",
-            "When the certificate for clients expires, in seconds since 1970; only there with TLS"
+            "When the first certificate in the chain for clients expires, in seconds since 1970; only there with TLS"
         );
         let mut identities = self.certificate.subscribe();
         async move {
             loop {
                 let identity = Arc::clone(&identities.borrow_and_update());
-                metrics::gauge!("http_certificate_expires_timestamp_seconds")
-                    .set(identity.validity.map_or(f64::NAN, |validity| validity.until as f64));
+                metrics::gauge!("http_certificate_expires_timestamp_seconds").set(
+                    identity.chain_validity().map_or(f64::NAN, |validity| validity.until as f64),
+                );
                 identity.warn_if_expiring();
                 // Waits for new files, or for the next reminder.
                 if let Ok(Err(_)) = timeout(REMIND_INTERVAL, identities.changed()).await {
@@ -213,29 +214,39 @@ async fn reject_plaintext(stream: net::Stream) -> io::Result<()> {
 }
 
 impl ServerCertificate {
+    /// That of the first certificate to expire: clients check the whole chain (RFC 5280, §6.1.3).
+    fn chain_validity(&self) -> Option<Validity> {
+        self.validity.into_iter().chain(self.issuer_validity).min_by_key(|it| it.until)
+    }
+
     /// Logs a warning if the certificate expires soon, or has expired.
     fn warn_if_expiring(&self) {
-        let Some(validity) = self.validity else { return };
+        self.log_validity("the certificate for clients", self.validity);
+        self.log_validity("an authority in the chain for clients", self.issuer_validity);
+    }
+
+    fn log_validity(&self, what: &str, validity: Option<Validity>) {
+        let Some(validity) = validity else { return };
         let file = self.certificate.display();
         match validity.at(raft_env::wall_clock()) {
             Validness::Valid => {}
             Validness::Ending(rest) => tracing::warn!(
                 target: TARGET,
                 %file,
-                "the certificate for clients expires in {}: replace it; no restart is needed",
+                "{what} expires in {}: replace it; no restart is needed",
                 roughly(rest)
             ),
             Validness::Expired(since) => tracing::error!(
                 target: TARGET,
                 %file,
-                "the certificate for clients expired {} ago, and clients refuse it: replace it; \
+                "{what} expired {} ago, and clients refuse it: replace it; \
                  no restart is needed",
                 roughly(since)
             ),
             Validness::NotYet(rest) => tracing::error!(
                 target: TARGET,
                 %file,
-                "the certificate for clients is not valid for another {}, and clients refuse it: \
+                "{what} is not valid for another {}, and clients refuse it: \
                  check the clock",
                 roughly(rest)
             ),
@@ -295,7 +306,7 @@ fn parse_certificate(
     #[allow(deprecated, reason = "`ring` is not post-quantum, but quick to build")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let validity = read_validity(&chain[0]);
-    let issuer_validity = chain.get(1).and_then(read_validity);
+    let issuer_validity = chain[1..].iter().filter_map(read_validity).min_by_key(|it| it.until);
     let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(versions);
     let config = builder.and_then(|it| it.with_no_client_auth().with_single_cert(chain, secret));
     let mut config = config.map_err(|why| {
@@ -341,6 +352,25 @@ mod tests {
         let tls = Tls::open(&CertificateFiles::self_signed(dir.path()), false).unwrap();
         let Validity { from, until } = tls.certificate.current().validity.unwrap();
         assert_eq!((from, until), (1_577_836_800, 4_102_444_800));
+    }
+
+    #[test]
+    fn chain_ends_with_its_first_certificate_to_expire() {
+        let dir = tempfile::tempdir().unwrap();
+        for (years, end) in [([2050, 2200], 2050), ([2200, 2050], 2050), ([2200, 2200], 2100)] {
+            let files = CertificateFiles::self_signed(dir.path());
+            let mut chain = std::fs::read_to_string(&files.certificate).unwrap();
+            for year in years {
+                let mut params = rcgen::CertificateParams::default();
+                params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+                params.not_after = rcgen::date_time_ymd(year, 1, 1);
+                chain += &params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem();
+            }
+            std::fs::write(&files.certificate, chain).unwrap();
+            let validity = Tls::open(&files, false).unwrap().certificate.current().chain_validity();
+            let end = rcgen::date_time_ymd(end, 1, 1).unix_timestamp();
+            assert_eq!(validity.unwrap().until.cast_signed(), end);
+        }
     }
 
     #[test]
