@@ -1,5 +1,5 @@
 # Alerts for the leaderboard. `page`: users or data are harmed now. `ticket`: look at it on the next working day.
-# The job names match prometheus.yml.
+# The job names match prometheus.yml. `causes` lists the findings of `leaderboard status` that an alert sees.
 groups:
   - name: leaderboard
     rules:
@@ -8,6 +8,7 @@ groups:
         for: 30s
         labels: { severity: page }
         annotations:
+          causes: no_leader
           summary: The cluster has no leader and cannot accept writes
           action: Run `leaderboard status`, and start the nodes that do not answer. A majority must run and reach each other.
 
@@ -16,14 +17,16 @@ groups:
         for: 30s
         labels: { severity: page }
         annotations:
+          causes: commit_stalls
           summary: The leader {{ $labels.instance }} makes no progress ({{ $labels.cause }}), so writes time out
-          action: Run `leaderboard status`, which names the cause. Check the MTU, and the disks of the followers.
+          action: Run `leaderboard status`, which names the cause. Check packet loss, the MTU, and the disks of the followers.
 
       - alert: LeaderboardBalancerDown
         expr: up{job="leaderboard-balancer"} == 0
         for: 1m
         labels: { severity: page }
         annotations:
+          causes: no_answer request_refused
           summary: The balancer {{ $labels.instance }} does not answer
           action: Restart it. Its clients cannot reach the cluster.
 
@@ -32,6 +35,7 @@ groups:
         for: 1m
         labels: { severity: page }
         annotations:
+          causes: memory_full
           summary: The memory of {{ $labels.instance }} is full, so new players and boards are refused
           action: Delete boards or players, or raise --memory-max on all nodes.
 
@@ -39,6 +43,7 @@ groups:
         expr: state_diverged > 0
         labels: { severity: page }
         annotations:
+          causes: diverged
           summary: The scores on {{ $labels.instance }} differ from the leader's
           action: In `leaderboard status`, compare DIGEST between nodes with the same APPLIED. Remove the node that differs, which may be the
             leader, and add it again with an empty directory. Keep the old one. Report the bug with its log.
@@ -54,10 +59,11 @@ groups:
           action: Look for the `code` in the responses, or in the nodes' logs at level debug.
 
       - alert: LeaderboardDiskFull
-        expr: wal_space_low > 0
+        expr: wal_space_low > 0 or on (job, instance) raft_unfit{reason="disk_full"} > 0
         for: 1m
         labels: { severity: page }
         annotations:
+          causes: disk_full
           summary: The disk of {{ $labels.instance }} is full
           action: Free some space. Writes then continue without a restart.
 
@@ -65,6 +71,7 @@ groups:
         expr: raft_logs_missing_total > 0
         labels: { severity: page }
         annotations:
+          causes: log_missing
           summary: The log files of {{ $labels.instance }} were deleted, moved or replaced
           action: Run `leaderboard backup save` before you stop any node. Then replace this one.
 
@@ -73,14 +80,34 @@ groups:
         for: 1m
         labels: { severity: page }
         annotations:
+          causes: two_leaders two_clusters
           summary: Two nodes lead at once. There are two clusters, and each accepts scores that the other lacks
           action: Run `leaderboard status` with all nodes in --endpoints. It names the two leaders, and shows what to do.
+
+      - alert: LeaderboardBalancerRefusesWrites
+        expr: leaderboard_finding{cause="balancer_unconfirmed"} > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          causes: balancer_unconfirmed
+          summary: The balancer {{ $labels.instance }} refuses writes, because too few of its nodes answer
+          action: Start them, or take outdated addresses out of its --nodes.
+
+      - alert: LeaderboardCertificateInvalid
+        expr: leaderboard_finding{cause="certificate_invalid"} > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          causes: certificate_invalid
+          summary: A certificate or an authority of {{ $labels.instance }} has expired, or is not valid yet
+          action: Run `leaderboard status`, which names it. Replace the files, or correct the clock.
 
       - alert: LeaderboardClocksApart
         expr: abs(raft_peer_clock_ahead_seconds) > 1
         for: 1m
         labels: { severity: ticket }
         annotations:
+          causes: clocks_apart
           summary: The clocks of {{ $labels.instance }} and node {{ $labels.peer }} differ
           action: Run `leaderboard status` to see which clock is wrong, and correct it with NTP.
 
@@ -89,6 +116,7 @@ groups:
         for: 1m
         labels: { severity: ticket }
         annotations:
+          causes: boards_ahead
           summary: A clock was ahead, and the boards' days, weeks and months do not advance until the time is right again
           action: Correct the clocks of all nodes, then run `leaderboard boards reset-time`.
 
@@ -97,6 +125,7 @@ groups:
         for: 5m
         labels: { severity: ticket }
         annotations:
+          causes: disk_nearly_full
           summary: The disk of {{ $labels.instance }} is nearly full
           action: Free some space. A node with a full disk accepts no scores.
 
@@ -105,6 +134,7 @@ groups:
         for: 2m
         labels: { severity: ticket }
         annotations:
+          causes: no_answer request_refused
           summary: "{{ $labels.instance }} does not answer"
           action: Restart it. If its disk is lost, remove the node and add a new one. If a second node fails, the cluster may stop.
 
@@ -114,6 +144,7 @@ groups:
         for: 5m
         labels: { severity: ticket }
         annotations:
+          causes: backup
           summary: No continuous backup is up to date and healthy, so a mistake could cost scores, or erased names could stay
           action: Run `leaderboard status`, which says why. Start `leaderboard backup follow ARCHIVE`, or read its log.
 
@@ -123,14 +154,16 @@ groups:
         for: 3m
         labels: { severity: ticket }
         annotations:
+          causes: link_fails
           summary: Messages of {{ $labels.instance }} do not reach node {{ $labels.peer }}
-          action: Run `leaderboard status`, which shows whether the node is down, unreachable, or loses large packets.
+          action: Run `leaderboard status`, which shows whether the node is down, unreachable, or gets no entries.
 
       - alert: LeaderboardNodeStalled
         expr: raft_stalled{cause="apply"} > 0
         for: 1m
         labels: { severity: ticket }
         annotations:
+          causes: apply_stalls
           summary: The state machine of {{ $labels.instance }} hangs
           action: Read its log, and restart it unless all nodes hang at the same entry.
 
@@ -139,8 +172,9 @@ groups:
         for: 1m
         labels: { severity: ticket }
         annotations:
+          causes: unfit
           summary: The node {{ $labels.instance }} is not fit ({{ $labels.reason }}), so requests may fail there
-          action: Run `leaderboard status`, which names the cause. Check its disk, firewalls, certificates and the MTU.
+          action: Run `leaderboard status`, which names the cause. Check its disk, firewalls, certificates, packet loss and the MTU.
 
       - alert: LeaderboardLeaderGaveWay
         expr: increase(raft_stall_step_downs_total[1h]) > 0
@@ -197,6 +231,7 @@ groups:
         for: 10m
         labels: { severity: ticket }
         annotations:
+          causes: behind
           summary: Node {{ $labels.peer }} falls behind the leader
           action: Check its disk, processor and network.
 
@@ -208,6 +243,7 @@ groups:
         for: 5m
         labels: { severity: ticket }
         annotations:
+          causes: behind
           summary: "{{ $labels.instance }} lacks log entries and applies none"
           action: Run `leaderboard status`, and read the node's log. If that does not help, replace the node.
 
@@ -231,8 +267,64 @@ groups:
         expr: http_certificate_expires_timestamp_seconds - time() < 14 * 86400
         labels: { severity: ticket }
         annotations:
-          summary: The certificate of {{ $labels.instance }} for clients expires within two weeks
+          summary: The certificate of {{ $labels.instance }} for clients, or an intermediate in its file, expires within two weeks
           action: Renew it, and replace the files. They are loaded without a restart.
+
+      - alert: LeaderboardFilesRefused
+        expr: leaderboard_finding{cause="files_refused"} > 0
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          causes: files_refused
+          summary: The changed keys or certificates of {{ $labels.instance }} are refused, so revoked keys still work
+          action: Correct the files before the process restarts. Its log has the reason.
+
+      - alert: LeaderboardAuthorityExpires
+        expr: leaderboard_finding{cause="authority_expiring"} > 0
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          causes: authority_expiring
+          summary: The certificate authority for nodes on {{ $labels.instance }} expires soon
+          action: Replace the authority and the certificates of all nodes.
+
+      - alert: LeaderboardDiskHangs
+        expr: leaderboard_finding{cause="disk_hangs"} > 0
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          causes: disk_hangs
+          summary: A sync on {{ $labels.instance }} does not end
+          action: Check its disk. If that does not recover, replace the node.
+
+      - alert: LeaderboardFollowerSilent
+        expr: leaderboard_finding{cause="follower_silent"} > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          causes: follower_silent
+          summary: A member is connected to the leader {{ $labels.instance }}, but does not answer, or still loads its state
+          action: Run `leaderboard status`, which names the member. Check its disk and processor.
+
+      - alert: LeaderboardNodeLeftOut
+        expr: leaderboard_finding{cause=~"joining|not_a_member|no_leader|leader_not_a_member|entries_lost"} > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          causes: joining not_a_member no_leader leader_not_a_member entries_lost
+          summary: The node {{ $labels.instance }} takes no full part in the cluster ({{ $labels.cause }})
+          action: Run `leaderboard status` with this node in --endpoints, which says what to do.
+
+      - alert: LeaderboardNodeAhead
+        expr: >
+          min_over_time(raft_applied_index{job="leaderboard-node"}[1m])
+          > on (job) group_left () max by (job) (raft_commit_index and raft_is_leader == 1)
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          causes: ahead_of_leader
+          summary: The node {{ $labels.instance }} has applied entries that its leader lacks
+          action: Their data have different origins. Stop this node before it leads, and keep its directory.
 
       - alert: LeaderboardStrangers
         expr: increase(raft_peers_refused_total[10m]) > 10

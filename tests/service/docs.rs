@@ -74,6 +74,9 @@ pub(crate) fn trials() -> Vec<Trial> {
         Trial::test("docs::alerts_and_dashboard_use_existing_metrics", || {
             Ok(monitoring::check_alerts_and_dashboard()?)
         }),
+        Trial::test("docs::problems_of_status_all_have_alerts", || {
+            Ok(monitoring::check_causes_have_alerts()?)
+        }),
         monitoring::promtool_trial(),
     ]
 }

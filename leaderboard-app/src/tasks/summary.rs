@@ -57,6 +57,10 @@ impl SummaryCache {
                 commands: state.command_version(),
             });
         }
+        self.cached()
+    }
+
+    pub(crate) fn cached(&self) -> Summary {
         *self.last.borrow()
     }
 

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use leaderboard_app_http::health::{Finding, append_finding_metric};
 use leaderboard_app_http::recorder;
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 use tokio::time::Instant;
@@ -14,7 +15,12 @@ use super::forward::Forwarder;
 use super::node::NodeSnapshot;
 
 /// Renders the balancer's counters, which other modules keep and this one only reads.
-pub(crate) fn render(counters: &Counters, forwarder: &Forwarder, slow_start: Duration) -> Bytes {
+pub(crate) fn render(
+    counters: &Counters,
+    forwarder: &Forwarder,
+    slow_start: Duration,
+    found: &[Finding],
+) -> Bytes {
     describe_metrics();
     let now = |count: &AtomicU64| count.load(Ordering::Relaxed);
     let retries = forwarder.retry_counters();
@@ -41,6 +47,7 @@ pub(crate) fn render(counters: &Counters, forwarder: &Forwarder, slow_start: Dur
         gauge!("balancer_retry_budget_used", "of" => of).set(budget.retries as f64);
     }
     let mut text = recorder::render();
+    append_finding_metric(&mut text, found);
     let nodes = forwarder.nodes().all();
     let mut tell = |name, kind, help, value: fn(NodeSnapshot) -> f64| {
         let series = nodes

@@ -18,6 +18,7 @@ use leaderboard_app_http::health::{
 use leaderboard_app_http::protection::{Authorities, Guard};
 use leaderboard_app_http::routes::BalancerPath;
 use leaderboard_app_http::{node_answer, recorder, routes};
+use raft_env::net::root_cause;
 use serde::{Deserialize as _, Serialize};
 use serde_json::Value;
 use tokio::sync::Mutex;
@@ -25,7 +26,6 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::budget::{BudgetSnapshot, WINDOW};
-use super::client::error_chain;
 use super::cluster;
 use super::config::BalancerConfig;
 use super::counters::Counters;
@@ -96,6 +96,15 @@ struct BalancerStatus {
     retry_budget: RetryBudgetStatus,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     credential_troubles: Vec<CredentialTrouble>,
+}
+
+impl BalancerStatus {
+    fn findings(&self) -> Vec<Finding> {
+        let is_unconfirmed = self.cluster_id.is_some() && !self.cluster_confirmed;
+        let mut found = Vec::from_iter(is_unconfirmed.then(report_unconfirmed_balancer));
+        found.extend(self.credential_troubles.iter().map(|it| it.to_finding("the balancer")));
+        found
+    }
 }
 
 #[derive(Serialize)]
@@ -193,10 +202,11 @@ impl StatusHandler {
             BalancerPath::Cluster => json_response(
                 self.cached_cluster_overview(forwarder, request.headers().get(AUTHORIZATION)).await,
             ),
-            BalancerPath::Metrics => uncached_response(
-                recorder::MEDIA_TYPE,
-                prometheus::render(&self.counters, forwarder, self.slow_start),
-            ),
+            BalancerPath::Metrics => {
+                let found = self.balancer_status(forwarder).findings();
+                let text = prometheus::render(&self.counters, forwarder, self.slow_start, &found);
+                uncached_response(recorder::MEDIA_TYPE, text)
+            }
         }
     }
 
@@ -249,9 +259,7 @@ impl StatusHandler {
         let mut said: Vec<_> = asked.join_all().await;
         said.sort_by_key(|(index, _)| *index);
         let balancer = self.balancer_status(forwarder);
-        let is_unconfirmed = balancer.cluster_id.is_some() && !balancer.cluster_confirmed;
-        let mut own = Vec::from_iter(is_unconfirmed.then(report_unconfirmed_balancer));
-        own.extend(balancer.credential_troubles.iter().map(|it| it.to_finding("the balancer")));
+        let own = balancer.findings();
         let findings = health.next_round(member_views(said.iter().flat_map(|(_, said)| said)), own);
         let nodes = all.iter().zip(said).map(|(node, (_, said))| {
             let now = node.status_report(self.slow_start);
@@ -321,7 +329,7 @@ pub(crate) async fn fetch_cluster_view(
         (PathAndQuery::from_static(routes::CLUSTER.pattern), AnswerTimer::default());
     let asking = async {
         let answer = node.send_pooled(target, request, &timer).await;
-        let mut answer = answer.map_err(|error| error_chain(&error))?.map(Body::new);
+        let mut answer = answer.map_err(|error| root_cause(&error))?.map(Body::new);
         node_answer::check(&mut answer, &Method::GET).await.map_err(|it| it.to_string())?;
         if answer.status() == StatusCode::MISDIRECTED_REQUEST {
             return Err(cluster::FOREIGN.to_owned());

@@ -3,6 +3,7 @@
 
 mod backup;
 mod credentials;
+mod disk;
 mod finding;
 mod network;
 mod problems;
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 pub use backup::{BACKUP_TROUBLE_TIME, BackupTrouble};
 pub use credentials::{Credential, CredentialTrouble};
-pub use finding::{Finding, Severity};
+pub use finding::{Cause, Finding, Severity, append_finding_metric};
 pub use problems::{diagnose, report_unconfirmed_balancer};
 use tokio::time::Instant;
 use view::ClusterView;

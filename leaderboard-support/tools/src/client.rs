@@ -4,8 +4,6 @@
 //! long responses; `view` has the types of responses, `request_error` the errors, `keyed_write` what
 //! the attempts of a write share, and `args` the options that all commands share.
 
-use std::error::Error as _;
-use std::io;
 use std::str::FromStr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -16,7 +14,6 @@ use http::request::Builder;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper_util::client::legacy;
 use keyed_write::{KeyedWrite, LatestIndex};
 use leaderboard_app_http::address::{NodeAddress, NodeAddressError};
 use leaderboard_app_http::body::Body;
@@ -27,6 +24,7 @@ use leaderboard_app_http::node_answer;
 use leaderboard_app_http::pool::Pool;
 use leaderboard_app_http::protection::{Authorities, bearer_header};
 use leaderboard_app_http::routes::Route;
+use raft_env::net::root_cause;
 use request_error::RequestError;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -275,7 +273,11 @@ impl Client {
     ) -> Result<Response<Body>, RequestError> {
         if let Some(probe) = normalization_probe(path) {
             let answer = self.send_unchecked(endpoint, probe, Request::builder(), Bytes::new());
-            let status = answer.await.map_err(|it| RequestError::NotSent(it.reason()))?.status();
+            let answer = answer.await.map_err(|it| RequestError::NotSent(it.reason()))?;
+            let status = answer.status();
+            if status == StatusCode::TOO_MANY_REQUESTS {
+                return Ok(answer); // The request itself would get the same refusal.
+            }
             if status.is_success() {
                 let message = format!(
                     "{endpoint}: a proxy may turn the `/` or `.` in this name into another route, so \
@@ -284,7 +286,7 @@ impl Client {
                 return Err(RequestError::Failed(Failure { exit_code: FAILED, message }));
             }
             // Only a refusal of the path shows that it has arrived as it was sent.
-            if !status.is_client_error() || status == StatusCode::TOO_MANY_REQUESTS {
+            if !status.is_client_error() {
                 return Err(RequestError::NotSent(format!("the answer is {status}")));
             }
         }
@@ -331,7 +333,7 @@ impl Client {
         self.request_view(endpoint, limit).await.map_err(RequestError::reason)
     }
 
-    async fn request_view(
+    pub(crate) async fn request_view(
         &self,
         endpoint: &str,
         limit: Duration,
@@ -425,19 +427,6 @@ fn uri(endpoint: &str, path: &str) -> Result<Uri, RequestError> {
     Ok(endpoint.uri(target))
 }
 
-/// The innermost cause of an error.
-fn root_cause(error: &legacy::Error) -> String {
-    let mut innermost = error.to_string();
-    let mut source = error.source();
-    while let Some(error) = source {
-        innermost = match error.downcast_ref::<io::Error>().map(io::Error::kind) {
-            Some(io::ErrorKind::ConnectionRefused) => "connection refused".to_owned(),
-            _ => error.to_string(),
-        };
-        source = error.source();
-    }
-    innermost
-}
 pub(crate) mod args;
 mod cluster;
 pub(crate) mod download;

@@ -4,7 +4,8 @@ use std::net::{Ipv4Addr, TcpListener};
 
 use service_tests::cluster::free_address_array;
 use service_tests::program::{
-    ChildProcess, leaderboard_command, run_cli, run_cli_ok, start_single_node,
+    ChildProcess, leaderboard_command, node_command, run_cli, run_cli_ok, start_single_node,
+    wait_until_ready,
 };
 
 #[test]
@@ -26,6 +27,33 @@ fn impossible_commands_fail_with_advice() {
     // If an endpoint does not answer, the command tries the next one.
     let (code, stdout, stderr) = run_cli("members list", &[nobody, somebody]);
     assert_eq!(code, Some(0), "{stdout}{stderr}");
+}
+
+#[test]
+fn node_that_refuses_is_not_said_to_be_silent() {
+    let data = tempfile::tempdir().unwrap();
+    let mut new_key = leaderboard_command(&["key", "new", "--name", "a", "--scope", "admin"]);
+    std::fs::write(data.path().join("keys"), new_key.output().unwrap().stdout).unwrap();
+    let [nobody] = free_address_array().map(|free| free.to_string());
+    for (option, summary, reason) in [
+        (["--api-keys", "keys"], "1 of 2 refuse the key", "API key"),
+        (["--rate-limit", "1/m"], "rate limit", "too many requests"),
+    ] {
+        let mut node = node_command(&data.path().join(option[0]));
+        node.args(option).current_dir(data.path());
+        let mut node = ChildProcess::start(node);
+        let both = [node.http_address(), nobody.clone()];
+        wait_until_ready(&both[0]);
+        run_cli("status", &both); // Uses up the rate.
+        let (code, _, said) = run_cli("status", &both);
+        assert_eq!(code, Some(1));
+        assert!(said.contains(summary) && said.contains("1 of 2 do not answer"), "{said}");
+        for words in ["members list", "transfer", "top a/b --timeout 1s"] {
+            let (code, _, said) = run_cli(words, &both);
+            assert_eq!(code, Some(1));
+            assert!(said.contains(reason) && !said.contains("no node answers"), "{words}: {said}");
+        }
+    }
 }
 
 #[test]

@@ -132,3 +132,100 @@ tests:
         eval_time: 10m
         exp_samples:
           - { labels: '{alertname="LeaderboardBackupStopped"}', value: 1 }
+  - name: findings without another metric
+    interval: 15s
+    input_series:
+      - { series: 'raft_is_leader{job="leaderboard-node",instance="a"}', values: 1x300 }
+      - { series: 'leaderboard_finding{job="leaderboard-node",instance="a",cause="balancer_unconfirmed"}', values: 1x300 }
+      - { series: 'leaderboard_finding{job="leaderboard-node",instance="a",cause="files_refused"}', values: 1x300 }
+      - { series: 'leaderboard_finding{job="leaderboard-node",instance="a",cause="certificate_invalid"}', values: 1x300 }
+      - { series: 'leaderboard_finding{job="leaderboard-node",instance="a",cause="authority_expiring"}', values: 1x300 }
+      - { series: 'leaderboard_finding{job="leaderboard-node",instance="a",cause="joining"}', values: 1x300 }
+      - { series: 'leaderboard_finding{job="leaderboard-node",instance="a",cause="not_a_member"}', values: 1x300 }
+      - { series: 'leaderboard_finding{job="leaderboard-node",instance="a",cause="no_leader"}', values: 1x300 }
+      - { series: 'leaderboard_finding{job="leaderboard-node",instance="a",cause="leader_not_a_member"}', values: 1x300 }
+      - { series: 'leaderboard_finding{job="leaderboard-node",instance="a",cause="follower_silent"}', values: 1x300 }
+      - { series: 'leaderboard_finding{job="leaderboard-node",instance="a",cause="entries_lost"}', values: 1x300 }
+      - { series: 'leaderboard_finding{job="leaderboard-node",instance="a",cause="disk_hangs"}', values: 1x300 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="LeaderboardBalancerRefusesWrites"}', value: 1 }
+          - { labels: '{alertname="LeaderboardCertificateInvalid"}', value: 1 }
+          - { labels: '{alertname="LeaderboardFilesRefused"}', value: 1 }
+          - { labels: '{alertname="LeaderboardAuthorityExpires"}', value: 1 }
+          - { labels: '{alertname="LeaderboardDiskHangs"}', value: 1 }
+          - { labels: '{alertname="LeaderboardFollowerSilent"}', value: 1 }
+          - { labels: '{alertname="LeaderboardNodeLeftOut"}', value: 5 }
+  - name: of three unfit nodes, two have a more exact alert
+    interval: 15s
+    input_series:
+      - { series: 'raft_is_leader{job="leaderboard-node",instance="a"}', values: 1x300 }
+      - { series: 'raft_unfit{job="leaderboard-node",instance="b",reason="state_machine"}', values: 1x300 }
+      - { series: 'raft_stalled{job="leaderboard-node",instance="b",cause="apply"}', values: 1x300 }
+      - { series: 'raft_unfit{job="leaderboard-node",instance="c",reason="state_machine"}', values: 1x300 }
+      - { series: 'raft_stalled{job="leaderboard-node",instance="c",cause="apply"}', values: 0x300 }
+      - { series: 'raft_unfit{job="leaderboard-node",instance="d",reason="disk_full"}', values: 1x300 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="LeaderboardNodeStalled"}', value: 1 }
+          - { labels: '{alertname="LeaderboardNodeUnfit"}', value: 1 }
+          - { labels: '{alertname="LeaderboardDiskFull"}', value: 1 }
+  - name: one node is ahead, one is behind, and one is only scraped later than the leader
+    interval: 15s
+    input_series:
+      - { series: 'raft_is_leader{job="leaderboard-node",instance="a"}', values: 1x300 }
+      - { series: 'raft_commit_index{job="leaderboard-node",instance="a"}', values: 10+10x300 }
+      - { series: 'raft_applied_index{job="leaderboard-node",instance="b"}', values: 9000x300 }
+      - { series: 'raft_applied_index{job="leaderboard-node",instance="c"}', values: 1x300 }
+      - { series: 'raft_applied_index{job="leaderboard-node",instance="d"}', values: 19+10x300 }
+      - { series: 'raft_follower_lag_entries{job="leaderboard-node",instance="a",peer="3"}', values: 200000x300 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="LeaderboardNodeAhead"}', value: 1 }
+          - { labels: '{alertname="LeaderboardNodeStandsStill"}', value: 1 }
+          - { labels: '{alertname="LeaderboardFollowerBehind"}', value: 1 }
+  - name: one node is down, and the log of the other is missing
+    interval: 15s
+    input_series:
+      - { series: 'up{job="leaderboard-node",instance="a"}', values: 0x300 }
+      - { series: 'raft_logs_missing_total{job="leaderboard-node",instance="b"}', values: 1x300 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="LeaderboardHasNoLeader"}', value: 1 }
+          - { labels: '{alertname="LeaderboardNodeDown"}', value: 1 }
+          - { labels: '{alertname="LeaderboardLogMissing"}', value: 1 }
+  - name: two leaders, and two states
+    interval: 15s
+    input_series:
+      - { series: 'raft_is_leader{job="leaderboard-node",instance="a"}', values: 1x300 }
+      - { series: 'raft_is_leader{job="leaderboard-node",instance="b"}', values: 1x300 }
+      - { series: 'state_diverged{job="leaderboard-node",instance="c"}', values: 1x300 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="LeaderboardTwoLeaders"}', value: 1 }
+          - { labels: '{alertname="LeaderboardStateDiverged"}', value: 1 }
+  - name: a wrong clock, and little space
+    interval: 15s
+    input_series:
+      - { series: 'raft_is_leader{job="leaderboard-node",instance="a"}', values: 1x300 }
+      - { series: 'raft_peer_clock_ahead_seconds{job="leaderboard-node",instance="a",peer="2"}', values: -60x300 }
+      - { series: 'board_time_ahead_seconds{job="leaderboard-node",instance="a"}', values: 60x300 }
+      - { series: 'disk_free_bytes{job="leaderboard-node",instance="a"}', values: 9x300 }
+      - { series: 'disk_total_bytes{job="leaderboard-node",instance="a"}', values: 99x300 }
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="LeaderboardClocksApart"}', value: 1 }
+          - { labels: '{alertname="LeaderboardDaysStandStill"}', value: 1 }
+          - { labels: '{alertname="LeaderboardDiskNearlyFull"}', value: 1 }

@@ -38,6 +38,13 @@ static VARIES: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
     rules.map(|(rule, word)| (Regex::new(rule).expect("it is one"), word)).into()
 });
 
+/// The lines of an output, without the notes of `status` on this machine's disk, which other tests keep busy.
+pub(crate) fn lines_about_cluster(printed: &str) -> Vec<&str> {
+    let is_about_machine =
+        |line: &str| line.starts_with("note: the disk") && line.contains("a sync");
+    printed.trim_end().lines().filter(|line| !is_about_machine(line)).collect()
+}
+
 /// Returns the correct lines for the page: its own if they match the output.
 pub(crate) fn corrected_lines(page: &[&str], printed: &[&str]) -> Vec<String> {
     if matches_output(page, printed) {

@@ -1,11 +1,12 @@
 //! Checks that the alerts and the dashboard are valid, and use only metrics that nodes and
-//! balancers have. Checks that the manual lists every alert.
+//! balancers have. Checks that the manual lists every alert, and that every problem has one.
 
 use std::collections::BTreeSet;
 use std::fs::read_to_string;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use leaderboard_app_http::health::Cause;
 use libtest_mimic::Trial;
 use regex::Regex;
 use serde_json::Value;
@@ -18,6 +19,7 @@ use yaml_rust2::{Yaml, YamlLoader};
 use super::repo_root;
 
 pub(super) const ALERTS: &str = "docs/files/leaderboard-alerts.yml";
+const CASES: &str = "tests/service/docs/alerts.yml";
 const PAGE: &str = "docs/monitor.md";
 const DASHBOARD: &str = "docs/files/leaderboard-dashboard.json";
 
@@ -37,6 +39,7 @@ struct Alert {
     name: String,
     severity: String,
     expression: String,
+    causes: String,
 }
 
 pub(crate) fn check_alerts_and_dashboard() -> Result<()> {
@@ -82,7 +85,7 @@ pub(crate) fn check_alerts_and_dashboard() -> Result<()> {
 pub(crate) fn promtool_trial() -> Trial {
     let promtool = || Command::new("promtool");
     let trial = Trial::test("docs::alerts_fire_on_simulated_faults", move || {
-        let cases = repo_root().join("tests/service/docs/alerts.yml");
+        let cases = repo_root().join(CASES);
         let output = promtool().args(["test", "rules"]).arg(cases).output()?;
         let said = String::from_utf8([output.stdout, output.stderr].concat())?;
         if output.status.success() { Ok(()) } else { Err(said.into()) }
@@ -110,6 +113,25 @@ pub(crate) fn check_page_lists_alerts() -> Result<()> {
     Err(format!("{PAGE} lacks the alerts {missing:?}, and has the unknown ones {unknown:?}").into())
 }
 
+/// Checks that each cause of `status` has an alert, which fires in a case for `promtool`.
+pub(crate) fn check_causes_have_alerts() -> Result<()> {
+    let (alerts, cases) = (read_alerts()?, read_to_string(repo_root().join(CASES))?);
+    let selector = Regex::new(r#"leaderboard_finding\{cause=~?"(.*?)""#)?;
+    let (mut listed, mut selected) = (BTreeSet::new(), BTreeSet::new());
+    for Alert { name, expression, causes, .. } in alerts.iter().filter(|it| !it.causes.is_empty()) {
+        assert!(cases.contains(&format!("alertname=\"{name}\"")), "{CASES} lacks {name}");
+        listed.extend(causes.split(' '));
+        if let Some(found) = selector.captures(expression) {
+            assert_eq!(found[1].replace('|', " "), *causes, "{name}");
+            selected.extend(causes.split(' '));
+        }
+    }
+    let names = |causes: &[Cause]| BTreeSet::from_iter(causes.iter().map(|it| it.name()));
+    assert_eq!(listed, names(Cause::ALL));
+    assert_eq!(selected, names(Cause::EXPORTED));
+    Ok(())
+}
+
 fn read_alerts() -> Result<Vec<Alert>> {
     let file = YamlLoader::load_from_str(&read_to_string(repo_root().join(ALERTS))?)?;
     let groups = file.first().and_then(|file| file["groups"].as_vec()).ok_or("no groups")?;
@@ -126,6 +148,7 @@ fn read_alerts() -> Result<Vec<Alert>> {
             let text = |value: &Yaml| value.as_str().map(str::to_owned);
             Ok(Alert {
                 name: text(&rule["alert"]).unwrap_or_default(),
+                causes: text(&notes["causes"]).unwrap_or_default(),
                 severity: severity.unwrap_or_default().to_owned(),
                 expression: text(&rule["expr"]).ok_or("an alert without a condition")?,
             })

@@ -11,7 +11,7 @@ use service_tests::cluster::Cluster;
 use similar::TextDiff;
 
 use super::UPDATE;
-use super::compare::{corrected_lines, matches_output};
+use super::compare::{corrected_lines, lines_about_cluster, matches_output};
 use super::shell::{CommandOutput, Shell};
 use super::transcript::{Command, parse_blocks};
 
@@ -56,7 +56,7 @@ pub(crate) fn check_page(path: &Path) -> Result<()> {
                 .into());
             }
             new.extend(lines[copied..command.output.start].iter().copied().map(str::to_owned));
-            new.extend(corrected_lines(old, &done.printed.trim_end().lines().collect::<Vec<_>>()));
+            new.extend(corrected_lines(old, &lines_about_cluster(&done.printed)));
             copied = command.output.end;
         }
     }

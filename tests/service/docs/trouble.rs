@@ -11,7 +11,7 @@ use service_tests::client::Client;
 use service_tests::cluster::{Cluster, free_addresses, run_command};
 use service_tests::polling::Polling;
 
-use super::compare::matches_output;
+use super::compare::{lines_about_cluster, matches_output};
 use super::monitoring::ALERTS;
 use super::repo_root;
 use lab::{LinkState, ProxiedCluster, start_stub_server};
@@ -34,6 +34,8 @@ const CASES: &[(&str, &str, Case)] = cases! {
     "two nodes cannot reach each other" => status_reports_cut_link_between_followers,
     "nodes refuse each other" => status_reports_reason_of_refusal,
     "a node falls behind after a large write" => status_reports_link_dropping_large_packets,
+    "writes are slow" => status_notes_slow_disk,
+    "a node stores nothing" => status_notes_hanging_disk,
     "writes time out, although a node leads" => leader_unable_to_commit_is_not_ready,
     "a node answers no reads" => node_with_hung_state_machine_is_not_ready,
     "`APPLIED` of a node is far behind" => status_reports_apply_lag,
@@ -169,7 +171,7 @@ async fn status_via_balancer_reports_paused_node(keep: &Path) -> Result<()> {
         cluster.address_of(3),
     ];
     let (succeeds, said) = run_command(&["status", "--wait", "30s"], &twice).await?;
-    assert!(succeeds && !said.contains("note:"), "{said}");
+    assert!(succeeds && !lines_about_cluster(&said).concat().contains("note:"), "{said}");
     cluster.pause(3)?;
     expect_status("node 3 is down or cut off", cluster.balancer_address()).await
 }
@@ -299,6 +301,14 @@ async fn wal_damage_at_startup_shows_in_status_and_metrics(
         assert!(metrics.contains(line), "{line} is not in {metrics}");
     }
     Ok(())
+}
+
+async fn status_notes_slow_disk(lab: &mut ProxiedCluster, text: &str) -> Result<()> {
+    expect_mocked_status(lab, text, |view| view["log"]["recent_sync_ms"] = json!(700)).await
+}
+
+async fn status_notes_hanging_disk(lab: &mut ProxiedCluster, text: &str) -> Result<()> {
+    expect_mocked_status(lab, text, |view| view["log"]["pending_sync_seconds"] = json!(60)).await
 }
 
 async fn status_reports_full_disk(lab: &mut ProxiedCluster, text: &str) -> Result<()> {

@@ -70,6 +70,8 @@ fn describe_log(status: &LogStatus, missing: Option<&MissingLog>, applied: LogPo
         backlog_bytes: *backlog_bytes,
         syncs: stats.batches,
         longest_sync_ms: u64::try_from(stats.longest_sync.as_millis()).unwrap_or(u64::MAX),
+        recent_sync_ms: u64::try_from(status.recent_sync.as_millis()).unwrap_or(u64::MAX),
+        pending_sync_seconds: status.pending_sync.as_secs(),
         scrubbed_bytes: stats.scrubbed_bytes,
         damages: stats.damages,
         repairs: stats.repairs,
@@ -117,7 +119,7 @@ pub(crate) async fn get_cluster(api: Arc<Api>, request: Request) -> Result<Respo
     Ok(json(&cluster))
 }
 
-fn describe_cluster(api: &Api, summary: Summary) -> ClusterView {
+pub(super) fn describe_cluster(api: &Api, summary: Summary) -> ClusterView {
     let Summary { applied, digest, difference, ahead, commands } = summary;
     let status = api.raft.status();
     let raft = &status.raft;
@@ -395,6 +397,7 @@ fn example() -> ClusterView {
             space: "ample".to_owned(),
             syncs: 400,
             longest_sync_ms: 3,
+            recent_sync_ms: 1,
             ..LogView::default()
         },
         disk: Some(DiskView {

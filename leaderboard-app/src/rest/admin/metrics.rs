@@ -5,11 +5,13 @@ use std::sync::Arc;
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use leaderboard_app_http::body::{Body, Request, Response};
+use leaderboard_app_http::health::{append_finding_metric, diagnose};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::{recorder, routes};
 use leaderboard_app_state::leaderboard::Leaderboard;
 use raft_grpc::Consistency;
 
+use super::cluster::describe_cluster;
 use crate::rest::common::api::Api;
 use crate::rest::common::params::Params;
 use crate::rest::common::problem::Problem;
@@ -23,6 +25,8 @@ const BOARDS_MAX: usize = 100;
 pub(crate) async fn metrics(api: Arc<Api>, request: Request) -> Result<Response, Problem> {
     Params::from_query(request.uri().query(), &[])?;
     let mut text = recorder::render();
+    let view = describe_cluster(&api, api.summaries.cached());
+    append_finding_metric(&mut text, &diagnose(&[&view], &[]));
     if let Ok(state) = api.raft.read_within(Consistency::Stale, summary::READ_TIMEOUT).await {
         write_board_metrics(&mut text, &state);
     }

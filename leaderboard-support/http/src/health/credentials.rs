@@ -4,7 +4,7 @@ use followed_files::{Validity, Validness, roughly};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::finding::{Finding, Severity};
+use super::finding::{Cause, Finding};
 
 /// What is wrong with a certificate, or with a file of keys.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, JsonSchema)]
@@ -84,7 +84,14 @@ impl CredentialTrouble {
                  correct them. Its log has the reason"
             ),
         };
-        let is_note = self.state == CredentialState::Expiring;
-        if is_note { Severity::Note } else { Severity::Lasting }.to_finding(text)
+        match (self.state, self.credential) {
+            (CredentialState::Refused, _) => Cause::FilesRefused.to_finding(text),
+            // The others are part of a chain, whose end has a metric of its own.
+            (CredentialState::Expiring, Credential::NodeAuthority) => {
+                Cause::AuthorityExpiring.to_finding(text)
+            }
+            (CredentialState::Expiring, _) => Finding::note(text),
+            _ => Cause::CertificateInvalid.to_finding(text),
+        }
     }
 }

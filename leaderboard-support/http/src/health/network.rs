@@ -1,5 +1,7 @@
 //! Members that are gone, and links between members that do not work.
 
+use super::disk;
+use super::finding::{Cause, Finding};
 use super::view::{ClusterView, LinkView, MemberView};
 use crate::advice;
 use crate::escape::sanitize;
@@ -9,7 +11,7 @@ pub(super) fn link_faults(
     member: &MemberView,
     views: &[&ClusterView],
     reference: &ClusterView,
-) -> Vec<String> {
+) -> Vec<Finding> {
     let id = member.id;
     let links: Vec<(u64, &LinkView)> = (views.iter())
         .filter(|view| reference.member(view.node).is_some())
@@ -38,27 +40,34 @@ pub(super) fn link_faults(
     let blocked: Vec<_> =
         up.iter().copied().filter(|(_, link)| link.new_connection_error.is_some()).collect();
     if let Some((_, LinkView { address, new_connection_error: Some(why), .. })) = blocked.first() {
+        let leads = reference.leader == Some(id);
+        let transfer =
+            if leads { ". Meanwhile, `leaderboard transfer` lets another node lead" } else { "" };
         found.push(format!(
-            "new connections fail: {} can reach node {id} at {} only over old ones. Restart no \
-             node, and check firewalls, DNS and certificates",
+            "new connections fail: {} can reach node {id} at {} only over old ones, which a restart \
+             would close. Check firewalls, DNS, certificates and its limit of open files{transfer}",
             format_node_list(&blocked),
             sanitize(&format!("{address} ({why})"))
         ));
     }
     if !stalled.is_empty() {
         found.push(format!(
-            "the network loses large packets: small messages of {} reach node {id}, but entries do \
-             not. Check the MTU",
+            "entries of {} do not reach node {id} in time, although small messages do: the link is \
+             lossy or slow, a node lacks processor time, or the network loses large packets. Check \
+             packet loss, delay, the machines' load, and the MTU",
             format_node_list(&stalled)
         ));
     }
     let has_told_why = own.is_some_and(|view| view.stall.is_some());
     if found.is_empty() && !has_told_why && reference.is_leader() && !member.healthy {
-        found.push(format!(
-            "node {id} does not answer its leader, or still loads its state: see its log"
-        ));
+        let why = match own.is_some_and(|view| disk::is_slow(view)) {
+            true => "because it waits for its disk: check that disk",
+            false => "or still loads its state: see its log, and check its processor and links",
+        };
+        let text = format!("node {id} does not answer its leader, {why}");
+        return vec![Cause::FollowerSilent.to_finding(text)];
     }
-    found
+    found.into_iter().map(|text| Cause::LinkFails.to_finding(text)).collect()
 }
 
 /// The nodes that have these links, as in "nodes 1, 2".

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::finding::{Finding, Severity};
+use super::disk::{self, report_corruption, report_disk_space, report_inodes, report_slow_disk};
+use super::finding::{Cause, Finding, Severity};
 use super::view::{ClusterView, LinkView, format_add_command, most_authoritative_view};
 use super::{backup, network};
 use crate::advice;
@@ -16,12 +17,6 @@ const APART_MAX_SECONDS: u64 = 1;
 /// How far the time of the boards may be ahead of the clocks without a warning.
 const AHEAD_MAX_SECONDS: u64 = 10;
 
-/// A disk is nearly full with less free space than this, and than a tenth of its size.
-const ROOM_BYTES: u64 = 1 << 30;
-
-/// With fewer free inodes, the files of the next segments and of a snapshot may not fit.
-const ROOM_INODES: u64 = 8;
-
 /// All findings. `before` has the views of the same nodes from a moment ago.
 pub fn diagnose(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<Finding> {
     // A node that waits to be added, or whose log is missing, has no leader and no links and stands
@@ -32,10 +27,10 @@ pub fn diagnose(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<Finding>
         let owner = format!("node {}", view.node);
         found.extend(view.credential_troubles.iter().map(|it| it.to_finding(&owner)));
         if view.joining.is_some() && Some(&view.cluster) == name {
-            found.push(Severity::Temporary.to_finding(join_instructions(view)));
+            found.push(Cause::Joining.to_finding(join_instructions(view)));
             absent.push(view.node);
         } else if let Some(text) = report_missing_log(view) {
-            found.push(Severity::Lasting.to_finding(text));
+            found.push(Cause::LogMissing.to_finding(text));
             absent.push(view.node);
         } else {
             active.push(view);
@@ -46,32 +41,29 @@ pub fn diagnose(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<Finding>
         found.push(finding);
     } else {
         found.extend(
-            report_divergence(&active, reference).map(|text| Severity::Lasting.to_finding(text)),
+            report_divergence(&active, reference).map(|text| Cause::Diverged.to_finding(text)),
         );
-        let faults = report_replication_faults(&active, reference, before, &absent);
-        found.extend(faults.into_iter().map(|text| Severity::Temporary.to_finding(text)));
+        found.extend(report_replication_faults(&active, reference, before, &absent));
     }
     for view in &active {
         let inodes = report_inodes(view);
         if inodes.as_ref().is_none_or(|it| it.kind == Severity::Note) {
-            found.extend(report_disk_space(view).map(|text| Severity::Lasting.to_finding(text)));
+            found.extend(report_disk_space(view));
         }
         found.extend(inodes);
         found.extend(report_corruption(view));
-        found.extend(report_slow_disk(view).map(|text| Severity::Note.to_finding(text)));
+        found.extend(report_slow_disk(view));
     }
-    found.extend(report_passed_over(reference).map(|text| Severity::Note.to_finding(text)));
-    found.extend(report_memory_full(&active).map(|text| Severity::AllowsRestart.to_finding(text)));
+    found.extend(report_passed_over(reference).map(Finding::note));
+    found.extend(report_memory_full(&active).map(|text| Cause::MemoryFull.to_finding(text)));
+    found.extend(backup::report(views, reference).map(|text| Cause::Backup.to_finding(text)));
+    found.extend(report_command_version(&active).map(Finding::note));
+    found.extend(report_version_skew(&active).map(Finding::note));
     found.extend(
-        backup::report(views, reference).map(|text| Severity::AllowsRestart.to_finding(text)),
-    );
-    found.extend(report_command_version(&active).map(|text| Severity::Note.to_finding(text)));
-    found.extend(report_version_skew(&active).map(|text| Severity::Note.to_finding(text)));
-    found.extend(
-        report_clock_skew(reference).into_iter().map(|text| Severity::Lasting.to_finding(text)),
+        report_clock_skew(reference).into_iter().map(|text| Cause::ClocksApart.to_finding(text)),
     );
     if reference.boards_ahead_seconds > AHEAD_MAX_SECONDS {
-        found.push(Severity::Lasting.to_finding(format!(
+        found.push(Cause::BoardsAhead.to_finding(format!(
             "the time of the boards is {} ahead because a clock was, and their days, weeks and \
              months don't advance: correct the clocks of all nodes, then run `leaderboard boards reset-time`",
             format_duration(Duration::from_secs(reference.boards_ahead_seconds))
@@ -84,7 +76,7 @@ pub fn diagnose(views: &[&ClusterView], before: &[&ClusterView]) -> Vec<Finding>
 pub fn report_unconfirmed_balancer() -> Finding {
     let text = "the balancer refuses writes, because too few of its nodes answer: start them, \
         or take outdated addresses out of its --nodes";
-    Severity::Temporary.to_finding(text.to_owned())
+    Cause::BalancerUnconfirmed.to_finding(text.to_owned())
 }
 
 /// The commands that add a node which waits for that.
@@ -106,7 +98,7 @@ fn report_replication_faults(
     reference: &ClusterView,
     before: &[&ClusterView],
     absent: &[u64],
-) -> Vec<String> {
+) -> Vec<Finding> {
     let (mut found, mut cut_off) = (Vec::new(), Vec::new());
     for member in reference.members.iter().filter(|member| !absent.contains(&member.id)) {
         let faults = network::link_faults(member, views, reference);
@@ -117,22 +109,27 @@ fn report_replication_faults(
     if !is_led {
         let text = "there is no leader: an election is in progress, or no majority is running and \
                     connected";
-        found.push(text.to_owned());
+        found.push(Cause::NoLeader.to_finding(text.to_owned()));
     }
     // Only members are asked, so a stall of such a leader would go unnoticed.
     let is_unasked =
         |id: &u64| reference.member(*id).is_none() && views.iter().all(|view| view.node != *id);
     found.extend(reference.leader.filter(is_unasked).map(|id| {
-        format!("node {id} leads, but is no member: a change of the members is not complete")
+        Cause::LeaderNotAMember.to_finding(format!(
+            "node {id} leads, but is no member: a change of the members is not complete"
+        ))
     }));
     for view in views {
         found.extend(report_ahead_of_leader(view, reference, before));
-        if let Some(text) = report_stall(view).or_else(|| report_unfit(view)) {
-            found.push(text);
+        if let Some(finding) = report_stall(view).or_else(|| report_unfit(view)) {
+            found.push(finding);
         } else if !cut_off.contains(&view.node) {
             // Only if the cause is unknown are its effects worth telling.
             let leaderless = (is_led && view.leader.is_none()).then(|| {
-                format!("node {} has no leader, although others have one: see its log", view.node)
+                Cause::NoLeader.to_finding(format!(
+                    "node {} has no leader, although others have one: see its log",
+                    view.node
+                ))
             });
             let effect = report_member_mismatch(view, reference).or(leaderless);
             found.extend(effect.or_else(|| report_stalled_apply(view, reference, before)));
@@ -142,50 +139,35 @@ fn report_replication_faults(
 }
 
 /// A node that makes no progress, by its own verdict.
-fn report_stall(view: &ClusterView) -> Option<String> {
+fn report_stall(view: &ClusterView) -> Option<Finding> {
     let (node, commit) = (view.node, view.commit_index);
     let cause = match view.stall.as_deref()? {
         "apply" => {
-            return Some(format!(
+            return Some(Cause::ApplyStalls.to_finding(format!(
                 "the state machine of node {node} hangs: it does not apply the committed entries. \
                  See its log, and restart it unless all nodes are that slow"
-            ));
+            )));
         }
-        "replication" => "its entries reach no majority. Check the network and its MTU",
+        "replication" => {
+            "its entries reach no majority. Check packet loss, delay, load and the MTU"
+        }
         _ => "no majority stores its entries. Check the other nodes' disks, and the network",
     };
-    Some(format!("the commit index stands still at {commit}: node {node} leads, but {cause}"))
+    let text = format!("the commit index stands still at {commit}: node {node} leads, but {cause}");
+    Some(Cause::CommitStalls.to_finding(text))
 }
 
 /// The node's verdict on itself. A full or slow disk has a report of its own, with more exact advice.
-fn report_unfit(view: &ClusterView) -> Option<String> {
+fn report_unfit(view: &ClusterView) -> Option<Finding> {
     let why =
-        view.unfit_detail.as_ref().filter(|_| !has_full_disk(view) && !has_slow_disk(view))?;
+        view.unfit_detail.as_ref().filter(|_| !disk::is_full(view) && !disk::is_overtaken(view))?;
     let mut report = format!("node {} is not fit: {}. See its log", view.node, sanitize(why));
     if view.unfit.as_deref() == Some("forwarding") {
-        report +=
-            ". If the leader is the one that takes no connections, run `leaderboard transfer`";
+        // A follower that cannot forward writes cannot forward that request either.
+        report += ". If all followers say so, transfer the leadership with only the leader in \
+                   --endpoints, or stop the leader with SIGTERM";
     }
-    Some(report)
-}
-
-fn has_slow_disk(view: &ClusterView) -> bool {
-    view.unfit.as_deref() == Some("slow_disk")
-}
-
-/// That alone is no problem: the others commit without it.
-fn report_slow_disk(view: &ClusterView) -> Option<String> {
-    has_slow_disk(view).then(|| {
-        format!(
-            "the disk of node {} hangs, or is much slower than the others': check that disk",
-            view.node
-        )
-    })
-}
-
-/// Earlier releases have no verdict.
-fn has_full_disk(view: &ClusterView) -> bool {
-    view.unfit.as_deref() == Some("disk_full") || view.log.space == "low"
+    Some(Cause::Unfit.to_finding(report))
 }
 
 /// The voters that would lead if they were fit. That alone is no problem: each node lags at times.
@@ -194,22 +176,6 @@ fn report_passed_over(leader: &ClusterView) -> impl Iterator<Item = String> {
     preferred.filter_map(|member| {
         let (id, why) = (member.id, sanitize(member.unfit_detail.as_ref()?));
         Some(format!("node {id} has a higher priority than the leader, but is not fit: {why}"))
-    })
-}
-
-fn report_corruption(view: &ClusterView) -> Option<Finding> {
-    let (node, log) = (view.node, &view.log);
-    if log.limping {
-        return Some(Severity::Temporary.to_finding(format!(
-            "node {node} has lost entries to damage on its disk: restart no node until the leader \
-             has sent them again"
-        )));
-    }
-    (log.damages > 0).then(|| {
-        Severity::Note.to_finding(format!(
-            "node {node} has found damage on its disk, which it repairs by itself: check the disk, \
-             and replace it if that happens again"
-        ))
     })
 }
 
@@ -266,7 +232,7 @@ fn report_cluster_mismatch(views: &[&ClusterView]) -> Option<Finding> {
              cluster with --endpoints",
             first.node, first.cluster, other.node, other.cluster
         );
-        return Some(Severity::Lasting.to_finding(text));
+        return Some(Cause::TwoClusters.to_finding(text));
     }
     let pair = |is_odd: fn(&ClusterView, &ClusterView) -> bool| {
         views.iter().enumerate().find_map(|(at, one)| {
@@ -286,28 +252,28 @@ fn report_cluster_mismatch(views: &[&ClusterView]) -> Option<Finding> {
          directory, to be added with `leaderboard members add`"
     );
     // A former leader may not have heard of its successor yet.
-    Some(if by_id.is_none() { Severity::Temporary } else { Severity::Lasting }.to_finding(text))
+    Some(if by_id.is_none() { Cause::TwoLeaders } else { Cause::TwoClusters }.to_finding(text))
 }
 
 /// A node whose members differ from those of the reference.
-fn report_member_mismatch(view: &ClusterView, reference: &ClusterView) -> Option<String> {
+fn report_member_mismatch(view: &ClusterView, reference: &ClusterView) -> Option<Finding> {
     let list = |view: &ClusterView| -> Vec<(u64, String)> {
         view.members.iter().map(|member| (member.id, member.kind.clone())).collect()
     };
     let node = view.node;
     if reference.member(node).is_none() {
-        return Some(format!(
+        return Some(Cause::NotAMember.to_finding(format!(
             "node {node} is not a member, according to node {}: stop it if it was removed, or \
              add it with `leaderboard members add`",
             reference.node
-        ));
+        )));
     }
     (list(view) != list(reference)).then(|| {
-        format!(
+        Cause::Behind.to_finding(format!(
             "node {node} knows other members than node {}: it missed the last change. Check in \
              its log whether it can reach the others",
             reference.node
-        )
+        ))
     })
 }
 
@@ -358,16 +324,19 @@ fn report_stalled_apply(
     view: &ClusterView,
     reference: &ClusterView,
     before: &[&ClusterView],
-) -> Option<String> {
+) -> Option<Finding> {
     let of = |node| before.iter().find(|view| view.node == node);
     let goal = of(reference.node).map_or(reference.commit_index, |view| view.commit_index);
     let was = of(view.node).map_or(view.applied_index, |view| view.applied_index);
     let (node, applied) = (view.node, view.applied_index);
     (applied < goal && applied <= was).then(|| {
-        format!(
-            "node {node} does not catch up: it has applied {applied} of {goal} entries. See its log; if it fetches a \
-             snapshot or starts with many scores, wait"
-        )
+        let advice = match disk::is_slow(view) {
+            true => "It waits for its disk: check that disk",
+            false => "See its log; if it fetches a snapshot or starts with many scores, wait",
+        };
+        Cause::Behind.to_finding(format!(
+            "node {node} does not catch up: it has applied {applied} of {goal} entries. {advice}"
+        ))
     })
 }
 
@@ -387,47 +356,17 @@ fn report_ahead_of_leader(
     view: &ClusterView,
     leader: &ClusterView,
     before: &[&ClusterView],
-) -> Option<String> {
+) -> Option<Finding> {
     let view = before.iter().copied().find(|earlier| earlier.node == view.node).unwrap_or(view);
     let (node, applied, last) = (view.node, view.applied_index, leader.last_index);
     (leader.is_leader() && view.term <= leader.term && applied > last).then(|| {
-        format!(
+        Cause::AheadOfLeader.to_finding(format!(
             "node {node} has applied {applied} entries, but the log of its leader, node {}, has only \
              {last}: their data have different origins, such as two backups. Stop node {node} before \
              it becomes leader, and keep its directory if its scores count",
             leader.node
-        )
+        ))
     })
-}
-
-/// While the log has room this is only a note, because some file systems report no free inodes and work.
-fn report_inodes(view: &ClusterView) -> Option<Finding> {
-    let (node, free) = (view.node, view.disk?.free_inodes.filter(|it| *it < ROOM_INODES)?);
-    let kind = if has_full_disk(view) { Severity::Lasting } else { Severity::Note };
-    Some(kind.to_finding(format!(
-        "the disk of node {node} is out of inodes, with {free} left: delete files on it, however \
-         small. `df -i` shows the inodes"
-    )))
-}
-
-fn report_disk_space(view: &ClusterView) -> Option<String> {
-    let node = view.node;
-    if has_full_disk(view) {
-        // The node measures its disk only every few seconds, and sees no quota.
-        if let Some(disk) = view.disk.filter(|disk| disk.free_bytes > disk.total_bytes / 2) {
-            return Some(format!(
-                "the disk of node {node} is full, although it had {} MiB free a moment ago: check its \
-                 inodes (`df -i`), quotas and space",
-                disk.free_bytes >> 20
-            ));
-        }
-        return Some(format!(
-            "the disk of node {node} is full: free some space, and writes continue"
-        ));
-    }
-    let room = view.disk.filter(|disk| disk.free_bytes < ROOM_BYTES.min(disk.total_bytes / 10))?;
-    let free = room.free_bytes >> 20;
-    Some(format!("the disk of node {node} is nearly full: {free} MiB are left. Free some space"))
 }
 
 /// Clocks that differ from those of most nodes, as the reference sees them.

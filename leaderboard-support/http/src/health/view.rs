@@ -137,6 +137,10 @@ pub struct LogView {
     pub backlog_bytes: u64,
     pub syncs: u64,
     pub longest_sync_ms: u64,
+    /// The median time of three recent syncs; 0 after a minute without a sync.
+    pub recent_sync_ms: u64,
+    /// For how long the current sync has been running. It grows while the disk hangs.
+    pub pending_sync_seconds: u64,
     pub scrubbed_bytes: u64,
     pub damages: u64,
     pub repairs: u64,

@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::join_all;
-use leaderboard_app_http::health::{Finding, Severity, diagnose};
+use leaderboard_app_http::health::{Cause, Finding, Severity, diagnose};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::survey;
 use crate::client::Client;
 use crate::client::args::{EndpointArgs, parse_duration_arg};
+use crate::client::request_error::RequestError;
 use crate::client::view::ClusterView;
 use crate::exit::{FAILED, Failure};
 use crate::output::escape::sanitize;
@@ -74,7 +75,31 @@ const DIGEST_SHOWN: usize = 12;
 /// The answer of one address.
 struct EndpointReport {
     endpoint: String,
-    said: Result<(ClusterView, Value), String>,
+    said: Result<(ClusterView, Value), EndpointError>,
+}
+
+/// Why an address gave no view.
+struct EndpointError {
+    cause: Cause,
+    /// What follows "2 of 3".
+    summary: &'static str,
+    reason: String,
+}
+
+impl From<RequestError> for EndpointError {
+    fn from(error: RequestError) -> Self {
+        let code = error.refusal_of_service().map(|refusal| refusal.code.as_str());
+        let summary = match code {
+            None => "do not answer",
+            Some("key_required" | "scope_required") => "refuse the key",
+            Some("too_many_requests") => "refuse the request at their rate limit: try again later",
+            Some("no_node_reachable") => "are balancers that reach no node: start the nodes",
+            Some("loading") => "still load their data: wait",
+            Some(_) => "refuse the request",
+        };
+        let cause = if code.is_some() { Cause::RequestRefused } else { Cause::NoAnswer };
+        Self { cause, summary, reason: error.reason() }
+    }
 }
 
 /// The result of asking everybody once.
@@ -174,7 +199,7 @@ async fn wait_until_healthy(
         if is_done && found.iter().all(|it| it.kind != Severity::Lasting) {
             let behind = round.lag_reason(&mut goal);
             is_done = behind.is_none();
-            found.extend(behind.map(|text| Severity::Temporary.to_finding(text)));
+            found.extend(behind.map(|text| Cause::Behind.to_finding(text)));
         }
         if is_done || begun.elapsed() >= wait {
             for finding in found.iter_mut().filter(|it| it.kind == Severity::AllowsRestart) {
@@ -190,7 +215,7 @@ async fn wait_until_healthy(
 impl StatusPoll {
     async fn fetch(client: &Client, endpoints: &[String]) -> Self {
         let lines = join_all(endpoints.iter().map(|endpoint| async move {
-            let said = client.fetch_view(endpoint, client.timeout).await;
+            let said = client.request_view(endpoint, client.timeout).await.map_err(Into::into);
             EndpointReport { endpoint: endpoint.clone(), said }
         }));
         let lines = lines.await;
@@ -205,16 +230,14 @@ impl StatusPoll {
             |at| views.iter().flat_map(|it| &it.members).any(|it| it.http.as_deref() == Some(at));
         let balancers = answered.iter().copied().filter(|&at| is_only || !is_member(at));
         let checks =
-            Vec::from_iter(balancers.map(|at| survey::check_balancer(client, at, is_only)));
+            Vec::from_iter(balancers.map(|at| survey::check_balancer(client, at, is_only, &views)));
         let of_balancers = join_all(checks).await.concat();
         Self { lines, views, member_errors, of_balancers }
     }
 
     /// The findings in these answers. `before` has the answers from a moment ago.
     fn diagnose_since(&self, before: &Self) -> Vec<Finding> {
-        let silent = self.lines.iter().filter(|line| line.said.is_err()).count();
-        let text = format!("{silent} of {} do not answer", self.lines.len());
-        let mut found = Vec::from_iter((silent > 0).then(|| Severity::Lasting.to_finding(text)));
+        let mut found = self.report_endpoint_errors();
         found.extend_from_slice(&self.of_balancers);
         found.extend(diagnose(&Vec::from_iter(&self.views), &Vec::from_iter(&before.views)));
         if found.iter().all(|it| matches!(it.kind, Severity::Note | Severity::AllowsRestart)) {
@@ -222,7 +245,7 @@ impl StatusPoll {
                 let error =
                     member.http.as_ref().and_then(|at| self.member_errors.get_key_value(at));
                 let why = error.map(|(at, why)| sanitize(&format!(" ({at}: {why})")));
-                Severity::Note.to_finding(format!(
+                Finding::note(format!(
                     "node {} cannot be asked from here, so only the others' view of it counts: \
                      list it or a balancer in --endpoints{}",
                     member.id,
@@ -231,6 +254,18 @@ impl StatusPoll {
             }));
         }
         found
+    }
+
+    /// A problem for each kind of error at the given addresses.
+    fn report_endpoint_errors(&self) -> Vec<Finding> {
+        let mut counts = BTreeMap::new();
+        for error in self.lines.iter().filter_map(|line| line.said.as_ref().err()) {
+            counts.entry(error.summary).or_insert((error.cause, 0)).1 += 1;
+        }
+        let found = counts.iter().map(|(summary, (cause, count))| {
+            cause.to_finding(format!("{count} of {} {summary}", self.lines.len()))
+        });
+        found.collect()
     }
 
     /// Why it is not certain that all members have the entries up to `goal`. The first call sets that.
@@ -313,7 +348,7 @@ fn status_table(lines: &[EndpointReport]) -> String {
 fn table_row(EndpointReport { endpoint, said }: &EndpointReport) -> Vec<String> {
     let (view, _) = match said {
         Ok(said) => said,
-        Err(why) => return vec![endpoint.clone(), "-".to_owned(), why.clone()],
+        Err(why) => return vec![endpoint.clone(), "-".to_owned(), why.reason.clone()],
     };
     let learners = view.members.iter().filter(|member| !member.is_voter()).count();
     let members = match (view.members.len() - learners, learners) {
@@ -340,6 +375,6 @@ fn table_row(EndpointReport { endpoint, said }: &EndpointReport) -> Vec<String> 
 fn json_row(EndpointReport { endpoint, said }: &EndpointReport) -> Value {
     match said {
         Ok((_, said)) => json!({ "endpoint": endpoint, "cluster": said }),
-        Err(why) => json!({ "endpoint": endpoint, "error": why }),
+        Err(why) => json!({ "endpoint": endpoint, "error": why.reason }),
     }
 }

@@ -7,9 +7,11 @@ use futures_util::future::join_all;
 use http::Method;
 pub(crate) use leaderboard_app_http::health::view::most_authoritative_view;
 use leaderboard_app_http::health::{CredentialTrouble, Finding, report_unconfirmed_balancer};
+use serde_json::Value;
 
 use crate::client::Client;
 use crate::client::view::{ClusterView, MemberView};
+use crate::output::escape::sanitize;
 
 /// The time limit for a member that the user has not named: a firewall may be in the way.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -67,17 +69,42 @@ async fn fetch_balancer_views(client: &Client, at: &str) -> Vec<ClusterView> {
 
 /// The findings about the balancer at this address itself; none if a node answers there. That it
 /// refuses writes counts only if it is the only endpoint.
-pub(crate) async fn check_balancer(client: &Client, at: &str, is_only: bool) -> Vec<Finding> {
+pub(crate) async fn check_balancer(
+    client: &Client,
+    at: &str,
+    is_only: bool,
+    views: &[ClusterView],
+) -> Vec<Finding> {
     let said =
         client.request_json(at, &Method::GET, "/lb/cluster", None, None, client.timeout).await;
-    let balancer = &said.unwrap_or_default()["balancer"];
+    let said = said.unwrap_or_default();
+    let balancer = &said["balancer"];
     let is_unconfirmed =
         balancer["cluster_id"].is_string() && balancer["cluster_confirmed"] == false;
     let mut found = Vec::from_iter((is_only && is_unconfirmed).then(report_unconfirmed_balancer));
     let troubles: Vec<CredentialTrouble> =
         serde_json::from_value(balancer["credential_troubles"].clone()).unwrap_or_default();
     found.extend(troubles.iter().map(|it| it.to_finding(&format!("the balancer at {at}"))));
+    let nodes = said["nodes"].as_array().into_iter().flatten();
+    found.extend(nodes.filter_map(|node| report_missed_node(at, node, views)));
     found
+}
+
+/// A node that the balancer neither uses nor reaches. A node that only rests still answers it, and a
+/// member that is down for all has a finding of its own.
+fn report_missed_node(balancer: &str, node: &Value, views: &[ClusterView]) -> Option<Finding> {
+    let (address, error) = (node["address"].as_str()?, node["error"].as_str()?);
+    let members = &most_authoritative_view(views)?.members;
+    let member = members.iter().find(|it| it.http.as_deref() == Some(address));
+    let is_down = |it: &MemberView| !it.healthy && views.iter().all(|view| view.node != it.id);
+    if node["healthy"] != false || member.is_some_and(is_down) {
+        return None;
+    }
+    let name = member.map_or_else(|| "a node".to_owned(), |it| format!("node {}", it.id));
+    Some(Finding::note(sanitize(&format!(
+        "the balancer at {balancer} cannot reach {name} at {address} ({error}): check the network \
+         between them, and the balancer's --nodes"
+    ))))
 }
 
 /// Adds the views of unseen members. Seen from here, an address may belong to another cluster.
@@ -87,6 +114,29 @@ fn add_member_views(views: &mut Vec<ClusterView>, found: impl Iterator<Item = Cl
             .is_some_and(|it| it.cluster == view.cluster && !it.cluster_id_differs(&view));
         if is_ours && members_without_view(views).iter().any(|member| member.id == view.node) {
             views.push(view);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn node_is_missed_only_if_it_runs_and_balancer_neither_uses_nor_reaches_it() {
+        for (runs, is_used, error, is_missed) in [
+            (true, false, Some("timeout"), true),
+            (true, false, None, false),
+            (true, true, Some("timeout"), false),
+            (false, false, Some("timeout"), false),
+        ] {
+            let http = Some("a:1".to_owned());
+            let members = vec![MemberView { id: 2, http, healthy: runs, ..MemberView::default() }];
+            let node = json!({ "address": "a:1", "healthy": is_used, "error": error });
+            let view = ClusterView { members, ..ClusterView::default() };
+            assert_eq!(report_missed_node("b:1", &node, &[view]).is_some(), is_missed, "{node}");
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Requests to one address after another, and the policies for when to ask the next one.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -225,6 +226,7 @@ impl Client {
 
     /// The view from the first address that has one. All further requests are for its cluster.
     pub(crate) async fn fetch_any_view(&self) -> Result<(ClusterView, Value), Failure> {
+        let is_refused = &AtomicBool::new(false);
         let described =
             self.try_endpoints(RetryPolicy::UntilAnswered, |endpoint, limit| async move {
                 let fetched = self.fetch_own_view(endpoint, limit).await;
@@ -232,10 +234,22 @@ impl Client {
                     RequestError::Refused(refusal) if refusal.missing_scope.is_some() => {
                         RequestError::Refused(self.name_scope_of_purpose(refusal))
                     }
-                    _ => RequestError::NotSent(request_error.reason()),
+                    // The address may be outdated, and the next one accept the key.
+                    _ => {
+                        is_refused.fetch_or(
+                            request_error.refusal_of_service().is_some(),
+                            Ordering::Relaxed,
+                        );
+                        RequestError::NotSent(request_error.reason())
+                    }
                 })
             });
-        let found = described.await.map_err(|error| error.into_failure(self.guessing))?;
+        let found = described.await.map_err(|error| match error {
+            RequestError::NotSent(why) if is_refused.load(Ordering::Relaxed) => {
+                Failure { exit_code: FAILED, message: format!("the request is refused\n{why}") }
+            }
+            error => error.into_failure(self.guessing),
+        })?;
         // Not only at the change itself: the command plans it, or finds it needless, from what it reads.
         if self.purpose.is_some() {
             self.cross_check_cluster(self.timeout).await?;

@@ -60,6 +60,12 @@ impl RequestError {
         matches!(self, Self::Refused(refusal) if !refusal.may_try_again && !refusal.unknown)
     }
 
+    /// The refusal, if a node or a balancer has answered with one.
+    pub(crate) fn refusal_of_service(&self) -> Option<&Refusal> {
+        let Self::Refused(refusal) = self else { return None };
+        (!refusal.is_from_stranger()).then_some(refusal)
+    }
+
     /// The reason at one address, in a line.
     pub(crate) fn reason(self) -> String {
         match self {

@@ -5,19 +5,22 @@ use unicode_width::UnicodeWidthStr as _;
 
 use crate::output::escape::sanitize;
 
-/// The head and the rows, in lines.
+/// The head and the rows, in lines. The last cell of a short row spans the remaining columns.
 pub(crate) fn format_table(head: &[&str], rows: &[Vec<String>]) -> String {
     let head: Vec<String> = head.iter().map(|&title| title.to_owned()).collect();
     let rows: Vec<Vec<String>> =
         rows.iter().map(|row| row.iter().map(|cell| sanitize(cell)).collect()).collect();
     let width = |column: usize| {
-        let cells = std::iter::once(&head).chain(&rows).filter_map(|row| row.get(column));
+        let is_in_column = |row: &&Vec<String>| row.len() >= head.len() || column + 1 < row.len();
+        let cells =
+            std::iter::once(&head).chain(&rows).filter(is_in_column).map(|row| &row[column]);
         cells.map(|cell| cell.width()).max().unwrap_or_default()
     };
     let widths: Vec<usize> = (0..head.len()).map(width).collect();
     let line = |row: &Vec<String>| {
         let cells = row.iter().zip(&widths);
-        let cells = cells.map(|(cell, &width)| cell.clone() + &" ".repeat(width - cell.width()));
+        let cells = cells
+            .map(|(cell, &width)| cell.clone() + &" ".repeat(width.saturating_sub(cell.width())));
         cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
     };
     std::iter::once(&head).chain(&rows).map(line).collect::<Vec<_>>().join("\n")
@@ -51,6 +54,12 @@ mod tests {
         let rows = [["李雷", "1"], ["ab", "2"]].map(|row| row.map(str::to_owned).to_vec());
         assert_eq!(format_table(&["NAME", "N"], &rows), "NAME  N\n李雷  1\nab    2");
         assert_eq!((or_dash(Some(7)), or_dash(None::<u64>)), ("7".into(), "-".into()));
+    }
+
+    #[test]
+    fn last_cell_of_short_row_widens_no_column() {
+        let rows = [vec!["12".to_owned(), "a long error".to_owned()]];
+        assert_eq!(format_table(&["A", "B", "C"], &rows), "A   B  C\n12  a long error");
     }
 
     #[test]

@@ -249,3 +249,58 @@ fn fitness_and_credentials_have_their_severity() {
         );
     }
 }
+
+#[test]
+fn slow_or_hanging_disk_is_a_note_with_its_time() {
+    for (recent, pending, words) in [
+        (199, 1, None),
+        (700, 0, Some("is slow: a sync takes 700 ms")),
+        (3000, 3, Some("is slow: a sync takes 3000 ms")),
+        (700, 9, Some("hangs: a sync has been running for 9 s")),
+    ] {
+        let log = json!({ "log": { "recent_sync_ms": recent, "pending_sync_seconds": pending } });
+        let found = diagnose(&[&view(1, &log)], &[]);
+        assert_eq!(found.len(), words.iter().len(), "{found:?}");
+        let is_right = |it| found[0].kind == Severity::Note && found[0].text.contains(it);
+        assert!(words.is_none_or(is_right), "{found:?}");
+    }
+}
+
+#[test]
+fn node_behind_with_hanging_disk_is_a_problem_that_names_the_disk() {
+    let hangs = json!({ "applied_index": 4, "log": { "pending_sync_seconds": 9 } });
+    for is_healthy in [true, false] {
+        let mut leader = view(1, &json!({}));
+        leader.members[1].healthy = is_healthy;
+        let found = diagnose(&[&leader, &view(2, &hangs)], &[]);
+        assert_eq!(found[0].kind, Severity::Temporary);
+        assert!(found[0].text.contains("waits for its disk"), "{found:?}");
+    }
+}
+
+#[test]
+fn each_exported_cause_is_raised_by_one_view_alone() {
+    let authority = |state| json!({ "credential_troubles": [{ "credential": "node_authority", "state": state, "seconds": 9 }] });
+    for &cause in Cause::EXPORTED {
+        let (node, fields) = match cause {
+            Cause::BalancerUnconfirmed => continue,
+            Cause::FilesRefused => (2, authority("refused")),
+            Cause::CertificateInvalid => (2, authority("not_yet_valid")),
+            Cause::AuthorityExpiring => (2, authority("expiring")),
+            Cause::Joining => (4, json!({ "joining": "new_member" })),
+            Cause::NotAMember => (4, json!({})),
+            Cause::NoLeader => (2, json!({ "leader": null })),
+            Cause::LeaderNotAMember => (2, json!({ "leader": 4 })),
+            Cause::FollowerSilent => {
+                (1, json!({ "members": [{ "id": 1, "healthy": true }, { "id": 2 }] }))
+            }
+            Cause::EntriesLost => (2, json!({ "log": { "limping": true } })),
+            Cause::DiskHangs => (2, json!({ "log": { "pending_sync_seconds": 9 } })),
+            _ => panic!("{cause:?} needs a case"),
+        };
+        let mut text = String::new();
+        crate::health::append_finding_metric(&mut text, &diagnose(&[&view(node, &fields)], &[]));
+        let raised = Vec::from_iter(text.lines().filter(|line| line.ends_with("} 1")));
+        assert_eq!(raised, [format!("leaderboard_finding{{cause=\"{}\"}} 1", cause.name())]);
+    }
+}
