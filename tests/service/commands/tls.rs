@@ -1,9 +1,14 @@
 //! TLS from end to end, as an operator sets it up: `leaderboard certs`, a node, a balancer, and
 //! commands to both.
 
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use service_tests::program::{ChildProcess, leaderboard_command, node_command, request, run};
 
 /// Runs a command that must succeed. Returns its output.
@@ -110,4 +115,33 @@ fn status_with_refused_certificate_fails_until_it_is_restored() {
     node.wait_for_log("match those in use again");
     let table = run_cli_ok(&["status"], &at, &dir.path().join("ca.pem"));
     assert!(table.contains("PRIORITY\n") && table.ends_with(" 7\n"), "{table}");
+}
+
+#[test]
+fn command_through_proxy_with_only_tls12_succeeds() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut certs = leaderboard_command(&["certs", "--http", "127.0.0.1", "--out"]);
+    certs.arg(dir.path());
+    assert_eq!(run(certs).0, Some(0));
+    let certificate = CertificateDer::from_pem_file(dir.path().join("http.pem")).unwrap();
+    let key = PrivateKeyDer::from_pem_file(dir.path().join("http.key")).unwrap();
+    #[allow(deprecated, reason = "`ring` is not post-quantum, but quick to build")]
+    let config =
+        ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
+            .with_protocol_versions(&[&rustls::version::TLS12])
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(vec![certificate], key)
+            .unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let at = format!("https://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        let tls = ServerConnection::new(config.into()).unwrap();
+        let mut stream = StreamOwned::new(tls, listener.accept().unwrap().0);
+        BufReader::new(&mut stream).lines().map_while(Result::ok).find(String::is_empty);
+        let answer =
+            b"HTTP/1.1 200 OK\r\nraft-node: 1\r\ncontent-length: 13\r\n\r\n{\"boards\":[]}";
+        stream.write_all(answer).unwrap();
+    });
+    run_cli_ok(&["boards", "list"], &at, &dir.path().join("ca.pem"));
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use followed_files::{Content, FileError, Followed};
 use rustls::client::Resumption;
-use rustls::version::TLS13;
+use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, RootCertStore};
 
 use super::reload_logger;
@@ -55,7 +55,9 @@ fn parse_client_config(contents: &[Content]) -> Result<ClientConfig, FileError> 
     }
     #[allow(deprecated, reason = "`ring` is not post-quantum, but quick to build")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(&[&TLS13]);
+    // A proxy in front of the service may have only TLS 1.2.
+    let builder =
+        ClientConfig::builder_with_provider(provider).with_protocol_versions(&[&TLS13, &TLS12]);
     let builder = builder.map_err(|why| FileError::new(path, why))?;
     let mut config = builder.with_root_certificates(roots).with_no_client_auth();
     config.alpn_protocols = vec![ALPN.to_vec()];
