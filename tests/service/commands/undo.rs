@@ -618,3 +618,37 @@ fn ban_advice_with_hostile_name_names_that_player() {
     let (_, refusal) = run(studio.command("players ban ann", 2));
     assert_eq!(parsed_value(refusal.rsplit('`').nth(1).expect(&refusal), "scope"), "moderate");
 }
+
+#[test]
+#[ignore = "slow: left to the gate"]
+fn restore_beyond_memory_of_nodes_names_limit_that_suffices() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = |data: &str, mebibytes: &str| {
+        let mut command = node_command(&dir.path().join(data));
+        command.arg(format!("--memory-max={mebibytes}MiB"));
+        let mut node = ChildProcess::start(command);
+        let at = node.http_address();
+        wait_until_ready(&at);
+        (node, at)
+    };
+    let run_at = |at: &str, line: &str| {
+        let mut command = leaderboard_command(&Vec::from_iter(line.split(' ')));
+        command.current_dir(&dir).args(["--endpoints", at]);
+        run(command)
+    };
+    let rows: String = (0..20_000).map(|it| format!("player-{it:040},{it}\n")).collect();
+    fs::write(dir.path().join("big.csv"), rows).unwrap();
+    let restore = "backup restore-board big.backup default --as big";
+    let (_full, at) = start("full", "8");
+    assert!(run_at(&at, "import default big.csv").1.contains("fill the 8 MiB"));
+    assert_eq!(run_at(&at, "backup save big.backup").0, Some(0));
+    let (_, at_begin) = run_at(&at, restore);
+    assert!(at_begin.contains("MiB are missing"), "{at_begin}");
+
+    let (_small, at) = start("small", "2");
+    let (code, at_part) = run_at(&at, restore);
+    assert!(code == Some(1) && !at_part.contains("elete a board"), "{at_part}");
+    let (_, advice) = at_part.split_once("Give each node ").expect(&at_part);
+    let (_larger, at) = start("larger", advice.split(' ').next().unwrap());
+    assert_eq!(run_at(&at, restore).0, Some(0));
+}

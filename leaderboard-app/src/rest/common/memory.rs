@@ -329,8 +329,7 @@ impl MemoryBudget {
             && (footprint.keys <= peak_bytes_for_state(footprint.boards)
                 || !self.should_trim_idempotency_keys())
         {
-            let has_many_keys = footprint.keys > usage.max_bytes / 8;
-            (if has_many_keys { "boards and idempotency keys" } else { "boards" }, "Delete a board")
+            blame_boards(&command.action, footprint.keys > usage.max_bytes / 8)
         } else if lacks_room_for_key() && is_large && footprint.large_keys > usage.max_bytes / 16 {
             ("idempotency keys", "Send at most 20 scores at once")
         } else if lacks_room_for_key() || !fits {
@@ -385,6 +384,16 @@ impl MemoryBudget {
 
 const fn begins_restore(action: &Action<'_>) -> bool {
     matches!(action, Action::Restore { step: RestoreStep::Begin { .. }, .. })
+}
+
+/// What fills the memory if that is mostly boards, and the advice.
+const fn blame_boards(action: &Action<'_>, has_many_keys: bool) -> (&'static str, &'static str) {
+    match action {
+        // There may be no board left to delete.
+        Action::Restore { .. } => ("this restore and the other data", "Make room"),
+        _ if has_many_keys => ("boards and idempotency keys", "Delete a board"),
+        _ => ("boards", "Delete a board"),
+    }
 }
 
 const NO_ROOM_FOR_RESTORE: (&str, &str) = (

@@ -10,6 +10,7 @@
 //! | [`shown`] | the hidden rows that the second run has ranked on its way |
 //! | [`plan`], [`compare`], [`conflicts`] | the outcome against the live board |
 //! | [`upload`], [`cluster`] | the steps that commit it |
+//! | [`shortage`] | the memory that the nodes lack for it |
 
 mod cluster;
 mod compare;
@@ -19,6 +20,7 @@ mod plan;
 mod rebuild;
 mod search;
 mod selection;
+mod shortage;
 mod shown;
 #[cfg(test)]
 mod tests;

@@ -183,6 +183,13 @@ impl Site for Cluster<'_> {
             Err(error) if matches!(&error, RequestError::Refused(it) if it.code == "condition_failed") => {
                 Err(StepError::Ended(failure(error.reason())))
             }
+            Err(RequestError::Refused(refusal)) if refusal.code == "memory_full" => {
+                let why = failure(refusal.detail);
+                Err(match self.client.fetch_any_view().await {
+                    Ok((view, _)) => StepError::MemoryFull(why, view.memory),
+                    Err(_) => StepError::Failed(why),
+                })
+            }
             Err(error) => Err(StepError::Failed(failure(error.reason()))),
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use leaderboard_app_http::health::view::MemoryView;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::model::{EntryId, Harm, LogBatch, RestoreStep, Seals, Settled};
 use leaderboard_app_state::types::BoardId;
@@ -52,6 +53,8 @@ pub(super) trait Site {
 pub(super) enum StepError {
     /// The nodes have ended the restore, and nothing has changed.
     Ended(Failure),
+    /// The nodes have no room for the step.
+    MemoryFull(Failure, MemoryView),
     Failed(Failure),
 }
 
@@ -88,6 +91,12 @@ impl Plan<'_> {
     pub(super) fn changes_nothing(&self) -> bool {
         self.merges
             && self.live.as_ref().is_some_and(|it| is_same(it.board(), self.restored.board()))
+    }
+
+    /// The rows in all rankings of the restored board.
+    pub(super) fn rows(&self) -> u64 {
+        let board = self.restored.board();
+        board.all_time().len() + board.seasons().map(|it| it.scores().len()).sum::<u64>()
     }
 
     pub(super) fn preview(&self) -> String {

@@ -7,6 +7,7 @@ use raft_grpc::LogIndex;
 use super::conflicts::{Conflicts, Kind};
 use super::plan::{Plan, Runs, Site, StepError};
 use super::rebuild::failure;
+use super::shortage;
 use crate::exit::Failure;
 use crate::output::{print_progress, progress};
 
@@ -87,7 +88,16 @@ pub(super) async fn restore(
             continue;
         }
         let begin = RestoreStep::Begin { replaces, merges, forces, reserved_bytes: None };
-        let id = site.step(begin).await.map_err(StepError::into_failure)?;
+        let id = match site.step(begin).await {
+            Ok(id) => id,
+            Err(StepError::MemoryFull(mut why, memory)) => {
+                let plan = runs.plan()?;
+                why.message +=
+                    &shortage::advice(&memory, plan.rows(), &plan.restored.parts(runs.name()), 0);
+                return Err(why);
+            }
+            Err(StepError::Ended(why) | StepError::Failed(why)) => return Err(why),
+        };
         let why = match upload(runs, site, Consent { replaces, ..consent }, LogIndex(id)).await {
             Ok(Ending::Restored(mut restored)) => {
                 // Also without `--force`, because the nodes refuse only harms. Only for a merge does
@@ -103,7 +113,7 @@ pub(super) async fn restore(
                 return Ok(Ending::Restored(restored));
             }
             Ok(ending) => return Ok(ending),
-            Err(StepError::Failed(failure)) => return Err(failure),
+            Err(StepError::Failed(why) | StepError::MemoryFull(why, _)) => return Err(why),
             Err(StepError::Ended(why)) if attempts == ATTEMPTS_MAX => {
                 return Err(nothing_restored(why));
             }
@@ -137,7 +147,7 @@ async fn upload(
     let undo = record.as_deref().map(|it| UndoRecord::new(it).expect("it was just encoded"));
     match site.step(RestoreStep::Finish { id, parts, undo }).await {
         Ok(index) => Ok(Ending::Restored(Restored { index, ..restored })),
-        Err(StepError::Failed(mut why)) => {
+        Err(StepError::Failed(mut why) | StepError::MemoryFull(mut why, _)) => {
             why.message += "\nThe board is restored whole or not at all: `leaderboard backup history` tells which.";
             Err(StepError::Failed(why))
         }
@@ -155,21 +165,32 @@ async fn send_parts(
     if !runs.reach(site, id.0).await? {
         return Err(StepError::Ended(failure("the log has moved on too fast".to_owned())));
     }
-    let (parts, record, restored) = {
+    let (parts, rows, record, restored) = {
         let plan = runs.plan()?;
         if let Some(ending) = consent.ending(&plan)? {
             return Ok(Err(ending));
         }
         let parts = plan.restored.parts(runs.name());
-        let has_replaced = plan.replaces();
+        let (rows, has_replaced) = (plan.rows(), plan.replaces());
         let Plan { summary, has_import, conflicts: accepted, record, .. } = plan;
         let late = Conflicts::default();
-        (parts, record, Restored { index: 0, has_replaced, summary, has_import, accepted, late })
+        (
+            parts,
+            rows,
+            record,
+            Restored { index: 0, has_replaced, summary, has_import, accepted, late },
+        )
     };
     let bar = progress::count_progress_bar("restoring", parts.len() as u64);
-    for (number, bytes) in (0..).zip(&parts) {
-        site.step(RestoreStep::Part { id, number, bytes }).await?;
-        bar.inc(1);
+    for (number, bytes) in parts.iter().enumerate() {
+        match site.step(RestoreStep::Part { id, number: number as u64, bytes }).await {
+            Ok(_) => bar.inc(1),
+            Err(StepError::MemoryFull(mut why, memory)) => {
+                why.message += &shortage::advice(&memory, rows, &parts, number);
+                return Err(why.into());
+            }
+            Err(error) => return Err(error),
+        }
     }
     Ok(Ok((parts.len() as u64, record, restored)))
 }
@@ -183,13 +204,6 @@ async fn cancel<T>(site: &mut impl Site, id: LogIndex, result: T) -> T {
 fn nothing_restored(mut failure: Failure) -> Failure {
     failure.message += "\nNothing was restored.";
     failure
-}
-
-impl StepError {
-    fn into_failure(self) -> Failure {
-        let (Self::Ended(failure) | Self::Failed(failure)) = self;
-        failure
-    }
 }
 
 impl From<Failure> for StepError {

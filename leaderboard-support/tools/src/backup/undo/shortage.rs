@@ -1,0 +1,31 @@
+//! How much memory the nodes lack for a restore. They cannot tell, because they get it part by part.
+//!
+//! The figures are those of "How much a node needs" in `docs/deploy.md`, and err on the high side.
+
+use leaderboard_app_http::health::view::MemoryView;
+
+const MIB: u64 = 1 << 20;
+/// The memory of a row, beside its bytes in a part.
+const ROW_BYTES: u64 = 85;
+/// A node counts a board three times: a snapshot and a backup can each hold a copy.
+const COPIES: u64 = 3;
+/// What a node counts for the program, or half of its limit if that is less.
+const PROGRAM_BYTES: u64 = 48 * MIB;
+
+/// Advice after the nodes have taken only the first `taken` parts of a board with so many rows.
+pub(super) fn advice(memory: &MemoryView, rows: u64, parts: &[Vec<u8>], taken: usize) -> String {
+    let size = |parts: &[Vec<u8>]| parts.iter().map(|it| it.len() as u64).sum::<u64>();
+    let bytes_left = size(&parts[taken..]);
+    let rows_left = rows.saturating_mul(bytes_left) / size(parts).max(1);
+    let missing = COPIES * (bytes_left + rows_left * ROW_BYTES)
+        + memory.used_bytes.saturating_sub(memory.max_bytes);
+    // Up to a third of a higher limit goes to the log, and to the changes during the restore.
+    let limit =
+        memory.max_bytes + (missing + PROGRAM_BYTES.saturating_sub(memory.max_bytes / 2)) * 3 / 2;
+    format!(
+        "\nUp to about {} MiB are missing. Give each node {} MiB, with --memory-max or as the limit \
+         of its container, and run the command again.",
+        missing.div_ceil(MIB),
+        limit.div_ceil(MIB)
+    )
+}
