@@ -275,9 +275,7 @@ async fn save(client: &Client, file: &Path, stale: bool) -> Result<(), RequestEr
             tell(&format!(
                 "too many nodes have lost their log files: saving the memory of node {node}"
             ));
-            let mut client = client.clone();
-            client.endpoints = vec![address];
-            from(&client, true).await
+            from(&client.with_endpoints(vec![address]), true).await
         }
         saved => saved,
     }

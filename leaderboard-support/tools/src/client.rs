@@ -1,8 +1,9 @@
 //! The HTTP client of the commands: requests to one address.
 //!
-//! `failover` tries one address after another; `cluster` keeps them to one cluster; `download` saves
-//! long responses; `view` has the types of responses, `request_error` the errors, `keyed_write` what
-//! the attempts of a write share, and `args` the options that all commands share.
+//! `failover` tries one address after another, from the one whose `turn` it is; `cluster` keeps them
+//! to one cluster; `download` saves long responses; `view` has the types of responses,
+//! `request_error` the errors, `keyed_write` what the attempts of a write share, and `args` the
+//! options that all commands share.
 
 use std::str::FromStr;
 use std::sync::{Arc, OnceLock};
@@ -30,6 +31,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout};
+use turn::Turn;
 use view::{ClusterView, Refusal};
 
 use crate::exit::{FAILED, Failure};
@@ -52,6 +54,8 @@ pub(crate) struct Client {
     http: Pool,
     connector: Connector,
     pub(crate) endpoints: Vec<NodeAddress>,
+    /// Clones with the same endpoints share it.
+    turn: Arc<Turn>,
     /// The endpoints before a command has narrowed them, or added the leader.
     given_endpoints: Arc<[NodeAddress]>,
     pub(crate) timeout: Duration,
@@ -107,6 +111,7 @@ impl Client {
             connector,
             given_endpoints: endpoints.as_slice().into(),
             endpoints,
+            turn: Arc::default(),
             timeout,
             guessing,
             key,
@@ -166,6 +171,9 @@ impl Client {
         write: Option<&KeyedWrite<'_>>,
         limit: Duration,
     ) -> Result<Bytes, RequestError> {
+        if write.is_some() {
+            self.learn_cluster_of_first_refusal(endpoint, limit).await;
+        }
         let (begin, mut left, mut renewals) = (Instant::now(), limit, 0);
         if write.is_some() && self.endpoints.len() > 1 && self.cluster_id.get().is_none() {
             self.learn_cluster(endpoint, limit / 2).await?;
@@ -433,4 +441,5 @@ pub(crate) mod download;
 pub(crate) mod failover;
 pub(crate) mod keyed_write;
 pub(crate) mod request_error;
+mod turn;
 pub(crate) mod view;

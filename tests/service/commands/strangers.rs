@@ -79,3 +79,18 @@ fn command_behind_proxy_waits_for_balancer_and_takes_its_refusal() {
     let (is_done, said) = run_at("boards list", &at);
     assert!(!is_done && said.contains("LEADERBOARD_API_KEY"), "{said}");
 }
+
+#[test]
+fn write_after_read_that_went_on_to_another_cluster_does_not_follow() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut node = ChildProcess::start(node_command(directory.path()));
+    let other = node.http_address();
+    wait_until_ready(&other);
+    let electing = start_server(&["HTTP/1.1 503 -\r\nraft-node: 1\r\n\
+         raft-cluster: 00000000000000000000000000000007\r\ncontent-length: 59\r\n\r\n\
+         {\"code\":\"no_leader\",\"outcome\":\"not_applied\",\"retry\":\"safe\"}"]);
+    let (is_done, said) =
+        run_at("boards set monza --timeout 300ms", &format!("{electing},{other}"));
+    assert!(!is_done, "{said}");
+    assert!(!run_at("boards list", &other).1.contains("monza"));
+}

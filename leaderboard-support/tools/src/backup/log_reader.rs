@@ -38,14 +38,13 @@ pub(super) enum Report {
 
 pub(super) struct LogReader {
     client: Client,
-    endpoint: usize,
     /// Those of the cluster that has sent the last batch.
     pub(super) directories: Directories,
 }
 
 impl LogReader {
     pub(super) fn new(client: &Client, directories: Directories) -> Self {
-        Self { client: client.with_pool_size(1), endpoint: 0, directories }
+        Self { client: client.with_pool_size(1), directories }
     }
 
     /// The entries after this one of this cluster. If no node has them any more, or without `after`,
@@ -57,8 +56,9 @@ impl LogReader {
     ) -> Result<LogBatch, ReadError> {
         let (mut later, mut error) = (None, None);
         let (mut left, mut limit) = (self.client.endpoints.len().max(ATTEMPTS_MIN), FIRST_TIMEOUT);
+        let mut place = self.client.current_place();
         loop {
-            match self.ask(after, report, limit).await {
+            match self.ask(place, after, report, limit).await {
                 Ok(answer) if after.is_none_or(|it| it.1 == answer.0.previous) => {
                     return Ok(self.accept(answer));
                 }
@@ -66,7 +66,7 @@ impl LogReader {
                 Err(ReadError::Refused(_)) if error.is_some() => {}
                 Err(why) => error = Some(why),
             }
-            self.endpoint = (self.endpoint + 1) % self.client.endpoints.len();
+            place = self.client.fail_over(place);
             (left, limit) = (left - 1, self.client.timeout);
             if left == 0 {
                 return later
@@ -87,6 +87,7 @@ impl LogReader {
 
     async fn ask(
         &self,
+        place: usize,
         after: Option<(u128, EntryId)>,
         report: Report,
         limit: Duration,
@@ -102,7 +103,7 @@ impl LogReader {
                 format!("/v1/log?after={}&current={is_current}", last.index),
             ),
         };
-        let endpoint = client.endpoints[self.endpoint].as_str();
+        let endpoint = client.endpoints[place].as_str();
         let unavailable = |why: String| ReadError::Unavailable(format!("{endpoint}: {why}"));
         let refused = |exit_code, why: &str| {
             ReadError::Refused(Failure { exit_code, message: format!("{endpoint} {why}") })

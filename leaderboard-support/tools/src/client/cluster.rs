@@ -71,6 +71,16 @@ impl Client {
         Ok(())
     }
 
+    /// Keeps to the cluster of a node that an earlier request has left, as in an election: a read may
+    /// have gone on to an `endpoint` of another cluster, and a write must not follow it.
+    pub(super) async fn learn_cluster_of_first_refusal(&self, endpoint: &str, limit: Duration) {
+        let first = self.turn.first_refusing.get().map(|&place| self.endpoints[place].as_str());
+        if let Some(first) = first.filter(|it| *it != endpoint && self.cluster_id.get().is_none()) {
+            // If it is silent now, the next one that answers decides.
+            let _ = self.learn_cluster(first, limit.min(CROSS_CHECK_TIMEOUT)).await;
+        }
+    }
+
     /// `None` for an empty node, and for a balancer that is not sure of its cluster.
     async fn fetch_cluster_id(&self, endpoint: &str) -> Result<Option<HeaderValue>, RequestError> {
         let answer = self.send(endpoint, PROBE_TARGET, Request::builder(), Bytes::new()).await?;

@@ -19,8 +19,9 @@ use super::view::{ClusterView, Refusal};
 use super::{Client, parse_response};
 use crate::exit::{FAILED, Failure};
 
-/// Time limit of an address while others are left, so that a node that hangs does not keep them
-/// from answering.
+/// Time limit of an address, so that a node that hangs does not keep the others from answering. The
+/// last in the list has the whole time, for a cluster that is slow. The last in turn would waste it,
+/// because that one has just failed.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The pause before all addresses are tried again.
@@ -73,8 +74,8 @@ impl Client {
     {
         let mut failures = Vec::new();
         let mut refused = None;
-        for (left, endpoint) in (0..self.endpoints.len()).rev().zip(&self.endpoints) {
-            let hurries = left > 0 && policy != RetryPolicy::Once;
+        for (place, endpoint) in self.endpoints_in_turn() {
+            let hurries = place + 1 < self.endpoints.len() && policy != RetryPolicy::Once;
             let limit = if hurries { self.timeout.min(ATTEMPT_TIMEOUT) } else { self.timeout };
             match ask(endpoint.as_str(), limit).await {
                 Err(request_error) if policy.should_retry(&request_error) => match request_error {
@@ -83,16 +84,21 @@ impl Client {
                         let detail = format!("{endpoint}: {}", it.detail);
                         refused.get_or_insert(RequestError::Refused(Refusal { detail, ..it }));
                     }
-                    RequestError::Refused(_) => refused = Some(request_error),
+                    RequestError::Refused(_) => {
+                        self.turn.first_refusing.get_or_init(|| place);
+                        refused = Some(request_error);
+                    }
                     request_error => {
                         failures.push(format!("{endpoint}: {}", request_error.reason()));
                     }
                 },
                 Err(RequestError::Broken(why)) => {
+                    self.fail_over(place);
                     return Err(RequestError::Broken(format!("{endpoint}: {why}")));
                 }
                 done => return done,
             }
+            self.fail_over(place);
         }
         Err(refused.unwrap_or_else(|| RequestError::NotSent(failures.join("\n"))))
     }
@@ -325,6 +331,39 @@ mod tests {
     use tokio::net::{TcpListener, TcpSocket};
 
     use super::*;
+
+    /// The addresses that one request asks, each with its seconds, while some are silent.
+    async fn ask(client: &Client, policy: RetryPolicy, silent: &str) -> String {
+        let mut asked = Vec::new();
+        let answer = client.try_endpoints(policy, |endpoint, limit| {
+            let host = &endpoint[..1];
+            asked.push(format!("{host}{}", limit.as_secs()));
+            let error = silent.contains(host).then(|| RequestError::Broken(String::new()));
+            std::future::ready(error.map_or(Ok(()), Err))
+        });
+        drop(answer.await);
+        asked.join(" ")
+    }
+
+    #[tokio::test]
+    async fn request_after_failover_begins_with_address_that_answered_last() {
+        use RetryPolicy::{UntilAccepted, UntilAnswered};
+        let endpoints = ["a:1", "b:1", "c:1"].map(|it| it.parse().unwrap());
+        let client = Client::new(endpoints.into(), Duration::from_secs(8), false, None, None);
+        for (policy, silent, expected) in [
+            (UntilAnswered, "a", "a2 b2"),
+            (UntilAnswered, "a", "b2"),
+            (UntilAnswered, "abc", "b2 c8 a2"),
+            (UntilAnswered, "bc", "b2 c8 a2"),
+            // A request that may have been carried out is not repeated, but the next goes elsewhere.
+            (UntilAccepted, "a", "a2"),
+            (UntilAccepted, "a", "b2"),
+        ] {
+            assert_eq!(ask(&client.for_any_cluster(), policy, silent).await, expected);
+        }
+        let with_leader = client.with_first_endpoint("l:1".parse().unwrap());
+        assert_eq!(ask(&with_leader, UntilAnswered, "l").await, "l2 b2");
+    }
 
     #[tokio::test]
     async fn lost_write_response_advises_retry_with_same_key() {

@@ -107,24 +107,13 @@ struct BenchBoard {
     answers: AtomicU64,
 }
 
-/// The place of the first endpoint that answers for the board. The measured writes have no key, so
-/// they cannot go on from an address at which another server has answered.
-async fn first_answering(client: &Client, path: &str) -> Option<usize> {
-    let found = client.try_endpoints(RetryPolicy::UntilAnswered, |endpoint, limit| async move {
-        client.request_raw(endpoint, &Method::GET, path, None, None, limit).await.map(|_| endpoint)
-    });
-    let found = found.await.ok()?;
-    client.endpoints.iter().position(|endpoint| endpoint.as_str() == found)
-}
-
 pub(crate) async fn bench(args: &BenchArgs) -> Result<(), Failure> {
     let client = args.endpoints.client()?;
     let board = format!("bench-{}", &new_idempotency_key()[..12]);
     let path = format!("/v1/boards/{board}");
     let rules = json!({ "operator": "sum" });
     client.request(&Method::PUT, &path, Some(&rules), Some(&new_idempotency_key())).await?;
-    let mut pooled = client.with_pool_size(args.connections.into());
-    pooled.endpoints.rotate_left(first_answering(&client, &path).await.unwrap_or(0));
+    let pooled = client.with_pool_size(args.connections.into());
     let arena = Arc::new(BenchBoard { client: pooled, board, answers: AtomicU64::new(0) });
     // As a task, it shares a thread with the requests. From here, each would wake another thread.
     let mut running = JoinSet::new();
@@ -185,7 +174,7 @@ impl BenchBoard {
             let body = json!({ "player": player, "score": 1 });
             (Method::POST, format!("/v1/boards/{board}/scores"), Some(body))
         };
-        // The first address is usually a balancer. The others are used if it cannot be reached.
+        // The measured writes have no key, so none may be sent twice.
         let asked = client.try_endpoints(RetryPolicy::Once, |endpoint, limit| {
             client.request_json(endpoint, &method, &path, body.as_ref(), None, limit)
         });

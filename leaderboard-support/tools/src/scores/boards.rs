@@ -221,8 +221,7 @@ async fn set(
 async fn reset_time(client: &Client) -> Result<(), Failure> {
     let (view, _) = client.with_purpose(&routes::RESET_TIME).fetch_leader_view().await?;
     let leader = view.leader.and_then(|leader| view.member(leader)?.http.as_ref()?.parse().ok());
-    let mut client = client.clone();
-    client.endpoints.splice(0..0, leader);
+    let client = leader.map_or_else(|| client.clone(), |it| client.with_first_endpoint(it));
     let path = "/v1/cluster/time:reset";
     let done = client.admin_request(&Method::POST, path, None, client.timeout).await;
     let done = done.map_err(|request_error| request_error.into_failure(client.guessing))?;

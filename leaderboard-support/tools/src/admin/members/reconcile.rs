@@ -89,8 +89,7 @@ async fn take_step(client: &Client, count: u64) -> Result<Step, Failure> {
     });
     let step = plan(&leader, &join_all(nodes).await);
     // A given endpoint may be the empty node, which can forward nothing.
-    let mut client = client.clone();
-    client.endpoints.insert(0, addresses_of(&leader, leader.node)?.1);
+    let client = client.with_first_endpoint(addresses_of(&leader, leader.node)?.1);
     match step {
         Step::Add(id) => {
             let (raft, http) = addresses_of(&leader, id)?;
@@ -113,9 +112,9 @@ async fn take_step(client: &Client, count: u64) -> Result<Step, Failure> {
 
 /// The view of the leader that any endpoint knows. Fails if no endpoint answers.
 async fn find_leader(client: &Client) -> Result<Option<ClusterView>, Failure> {
-    for endpoint in &client.endpoints {
-        let mut one = client.clone();
-        (one.endpoints, one.timeout) = (vec![endpoint.clone()], client.timeout.min(LOOK_TIMEOUT));
+    for (place, endpoint) in client.endpoints_in_turn() {
+        let mut one = client.with_endpoints(vec![endpoint.clone()]);
+        one.timeout = client.timeout.min(LOOK_TIMEOUT);
         match one.fetch_leader_view().await {
             // A leader that removes itself is about to step down.
             Ok((view, _)) if view.is_leader() && view.member(view.node).is_some() => {
@@ -123,6 +122,7 @@ async fn find_leader(client: &Client) -> Result<Option<ClusterView>, Failure> {
             }
             Ok(_) | Err(_) => {}
         }
+        client.fail_over(place);
     }
     client.fetch_any_view().await.map(|_| None)
 }

@@ -152,6 +152,8 @@ async fn change_refused_by_first_node_skips_other_clusters() {
         } else {
             client.admin_request(&Method::POST, MEMBERS, None, client.timeout).await.unwrap();
         }
+        // From the first address again, so that the write meets the other cluster too.
+        let client = client.with_endpoints(client.endpoints.clone());
         client.request(&Method::POST, "/add_vote", None, Some("key")).await.unwrap();
         let changes: Vec<_> = changes.try_iter().collect();
         let is_own = |it: &Change| it.at == "own" && it.named_cluster.as_deref() == Some("own");
