@@ -366,6 +366,9 @@ export class Leaderboard {
         return await this.#attempt(this.#endpoints[endpoint], target, { ...init, headers }, limitMs, signal, read);
       } catch (error) {
         if (!(error instanceof LeaderboardError)) throw error;
+        const isCancelled = signal?.aborted && signal.reason?.name !== "TimeoutError";
+        // Each endpoint has its own rate limit, which a client should not evade.
+        const failsOver = (error.retry !== "never" || error.outcome === "unknown") && error.status !== 429 && !isCancelled;
         if (signal?.aborted) {
           Object.assign(error, { code: "aborted", message: "aborted: The caller has ended the request.", cause: signal.reason });
         }
@@ -384,6 +387,8 @@ export class Leaderboard {
           [error.key, error.since] = [write.key, write.since];
           if (write.isInDoubt && error.retry !== "never") error.retry = write.isKeyed ? "same_key_only" : "never";
         }
+        // Also if this call ends here, so that the next one does not wait for the same endpoint.
+        if (failsOver) this.#failOver(endpoint);
         error.outcome = write?.isInDoubt ? "unknown" : "not_applied";
         const refreshes = error.status === 401 && mayRefresh;
         mayRefresh = typeof this.#token === "function" && error.status !== 401;
@@ -397,8 +402,6 @@ export class Leaderboard {
           this.#hasWarnedOfCors = true;
           console.warn(`Leaderboard: ${error.message} The write keeps trying.`);
         }
-        // Each endpoint has its own rate limit, which a client should not evade.
-        if (!refreshes && error.status !== 429) this.#failOver(endpoint);
         await sleep(waitMs, signal);
         await budget?.turn(signal);
         if (budget && performance.now() + ATTEMPT_MIN_MS > deadline) throw error;

@@ -32,6 +32,15 @@ test("submit_answer_lost_counts_once_with_one_key_at_all_endpoints", async (t) =
   assert.equal(keysOf(first, second).size, 1);
 });
 
+test("call_after_one_that_ran_out_of_time_begins_at_next_endpoint", async (t) => {
+  for (const hasSignal of [false, true]) {
+    const [hung, next] = [await proxy(t, balancer, hang), await proxy(t, balancer, hang)];
+    const client = connect([hung.url, next.url], hasSignal ? {} : { timeoutMs: 300 });
+    const call = () => failure(client.top("default", hasSignal ? { signal: AbortSignal.timeout(300) } : {}));
+    await until(async () => (await call(), next.seen.length > 0));
+  }
+});
+
 test("submit_refused_after_lost_answer_stays_unknown_until_repeated", async (t) => {
   const { url } = await proxy(t, balancer, loseAnswer, refuse(503, "no_leader", "safe"), refuse(401, "key_required", "never"));
   const error = await failure(connect(url).submit("default", "doubt", 5));

@@ -308,6 +308,10 @@ class Leaderboard(Methods):
                 if request.may_move_since and may_renew and "Idempotency-Since" in headers:
                     renewals += 1
                     continue
+                # Also if this call ends here, so that the next one does not wait for the same endpoint.
+                # But each endpoint has its own rate limit, which a client should not evade.
+                if (error.retry != "never" or error.outcome == "unknown") and error.status != 429:
+                    self._fail_over(endpoint)
                 if request.key is not None:
                     request.may_move_since &= error.outcome != "unknown"
                     request.is_in_doubt |= error.outcome == "unknown"
@@ -325,9 +329,6 @@ class Leaderboard(Methods):
                 is_late = time.monotonic() + wait + _ATTEMPT_MIN > deadline
                 if is_late or (error.retry == "never" and not refreshes):
                     raise
-                # Each endpoint has its own rate limit, which a client should not evade.
-                if not refreshes and error.status != 429:
-                    self._fail_over(endpoint)
                 pause(wait)
                 if request.is_in_doubt and time.time() - doubt_since > _DOUBT_MAX:
                     raise

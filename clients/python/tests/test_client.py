@@ -90,6 +90,13 @@ class ClientTest(unittest.TestCase):
         self.assertEqual(ADMIN.player("default", "once")["score"], 5)
         self.assertEqual(len({it["Idempotency-Key"] for it in first.seen + second.seen}), 1)
 
+    def test_call_after_one_that_ran_out_of_time_begins_at_next_endpoint(self) -> None:
+        urls = [self.proxy(Exchange.hang).url for _ in range(2)]
+        client = connect(urls, timeout=0.1)
+        for url in urls:
+            error = self.fails(lambda: client.top("default"), code="no_answer")
+            self.assertIn(url.removeprefix("http://"), str(error))
+
     def test_submit_refused_after_lost_answer_stays_unknown_until_repeated(self) -> None:
         refusals = refuse(503, "no_leader", "safe"), refuse(401, "key_required", "never")
         client = connect(self.proxy(Exchange.lose_answer, *refusals).url)
