@@ -4,7 +4,9 @@ WORKDIR /source
 COPY . .
 # What `leaderboard --version` shows, because .git is not copied.
 ARG LEADERBOARD_BUILD_COMMIT=""
-RUN cargo build --locked --profile dist -p leaderboard-app
+# The symbols stay, so that backtraces and profiles name functions.
+RUN cargo build --locked --profile dist -p leaderboard-app \
+    && strip --strip-debug target/dist/leaderboard
 
 FROM debian:bookworm-slim
 # curl is for the health check. Debian drops replaced versions, so a pinned one would break the build.

@@ -5,12 +5,18 @@ x-container: &container
   image: leaderboard:local
   pull_policy: never
   restart: unless-stopped
+  # As process 1, a command of `docker compose run` would ignore Ctrl-C.
+  init: true
   read_only: true
   # An import writes its refused rows there.
   working_dir: /tmp
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   stop_grace_period: 30s
+  # By default, Docker keeps logs without a limit.
+  logging:
+    driver: json-file
+    options: {max-size: 20m, max-file: "5"}
 
 x-node: &node
   <<: *container
@@ -30,6 +36,7 @@ x-node: &node
   env_file: secrets/node.env
   environment:
     LEADERBOARD_ENDPOINTS: leaderboard-0:8081,leaderboard-1:8081,leaderboard-2:8081
+  # Raise the backup's limit with it.
   mem_limit: 1g
 
 services:
@@ -97,8 +104,8 @@ services:
         - leaderboard status -o json | grep -Eq '"backup_age_seconds":\s*[12]?[0-9]\b'
       # `status` also waits for nodes that do not answer.
       timeout: 30s
-    # As for a node, because `history` and `restore-board` load the boards.
-    mem_limit: 1g
+    # Three times a node's: `restore-board` holds the boards with and without the mistake, and its upload.
+    mem_limit: 3g
   # Keeps a copy of the balancer's files up to date. A mount of their directory would give it the nodes' private keys,
   # and a mount of a single file keeps the old content when an editor replaces the file.
   balancer-secrets:

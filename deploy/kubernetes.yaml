@@ -21,7 +21,8 @@ spec:
   replicas: 3
   # A lone pod is never ready, nor is one that waits to be added. Updates still go one by one.
   podManagementPolicy: Parallel
-  updateStrategy: {type: RollingUpdate}
+  # With the type alone, a pod that is deleted during an update can come back with the old template.
+  updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
   selector:
     matchLabels: {app.kubernetes.io/name: leaderboard, app.kubernetes.io/component: node}
   template:
