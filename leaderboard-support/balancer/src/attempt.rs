@@ -33,6 +33,8 @@ pub(crate) enum AttemptResult {
     Broken(String),
     /// Like `Broken`, but the node answers no probes either. The request may be the cause.
     Stalled,
+    /// Without an answer, from a node that is much later than the others. The request may be the cause.
+    Overtaken,
     /// Without an answer, because the leader has changed.
     LeaderChanged(Successor),
 }
@@ -47,7 +49,12 @@ pub(crate) struct Rejection {
 impl AttemptResult {
     /// Whether the request leaves a node that gives no sign of life.
     pub(crate) fn leaves_stalled(&self) -> bool {
-        matches!(self, Self::Stalled | Self::LeaderChanged(Successor { leaves_stalled: true, .. }))
+        matches!(
+            self,
+            Self::Stalled
+                | Self::Overtaken
+                | Self::LeaderChanged(Successor { leaves_stalled: true, .. })
+        )
     }
 
     /// The status of an answer that may indicate a fault of this node, not of the request or the

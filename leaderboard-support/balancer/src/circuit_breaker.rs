@@ -4,11 +4,13 @@
 //! | state   | what is known                                             | what it gets                                     |
 //! |---------|-----------------------------------------------------------|--------------------------------------------------|
 //! | in      | it answers                                                | its share, which grows slowly after a return     |
-//! | resting | it answers probes, and requests failed there all the same | nothing, unless fewer than half of all are in    |
+//! | resting | it answers probes, but is an outlier, or has relapsed     | nothing, unless fewer than half of all are in    |
 //! | down    | it does not answer                                        | what no other node has answered                  |
 //!
-//! The first failed request takes a node out, and the next answered probe brings it back. If
-//! requests fail soon after that, the probes are wrong, and the node has to rest, longer each time.
+//! The first failure takes a node out, and the next answered probe brings it back. A further
+//! failure soon after that, of a request or of any probe, is a relapse: the node then returns only
+//! after a rest without failures, which doubles each time. So a link that fails now and then stays
+//! out, and probes find that out instead of clients.
 
 use std::time::Duration;
 
@@ -23,12 +25,13 @@ pub(crate) const FIRST_SHARE: u32 = WHOLE / 10;
 /// Errors in a row after which a node is taken out. A single one may be the fault of a request.
 pub(crate) const CONSECUTIVE_ERRORS_MAX: u32 = 5;
 
-/// A node that fails this soon after its return came back too early.
-const RELAPSE_WITHIN: Duration = Duration::from_secs(10);
+/// Trouble that begins this soon after the last trouble began is a relapse. It leaves a minute after
+/// the longest rest, because under a light load a request may come that late.
+const RELAPSE_WITHIN: Duration = Duration::from_secs(90);
 
 /// A node's rest doubles with each relapse, from the first value to the second.
-const OPEN_MIN: Duration = Duration::from_secs(1);
-const OPEN_MAX: Duration = Duration::from_secs(30);
+const REST_MIN: Duration = Duration::from_secs(1);
+const REST_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -51,10 +54,13 @@ pub(crate) struct CircuitBreaker {
     pub(crate) consecutive_errors: u32,
     /// The node has answered no request since it was taken out.
     pub(crate) is_half_open: bool,
-    /// Returns in a row that were soon followed by a failed request.
+    /// The node has failed the last read probe, which others have passed.
+    is_outlier: bool,
+    /// When the last trouble began: the first failure after the node had seemed well.
+    trouble_began: Option<Instant>,
     relapses: u32,
-    /// The node does not return before this time.
-    open_until: Instant,
+    /// The rest counts from here.
+    last_failure: Instant,
 }
 
 /// The effect of an answered probe.
@@ -70,16 +76,17 @@ pub(crate) enum Transition {
 impl CircuitBreaker {
     /// A new node counts as healthy: the first request will find out.
     pub(crate) fn new(now: Instant) -> Self {
-        let (availability, since, open_until) = (Availability::In, now, now);
         Self {
-            availability,
-            since,
+            availability: Availability::In,
+            since: now,
             last_error: None,
             ejections: 0,
             consecutive_errors: 0,
             is_half_open: false,
+            is_outlier: false,
+            trouble_began: None,
             relapses: 0,
-            open_until,
+            last_failure: now,
         }
     }
 
@@ -94,39 +101,55 @@ impl CircuitBreaker {
     }
 
     /// Records an answer that reports an error of the node itself; returns whether there were too many.
+    /// One is enough if the node has answered nothing else since its return.
     pub(crate) const fn count_server_error(&mut self) -> bool {
         self.consecutive_errors = self.consecutive_errors.saturating_add(1);
-        self.consecutive_errors >= CONSECUTIVE_ERRORS_MAX
+        self.is_half_open || self.consecutive_errors >= CONSECUTIVE_ERRORS_MAX
     }
 
     /// Records a failed request; returns whether it took the node out.
     pub(crate) fn on_request_failure(&mut self, now: Instant, error: &str) -> bool {
-        let has_relapsed = self.ejections > 0 && now - self.since < RELAPSE_WITHIN;
-        let is_news = self.trip(now, error);
-        if is_news {
-            self.relapses = if has_relapsed { self.relapses + 1 } else { 0 };
-            self.open_until = now + open_duration(self.relapses);
+        if self.availability != Availability::In {
+            // The request is older than the ejection, or came as a last resort.
+            self.last_error = Some(error.to_owned());
+            return false;
         }
+        self.fail(now, error, Availability::Down)
+    }
+
+    /// Records a failed probe; returns whether the node was not down before.
+    pub(crate) fn on_probe_failure(&mut self, now: Instant, error: &str) -> bool {
+        let is_news = self.fail(now, error, Availability::Down);
+        self.is_outlier = false; // It may be restarting.
         is_news
     }
 
-    /// Records a failed probe; returns whether it took the node out. No rest is needed while probes
-    /// fail.
-    pub(crate) fn on_probe_failure(&mut self, now: Instant, error: &str) -> bool {
-        let is_news = self.trip(now, error);
-        self.availability = Availability::Down;
-        self.relapses = 0;
-        self.open_until = now;
+    /// Records a failed read probe that others have passed; returns whether it took the node out.
+    pub(crate) fn on_read_probe_failure(&mut self, now: Instant, error: &str) -> bool {
+        if self.availability == Availability::Down {
+            return false;
+        }
+        let is_news = self.fail(now, error, Availability::Resting);
+        self.is_outlier = true;
         is_news
+    }
+
+    pub(crate) const fn clear_outlier(&mut self) {
+        self.is_outlier = false;
+    }
+
+    /// Ends the rest, because the trouble was not this node's own.
+    pub(crate) const fn forget_relapses(&mut self) {
+        (self.relapses, self.trouble_began) = (0, None);
     }
 
     /// Records an answered probe. Only this brings a node back: an answer to a request may be the
     /// refusal of a node that is not ready. `last_error` stays, for status.
     pub(crate) fn on_probe_success(&mut self, now: Instant) -> Transition {
-        let left = self.open_until.saturating_duration_since(now);
+        let left = (self.last_failure + rest_after(self.relapses)).saturating_duration_since(now);
         match self.availability {
             Availability::In => Transition::Unchanged,
-            Availability::Resting if !left.is_zero() => Transition::Unchanged,
+            Availability::Resting if self.is_outlier || !left.is_zero() => Transition::Unchanged,
             Availability::Down if !left.is_zero() => {
                 self.availability = Availability::Resting;
                 Transition::StaysOpen(left)
@@ -152,23 +175,32 @@ impl CircuitBreaker {
         FIRST_SHARE.max(grown as u32)
     }
 
-    fn trip(&mut self, now: Instant, error: &str) -> bool {
-        self.last_error = Some(error.to_owned());
-        let was_in = self.availability == Availability::In;
-        if was_in {
-            self.availability = Availability::Down;
+    /// The one rule for all failures. Returns whether the state has changed.
+    fn fail(&mut self, now: Instant, error: &str, next: Availability) -> bool {
+        let is_soon = self.trouble_began.is_some_and(|began| now - began < RELAPSE_WITHIN);
+        if !is_soon {
+            self.relapses = 0; // Also during a long outage, which needs no rest at its end.
+        }
+        let seemed_well = self.availability != Availability::Down && !self.is_outlier;
+        if seemed_well {
+            self.relapses = self.relapses.saturating_add(is_soon.into());
+            self.trouble_began = Some(now);
+        }
+        if self.availability == Availability::In {
             self.since = now;
             self.ejections += 1;
             self.is_half_open = true;
         }
-        was_in
+        self.last_failure = now;
+        self.last_error = Some(error.to_owned());
+        std::mem::replace(&mut self.availability, next) != next
     }
 }
 
-fn open_duration(relapses: u32) -> Duration {
+fn rest_after(relapses: u32) -> Duration {
     match relapses.checked_sub(1) {
         None => Duration::ZERO,
-        Some(doublings) => (OPEN_MIN * 2_u32.pow(doublings.min(8))).min(OPEN_MAX),
+        Some(doublings) => (REST_MIN * 2_u32.pow(doublings.min(8))).min(REST_MAX),
     }
 }
 
@@ -208,30 +240,92 @@ mod tests {
         assert_eq!(node.traffic_share(start, Duration::ZERO), WHOLE);
     }
 
+    type Failure = fn(&mut CircuitBreaker, Instant, &str) -> bool;
+
+    const FAILURES: [Failure; 3] = [
+        CircuitBreaker::on_request_failure,
+        CircuitBreaker::on_probe_failure,
+        CircuitBreaker::on_read_probe_failure,
+    ];
+
+    /// Passes all probes, once a second, and returns the seconds until the node is in.
+    fn recover(node: &mut CircuitBreaker, now: &mut Instant) -> u64 {
+        let start = *now;
+        node.clear_outlier();
+        while !matches!(node.on_probe_success(*now), Transition::HalfOpened(_)) {
+            assert_eq!(node.availability, Availability::Resting);
+            *now += SECOND;
+        }
+        (*now - start).as_secs()
+    }
+
     #[test]
-    fn breaker_open_duration_doubles_with_each_relapse() {
+    fn rest_doubles_with_each_relapse_of_any_kind() {
+        for first in 0..FAILURES.len() {
+            let mut now = Instant::now();
+            let mut node = CircuitBreaker::new(now);
+            let mut rests = Vec::new();
+            for fail in FAILURES.iter().cycle().skip(first).take(8) {
+                assert!(fail(&mut node, now, "no answer"));
+                assert!(!fail(&mut node, now, "no answer"), "it is the same trouble");
+                rests.push(recover(&mut node, &mut now));
+                now += 59 * SECOND;
+            }
+            assert_eq!(rests, [0, 1, 2, 4, 8, 16, 30, 30]);
+            now += SECOND;
+            FAILURES[first](&mut node, now, "no answer");
+            assert_eq!(recover(&mut node, &mut now), 0, "it was well for long");
+        }
+    }
+
+    /// A node that has just begun a rest of four seconds.
+    fn relapsed(now: Instant) -> CircuitBreaker {
+        let mut node = CircuitBreaker::new(now);
+        for _ in 0..4 {
+            node.on_probe_failure(now, "no answer");
+            node.on_probe_success(now);
+        }
+        node
+    }
+
+    #[test]
+    fn rest_is_prolonged_by_failed_probe_but_not_by_old_request() {
+        for (fail, rest) in FAILURES.into_iter().zip([3, 8, 8]) {
+            let mut now = Instant::now();
+            let mut node = relapsed(now);
+            now += SECOND;
+            fail(&mut node, now, "no answer");
+            assert_eq!(recover(&mut node, &mut now), rest);
+        }
+    }
+
+    #[test]
+    fn long_outage_ends_without_rest() {
+        let mut now = Instant::now();
+        let mut node = relapsed(now);
+        node.on_probe_failure(now, "refused");
+        now += RELAPSE_WITHIN;
+        node.on_probe_failure(now, "refused");
+        assert_eq!(recover(&mut node, &mut now), 0);
+    }
+
+    #[test]
+    fn outlier_stays_out_although_it_answers_probes() {
         let mut now = Instant::now();
         let mut node = CircuitBreaker::new(now);
-        let mut rests = Vec::new();
-        for _ in 0..8 {
-            node.on_request_failure(now, "no answer");
-            let change = node.on_probe_success(now);
-            if let Transition::StaysOpen(rest) = change {
-                assert_eq!(node.availability, Availability::Resting);
-                assert_eq!(node.on_probe_success(now + rest / 2), Transition::Unchanged);
-                now += rest;
-                assert_eq!(node.on_probe_success(now), Transition::HalfOpened(rest));
-                rests.push(rest.as_secs());
-            }
-        }
-        assert_eq!(rests, [1, 2, 4, 8, 16, 30, 30]);
-        // Failed probes are right about the node: it may return with the next one that it answers.
-        node.on_request_failure(now, "no answer");
-        node.on_probe_failure(now, "refused");
-        assert_eq!(node.on_probe_success(now), Transition::HalfOpened(Duration::ZERO));
-        // The same holds after a long time without a failure.
+        node.on_read_probe_failure(now, "late");
         now += RELAPSE_WITHIN;
-        node.on_request_failure(now, "no answer");
-        assert_eq!(node.on_probe_success(now), Transition::HalfOpened(Duration::ZERO));
+        assert_eq!(node.on_probe_success(now), Transition::Unchanged);
+        assert_eq!(recover(&mut node, &mut now), 0);
+    }
+
+    #[test]
+    fn first_server_error_after_return_is_too_many() {
+        let mut now = Instant::now();
+        let mut node = relapsed(now);
+        recover(&mut node, &mut now);
+        assert!(node.count_server_error());
+        node.on_request_success();
+        assert!(!node.count_server_error());
     }
 }

@@ -8,6 +8,7 @@ use http::Response;
 use crate::attempt::{AttemptResult, Rejection};
 use crate::cluster::UNCONFIRMED;
 use crate::node::{Node, TimedOutAttempt};
+use crate::outliers::LATE;
 use crate::problem::{Code, Outcome, Problem};
 use crate::reply::ReplyBody;
 use crate::request::ClientRequest;
@@ -55,6 +56,7 @@ impl Failures {
             }),
             AttemptResult::Unreachable(error) | AttemptResult::Broken(error) => error,
             AttemptResult::Stalled => SILENT.to_owned(),
+            AttemptResult::Overtaken => LATE.to_owned(),
             AttemptResult::LeaderChanged(_) => "the leader changed".to_owned(),
         };
         self.last_error = Some(error);

@@ -33,6 +33,7 @@ use super::request::ClientRequest;
 use crate::attempt::{AttemptResult, classify_response, is_final_for_all_attempts};
 use crate::coalesce::{Coalescer, Flight, Turn};
 use crate::failures::{Failures, Limit, SILENT};
+use crate::outliers::{LATE, OutlierDetection};
 use crate::pool_slot::AnswerTimer;
 use crate::retry::{Cause, Event, RetryState, Step};
 
@@ -71,9 +72,10 @@ impl RetryCounters {
             AttemptResult::Answered(_) => return,
             AttemptResult::Unreachable(_) => &self.unreachable,
             AttemptResult::Refused(_) | AttemptResult::Misdirected(_) => &self.refused,
-            AttemptResult::Broken(_) | AttemptResult::Stalled | AttemptResult::LeaderChanged(_) => {
-                &self.broken
-            }
+            AttemptResult::Broken(_)
+            | AttemptResult::Stalled
+            | AttemptResult::Overtaken
+            | AttemptResult::LeaderChanged(_) => &self.broken,
         };
         counter.fetch_add(1, Ordering::Relaxed);
     }
@@ -89,6 +91,7 @@ pub(crate) struct Forwarder {
     retries: RetryCounters,
     budgets: RetryBudgets,
     failover: Failover,
+    outliers: OutlierDetection,
     coalescer: Coalescer,
 }
 
@@ -103,13 +106,17 @@ impl Forwarder {
             retries: RetryCounters::default(),
             budgets: RetryBudgets::new(config.retry_budget_percent, Instant::now()),
             failover: Failover::default(),
+            outliers: OutlierDetection::default(),
             coalescer: Coalescer::default(),
         }
     }
 
-    /// Looks for a new leader whenever a request is slow. Runs for ever.
-    pub(crate) async fn watch_leader(&self, probe_timeout: Duration) {
-        self.failover.run_leader_polling(&self.nodes, &self.client, probe_timeout).await;
+    /// Looks for the causes of slow requests: a new leader, or an outlier. Runs for ever.
+    pub(crate) async fn watch_nodes(&self, config: &BalancerConfig) {
+        tokio::join!(
+            self.failover.run_leader_polling(&self.nodes, &self.client, config.probe_timeout),
+            self.outliers.run(&self.nodes, &self.client, config),
+        );
     }
 
     pub(crate) fn nodes(&self) -> &Nodes {
@@ -282,7 +289,9 @@ impl Forwarder {
                 Event::OutdatedCluster
             }
             AttemptResult::Misdirected(_) | AttemptResult::Unreachable(_) => Event::NotDelivered,
-            AttemptResult::Broken(_) | AttemptResult::Stalled => Event::NoAnswer,
+            AttemptResult::Broken(_) | AttemptResult::Stalled | AttemptResult::Overtaken => {
+                Event::NoAnswer
+            }
             AttemptResult::LeaderChanged(new) => Event::NewLeader(new.leader.id().unwrap_or(0)),
         }
     }
@@ -357,6 +366,7 @@ impl Forwarder {
         match &tried {
             AttemptResult::Unreachable(error) | AttemptResult::Broken(error) => failed(error),
             AttemptResult::Stalled => failed(SILENT),
+            AttemptResult::Overtaken => attempt.record_failure(LATE),
             AttemptResult::LeaderChanged(successor) => {
                 self.nodes.record_leader_change(&successor.leader, led_by);
             }
@@ -387,8 +397,8 @@ impl Forwarder {
         }
     }
 
-    /// Waits for the answer until `limit`, until the node stalls (unless the request `stays`), or
-    /// until the request should go to the successor of the leader `led_by`.
+    /// Waits for the answer until `limit`, until the node stalls or is overtaken (unless the request
+    /// `stays`), or until the request should go to the successor of the leader `led_by`.
     async fn send_and_wait(
         &self,
         node: &Arc<Node>,
@@ -400,11 +410,13 @@ impl Forwarder {
         // A process that hangs still accepts connections. Only its silence reveals it, and a
         // probe notices that sooner than this request would.
         let stall = node.wait_unresponsive();
+        let overtaken = node.wait_overtaken();
         let timer = AnswerTimer::default();
         let mut sending = pin!(send(node, request, limit, &timer));
         if let Ok(tried) = timeout(limit.min(SLOW), &mut sending).await {
             return Ok(tried);
         }
+        self.outliers.hurry();
         let may_move = request.is_idempotent() && !request.is_upload();
         let slow = async {
             let successor = self.failover.wait_for_new_leader(node, led_by, !stays);
@@ -413,6 +425,7 @@ impl Forwarder {
                 tried = sending => tried,
                 successor = successor, if may_move => AttemptResult::LeaderChanged(successor),
                 () = stall, if !stays => AttemptResult::Stalled,
+                () = overtaken, if may_move && !stays => AttemptResult::Overtaken,
             }
         };
         // Boxed, so that the future of a quick request stays small.
@@ -468,6 +481,7 @@ fn report_to_simulation(failed: &AttemptResult, request: &ClientRequest, state: 
         AttemptResult::Answered(_) => sim::probe("a retry is refused, and that settles nothing"),
         AttemptResult::Misdirected(_) => sim::probe("a request reaches another cluster"),
         AttemptResult::Stalled => sim::probe("a request leaves a silent node"),
+        AttemptResult::Overtaken => sim::probe("a request leaves an outlier"),
         AttemptResult::LeaderChanged(_) => sim::probe("a request follows a new leader"),
         _ => {}
     }

@@ -1,10 +1,12 @@
 //! Probes in the background: they bring a node back, and notice one that hangs before clients do.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use http::{Method, StatusCode};
 use leaderboard_app_http::body::{Body, Response};
+use leaderboard_app_http::greeting::PROBE_TARGET;
 use leaderboard_app_http::headers::RAFT_LEADER;
 use leaderboard_app_http::node_answer;
 use tokio::time::{Instant, sleep, timeout};
@@ -35,7 +37,8 @@ pub(crate) async fn run_probe_loop(
     config: BalancerConfig,
 ) {
     let mut back_off = BACK_OFF_MIN;
-    let mut was_foreign = false;
+    let (mut was_foreign, mut was_ready) = (false, true);
+    let mut resolved = Vec::new();
     while !node.is_drained() {
         if node.is_healthy() {
             back_off = BACK_OFF_MIN;
@@ -54,10 +57,12 @@ pub(crate) async fn run_probe_loop(
             warn!(target: LOG_TARGET, node = %node.address(), its_cluster, "not using a node of another cluster");
         }
         was_foreign = is_foreign;
+        let is_ready = matches!(probed, ProbeResult::Ready);
         match probed {
             ProbeResult::Ready => {
                 node.mark_responsive();
                 node.mark_healthy();
+                follow_name(&node, &client, &mut resolved).await;
             }
             ProbeResult::NotReady(error) => {
                 node.mark_responsive();
@@ -67,7 +72,24 @@ pub(crate) async fn run_probe_loop(
             // This also ends the streams that clients follow there.
             ProbeResult::ForeignCluster => node.mark_unresponsive(FOREIGN),
         }
+        // Only once: a node that stays dead must not end the rests of the others again and again.
+        if was_ready && !is_ready {
+            nodes.forget_shared_relapses();
+        }
+        was_ready = is_ready;
     }
+}
+
+/// Drops the connections if the name has lost one of the addresses that it `resolved` to. Another
+/// member may answer there, so that they would never break.
+async fn follow_name(node: &Node, client: &ProbeClient, resolved: &mut Vec<SocketAddr>) {
+    let Ok(now) = client.resolver().resolve(node.address().authority().host()).await else {
+        return;
+    };
+    if resolved.iter().any(|address| !now.contains(address)) {
+        node.mark_moved();
+    }
+    *resolved = now;
 }
 
 /// Checks once whether the node is ready.
@@ -106,7 +128,7 @@ pub(crate) async fn send_probe(
     let host = node.address().authority().host();
     client.resolver().prefetch(host).await.map_err(|error| error.to_string())?;
     let probe = async {
-        let answer = client.probe(node.address(), keeps_connection).await;
+        let answer = client.probe(node, PROBE_TARGET, keeps_connection).await;
         let mut answer = answer.map_err(|error| error_chain(&error))?.map(Body::new);
         node_answer::check(&mut answer, &Method::GET).await.map_err(|it| it.to_string())?;
         node.set_balancer(has_passed_balancer(answer.headers()));

@@ -21,6 +21,7 @@
 //!    `reply` streams the answer to the client. `coalesce` and `streams` let many clients share one
 //!    request to a node.
 //! 5. `nodes`, `node` and `health` track which nodes answer, from requests and from probes (`client`);
+//!    `outliers` finds one that answers, but cannot serve;
 //!    `circuit_breaker` ejects a node that fails; `rotation` picks the next node; `cluster` keeps
 //!    nodes of other clusters out; `members` notices nodes that join or leave the cluster.
 //! 6. `status` serves `GET /lb/status` and `GET /lb/cluster`, `prometheus` serves `GET /lb/metrics`.
@@ -50,6 +51,7 @@ mod mux_slot;
 mod node;
 mod nodes;
 mod origin;
+mod outliers;
 mod pool_slot;
 mod problem;
 mod prometheus;

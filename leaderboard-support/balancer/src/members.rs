@@ -52,6 +52,8 @@ impl MemberDiscovery {
         }
         // Nodes of the configuration that have left, with their numbers.
         let mut past = Vec::new();
+        // Those of them that have left as the second address of a node.
+        let mut twins = Vec::new();
         let mut refused = BTreeMap::new();
         let (mut is_told, mut is_warned) = (false, false);
         loop {
@@ -87,13 +89,19 @@ impl MemberDiscovery {
                 used.push(Arc::new(Node::new(address, &self.connector, id)));
             }
             self.add_new_members(&told, &all, &mut used, &mut left, &mut refused).await;
-            left.extend(told.extract_twins(&mut used));
+            self.readmit_twins(&told, &mut twins, &mut used).await;
+            for twin in told.extract_twins(&mut used) {
+                if self.config.nodes.contains(twin.address()) && !twin.is_balancer() {
+                    twins.push(twin.address().clone());
+                }
+                left.push(twin);
+            }
             let is_gone = |node: &Arc<Node>| node.id().is_some_and(|id| told.has_left(id));
             if !used.iter().all(is_gone) {
                 left.extend(used.extract_if(.., |node| is_gone(node)));
             }
             for node in &left {
-                info!(target: LOG_TARGET, node = %node.address(), "not using a node that is no longer a member");
+                info!(target: LOG_TARGET, node = %node.address(), "not using a node that is no longer a member, or has another address");
                 node.mark_removed();
                 if self.config.nodes.contains(node.address()) {
                     past.push((node.address().clone(), node.id()));
@@ -158,6 +166,32 @@ impl MemberDiscovery {
                         refused.insert(id, why);
                     }
                 }
+            }
+        }
+    }
+
+    /// Uses a second address again if it leads to a node of its own by now. The name of a stopped
+    /// container still leads to its last IP address, which another node may get.
+    async fn readmit_twins(
+        &self,
+        told: &MemberReports,
+        twins: &mut Vec<NodeAddress>,
+        used: &mut Vec<Arc<Node>>,
+    ) {
+        for address in std::mem::take(twins) {
+            if used.iter().any(|node| *node.address() == address) {
+                continue;
+            }
+            let node = Node::new(address.clone(), &self.connector, None);
+            let probed =
+                health::check_ready(&node, &self.nodes, &self.client, self.config.probe_timeout)
+                    .await;
+            let is_missing = |id| used.iter().all(|other| told.verified_id(other) != Some(id));
+            if probed.is_ok() && told.verified_id(&node).is_some_and(is_missing) {
+                info!(target: LOG_TARGET, node = %address, id = node.id(), "using a member of the cluster");
+                used.push(Arc::new(node));
+            } else {
+                twins.push(address);
             }
         }
     }

@@ -54,9 +54,13 @@ pub(crate) struct Node {
     has_left: watch::Sender<bool>,
     mux_slot: MuxSlot,
     pool_slot: PoolSlot,
+    /// These connections may lead to any server, so they carry nothing but probes.
+    probe_slot: PoolSlot,
     ejection: Mutex<CircuitBreaker>,
     /// Wakes the prober when a request has found the node down.
     went_down: Notify,
+    /// Wakes the waiting requests when the node is much later than the others.
+    was_overtaken: Notify,
     /// Whether the last probe got no answer at all.
     silent: watch::Sender<bool>,
     /// Attempts whose answer has not begun.
@@ -69,6 +73,7 @@ pub(crate) struct Node {
 impl Node {
     /// A node with this number, if it is known already.
     pub(crate) fn new(address: NodeAddress, connector: &Connector, id: Option<u64>) -> Self {
+        let probe_slot = PoolSlot::new(connector.clone());
         // Only these connections carry keys and the requests of clients.
         let connector = connector.clone().with_greeting();
         Self {
@@ -83,8 +88,10 @@ impl Node {
             has_left: watch::Sender::new(false),
             mux_slot: MuxSlot::new(connector.clone()),
             pool_slot: PoolSlot::new(connector),
+            probe_slot,
             ejection: Mutex::new(CircuitBreaker::new(Instant::now())),
             went_down: Notify::new(),
+            was_overtaken: Notify::new(),
             silent: watch::Sender::new(false),
             waiting: AtomicUsize::new(0),
             in_flight: AtomicUsize::new(0),
@@ -163,6 +170,19 @@ impl Node {
         self.pool_slot.send(request, timer).await
     }
 
+    pub(crate) async fn send_probe(
+        &self,
+        probe: Request<Full<Bytes>>,
+    ) -> Result<Response<Incoming>, legacy::Error> {
+        self.probe_slot.send(probe, &AnswerTimer::default()).await
+    }
+
+    /// Lets later requests and probes connect anew, because the name leads to another machine.
+    pub(crate) fn mark_moved(&self) {
+        self.invalidate_connections();
+        self.probe_slot.invalidate();
+    }
+
     fn invalidate_connections(&self) {
         self.mux_slot.invalidate();
         self.pool_slot.invalidate();
@@ -208,6 +228,32 @@ impl Node {
         self.on_breaker_open(is_news, error);
     }
 
+    /// Records that the node has failed a read probe that others have passed.
+    pub(crate) fn mark_outlier(&self, error: &str) {
+        let is_news = self.lock_breaker().on_read_probe_failure(Instant::now(), error);
+        if is_news {
+            warn!(target: LOG, node = %self.address, error, "node is behind the others: not using it");
+        }
+    }
+
+    pub(crate) fn clear_outlier(&self) {
+        self.lock_breaker().clear_outlier();
+    }
+
+    pub(crate) fn forget_relapses(&self) {
+        self.lock_breaker().forget_relapses();
+    }
+
+    /// Tells the requests that wait at this node that others would answer sooner.
+    pub(crate) fn mark_overtaken(&self) {
+        self.was_overtaken.notify_waiters();
+    }
+
+    /// Resolves when the node is marked as overtaken after this call.
+    pub(crate) fn wait_overtaken(&self) -> impl Future<Output = ()> {
+        self.was_overtaken.notified()
+    }
+
     fn on_breaker_open(&self, is_news: bool, error: &str) {
         // A connection can be dead while new ones work, and TCP takes long to notice. One through a
         // proxy can lead to another server by now.
@@ -248,8 +294,8 @@ impl Node {
                 info!(target: LOG, node = %self.address, ?down_for, "node answers again");
             }
             Transition::StaysOpen(rest) => {
-                warn!(target: LOG, node = %self.address, ?rest, "node answers probes, but requests to it \
-                    fail: not using it for a while");
+                warn!(target: LOG, node = %self.address, ?rest, "node answers probes, but has failed \
+                    repeatedly: not using it for a while");
             }
         }
     }

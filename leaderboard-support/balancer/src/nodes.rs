@@ -70,6 +70,17 @@ impl Nodes {
         self.all().len().saturating_sub(1) / 2
     }
 
+    /// Ends all rests if most nodes are out: the trouble is then the whole cluster's or the
+    /// balancer's own, and no node is better than another.
+    pub(crate) fn forget_shared_relapses(&self) {
+        let all = self.all();
+        if 2 * all.iter().filter(|node| node.is_healthy()).count() < all.len() {
+            for node in all.iter() {
+                node.forget_relapses();
+            }
+        }
+    }
+
     /// Uses these nodes from now on.
     pub(crate) fn replace(&self, all: Vec<Arc<Node>>) {
         *self.all.write().unwrap_or_else(PoisonError::into_inner) = all.into();

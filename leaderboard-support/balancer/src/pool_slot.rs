@@ -15,7 +15,12 @@ use raft_env::sync::lock;
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::client::new_pool;
+/// Idle connections kept per node.
+const IDLE_CONNECTIONS_MAX: usize = 64;
+
+/// The balancer closes an idle connection before the node does: a request that meets a closing
+/// connection looks like one that broke, and costs a retry.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Holds the pool of connections to one node.
 #[derive(Debug)]
@@ -52,6 +57,15 @@ impl PoolSlot {
     pub(crate) fn invalidate(&self) {
         lock(&self.pool).take();
     }
+}
+
+fn new_pool(connector: Connector) -> Pool {
+    Pool::new(connector, |pool| {
+        pool.pool_idle_timeout(IDLE_TIMEOUT)
+            .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
+            // Repeats only requests of which no byte was sent, on a connection found closed.
+            .retry_canceled_requests(true)
+    })
 }
 
 /// A time limit that begins anew when the request has its connection. Otherwise the greeting on a

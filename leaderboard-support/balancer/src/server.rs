@@ -77,7 +77,7 @@ pub(crate) async fn serve(
     let connector = Connector::with_resolver(resolver, config.connect_timeout, authorities.clone());
     let nodes = Arc::new(Nodes::new(&config.nodes, &connector, config.slow_start));
     let via = OwnVia::new();
-    let client = ProbeClient::new(connector.clone(), via.clone());
+    let client = ProbeClient::new(connector.resolver().clone(), via.clone());
     let members = MemberDiscovery {
         nodes: Arc::clone(&nodes),
         client: client.clone(),
@@ -107,8 +107,8 @@ pub(crate) async fn serve(
         config,
     });
     // Not all of `shared`: the drain lasts until nothing watches `stop`.
-    let (forwarder, timeout) = (Arc::clone(&shared.forwarder), shared.config.probe_timeout);
-    watchers.spawn(async move { forwarder.watch_leader(timeout).await });
+    let (forwarder, config) = (Arc::clone(&shared.forwarder), shared.config.clone());
+    watchers.spawn(async move { forwarder.watch_nodes(&config).await });
     let client = move |client| ClientHandler::new(&shared, client);
     server::serve(listener, guard, limits, client, stop, shutdown).await;
 }

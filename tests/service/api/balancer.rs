@@ -1,5 +1,6 @@
 //! The balancer in front of fake nodes that are dead, broken, slow or refusing, and with malicious
-//! clients. Only `lagging`, `boards`, `clusters`, `members` and `tokens` use real nodes.
+//! clients. Only `lagging`, `boards`, `clusters`, `members`, `names`, `sick_nodes` and `tokens`
+//! use real nodes.
 
 mod access;
 mod boards;
@@ -18,9 +19,12 @@ mod loops;
 mod members;
 mod multiplexing;
 mod mux;
+mod names;
 mod raw;
+mod real_nodes;
 mod retries;
 mod sessions;
+mod sick_nodes;
 mod status;
 mod strangers;
 mod streams;

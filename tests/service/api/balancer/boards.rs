@@ -6,7 +6,7 @@ use service_tests::response::TestResponse;
 
 use super::fake::{Action, Node};
 use super::harness::{TestBalancer, test_config};
-use super::lagging::Cluster;
+use super::real_nodes::Cluster;
 
 const JSON: &[(&str, &str)] = &[("content-type", "application/json")];
 

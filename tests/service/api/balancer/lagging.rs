@@ -4,59 +4,14 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use leaderboard_app::balancer::{BalancerConfig, NodeAddress};
-use leaderboard_app::node::{Node, NodeSettings};
-use leaderboard_app::protection::Access;
-use raft_grpc::{NodeConfig, NodeId, PeerSecurity};
-use raft_testkit::{Machine, World};
+use leaderboard_app::balancer::BalancerConfig;
 use serde_json::json;
 use service_tests::client::{Client, request};
 use service_tests::polling::with_timeout;
 use service_tests::response::TestResponse;
-use service_tests::worlds::{run_in_simulation, seed};
 
 use super::harness::TestBalancer;
-
-/// Three real nodes on simulated machines.
-pub(crate) struct Cluster {
-    world: World,
-    machines: [Machine; 3],
-    pub(crate) nodes: Vec<NodeAddress>,
-    /// A node that is not the leader.
-    follower: usize,
-}
-
-impl Cluster {
-    /// Runs a test on a fourth machine, once the cluster has its leader and its id.
-    pub(crate) fn simulate(test: impl AsyncFnOnce(Self) + 'static) {
-        World::run(seed(), async |world| {
-            let machines = ["n1", "n2", "n3"].map(|name| world.machine(name));
-            let at = |port| machines.each_ref().map(|it| SocketAddr::new(it.ip(), port));
-            let ids = [1, 2, 3].map(|id| NodeId::new(id).unwrap());
-            let peers = BTreeMap::from_iter(ids.into_iter().zip(at(7000).map(|it| it.to_string())));
-            let mut started = Vec::new();
-            for (n, machine) in machines.iter().enumerate() {
-                let mut raft = NodeConfig::new("test", ids[n], "data", at(7000)[n], peers.clone());
-                (raft.security, raft.segment_bytes) = (PeerSecurity::Plaintext, 256 << 10);
-                let mut settings = NodeSettings::new(raft, at(80)[n]);
-                settings.protection.access = Access::Open;
-                started.push(machine.spawn(Node::start(settings)).await.unwrap().unwrap());
-            }
-            let leader = |node: &Node| node.raft().status().cluster_id.and(node.raft().leader());
-            world.until(|| started.iter().all(|node| leader(node).is_some())).await;
-            let follower = usize::from(leader(&started[0]) == Some(ids[0]));
-            let nodes = at(80).map(NodeAddress::from).into();
-            let cluster = Self { world: world.clone(), machines, nodes, follower };
-            run_in_simulation(&world, async { test(cluster).await }).await;
-        });
-    }
-
-    /// Cuts the follower off from the other nodes, but not from the balancer.
-    fn partition_follower(&self) {
-        let follower = &self.machines[self.follower];
-        self.machines.iter().for_each(|other| self.world.cut(follower, other));
-    }
-}
+use super::real_nodes::Cluster;
 
 /// Keeps cookies as a browser does.
 #[derive(Default)]

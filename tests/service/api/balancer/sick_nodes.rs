@@ -1,0 +1,132 @@
+//! A balancer with default settings and a light load, while a node or a link stays sick.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use leaderboard_app::balancer::BalancerConfig;
+use raft_testkit::{Link, Work};
+use service_tests::response::TestResponse;
+use tokio::time::{Instant, sleep};
+
+use super::harness::TestBalancer;
+use super::real_nodes::Cluster;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+async fn start_balancer(cluster: &Cluster) -> TestBalancer {
+    let config = BalancerConfig::new("127.0.0.1:0".parse().unwrap(), cluster.nodes.clone());
+    let front = TestBalancer::with_config(config).await;
+    send_load(&front, 2).await;
+    front
+}
+
+/// What the clients have seen.
+struct Seen {
+    /// The requests that took a second or more.
+    slow: usize,
+    /// How many nodes have answered reads.
+    readers: usize,
+}
+
+/// Sends three reads and three writes a second, however long the answers take.
+async fn send_load(front: &TestBalancer, seconds: u32) -> Seen {
+    let send = async |number: u32, method, target| -> (TestResponse, Duration) {
+        sleep(number * SECOND / 3).await;
+        let begun = Instant::now();
+        let reply = front.request(method, target, &[], "").await;
+        assert_eq!(reply.status, 200, "{reply:?}");
+        (reply, begun.elapsed())
+    };
+    let (reads, writes) = tokio::join!(
+        join_all((0..3 * seconds).map(|number| send(number, "GET", "/top_n_scores"))),
+        join_all((0..3 * seconds).map(|number| send(number, "POST", "/add_vote?player=a")))
+    );
+    let readers: BTreeSet<_> = reads
+        .iter()
+        .map(|(reply, _)| &reply.headers["raft-node"])
+        .map(|it| it.as_bytes())
+        .collect();
+    let slow = reads.iter().chain(&writes).filter(|(_, time)| *time >= SECOND).count();
+    Seen { slow, readers: readers.len() }
+}
+
+#[test]
+fn follower_with_hung_disk_delays_no_request_for_a_second() {
+    Cluster::simulate(async |cluster| {
+        let front = start_balancer(&cluster).await;
+        cluster.machines[cluster.follower].slow_down(Work::Sync, 600 * SECOND..=600 * SECOND);
+        // It serves reads until the leader's window of unacknowledged messages is full.
+        for _ in 0..60 {
+            assert_eq!(front.post("/add_vote?player=a", "").await.status, 200);
+        }
+        assert_eq!(send_load(&front, 8).await.slow, 0);
+        let status = front.get("/lb/status").await.json();
+        assert_eq!(status["nodes"][cluster.follower]["place"], "resting", "{status}");
+    });
+}
+
+#[test]
+fn follower_with_hung_state_machine_is_left_out_until_it_recovers() {
+    Cluster::simulate(async |cluster| {
+        let front = start_balancer(&cluster).await;
+        let follower = &cluster.machines[cluster.follower];
+        follower.slow_down(Work::Apply, 4 * SECOND..=4 * SECOND);
+        assert_eq!(send_load(&front, 3).await.slow, 0);
+        follower.end_slowness();
+        assert_eq!(send_load(&front, 12).await.readers, 3);
+    });
+}
+
+#[test]
+fn flapping_link_to_leader_is_left_out() {
+    Cluster::simulate(async |cluster| {
+        let front = start_balancer(&cluster).await;
+        let flap = async || {
+            for _ in 0..3 {
+                cluster.world.cut(&cluster.front, &cluster.machines[cluster.leader]);
+                sleep(2 * SECOND).await;
+                cluster.world.heal();
+                sleep(2 * SECOND).await;
+            }
+        };
+        let (first, ()) = tokio::join!(send_load(&front, 12), flap());
+        let (later, ()) = tokio::join!(send_load(&front, 12), flap());
+        assert_eq!((first.slow, later.slow, later.readers), (0, 0, 2));
+    });
+}
+
+#[test]
+fn slowness_of_all_nodes_ejects_none() {
+    Cluster::simulate(async |cluster| {
+        let front = start_balancer(&cluster).await;
+        for from in &cluster.machines {
+            from.slow_down(Work::Sync, SECOND / 4..=SECOND / 2);
+            for to in &cluster.machines {
+                cluster.world.set_link(from, to, Link::delayed(SECOND / 8));
+            }
+        }
+        assert_eq!(send_load(&front, 8).await.readers, 3);
+        let status = front.get("/lb/status").await.json();
+        for node in status["nodes"].as_array().unwrap() {
+            assert_eq!(node["ejections"], 0, "{status}");
+        }
+    });
+}
+
+#[test]
+fn relapses_that_all_nodes_share_cause_no_rest() {
+    Cluster::simulate(async |cluster| {
+        let front = start_balancer(&cluster).await;
+        for _ in 0..4 {
+            for node in &cluster.machines {
+                cluster.world.cut(&cluster.front, node);
+            }
+            front.wait_for_health(&[false; 3]).await;
+            cluster.world.heal();
+            let healed = Instant::now();
+            front.wait_for_health(&[true; 3]).await;
+            assert!(healed.elapsed() < 2 * SECOND);
+        }
+    });
+}
