@@ -100,6 +100,11 @@ impl RetryBudget {
         fits
     }
 
+    pub(crate) fn has_room(&self, now: Instant) -> bool {
+        let state = self.status_report(now);
+        state.retries < state.retries_max
+    }
+
     pub(crate) fn status_report(&self, now: Instant) -> BudgetSnapshot {
         let mut window = self.lock_window();
         window.advance(now);

@@ -4,7 +4,7 @@
 //! | state   | what is known                                             | what it gets                                     |
 //! |---------|-----------------------------------------------------------|--------------------------------------------------|
 //! | in      | it answers                                                | its share, which grows slowly after a return     |
-//! | resting | it answers probes, but is an outlier, or has relapsed     | nothing, unless fewer than half of all are in    |
+//! | resting | it answers probes, but is an outlier, or has relapsed     | what no node that is in has answered             |
 //! | down    | it does not answer                                        | what no other node has answered                  |
 //!
 //! The first failure takes a node out, and the next answered probe brings it back. A further
@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use super::rotation::WHOLE;
 
 /// The share of a node that has just come back.
-pub(crate) const FIRST_SHARE: u32 = WHOLE / 10;
+const FIRST_SHARE: u32 = WHOLE / 10;
 
 /// Errors in a row after which a node is taken out. A single one may be the fault of a request.
 pub(crate) const CONSECUTIVE_ERRORS_MAX: u32 = 5;
@@ -138,7 +138,7 @@ impl CircuitBreaker {
         self.is_outlier = false;
     }
 
-    /// Ends the rest, because the trouble was not this node's own.
+    /// Ends the rest.
     pub(crate) const fn forget_relapses(&mut self) {
         (self.relapses, self.trouble_began) = (0, None);
     }

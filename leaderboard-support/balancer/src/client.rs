@@ -9,6 +9,8 @@ use http::{HeaderValue, Request, Response};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper_util::client::legacy;
+use leaderboard_app_http::greeting::PROBE_TARGET;
+use leaderboard_app_http::headers::REQUEST_TIMEOUT;
 use raft_env::resolver::Resolver;
 
 use crate::loops::OwnVia;
@@ -40,6 +42,10 @@ impl ProbeClient {
         let mut request = Request::new(Full::default());
         *request.uri_mut() = node.address().uri(PathAndQuery::from_static(target));
         request.headers_mut().insert(VIA, self.via.value());
+        if target != PROBE_TARGET {
+            // Longer than the balancer waits: a node that gave up would look worse than a slow one.
+            request.headers_mut().insert(REQUEST_TIMEOUT, HeaderValue::from_static("10s"));
+        }
         if !keeps_connection {
             request.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }

@@ -376,17 +376,17 @@ impl Forwarder {
                     node.mark_down(FOREIGN);
                 }
             }
-            AttemptResult::Answered(_) | AttemptResult::Refused(_) => match tried
-                .node_fault_status()
-            {
-                Some(StatusCode::GATEWAY_TIMEOUT) if had_its_time => {
-                    failures.late.push(attempt.to_timed_out());
+            AttemptResult::Answered(_) | AttemptResult::Refused(_) => {
+                match tried.node_fault_status() {
+                    Some(StatusCode::GATEWAY_TIMEOUT) if had_its_time => {
+                        failures.late.push(attempt.to_timed_out());
+                    }
+                    Some(StatusCode::GATEWAY_TIMEOUT) | None => attempt.record_success(),
+                    Some(status) => {
+                        attempt.record_server_error(&format!("answered requests with {status}"));
+                    }
                 }
-                Some(StatusCode::GATEWAY_TIMEOUT) | None => attempt.record_success(),
-                Some(status) => {
-                    attempt.record_server_error(&format!("answered again and again with {status}"));
-                }
-            },
+            }
         }
         match tried {
             AttemptResult::Answered(answer) => {
@@ -420,12 +420,17 @@ impl Forwarder {
         let may_move = request.is_idempotent() && !request.is_upload();
         let slow = async {
             let successor = self.failover.wait_for_new_leader(node, led_by, !stays);
+            // A late answer is better than none.
+            let can_leave = async {
+                overtaken.await;
+                self.budgets.for_request(request.is_write()).has_room(Instant::now())
+            };
             tokio::select! {
                 biased;
                 tried = sending => tried,
                 successor = successor, if may_move => AttemptResult::LeaderChanged(successor),
                 () = stall, if !stays => AttemptResult::Stalled,
-                () = overtaken, if may_move && !stays => AttemptResult::Overtaken,
+                true = can_leave, if may_move && !stays => AttemptResult::Overtaken,
             }
         };
         // Boxed, so that the future of a quick request stays small.

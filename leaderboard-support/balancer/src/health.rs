@@ -37,8 +37,9 @@ pub(crate) async fn run_probe_loop(
     config: BalancerConfig,
 ) {
     let mut back_off = BACK_OFF_MIN;
-    let (mut was_foreign, mut was_ready) = (false, true);
+    let mut was_foreign = false;
     let mut resolved = Vec::new();
+    follow_name(&node, &client, &mut resolved).await;
     while !node.is_drained() {
         if node.is_healthy() {
             back_off = BACK_OFF_MIN;
@@ -50,6 +51,8 @@ pub(crate) async fn run_probe_loop(
             sleep(back_off).await;
             back_off = (back_off * 2).min(BACK_OFF_MAX);
         }
+        // First, so that the probe shows at once to which cluster a new machine belongs.
+        follow_name(&node, &client, &mut resolved).await;
         let probed = probe_once(&node, &nodes, &client, config.probe_timeout).await;
         let is_foreign = matches!(probed, ProbeResult::ForeignCluster);
         if is_foreign && !was_foreign {
@@ -57,12 +60,11 @@ pub(crate) async fn run_probe_loop(
             warn!(target: LOG_TARGET, node = %node.address(), its_cluster, "not using a node of another cluster");
         }
         was_foreign = is_foreign;
-        let is_ready = matches!(probed, ProbeResult::Ready);
         match probed {
             ProbeResult::Ready => {
                 node.mark_responsive();
+                nodes.forget_shared_relapses();
                 node.mark_healthy();
-                follow_name(&node, &client, &mut resolved).await;
             }
             ProbeResult::NotReady(error) => {
                 node.mark_responsive();
@@ -72,11 +74,6 @@ pub(crate) async fn run_probe_loop(
             // This also ends the streams that clients follow there.
             ProbeResult::ForeignCluster => node.mark_unresponsive(FOREIGN),
         }
-        // Only once: a node that stays dead must not end the rests of the others again and again.
-        if was_ready && !is_ready {
-            nodes.forget_shared_relapses();
-        }
-        was_ready = is_ready;
     }
 }
 

@@ -21,7 +21,7 @@ use tracing::{info, warn};
 use super::cluster::{self, ClusterClaim};
 use super::counters::GaugeGuard;
 use super::rotation;
-use crate::circuit_breaker::{Availability, CircuitBreaker, FIRST_SHARE, Transition};
+use crate::circuit_breaker::{Availability, CircuitBreaker, Transition};
 use crate::mux_slot::MuxSlot;
 use crate::pool_slot::{AnswerTimer, PoolSlot};
 use crate::proximity::RoundTrips;
@@ -212,7 +212,7 @@ impl Node {
         let ejection = self.lock_breaker();
         match ejection.availability {
             Availability::In => (Availability::In, ejection.traffic_share(now, slow_start)),
-            out => (out, FIRST_SHARE),
+            out => (out, 0),
         }
     }
 
@@ -431,8 +431,7 @@ impl TimedOutAttempt {
         if !Arc::ptr_eq(&self.node, other) {
             self.node.record_server_error(
                 self.begun,
-                "timed out repeatedly on requests that other nodes could \
-                    answer",
+                "timed out on requests that other nodes could answer",
             );
         }
     }

@@ -70,8 +70,8 @@ impl Nodes {
         self.all().len().saturating_sub(1) / 2
     }
 
-    /// Ends all rests if most nodes are out: the trouble is then the whole cluster's or the
-    /// balancer's own, and no node is better than another.
+    /// Ends all rests if most nodes are out. The trouble is then the whole cluster's or the
+    /// balancer's own, and the few others would have to carry the whole load.
     pub(crate) fn forget_shared_relapses(&self) {
         let all = self.all();
         if 2 * all.iter().filter(|node| node.is_healthy()).count() < all.len() {
@@ -270,21 +270,16 @@ impl Nodes {
             let (before, from) = all.split_at(turn % all.len().max(1));
             return from.iter().chain(before).cloned().collect();
         }
-        let seen: Vec<_> =
-            all.iter().map(|node| node.availability_and_weight(now, self.slow_start)).collect();
-        let are_in = seen.iter().filter(|(place, _)| *place == Availability::In).count();
-        // If fewer than half of the nodes are in, resting nodes get requests too. Otherwise the few
-        // others would have to carry the whole load, and might fail next.
-        let are_too_few = 2 * are_in < all.len();
         let (mut round, mut shares) = (VecDeque::with_capacity(all.len()), Vec::new());
         let [mut resting, mut leaderless, mut down] = <[VecDeque<Arc<Node>>; 3]>::default();
-        for (node, (place, share)) in all.iter().zip(seen) {
+        for node in all.iter() {
+            let (place, share) = node.availability_and_weight(now, self.slow_start);
             let group = match place {
                 Availability::Down => &mut down,
-                _ if node.is_half_open_and_busy() => &mut resting,
-                Availability::Resting if !are_too_few => &mut resting,
+                Availability::Resting => &mut resting,
+                Availability::In if node.is_half_open_and_busy() => &mut resting,
                 Availability::In if node.has_no_leader() => &mut leaderless,
-                Availability::In | Availability::Resting => {
+                Availability::In => {
                     shares.push(share);
                     &mut round
                 }
@@ -455,10 +450,25 @@ mod tests {
             Arc::ptr_eq(&nodes.attempt_order()[2], &nodes.all()[1]),
             "who is down comes after it"
         );
-        let share = begins_there();
-        assert!((20..40).contains(&share), "one in eleven is 27: {share}");
         nodes.all()[2].mark_down("refused");
         assert_eq!(begins_there(), 300, "nobody else is left");
+    }
+
+    #[test]
+    fn rest_ends_when_most_nodes_are_out() {
+        let nodes = test_nodes(3);
+        let returns = || {
+            nodes.forget_shared_relapses();
+            nodes.all()[0].mark_healthy();
+            nodes.all()[0].is_healthy()
+        };
+        for _ in 0..8 {
+            nodes.all()[0].mark_healthy();
+            nodes.all()[0].mark_down("refused");
+        }
+        assert!(!returns());
+        nodes.all()[1].start_attempt().record_failure("no answer");
+        assert!(returns());
     }
 
     #[test]

@@ -209,7 +209,7 @@ impl Node {
         *self.desk.delay.lock().unwrap() = delay;
     }
 
-    /// Greetings do not count.
+    /// Greetings and read probes do not count.
     pub(crate) fn was_probed(&self) -> bool {
         self.desk.was_probed.load(Ordering::Relaxed)
     }
@@ -269,7 +269,8 @@ async fn handle(
     if is_node && request.uri().path() == "/readyz" {
         let probes = *desk.probes.lock().unwrap();
         let is_greeting = request.headers().get("via").is_some_and(|via| via == GREETING_VIA);
-        desk.was_probed.fetch_or(!is_greeting, Ordering::Relaxed);
+        let is_periodic = !is_greeting && request.uri().query().is_some();
+        desk.was_probed.fetch_or(is_periodic, Ordering::Relaxed);
         return Ok(named(answer_probe(probes, is_greeting).await));
     }
     if is_node && request.uri().path() == "/v1/trunk" {

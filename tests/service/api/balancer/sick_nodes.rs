@@ -115,6 +115,22 @@ fn slowness_of_all_nodes_ejects_none() {
 }
 
 #[test]
+fn outlier_returns_when_the_others_become_as_slow() {
+    Cluster::simulate(async |cluster| {
+        let front = start_balancer(&cluster).await;
+        let (from, to) = (&cluster.machines[cluster.follower], &cluster.machines[cluster.leader]);
+        cluster.world.set_link(from, to, Link::delayed(3 * SECOND / 2));
+        front.wait_for_health(&[0, 1, 2].map(|node| node != cluster.follower)).await;
+        for from in &cluster.machines {
+            for to in &cluster.machines {
+                cluster.world.set_link(from, to, Link::delayed(SECOND / 2));
+            }
+        }
+        front.wait_for_health(&[true; 3]).await;
+    });
+}
+
+#[test]
 fn relapses_that_all_nodes_share_cause_no_rest() {
     Cluster::simulate(async |cluster| {
         let front = start_balancer(&cluster).await;

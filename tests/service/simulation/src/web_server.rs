@@ -37,7 +37,8 @@ async fn answer_one(stream: Stream, answer: &str, is_balancer: bool) -> io::Resu
     while let Some(line) = lines.next_line().await?.filter(|line| !line.is_empty()) {
         head += &(line + "\n");
     }
-    let is_probe = head.starts_with("GET /readyz?level=stale ") && !head.contains("authorization");
+    let probes = ["GET /readyz?level=stale ", "GET /readyz "];
+    let is_probe = probes.iter().any(|it| head.starts_with(it)) && !head.contains("authorization");
     assert!(
         !is_balancer || is_probe || head.is_empty(),
         "stranger: a balancer has sent another web server this request:\n{head}"
