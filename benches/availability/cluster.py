@@ -152,8 +152,10 @@ class Cluster(ABC):
             self._sync_time(node).unlink(missing_ok=True)
             if self._processes[node].poll() is None:
                 self.resume(node)
-            else:
+            elif self._processes[node].returncode == -signal.SIGKILL:
                 self.start_node(node)
+            else:
+                raise CannotRun(f"node {node} has ended by itself: {self.end_of_log(node)}")
 
     def _alternate(self, after: float, *phases: tuple[Callable[[], None], float]) -> None:
         async def repeat() -> None:

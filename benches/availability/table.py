@@ -85,7 +85,8 @@ def safety(results: list[Result]) -> str:
     ]
     if lines:
         return "\n".join(["**Writes were lost, doubled, or applied in spite of a refusal:**", "", *lines])
-    return f"Each of the {sum(run.acknowledged for run in results):,} acknowledged writes counts exactly once."
+    ours = sum(run.acknowledged for run in results if run.system == "ours")
+    return f"Each acknowledged write counts exactly once; the leaderboard had {ours:,}."
 
 
 def markdown(left: list[str], right: list[str], rows: list[list[str]]) -> str:
