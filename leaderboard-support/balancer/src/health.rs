@@ -77,13 +77,13 @@ pub(crate) async fn run_probe_loop(
     }
 }
 
-/// Drops the connections if the name has lost one of the addresses that it `resolved` to. Another
+/// Drops the connections if the name has lost all addresses that it `resolved` to. Another
 /// member may answer there, so that they would never break.
 async fn follow_name(node: &Node, client: &ProbeClient, resolved: &mut Vec<SocketAddr>) {
     let Ok(now) = client.resolver().resolve(node.address().authority().host()).await else {
         return;
     };
-    if resolved.iter().any(|address| !now.contains(address)) {
+    if !resolved.is_empty() && resolved.iter().all(|address| !now.contains(address)) {
         node.mark_moved();
     }
     *resolved = now;

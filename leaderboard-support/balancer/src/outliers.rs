@@ -64,7 +64,8 @@ enum Verdict {
 
 async fn compare(nodes: &Nodes, client: &ProbeClient, config: &BalancerConfig) {
     let (all, leader) = (&nodes.all(), nodes.last_leader());
-    let majority = all.len() / 2 + 1;
+    // At least two, because the leader's probe alone shows nothing about reads.
+    let majority = (all.iter().filter(|node| !node.is_down()).count() / 2 + 1).max(2);
     let mut verdicts = vec![Verdict::Late; all.len()];
     let probe = |at: usize| async move { (at, probe(&all[at], leader, client, config).await) };
     let mut pending: FuturesUnordered<_> = (0..all.len()).map(probe).collect();
