@@ -171,9 +171,6 @@ impl Client {
         write: Option<&KeyedWrite<'_>>,
         limit: Duration,
     ) -> Result<Bytes, RequestError> {
-        if write.is_some() {
-            self.learn_cluster_of_first_refusal(endpoint, limit).await;
-        }
         let (begin, mut left, mut renewals) = (Instant::now(), limit, 0);
         if write.is_some() && self.endpoints.len() > 1 && self.cluster_id.get().is_none() {
             self.learn_cluster(endpoint, limit / 2).await?;

@@ -89,8 +89,7 @@ fn write_after_read_that_went_on_to_another_cluster_does_not_follow() {
     let electing = start_server(&["HTTP/1.1 503 -\r\nraft-node: 1\r\n\
          raft-cluster: 00000000000000000000000000000007\r\ncontent-length: 59\r\n\r\n\
          {\"code\":\"no_leader\",\"outcome\":\"not_applied\",\"retry\":\"safe\"}"]);
-    let (is_done, said) =
-        run_at("boards set monza --timeout 300ms", &format!("{electing},{other}"));
+    let (is_done, said) = run_at("boards set monza --timeout 2s", &format!("{electing},{other}"));
     assert!(!is_done, "{said}");
     assert!(!run_at("boards list", &other).1.contains("monza"));
 }

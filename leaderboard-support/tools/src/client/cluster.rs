@@ -71,13 +71,15 @@ impl Client {
         Ok(())
     }
 
-    /// Keeps to the cluster of a node that an earlier request has left, as in an election: a read may
-    /// have gone on to an `endpoint` of another cluster, and a write must not follow it.
-    pub(super) async fn learn_cluster_of_first_refusal(&self, endpoint: &str, limit: Duration) {
-        let first = self.turn.first_refusing.get().map(|&place| self.endpoints[place].as_str());
-        if let Some(first) = first.filter(|it| *it != endpoint && self.cluster_id.get().is_none()) {
-            // If it is silent now, the next one that answers decides.
-            let _ = self.learn_cluster(first, limit.min(CROSS_CHECK_TIMEOUT)).await;
+    /// Keeps to the cluster of the first address that earlier requests have left: a read may have gone
+    /// on to an endpoint of another cluster, and a write must not follow it.
+    pub(super) async fn learn_cluster_of_skipped_endpoints(&self) {
+        let limit = self.timeout.min(CROSS_CHECK_TIMEOUT);
+        for earlier in &self.endpoints[..self.current_place()] {
+            if self.cluster_id.get().is_none() {
+                // If it is silent, the next one decides.
+                let _ = self.learn_cluster(earlier.as_str(), limit).await;
+            }
         }
     }
 

@@ -19,9 +19,7 @@ use super::view::{ClusterView, Refusal};
 use super::{Client, parse_response};
 use crate::exit::{FAILED, Failure};
 
-/// Time limit of an address, so that a node that hangs does not keep the others from answering. The
-/// last in the list has the whole time, for a cluster that is slow. The last in turn would waste it,
-/// because that one has just failed.
+/// Time limit of an address, so that a node that hangs does not keep the others from answering.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The pause before all addresses are tried again.
@@ -74,9 +72,11 @@ impl Client {
     {
         let mut failures = Vec::new();
         let mut refused = None;
-        for (place, endpoint) in self.endpoints_in_turn() {
-            let hurries = place + 1 < self.endpoints.len() && policy != RetryPolicy::Once;
-            let limit = if hurries { self.timeout.min(ATTEMPT_TIMEOUT) } else { self.timeout };
+        for (asked, (place, endpoint)) in self.endpoints_in_turn().enumerate() {
+            let limit = match policy {
+                RetryPolicy::Once => self.timeout,
+                _ => self.attempt_timeout(place, asked),
+            };
             match ask(endpoint.as_str(), limit).await {
                 Err(request_error) if policy.should_retry(&request_error) => match request_error {
                     // A node's refusal says more.
@@ -84,10 +84,7 @@ impl Client {
                         let detail = format!("{endpoint}: {}", it.detail);
                         refused.get_or_insert(RequestError::Refused(Refusal { detail, ..it }));
                     }
-                    RequestError::Refused(_) => {
-                        self.turn.first_refusing.get_or_init(|| place);
-                        refused = Some(request_error);
-                    }
+                    RequestError::Refused(_) => refused = Some(request_error),
                     request_error => {
                         failures.push(format!("{endpoint}: {}", request_error.reason()));
                     }
@@ -101,6 +98,17 @@ impl Client {
             self.fail_over(place);
         }
         Err(refused.unwrap_or_else(|| RequestError::NotSent(failures.join("\n"))))
+    }
+
+    /// The last address in the list has more time, for a cluster that is slow. The last in turn would
+    /// waste it, because that one has just failed.
+    fn attempt_timeout(&self, place: usize, asked: usize) -> Duration {
+        let (last, short) = (self.endpoints.len() - 1, self.timeout.min(ATTEMPT_TIMEOUT));
+        match (place == last, asked == last) {
+            (true, true) => self.timeout,
+            (true, false) => short.max(self.timeout - short), // Leaves time for the next.
+            (false, _) => short,
+        }
     }
 
     /// Sends a read, or a write with an idempotency key, until a node accepts it or refuses it for
@@ -137,6 +145,9 @@ impl Client {
     ) -> Result<T, RequestError> {
         let body = body.map(|body| Bytes::from(body.to_string()));
         let policy = RetryPolicy::UntilAnswered;
+        if key.is_some() {
+            self.learn_cluster_of_skipped_endpoints().await;
+        }
         let begin = Instant::now();
         let write = key.map(KeyedWrite::new);
         loop {
@@ -243,7 +254,9 @@ impl Client {
                     // The address may be outdated, and the next one accept the key.
                     _ => {
                         is_refused.fetch_or(
-                            request_error.refusal_of_service().is_some(),
+                            request_error
+                                .refusal_of_service()
+                                .is_some_and(|it| it.status.is_client_error()),
                             Ordering::Relaxed,
                         );
                         RequestError::NotSent(request_error.reason())

@@ -1,19 +1,17 @@
 //! Whose turn it is: a command stays with an address until that fails, so one that hangs costs it
 //! one wait.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, OnceLock};
 
 use leaderboard_app_http::address::NodeAddress;
 
 use super::Client;
 
-/// What the requests of a command have learned about its endpoints, as places in their list.
+/// The place of the current endpoint in the list, which all requests of a command share.
 #[derive(Debug, Default)]
 pub(super) struct Turn {
     current: AtomicUsize,
-    /// The first at which a node has refused a request. It still decides which cluster is meant.
-    pub(super) first_refusing: OnceLock<usize>,
 }
 
 impl Client {
