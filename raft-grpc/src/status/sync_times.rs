@@ -27,6 +27,9 @@ pub(super) struct SyncTimes {
 impl SyncTimes {
     pub(super) fn observe(&mut self, now: Moment, stats: &WalStats, is_writing: bool) {
         if stats.batches != self.batches {
+            if now.since(self.sampled_at) >= SAMPLE_LIFETIME {
+                self.samples = Default::default();
+            }
             self.samples = [stats.last_sync, self.samples[0], self.samples[1]];
             (self.batches, self.sampled_at, self.pending_since) = (stats.batches, now, None);
         }

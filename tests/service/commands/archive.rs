@@ -102,7 +102,9 @@ fn displaced_archive_is_waited_for_and_replaced_one_ends_backup() {
     fs::create_dir(site.path("archive")).unwrap();
     site.ok("submit default ann 1");
     site.until("status", "was unmounted, moved or deleted");
-    let finding = &request(&site.at, "GET /v1/cluster").json()["findings"][0];
+    let view = request(&site.at, "GET /v1/cluster").json();
+    let finding =
+        view["findings"].as_array().unwrap().iter().find(|it| it["kind"] != "note").unwrap();
     assert!(run(site.command("status")).1.contains(finding["text"].as_str().unwrap()));
     fs::rename(site.path("away"), site.path("archive")).unwrap(); // Only onto an empty directory.
     site.wait_for_archive();

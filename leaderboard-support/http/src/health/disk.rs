@@ -21,7 +21,7 @@ const ROOM_INODES: u64 = 8;
 /// That alone is no problem: the others commit without it, or all are slow together.
 pub(super) fn report_slow_disk(view: &ClusterView) -> Option<Finding> {
     let (node, LogView { recent_sync_ms, pending_sync_seconds, .. }) = (view.node, &view.log);
-    if *pending_sync_seconds >= HANG_SECONDS.max(recent_sync_ms.div_ceil(500)) {
+    if hangs(&view.log) {
         let time = format_duration(Duration::from_secs(*pending_sync_seconds));
         return Some(Cause::DiskHangs.to_finding(format!(
             "the disk of node {node} hangs: a sync has been running for {time}. Check that disk"
@@ -41,8 +41,13 @@ pub(super) fn report_slow_disk(view: &ClusterView) -> Option<Finding> {
     })
 }
 
-pub(super) fn is_slow(view: &ClusterView) -> bool {
-    report_slow_disk(view).is_some()
+fn hangs(log: &LogView) -> bool {
+    log.pending_sync_seconds >= HANG_SECONDS.max(log.recent_sync_ms.div_ceil(500))
+}
+
+/// Whether the disk explains that a node makes no progress. One that is only slow does not.
+pub(super) fn is_stuck(view: &ClusterView) -> bool {
+    hangs(&view.log) || is_overtaken(view)
 }
 
 pub(super) fn is_overtaken(view: &ClusterView) -> bool {

@@ -44,8 +44,8 @@ pub(super) fn link_faults(
         let transfer =
             if leads { ". Meanwhile, `leaderboard transfer` lets another node lead" } else { "" };
         found.push(format!(
-            "new connections fail: {} can reach node {id} at {} only over old ones, which a restart \
-             would close. Check firewalls, DNS, certificates and its limit of open files{transfer}",
+            "new connections fail: {} can reach node {id} at {} only over old ones. Restart no \
+             node, and check firewalls, DNS, certificates and its limit of open files{transfer}",
             format_node_list(&blocked),
             sanitize(&format!("{address} ({why})"))
         ));
@@ -60,7 +60,7 @@ pub(super) fn link_faults(
     }
     let has_told_why = own.is_some_and(|view| view.stall.is_some());
     if found.is_empty() && !has_told_why && reference.is_leader() && !member.healthy {
-        let why = match own.is_some_and(|view| disk::is_slow(view)) {
+        let why = match own.is_some_and(|view| disk::is_stuck(view)) {
             true => "because it waits for its disk: check that disk",
             false => "or still loads its state: see its log, and check its processor and links",
         };

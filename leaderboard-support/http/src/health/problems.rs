@@ -165,7 +165,7 @@ fn report_unfit(view: &ClusterView) -> Option<Finding> {
     if view.unfit.as_deref() == Some("forwarding") {
         // A follower that cannot forward writes cannot forward that request either.
         report += ". If all followers say so, transfer the leadership with only the leader in \
-                   --endpoints, or stop the leader with SIGTERM";
+                   --endpoints";
     }
     Some(Cause::Unfit.to_finding(report))
 }
@@ -330,7 +330,7 @@ fn report_stalled_apply(
     let was = of(view.node).map_or(view.applied_index, |view| view.applied_index);
     let (node, applied) = (view.node, view.applied_index);
     (applied < goal && applied <= was).then(|| {
-        let advice = match disk::is_slow(view) {
+        let advice = match disk::is_stuck(view) {
             true => "It waits for its disk: check that disk",
             false => "See its log; if it fetches a snapshot or starts with many scores, wait",
         };

@@ -77,8 +77,11 @@ pub(super) struct ServerCertificate {
     certificate: PathBuf,
     /// `None` if the certificate's validity cannot be parsed.
     validity: Option<Validity>,
-    /// That of the first to expire among the other certificates in the file.
+    /// That of its issuer, if the file has it. Clients may ignore a later certificate, such as a
+    /// cross-signed root, so only this one is a problem for `status`.
     issuer_validity: Option<Validity>,
+    /// That of the first to expire among all authorities in the file.
+    authorities_validity: Option<Validity>,
 }
 
 impl Tls {
@@ -216,13 +219,13 @@ async fn reject_plaintext(stream: net::Stream) -> io::Result<()> {
 impl ServerCertificate {
     /// That of the first certificate to expire: clients check the whole chain (RFC 5280, §6.1.3).
     fn chain_validity(&self) -> Option<Validity> {
-        self.validity.into_iter().chain(self.issuer_validity).min_by_key(|it| it.until)
+        self.validity.into_iter().chain(self.authorities_validity).min_by_key(|it| it.until)
     }
 
     /// Logs a warning if the certificate expires soon, or has expired.
     fn warn_if_expiring(&self) {
         self.log_validity("the certificate for clients", self.validity);
-        self.log_validity("an authority in the chain for clients", self.issuer_validity);
+        self.log_validity("an authority in the chain for clients", self.authorities_validity);
     }
 
     fn log_validity(&self, what: &str, validity: Option<Validity>) {
@@ -306,7 +309,9 @@ fn parse_certificate(
     #[allow(deprecated, reason = "`ring` is not post-quantum, but quick to build")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let validity = read_validity(&chain[0]);
-    let issuer_validity = chain[1..].iter().filter_map(read_validity).min_by_key(|it| it.until);
+    let issuer_validity = chain.get(1).and_then(read_validity);
+    let authorities_validity =
+        chain[1..].iter().filter_map(read_validity).min_by_key(|it| it.until);
     let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(versions);
     let config = builder.and_then(|it| it.with_no_client_auth().with_single_cert(chain, secret));
     let mut config = config.map_err(|why| {
@@ -322,6 +327,7 @@ fn parse_certificate(
         certificate: certificate.path.clone(),
         validity,
         issuer_validity,
+        authorities_validity,
     })
 }
 

@@ -93,7 +93,9 @@ impl From<RequestError> for EndpointError {
             None => "do not answer",
             Some("key_required" | "scope_required") => "refuse the key",
             Some("too_many_requests") => "refuse the request at their rate limit: try again later",
-            Some("no_node_reachable") => "are balancers that reach no node: start the nodes",
+            Some("no_node_reachable") => {
+                "are balancers that reach no node: start the nodes, or check the network"
+            }
             Some("loading") => "still load their data: wait",
             Some(_) => "refuse the request",
         };

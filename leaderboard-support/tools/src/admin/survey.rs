@@ -102,8 +102,8 @@ fn report_missed_node(balancer: &str, node: &Value, views: &[ClusterView]) -> Op
     }
     let name = member.map_or_else(|| "a node".to_owned(), |it| format!("node {}", it.id));
     Some(Finding::note(sanitize(&format!(
-        "the balancer at {balancer} cannot reach {name} at {address} ({error}): check the network \
-         between them, and the balancer's --nodes"
+        "the balancer at {balancer} cannot reach {name} at {address} ({error}): check that \
+         node, the network between them, and the balancer's --nodes"
     ))))
 }
 

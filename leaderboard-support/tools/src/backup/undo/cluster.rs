@@ -185,7 +185,7 @@ impl Site for Cluster<'_> {
             }
             Err(RequestError::Refused(refusal)) if refusal.code == "memory_full" => {
                 let why = failure(refusal.detail);
-                Err(match self.client.fetch_any_view().await {
+                Err(match self.client.fetch_leader_view().await {
                     Ok((view, _)) => StepError::MemoryFull(why, view.memory),
                     Err(_) => StepError::Failed(why),
                 })
