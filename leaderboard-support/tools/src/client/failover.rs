@@ -366,8 +366,8 @@ mod tests {
         for (policy, silent, expected) in [
             (UntilAnswered, "a", "a2 b2"),
             (UntilAnswered, "a", "b2"),
-            (UntilAnswered, "abc", "b2 c8 a2"),
-            (UntilAnswered, "bc", "b2 c8 a2"),
+            (UntilAnswered, "abc", "b2 c6 a2"),
+            (UntilAnswered, "bc", "b2 c6 a2"),
             // A request that may have been carried out is not repeated, but the next goes elsewhere.
             (UntilAccepted, "a", "a2"),
             (UntilAccepted, "a", "b2"),
