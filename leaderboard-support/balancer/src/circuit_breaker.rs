@@ -261,7 +261,7 @@ mod tests {
 
     #[test]
     fn rest_doubles_with_each_relapse_of_any_kind() {
-        for first in 0..FAILURES.len() {
+        for (first, fail_again) in FAILURES.iter().enumerate() {
             let mut now = Instant::now();
             let mut node = CircuitBreaker::new(now);
             let mut rests = Vec::new();
@@ -273,7 +273,7 @@ mod tests {
             }
             assert_eq!(rests, [0, 1, 2, 4, 8, 16, 30, 30]);
             now += SECOND;
-            FAILURES[first](&mut node, now, "no answer");
+            fail_again(&mut node, now, "no answer");
             assert_eq!(recover(&mut node, &mut now), 0, "it was well for long");
         }
     }

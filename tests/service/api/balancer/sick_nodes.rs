@@ -42,11 +42,8 @@ async fn send_load(front: &TestBalancer, seconds: u32) -> Seen {
         join_all((0..3 * seconds).map(|number| send(number, "GET", "/top_n_scores"))),
         join_all((0..3 * seconds).map(|number| send(number, "POST", "/add_vote?player=a")))
     );
-    let readers: BTreeSet<_> = reads
-        .iter()
-        .map(|(reply, _)| &reply.headers["raft-node"])
-        .map(|it| it.as_bytes())
-        .collect();
+    let readers: BTreeSet<_> =
+        reads.iter().map(|(reply, _)| reply.headers["raft-node"].as_bytes()).collect();
     let slow = reads.iter().chain(&writes).filter(|(_, time)| *time >= SECOND).count();
     Seen { slow, readers: readers.len() }
 }
