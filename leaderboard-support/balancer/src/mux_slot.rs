@@ -73,6 +73,14 @@ impl MuxSlot {
         None
     }
 
+    /// The multiplexed connection, without opening one.
+    pub(crate) fn get(&self) -> Option<Arc<MuxClient>> {
+        match &*lock(&self.state) {
+            MuxState::Open(mux) => Some(Arc::clone(mux)),
+            _ => None,
+        }
+    }
+
     /// Stops using the multiplexed connection for new requests, because the node does not answer.
     /// Requests in progress keep it until they time out.
     pub(crate) fn invalidate(&self) {

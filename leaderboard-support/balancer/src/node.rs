@@ -159,6 +159,15 @@ impl Node {
         self.mux_slot.get_or_connect(&self.address, key)
     }
 
+    pub(crate) fn mux(&self) -> Option<Arc<MuxClient>> {
+        self.mux_slot.get()
+    }
+
+    /// The number of requests whose answer has not begun.
+    pub(crate) fn pending_count(&self) -> usize {
+        self.waiting.load(Ordering::Relaxed)
+    }
+
     /// Sends a request on a separate connection.
     pub(crate) async fn send_pooled(
         &self,
@@ -246,6 +255,7 @@ impl Node {
 
     /// Tells the requests that wait at this node that others would answer sooner.
     pub(crate) fn mark_overtaken(&self) {
+        self.mux_slot.invalidate();
         self.was_overtaken.notify_waiters();
     }
 

@@ -12,10 +12,12 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use http::StatusCode;
+use http::uri::PathAndQuery;
+use http::{HeaderMap, Method, StatusCode};
 use leaderboard_app_http::greeting::PROBE_TARGET;
 use leaderboard_app_http::headers::RAFT_LEADER;
-use leaderboard_app_http::routes::READYZ;
+use leaderboard_app_http::mux::RequestHead;
+use leaderboard_app_http::routes::{LIVEZ, READYZ};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -29,6 +31,9 @@ const REFUSING: &str = "it fails /readyz, which the other nodes pass";
 
 /// If most nodes need longer than this, none is an outlier.
 const MEDIAN_MAX: Duration = Duration::from_secs(3);
+
+/// Behind more requests than this, a late ping may only show the node's backpressure.
+const PING_QUEUE_MAX: usize = 1024;
 
 #[derive(Debug, Default)]
 pub(crate) struct OutlierDetection {
@@ -58,7 +63,6 @@ enum Verdict {
     Passed,
     Refused,
     Late,
-    /// Other rules deal with a node that is down or knows no leader, and with a balancer.
     Exempt,
 }
 
@@ -67,7 +71,15 @@ async fn compare(nodes: &Nodes, client: &ProbeClient, config: &BalancerConfig) {
     // At least two, because the leader's probe alone shows nothing about reads.
     let majority = (all.iter().filter(|node| !node.is_down()).count() / 2 + 1).max(2);
     let mut verdicts = vec![Verdict::Late; all.len()];
-    let probe = |at: usize| async move { (at, probe(&all[at], leader, client, config).await) };
+    let probe = |at: usize| async move {
+        let node = &all[at];
+        // Other rules deal with these.
+        if node.is_down() || node.has_no_leader() || node.is_balancer() {
+            return (at, Verdict::Exempt);
+        }
+        let (verdict, ()) = tokio::join!(probe(node, leader, client, config), ping_trunk(node));
+        (at, verdict)
+    };
     let mut pending: FuturesUnordered<_> = (0..all.len()).map(probe).collect();
     let begun = Instant::now();
     let (mut passed, mut deadline) = (0, begun + MEDIAN_MAX);
@@ -95,9 +107,6 @@ async fn compare(nodes: &Nodes, client: &ProbeClient, config: &BalancerConfig) {
 }
 
 async fn probe(node: &Node, leader: u64, client: &ProbeClient, config: &BalancerConfig) -> Verdict {
-    if node.is_down() || node.has_no_leader() || node.is_balancer() {
-        return Verdict::Exempt;
-    }
     let target = if node.id() == Some(leader) { PROBE_TARGET } else { READYZ.pattern };
     let begun = Instant::now();
     match client.probe(node, target, true).await {
@@ -106,5 +115,17 @@ async fn probe(node: &Node, leader: u64, client: &ProbeClient, config: &Balancer
         Ok(_) => Verdict::Refused,
         Err(_) if begun.elapsed() >= config.connect_timeout => Verdict::Late,
         Err(_) => Verdict::Exempt,
+    }
+}
+
+/// Waits for any answer over the trunk, if requests may be waiting on it. After lost packets, TCP can
+/// hold up that one connection for seconds, while the probes pass on theirs.
+async fn ping_trunk(node: &Node) {
+    if let Some(trunk) = node.mux()
+        && (1..=PING_QUEUE_MAX).contains(&node.pending_count())
+    {
+        let (target, headers) = (&PathAndQuery::from_static(LIVEZ.pattern), &HeaderMap::new());
+        let ping = RequestHead { method: &Method::GET, target, headers, instead: None };
+        let _ = trunk.request(&ping, &[]).await;
     }
 }

@@ -359,6 +359,10 @@ impl SharedState {
             let way = if trunk.is_some() { mux::MULTIPLEXED } else { "alone" };
             return Ok(FakeResponse::Full(named(Response::new(way.into()))));
         }
+        let is_ping = target == "/livez" && !head.headers.contains_key("via");
+        if is_ping {
+            return Ok(FakeResponse::Full(named(Response::default())));
+        }
         let seen = SeenRequest { method: head.method, target, headers: head.headers, body, trunk };
         self.seen.lock().unwrap().push(seen.clone());
         if let Some(status) = *self.stranger.lock().unwrap() {

@@ -94,6 +94,19 @@ fn flapping_link_to_leader_is_left_out() {
 }
 
 #[test]
+fn stuck_trunk_is_left_although_probes_pass() {
+    Cluster::simulate(async |cluster| {
+        let front = start_balancer(&cluster).await;
+        let leader = &cluster.machines[cluster.leader];
+        cluster.world.set_link(&cluster.front, leader, Link::with_mtu(1000));
+        let (large, begun) = ("x".repeat(2000), Instant::now());
+        let reply = front.request("POST", "/add_vote?player=a", &[("x-large", &large)], "").await;
+        assert_eq!(reply.status, 200, "{reply:?}");
+        assert!((SECOND / 2..SECOND).contains(&begun.elapsed()), "{:?}", begun.elapsed());
+    });
+}
+
+#[test]
 fn slowness_of_all_nodes_ejects_none() {
     Cluster::simulate(async |cluster| {
         let front = start_balancer(&cluster).await;
