@@ -61,6 +61,9 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// How long a temporary problem, such as an election, may last before it is reported.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// The time limit of an address that has just failed.
+const RECHECK_TIMEOUT: Duration = Duration::from_secs(1);
+
 const HEAD: [&str; 13] = [
     "ENDPOINT", "ID", "ROLE", "LEADER", "TERM", "MEMBERS", "LAST", "COMMIT", "APPLIED", "SNAPSHOT",
     "DIGEST", "VERSION", "PRIORITY",
@@ -172,7 +175,7 @@ async fn poll_until_stable(client: &Client, endpoints: &[String]) -> (StatusPoll
     // However long the first round took: one round cannot tell a standstill from a moment's lag.
     while has_transient_problem(&found) && (last.is_none() || begun.elapsed() < SETTLE_TIMEOUT) {
         tokio::time::sleep(PAUSE).await;
-        found = last.insert(StatusPoll::fetch(client, endpoints).await).diagnose_since(&first);
+        found = last.insert(first.fetch_again(client, endpoints).await).diagnose_since(&first);
     }
     (last.unwrap_or(first), found)
 }
@@ -216,8 +219,17 @@ async fn wait_until_healthy(
 
 impl StatusPoll {
     async fn fetch(client: &Client, endpoints: &[String]) -> Self {
+        Self::default().fetch_again(client, endpoints).await
+    }
+
+    /// An address that has failed in this poll gets only a short time, so that it costs one wait.
+    async fn fetch_again(&self, client: &Client, endpoints: &[String]) -> Self {
         let lines = join_all(endpoints.iter().map(|endpoint| async move {
-            let said = client.request_view(endpoint, client.timeout).await.map_err(Into::into);
+            let has_failed =
+                self.lines.iter().any(|it| it.endpoint == *endpoint && it.said.is_err());
+            let limit =
+                if has_failed { client.timeout.min(RECHECK_TIMEOUT) } else { client.timeout };
+            let said = client.request_view(endpoint, limit).await.map_err(Into::into);
             EndpointReport { endpoint: endpoint.clone(), said }
         }));
         let lines = lines.await;
