@@ -339,4 +339,4 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: The balancer {{ $labels.instance }} cannot use {{ $labels.node }}
-          action: Check whether the node is down, or only unreachable from the balancer.
+          action: Read its `last_error` in `GET /lb/status`. The node may be down, behind the others, or unreachable from the balancer.

@@ -386,7 +386,7 @@ const fn begins_restore(action: &Action<'_>) -> bool {
     matches!(action, Action::Restore { step: RestoreStep::Begin { .. }, .. })
 }
 
-/// What fills the memory if that is mostly boards, and the advice.
+/// The cause if mostly boards fill the memory, and the advice.
 const fn blame_boards(action: &Action<'_>, has_many_keys: bool) -> (&'static str, &'static str) {
     match action {
         // There may be no board left to delete.

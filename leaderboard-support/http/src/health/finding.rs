@@ -38,7 +38,7 @@ impl Finding {
 
 macro_rules! causes {
     ($($cause:ident: $name:literal $kind:ident;)*) => {
-        /// What a problem is about. A test requires an alert with each name in its annotation `causes`.
+        /// The cause of a problem. A test requires an alert with each name in its annotation `causes`.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[non_exhaustive]
         pub enum Cause { $($cause,)* }

@@ -84,7 +84,7 @@ struct EndpointReport {
 /// Why an address gave no view.
 struct EndpointError {
     cause: Cause,
-    /// What follows "2 of 3".
+    /// The words after "2 of 3".
     summary: &'static str,
     reason: String,
 }

@@ -1,4 +1,4 @@
-//! Whose turn it is: a command stays with an address until that fails, so one that hangs costs it
+//! Sticky failover: a command stays with an address until that fails, so one that hangs costs it
 //! one wait.
 
 use std::sync::Arc;

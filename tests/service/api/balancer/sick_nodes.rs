@@ -21,7 +21,7 @@ async fn start_balancer(cluster: &Cluster) -> TestBalancer {
     front
 }
 
-/// What the clients have seen.
+/// The results of a load.
 struct Seen {
     /// The requests that took a second or more.
     slow: usize,

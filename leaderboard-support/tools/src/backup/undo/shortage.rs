@@ -9,7 +9,7 @@ const MIB: u64 = 1 << 20;
 const ROW_BYTES: u64 = 85;
 /// A node counts a board three times: a snapshot and a backup can each hold a copy.
 const COPIES: u64 = 3;
-/// What a node counts for the program, or half of its limit if that is less.
+/// The memory that a node counts for the program, or half of its limit if that is less.
 const PROGRAM_BYTES: u64 = 48 * MIB;
 
 /// Advice after the nodes have taken only the first `taken` parts of a board with so many rows.
