@@ -46,7 +46,7 @@ use event_queue::{EventQueue, Scheduled};
 use faults::ActiveFaults;
 use leader_checks::PendingWrites;
 pub use options::Options;
-use raft_core::{Input, Instant, NodeId, RoleKind};
+use raft_core::{Instant, NodeId, RoleKind};
 pub use report::{Report, Section};
 use service::Service;
 pub use trace::Listener;
@@ -83,6 +83,8 @@ pub struct Simulation<W: Workload> {
     wires: LinkUsage,
     /// The nodes that have let others campaign first.
     gave_way: BTreeSet<NodeId>,
+    /// The nodes that had loaded their state when they began a pre-vote, since their last poll.
+    campaigned_loaded: BTreeSet<NodeId>,
     /// The requests that wait at each node.
     services: BTreeMap<NodeId, Service>,
     history: History,
@@ -186,6 +188,7 @@ impl<W: Workload> Simulation<W> {
             retired: BTreeSet::new(),
             wires: LinkUsage::default(),
             gave_way: BTreeSet::new(),
+            campaigned_loaded: BTreeSet::new(),
             services: BTreeMap::new(),
             history: History::default(),
             options,
@@ -310,7 +313,7 @@ impl<W: Workload> Simulation<W> {
                 self.begin_event(seed);
                 self.trace.record_timer(self.cluster.now, id);
                 self.trace.begin_event(self.cluster.now, || format!("the timer of {id} runs out"));
-                self.cluster.step(id, Input::Timer);
+                self.fire_timer(id);
                 self.check_disk_stall_step_down(id);
                 self.poll_soon(id);
             }

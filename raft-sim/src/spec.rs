@@ -184,6 +184,7 @@ impl Spec {
             consent: false,
             configurations,
             base,
+            restored_snapshot: held.index,
             incarnation,
             lost,
             announced: BTreeSet::new(),
@@ -409,7 +410,7 @@ impl Spec {
         refuse(base.index <= server.commit_index, "beyond what is committed")?;
         refuse(base.index <= server.durable, "beyond what is on the disk")?;
         let held = disk.snapshots.iter().any(|it| it.index() >= base.index);
-        refuse(held, "without a snapshot of it")?;
+        refuse(held || server.restored_snapshot >= base.index, "without a snapshot of it")?;
         server.base = base;
         Ok(())
     }

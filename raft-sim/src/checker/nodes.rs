@@ -306,9 +306,11 @@ impl Checker {
             let incarnation = disk.map_or(Incarnation(0), |it| it.incarnation);
             match matches.iter_mut().find(|(known, ..)| *known == peer.id) {
                 Some(known) => {
+                    // A node with another directory has taken the number of this member.
+                    let is_replaced = disk.is_none() && members.contains_key(&peer.id);
                     // The leader learns of another disk later than this checker: its match index
                     // may fall once for each.
-                    if peer.match_index < known.1 {
+                    if peer.match_index < known.1 && !is_replaced {
                         let reborn = incarnation > known.2;
                         assert!(reborn, "the match index of {} fell at {id}", peer.id);
                         known.2 = incarnation;

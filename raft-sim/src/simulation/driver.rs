@@ -37,6 +37,17 @@ impl<W: Workload> Simulation<W> {
         self.poll_soon(to);
     }
 
+    pub(super) fn fire_timer(&mut self, id: NodeId) {
+        self.cluster.step(id, Input::Timer);
+        // By the poll that shows the campaign, the node may have more entries to apply.
+        let node = self.cluster.node(id);
+        if matches!(node.role().0, RoleKind::PreCandidate | RoleKind::Candidate)
+            && node.status().loaded
+        {
+            self.campaigned_loaded.insert(id);
+        }
+    }
+
     pub(super) fn is_partitioned(&self, from: NodeId, to: NodeId) -> bool {
         self.cut.iter().any(|(a, b, _)| (*a, *b) == (from, to))
     }
@@ -87,6 +98,7 @@ impl<W: Workload> Simulation<W> {
             events.iter().for_each(|event| self.update_admission(id, event));
             events.iter().for_each(|event| self.check_campaign_deferral(id, event));
         }
+        self.campaigned_loaded.remove(&id);
         let silent = self.inject_faults_on_output(id, &events, &messages);
         events.iter().for_each(|event| self.record_node_event(id, event));
         let life = self.cluster.members[&id].lives;
@@ -160,8 +172,7 @@ impl<W: Workload> Simulation<W> {
             Event::GaveWay { .. } | Event::VoteRefused { .. } => drop(self.gave_way.insert(id)),
             Event::Role { leader: Some(_), .. } => drop(self.gave_way.remove(&id)),
             Event::Role { role: RoleKind::PreCandidate, .. } => {
-                let gives_way =
-                    self.cluster.node(id).status().loaded || self.gave_way.contains(&id);
+                let gives_way = self.campaigned_loaded.contains(&id) || self.gave_way.contains(&id);
                 assert!(gives_way, "{id} campaigns at once, and has not loaded its state");
             }
             _ => {}

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use raft_core::{Consistency, Envelope, Input, Instant, NodeId};
+use raft_core::{Consistency, Envelope, Instant, NodeId};
 
 use super::churn::Goal;
 use super::{SimEvent, Simulation};
@@ -189,7 +189,7 @@ impl<W: Workload> Simulation<W> {
         let times = self.random.usize(2..=200);
         self.trace(|| format!("the timer of {id} is called {times} times"));
         for _ in 0..times {
-            self.cluster.step(id, Input::Timer);
+            self.fire_timer(id);
         }
         self.poll_soon(id);
     }

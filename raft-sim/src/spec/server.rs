@@ -33,6 +33,9 @@ pub(super) struct Server {
     pub(super) configurations: Vec<(LogIndex, Membership)>,
     /// The base of the node's actual log, after compaction.
     pub(super) base: LogPosition,
+    /// The index of the snapshot that its start has found. That file may not be durable: then the log
+    /// keeps its entries on disk, which the check of the next start verifies.
+    pub(super) restored_snapshot: LogIndex,
     /// The last index that it knows to be on its disk.
     pub(super) durable: LogIndex,
     pub(super) incarnation: Incarnation,

@@ -107,6 +107,8 @@ pub struct Tally {
 /// A queued operation. Operations run in order.
 enum Job {
     Write(Write),
+    /// The writes in doubt are appended, but their sync has found no room.
+    Sync,
     Compact(LogBase),
     Rewrite(Vec<Entry>),
 }
@@ -229,6 +231,7 @@ impl Store {
                 let batch = self.take_batch(first, writes_max);
                 self.write_or_requeue(batch)
             }
+            Some(Job::Sync) => self.sync_batch(),
             Some(Job::Compact(base)) => self.compact_log(base),
             Some(Job::Rewrite(entries)) => self.rewrite_entries(&entries),
         };
@@ -253,56 +256,49 @@ impl Store {
 
     /// Writes a batch. On a full disk the writes wait, except those before the first that needs
     /// room.
-    fn write_or_requeue(&mut self, batch: Vec<Write>) -> Result<Progress, WalError> {
-        let Some(mut batch) = self.write_batch(batch)? else { return Ok(Progress::Done) };
+    fn write_or_requeue(&mut self, mut batch: Vec<Write>) -> Result<Progress, WalError> {
+        let appended = self.log().append(&batch);
+        if !appended.as_ref().is_err_and(WalError::is_no_space) {
+            self.made.extend(batch[0].snapshot().cloned());
+            self.unsure = Some(InDoubt::Writes(batch));
+            appended?;
+            return self.sync_batch();
+        }
+        if let Some(snapshot) = batch[0].snapshot() {
+            self.unsure = Some(InDoubt::BeforeSnapshot(batch[0].hard_state(), snapshot.index()));
+        }
         let modest = batch.iter().position(has_commands_or_snapshot).unwrap_or_default();
-        let rest = batch.split_off(modest);
-        rest.into_iter().rev().for_each(|write| self.queue.push_front(Job::Write(write)));
-        if batch.is_empty() {
-            return Ok(Progress::NoSpace);
+        for write in batch.drain(modest..).rev() {
+            self.queue.push_front(Job::Write(write));
         }
-        match self.write_batch(batch)? {
-            None => Ok(Progress::Done),
-            Some(batch) => {
-                batch.into_iter().rev().for_each(|it| self.queue.push_front(Job::Write(it)));
-                Ok(Progress::NoSpace)
-            }
-        }
+        if batch.is_empty() { Ok(Progress::NoSpace) } else { self.write_or_requeue(batch) }
     }
 
-    /// Makes a batch durable; returns it if there is no room.
-    fn write_batch(&mut self, batch: Vec<Write>) -> Result<Option<Vec<Write>>, WalError> {
-        let replaces_log = batch[0].snapshot().is_some();
+    /// Makes the appended batch durable.
+    fn sync_batch(&mut self) -> Result<Progress, WalError> {
+        let replaces_log =
+            matches!(&self.unsure, Some(InDoubt::Writes(batch)) if batch[0].snapshot().is_some());
         let segments = if replaces_log { self.segment_count() } else { 0 };
-        let log = self.log();
-        match log.append(&batch).and_then(|()| log.sync()) {
-            Ok(()) => {
-                self.unsure = None;
-                self.tally.batches += 1;
-                for write in batch {
-                    self.newest_unsure &= write.snapshot().is_none();
-                    self.made.extend(write.snapshot().cloned());
-                    self.durable.write(&write);
-                    self.receipts.push_back(write.into_receipt());
-                }
-                if replaces_log {
-                    self.count_dropped_segments(segments);
-                }
-                Ok(None)
-            }
+        match self.log().sync() {
             Err(error) if error.is_no_space() => {
-                if let Some(snapshot) = batch[0].snapshot() {
-                    let vote = batch[0].hard_state();
-                    self.unsure = Some(InDoubt::BeforeSnapshot(vote, snapshot.index()));
-                }
-                Ok(Some(batch))
+                self.queue.push_front(Job::Sync);
+                return Ok(Progress::NoSpace);
             }
-            Err(error) => {
-                self.made.extend(batch[0].snapshot().cloned());
-                self.unsure = Some(InDoubt::Writes(batch));
-                Err(error)
-            }
+            synced => synced?,
         }
+        let Some(InDoubt::Writes(batch)) = self.unsure.take() else {
+            unreachable!("a sync follows its append");
+        };
+        self.tally.batches += 1;
+        for write in batch {
+            self.durable.write(&write);
+            self.receipts.push_back(write.into_receipt());
+        }
+        if replaces_log {
+            self.newest_unsure = false;
+            self.count_dropped_segments(segments);
+        }
+        Ok(Progress::Done)
     }
 
     fn compact_log(&mut self, base: LogBase) -> Result<Progress, WalError> {

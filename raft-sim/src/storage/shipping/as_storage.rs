@@ -20,7 +20,7 @@ impl Storage for Store {
     fn pending(&self) -> impl Iterator<Item = &Entry> {
         let queued = self.queue.iter().filter_map(|job| match job {
             Job::Write(write) => Some(write),
-            Job::Compact(_) | Job::Rewrite(_) => None,
+            Job::Sync | Job::Compact(_) | Job::Rewrite(_) => None,
         });
         let unsure = match &self.unsure {
             Some(InDoubt::Writes(writes)) => writes.as_slice(),
