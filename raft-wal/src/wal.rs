@@ -191,7 +191,7 @@ impl Queue {
     }
 }
 
-/// A job for the writer. Jobs run in the order of their submission.
+/// A job for the writer. Jobs run in the order of their submission, except for compactions.
 pub(crate) enum Job {
     Write(Write),
     Compact(LogBase),

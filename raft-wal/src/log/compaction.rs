@@ -19,6 +19,13 @@ impl Log {
     /// # Errors
     /// If the disk fails, or the log does not contain the base. The log is then poisoned.
     pub fn compact(&mut self, base: &LogBase) -> Result<(), WalError> {
+        self.compact_lazily(base)?;
+        self.with_poison_guard(|log| ignore_no_space(log.sync_segment()))
+    }
+
+    /// Like [`compact`](Self::compact), but leaves the record to the next sync unless it removes a
+    /// segment. Nobody waits for the record, and all later writes would wait for a sync of its own.
+    pub(crate) fn compact_lazily(&mut self, base: &LogBase) -> Result<(), WalError> {
         self.with_poison_guard(|log| {
             log.state.compact(base).map_err(|reason| WalError::Refused { reason })?;
             let written = log.append_batch(log_base_encoded_len(base), ReserveUse::Urgent, |log| {
@@ -30,8 +37,10 @@ impl Log {
             // On a full disk, compaction is what makes room. Without the record the next start only
             // restores more than it needs.
             ignore_no_space(written)?;
-            ignore_no_space(log.sync_segment())?;
             let needed = base.position.index.min(log.snapshots.previous_snapshot_index());
+            if log.count_obsolete_segments(needed) > 0 {
+                ignore_no_space(log.sync_segment())?;
+            }
             ignore_no_space(log.remove_snapshotted_segments(needed).map(drop))
         })
     }

@@ -181,3 +181,37 @@ fn rewrite_callback_reports_no_space_and_rejection() {
     rewrite(1).unwrap();
     wal.close().unwrap();
 }
+
+#[test]
+fn compactions_between_queued_writes_cost_no_sync() {
+    let disk = SimDisk::new(1);
+    let gate = Arc::new(Mutex::new(()));
+    let (pass, (tell, completions)) = (Arc::clone(&gate), channel());
+    let config = WalConfig { segment_bytes: 1 << 20, ..config() };
+    let membership = Membership::new([config.node]).unwrap();
+    let on_completion = move |completion| {
+        drop(tell.send(completion));
+        drop(lock(&pass));
+    };
+    let wal = Wal::open_on(Arc::new(disk.for_this_life()), config, on_completion).unwrap().wal;
+    let hear = || assert!(matches!(completions.recv_timeout(TIMEOUT), Ok(Completion::Durable(_))));
+    let standstill = lock(&gate);
+    wal.submit(entry_write(1));
+    hear();
+    // The slow operations count the syncs.
+    disk.add_fault(
+        FaultRule::new(Fault::Slow(Duration::from_nanos(1))).on(&[Operation::Sync]).always(),
+    );
+    let position = LogPosition::new(Term(0), LogIndex(1));
+    let base =
+        LogBase { position, timestamp: Timestamp(0), membership, membership_index: LogIndex(0) };
+    for index in 2..=4 {
+        wal.compact(base.clone());
+        wal.submit(entry_write(index));
+    }
+    drop(standstill);
+    for _ in 2..=4 {
+        hear();
+    }
+    assert_eq!(disk.stats().slow_operations, 1);
+}

@@ -132,7 +132,17 @@ impl Writer {
     fn take_work(&self) -> Work {
         let mut queue = self.shared.lock_queue();
         let (mut batch, mut bytes, mut records) = (Vec::new(), 0, 0);
-        while let Some(Job::Write(write)) = queue.jobs.front() {
+        let mut overtaken = 0;
+        while let Some(job) = queue.jobs.get(overtaken) {
+            let write = match job {
+                Job::Write(write) => write,
+                // It drops only committed entries, so it can wait for the end of this batch.
+                Job::Compact(_) if !batch.is_empty() => {
+                    overtaken += 1;
+                    continue;
+                }
+                Job::Compact(_) | Job::Rewrite(..) | Job::MarkJoined => break,
+            };
             bytes += Log::write_encoded_len(write);
             // Besides the entries, a write may have a vote, a truncation and a snapshot.
             records += write.entries().len() + 3;
@@ -143,7 +153,7 @@ impl Writer {
             if full && !batch.is_empty() {
                 break;
             }
-            if let Some(Job::Write(write)) = queue.jobs.pop_front() {
+            if let Some(Job::Write(write)) = queue.jobs.remove(overtaken) {
                 batch.push(write);
             }
         }
@@ -199,7 +209,8 @@ impl Writer {
     fn compact(&mut self, base: &LogBase) -> Result<(), WalError> {
         // It removes files by name, which must not hit a directory that has replaced this one.
         self.log.check_segment_present()?;
-        self.log.compact(base)
+        self.timers.schedule_sync_marker(now()); // Its sync, if no write follows.
+        self.log.compact_lazily(base)
     }
 
     fn check_files_if_due(&mut self) -> Result<(), WalError> {
