@@ -55,8 +55,9 @@ pub(crate) struct Policy {
     delay_doublings: u32,
     /// The term at the last check.
     term: Term,
-    /// When the others last began a term during the probation.
-    others_campaigned_at: Moment,
+    /// When the last election that others began times out. A vote takes as long as a commit, and a
+    /// candidate waits for twice that.
+    others_campaign_until: Moment,
     check_due: Moment,
     /// Whether role or leader have changed since the last check.
     has_new_role: bool,
@@ -76,7 +77,7 @@ impl Policy {
             jitter,
             delay_doublings: 0,
             term: Term(0),
-            others_campaigned_at: Moment::default(),
+            others_campaign_until: Moment::default(),
             check_due: Moment::default(),
             has_new_role: false,
             watchdog: Watchdog::new(stall_timeout),
@@ -110,17 +111,15 @@ impl Policy {
     fn extend_head_start(&mut self, seen: &Observation, steps_down: bool) {
         let status = &seen.status;
         let has_new_term = std::mem::replace(&mut self.term, status.term) < status.term;
-        if self.watchdog.probation_start(seen.now).is_none() {
-            self.delay_doublings = 0;
-            return;
-        }
         // Their pre-vote has found a majority, but their vote is slow or split.
         let others_campaign =
             has_new_term && status.role == RoleKind::Follower && status.leader.is_none();
         if others_campaign {
-            self.others_campaigned_at = seen.now;
+            self.others_campaign_until = seen.now.after(seen.commit_latency.saturating_mul(2));
         }
-        if others_campaign || steps_down {
+        if self.watchdog.probation_start(seen.now).is_none() {
+            self.delay_doublings = 0;
+        } else if others_campaign || steps_down {
             self.delay_doublings = DELAY_DOUBLINGS_MAX.min(self.delay_doublings + 1);
         }
     }
@@ -198,7 +197,7 @@ impl Policy {
             _ => return None,
         };
         let leaderless_from =
-            led_until.max(probation_start.unwrap_or_default()).max(self.others_campaigned_at);
+            led_until.max(probation_start.unwrap_or_default()).max(self.others_campaign_until);
         let jitter = self.election_timeout / 256 * u32::from(self.jitter);
         Some(leaderless_from.after(election_timeout.saturating_mul(timeouts)).after(jitter))
     }

@@ -388,6 +388,18 @@ fn voter_that_is_one_slow_commit_behind_is_fit() {
 }
 
 #[test]
+fn head_start_of_unfit_node_begins_anew_after_each_election_of_others() {
+    let (mut policy, mut check) = (policy(), Check::healthy(9000));
+    check.seen.is_disk_full = true;
+    check.seen.commit_latency = Duration::from_secs(2);
+    check.seen.status.role = RoleKind::Follower;
+    check.seen.status.leader = None;
+    policy.decide(&check.seen);
+    let earliest = policy.earliest_campaign(at(9000), at(0), check.seen.election_timeout);
+    assert_eq!(earliest, Some(at(9000 + 4000 + 1200)));
+}
+
+#[test]
 fn head_start_after_step_down_grows_while_others_campaign() {
     let mut policy = policy();
     let mut earliest_campaign = |ms, role, term| {
