@@ -24,6 +24,9 @@ const TERM_WATCH: Duration = Duration::from_secs(8);
 /// The syncs of a snapshot and of the trim that follows, with those that they wait for.
 const SYNCS_PER_TRIM: u32 = 8;
 
+/// A new segment of the log: its header, its name, and the seal of the one before.
+const SYNCS_PER_ROLL: u32 = 3;
+
 pub struct Drill<'a, S: StateMachine> {
     world: &'a World,
     group: &'a Group<'a, S>,
@@ -119,9 +122,8 @@ impl<'a, S: StateMachine> Drill<'a, S> {
 
     async fn hold_beside_bystander(&mut self, time: Duration) {
         let term = self.term();
-        // A forwarded write has two round trips, and it waits for the sync that is in progress. A
-        // new segment of the log takes two more syncs.
-        let usual_pause = 4 * self.shared.latency();
+        // A forwarded write has two round trips, and it waits for the sync that is in progress.
+        let usual_pause = 3 * self.shared.latency() + SYNCS_PER_ROLL * self.shared.sync;
         self.hold_within(time, usual_pause + Promise::ADDED_PAUSE_MAX).await;
         if self.term() != term {
             self.fail("a node that neither leads nor is needed costs a term");
