@@ -272,6 +272,19 @@ fn lost_chunk_is_requested_again() {
     }
 }
 
+/// A follower that hears nothing would otherwise be sent the same chunk several times a second, for ever.
+#[test]
+fn chunk_requests_back_off_until_sender_is_heard() {
+    let mut stand = follower(&[1]);
+    let snapshot = snapshot(at(9, 2), 10, voters(&[1, 2, 3]));
+    stand.receive(2, 3, install_message(&snapshot));
+    stand.advance(100 * ELECTION_TIMEOUT);
+    assert!(take_chunk_requests(&mut stand).len() < 20);
+    stand.receive(2, 3, install_message(&snapshot));
+    stand.advance(ELECTION_TIMEOUT);
+    assert_eq!(take_chunk_requests(&mut stand).len(), 1);
+}
+
 /// If the sender no longer has the snapshot, the follower drops it and can get another one at once.
 #[test]
 fn transfer_is_abandoned_when_sender_lacks_snapshot() {
