@@ -69,6 +69,15 @@ impl Backoff {
         self.sync.record(took, Decay::Quick, election_timeout);
     }
 
+    pub(super) fn on_round_trip(
+        &mut self,
+        voter: NodeId,
+        took: Duration,
+        election_timeout: Duration,
+    ) {
+        self.voters.entry(voter).or_default().pre_vote.record(took, Decay::Quick, election_timeout);
+    }
+
     /// No answer to the pre-votes so far counts any more.
     pub(super) fn close_pre_votes(&mut self) {
         for sent in &mut self.sent {

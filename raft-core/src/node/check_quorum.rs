@@ -8,7 +8,7 @@ use super::read::confirmed_round;
 use super::role::{Leader, Role};
 use crate::event::Event;
 use crate::latency::Decay;
-use crate::types::Instant;
+use crate::types::{Instant, NodeId};
 
 /// A round trip raises the estimate by at most this part of itself. So slow links lengthen the timeout,
 /// but the retransmissions of a leader that loses packets do not: the others do better without it.
@@ -61,5 +61,33 @@ impl Node {
         self.abort_transfer();
         self.events.push(Event::QuorumLost { term });
         self.become_follower(term);
+        if let Role::Follower(follower) = &mut self.role {
+            follower.late_followers.insert(self.config.id);
+        }
+    }
+
+    /// Notes an answer that has come too late to keep this node the leader.
+    pub(super) fn on_late_answer(&mut self, from: NodeId) {
+        let counts = self.membership().is_voter(from) && !self.has_late_quorum();
+        let Role::Follower(follower) = &mut self.role else { return };
+        if !counts || follower.late_followers.is_empty() {
+            return;
+        }
+        follower.late_followers.insert(from);
+        if self.has_late_quorum() {
+            let timeout = self.config.election_timeout;
+            // The answers took longer than that, and so will the votes.
+            self.backoff.on_round_trip(from, timeout, timeout);
+            // Late in the range of the timeout, because perhaps only this node's links are bad.
+            self.election_deadline = self.now.after(timeout).after(timeout / 4 * 3);
+        }
+    }
+
+    /// Whether a majority has answered since this node lost its quorum: links have suddenly become
+    /// slow. That replaces its pre-vote, so it asks for votes before the slow pre-votes of the others
+    /// can split them. No other node leads this term, so the next one deposes nobody.
+    pub(super) fn has_late_quorum(&self) -> bool {
+        let Role::Follower(follower) = &self.role else { return false };
+        self.membership().is_quorum(|id| follower.late_followers.contains(&id))
     }
 }

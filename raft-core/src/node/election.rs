@@ -14,9 +14,13 @@ use crate::origin::Origin;
 use crate::types::{LogPosition, NodeId};
 
 impl Node {
-    /// Starts a campaign with a pre-vote, because this node has heard from no leader.
+    /// Starts a campaign, usually with a pre-vote, because this node has heard from no leader.
     pub(super) fn campaign(&mut self) {
-        self.become_pre_candidate();
+        if self.has_late_quorum() && self.block_election_of(self.log.last()).is_none() {
+            self.become_candidate(BallotKind::Vote);
+        } else {
+            self.become_pre_candidate();
+        }
         self.request_votes();
         self.count_own_vote();
     }

@@ -45,7 +45,7 @@ impl Node {
         is_settled
             && match &self.role {
                 Role::Leader(leader) => self.is_idle_leader(leader, since, is_down),
-                Role::Follower(Follower { leader: Some(leader), reads }) => {
+                Role::Follower(Follower { leader: Some(leader), reads, .. }) => {
                     reads.len() == 0 && !is_down(leader.id)
                 }
                 Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) => false,

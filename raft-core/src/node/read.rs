@@ -39,7 +39,7 @@ impl Node {
             Role::Leader(leader) if leader.reads.len() < max => {
                 leader.reads.push_back(PendingRead { asker: Requester::Here(id), question: None });
             }
-            Role::Follower(Follower { leader: Some(_), reads }) if reads.len() < max => {
+            Role::Follower(Follower { leader: Some(_), reads, .. }) if reads.len() < max => {
                 reads.queued.push(id);
                 reads.queued_strict |= !lease;
             }
@@ -174,7 +174,7 @@ impl Node {
     /// Asks the leader for an index, for all reads that wait at this follower.
     pub(super) fn request_read_index(&mut self) {
         let retry_due = self.now.after(self.config.heartbeat_interval);
-        let Role::Follower(Follower { leader: Some(leader), reads }) = &mut self.role else {
+        let Role::Follower(Follower { leader: Some(leader), reads, .. }) = &mut self.role else {
             return;
         };
         if reads.asked.is_some() || reads.queued.is_empty() {
@@ -194,7 +194,7 @@ impl Node {
     /// leader determined any answer to it after all its reads had begun.
     pub(super) fn retry_read_index(&mut self) {
         let (now, later) = (self.now, self.now.after(self.config.heartbeat_interval));
-        let Role::Follower(Follower { leader: Some(leader), reads }) = &mut self.role else {
+        let Role::Follower(Follower { leader: Some(leader), reads, .. }) = &mut self.role else {
             return;
         };
         if now >= self.election_deadline {
@@ -252,7 +252,7 @@ impl Node {
         ticket: QuestionId,
         mut index: Option<LogIndex>,
     ) {
-        let Role::Follower(Follower { leader: Some(leader), reads }) = &mut self.role else {
+        let Role::Follower(Follower { leader: Some(leader), reads, .. }) = &mut self.role else {
             return self.report_ignored_input(Some(from), Ignored::StaleReply);
         };
         let Some(asked) = reads.asked.take_if(|asked| leader.id == from && asked.ticket == ticket)

@@ -1,7 +1,7 @@
 //! The roles of Figure 4, and how a node moves between them. Each role owns its data: votes exist
 //! only while campaigning, progress only while leading.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
 use super::Node;
@@ -32,6 +32,8 @@ pub(super) struct Follower {
     /// The leader of this term, once this node has heard from it.
     pub(super) leader: Option<KnownLeader>,
     pub(super) reads: FollowerReads,
+    /// If it has led this term and lost its quorum: itself, and the voters that have answered since.
+    pub(super) late_followers: BTreeSet<NodeId>,
 }
 
 /// The leader of the current term, as its follower sees it.

@@ -10,6 +10,8 @@ use raft_core::{
     Timestamp,
 };
 
+use crate::test_node::{ELECTION_TIMEOUT, TestNode};
+
 /// All times are in milliseconds.
 const STEP: u64 = 10;
 const WRITE_INTERVAL: u64 = 500;
@@ -170,6 +172,33 @@ fn shared_slowness_elects_leader_that_stays() {
             assert_eq!(cluster.term(), term);
         }
     });
+}
+
+#[test]
+fn sudden_slow_links_cost_one_short_election() {
+    for seed in 1..=20 {
+        let mut cluster = TimedCluster { slowness: (0..=0, 200..=200), ..TimedCluster::new(seed) };
+        let (leader, term) = (cluster.leader(), cluster.term());
+        let pause = cluster.run(3000);
+        assert!(pause <= 1800, "seed {seed}: {pause} ms");
+        assert_eq!((cluster.leader(), cluster.term()), (leader, term.map(Term::next)));
+    }
+}
+
+#[test]
+fn late_answers_to_former_leader_replace_pre_vote_only_from_majority() {
+    for (answers, role) in
+        [([2, 2], (RoleKind::PreCandidate, 1)), ([2, 3], (RoleKind::Candidate, 2))]
+    {
+        let mut node = TestNode::leader(&[1, 2, 3, 4, 5]);
+        node.advance(ELECTION_TIMEOUT);
+        for from in answers {
+            node.receive_ack(from, 1);
+        }
+        assert!(node.millis_until_timer() >= ELECTION_TIMEOUT, "the others come first");
+        node.fire_timer();
+        assert_eq!(node.role_and_term(), role);
+    }
 }
 
 #[test]

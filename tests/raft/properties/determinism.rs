@@ -12,7 +12,7 @@ use raft_core::Instant;
 
 /// The digest of the runs with the seeds 1 to 8. Replace it after an intended change of the
 /// protocol.
-const EXPECTED: u64 = 8_931_059_493_155_539_179;
+const EXPECTED: u64 = 16_142_192_911_757_932_535;
 
 const STEPS: usize = 10_000;
 
