@@ -180,3 +180,27 @@ fn rewrite_above_max_segment_size_is_rejected() {
     let less = reason(log.rewrite(&entries[..3]));
     assert_eq!(less, "entries that are not those of this log");
 }
+
+#[test]
+fn power_cut_after_lazy_compaction_keeps_synced_entries() {
+    for seed in 0..100 {
+        let disk = SimDisk::new(seed);
+        let mut log = open(&disk);
+        log.append(&[Write::detached(Some(vote(1)), None, vec![entry(1, 1, 9)])]).unwrap();
+        let base = log.state.next_segment_base();
+        log.append(&[Write::detached(None, None, vec![entry(2, 1, 9)])]).unwrap();
+        log.sync().unwrap();
+        log.snapshots().create(base.clone()).unwrap().finish().unwrap();
+        log.compact_lazily(&base).unwrap();
+        log.append(&[Write::detached(None, None, vec![entry(3, 1, 9)])]).unwrap();
+        drop(log);
+        disk.crash();
+        let config = WalConfig {
+            segment_bytes: crate::SEGMENT_BYTES_MIN,
+            ..WalConfig::new("simulated", "tests", NodeId::new(1).unwrap(), base.membership)
+        };
+        let opened = Log::open(Arc::new(disk.for_this_life()), &config).unwrap();
+        assert!(opened.restored.entries.contains(&entry(2, 1, 9)), "seed {seed}");
+        assert_eq!(opened.report.damage_count(), 0, "seed {seed}");
+    }
+}

@@ -478,8 +478,11 @@ impl Writer {
     /// Does what is due by the clock.
     fn maintain(&mut self) -> Result<(), WalError> {
         let now = now();
-        // A marker takes no room from votes.
-        if self.mark_due.take_if(|due| *due <= now).is_some()
+        // A marker takes no room from votes, and delays no write: that proves as much.
+        if self
+            .mark_due
+            .take_if(|due| *due <= now && self.shared.queue().tasks.is_empty())
+            .is_some()
             && self.files.segments.current.room(false) > 0
         {
             self.files.mark()?;

@@ -209,7 +209,6 @@ impl Writer {
     fn compact(&mut self, base: &LogBase) -> Result<(), WalError> {
         // It removes files by name, which must not hit a directory that has replaced this one.
         self.log.check_segment_present()?;
-        self.timers.schedule_sync_marker(now()); // Its sync, if no write follows.
         self.log.compact_lazily(base)
     }
 
@@ -318,8 +317,10 @@ impl Writer {
         self.check_files_if_due()?;
         self.take_background_results()?;
         let now = raft_env::now();
-        // On a full disk the remaining room is for votes.
-        if clear_if_expired(&mut self.timers.mark, now)
+        // A waiting write proves as much as a marker. On a full disk the remaining room is for votes.
+        let is_idle = self.shared.lock_queue().jobs.is_empty();
+        if is_idle
+            && clear_if_expired(&mut self.timers.mark, now)
             && !self.shared.space_low.load(Ordering::Relaxed)
         {
             ignore_no_space(self.log.mark())?;
