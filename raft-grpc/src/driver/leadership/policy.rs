@@ -35,6 +35,9 @@ const UNFIT_DELAY: u32 = 4;
 /// their head start. So each sign of that doubles the delay, up to so many times.
 const DELAY_DOUBLINGS_MAX: u32 = 2;
 
+/// The longest wait for the votes of others, because the commit latency can outlast the slowness.
+const VOTE_TIME_MAX: Duration = Duration::from_secs(2);
+
 /// The action that the policy wants of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Decision {
@@ -55,8 +58,7 @@ pub(crate) struct Policy {
     delay_doublings: u32,
     /// The term at the last check.
     term: Term,
-    /// When the last election that others began times out. A vote takes as long as a commit, and a
-    /// candidate waits for twice that.
+    /// When the last election that others began should end: a vote takes as long as a commit.
     others_campaign_until: Moment,
     check_due: Moment,
     /// Whether role or leader have changed since the last check.
@@ -115,7 +117,7 @@ impl Policy {
         let others_campaign =
             has_new_term && status.role == RoleKind::Follower && status.leader.is_none();
         if others_campaign {
-            self.others_campaign_until = seen.now.after(seen.commit_latency.saturating_mul(2));
+            self.others_campaign_until = seen.now.after(seen.commit_latency.min(VOTE_TIME_MAX));
         }
         if self.watchdog.probation_start(seen.now).is_none() {
             self.delay_doublings = 0;

@@ -396,7 +396,7 @@ fn head_start_of_unfit_node_begins_anew_after_each_election_of_others() {
     check.seen.status.leader = None;
     policy.decide(&check.seen);
     let earliest = policy.earliest_campaign(at(9000), at(0), check.seen.election_timeout);
-    assert_eq!(earliest, Some(at(9000 + 4000 + 1200)));
+    assert_eq!(earliest, Some(at(9000 + 2000 + 1200)));
 }
 
 #[test]
