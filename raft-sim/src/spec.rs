@@ -182,6 +182,7 @@ impl Spec {
             pre_votes_granted: BTreeSet::new(),
             match_index: BTreeMap::new(),
             consent: false,
+            has_resigned: false,
             configurations,
             base,
             restored_snapshot: held.index,

@@ -146,7 +146,6 @@ impl Spec {
     /// Notes the votes and acknowledgements in a message of the current term.
     fn record_reply(&mut self, id: NodeId, envelope: &Envelope) {
         let directory = self.identities.get(&envelope.from).and_then(|(directory, _)| *directory);
-        let has_led = self.elections.get(&envelope.term).is_some_and(|it| it.leader == id);
         let server = self.server(id);
         if !matches_member_directory(&server.configuration().1, envelope.from, directory) {
             return;
@@ -162,7 +161,7 @@ impl Spec {
                 }
             }
             // To a leader that has stepped down, a late answer is as good as a pre-vote.
-            Message::AppendEntriesReply { .. } if has_led && server.role == RoleKind::Follower => {
+            Message::AppendEntriesReply { .. } if server.has_resigned => {
                 server.pre_votes_granted.insert(envelope.from);
             }
             Message::AppendEntriesReply {
@@ -199,6 +198,7 @@ impl Spec {
         if after == server.role {
             return Ok(());
         }
+        server.has_resigned = server.role == RoleKind::Leader && matches!(cause, Cause::Timer);
         match after {
             RoleKind::Leader => {
                 self.become_leader(id, view.disk)?;

@@ -29,6 +29,8 @@ pub(super) struct Server {
     pub(super) match_index: BTreeMap<NodeId, (Option<DirectoryId>, Incarnation, LogIndex)>,
     /// Whether it campaigns with the consent of the leader.
     pub(super) consent: bool,
+    /// Whether it has stepped down at a timeout, and has had no other role or term since.
+    pub(super) has_resigned: bool,
     /// The configurations in its log, that of the base included; the last one is in effect.
     pub(super) configurations: Vec<(LogIndex, Membership)>,
     /// The base of the node's actual log, after compaction.
@@ -79,6 +81,7 @@ impl Server {
 
     pub(super) fn enter_term(&mut self, term: Term, voted_for: Option<NodeId>) {
         (self.current_term, self.voted_for, self.consent) = (term, voted_for, false);
+        self.has_resigned = false;
         self.asked = None;
         self.open_pre_votes.clear();
         self.votes_granted.clear();
