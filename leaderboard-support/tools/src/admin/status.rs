@@ -79,6 +79,8 @@ const DIGEST_SHOWN: usize = 12;
 struct EndpointReport {
     endpoint: String,
     said: Result<(ClusterView, Value), EndpointError>,
+    /// Whether it has failed only after a long wait.
+    hangs: bool,
 }
 
 /// Why an address gave no view.
@@ -222,15 +224,15 @@ impl StatusPoll {
         Self::default().fetch_again(client, endpoints).await
     }
 
-    /// An address that has failed in this poll gets only a short time, so that it costs one wait.
+    /// An address that has hung in this poll gets only a short time, so that it costs one wait.
     async fn fetch_again(&self, client: &Client, endpoints: &[String]) -> Self {
         let lines = join_all(endpoints.iter().map(|endpoint| async move {
-            let has_failed =
-                self.lines.iter().any(|it| it.endpoint == *endpoint && it.said.is_err());
-            let limit =
-                if has_failed { client.timeout.min(RECHECK_TIMEOUT) } else { client.timeout };
+            let has_hung = self.lines.iter().any(|it| it.endpoint == *endpoint && it.hangs);
+            let limit = if has_hung { client.timeout.min(RECHECK_TIMEOUT) } else { client.timeout };
+            let begun = Instant::now();
             let said = client.request_view(endpoint, limit).await.map_err(Into::into);
-            EndpointReport { endpoint: endpoint.clone(), said }
+            let hangs = said.is_err() && begun.elapsed() >= RECHECK_TIMEOUT;
+            EndpointReport { endpoint: endpoint.clone(), said, hangs }
         }));
         let lines = lines.await;
         let given = lines.iter().filter_map(|line| Some(line.said.as_ref().ok()?.0.clone()));
@@ -359,7 +361,7 @@ fn status_table(lines: &[EndpointReport]) -> String {
     format_table(head, &lines.iter().map(row).collect::<Vec<Vec<_>>>())
 }
 
-fn table_row(EndpointReport { endpoint, said }: &EndpointReport) -> Vec<String> {
+fn table_row(EndpointReport { endpoint, said, .. }: &EndpointReport) -> Vec<String> {
     let (view, _) = match said {
         Ok(said) => said,
         Err(why) => return vec![endpoint.clone(), "-".to_owned(), why.reason.clone()],
@@ -386,7 +388,7 @@ fn table_row(EndpointReport { endpoint, said }: &EndpointReport) -> Vec<String> 
     ]
 }
 
-fn json_row(EndpointReport { endpoint, said }: &EndpointReport) -> Value {
+fn json_row(EndpointReport { endpoint, said, .. }: &EndpointReport) -> Value {
     match said {
         Ok((_, said)) => json!({ "endpoint": endpoint, "cluster": said }),
         Err(why) => json!({ "endpoint": endpoint, "error": why.reason }),

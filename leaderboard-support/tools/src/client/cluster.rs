@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt as _;
-use futures_util::stream::FuturesUnordered;
+use futures_util::stream::{FuturesOrdered, FuturesUnordered};
 use http::{HeaderValue, Request};
 use leaderboard_app_http::address::NodeAddress;
 use leaderboard_app_http::greeting::PROBE_TARGET;
@@ -74,11 +74,19 @@ impl Client {
     /// Keeps to the cluster of the first address that earlier requests have left: a read may have gone
     /// on to an endpoint of another cluster, and a write must not follow it.
     pub(super) async fn learn_cluster_of_skipped_endpoints(&self) {
+        if self.cluster_id.get().is_some() {
+            return;
+        }
         let limit = self.timeout.min(CROSS_CHECK_TIMEOUT);
+        let mut probes = FuturesOrdered::new();
         for earlier in &self.endpoints[..self.current_place()] {
-            if self.cluster_id.get().is_none() {
-                // If it is silent, the next one decides.
-                let _ = self.learn_cluster(earlier.as_str(), limit).await;
+            probes.push_back(with_timeout(limit, self.fetch_cluster_id(earlier.as_str())));
+        }
+        while let Some(found) = probes.next().await {
+            // If it is silent, the next one decides.
+            if let Ok(Some(id)) = found {
+                self.cluster_id.get_or_init(|| id);
+                return;
             }
         }
     }
