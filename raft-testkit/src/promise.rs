@@ -14,6 +14,8 @@ use std::time::Duration;
 ///    [1 s](Self::ADDED_PAUSE_MAX) at the others.
 /// 3. Slowness that all nodes share costs no new term later than
 ///    [10 s + 10 *d*](Self::settling_time) after it began.
+///
+/// The syncs with which a log begins or deletes a segment come on top of the pauses.
 #[doc(alias("liveness", "availability"))]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]

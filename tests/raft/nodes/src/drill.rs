@@ -123,7 +123,7 @@ impl<'a, S: StateMachine> Drill<'a, S> {
     async fn hold_beside_bystander(&mut self, time: Duration) {
         let term = self.term();
         // A forwarded write has two round trips, and it waits for the sync that is in progress.
-        let usual_pause = 3 * self.shared.latency() + SYNCS_PER_ROLL * self.shared.sync;
+        let usual_pause = 4 * self.shared.latency();
         self.hold_within(time, usual_pause + Promise::ADDED_PAUSE_MAX).await;
         if self.term() != term {
             self.fail("a node that neither leads nor is needed costs a term");
@@ -218,10 +218,19 @@ impl<'a, S: StateMachine> Drill<'a, S> {
 
     /// Goes on for this time, and then until each healthy node has acknowledged a new write.
     async fn hold_within(&mut self, time: Duration, pause_max: Duration) {
-        let end = self.world.now() + time;
+        let (segments, end) = (self.segments(), self.world.now() + time);
         while !self.healthy().into_iter().all(|id| self.callers.has_written_since(id, end)) {
-            self.step(pause_max).await;
+            // The promise counts one sync for a write, and a roll comes on top.
+            let has_rolled = !self.shared.sync.is_zero() && self.segments() != segments;
+            let syncs = if has_rolled { SYNCS_PER_ROLL } else { 0 };
+            self.step(pause_max + syncs * self.shared.sync).await;
         }
+    }
+
+    /// The files of the healthy nodes' logs.
+    fn segments(&self) -> Vec<String> {
+        let files = self.healthy().into_iter().flat_map(|id| self.group.machine(id).disk().names());
+        files.filter(|name| name.contains("segment-")).collect()
     }
 
     async fn step(&mut self, pause_max: Duration) {
