@@ -108,7 +108,9 @@ pub struct NodeConfig {
     /// the commands after it again. While a leader brings another node up to date, it lets its log
     /// grow further, by at most the size of its last snapshot, so that the node need not fetch one
     /// snapshot after another. Voters [stagger](raft_core::Config::stagger_snapshots) their
-    /// snapshots: each lowers the resulting threshold by up to a quarter.
+    /// snapshots: each lowers the resulting threshold by up to a quarter. With
+    /// [`sync`](crate::StateMachine::sync), the size of the last snapshot does not raise the threshold,
+    /// and for a lagging node it counts as at least `snapshot_after_bytes_max`.
     #[doc(alias("snapshot_threshold", "compaction"))]
     pub snapshot_after_bytes: u64,
     /// Upper bound of the snapshot threshold: with this many bytes of applied commands a node takes

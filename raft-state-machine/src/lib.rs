@@ -27,6 +27,26 @@ pub const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// keeps it on disk and deletes the log entries before it. It [restores](StateMachine::restore) a
 /// snapshot after a restart, and when it lags so far that the other nodes no longer have the log
 /// entries it needs.
+///
+/// **All nodes begin with the same state**, usually the empty one, and so does each node that joins
+/// later. Only the log and its snapshots are replicated, and no node notices other data. To begin
+/// with existing data, pass a snapshot of it to `restore_backup`.
+///
+/// # Threads and overlap
+///
+/// | call | runs on | can overlap |
+/// |---|---|---|
+/// | `try_apply`, `end_batch`, `save_cluster` | the apply thread; [quick](StateMachine::is_quick) commands also on the runtime | no other method, and no read |
+/// | `snapshot`, `sync`, `restore`, `saved_cluster` | the apply thread | reads, and the `snapshot` of a backup |
+/// | the same and `try_saved`, at the start | another thread that may block | nothing |
+/// | `snapshot` for a backup | a thread of its own | reads, and the methods that take `&self` |
+/// | a read | the caller's task | the same |
+/// | the function of a [`Capture`] or a [`SyncState`] | a snapshot thread; for a backup, its caller's | all of the above |
+/// | `drop` of the state that a `restore` has replaced | a thread of its own | every call of the new state |
+///
+/// For its own snapshots, a node has either one `Capture` or one `SyncState` at a time. The capture of
+/// a backup can overlap both. Either may be dropped without being run. The apply thread need not be the
+/// same for each call, and is not part of an async runtime.
 pub trait StateMachine: Send + Sync + Sized + 'static {
     /// Applies one committed command and returns the response for its proposer.
     ///
@@ -104,8 +124,8 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
 
     /// Checkpoint: makes the state durable in place of a copy in a
     /// [snapshot](StateMachine::snapshot), if the state machine keeps its state on a disk of its
-    /// own. The node then deletes the log up to here without copying the state, and writes a copy
-    /// only when another node needs one.
+    /// own. The node then deletes the log up to here without calling `snapshot`. It takes a copy
+    /// only when another node needs one, or after a sync that has fallen short.
     ///
     /// Return a function that makes everything durable that was applied up to now, and returns what
     /// [`saved`](StateMachine::saved) returns after a crash. It runs on its own thread, while the

@@ -32,31 +32,42 @@ pub(crate) fn is_placeholder_snapshot(id: SnapshotId) -> bool {
     id.length == MARKER.len() as u64 && id.digest == *DIGEST
 }
 
-/// A captured state.
-pub(crate) struct Captured {
-    copy: Capture,
-    sync: Option<SyncState>,
+/// The way to a snapshot. It is never both, because a database's checkpoint may wait for the read
+/// transaction of a capture.
+pub(crate) enum Captured {
+    Copy(Capture),
+    Sync(SyncState),
 }
 
 impl Captured {
-    pub(crate) fn from_state<S: StateMachine>(state: &S) -> Result<Self, Fatal> {
-        let copy = catch_panic("snapshot", || state.snapshot())?;
-        Ok(Self { copy, sync: catch_panic("sync", || state.sync())? })
+    pub(crate) fn from_state<S: StateMachine>(state: &S, needs_copy: bool) -> Result<Self, Fatal> {
+        if !needs_copy && let Some(sync) = catch_panic("sync", || state.sync())? {
+            return Ok(Self::Sync(sync));
+        }
+        catch_panic("snapshot", || state.snapshot()).map(Self::Copy)
     }
 
-    /// Makes the state durable as of `index` if the state machine can do that, and returns what to
-    /// write, and whether that is the state: it is if a copy is `wanted` or necessary.
-    pub(crate) fn sync_or_copy(
-        self,
-        index: LogIndex,
-        wanted: bool,
-    ) -> Result<(Capture, bool), Fatal> {
-        let Some(sync) = self.sync else { return Ok((self.copy, true)) };
-        let saved = catch_panic("sync", sync)?.map_err(Fatal::State)?;
-        if wanted || saved.index < index {
-            return Ok((self.copy, true));
+    pub(crate) const fn is_copy(&self) -> bool {
+        matches!(self, Self::Copy(_))
+    }
+
+    /// What to write as the snapshot of `index`: the copy, or a marker once the state is durable.
+    /// `None` if the sync falls short of that index, so that only a copy will do. Blocks.
+    pub(crate) fn into_content(self, index: LogIndex) -> Result<Option<Capture>, Fatal> {
+        match self {
+            Self::Copy(copy) => Ok(Some(copy)),
+            Self::Sync(sync) => {
+                let saved = catch_panic("sync", sync)?.map_err(Fatal::State)?;
+                Ok((saved.index >= index).then(|| Capture::new(|to| to.write_all(MARKER))))
+            }
         }
-        Ok((Capture::new(|to| to.write_all(MARKER)), false))
+    }
+}
+
+fn sync_or_copy<S: StateMachine>(state: &S, index: LogIndex) -> Result<Capture, Fatal> {
+    match Captured::from_state(state, false)?.into_content(index)? {
+        Some(content) => Ok(content),
+        None => catch_panic("snapshot", || state.snapshot()),
     }
 }
 
@@ -76,8 +87,8 @@ pub(crate) fn reject_placeholder_snapshot(id: SnapshotId) -> Result<(), Fatal> {
 pub(crate) struct SavedState {
     position: LogPosition,
     cluster: Option<DirectoryId>,
-    /// The state, if the operator accepts that it replaces lost entries.
-    replacement: Option<Captured>,
+    /// Its snapshot, if the operator accepts that it replaces lost entries. An error counts only if it does.
+    replacement: Option<Result<Capture, Fatal>>,
 }
 
 impl SavedState {
@@ -86,7 +97,7 @@ impl SavedState {
         let position = catch_panic("saved", || state.try_saved())?.map_err(Fatal::State)?;
         let cluster = saved_cluster_id(state)?;
         let may_replace = accept_data_loss && position != LogPosition::ZERO;
-        let replacement = may_replace.then(|| Captured::from_state(state)).transpose()?;
+        let replacement = may_replace.then(|| sync_or_copy(state, position.index));
         Ok(Self { position, cluster, replacement })
     }
 
@@ -119,7 +130,7 @@ impl SavedState {
             );
         };
         // Recovery begins the log again at a snapshot that is ahead of it.
-        store_snapshot(&opened, base, replacement)?;
+        store_snapshot(&opened, base, replacement.map_err(StartError::from_state_machine)?)?;
         tracing::warn!(target: LOG_TARGET, %node, "the log begins again at {}, where the state machine is", self.position);
         drop(opened);
         open()
@@ -192,9 +203,7 @@ pub(crate) fn check_cluster_id(
     )))
 }
 
-fn store_snapshot(log: &Opened, base: LogBase, state: Captured) -> Result<(), StartError> {
-    let (capture, _) =
-        state.sync_or_copy(base.position.index, false).map_err(StartError::from_state_machine)?;
+fn store_snapshot(log: &Opened, base: LogBase, capture: Capture) -> Result<(), StartError> {
     let mut writer = log.wal.snapshots().create(base).map_err(OpenError::from)?;
     let written = catch_panic("its capture", || capture.write(&mut writer));
     written.map_err(StartError::from_state_machine)?.map_err(StartError::State)?;

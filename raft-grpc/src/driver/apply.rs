@@ -108,7 +108,9 @@ enum Job {
     /// Replaces the state by that of a snapshot.
     Restore(Snapshot, SnapshotStore),
     /// Captures the current state for a snapshot.
-    Capture,
+    Capture {
+        needs_copy: bool,
+    },
     /// Refuses files of another cluster than this one.
     CheckCluster(DirectoryId),
     /// Stores the id of the cluster in files that have none, now and after each restore.
@@ -226,8 +228,8 @@ impl ApplyQueue {
     }
 
     /// Captures the state after all pushed entries; the result arrives as [`WorkerResult::Captured`].
-    pub(crate) fn request_state_capture(&self) {
-        self.send(Job::Capture);
+    pub(crate) fn request_state_capture(&self, needs_copy: bool) {
+        self.send(Job::Capture { needs_copy });
     }
 
     fn send(&self, job: Job) {
@@ -337,7 +339,7 @@ impl<S: StateMachine> Applier<S> {
                     self.seconds.record(begin.elapsed());
                 }
             }
-            Job::Capture => self.capture_state()?,
+            Job::Capture { needs_copy } => self.capture_state(needs_copy)?,
             Job::Restore(snapshot, store) => {
                 let restore = || self.restore(&snapshot, &store, stopping);
                 *is_behind = room.retry(restore)? != Some(true);
@@ -375,10 +377,11 @@ impl<S: StateMachine> Applier<S> {
         catch_panic("save_cluster", save)?.map_err(Fatal::State)
     }
 
-    fn capture_state(&self) -> Result<(), Fatal> {
+    fn capture_state(&self, needs_copy: bool) -> Result<(), Fatal> {
         // The driver applies nothing while this job is unfinished, so a read lock is enough.
         let machine = self.machine.blocking_read();
-        let (index, capture) = (machine.applied.index, Captured::from_state(&machine.state)?);
+        let (index, capture) =
+            (machine.applied.index, Captured::from_state(&machine.state, needs_copy)?);
         drop(machine);
         self.inbox.push_result(WorkerResult::Captured(index, capture));
         Ok(())

@@ -71,6 +71,10 @@ impl Driver {
                 self.snapshots.on_captured(index, capture);
                 None
             }
+            WorkerResult::SyncFellShort => {
+                self.snapshots.capture_copy(&self.apply);
+                None
+            }
             WorkerResult::SnapshotTaken(cut) => {
                 let taken = cut.as_ref().map(Snapshot::id);
                 self.state.compaction.answer_callers(taken, "there is no room on the disk");
@@ -98,7 +102,7 @@ impl Driver {
 
     /// Continues the snapshots that waited for a capture, for the applied index or for the disk.
     pub(super) fn advance_snapshots(&mut self, now: Moment) {
-        if !self.snapshots.start_writing(&self.node) {
+        if !self.snapshots.start_writing(&self.node, &self.apply) {
             let newest = self.node.status().snapshot;
             self.state.compaction.answer_callers(newest, "there is nothing to keep yet");
             self.finish_trim();

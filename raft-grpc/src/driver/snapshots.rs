@@ -12,6 +12,7 @@ use metrics::Histogram;
 use raft_core::{ChunkOrder, Incoming, Input, LogBase, LogIndex, Node, NodeId, Snapshot};
 use raft_env::pool::{JobQueue, Pool, Worker};
 use raft_env::thread;
+use raft_state_machine::Capture;
 use raft_wal::{SnapshotStore, SnapshotWriter, WalError};
 use tokio::time::Instant;
 
@@ -173,9 +174,15 @@ impl Snapshots {
         let is_idle = matches!(self.cutting, SnapshotProgress::Idle);
         if is_idle {
             self.cutting = SnapshotProgress::CaptureRequested;
-            apply.request_state_capture();
+            apply.request_state_capture(false);
         }
         is_idle
+    }
+
+    /// Begins the snapshot in progress again, because a sync does not do for it.
+    pub(crate) fn capture_copy(&mut self, apply: &ApplyQueue) {
+        self.cutting = SnapshotProgress::CaptureRequested;
+        apply.request_state_capture(true);
     }
 
     /// Whether a peer waits for a copy of the state.
@@ -207,7 +214,7 @@ impl Snapshots {
     /// Starts to write the captured state as soon as the node has the log metadata for it. Call
     /// this after the node was told the applied index. Returns false if the captured state is
     /// discarded.
-    pub(crate) fn start_writing(&mut self, node: &Node) -> bool {
+    pub(crate) fn start_writing(&mut self, node: &Node, apply: &ApplyQueue) -> bool {
         if !matches!(self.cutting, SnapshotProgress::Captured(..)) {
             return true;
         }
@@ -235,20 +242,23 @@ impl Snapshots {
         let same = status.snapshot.filter(|held| held.position.index == index);
         let wants_copy = self.is_copy_requested() && self.is_copy_backoff_over()
             || same.is_some_and(|held| !is_placeholder_snapshot(held));
+        if wants_copy && !capture.is_copy() {
+            drop(capture);
+            self.capture_copy(apply);
+            return true;
+        }
         self.copies.in_progress = wants_copy;
         let job = SnapshotJob {
             id: self.id,
             store: self.store.clone(),
             base,
-            capture,
-            wants_copy,
             cancelled: Arc::clone(&self.cancelled),
             seconds: self.seconds.clone(),
         };
         let results = Arc::clone(&self.results);
         self.cutting = SnapshotProgress::Writing(self.pool.spawn(move || {
-            let cut = catch_panic("its capture", || job.run()).and_then(|cut| cut);
-            send_result(&results, cut.map(WorkerResult::SnapshotTaken));
+            let result = catch_panic("its capture", || job.run(capture)).and_then(|it| it);
+            send_result(&results, result);
         }));
         true
     }
@@ -291,23 +301,35 @@ struct SnapshotJob {
     id: NodeId,
     store: SnapshotStore,
     base: LogBase,
-    capture: Captured,
-    wants_copy: bool,
     cancelled: Arc<AtomicBool>,
     seconds: Histogram,
 }
 
 impl SnapshotJob {
-    fn run(self) -> Result<Option<Snapshot>, Fatal> {
-        let Self { id, store, base, capture, wants_copy, cancelled, seconds } = self;
-        let (started, position) = (Instant::now(), base.position);
-        let (capture, has_state) = match capture.sync_or_copy(position.index, wants_copy) {
-            Err(error) if error.is_disk_full() => {
-                tracing::warn!(target: "raft_grpc::snapshots", node = %id, "no snapshot as of {position}, and the log grows: {error}");
-                return Ok(None);
+    fn run(self, captured: Captured) -> Result<WorkerResult, Fatal> {
+        let (started, position, has_state) =
+            (Instant::now(), self.base.position, captured.is_copy());
+        match captured.into_content(position.index) {
+            Ok(Some(content)) => {
+                self.write(content, has_state, started).map(WorkerResult::SnapshotTaken)
             }
-            synced => synced?,
-        };
+            Ok(None) => Ok(WorkerResult::SyncFellShort),
+            Err(error) if error.is_disk_full() => {
+                tracing::warn!(target: "raft_grpc::snapshots", node = %self.id, "no snapshot as of {position}, and the log grows: {error}");
+                Ok(WorkerResult::SnapshotTaken(None))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn write(
+        self,
+        capture: Capture,
+        has_state: bool,
+        started: Instant,
+    ) -> Result<Option<Snapshot>, Fatal> {
+        let Self { id, store, base, cancelled, seconds } = self;
+        let position = base.position;
         let written = store.create(base).and_then(|writer| {
             let worked_since = Instant::now();
             let (failed, start) = (None, Vec::new());

@@ -10,6 +10,8 @@ use crate::error::Fatal;
 pub(crate) enum WorkerResult {
     /// The captured state machine, as of this index.
     Captured(LogIndex, Captured),
+    /// The state machine's sync has not reached the index of the snapshot.
+    SyncFellShort,
     /// A new snapshot is durable. `None` if it could not be written; the log grows on.
     SnapshotTaken(Option<Snapshot>),
     /// A chunk of a snapshot that a peer requested.

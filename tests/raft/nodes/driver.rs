@@ -1,6 +1,7 @@
 //! Tests of the driver of `raft-grpc` on virtual time. `SEED=7` runs them in another world.
 
 mod budget;
+mod checkpoints;
 mod damage;
 mod failover;
 mod forwarding;
