@@ -89,7 +89,8 @@ async fn run(options: Options) -> Result<(), Box<dyn Error + Send + Sync>> {
         .route("/members/{id}", post(add).delete(remove_member))
         .route("/status", get(status))
         .route("/metrics", get(|| async move { metrics.render() }))
-        .with_state(node.clone());
+        .with_state(node.clone())
+        .nest("/admin", recipes::admin::admin(node.clone()));
     let listener = tokio::net::TcpListener::bind(address_of(options.address, 9000, id)?).await?;
     let stop = node.clone();
     let http = axum::serve(listener, routes).with_graceful_shutdown(async move {

@@ -1,6 +1,7 @@
 //! Real processes: no acknowledged value is lost when they are killed, or get the wrong database.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
+use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
@@ -8,6 +9,9 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use raft_grpc::{BackupReader, NodeConfig, NodeId, StateMachine as _};
+use recipes::existing_data;
 
 /// A process that is killed with the test.
 struct Node(Child);
@@ -196,4 +200,64 @@ fn member_change_whose_leader_dies_gets_504() {
     if let Some((code, why)) = change.join().unwrap() {
         assert_eq!(code, 504, "{why}");
     }
+}
+
+/// Creates the directories of a cluster that begins with a database in which the color is blue.
+fn bootstrap_with_existing_data(data: &Path) -> Result<(), Box<dyn std::error::Error>> {
+    let file = data.join("existing.redb");
+    let database = redb::Database::create(&file)?;
+    let change = database.begin_write()?;
+    let values = redb::TableDefinition::<&[u8], &[u8]>::new("values");
+    change.open_table(values)?.insert(&b"color"[..], &b"blue"[..])?;
+    change.commit()?;
+    drop(database);
+    existing_data::export(&store::Store::open(&file).map_err(|it| it.to_string())?, data)?;
+    let address = |id: NodeId| (id, format!("{}:700{}", private_loopback_ip(), id.get()));
+    let peers = BTreeMap::from_iter((1..=3).filter_map(NodeId::new).map(address));
+    for (&id, address) in &peers {
+        let log = data.join(format!("{id}/raft"));
+        existing_data::bootstrap(
+            data,
+            &NodeConfig::new("kv", id, log, address.parse()?, peers.clone()),
+        )?;
+    }
+    Ok(())
+}
+
+#[test]
+fn existing_data_reaches_member_and_backup_of_admin_routes() {
+    let _turn = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let (data, ip) = (tempfile::tempdir().unwrap(), private_loopback_ip());
+    bootstrap_with_existing_data(data.path()).unwrap();
+    let _nodes = [1, 2, 3].map(|id| start(id, data.path()));
+    let _new =
+        Node(node_command(4, data.path()).arg("--join").stderr(Stdio::null()).spawn().unwrap());
+    assert_eq!(retry_until_success(&[1], "GET", "/admin/ready", ""), "ready\n");
+    for (method, path, status) in [
+        ("PUT", "/admin/members/4", 400),
+        ("DELETE", "/admin/members/0", 400),
+        ("POST", "/admin/transfer/9", 409),
+    ] {
+        assert_eq!(request(1, method, path, "").unwrap().0, status, "{method} {path}");
+    }
+    retry_until_success(&[1], "PUT", "/admin/members/4", &format!("{ip}:7004"));
+    retry_until_success(&[1], "DELETE", "/admin/members/3", "");
+    while retry_until_success(&[1], "POST", "/admin/transfer/4", "") != "n4 leads\n" {}
+    assert_eq!(retry_until_success(&[4], "GET", "/keys/color", ""), "blue");
+
+    let get = |path| -> serde_json::Value {
+        serde_json::from_str(&retry_until_success(&[4], "GET", path, "")).unwrap()
+    };
+    assert_eq!(get("/admin/status")["id"], 4);
+    let members = get("/admin/members");
+    let voters = members.as_array().unwrap().iter().filter(|it| it["voter"] == true);
+    assert_eq!(Vec::from_iter(voters.map(|it| it["id"].as_u64().unwrap())), [1, 2, 4]);
+
+    let mut stream = TcpStream::connect(format!("{ip}:9004")).unwrap();
+    stream.write_all(b"GET /admin/backup HTTP/1.0\r\n\r\n").unwrap();
+    let mut answer = BufReader::new(stream);
+    assert!(answer.by_ref().lines().any(|line| line.unwrap().is_empty()));
+    let empty = store::Store::open(&data.path().join("restored.redb")).unwrap();
+    let restored = empty.restore(&mut BackupReader::new(answer).unwrap()).unwrap();
+    assert_eq!(restored.get("color").unwrap().unwrap(), b"blue");
 }

@@ -1,16 +1,20 @@
-//! Each module is one block of code in `docs/library.md` or `docs/groups.md`.
+//! Each module is one block of code in `docs/library.md`, `docs/database.md` or `docs/groups.md`.
 //! `cargo test --test recipes` runs them, and with `UPDATE_GOLDENFILES=1` copies them into those pages.
 #![allow(missing_docs, reason = "the guide explains them")]
 
+pub mod admin;
+pub mod async_calls;
 pub mod backup;
 pub mod change_feed;
 pub mod exactly_once;
 pub mod exactly_once_on_disk;
+pub mod existing_data;
 #[allow(dead_code, reason = "its `main` needs three machines")]
 pub mod first_program;
 pub mod found_group;
 pub mod leader_duties;
 pub mod lock;
+pub mod long_query;
 pub mod members;
 pub mod move_group;
 pub mod own_server;

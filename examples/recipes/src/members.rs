@@ -9,6 +9,9 @@ pub async fn replace<S: StateMachine>(
     new_address: &str,
     timeout: Duration,
 ) -> Result<(), OrderError> {
+    if old == new {
+        return Err(OrderError::ReplacesItself(old));
+    }
     // Adds a learner: it gets the log, but has no vote.
     node.add_member(new, new_address, timeout).await?;
     // Waits until it has caught up.

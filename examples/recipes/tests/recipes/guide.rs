@@ -11,6 +11,7 @@ use recipes::{found_group, own_server};
 use crate::{ms, n};
 
 const GUIDE: &str = "../../docs/library.md";
+const DATABASE: &str = "../../docs/database.md";
 const GROUPS: &str = "../../docs/groups.md";
 
 /// A block of Rust begins with this, and the name of its file.
@@ -19,7 +20,7 @@ const FILE_COMMENT: &str = "// examples/recipes/src/";
 #[test]
 fn guide_code_equals_the_files() {
     let mut shown = BTreeSet::from(["lib.rs".into()]);
-    for page in [GUIDE, GROUPS] {
+    for page in [GUIDE, DATABASE, GROUPS] {
         let text = fs::read_to_string(page).unwrap();
         let mut parts = text.split("```rust");
         let mut expected = parts.next().unwrap().to_owned();
@@ -44,9 +45,12 @@ fn guide_code_equals_the_files() {
 #[test]
 fn guide_links_between_pages_have_targets_for_rustdoc() {
     let module = fs::read_to_string("../../raft-grpc/src/guide.rs").unwrap();
-    for (page, file, path) in
-        [(GUIDE, "groups.md", "crate::guide::groups"), (GROUPS, "library.md", "crate::guide")]
-    {
+    for (page, file, path) in [
+        (GUIDE, "groups.md", "crate::guide::groups"),
+        (GUIDE, "database.md", "crate::guide::database"),
+        (DATABASE, "library.md", "crate::guide"),
+        (GROUPS, "library.md", "crate::guide"),
+    ] {
         for line in fs::read_to_string(page).unwrap().lines().filter(|it| it.contains(file)) {
             let definition = line.replace(file, path);
             assert!(module.contains(&definition), "raft-grpc/src/guide.rs lacks {definition}");

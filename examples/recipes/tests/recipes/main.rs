@@ -1,6 +1,7 @@
 //! The guide's code under faults, and the guide's text against that code.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on panics")]
 
+mod database;
 mod exactly_once;
 mod groups;
 mod guide;

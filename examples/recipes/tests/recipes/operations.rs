@@ -329,3 +329,13 @@ fn move_with_repeated_steps_and_power_cut_keeps_writes() {
         assert_eq!(count.await, Some(Ok(1)));
     });
 }
+
+#[test]
+fn replace_with_equal_ids_is_refused() {
+    World::run(1, async |world| {
+        let cluster = SimCluster::start(&world, 3, |_| Counter::default());
+        let replace = async |node| members::replace(&node, n(3), n(3), "n3:7081", ms(9000)).await;
+        let end = cluster.call(cluster.leader().await, replace).await.unwrap();
+        assert_eq!(end, Err(OrderError::ReplacesItself(n(3))));
+    });
+}

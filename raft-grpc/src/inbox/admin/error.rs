@@ -95,6 +95,9 @@ pub enum OrderError {
     /// This node has no address for a host that a group is to [move to](crate::RaftHandle::move_to).
     #[error("the address of {0} is not known here; name it in `peers`, or call `Host::add_peer`")]
     UnknownAddress(NodeId),
+    /// A member was to be replaced by a node with its own id, which would only remove it.
+    #[error("{0} cannot replace itself; give the new node another id, or remove the member first")]
+    ReplacesItself(NodeId),
     /// The leader runs another version, and refused the request for a reason that this version does
     /// not know.
     #[error("the leader refused it: {0}")]
