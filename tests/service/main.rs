@@ -13,6 +13,7 @@ use libtest_mimic::{Arguments, Completion, Failed, Trial};
 mod browser;
 mod docs;
 mod durability;
+mod first_start;
 mod load;
 mod networks;
 mod processes;
@@ -33,6 +34,7 @@ fn main() -> ExitCode {
     };
     let groups = [
         processes::trials(),
+        first_start::trials(),
         slow(processes::slow_trials()),
         slow(browser::trials()),
         slow(networks::trials()),

@@ -25,11 +25,13 @@ struct Balancer {
 struct Node {
     address: SocketAddr,
     is_dead: AtomicBool,
+    has_answered: AtomicBool,
 }
 
 /// Forwards requests to these nodes for ever.
 pub async fn serve(listener: Listener, nodes: Vec<SocketAddr>) {
-    let node = |address| Arc::new(Node { address, is_dead: false.into() });
+    let node =
+        |address| Arc::new(Node { address, is_dead: false.into(), has_answered: false.into() });
     let balancer = Balancer { nodes: nodes.into_iter().map(node).collect(), turn: 0.into() };
     http::serve(listener, Arc::new(balancer), Balancer::answer).await;
 }
@@ -89,19 +91,26 @@ impl Balancer {
 impl Node {
     async fn attempt(&self, request: Request) -> Option<Response> {
         let response = timeout(ATTEMPT_TIMEOUT, http::send(self.address, request)).await;
-        response.ok()?.ok().filter(|response| !response.status().is_server_error())
+        let response = response.ok()?.ok().filter(|it| !it.status().is_server_error())?;
+        self.has_answered.store(true, Relaxed);
+        Some(response)
     }
 
     /// The health check is a linearizable read, so it fails while the node reaches no leader.
     async fn await_recovery(self: Arc<Self>) {
-        tracing::warn!("skips the node at {}", self.address);
+        // A node that has never answered may be starting.
+        let grace = if self.has_answered.load(Relaxed) { Duration::ZERO } else { RETRY_FOR };
+        let mut warn_at = Some(Instant::now() + grace);
         loop {
+            if warn_at.take_if(|at| *at <= Instant::now()).is_some() {
+                tracing::warn!("skips the node at {}", self.address);
+            }
             sleep(PAUSE).await;
             if self.attempt(http::get("/vote_id")).await.is_some() {
                 break;
             }
         }
         self.is_dead.store(false, Relaxed);
-        tracing::info!("uses the node at {} again", self.address);
+        tracing::info!("uses the node at {}", self.address);
     }
 }

@@ -186,7 +186,7 @@ impl<'a> GroupStart<'a> {
         let (verdicts, opened) = workers.run(open).await?;
         let Opened { wal, mut restored, identity, report } = opened;
         let dir = config.data_dir.display();
-        tracing::info!(target: LOG_TARGET, node = %id, group = group.0, %dir, "recovered: {report:?}");
+        tracing::info!(target: LOG_TARGET, node = %id, group = group.0, %dir, "recovered");
         let (configurations, is_empty) = (restored.configurations(), restored.is_new());
         let (lost, snapshot) = (restored.lost, restored.snapshot.clone());
         let inheritance = self.host.as_ref().and_then(|it| it.inheritance.as_ref());

@@ -96,7 +96,7 @@ pub(crate) fn check_config(
     io.fill_defaults(config);
     config.validate()?;
     let security = Security::open(&config.security, &config.cluster, config.id)?;
-    config.security.warn_if_plaintext(config.id);
+    config.security.log_if_plaintext(config.id);
     Ok(security)
 }
 

@@ -142,11 +142,11 @@ impl PeerSecurity {
         }
     }
 
-    /// Logs a warning if the node runs without TLS.
-    pub(crate) fn warn_if_plaintext(&self, node: NodeId) {
+    /// Logs that the node runs without TLS: as a warning, unless it is confined to loopback.
+    pub(crate) fn log_if_plaintext(&self, node: NodeId) {
         match self {
             Self::Tls(_) => {}
-            Self::PlaintextOnLoopback => tracing::warn!(
+            Self::PlaintextOnLoopback => tracing::info!(
                 target: LOG_TARGET,
                 %node,
                 "no TLS between nodes: every program on this machine can act as one"

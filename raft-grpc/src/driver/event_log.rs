@@ -6,6 +6,7 @@ use raft_core::{Event, Ignored, NodeId, RoleKind, Term};
 use tokio::time::Instant;
 
 use super::Driver;
+use crate::links::connect::START_GRACE;
 use crate::links::throttle::Throttle;
 
 /// Log filters depend on this name.
@@ -129,11 +130,14 @@ struct LeaderSearch {
     term: Term,
     term_since: Instant,
     logged_at: Instant,
+    warns_from: Instant,
 }
 
 impl LeaderSearch {
-    const fn new(term: Term, now: Instant) -> Self {
-        Self { logged_roles: Vec::new(), term, term_since: now, logged_at: now }
+    fn new(term: Term, now: Instant) -> Self {
+        // Before the first election, the other nodes may not have been started yet.
+        let warns_from = if term == Term(0) { now + START_GRACE } else { now };
+        Self { logged_roles: Vec::new(), term, term_since: now, logged_at: now, warns_from }
     }
 
     /// Whether to log now that the search goes on.
@@ -161,6 +165,7 @@ impl Driver {
         if !takes_part || !search.poll_reminder(term, Instant::now()) {
             return;
         }
+        let is_early = Instant::now() < search.warns_from;
         let latency = self.node.election_latency();
         let reason = if let Some((peer, why)) = self.links.any_refusal() {
             format!("it is refused by {peer}, which says: {why}")
@@ -176,7 +181,11 @@ impl Driver {
             "a majority of the voters must run and reach each other, with disks that answer"
                 .to_owned()
         };
-        tracing::warn!(target: LOG_TARGET, %node, "still finds no leader, in term {term}: {reason}");
+        if is_early {
+            tracing::info!(target: LOG_TARGET, %node, "still finds no leader, in term {term}: {reason}");
+        } else {
+            tracing::warn!(target: LOG_TARGET, %node, "still finds no leader, in term {term}: {reason}");
+        }
     }
 }
 

@@ -48,6 +48,9 @@ pub(crate) const BULK_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Nodes may be started this far apart without a warning.
+pub(crate) const START_GRACE: Duration = Duration::from_secs(30);
+
 /// Why there is no stream to a peer.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LinkError {
@@ -83,11 +86,27 @@ impl LinkError {
     /// Whether the peer's machine refused the connection, so no process listens at the address. A
     /// slow or unreachable machine does not reply.
     fn is_connection_refused(&self) -> bool {
+        self.is_connect_error(&[io::ErrorKind::ConnectionRefused])
+    }
+
+    /// Whether a peer that has not finished its start explains this. A proxy in front of it accepts
+    /// the connection, and then breaks it.
+    fn may_be_starting(&self) -> bool {
+        use io::ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset};
+        match self {
+            Self::Refused(why) => why.reason.is_transient(),
+            Self::Status(_) => self.refusal().is_none_or(|why| why.reason.is_transient()),
+            Self::Silent => true,
+            _ => self.is_connect_error(&[BrokenPipe, ConnectionRefused, ConnectionReset]),
+        }
+    }
+
+    fn is_connect_error(&self, kinds: &[io::ErrorKind]) -> bool {
         let (Self::Connect(error) | Self::Outdated { error, .. }) = self else { return false };
         let mut causes = std::iter::successors(error.source(), |&cause| cause.source());
         causes.any(|cause| {
             let cause = cause.downcast_ref::<io::Error>();
-            cause.is_some_and(|cause| cause.kind() == io::ErrorKind::ConnectionRefused)
+            cause.is_some_and(|cause| kinds.contains(&cause.kind()))
         })
     }
 }
@@ -289,23 +308,39 @@ pub(crate) struct LinkLogger {
     pub(crate) address: String,
     /// The last logged reason without its digits, because numbers such as times change.
     told: Option<String>,
+    /// Until then the peer may be starting. `None` after the first connection or warning.
+    awaited_until: Option<Instant>,
 }
 
 impl LinkLogger {
     pub(crate) fn new(node: NodeId, peer: NodeId) -> Self {
-        Self { node, peer, address: String::new(), told: None }
+        Self {
+            node,
+            peer,
+            address: String::new(),
+            told: None,
+            awaited_until: Some(Instant::now() + START_GRACE),
+        }
     }
 
     pub(crate) fn log_connected(&mut self) {
         self.told = None;
+        self.awaited_until = None;
         let Self { node, peer, address, .. } = self;
         tracing::info!(target: "raft_grpc::connect", %node, "connected to {peer} at {address}");
     }
 
     pub(crate) fn log_lost(&mut self, why: &LinkError) {
+        let is_awaited =
+            why.may_be_starting() && self.awaited_until.is_some_and(|end| Instant::now() < end);
+        if !is_awaited && self.awaited_until.take().is_some() {
+            self.told = None; // The same reason now deserves a warning.
+        }
         let is_news = self.is_new_reason(&why.to_string());
         let Self { node, peer, address, .. } = self;
-        if is_news {
+        if is_news && is_awaited {
+            tracing::info!(target: "raft_grpc::connect", %node, "no connection to {peer} at {address}: {why}; it may be starting");
+        } else if is_news {
             tracing::warn!(target: "raft_grpc::connect", %node, "no connection to {peer} at {address}: {why}; trying again");
         } else {
             tracing::debug!(target: "raft_grpc::connect", %node, "no connection to {peer} at {address}: {why}");

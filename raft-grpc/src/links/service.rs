@@ -227,7 +227,11 @@ impl Service {
         self.refusals.log_once(&why.text, || {
             let suppressed = self.throttle.allow();
             if let Some(suppressed) = suppressed {
-                tracing::warn!(target: "raft_grpc::service", %node, remote, suppressed, "refused a peer: {why}");
+                if why.reason.is_transient() {
+                    tracing::info!(target: "raft_grpc::service", %node, remote, suppressed, "refused a peer: {why}");
+                } else {
+                    tracing::warn!(target: "raft_grpc::service", %node, remote, suppressed, "refused a peer: {why}");
+                }
             }
             suppressed.is_some()
         });

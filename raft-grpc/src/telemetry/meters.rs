@@ -262,11 +262,11 @@ pub(crate) fn set_certificate_expiry(timestamp: u64) {
     metrics::gauge!("raft_certificate_expires_timestamp_seconds").set(timestamp as f64);
 }
 
-/// Warns if no recorder is installed: metrics that are created without one never record anything.
-fn warn_without_recorder() {
+/// Logs if no recorder is installed: metrics that are created without one never record anything.
+fn log_missing_recorder() {
     // The recorder that does nothing has no size.
     if metrics::with_recorder(|recorder| size_of_val(recorder)) == 0 && !raft_env::is_simulated() {
-        tracing::warn!(
+        tracing::info!(
             "no metrics: to have them, install a recorder for version 0.24 of the crate `metrics` \
              before the node starts, such as metrics-exporter-prometheus 0.18"
         );
@@ -277,7 +277,7 @@ fn describe_metrics() {
     use metrics::{describe_counter, describe_gauge};
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
-        warn_without_recorder();
+        log_missing_recorder();
         describe_gauge!("raft_term", "The term of this node");
         describe_gauge!("raft_is_leader", "1 while this node leads");
         describe_counter!(

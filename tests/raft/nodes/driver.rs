@@ -27,3 +27,4 @@ mod slow_nodes;
 mod snapshots;
 mod stalls;
 mod turns;
+mod warnings;

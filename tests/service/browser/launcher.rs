@@ -29,7 +29,7 @@ static STARTS: AtomicU32 = AtomicU32::new(0);
 pub(crate) struct Launcher {
     launcher: Child,
     address: SocketAddr,
-    _data: TempDir,
+    data: TempDir,
 }
 
 impl Launcher {
@@ -44,7 +44,7 @@ impl Launcher {
             let address = SocketAddr::from(([127, 0, 0, 1], u16::try_from(port)?));
             let data = tempfile::tempdir()?;
             let launcher = spawn(address, data.path(), &log, options)?;
-            let mut visit = Self { launcher, address, _data: data };
+            let mut visit = Self { launcher, address, data };
             if visit.wait_until_serving().await? {
                 return Ok(visit);
             }
@@ -72,6 +72,10 @@ impl Launcher {
 
     pub(crate) fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    pub(crate) fn node_log(&self, node: u16) -> Result<String> {
+        Ok(std::fs::read_to_string(self.data.path().join(format!("node-{node}.log")))?)
     }
 
     pub(crate) fn url(&self) -> String {

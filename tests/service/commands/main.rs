@@ -130,7 +130,7 @@ fn public_raft_port_requires_tls_or_insecure_flag() {
     assert_eq!(code, Some(2), "{stderr}");
     assert!(stderr.contains("--tls-ca and --tls-key"), "{stderr}");
     let mut running = ChildProcess::start(open(&["--insecure-peers"]));
-    running.wait_for_log("no TLS between nodes");
+    assert!(running.wait_for_log("no TLS between nodes").contains("WARN"));
     running.signal("TERM");
     assert_eq!(running.exit_code(), Some(0));
 }

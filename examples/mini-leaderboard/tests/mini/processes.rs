@@ -26,11 +26,34 @@ fn kill(signal: &str, process: &str) -> bool {
     Command::new("sh").args(["-c", &command]).status().is_ok_and(|it| it.success())
 }
 
+/// An address of the loopback network for one test of this process alone, so that its ports are free.
+fn balancer_address(test: u8) -> SocketAddr {
+    let [_, a, b, c] = std::process::id().to_be_bytes();
+    SocketAddr::from(([127, 100 + 64 * test + a, b, c], 8000))
+}
+
+#[tokio::test]
+async fn first_start_with_early_vote_logs_no_warning() {
+    let (balancer, data) = (balancer_address(1), tempfile::tempdir().unwrap());
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_mini-leaderboard"));
+    command.args(["--address", &balancer.ip().to_string(), "--data"]).arg(data.path());
+    command.stdout(Stdio::piped()).stderr(log.reopen().unwrap());
+    let mut cluster = Process(command.spawn().unwrap());
+    // The fourth line says that the balancer listens.
+    BufReader::new(cluster.0.stdout.take().unwrap()).lines().nth(3).unwrap().unwrap();
+    assert!(vote_for(balancer, "alice").await);
+
+    let log = std::fs::read_to_string(log.path()).unwrap();
+    // Other tests may keep the disk busy.
+    assert!(log.lines().all(|line| !line.contains("WARN") || line.contains("disk")), "{log}");
+    // The vote needed only two nodes.
+    assert!((2..=3).contains(&log.matches("RecoveryReport").count()), "{log}");
+}
+
 #[tokio::test]
 async fn votes_while_each_node_is_killed_count_once() {
-    // An address of the loopback network for this process alone, so that its ports are free.
-    let [_, a, b, c] = std::process::id().to_be_bytes();
-    let balancer = SocketAddr::from(([127, 100 + a, b, c], 8000));
+    let balancer = balancer_address(0);
     let data = tempfile::tempdir().unwrap();
     let start = |arguments: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_mini-leaderboard"));

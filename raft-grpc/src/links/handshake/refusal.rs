@@ -57,6 +57,11 @@ impl Reason {
         Refusal { reason: self, text: text.into() }
     }
 
+    /// Whether healthy nodes refuse each other so for a moment. If it lasts, the caller warns.
+    pub(crate) const fn is_transient(self) -> bool {
+        matches!(self, Self::NotReady | Self::NeverMet)
+    }
+
     /// Whether the refusing log has another directory under the number of the refused node.
     pub(crate) const fn is_other_directory(self) -> bool {
         matches!(self, Self::Replaced | Self::OtherDirectory)

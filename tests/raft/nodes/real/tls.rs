@@ -224,7 +224,7 @@ fn tls_and_plaintext_mismatch_is_logged_on_both_sides() {
     for number in 1..=3 {
         cluster.start(number);
     }
-    wait_for_log_line(&["WARN", "node=n2", "no TLS between nodes"]);
+    wait_for_log_line(&["INFO", "node=n2", "no TLS between nodes"]);
     wait_for_log_line(&[
         "node=n2",
         "refused a connection",

@@ -1,0 +1,40 @@
+//! What the nodes of the example cluster log at their first start.
+
+use std::path::Path;
+use std::time::Duration;
+
+use libtest_mimic::Trial;
+use service_tests::Result;
+use tokio::time::{sleep, timeout};
+
+use crate::browser::launcher::Launcher;
+
+/// Words of the warnings that a busy or small machine deserves.
+const ABOUT_MACHINE: [&str; 3] = ["disk", "open files", "slow"];
+
+pub(crate) fn trials() -> Vec<Trial> {
+    vec![crate::trial("first_start", "healthy_nodes_log_no_warning", |keep| {
+        Box::pin(healthy_nodes_log_no_warning(keep))
+    })]
+}
+
+async fn healthy_nodes_log_no_warning(keep: &Path) -> Result<()> {
+    let launcher = Launcher::start(keep, &[]).await?;
+    for node in 1..=3 {
+        let log = timeout(Duration::from_secs(60), log_with_leader(&launcher, node)).await??;
+        let mut warnings = log.lines().filter(|line| line.contains("WARN"));
+        assert!(warnings.all(|line| ABOUT_MACHINE.iter().any(|it| line.contains(it))), "{log}");
+        assert_eq!(log.matches("RecoveryReport").count(), 1, "{log}");
+    }
+    launcher.stop().await
+}
+
+async fn log_with_leader(launcher: &Launcher, node: u16) -> Result<String> {
+    loop {
+        let log = launcher.node_log(node)?;
+        if log.contains("leads term") || log.contains("follows n") {
+            return Ok(log);
+        }
+        sleep(Duration::from_millis(20)).await;
+    }
+}
