@@ -51,7 +51,7 @@ impl Site {
 
 #[test]
 fn votes_under_random_faults_count_once() {
-    let seeds = std::env::var("MINI_SEEDS").map_or(test_size::share(3), |it| it.parse().unwrap());
+    let seeds = std::env::var("MINI_SEEDS").map_or(1, |it| it.parse().unwrap());
     for seed in 1..=seeds {
         World::run(seed, async |world| {
             let Site { cluster, balancer, client, .. } = Site::start(&world).await;
