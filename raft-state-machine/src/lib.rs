@@ -40,13 +40,13 @@ pub const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// | `snapshot`, `sync`, `restore`, `saved_cluster` | the apply thread | reads, and the `snapshot` of a backup |
 /// | the same and `try_saved`, at the start | another thread that may block | nothing |
 /// | `snapshot` for a backup | a thread of its own | reads, and the methods that take `&self` |
-/// | a read | the caller's task | the same |
-/// | the function of a [`Capture`] or a [`SyncState`] | a snapshot thread; for a backup, its caller's | all of the above |
+/// | a read | the caller's task | reads, and the methods that take `&self` |
+/// | the function of a [`Capture`] or a [`SyncState`] | a snapshot thread, or that of the start; for a backup, its caller's | everything else here |
 /// | `drop` of the state that a `restore` has replaced | a thread of its own | every call of the new state |
 ///
 /// For its own snapshots, a node has either one `Capture` or one `SyncState` at a time. The capture of
-/// a backup can overlap both. Either may be dropped without being run. The apply thread need not be the
-/// same for each call, and is not part of an async runtime.
+/// a backup can overlap both. Either may be dropped without being run, also on the runtime. The apply
+/// thread need not be the same for each call, and is not part of an async runtime.
 pub trait StateMachine: Send + Sync + Sized + 'static {
     /// Applies one committed command and returns the response for its proposer.
     ///
@@ -125,7 +125,7 @@ pub trait StateMachine: Send + Sync + Sized + 'static {
     /// Checkpoint: makes the state durable in place of a copy in a
     /// [snapshot](StateMachine::snapshot), if the state machine keeps its state on a disk of its
     /// own. The node then deletes the log up to here without calling `snapshot`. It takes a copy
-    /// only when another node needs one, or after a sync that has fallen short.
+    /// only when another node needs one, or after a sync has returned an earlier position, such as zero.
     ///
     /// Return a function that makes everything durable that was applied up to now, and returns what
     /// [`saved`](StateMachine::saved) returns after a crash. It runs on its own thread, while the

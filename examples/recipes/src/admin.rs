@@ -85,7 +85,8 @@ async fn backup<S: StateMachine>(
     backups: Arc<Mutex<()>>,
 ) -> Result<Response, Failure> {
     // One at a time, because each takes the room of the whole state.
-    let turn = backups.lock_owned().await;
+    let turn = tokio::time::timeout(TIMEOUT, backups.lock_owned()).await;
+    let turn = turn.map_err(|_| unavailable("another backup is running; try again later"))?;
     let backup = node.backup().await.map_err(unavailable)?;
     // Through a file, so that a slow client keeps no transaction of the database open.
     let write = move || {

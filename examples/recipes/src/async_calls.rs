@@ -1,13 +1,24 @@
 use futures_util::FutureExt as _;
 use tokio::runtime::Handle;
+use tokio::task::unconstrained;
 
-/// Blocks this thread until `work` is done. In `try_apply`, for instance:
-/// `wait_for(&self.runtime, self.database.execute(command))?`.
-pub fn wait_for<T>(runtime: &Handle, work: impl Future<Output = T>) -> T {
-    if raft_env::is_simulated() {
-        // A simulation has one thread, so nothing could wake the future.
-        let work = tokio::task::unconstrained(work);
-        return work.now_or_never().expect("a simulation needs a database that answers at once");
+/// Store this in the state machine. In `try_apply`, for instance, call
+/// `self.executor.wait_for(self.database.execute(command))?`.
+#[derive(Clone)]
+pub enum Executor {
+    Runtime(Handle),
+    /// It has one thread, so nothing could wake a future meanwhile.
+    Simulation,
+}
+
+impl Executor {
+    /// Blocks this thread until `work` is done.
+    pub fn wait_for<T>(&self, work: impl Future<Output = T>) -> T {
+        match self {
+            Self::Runtime(runtime) => runtime.block_on(work),
+            Self::Simulation => {
+                unconstrained(work).now_or_never().expect("the stand-in never waits")
+            }
+        }
     }
-    runtime.block_on(work)
 }

@@ -174,7 +174,7 @@ impl Snapshots {
         let is_idle = matches!(self.cutting, SnapshotProgress::Idle);
         if is_idle {
             self.cutting = SnapshotProgress::CaptureRequested;
-            apply.request_state_capture(false);
+            apply.request_state_capture(self.is_copy_requested() && self.is_copy_backoff_over());
         }
         is_idle
     }

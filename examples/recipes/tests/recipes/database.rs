@@ -10,7 +10,7 @@ use raft_grpc::{
     RestoreError, StateMachine,
 };
 use raft_testkit::{SimCluster, World};
-use recipes::async_calls::wait_for;
+use recipes::async_calls::Executor;
 use recipes::exactly_once_on_disk::{AnswerTables, Key, Tables, try_apply_once};
 use recipes::first_program::Counter;
 use recipes::long_query::long_query;
@@ -45,17 +45,17 @@ async fn long_query_holds_up_neither_writes_nor_runtime() {
 /// A counter that calls async code wherever a database would.
 struct AsyncCounter {
     counter: Counter,
-    runtime: Handle,
+    executor: Executor,
 }
 
 impl AsyncCounter {
-    fn new() -> Self {
-        Self { counter: Counter::default(), runtime: Handle::current() }
+    fn new(executor: Executor) -> Self {
+        Self { counter: Counter::default(), executor }
     }
 
     fn call_database(&self) -> io::Result<()> {
-        wait_for(&self.runtime, async {
-            if !raft_env::is_simulated() {
+        self.executor.wait_for(async {
+            if let Executor::Runtime(_) = self.executor {
                 tokio::spawn(async {}).await?;
             }
             Ok(())
@@ -84,21 +84,21 @@ impl StateMachine for AsyncCounter {
 
     fn restore(&self, snapshot: &mut dyn Read) -> Result<Self, RestoreError> {
         self.call_database()?;
-        Ok(Self { counter: self.counter.restore(snapshot)?, runtime: self.runtime.clone() })
+        Ok(Self { counter: self.counter.restore(snapshot)?, executor: self.executor.clone() })
     }
 }
 
 #[tokio::test]
 async fn async_calls_work_on_threads_of_real_node() {
+    let make = || AsyncCounter::new(Executor::Runtime(Handle::current()));
     let directory = tempfile::tempdir().unwrap();
-    let mut cluster =
-        LocalCluster::start(directory.path(), 1, |_| AsyncCounter::new()).await.unwrap();
+    let mut cluster = LocalCluster::start(directory.path(), 1, |_| make()).await.unwrap();
     let node = cluster.node(n(1));
     node.propose_within(ADD_ONE.into(), ms(60_000)).await.unwrap();
     node.snapshot(ms(60_000)).await.unwrap();
     node.backup().await.unwrap();
     cluster.stop(n(1)).await.unwrap();
-    cluster.restart(n(1), AsyncCounter::new()).await.unwrap();
+    cluster.restart(n(1), make()).await.unwrap();
     assert_eq!(cluster.node(n(1)).query(Consistency::Stale, |it| it.counter.count).await, Ok(1));
     cluster.shutdown().await.unwrap();
 }
@@ -106,7 +106,7 @@ async fn async_calls_work_on_threads_of_real_node() {
 #[test]
 fn async_calls_work_under_simulated_faults() {
     World::run(1, async |world| {
-        let cluster = SimCluster::start(&world, 3, |_| AsyncCounter::new());
+        let cluster = SimCluster::start(&world, 3, |_| AsyncCounter::new(Executor::Simulation));
         let count = |it: &AsyncCounter| it.counter.count;
         cluster
             .run_with_faults(ms(1000), count, async |client| drop(client.propose(ADD_ONE).await))

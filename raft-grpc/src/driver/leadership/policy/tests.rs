@@ -391,7 +391,7 @@ fn voter_that_is_one_slow_commit_behind_is_fit() {
 fn head_start_of_unfit_node_begins_anew_after_each_election_of_others() {
     let (mut policy, mut check) = (policy(), Check::healthy(9000));
     check.seen.is_disk_full = true;
-    check.seen.commit_latency = Duration::from_secs(2);
+    check.seen.commit_latency = Duration::from_secs(4);
     check.seen.status.role = RoleKind::Follower;
     check.seen.status.leader = None;
     policy.decide(&check.seen);
