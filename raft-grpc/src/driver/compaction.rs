@@ -147,7 +147,7 @@ impl Driver {
         lacking <= kept_bytes
             // Beyond the exemption, a snapshot is less for the peer to fetch than the entries.
             || lacking > self.state.compaction.exempt_bytes
-            || self.leadership.unfit() == Some(Unfit::LogBudget)
+            || self.leadership.is_trim_urgent()
     }
 
     /// Gives the host back what the snapshot that has just ended replaces, if it has asked for that.

@@ -14,6 +14,10 @@ use super::observation::{LinkSymptoms, Observation};
 use crate::inbox::Progress;
 use crate::unfit::{Unfit, VoterFitness};
 
+/// How long the budget may hold writes back for the sake of a peer. That is enough for the peer's
+/// exemption to take effect, and leaves the snapshot most of the second that such a peer may cost.
+const TRIM_DELAY_MAX: Duration = Duration::from_millis(300);
+
 pub(super) type Voters = BTreeMap<NodeId, Voter>;
 
 #[derive(Debug, Default)]
@@ -23,6 +27,7 @@ pub(super) struct Fitness {
     /// A copy for the links, which report it.
     reported: Arc<Mutex<Option<Unfit>>>,
     throttled_since: Option<Moment>,
+    is_trim_urgent: bool,
     /// When the disk was first and last seen overtaken.
     disk_overtaken: Option<(Moment, Moment)>,
     /// How far a peer must be: as far as this node was an election timeout ago, or some slow commits ago.
@@ -140,6 +145,11 @@ impl Fitness {
     /// The budget has let go of the group since the last verdict.
     pub(super) const fn forget_throttling(&mut self) {
         self.throttled_since = None;
+        self.is_trim_urgent = false;
+    }
+
+    pub(super) const fn is_trim_urgent(&self) -> bool {
+        self.is_trim_urgent
     }
 
     pub(super) fn report_verdict(&self) {
@@ -179,8 +189,9 @@ impl Fitness {
         let now = seen.now;
         // For a shorter time, that is ordinary backpressure.
         self.throttled_since = seen.is_throttled.then(|| self.throttled_since.unwrap_or(now));
-        let is_held_back =
-            self.throttled_since.is_some_and(|at| now.since(at) >= self.stall_timeout);
+        let throttled_for = self.throttled_since.map_or(Duration::ZERO, |at| now.since(at));
+        let is_held_back = throttled_for >= self.stall_timeout;
+        self.is_trim_urgent = throttled_for >= TRIM_DELAY_MAX;
         let is_disk_slow = self.judge_disk(seen);
         let verdict = match stalled {
             _ if seen.is_disk_full => Some(Unfit::DiskFull),

@@ -394,6 +394,7 @@ fn head_start_of_unfit_node_begins_anew_after_each_election_of_others() {
     check.seen.commit_latency = Duration::from_secs(4);
     check.seen.status.role = RoleKind::Follower;
     check.seen.status.leader = None;
+    check.seen.status.term = Term(2);
     policy.decide(&check.seen);
     let earliest = policy.earliest_campaign(at(9000), at(0), check.seen.election_timeout);
     assert_eq!(earliest, Some(at(9000 + 2000 + 1200)));
@@ -416,4 +417,17 @@ fn head_start_after_step_down_grows_while_others_campaign() {
     assert_eq!(earliest_campaign(4000, RoleKind::Follower, 3), Some(at(4000 + 4800)));
     assert_eq!(earliest_campaign(5000, RoleKind::Follower, 4), Some(at(5000 + 4800)));
     assert_eq!(earliest_campaign(33_000, RoleKind::Follower, 5), None);
+}
+
+#[test]
+fn throttling_makes_trim_urgent_long_before_node_is_unfit() {
+    let mut policy = policy();
+    for (ms, is_throttled, is_urgent) in
+        [(0, true, false), (200, true, false), (300, true, true), (400, false, false)]
+    {
+        let mut check = Check::healthy(ms);
+        check.seen.is_throttled = is_throttled;
+        assert_eq!(policy.decide(&check.seen), Decision::Stay);
+        assert_eq!((policy.is_trim_urgent(), policy.unfit()), (is_urgent, None), "at {ms} ms");
+    }
 }
