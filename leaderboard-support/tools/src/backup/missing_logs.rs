@@ -17,22 +17,30 @@ pub(super) async fn find_backup_source(client: &Client) -> Option<(u64, NodeAddr
     let view_at = async |address: &NodeAddress| {
         client.fetch_view(address.as_str(), STATUS_TIMEOUT).await.ok().map(|(view, _)| view)
     };
-    let mut nodes = BTreeMap::new();
+    let mut answers = Vec::new();
     let mut members = Vec::new();
     for address in &client.endpoints {
         let Some(view) = view_at(address).await else { continue };
         members.extend(view.members.iter().filter_map(|it| it.http.as_ref()?.parse().ok()));
-        nodes.insert(view.node, (address.clone(), view));
+        answers.push((address.clone(), view));
     }
     members.sort_by_key(NodeAddress::to_string);
     members.dedup_by_key(|address| address.to_string());
     // Last, so that a node's own address replaces that of a balancer, which may ask any node.
     for address in members {
         let Some(view) = view_at(&address).await else { continue };
-        nodes.insert(view.node, (address, view));
+        answers.push((address, view));
     }
+    let mut nodes = without_logs_by_id(answers);
     let node = choose_source(&nodes.values().map(|(_, view)| view).collect::<Vec<_>>())?;
     nodes.remove(&node).map(|(address, _)| (node, address))
+}
+
+/// The last answer of each node whose log is missing. An outdated address may lead to a replaced node
+/// with the same id, which must not hide the member.
+fn without_logs_by_id<A>(answers: Vec<(A, ClusterView)>) -> BTreeMap<u64, (A, ClusterView)> {
+    let lost = answers.into_iter().filter(|(_, view)| view.missing_log().is_some());
+    lost.map(|(address, view)| (view.node, (address, view))).collect()
 }
 
 /// Every acknowledged write is in the logs of a majority. If half of the voters have lost their
@@ -100,6 +108,13 @@ mod tests {
         assert_eq!(chosen_backup_source(&views), Some(1));
         views[1].members.retain(|member| member.id == 2);
         assert_eq!(chosen_backup_source(&views), None, "either cluster may be meant");
+    }
+
+    #[test]
+    fn backup_source_is_not_hidden_by_replaced_node_with_its_id() {
+        let views = voter_views(&[Some((1, 9))]).into_iter().chain(voter_views(&[None]));
+        let answers = ["member", "replaced"].into_iter().zip(views).collect();
+        assert_eq!(without_logs_by_id(answers)[&1].0, "member");
     }
 
     #[test]
