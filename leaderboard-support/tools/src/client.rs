@@ -269,7 +269,7 @@ impl Client {
         with_timeout(limit, opening).await
     }
 
-    async fn send(
+    pub(crate) async fn send(
         &self,
         endpoint: &str,
         path: &str,

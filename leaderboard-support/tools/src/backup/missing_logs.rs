@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
+use http::Request;
 use leaderboard_app_http::address::NodeAddress;
+use leaderboard_app_http::headers::RAFT_DIRECTORIES;
 
 use crate::client::Client;
 use crate::client::view::ClusterView;
@@ -17,36 +20,55 @@ pub(super) async fn find_backup_source(client: &Client) -> Option<(u64, NodeAddr
     let view_at = async |address: &NodeAddress| {
         client.fetch_view(address.as_str(), STATUS_TIMEOUT).await.ok().map(|(view, _)| view)
     };
-    let mut answers = Vec::new();
+    // By directory too, because an outdated address may lead to a replaced node with the same id.
+    let mut nodes = BTreeMap::new();
+    let identity = |view: &ClusterView| (view.node, view.incarnation.clone());
     let mut members = Vec::new();
     for address in &client.endpoints {
         let Some(view) = view_at(address).await else { continue };
         members.extend(view.members.iter().filter_map(|it| it.http.as_ref()?.parse().ok()));
-        answers.push((address.clone(), view));
+        nodes.insert(identity(&view), (address.clone(), view));
     }
     members.sort_by_key(NodeAddress::to_string);
     members.dedup_by_key(|address| address.to_string());
     // Last, so that a node's own address replaces that of a balancer, which may ask any node.
     for address in members {
         let Some(view) = view_at(&address).await else { continue };
-        answers.push((address, view));
+        nodes.insert(identity(&view), (address, view));
     }
-    let mut nodes = without_logs_by_id(answers);
-    let node = choose_source(&nodes.values().map(|(_, view)| view).collect::<Vec<_>>())?;
-    nodes.remove(&node).map(|(address, _)| (node, address))
+    let views = Vec::from_iter(nodes.values().map(|(_, view)| view));
+    let source = choose_source(&views)?;
+    let (address, _) = nodes.get(&identity(source))?;
+    let directories = fetch_directories(client, address).await?;
+    let confirmed = choose_source(&without_replaced(views, &directories))?;
+    (identity(confirmed) == identity(source)).then(|| (source.node, address.clone()))
 }
 
-/// The last answer of each node whose log is missing. An outdated address may lead to a replaced node
-/// with the same id, which must not hide the member.
-fn without_logs_by_id<A>(answers: Vec<(A, ClusterView)>) -> BTreeMap<u64, (A, ClusterView)> {
-    let lost = answers.into_iter().filter(|(_, view)| view.missing_log().is_some());
-    lost.map(|(address, view)| (view.node, (address, view))).collect()
+/// The ids of the members' directories, which only the head of this node's backup has.
+async fn fetch_directories(client: &Client, address: &NodeAddress) -> Option<String> {
+    let path = "/v1/backup?consistency=stale";
+    let head = client.send(address.as_str(), path, Request::builder(), Bytes::new());
+    let head = tokio::time::timeout(client.timeout, head).await.ok()?.ok()?;
+    let ids = head.headers().get(RAFT_DIRECTORIES).and_then(|it| it.to_str().ok());
+    head.status().is_success().then(|| ids.unwrap_or_default().to_owned())
+}
+
+/// A replaced node must not count as the voter with its id: that one may have acknowledged more.
+fn without_replaced<'a>(
+    mut views: Vec<&'a ClusterView>,
+    directories: &str,
+) -> Vec<&'a ClusterView> {
+    // A log of an early release names no directories, and its node tells at most its own.
+    if directories.contains(',') {
+        views.retain(|view| directories.split(',').any(|id| id == view.incarnation));
+    }
+    views
 }
 
 /// Every acknowledged write is in the logs of a majority. If half of the voters have lost their
 /// files, one of them is in each majority, and so the most up-to-date of their logs has all those
 /// writes (§5.4.1). `None` also if that holds for several clusters, because either may be meant.
-fn choose_source(views: &[&ClusterView]) -> Option<u64> {
+fn choose_source<'a>(views: &[&'a ClusterView]) -> Option<&'a ClusterView> {
     let mut clusters: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for &view in views.iter().filter(|view| last_log_position(view).is_some()) {
         clusters.entry((&view.cluster, &view.cluster_id)).or_default().push(view);
@@ -56,7 +78,7 @@ fn choose_source(views: &[&ClusterView]) -> Option<u64> {
         let voters = best.members.iter().filter(|member| member.is_voter());
         let count =
             voters.clone().filter(|voter| lost.iter().any(|it| it.node == voter.id)).count();
-        (count > 0 && 2 * count >= voters.count()).then_some(best.node)
+        (count > 0 && 2 * count >= voters.count()).then_some(*best)
     });
     chosen.next().filter(|_| chosen.next().is_none())
 }
@@ -91,7 +113,7 @@ mod tests {
     }
 
     fn chosen_backup_source(views: &[ClusterView]) -> Option<u64> {
-        choose_source(&views.iter().collect::<Vec<_>>())
+        choose_source(&views.iter().collect::<Vec<_>>()).map(|view| view.node)
     }
 
     fn backup_source_for_log_ends(ends: &[Option<(u64, u64)>]) -> Option<u64> {
@@ -111,10 +133,17 @@ mod tests {
     }
 
     #[test]
-    fn backup_source_is_not_hidden_by_replaced_node_with_its_id() {
-        let views = voter_views(&[Some((1, 9))]).into_iter().chain(voter_views(&[None]));
-        let answers = ["member", "replaced"].into_iter().zip(views).collect();
-        assert_eq!(without_logs_by_id(answers)[&1].0, "member");
+    fn backup_source_does_not_count_replaced_node_as_voter() {
+        let mut views = voter_views(&[Some((1, 5)), None, Some((1, 9))]);
+        for (view, directory) in views.iter_mut().zip(["a", "b", "c"]) {
+            view.incarnation = directory.to_owned();
+        }
+        for (directories, source) in
+            [("a,b,c", Some(3)), ("b,c,d", None), ("c", Some(3)), ("", Some(3))]
+        {
+            let members = without_replaced(views.iter().collect(), directories);
+            assert_eq!(choose_source(&members).map(|view| view.node), source, "{directories}");
+        }
     }
 
     #[test]
