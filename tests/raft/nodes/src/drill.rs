@@ -51,8 +51,24 @@ impl<'a, S: StateMachine> Drill<'a, S> {
     /// The shortest drill. It also suits nodes with tiny segments, budgets and queues, because the
     /// majority stays quick.
     pub async fn run_at_one_node(&mut self) {
+        let (victim, fault) = self.draw_fault();
+        // With one entry in flight, the leader's round trip limits the load that the group can carry.
+        if let Fault::Slow(slowness) = fault
+            && victim == self.leader()
+        {
+            self.callers.interval = self.callers.interval.max(2 * slowness.round_trip);
+        }
+        self.hold_at(victim, fault).await;
+    }
+
+    async fn hold_at_any_node(&mut self) {
+        let (victim, fault) = self.draw_fault();
+        self.hold_at(victim, fault).await;
+    }
+
+    fn draw_fault(&self) -> (NodeId, Fault) {
         let fault = Fault::draw(self.world);
-        self.hold_at(pick(self.world, &[self.leader(), self.follower()]), fault).await;
+        (pick(self.world, &[self.leader(), self.follower()]), fault)
     }
 
     /// Any drill, for nodes with default settings. Its faults stay.
@@ -65,11 +81,11 @@ impl<'a, S: StateMachine> Drill<'a, S> {
                 self.hold_at(pick(world, &[self.leader(), follower, follower, follower]), fault)
                     .await;
             }
-            0..3 => self.run_at_one_node().await,
+            0..3 => self.hold_at_any_node().await,
             3 | 4 => {
                 self.share(Slowness::draw(world));
                 self.hold_until_terms_settle().await;
-                self.run_at_one_node().await;
+                self.hold_at_any_node().await;
             }
             5 | 6 => {
                 self.share(Slowness::draw(world));

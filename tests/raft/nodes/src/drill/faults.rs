@@ -24,7 +24,7 @@ fn draw_time(world: &World, max: Duration) -> Duration {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Slowness {
     pub(super) sync: Duration,
-    round_trip: Duration,
+    pub(super) round_trip: Duration,
     pub(super) apply: Duration,
     pub(super) snapshot: Duration,
     /// By so much the work may be quicker.
