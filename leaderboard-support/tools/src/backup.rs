@@ -11,6 +11,7 @@ use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use leaderboard_app_state::backup::Head;
@@ -20,6 +21,7 @@ use leaderboard_app_state::snapshot::{self, Contents};
 use raft_grpc::{
     Backup, Inspector, NodeConfig, NodeId, RescueError, rescue_backup, restore_backup,
 };
+use tokio::time::{Instant, sleep};
 
 use self::archive::erasures::{apply_later_erasures, unknown_after};
 use self::archive::point::PointArgs;
@@ -275,7 +277,18 @@ async fn save(client: &Client, file: &Path, stale: bool) -> Result<(), RequestEr
             tell(&format!(
                 "too many nodes have lost their log files: saving the memory of node {node}"
             ));
-            from(&client.with_endpoints(vec![address]), true).await
+            let (source, begun) = (client.with_endpoints(vec![address]), Instant::now());
+            loop {
+                match from(&source, true).await {
+                    // The node may still be ending the backup that the search has begun.
+                    Err(RequestError::Refused(it))
+                        if it.code == "overloaded" && begun.elapsed() < client.timeout =>
+                    {
+                        sleep(Duration::from_millis(200)).await;
+                    }
+                    saved => return saved,
+                }
+            }
         }
         saved => saved,
     }

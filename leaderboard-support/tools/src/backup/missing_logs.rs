@@ -10,6 +10,7 @@ use leaderboard_app_http::headers::RAFT_DIRECTORIES;
 
 use crate::client::Client;
 use crate::client::view::ClusterView;
+use crate::output::print_progress;
 
 /// The time limit of each node, which answers from its memory.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -39,7 +40,16 @@ pub(super) async fn find_backup_source(client: &Client) -> Option<(u64, NodeAddr
     let views = Vec::from_iter(nodes.values().map(|(_, view)| view));
     let source = choose_source(&views)?;
     let (address, _) = nodes.get(&identity(source))?;
-    let directories = fetch_directories(client, address).await?;
+    if source.bootstrapping {
+        return Some((source.node, address.clone())); // Its log does not name all voters' directories yet.
+    }
+    let Some(directories) = fetch_directories(client, address).await else {
+        print_progress(&format!(
+            "node {} has lost its log files, and sends no backup now: keep it running, and try again",
+            source.node
+        ));
+        return None;
+    };
     let confirmed = choose_source(&without_replaced(views, &directories))?;
     (identity(confirmed) == identity(source)).then(|| (source.node, address.clone()))
 }
