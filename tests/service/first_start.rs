@@ -1,4 +1,4 @@
-//! What the nodes of the example cluster log at their first start.
+//! The logs of the example cluster's nodes at their first start.
 
 use std::path::Path;
 use std::time::Duration;

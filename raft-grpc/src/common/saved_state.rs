@@ -51,7 +51,7 @@ impl Captured {
         matches!(self, Self::Copy(_))
     }
 
-    /// What to write as the snapshot of `index`: the copy, or a marker once the state is durable.
+    /// The content of the snapshot of `index`: the copy, or a marker once the state is durable.
     /// `None` if the sync falls short of that index, so that only a copy will do. Blocks.
     pub(crate) fn into_content(self, index: LogIndex) -> Result<Option<Capture>, Fatal> {
         match self {
