@@ -76,12 +76,12 @@
 //!  apply thread ── applied index ──┘         └────────┘
 //! ```
 //!
-//! In each turn the driver takes everything that is in the queue, polls the node once and passes
-//! the output on. So batches form without a timer: all requests that arrived during the last turn
-//! share one append, one broadcast and one sync. The stages overlap (pipelining): while the driver
-//! works on one turn, the log's thread syncs the write of an earlier one, the peers' tasks encode,
-//! and the apply thread applies. The driver applies only [quick](StateMachine::is_quick) commands
-//! inline.
+//! In each turn the driver takes as much from its inbox as backpressure allows, polls the node and
+//! passes the output on. So batches form without a timer: the requests of one turn share one
+//! append, one broadcast and one sync. The stages overlap (pipelining): while the driver works on
+//! one turn, the log's thread syncs the write of an earlier one, the peers' tasks encode, and the
+//! apply thread applies. The driver applies only [quick](StateMachine::is_quick) commands inline.
+//! If entries were applied during the turn, it polls the node once more.
 //!
 //! On a [`Host`], each group has an inbox and a driver, and many drivers share an event loop. A
 //! round of the loop gives a turn to each group that is ready, and then hands over their messages
