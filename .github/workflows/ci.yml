@@ -28,6 +28,13 @@ jobs:
       - uses: Swatinem/rust-cache@v2
         with:
           key: ${{ matrix.part }}
+      - if: matrix.part == 'lint'
+        uses: actions/cache@v4
+        with:
+          path: |
+            ~/.cache/raft-leaderboard/cargo-deny-*
+            ~/.cache/raft-leaderboard/mdbook-*
+          key: tools-${{ hashFiles('.ci/tool') }}
       - run: bash .ci/run ${{ matrix.part }}
 
   # The first command of the README, as a user types it.

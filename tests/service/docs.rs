@@ -27,12 +27,14 @@ mod trouble;
 const UPDATE: &str = "UPDATE_GOLDENFILES";
 
 /// The documentation pages, and transcripts that are only tests.
-const PLACES: [&str; 19] = [
+const PLACES: [&str; 21] = [
     "README.md",
     "ARCHITECTURE.md",
     "CHANGELOG.md",
     "CONTRIBUTING.md",
     "docs",
+    "examples/README.md",
+    "examples/mini-leaderboard/README.md",
     "tests/fuzz/README.md",
     "leaderboard-app/README.md",
     "raft-core/README.md",
