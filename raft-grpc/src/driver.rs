@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use members::update_connections;
 use raft_core::{
-    Envelope, Event, GroupId, Input, Instant as Moment, LogIndex, LogPosition, Node, Output,
+    Entry, Envelope, Event, GroupId, Input, Instant as Moment, LogIndex, LogPosition, Node, Output,
     Timestamp,
 };
 use raft_env::sim;
@@ -162,8 +162,8 @@ impl DriverState {
 }
 
 impl Driver {
-    /// Takes all queued input, and carries out what follows from it. Returns when the next turn is due
-    /// without further input, or how the node ends.
+    /// Takes the queued input that backpressure admits, and carries out what follows from it. Returns when
+    /// the next turn is due without further input, or how the node ends.
     pub(crate) fn turn(
         &mut self,
         round: &mut Round<'_>,
@@ -402,8 +402,10 @@ impl Driver {
 
     fn has_room_for(&mut self, envelope: &Envelope) -> bool {
         let is_member = || self.node.membership().contains(envelope.to);
+        let conflicts =
+            |new: &Entry| self.node.entry(new.index).is_some_and(|own| own.term != new.term);
         let disk = &mut self.state.full_disk;
-        disk.try_admit_message(envelope) || disk.needs_to_shrink(envelope, is_member)
+        disk.try_admit_message(envelope) || disk.needs_to_shrink(envelope, is_member, conflicts)
     }
 
     fn on_notice(&mut self, now: Moment, notice: Notice) {

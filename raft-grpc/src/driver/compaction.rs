@@ -1,6 +1,6 @@
 //! When the driver takes a snapshot, and what it does with the result.
 
-use raft_core::{Input, Instant as Moment, Snapshot, SnapshotId};
+use raft_core::{Input, Instant as Moment, LogIndex, Snapshot, SnapshotId};
 use raft_wal::Wal;
 
 use super::Driver;
@@ -17,6 +17,8 @@ pub(super) struct Compaction {
     is_due: bool,
     /// Whether the snapshot in progress is for the budget of the host.
     is_trimming: bool,
+    /// The index of the snapshot with which the last trim ended, or 0 for none.
+    trimmed_at: LogIndex,
     /// The bytes of the log that do not count against that budget.
     exempt_bytes: u64,
     /// The callers that wait for the snapshot in progress, and those that wait for the next.
@@ -36,7 +38,7 @@ impl Compaction {
         self.next_callers.push(caller);
     }
 
-    /// Whether an idle group needs turns, because a trim waits for a peer.
+    /// Whether an idle group needs turns, because a trim waits for a peer or for a commit.
     pub(super) fn needs_timer(&self, wal: &Wal) -> bool {
         self.exempt_bytes > 0 || wal.trim_request().is_some() && !self.is_trimming
     }
@@ -143,6 +145,12 @@ impl Driver {
     /// A trim waits for a peer that would lose entries by it, but not at the price of an outage.
     fn should_trim(&self) -> bool {
         let Some(kept_bytes) = self.wal.trim_request() else { return false };
+        // Only the entries that are still to be applied can free more. An attempt before that would
+        // lengthen the log's backoff, which then outlasts the wait for them.
+        let applied = self.state.applied;
+        if applied == self.state.compaction.trimmed_at && self.node.status().last.index > applied {
+            return false;
+        }
         let lacking = self.catch_up_bytes();
         lacking <= kept_bytes
             // Beyond the exemption, a snapshot is less for the peer to fetch than the entries.
@@ -155,6 +163,8 @@ impl Driver {
         if std::mem::take(&mut self.state.compaction.is_trimming)
             && let Some(bytes) = self.wal.trim_request()
         {
+            let snapshot = self.node.status().snapshot;
+            self.state.compaction.trimmed_at = snapshot.map_or(LogIndex(0), |it| it.position.index);
             self.wal.trim(self.node.compact_log(bytes));
         }
     }

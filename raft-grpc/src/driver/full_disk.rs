@@ -84,12 +84,18 @@ impl DiskSpace {
         &self,
         envelope: &Envelope,
         is_member: impl FnOnce() -> bool,
+        conflicts: impl Fn(&Entry) -> bool,
     ) -> bool {
-        let Message::AppendEntries { prev, commit, .. } = &envelope.message else { return false };
+        let Message::AppendEntries { prev, commit, entries, .. } = &envelope.message else {
+            return false;
+        };
         // It is committed only with the entries up to a new leader's first.
         let awaits_commit = *commit <= prev.index && prev.term < envelope.term;
-        // A node that joins can take no snapshot before the entry that adds it.
-        self.is_throttled && !self.is_full && (awaits_commit || !is_member())
+        // A node that joins can take no snapshot before the entry that adds it. And no snapshot
+        // frees the entries that a deposed leader has left: only their replacement does.
+        self.is_throttled
+            && !self.is_full
+            && (awaits_commit || !is_member() || entries.iter().any(conflicts))
     }
 
     fn try_reserve(&mut self, bytes: u64) -> bool {
@@ -169,12 +175,13 @@ mod tests {
     }
 
     #[test]
-    fn throttled_log_needs_entries_only_to_commit_or_to_join() {
+    fn throttled_log_needs_entries_only_to_commit_join_or_truncate() {
         let disk = DiskSpace { is_throttled: true, ..DiskSpace::default() };
         let of_same_term = Envelope { term: Term(0), ..append_entries(1) };
-        assert!(disk.needs_to_shrink(&append_entries(1), || true));
-        assert!(!disk.needs_to_shrink(&of_same_term, || true));
-        assert!(disk.needs_to_shrink(&of_same_term, || false));
+        assert!(disk.needs_to_shrink(&append_entries(1), || true, |_| false));
+        assert!(!disk.needs_to_shrink(&of_same_term, || true, |_| false));
+        assert!(disk.needs_to_shrink(&of_same_term, || false, |_| false));
+        assert!(disk.needs_to_shrink(&of_same_term, || true, |_| true));
     }
 
     #[test]

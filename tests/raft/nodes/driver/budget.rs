@@ -14,7 +14,7 @@ use raft_grpc::{
     AppliedEntry, Capture, GroupConfig, GroupId, Host, NodeConfig, NodeId, NodeStatus, RaftHandle,
     RestoreError, StateMachine, Unfit,
 };
-use raft_testkit::{SimHosts, World};
+use raft_testkit::{Link, SimHosts, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const BUDGET: u64 = 128 << 10;
@@ -216,9 +216,14 @@ fn peer_with_large_state_catches_up_under_budget() {
 }
 
 impl Hosts {
-    /// Two hosts, of which the first leads all groups.
-    async fn start_pair(world: &World, budget: u64, groups: u64, snapshots: Snapshots) -> Self {
-        let hosts = Self::start(world, 2, budget).await;
+    async fn start_led_by_first(
+        world: &World,
+        count: u64,
+        budget: u64,
+        groups: u64,
+        snapshots: Snapshots,
+    ) -> Self {
+        let hosts = Self::start(world, count, budget).await;
         let first = hosts.0.hosts()[0];
         for group in 0..groups {
             let state = Ballast::default();
@@ -272,7 +277,7 @@ struct Usage {
 /// A busy group gets commands of this size, and a quiet one gets 4 KiB in the same frames.
 fn usage_after_writes(budget: u64, bytes: u64, rounds: u64) -> Usage {
     World::run(1, async |world| {
-        let hosts = Hosts::start_pair(&world, budget, 2, Snapshots::Quick).await;
+        let hosts = Hosts::start_led_by_first(&world, 2, budget, 2, Snapshots::Quick).await;
         let (mut peak_disk, mut fullest) = (0, (0, 0));
         for round in 1..=rounds {
             let written = join(hosts.write_many(1, bytes, budget / 20), hosts.write(0, 4096));
@@ -309,7 +314,8 @@ fn heap_and_disk_of_groups_that_cannot_shrink_stay_within_figures_of_guide() {
     let (budget, groups) = (2 << 20, 16);
     for bytes in [4096, 64] {
         World::run(1, async |world| {
-            let hosts = Hosts::start_pair(&world, budget, groups, Snapshots::Failing).await;
+            let hosts =
+                Hosts::start_led_by_first(&world, 2, budget, groups, Snapshots::Failing).await;
             let (mut entries, mut disk) = (0, 0);
             for group in 0..groups {
                 let write =
@@ -366,5 +372,95 @@ fn trim_beside_follower_with_hung_disk_pauses_no_write() {
             assert_eq!(world.timeout(SECOND / 2, hosts.write(1, BUDGET / 16)).await, Some(true));
             world.sleep(SECOND / 8).await;
         }
+    });
+}
+
+#[test]
+fn trim_with_failing_snapshots_backs_off() {
+    World::run(1, async |world| {
+        let hosts = Hosts::start(&world, 1, BUDGET).await;
+        let state = Ballast::default();
+        *lock(&state.snapshots) = Snapshots::Failing;
+        hosts.start_group(hosts.0.hosts()[0], 1, state.clone()).await;
+        assert!(hosts.write(1, 3 * BUDGET).await);
+        world.sleep(SECOND / 10).await;
+        world.timeout(SECOND / 10, hosts.write(1, 8)).await;
+        world.sleep(10 * SECOND).await;
+        // Pauses of 0.1, 0.2, … 3.2 seconds.
+        assert_eq!(state.taken.load(Relaxed), 7);
+    });
+}
+
+impl Hosts {
+    /// Has this leader of group 0 held back by a command that it cannot commit.
+    async fn overfill(&self, id: NodeId) {
+        let command = Bytes::from(vec![7; 3 * BUDGET as usize]);
+        assert!(self.call(id, 0, async |node| node.propose(command).await).await.is_err());
+        assert_eq!(self.status(id, 0).await.unfit, Some(Unfit::LogBudget));
+    }
+
+    fn isolate(&self, world: &World, id: NodeId) {
+        for other in self.0.hosts().into_iter().filter(|&other| other != id) {
+            world.cut(&self.0.machine(id), &self.0.machine(other));
+        }
+    }
+
+    async fn writes_within(&self, world: &World, time: Duration) -> bool {
+        let write = async {
+            while !self.write(0, 8).await {
+                world.sleep(SECOND / 10).await;
+            }
+        };
+        world.timeout(time, write).await.is_some()
+    }
+}
+
+#[test]
+fn trim_after_long_wait_for_commit_has_no_backoff() {
+    World::run(1, async |world| {
+        let hosts = Hosts::start_led_by_first(&world, 2, BUDGET, 1, Snapshots::Quick).await;
+        let first = hosts.0.hosts()[0];
+        assert!(hosts.write(0, 8).await);
+        world.sleep(SECOND / 10).await;
+        hosts.isolate(&world, first);
+        hosts.overfill(first).await;
+        world.sleep((28 * SECOND).saturating_sub(world.now())).await;
+        world.heal();
+        assert!(hosts.writes_within(&world, 10 * SECOND).await);
+    });
+}
+
+/// As in Figure 8 of the paper, the entry that replaces them is a command of an earlier term.
+#[test]
+fn held_back_log_with_conflicting_entries_takes_their_replacement() {
+    World::run(1, async |world| {
+        let hosts = Hosts::start_led_by_first(&world, 3, BUDGET, 1, Snapshots::Quick).await;
+        let [first, mut rival, mut voter] = hosts.0.hosts()[..] else { panic!("three hosts") };
+        assert!(hosts.write(0, 8).await);
+        world.sleep(SECOND / 10).await;
+        hosts.isolate(&world, first);
+        for (from, to) in [(rival, voter), (voter, rival)] {
+            let link = Link::delayed(SECOND / 10);
+            world.set_link(&hosts.0.machine(from), &hosts.0.machine(to), link);
+        }
+        assert_eq!(world.timeout(SECOND / 10, hosts.write(0, 8)).await, None);
+        while hosts.status(rival, 0).await.raft.leader != Some(rival) {
+            std::mem::swap(&mut rival, &mut voter);
+            world.sleep(SECOND / 500).await;
+        }
+        hosts.0.machine(voter).kill();
+        hosts.overfill(rival).await;
+
+        world.heal();
+        hosts.isolate(&world, rival);
+        hosts.0.restart(voter);
+        world.sleep(SECOND / 4).await;
+        hosts.start_group(voter, 0, Ballast::default()).await;
+        assert!(hosts.writes_within(&world, 10 * SECOND).await);
+        assert_eq!(hosts.status(first, 0).await.raft.leader, Some(first));
+        world.heal();
+        world.sleep(3 * SECOND).await;
+        hosts.0.machine(voter).kill();
+        assert!(hosts.writes_within(&world, 10 * SECOND).await);
     });
 }
