@@ -41,7 +41,7 @@ pub struct Head {
 }
 
 /// Why a client's list cannot be updated.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ResyncReason {
     /// The client's list is no longer known, or was from another board or season.
@@ -110,6 +110,22 @@ impl ResyncReason {
     /// The event has no id: if the connection breaks after it, the client resumes from its old list.
     pub fn encode(self) -> Bytes {
         encode_event("resync", None, &json!({ "why": self }))
+    }
+
+    /// The reason in the data of a `resync` event, if this release knows it.
+    #[doc(hidden)]
+    pub fn decode(data: &str) -> Option<Self> {
+        let data: serde_json::Value = serde_json::from_str(data).ok()?;
+        Self::deserialize(&data["why"]).ok()
+    }
+
+    /// Whether no event follows.
+    #[doc(hidden)]
+    pub fn ends_stream(self) -> bool {
+        match self {
+            Self::BoardDeleted | Self::SeasonDeleted => true,
+            Self::TooOld | Self::SeasonOver | Self::BoardReplaced => false,
+        }
     }
 }
 

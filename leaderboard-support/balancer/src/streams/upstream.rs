@@ -12,7 +12,7 @@ use bytes::Bytes;
 use http::header::{AUTHORIZATION, VIA};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use leaderboard_app_http::headers::{RAFT_CLUSTER, RAFT_INDEX, RAFT_LEADER};
-use leaderboard_app_http::stream::Bookmark;
+use leaderboard_app_http::stream::{Bookmark, ResyncReason};
 use raft_env::sim;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -165,7 +165,9 @@ impl Upstream {
                     leader.map(|_| Position { index: bookmark.index, ..position.clone() })
                 })
             }
-            Some(("resync", event)) if event.data().contains("_deleted\"") => {
+            Some(("resync", event))
+                if ResyncReason::decode(event.data()).is_some_and(ResyncReason::ends_stream) =>
+            {
                 self.feed.end(event.0.clone());
                 None
             }

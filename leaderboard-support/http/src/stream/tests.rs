@@ -77,3 +77,18 @@ fn change_of_the_head_needs_a_snapshot() {
     assert_eq!(events(|it| it.sealed = true, |it| it.sealed = true), "event: snapshotid: 2");
     assert_eq!(events(|it| it.ended = true, |it| it.ended = true), "event: deltaid: 2");
 }
+
+#[test]
+fn resync_ends_stream_only_if_its_reason_is_deletion() {
+    for (data, ends) in [
+        (r#"{"why":"board_deleted"}"#, Some(true)),
+        (r#"{"new":1, "why": "season_deleted"}"#, Some(true)),
+        (r#"{"why":"too_old"}"#, Some(false)),
+        (r#"{"why":"board_replaced"}"#, Some(false)),
+        (r#"{"why":"season_over","season":"not_deleted"}"#, Some(false)),
+        (r#"{"why":"player_deleted"}"#, None),
+        ("[]", None),
+    ] {
+        assert_eq!(ResyncReason::decode(data).map(ResyncReason::ends_stream), ends, "{data}");
+    }
+}

@@ -6,7 +6,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use leaderboard_app_http::stream::{self, List};
+use leaderboard_app_http::stream::{self, List, ResyncReason};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -191,8 +191,9 @@ impl TopArgs {
             }),
             "delta" => watched.list.as_ref().and_then(|list| list.after_delta(&event.data)),
             "resync" => {
-                return Ok(match data["why"].as_str() {
-                    Some(why @ ("board_deleted" | "season_deleted")) => Some(why.replace('_', " ")),
+                return Ok(match ResyncReason::decode(&event.data) {
+                    Some(ResyncReason::BoardDeleted) => Some("board deleted".to_owned()),
+                    Some(ResyncReason::SeasonDeleted) => Some("season deleted".to_owned()),
                     _ => None,
                 });
             }
