@@ -28,15 +28,26 @@ export function verdict() {
     if (problem === null) return "Asking the nodes…";
     return problem.status === 0 || problem.status >= 500 ? "Nobody answers" : problem.title;
   }
-  const { leader, nodes, votes: { size, answer } } = cluster.view;
-  if (leader === null || answer * 2 <= size) return "New scores wait";
-  const names = (some) => some.map((n) => node(n.id)).join(" and ");
+  const { leader, nodes, votes: { size, serve } } = cluster.view;
+  if (leader === null || serve * 2 <= size) return "Writes are waiting";
   const missing = nodes.filter((n) => n.votes && !n.serves);
-  if (missing.length > 0) return `Scores count without ${names(missing)}`;
+  if (missing.length > 0) {
+    const down = clause(missing.filter((n) => n.state === "down"), "down");
+    const cut = clause(missing.filter((n) => n.state !== "down"), "cut off");
+    return `Accepting writes${down}${cut}`;
+  }
   const { findings, onlyFrom } = cluster.view;
   const hasProblem = findings.some((f) => f.kind !== "note") || nodes.some((n) => n.unfit);
-  if (hasProblem) return "Scores count, but something needs a look";
+  // The problem may be one that stops writes, such as a full disk.
+  if (hasProblem) return "Something needs a look";
   return onlyFrom === undefined ? "All is well" : `${node(onlyFrom)} sees no problem`;
+}
+
+/** "; n2 and n3 are down", or nothing without nodes. */
+function clause(nodes, state) {
+  if (nodes.length === 0) return "";
+  const names = new Intl.ListFormat("en-GB").format(nodes.map((n) => node(n.id)));
+  return `; ${names} ${nodes.length === 1 ? "is" : "are"} ${state}`;
 }
 
 /** When the continuous backup last told any node that it is healthy. */

@@ -119,8 +119,11 @@ impl Screen {
         );
         self.print_line("");
         self.print_table(&table);
-        let page = self.styled(Style::Bold, web_ui_url(listen));
+        let url = web_ui_url(listen);
+        let page = self.styled(Style::Bold, &url);
         self.print_line(format_args!("\n  Page  {page}"));
+        let cluster = self.styled(Style::Bold, format!("{url}cluster"));
+        self.print_line(format_args!("        {cluster} shows the nodes at work"));
         self.print_help();
         self.print_line("");
     }
