@@ -1,10 +1,67 @@
-// Shows /openapi.json to people. All there is to read comes from that document.
+// Shows /openapi.json to people. All but the grouping comes from that document.
 
 import { element, prose } from "./elements.js";
 import { fields, shape } from "./schemas.js";
 
 const $ = (id) => document.getElementById(id);
 const METHODS = ["get", "put", "post", "patch", "delete"];
+
+// The operations by task, the most needed first. The document's tags are too coarse for that, and
+// must stay: generated clients take their names from them.
+const TASKS = [
+  {
+    name: "Submit scores, read ranks",
+    description: "To try the examples, [create the board](#setBoard) `race`, or use the board `default`, which exists from the start.",
+    ids: ["submitScores", "top", "getPlayer", "around", "getPlayers", "ranks", "distribution", "followBoard"],
+  },
+  {
+    name: "Count votes",
+    description: "Short requests for the board `default`, on which votes add up.",
+    ids: ["addVote", "topScores", "playerRankings"],
+  },
+  {
+    name: "Set up boards",
+    description: "Each board has rules of its own.",
+    ids: ["setBoard", "changeBoard", "getBoard", "listBoards", "deleteBoard"],
+  },
+  {
+    name: "Run seasons",
+    description: "End a season, review its top, and make its ranks final.",
+    ids: ["listSeasons", "endSeason", "review", "sealSeason", "reopenSeason"],
+  },
+  {
+    name: "Find and name players",
+    description: "A player has one id and one display name on all boards.",
+    ids: ["findPlayers", "findRows", "getProfile", "setDisplayName", "removeDisplayName", "renamePlayer"],
+  },
+  {
+    name: "Moderate",
+    description: "Correct scores, and hide, ban or remove players.",
+    ids: ["setScore", "hideScores", "unhideScores", "hidePlayer", "unhidePlayer", "listHidden",
+      "ban", "unban", "listBans", "removePlayer", "removePlayerEverywhere"],
+  },
+  {
+    name: "Import, export and back up",
+    description: "Many scores at once.",
+    ids: ["importScores", "exportBoard", "takeBackup", "readLog", "restoreBoard"],
+  },
+  {
+    name: "Watch the cluster",
+    description: "For operators, probes and monitoring.",
+    ids: ["cluster", "clusterEvents", "ready", "alive", "metrics"],
+  },
+  {
+    name: "Change the cluster",
+    description: "Requests for operators.",
+    ids: ["addMember", "promoteMember", "removeMember", "transferLeadership", "cutSnapshot", "resetTime"],
+  },
+  {
+    name: "Open pages and documents",
+    description: "The `.md` files come as HTML if `Accept` prefers it, as a browser's does.",
+    ids: ["page", "supportPage", "clusterPage", "reference", "openapi",
+      "docsErrors", "docsFreshness", "docsProtection", "docsStream"],
+  },
+];
 
 const paragraphs = (text = "") =>
   text.split("\n\n").filter(Boolean).map((part) => element("p", {}, prose(part)));
@@ -84,12 +141,20 @@ function operationCard(method, path, operation, whole) {
       try_));
 }
 
+/** The tasks with their operations. During an upgrade, the document may be of another release. */
+function byTask(operations) {
+  const byId = new Map(operations.map((it) => [it[2].operationId, it]));
+  const unlisted = [...byId.keys()].filter((id) => !TASKS.some(({ ids }) => ids.includes(id)));
+  return [...TASKS, { name: "Other requests", ids: unlisted }]
+    .map((task) => ({ ...task, those: task.ids.map((id) => byId.get(id)).filter(Boolean) }))
+    .filter(({ those }) => those.length > 0);
+}
+
 function show(whole) {
   const operations = Object.entries(whole.paths).flatMap(([path, methods]) =>
     METHODS.filter((method) => methods[method]).map((method) => [method, path, methods[method]]));
   $("operations").append(element("section", { class: "intro" }, paragraphs(whole.info.description)));
-  for (const { name, description } of whole.tags) {
-    const those = operations.filter(([, , operation]) => operation.tags.includes(name));
+  for (const { name, description, those } of byTask(operations)) {
     const links = those.map(([method, , operation]) =>
       element("li", {}, element("a", { href: `#${operation.operationId}` },
         element("b", { class: `method ${method}` }, method), " ", operation.summary)));

@@ -95,6 +95,20 @@ mod tests {
         assert_eq!(ids.len(), count, "an operation has the id of another");
     }
 
+    #[test]
+    fn reference_page_gives_each_operation_one_task_and_begins_with_scores() {
+        let lists = include_str!("../../reference/reference.js").split("ids: [").skip(1);
+        let lists = lists.map(|rest| rest.split_once(']').unwrap().0);
+        let mut listed: Vec<_> = lists.flat_map(|it| it.split('"').skip(1).step_by(2)).collect();
+        assert_eq!(listed[..2], ["submitScores", "top"]);
+        let document = build_document();
+        let operations = document.paths.values().flat_map(|methods| methods.values());
+        let mut ids: Vec<_> = operations.map(|it| it["operationId"].as_str().unwrap()).collect();
+        listed.sort_unstable();
+        ids.sort_unstable();
+        assert_eq!(listed, ids, "TASKS in reference.js must name each operation");
+    }
+
     fn visit_json(value: &Value, to: &mut impl FnMut(&str, &Value)) {
         match value {
             Value::Array(items) => items.iter().for_each(|item| visit_json(item, to)),
