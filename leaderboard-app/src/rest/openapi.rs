@@ -4,30 +4,44 @@
 
 use std::sync::LazyLock;
 
+use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
+use raft_env::task::spawn_blocking;
+use tokio::sync::OnceCell;
 
 use super::admin::{backup, cluster, events, log, metrics, operations, reset_time};
 use super::boards;
 use super::boards::{rankings, stream, votes};
 use super::common::page;
+use super::common::problem::{Code, Problem};
 use super::common::router::Routes;
 
 const _: () = assert!(
     leaderboard_app_http::openapi::NAME_BYTES_MAX == leaderboard_app_state::types::NAME_BYTES_MAX
 );
 
-/// The whole description, as JSON.
-static DOCUMENT: LazyLock<Vec<u8>> = LazyLock::new(|| {
-    serde_json::to_vec(&build_document().finish()).expect("a JSON value can be written")
+type FileHandler = Box<dyn Fn(&Request) -> Response + Send + Sync>;
+
+/// Serves the description. Made at the first request, so that a start does not wait for it.
+static HANDLER: LazyLock<FileHandler> = LazyLock::new(|| {
+    let json = serde_json::to_vec(&build_document().finish()).expect("a JSON value can be written");
+    Box::new(page::file_handler("application/json", json.into()))
 });
 
 /// Adds the route of the description.
 pub(super) fn routes(routes: Routes) -> Routes {
-    // Made at the first request, so that a start does not wait for it.
-    let serve =
-        LazyLock::new(|| page::file_handler("application/json", DOCUMENT.as_slice().into()));
-    routes.file_route(routes::OPENAPI.pattern, move |request| serve(request))
+    routes.route(&routes::OPENAPI, |_, request| serve(request))
+}
+
+async fn serve(request: Request) -> Result<Response, Problem> {
+    static MADE: OnceCell<&FileHandler> = OnceCell::const_new();
+    // On a busy machine, making it on this thread would delay heartbeats until an election.
+    let made = MADE.get_or_try_init(|| spawn_blocking(|| LazyLock::force(&HANDLER))).await;
+    let handler = made.map_err(|error| {
+        Problem::client_error(Code::Internal, format!("The description failed: {error}."))
+    })?;
+    Ok(handler(&request))
 }
 
 fn build_document() -> Document {
