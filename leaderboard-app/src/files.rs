@@ -1,5 +1,7 @@
 //! The static files that nodes serve, embedded in the binary: pages, documents, API reference.
 
+pub(crate) mod manual;
+
 use bytes::Bytes;
 
 /// One static file.
@@ -117,6 +119,8 @@ pub(crate) static FILES: &[StaticFile] = files! {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use leaderboard_app_http::model::Code;
 
     use super::*;
@@ -171,26 +175,38 @@ mod tests {
         );
     }
 
+    /// Each page of the manual as browsers get it, by its path.
+    fn rendered_documents() -> BTreeMap<&'static str, String> {
+        let documents = FILES.iter().filter(|file| file.media_type == MARKDOWN);
+        documents.map(|it| (it.path, manual::render(str::from_utf8(&it.body()).unwrap()))).collect()
+    }
+
     #[test]
     fn links_of_served_documents_lead_to_served_headings() {
-        let served = |path: &str| {
-            let file = FILES.iter().find(|file| file.path == path)?;
-            String::from_utf8(file.body().into()).ok()
-        };
-        let anchor_of = |heading: &str| {
-            let title = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
-            title.replace(|it: char| !it.is_alphanumeric() && !matches!(it, '-' | '_'), "")
-        };
-        for file in FILES.iter().filter(|file| file.media_type == MARKDOWN) {
-            let document = served(file.path).unwrap();
-            let targets = document.split("](").skip(1).map(|rest| rest.split_once(')').unwrap().0);
+        let pages = rendered_documents();
+        for (from, page) in &pages {
+            let starts = page.split(" href=\"").skip(1).chain(page.split(" src=\"").skip(1));
+            let targets = starts.map(|rest| rest.split_once('"').unwrap().0);
             for target in targets.filter(|target| !target.starts_with("https://")) {
                 let (name, anchor) = target.split_once('#').unwrap_or((target, ""));
-                let path = if name.is_empty() { file.path } else { &format!("/docs/{name}") };
-                let linked = served(path).unwrap_or_else(|| panic!("{}: {target}", file.path));
-                let mut headings = linked.lines().filter(|line| line.starts_with('#'));
-                let exists = anchor.is_empty() || headings.any(|it| anchor_of(it) == anchor);
-                assert!(exists, "{}: {target} has no such heading", file.path);
+                let path = match name {
+                    "" => (*from).to_owned(),
+                    name => format!("/docs/{name}").replace("/docs/../", "/"),
+                };
+                assert!(FILES.iter().any(|file| file.path == path), "{from}: {target}");
+                if !anchor.is_empty() {
+                    let headings = pages[&*path].matches(&format!(" id=\"{anchor}\"")).count();
+                    assert_eq!(headings, 1, "{from}: {target}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn rendered_documents_need_nothing_that_security_policy_forbids() {
+        for (path, page) in rendered_documents() {
+            for inline in [" style=", "<style", "<script"] {
+                assert!(!page.contains(inline), "{path} has {inline}");
             }
         }
     }
@@ -198,6 +214,7 @@ mod tests {
     #[test]
     fn every_problem_code_is_documented() {
         let document = include_str!("../docs/errors.md");
+        let page = manual::render(document);
         let mut words = Vec::new();
         for code in Code::ALL {
             let (status, word, title) = code.describe();
@@ -206,6 +223,7 @@ mod tests {
             let (number, title) = (status.as_u16().to_string(), format!(" · *{title}*"));
             let line = section.trim_start().lines().next().unwrap_or_default();
             assert!(line.starts_with(&number) && line.contains(&title), "{word}: {line}");
+            assert!(page.contains(&format!("<h3 id=\"{word}\">")), "{word} has no anchor");
             words.push(word);
         }
         let sections = document.lines().filter(|line| line.starts_with("### ")).count();

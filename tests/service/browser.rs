@@ -75,6 +75,9 @@ pub(crate) fn trials() -> Vec<Trial> {
         trial("unanswered_file_counts_once_after_another_was_chosen", |page, cluster| {
             Box::pin(unanswered_file_counts_once_after_another_was_chosen(page, cluster))
         }),
+        trial("error_link_in_reference_opens_its_section", |page, cluster| {
+            Box::pin(error_link_in_reference_opens_its_section(page, cluster))
+        }),
         trial("pages_work_with_keyboard_only", |page, cluster| {
             Box::pin(pages_work_with_keyboard_only(page, cluster))
         }),
@@ -167,6 +170,7 @@ async fn score_survives_leader_kill(page: &Page, cluster: &mut Cluster) -> Resul
     page.wait_for(&format!("[data-state=leader]:not([data-node='{leader}'])")).await?;
     page.wait_for("#events > [data-kind=down]").await?;
     page.wait_for("#status[data-state=live][data-partial]").await?;
+    page.wait_for_text("#now-title", &format!("Accepting writes; n{leader} is down")).await?;
     page.check_screen_sizes("cluster-one-down").await?;
 
     page.open(&cluster.url()).await?;
@@ -457,7 +461,19 @@ async fn pages_work_with_keyboard_only(page: &Page, cluster: &mut Cluster) -> Re
     Err("no transfer of the leadership succeeded".into())
 }
 
-/// axe finds no accessibility problem on either page, light or dark.
+/// A developer reads about the first request, follows one of its errors, and goes on in the manual.
+async fn error_link_in_reference_opens_its_section(page: &Page, cluster: &Cluster) -> Result<()> {
+    page.open(&format!("{}docs", cluster.url())).await?;
+    page.wait_for(".intro + .group > #submitScores:first-of-type + #top").await?;
+    page.click("#submitScores a[href$='#key_required']").await?;
+    page.wait_for("h3#key_required:target").await?;
+    page.check_screen_sizes("errors").await?;
+    page.click("a[href='protection.md#player-tokens']").await?;
+    page.wait_for("h2#player-tokens:target").await?;
+    page.check_screen_sizes("protection").await
+}
+
+/// axe finds no accessibility problem on the pages, light or dark.
 async fn pages_pass_axe_accessibility_checks(page: &Page, cluster: &mut Cluster) -> Result<()> {
     let axe = match axe::cached_axe_script() {
         Ok(axe) => axe,
@@ -479,6 +495,8 @@ async fn pages_pass_axe_accessibility_checks(page: &Page, cluster: &mut Cluster)
         page.check_accessibility(&axe).await?;
         page.open(&format!("{}cluster", cluster.url())).await?;
         page.wait_for("[data-node][data-state=leader]").await?;
+        page.check_accessibility(&axe).await?;
+        page.open(&format!("{}docs/freshness.md#browsers", cluster.url())).await?;
         page.check_accessibility(&axe).await?;
     }
     Ok(())
@@ -506,6 +524,9 @@ async fn faults_injected_from_ui_lose_no_scores(page: &Page, url: &str) -> Resul
         // A node that is cut off takes no part, even if it answers.
         page.wait_for("#status[data-state=live][data-partial]").await?;
         page.wait_for_increase("#drill", "acknowledged").await?;
+        let label = if harm == "cut" { "cut off" } else { "down" };
+        page.wait_for_text("#now-title", &format!("Accepting writes; n{leader} is {label}"))
+            .await?;
         page.check_screen_sizes(harm).await?;
         page.activate(&format!("{victim} [data-harm={remedy}]")).await?;
         page.wait_for(&format!("[data-node='{leader}'][data-state=follower]")).await?;

@@ -1,5 +1,6 @@
 //! What all handlers share: their state, the parsing of requests, reads, writes and refusals.
 
+pub(crate) mod accept;
 pub(crate) mod api;
 pub(crate) mod audit;
 pub(crate) mod backup_monitor;

@@ -1,15 +1,20 @@
 //! Serves the static [files](crate::files).
 
+use std::sync::LazyLock;
+
 use bytes::Bytes;
-use http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, REFERRER_POLICY};
+use http::header::{
+    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, REFERRER_POLICY, VARY,
+};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use leaderboard_app_http::body::{Body, Request, Response};
 use leaderboard_app_http::etag::{IfNoneMatch, strong_etag};
 use leaderboard_app_http::openapi::Document;
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::accept::prefers_html_to_markdown;
 use super::router::Routes;
-use crate::files::{FILES, HTML, MARKDOWN};
+use crate::files::{FILES, HTML, MARKDOWN, manual};
 
 /// The content security policy: only our own files, no inline code, no frames.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; \
@@ -22,12 +27,30 @@ const CROSS_ORIGIN_OPENER_POLICY: HeaderName =
 pub(crate) fn routes(routes: Routes, accepts_tokens: bool) -> Routes {
     FILES.iter().fold(routes, |routes, file| {
         let mut body = file.body();
+        if file.media_type == MARKDOWN {
+            return routes.file_route(file.path, manual_handler(body));
+        }
         if accepts_tokens && file.path == "/words.js" {
             let script = String::from_utf8_lossy(&body);
             body = script.replace("TRUSTS_METADATA = true", "TRUSTS_METADATA = false").into();
         }
         routes.file_route(file.path, file_handler(file.media_type, body))
     })
+}
+
+/// Responds with a page of the manual: as HTML to browsers, and as Markdown to other clients.
+fn manual_handler(markdown: Bytes) -> impl Fn(&Request) -> Response + Send + Sync + 'static {
+    let as_markdown = file_handler(MARKDOWN, markdown.clone());
+    // Most nodes are never asked for it, so their start does not wait for it.
+    let as_html = LazyLock::new(move || {
+        file_handler(HTML, manual::render(&String::from_utf8_lossy(&markdown)).into())
+    });
+    move |request| {
+        let wants_html = prefers_html_to_markdown(request.headers());
+        let mut response = if wants_html { as_html(request) } else { as_markdown(request) };
+        response.headers_mut().append(VARY, HeaderValue::from_static("Accept"));
+        response
+    }
 }
 
 /// Responds with a file.

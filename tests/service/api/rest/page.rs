@@ -1,6 +1,9 @@
-//! Static files come with a strict policy and an entity tag.
+//! Static files come with a strict policy and an entity tag, and the manual in two formats.
 
 use http::StatusCode;
+use leaderboard_app::balancer::{Balancer, BalancerConfig};
+use service_tests::client::Endpoint;
+use service_tests::polling::{TEST_TIMEOUT, with_timeout};
 
 use crate::server::Server;
 
@@ -36,5 +39,44 @@ async fn static_files_have_strict_csp_and_etag() {
         assert_eq!(head.header("content-length"), Some(&*answer.body.len().to_string()));
         assert_eq!(client.send("PUT", path, &[], "").await.header("allow"), Some("GET,HEAD"));
     }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn error_link_at_node_or_balancer_is_html_only_for_browsers() {
+    let server = Server::start().await;
+    let mut config = BalancerConfig::new(([127, 0, 0, 1], 0).into(), vec![server.client.0.into()]);
+    config.probe_timeout = TEST_TIMEOUT;
+    let (address, serving) = Balancer::bind(config).await.unwrap().serve(std::future::pending());
+    let serving = tokio::spawn(serving);
+    let ready = async { while Endpoint(address).get("/top_n_scores").await.status != 200 {} };
+    with_timeout("a first answer", ready).await;
+
+    let browser = ("accept", "text/html,application/xml;q=0.9,*/*;q=0.8");
+    let curl = ("accept", "*/*");
+    for client in [server.client, Endpoint(address)] {
+        let problem = client.get("/v1/boards/none/top").await.json();
+        let (path, anchor) = problem["type"].as_str().unwrap().split_once('#').unwrap();
+        for (accept, other, media_type, heading) in [
+            (browser, curl, "text/html; charset=utf-8", format!("<h3 id=\"{anchor}\">")),
+            (curl, browser, "text/markdown; charset=utf-8", format!("\n### {anchor}\n")),
+        ] {
+            let answer = client.send("GET", path, &[accept], "").await;
+            assert!(answer.text().contains(&heading), "{answer:?}");
+            let head = client.send("HEAD", path, &[accept], "").await;
+            assert_eq!(head.header("content-length"), Some(&*answer.body.len().to_string()));
+
+            let tag = ("if-none-match", answer.header("etag").unwrap());
+            let again = client.send("GET", path, &[accept, tag], "").await;
+            assert_eq!(again.status, StatusCode::NOT_MODIFIED);
+            assert_eq!(client.send("GET", path, &[other, tag], "").await.status, StatusCode::OK);
+            for answer in [answer, head, again] {
+                assert_eq!(answer.header("content-type"), Some(media_type));
+                assert_eq!(answer.header("vary"), Some("Accept"));
+                assert!(answer.header("content-security-policy").is_some());
+            }
+        }
+    }
+    serving.abort();
     server.stop().await;
 }
