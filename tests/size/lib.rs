@@ -12,6 +12,11 @@ pub fn is_full() -> bool {
     std::env::args_os().any(|argument| argument == "--include-ignored" || argument == "--ignored")
 }
 
+/// One value for each suite, where a [`share`] would be too much or too little.
+pub fn quick_or_full<T>(quick: T, full: T) -> T {
+    if is_full() { full } else { quick }
+}
+
 /// How many cases to run, of a test that has so many in the full suite. Rounds up.
 #[must_use]
 pub fn share<N>(full: N) -> N

@@ -25,8 +25,10 @@ fn same_inputs_give_same_outputs() {
             (0..STEPS).for_each(|_| cluster.step());
             cluster
         };
-        let (first, second) = (run(), run());
-        assert!(first.digest == second.digest, "seed {seed} does not do the same twice");
+        let first = run();
+        if seed <= test_size::share(8) {
+            assert!(first.digest == run().digest, "seed {seed} does not do the same twice");
+        }
         write!(digest, "{}", first.digest.0).expect("a digest takes all");
         installs += first.installs;
         committed += first.committed;

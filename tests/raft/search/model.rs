@@ -32,7 +32,7 @@ use configurations::{Configuration, Size};
 use search::explore;
 
 /// The quick suite visits at least so many states of each configuration, the nearest ones.
-const QUICK_STATES: usize = 5_000;
+const QUICK_STATES: usize = 500;
 
 fn model_check(configuration: impl Fn(Size) -> Configuration) {
     let size = match std::env::var("MODEL").as_deref() {

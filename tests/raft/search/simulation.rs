@@ -50,7 +50,7 @@ fn every_invariant_holds_under_every_seed() {
         return;
     }
     let first = env_number("FIRST_SEED").unwrap_or(1);
-    let seeds = env_number("SEEDS").unwrap_or(test_size::share(SEEDS));
+    let seeds = env_number("SEEDS").unwrap_or(test_size::quick_or_full(8, SEEDS));
     let last = first.checked_add(seeds.saturating_sub(1));
     assert!(last.is_some(), "FIRST_SEED={first} SEEDS={seeds}: the highest seed is {}", u64::MAX);
     let stop_at_first = env_number("STOP_AT_FIRST").is_some_and(|it| it != 0);

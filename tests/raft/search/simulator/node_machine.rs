@@ -83,6 +83,7 @@ fn production_state_machine_trait_runs_in_simulator() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn persistent_state_survives_crash() {
     thread_local!(static OUTLIVED: Cell<u64> = const { Cell::new(0) });
     simulate_seeds(
@@ -98,6 +99,7 @@ fn persistent_state_survives_crash() {
 
 #[test]
 #[should_panic(expected = "State Machine Safety")]
+#[ignore = "slow: left to the gate"]
 fn loss_of_saved_state_is_detected() {
     simulate_seeds(20, Some(|counter| counter.count = 0));
 }

@@ -115,6 +115,7 @@ fn assert_rejected(disk: &SimDisk, damage: &str) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn byte_flip_after_clean_shutdown_is_harmless_or_reported() {
     flip_every_byte(1, true);
 }
@@ -163,7 +164,7 @@ fn sector_corruption_is_harmless_or_reported() {
     let mut random = Random(3);
     for name in disk.names() {
         let bytes = disk.read(&name).unwrap();
-        for start in (0..bytes.len()).step_by(SECTOR) {
+        for start in (0..bytes.len()).step_by(SECTOR * test_size::quick_or_full(7, 1)) {
             let garbage: Vec<u8> = (0..SECTOR).map(|_| random.next() as u8).collect();
             let elsewhere = random.below((bytes.len() / SECTOR) as u64) as usize * SECTOR;
             let misplaced = bytes[elsewhere..elsewhere + SECTOR].to_vec();
@@ -219,7 +220,7 @@ fn renamed_duplicated_and_swapped_segments_are_detected() {
         assert_rejected(&copy, &format!("{name} once more as {beyond}: it could be a newer one"));
         copy.take(name);
         assert_rejected(&copy, &format!("{name} renamed to {beyond}"));
-        for other in &names[n + 1..] {
+        for other in test_size::sample(&names[n + 1..]) {
             let copy = disk.fork(0);
             copy.put(name, disk.read(other).unwrap());
             let damage = format!("{other} in place of {name}");
@@ -344,7 +345,7 @@ fn resized_segment_is_harmless_or_rejected() {
     let (disk, history) = build_directory(10, 24, true);
     for name in segment_names(&disk) {
         let bytes = disk.read(&name).unwrap();
-        for length in (0..bytes.len()).step_by(256) {
+        for length in (0..bytes.len()).step_by(256 * test_size::quick_or_full(7, 1)) {
             let copy = disk.fork(0);
             copy.put(&name, bytes[..length].to_vec());
             open_and_classify(&copy, &history, &format!("{name} cut to {length}"));

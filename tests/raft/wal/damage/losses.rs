@@ -144,7 +144,7 @@ fn damaged_disks() -> Vec<SimDisk> {
 /// start records the same loss, neither none nor two.
 #[test]
 fn interrupted_repair_reaches_same_result() {
-    for (n, disk) in damaged_disks().into_iter().enumerate() {
+    for (n, disk) in test_size::sample(damaged_disks()).enumerate() {
         disk.restart();
         let OpenedLog { restored, report, .. } = open(&disk.fork(1)).unwrap();
         assert!(report.limping && restored.lost.index.0 >= 30, "{n}: {report:?}");

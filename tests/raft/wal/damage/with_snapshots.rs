@@ -113,6 +113,7 @@ enum Verdict {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn byte_flip_in_snapshotted_log_is_harmless_or_reported() {
     for voters in [CLUSTER, ALONE] {
         let storage = Storage::with_voters(voters);

@@ -123,7 +123,7 @@ fn inject_at_every_operation(seed: u64, fault: Fault) -> u64 {
 
 #[test]
 fn power_cuts_after_every_operation_lose_nothing_acknowledged() {
-    for seed in 0..test_size::share(60) {
+    for seed in 0..test_size::quick_or_full(1, 60) {
         let places = inject_at_every_operation(seed, Fault::PowerCut);
         assert!(places > 30, "seed {seed}: {places}");
     }
@@ -131,7 +131,7 @@ fn power_cuts_after_every_operation_lose_nothing_acknowledged() {
 
 #[test]
 fn errors_at_every_operation_lose_nothing_acknowledged() {
-    for seed in test_size::sample(100..140) {
+    for seed in 100..test_size::quick_or_full(101, 140) {
         inject_at_every_operation(seed, Fault::Error);
     }
 }

@@ -203,7 +203,7 @@ fn snapshot_install_on_full_disk_leaves_space_for_votes() {
 /// fills up; and the log notices by itself when there is room again.
 #[test]
 fn votes_never_block_if_caller_applies_backpressure() {
-    for seed in 0..6 {
+    for seed in 0..test_size::share(6) {
         let mut random = Random(seed);
         let mut full = FullDiskWal::with_sync_markers(SimDisk::new(seed), Duration::from_millis(1));
         let full_at = 20 + random.below(30);

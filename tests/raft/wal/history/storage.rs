@@ -68,7 +68,7 @@ fn assert_all_actions_covered(done: &ActionCounts) {
 /// Tests `fault` at every operation of a script of two lives, and checks the lives after it each
 /// time. Returns the number of operations, and the actions of the script.
 fn inject_at_every_operation(seed: u64, fault: Fault) -> (u64, ActionCounts) {
-    for place in 0.. {
+    for place in places() {
         let context = format!("seed {seed}, {fault:?} at operation {place}");
         let disk = SimDisk::new(seed ^ place << 32);
         let mut random = Random(seed);
@@ -104,7 +104,7 @@ fn inject_at_every_operation(seed: u64, fault: Fault) -> (u64, ActionCounts) {
 /// with all subsets, and the actions of the script.
 fn crash_with_every_unsynced_subset(seed: u64, subsets_max: usize) -> (usize, usize, ActionCounts) {
     let (mut futures, mut exhausted) = (0, 0);
-    for place in 0.. {
+    for place in places() {
         let disk = SimDisk::new(seed ^ place << 32);
         let mut random = Random(seed);
         let mut model = Model::new();
@@ -146,6 +146,12 @@ fn acked_writes_survive_any_subset_of_unsynced_sectors() {
         add_counts(&mut touched, &done);
     }
     assert_all_actions_covered(&touched);
+}
+
+/// The operations to interrupt. Chosen scripts get all, so that they replay a failure of the gate.
+fn places() -> impl Iterator<Item = u64> {
+    let is_whole = test_size::is_full() || std::env::var_os("SCRIPTS").is_some();
+    (0..).step_by(if is_whole { 1 } else { 5 })
 }
 
 /// The number of scripts: `SCRIPTS=n`, from `FIRST_SEED=n` on.

@@ -13,7 +13,7 @@ const SEED: u64 = 4;
 
 /// Checks one write at a time, and many at once.
 pub(crate) fn run() {
-    for (burst_max, writes) in [(1, 150), (24, 600)] {
+    for (burst_max, writes) in [(1, 150), (24, test_size::quick_or_full(150, 600))] {
         let dir = scratch_dir("acknowledgements");
         let log = dir.join("log");
         let plan = Plan { dir: log, seed: SEED, segment_bytes: 64 << 10, burst_max, writes };

@@ -20,7 +20,8 @@ const FSYNCS: [u64; 8] = [1, 2, 3, 4, 5, 6, 7, 8];
 pub(crate) fn run() {
     let (mut failures, mut refusals) = (0, 0);
     let cases = FDATASYNCS.map(|number| ("fdatasync", number)).into_iter();
-    for (call, number) in cases.chain(FSYNCS.map(|number| ("fsync", number))) {
+    let cases = cases.chain(FSYNCS.map(|number| ("fsync", number)));
+    for (call, number) in cases.step_by(test_size::quick_or_full(5, 1)) {
         let dir = scratch_dir("sync_errors");
         let log = dir.join("log");
         let plan =
@@ -48,7 +49,8 @@ pub(crate) fn run() {
         fs::remove_dir_all(&dir).unwrap();
     }
     eprintln!("{failures} logs failed, {refusals} were not opened");
-    assert!(failures > 5 && refusals > 2, "{failures} failures, {refusals} refusals");
+    let has_both = failures >= test_size::share(6) && refusals >= test_size::share(3);
+    assert!(has_both, "{failures} failures, {refusals} refusals");
 }
 
 fn check_stop_after_failed_sync(calls: &[Call], said: &ChildReport, context: &str) {

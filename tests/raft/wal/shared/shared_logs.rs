@@ -106,7 +106,7 @@ fn run_until_failure(
 /// Tests `fault` at every operation of a script of two lives, and checks the lives after it each
 /// time.
 fn inject_at_every_operation(seed: u64, fault: Fault) -> u64 {
-    for place in 0.. {
+    for place in (0..).step_by(test_size::quick_or_full(7, 1)) {
         let context = format!("seed {seed}, {fault:?} at operation {place}");
         let disk = SimDisk::new(seed ^ place << 32);
         let mut random = Random(seed);

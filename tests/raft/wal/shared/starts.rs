@@ -217,7 +217,8 @@ fn full_host_starts_after_two_interrupted_starts() {
     let written = host_with(12, 8000);
     for interruption in INTERRUPTIONS {
         let pairs = (0..20).flat_map(|first| (0..24).map(move |second| (first, second)));
-        for (first, second) in test_size::sample(pairs) {
+        // Few pairs notice if a start trusts what a failed sync has left, and the sample has none.
+        for (first, second) in test_size::sample(pairs).chain([(12, 6)]) {
             let context = format!("{interruption:?} at {first} and {second}");
             let disk = written.fork(first * STEPS + second);
             leave_free(&disk, [64, 72, 128][(first + second) as usize % 3] << 10);
@@ -279,7 +280,8 @@ fn leave_least_room(old: &SimDisk, check: impl Fn(&SimDisk)) {
 
 #[test]
 fn import_has_room_for_all_groups_or_leaves_separate_logs() {
-    for lengths in [&[50, 1, 1][..], &[30, 30, 30, 30], &[4; 12], &[3, 20, 3, 7, 3, 20]] {
+    let cases = [&[50, 1, 1][..], &[4; 12], &[30, 30, 30, 30], &[3, 20, 3, 7, 3, 20]];
+    for lengths in cases.into_iter().take(test_size::quick_or_full(2, cases.len())) {
         let old = separate_logs(lengths);
         leave_least_room(&old, |disk| drop(open_shared(disk)));
         for _ in 0..2 {

@@ -42,7 +42,7 @@ fn power_cut_loses_entries(disk: &SimDisk) -> bool {
 #[test]
 fn segment_quarantine_requires_durable_snapshot() {
     let mut lost = 0;
-    for seed in 0..40 {
+    for seed in 0..test_size::quick_or_full(16, 40) {
         let disk = SimDisk::new(seed);
         let mut log = open(&disk).unwrap().log;
         persist_vote(&mut log, 2);
@@ -60,7 +60,7 @@ fn segment_quarantine_requires_durable_snapshot() {
 #[test]
 fn snapshot_quarantine_requires_durable_replacement() {
     let mut lost = 0;
-    for seed in 0..40 {
+    for seed in 0..test_size::quick_or_full(16, 40) {
         let disk = SimDisk::new(seed);
         let mut log = open(&disk).unwrap().log;
         receive_snapshot(log.snapshots(), &snapshot(20));
@@ -79,7 +79,7 @@ fn snapshot_quarantine_requires_durable_replacement() {
 /// The store keeps two snapshots, and each start finds three.
 #[test]
 fn old_snapshot_removal_requires_durable_successor() {
-    for seed in 0..40 {
+    for seed in 0..test_size::quick_or_full(16, 40) {
         let disk = SimDisk::new(seed);
         let mut log = open(&disk).unwrap().log;
         persist_vote(&mut log, 2);
@@ -138,7 +138,7 @@ fn start_on_full_disk_keeps_old_snapshots() {
 #[test]
 fn segment_removal_requires_durable_snapshot() {
     let mut forgotten = 0;
-    for seed in 0..40 {
+    for seed in 0..test_size::quick_or_full(16, 40) {
         let disk = SimDisk::new(seed);
         for (index, range) in [(10, 1..=15), (20, 16..=25)] {
             let mut log = open(&disk).unwrap().log;
