@@ -123,6 +123,7 @@ fn acknowledged_values_survive_killed_processes() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn start_with_database_of_another_cluster_is_refused() {
     let _turn = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
     let [ours, theirs] = [(); 2].map(|()| tempfile::tempdir().unwrap());

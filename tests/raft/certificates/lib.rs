@@ -22,7 +22,17 @@ pub struct Authority {
 
 impl Authority {
     pub fn new(name: &str) -> Self {
+        Self::self_signed(name, CertificateParams::default())
+    }
+
+    /// An authority that is valid in this range of seconds from now.
+    pub fn with_validity(name: &str, valid: Range<i64>) -> Self {
         let mut params = CertificateParams::default();
+        set_validity(&mut params, valid);
+        Self::self_signed(name, params)
+    }
+
+    fn self_signed(name: &str, mut params: CertificateParams) -> Self {
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate().expect("a key");

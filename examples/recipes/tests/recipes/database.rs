@@ -104,6 +104,7 @@ async fn async_calls_work_on_threads_of_real_node() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn async_calls_work_under_simulated_faults() {
     World::run(1, async |world| {
         let cluster = SimCluster::start(&world, 3, |_| AsyncCounter::new(Executor::Simulation));

@@ -64,6 +64,7 @@ impl History {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn retries_under_faults_count_once() {
     for_each_seed(async |world| {
         let make = |_: &Boot| Counter { count: 0, once: ExactlyOnce::with_limits(KEPT, 1 << 10) };

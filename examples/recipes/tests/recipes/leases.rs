@@ -79,6 +79,7 @@ fn lock_under_faults_gives_each_holder_a_greater_token() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn revocation_under_faults_acts_only_in_its_term() {
     let late = Cell::new(0);
     for_each_seed(async |world| {
@@ -163,6 +164,7 @@ fn lease_across_leaders_with_skewed_clocks_ends_up_to_two_seconds_early() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn majority_of_clocks_ahead_ends_leases_and_then_stops_time() {
     World::run(1, async |world| {
         let cluster = SimCluster::start(&world, 3, |_| Lock::default());

@@ -98,9 +98,10 @@ async fn full_disk_rejects_writes_serves_reads_and_recovers() {
         assert!(acknowledged < 200, "the disk is full");
     };
     assert_eq!(refusal, NotApplied::DiskFull.into());
-    let started = std::time::Instant::now();
-    assert_eq!(handle.propose(command.clone()).await, Err(NotApplied::DiskFull.into()));
-    assert!(started.elapsed() < Duration::from_secs(1), "refused at once, not after a timeout");
+    let (started, timeout) = (std::time::Instant::now(), Duration::from_secs(60));
+    let refusal = handle.propose_within(command.clone(), timeout).await;
+    assert_eq!(refusal, Err(NotApplied::DiskFull.into()));
+    assert!(started.elapsed() < timeout / 5, "refused at once, not after a timeout");
     let mut status = handle.watch_status();
     status.wait_for(|status| status.log.space == Space::Low).await.unwrap();
     let count = handle.read(Consistency::Linearizable).await.unwrap().0;

@@ -156,6 +156,22 @@ fn chain_validity_is_intersection_of_its_certificates() {
 }
 
 #[test]
+fn authority_validity_among_several_is_that_of_signer() {
+    let dir = tempfile::tempdir().unwrap();
+    let authorities = [9, 50, 900].map(|days| {
+        (days * DAY, Authority::with_validity(&format!("for {days} days"), 0..days * DAY))
+    });
+    let trusted = String::from_iter(authorities.iter().map(|(_, it)| it.pem()));
+    for (lifetime, signer) in &authorities {
+        let paths = tls_files(signer.write(dir.path(), "n1", &[NAME], VALID));
+        std::fs::write(&paths.ca, &trusted).unwrap();
+        let read = followed_files::read_all(&paths.paths()).unwrap();
+        let validity = Credentials::load(&read, NAME).unwrap().authority_validity.unwrap();
+        assert_eq!(validity.until - validity.from, lifetime.unsigned_abs());
+    }
+}
+
+#[test]
 fn expiry_warning_period_depends_on_certificate_lifetime() {
     let day = DAY.unsigned_abs();
     let at = |from, until, now| Validity { from, until }.at(UNIX_EPOCH + Duration::from_secs(now));

@@ -62,6 +62,7 @@ fn node_with_corrupt_log_is_degraded_until_repaired() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn two_corrupt_nodes_of_three_elect_intact_node() {
     simulate(|| {
         let mut cluster = stopped_cluster(40);
@@ -99,6 +100,7 @@ fn follower_with_missing_log_does_not_count_for_quorum() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn leader_with_full_disk_hands_over_and_later_catches_up() {
     simulate(|| {
         let cluster = Cluster::new(3).with_config(|it| it.segment_bytes = 64 << 10).start_all();
@@ -152,6 +154,7 @@ fn leader_stays_while_all_disks_are_full() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn corrupt_closed_segment_is_repaired_while_node_runs() {
     simulate(|| {
         let cluster = Cluster::new(3).with_config(|config| {

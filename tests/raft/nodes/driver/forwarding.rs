@@ -36,7 +36,6 @@ fn forwarded_write_at_silent_leader_ends_unknown_soon_and_is_not_resent() {
 }
 
 #[test]
-#[ignore = "slow: left to the gate"]
 fn follower_whose_large_writes_are_lost_says_it_cannot_forward() {
     World::run(1, async |world| {
         let (cluster, [leader, follower, _]) = start(&world).await;

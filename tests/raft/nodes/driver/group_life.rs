@@ -90,6 +90,7 @@ fn stopped_or_deleted_group_on_any_host_blocks_founding() {
 
 /// No host that has the group can be reached. The two only know that they have joined another one.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn majority_of_replaced_disks_does_not_found_group_alone() {
     simulate(|| {
         let (cluster, _hosts, _new) = moved_group();
@@ -106,6 +107,7 @@ fn majority_of_replaced_disks_does_not_found_group_alone() {
 
 /// Host 2 has acknowledged entries, but has not heard that they are committed.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn uncommitted_entries_on_any_host_block_founding() {
     simulate(|| {
         let cluster = Cluster::new(3);
@@ -123,6 +125,7 @@ fn uncommitted_entries_on_any_host_block_founding() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn single_founder_of_existing_group_stops_and_can_join() {
     simulate(|| {
         let (cluster, _hosts, new) = moved_group();
@@ -167,6 +170,7 @@ fn late_founder_catches_up_and_votes() {
 
 /// The election is over before a connection for messages has reached the new disk.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn new_group_names_current_disk_of_slow_founder() {
     simulate(|| {
         let cluster = Cluster::new(3);
@@ -186,6 +190,7 @@ fn new_group_names_current_disk_of_slow_founder() {
 
 /// Each of the two has a log that does not name the other, and so waits to reach it first.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn late_founders_of_each_others_groups_connect() {
     simulate(|| {
         let cluster = Cluster::new(3);
@@ -222,6 +227,7 @@ fn start_group_after_hosts_are_replaced_uses_voters_of_group_0() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn deleted_group_frees_files_and_is_not_revived() {
     simulate(|| {
         let cluster = Cluster::new(3);
@@ -272,6 +278,7 @@ fn rejoined_host_keeps_promises_of_deleted_log() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn move_that_keeps_voter_with_new_disk_is_refused() {
     simulate(|| {
         let (cluster, hosts, new) = moved_group();
@@ -302,6 +309,7 @@ fn move_uses_corrected_address_of_new_host() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn restore_cut_at_any_write_never_starts_empty_and_can_be_repeated() {
     let restore = async |host: &Host| {
         // A counter with the sum 5.
@@ -345,6 +353,7 @@ fn restore_cut_at_any_write_never_starts_empty_and_can_be_repeated() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn rejoined_voter_of_restored_group_ignores_terms_of_old_group() {
     simulate(|| {
         let cluster = Cluster::new(2);

@@ -115,6 +115,7 @@ fn groups_with_different_leaders_share_links_and_syncs() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn both_groups_survive_node_restarts_and_crashes() {
     simulate(|| {
         let mut cluster = Hosts::start();
@@ -144,6 +145,7 @@ fn both_groups_survive_node_restarts_and_crashes() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn group_starts_and_stops_independently_of_others() {
     simulate(|| {
         let cluster = Hosts::start();
@@ -167,6 +169,7 @@ fn group_starts_and_stops_independently_of_others() {
 
 /// All groups share one stream for the proposals forwarded to a node.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn stuck_group_does_not_starve_forwarding_of_others() {
     simulate(|| {
         let cluster = Hosts::start();

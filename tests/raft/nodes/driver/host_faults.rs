@@ -101,6 +101,7 @@ fn wipe(cluster: &Cluster, number: usize) -> RunningHost {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn host_with_new_disk_founds_nothing_that_its_callers_have() {
     simulate(|| {
         let (cluster, _hosts, others) = grown_group(&ALL);
@@ -114,6 +115,7 @@ fn host_with_new_disk_founds_nothing_that_its_callers_have() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn younger_history_stops_when_older_one_reaches_it() {
     for has_grown in [false, true] {
         simulate(move || {
@@ -141,6 +143,7 @@ fn younger_history_stops_when_older_one_reaches_it() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn younger_history_stops_although_older_one_has_moved_away() {
     simulate(|| {
         let (cluster, hosts, _others) = grown_group(&[2, 3, 4]);
@@ -178,6 +181,7 @@ fn learner_is_not_taken_for_its_predecessor_whose_connection_lingers() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn leftover_host_stops_no_group_0_of_new_cluster() {
     simulate(|| {
         let cluster = Cluster::new(4);
@@ -229,6 +233,7 @@ fn voter_with_other_backup_joins_and_votes() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn voter_that_was_not_restored_deletes_restores_and_votes() {
     simulate(|| {
         let cluster = Cluster::new(6);
@@ -247,6 +252,7 @@ fn voter_that_was_not_restored_deletes_restores_and_votes() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn founder_with_wrong_list_starts_again_and_votes() {
     simulate(|| {
         let cluster = Cluster::new(5);
@@ -279,6 +285,7 @@ fn forget_group_as_if_unreadable(cluster: &Cluster, number: usize) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn host_with_unreadable_log_returns_only_after_its_removal() {
     simulate(|| {
         let cluster = Cluster::new(3);

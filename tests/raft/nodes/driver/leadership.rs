@@ -62,6 +62,7 @@ async fn await_leader(world: &World, cluster: &SimCluster<Counter>, id: u64) -> 
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn random_run_with_priorities_takes_writes_and_settles() {
     run_seeds(variable("PRIORITY_SEEDS").unwrap_or(test_size::share(8)), |seed| {
         World::run(seed, async |world| {
@@ -123,7 +124,7 @@ fn trouble_of_preferred_node_costs_no_writes() {
 fn unfit_node_says_why_and_gets_role_only_after_recovery() {
     let cases =
         [(Trouble::FullDisk, Unfit::DiskFull), (Trouble::HungStateMachine, Unfit::StateMachine)];
-    for (trouble, reason) in cases {
+    for (trouble, reason) in test_size::sample(cases) {
         World::run(1, async |world| {
             let cluster = start(&world, &[3, 1, 2]).await;
             let group = Group::Alone(&cluster);
@@ -142,7 +143,6 @@ fn unfit_node_says_why_and_gets_role_only_after_recovery() {
 }
 
 #[test]
-#[ignore = "slow: left to the gate"]
 fn leader_that_stops_or_is_removed_passes_over_unfit_voter() {
     for is_removed in [false, true] {
         World::run(1, async |world| {
@@ -282,7 +282,6 @@ fn far_site_after_loss_of_leaders_site_leads_rarely_and_briefly() {
 }
 
 #[test]
-#[ignore = "slow: left to the gate"]
 fn leader_held_back_by_budget_hands_over_or_refuses() {
     for size in [3, 1] {
         World::run(1, async |world| {
@@ -320,7 +319,7 @@ fn leaders(hosts: &SimHosts<Counter>) -> Vec<u64> {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn leaders_after_rolling_restart_are_spread_and_idle() {
-    let count = variable("SPREAD_GROUPS").unwrap_or(if test_size::is_full() { 60 } else { 8 });
+    let count = variable("SPREAD_GROUPS").unwrap_or(60);
     World::run(1, async |world| {
         let configure = |config: &mut NodeConfig| {
             config.spread_leaders = true;
@@ -418,7 +417,6 @@ fn idle_group_learns_of_full_host_and_of_its_recovery() {
 }
 
 #[test]
-#[ignore = "slow: left to the gate"]
 fn transfers_on_request_do_not_lengthen_wait_of_preferred_node() {
     World::run(1, async |world| {
         let cluster = start(&world, &[2, 1, 1]).await;

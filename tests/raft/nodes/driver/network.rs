@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use node_tests::simulated::{Cluster, block_on, id, number_command, simulate, wait_until, world};
 use raft_grpc::{Consistency, NotApplied, Unknown};
 use raft_testkit::Link;
@@ -108,6 +109,22 @@ fn lease_read_needs_no_quorum_round_while_lease_holds() {
             assert!(leader.read(Consistency::Linearizable).is_err());
         });
     }
+}
+
+#[test]
+fn linearizable_read_beside_lease_reads_does_not_use_lease() {
+    simulate(|| {
+        let cluster = cluster_with_leases(Some(10_000));
+        let leader = cluster.leader_node().with_timeout(Duration::from_millis(50));
+        cluster.isolate(cluster.leader());
+        let are_served = leader.call(async |node, timeout| {
+            let node = &node;
+            let is_served = |how| async move { node.read_within(how, timeout).await.is_ok() };
+            let reads = [Consistency::Lease, Consistency::Linearizable, Consistency::Lease];
+            join_all(reads.map(is_served)).await
+        });
+        assert_eq!(are_served, [true, false, true]);
+    });
 }
 
 #[test]

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use node_tests::simulated::{Counter, number_command};
+use node_tests::simulated::{Counter, number_command, send_few_heartbeats};
+use raft_grpc::NodeConfig;
 use raft_testkit::{SimCluster, World};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -10,7 +11,9 @@ const SECOND: Duration = Duration::from_secs(1);
 #[test]
 fn wrong_name_of_leader_shows_and_clears_without_writes() {
     World::run(1, async |world| {
-        let cluster = SimCluster::start_with(&world, 3, |_| Counter::default(), |_| {});
+        let configure =
+            test_size::quick_or_full::<fn(&mut NodeConfig)>(send_few_heartbeats, |_| {});
+        let cluster = SimCluster::start_with(&world, 3, |_| Counter::default(), configure);
         world.sleep(3 * SECOND).await;
         let leader = cluster.leader().await;
         let followers = Vec::from_iter(cluster.members().into_iter().filter(|it| *it != leader));

@@ -93,6 +93,7 @@ fn deposed_idle_leader_serves_no_stale_read() {
 
 /// Host 3 campaigns all the time, and host 2 must not begin to agree.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn idle_leader_survives_follower_that_cannot_reach_it() {
     simulate(|| {
         let cluster = Cluster::new(3);
@@ -106,6 +107,7 @@ fn idle_leader_survives_follower_that_cannot_reach_it() {
 
 /// A learner never asks for votes, which would wake the leader.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn restarted_learner_finds_idle_leader() {
     simulate(|| {
         let cluster = Cluster::new(4);

@@ -72,7 +72,7 @@ fn markers(cluster: &Cluster) -> Vec<String> {
 fn lone_founder_within_reach_takes_no_write_in_any_life() {
     simulate(|| {
         let (cluster, _hosts, _) = without_founder(7);
-        for life in 0..16 {
+        for life in 0..test_size::quick_or_full(4, 16) {
             // The callers reach their longest pause.
             advance_time(3 * SECOND + Duration::from_millis(world().random() % 1000));
             let again = RunningHost::start(&cluster, 1).found(7, &[1]);

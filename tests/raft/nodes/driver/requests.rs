@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use node_tests::simulated::{Cluster, block_on, number_command, simulate};
+use node_tests::simulated::{Cluster, block_on, number_command, simulate, world};
 use raft_grpc::{Consistency, LogIndex, NotApplied, ReadError};
 
 #[test]
@@ -31,7 +31,7 @@ fn linearizable_read_on_any_node_sees_acknowledged_write() {
     simulate(|| {
         let cluster = Cluster::start_new(3);
         let (leader, follower) = (cluster.leader(), cluster.follower());
-        for round in 1..=100 {
+        for round in 1..=test_size::quick_or_full(8, 100) {
             let writer = if round % 2 == 0 { leader } else { follower };
             let reader = if round % 4 < 2 { leader } else { follower };
             assert_eq!(cluster.propose(writer, 1), Ok(round));
@@ -72,6 +72,22 @@ fn read_at_least_waits_for_index() {
 }
 
 #[test]
+fn new_command_id_at_lagging_node_is_fresh() {
+    simulate(|| {
+        let cluster = Cluster::start_new(3);
+        let (leader, follower) = (cluster.leader_node(), cluster.follower());
+        cluster.wait_for_convergence();
+        cluster.isolate(follower);
+        let missed = leader.call(async |node, _| node.propose(number_command(1)).await.unwrap());
+        world().heal();
+        let follower = cluster.node(follower);
+        assert!(follower.status().raft.applied < missed.position.index);
+        let id = follower.call(async |node, _| node.new_command_id().await.unwrap());
+        assert!(id.after() >= missed.position.index, "{id}");
+    });
+}
+
+#[test]
 fn command_size_limit_is_exact_on_follower() {
     const MAX: usize = 1 << 20;
     simulate(|| {
@@ -81,7 +97,8 @@ fn command_size_limit_is_exact_on_follower() {
         let (bytes, max) = (MAX as u64 + 1, MAX as u64);
         assert_eq!(refused, Err(NotApplied::TooLarge { bytes, max }.into()));
         let largest = Bytes::from(vec![0; MAX]);
-        for proposal in [(); 8].map(|()| follower.submit(largest.clone())) {
+        let proposals = (0..test_size::share(8)).map(|_| follower.submit(largest.clone()));
+        for proposal in Vec::from_iter(proposals) {
             assert_eq!(block_on(proposal).expect("it fits"), "not a number");
         }
         assert_eq!(cluster.wait_for_convergence(), (0, 0));

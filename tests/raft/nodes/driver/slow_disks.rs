@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use node_tests::simulated::{Cluster, advance_time, block_on, count_lines_with, simulate};
+use node_tests::simulated::{
+    Cluster, advance_time, block_on, count_lines_with, send_few_heartbeats, simulate,
+};
 use raft_testkit::Work;
 
 #[test]
@@ -49,7 +51,7 @@ fn slow_syncs_are_published_while_recent_and_logged_once() {
 #[test]
 fn hanging_sync_of_follower_is_published_and_logged_while_it_runs() {
     simulate(|| {
-        let cluster = Cluster::start_new(3);
+        let cluster = Cluster::new(3).with_config(send_few_heartbeats).start_all();
         let (leader, follower) = (cluster.leader(), cluster.follower());
         let sync = Duration::from_secs(12);
         cluster.machine(follower).slow_down(Work::Sync, sync..=sync);

@@ -38,6 +38,7 @@ fn leader_with_slow_state_machine_hands_over_and_says_why() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn overtaken_follower_is_unfit_and_lets_other_lead() {
     for (work, reason) in [(Work::Apply, Unfit::StateMachine), (Work::Sync, Unfit::SlowDisk)] {
         simulate(move || {

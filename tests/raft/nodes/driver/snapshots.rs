@@ -68,6 +68,7 @@ fn reader_of_log_gets_committed_entries_until_they_are_compacted() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn large_snapshot_transfer_does_not_disturb_writes() {
     simulate(|| {
         let (mut cluster, padding) = (Cluster::with_frequent_snapshots(3), 8 << 20);

@@ -37,6 +37,7 @@ fn leader_losing_large_packets_steps_down_and_reports_links() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn leader_that_large_proposals_of_followers_do_not_reach_steps_down() {
     for is_one_way in [false, true] {
         simulate(move || {
@@ -54,6 +55,7 @@ fn leader_that_large_proposals_of_followers_do_not_reach_steps_down() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn follower_whose_own_links_lose_large_packets_causes_no_election() {
     simulate(|| {
         let cluster = Cluster::start_new(3);
@@ -69,6 +71,7 @@ fn follower_whose_own_links_lose_large_packets_causes_no_election() {
 
 /// Each link is closed and opened again while it stalls, so they need not stall at the same moment.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn leader_with_alternating_link_stalls_steps_down() {
     for offset in [500, 1500, 2500, 3500] {
         simulate(move || {
@@ -109,6 +112,7 @@ fn stalled_leader_without_successor_stays_and_reports_stall() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn slow_entry_on_throttled_links_causes_no_election() {
     simulate(|| {
         let cluster = Cluster::start_new(3);
@@ -146,6 +150,7 @@ fn leader_with_hung_state_machine_transfers_leadership() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn slow_apply_on_all_nodes_is_reported_without_election() {
     simulate(|| {
         let cluster = Cluster::start_new(3);
@@ -168,6 +173,7 @@ fn slow_apply_on_all_nodes_is_reported_without_election() {
 
 /// The follower that it hears refuses pre-votes while it has a leader.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn stalled_leader_reaching_one_follower_steps_down() {
     simulate(|| {
         let cluster = Cluster::start_new(3);
@@ -184,6 +190,7 @@ fn stalled_leader_reaching_one_follower_steps_down() {
 
 /// A node that may not campaign has no election timer that would wake its driver.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn isolated_follower_with_hung_disk_reports_broken_links() {
     simulate(|| {
         let cluster = Cluster::start_new(3);

@@ -8,7 +8,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
 fn first_start_seconds_apart_warns_only_of_plaintext() {
-    for seconds in [0, 2, 10] {
+    for seconds in test_size::sample([2, 0, 10]) {
         simulate(move || {
             let mut cluster = Cluster::new(3);
             for number in 1..=3 {

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use node_tests::real::{TEST_TIMEOUT, id};
+use node_tests::real::{TEST_TIMEOUT, configure_for_test, id};
 use raft_grpc::{
     AppliedEntry, Capture, Consistency, LocalCluster, LogPosition, NoRoom, NodeConfig, NotApplied,
     ReadError, RestoreError, StateMachine, SyncState, restore_backup,
@@ -86,7 +86,13 @@ fn set_fault(fault: &Fault, what: &'static str, place: &'static str) {
 /// A single node that has applied one command.
 async fn single_node() -> (LocalCluster<Database>, Fault, tempfile::TempDir) {
     let (dir, fault) = (tempfile::tempdir().expect("a directory"), Fault::default());
-    let cluster = LocalCluster::start(dir.path(), 1, |_| Database::with_fault(&fault)).await;
+    let cluster = LocalCluster::start_with(
+        dir.path(),
+        1,
+        |_| Database::with_fault(&fault),
+        configure_for_test,
+    )
+    .await;
     let cluster = cluster.expect("nothing is broken");
     cluster
         .node(id(1))
@@ -130,7 +136,8 @@ async fn full_state_machine_disk_rejects_writes_until_freed() {
 async fn leader_with_full_state_disk_transfers_leadership() {
     let (dir, faults) = (tempfile::tempdir().unwrap(), <[Fault; 4]>::default());
     let machine = |id: raft_grpc::NodeId| Database::with_fault(&faults[id.get() as usize]);
-    let cluster = LocalCluster::start(dir.path(), 3, machine).await.unwrap();
+    let cluster =
+        LocalCluster::start_with(dir.path(), 3, machine, configure_for_test).await.unwrap();
     let node = cluster.leader(TEST_TIMEOUT).await.unwrap();
     let own = node.status().raft.id;
     set_fault(&faults[own.get() as usize], "full", "apply");

@@ -6,7 +6,9 @@ use std::path::Path;
 use std::process::Command;
 
 use metrics_exporter_prometheus::PrometheusBuilder;
-use node_tests::real::{Counter, TEST_TIMEOUT, decode_number, free_address, id, number_command};
+use node_tests::real::{
+    Counter, TEST_TIMEOUT, configure_for_test, decode_number, free_address, id, number_command,
+};
 use raft_grpc::{
     Backup, BackupReader, Consistency, DirectoryId, Fatal, GroupConfig, GroupId, Host, Inspector,
     LogIndex, LogPosition, Membership, NodeConfig, NodeIo, RaftHandle, RaftService, StartError,
@@ -24,9 +26,7 @@ fn configs<const N: usize>(dir: &Path) -> [NodeConfig; N] {
         let (id, listen) = (id(place + 1), addresses[place]);
         let mut config =
             NodeConfig::new("test", id, dir.join(id.to_string()), listen, peers.clone());
-        config.request_timeout = TEST_TIMEOUT;
-        // A host fills its segments with zeros, which takes longer than most of these tests.
-        config.segment_bytes = 2 << 20;
+        configure_for_test(&mut config);
         config
     })
 }
@@ -56,9 +56,7 @@ async fn restore(host: &Host, group: u64, backup: Backup) -> Result<(), StartErr
 #[test]
 fn single_log_directory_migrates_to_group_0() {
     let dir = tempfile::tempdir().expect("a directory");
-    let address = free_address();
-    let peers = BTreeMap::from([(id(1), address.to_string())]);
-    let config = NodeConfig::new("test", id(1), dir.path().join("n1"), address, peers);
+    let [config] = configs(dir.path());
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     runtime.block_on(async {
         let (node, task) = raft_grpc::start(config.clone(), Counter::default()).await.unwrap();
@@ -196,6 +194,7 @@ fn unpack_hosts(release: &str) -> TempDir {
 /// `hosts-0.1.1.tar.gz` has three hosts of commit `1dd6ca47` that were killed. Each of the groups 0,
 /// 1 and 2 had added its number plus one a hundred times, and had snapshots. `n4` ran group 5 alone.
 #[tokio::test]
+#[ignore = "slow: left to the gate"]
 async fn hosts_of_release_0_1_1_open_whole() {
     let dir = unpack_hosts("0.1.1");
     let [one, two, three, mut alone] = configs(dir.path());
@@ -232,6 +231,7 @@ async fn hosts_of_release_0_1_1_open_whole() {
 /// deleted, and was restored under its own number and as group 4. All added 40 times more, and the
 /// hosts were killed. The last writes in the segments are zeroed, as by a power cut: the journals have them.
 #[tokio::test]
+#[ignore = "slow: left to the gate"]
 async fn hosts_of_release_0_1_2_open_whole() {
     let dir = unpack_hosts("0.1.2");
     let sums = [(0, 100), (1, 200), (3, 400), (4, 440)];

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use node_tests::real::{Counter, TEST_TIMEOUT, free_address, id, number_command};
+use node_tests::real::{
+    Counter, TEST_TIMEOUT, configure_for_test, free_address, id, number_command,
+};
 use raft_grpc::{GroupId, Host, Inspector, NodeConfig, StateMachine, rescue_backup};
 use raft_wal::sim::{Damage, SimDisk};
 
@@ -11,8 +13,7 @@ async fn stopped_host() -> SimDisk {
     let (dir, address) = (tempfile::tempdir().unwrap(), free_address());
     let peers = std::collections::BTreeMap::from([(id(1), address.to_string())]);
     let mut config = NodeConfig::new("test", id(1), dir.path(), address, peers);
-    config.request_timeout = TEST_TIMEOUT;
-    config.segment_bytes = 2 << 20;
+    configure_for_test(&mut config);
     let host = Host::start(config).await.unwrap();
     for (group, snapshots) in [(0, 2), (7, 2), (8, 0)] {
         let (node, _) = host.start_group(GroupId(group), Counter::default()).await.unwrap();

@@ -9,6 +9,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use node_tests::real::configure_for_test;
 use raft_grpc::{
     Applied, AppliedEntry, Capture, ConfigError, Consistency, Event, Events, Fatal, GroupId, Host,
     Incarnation, Lag, LocalCluster, LogIndex, LogPosition, LogStatus, Membership, NodeConfig,
@@ -79,7 +80,10 @@ fn config(dir: &Path) -> NodeConfig {
 #[tokio::test]
 async fn first_release_node_api_still_works() {
     let dir = tempfile::tempdir().unwrap();
-    let mut cluster = LocalCluster::start(dir.path(), 3, |_| Counter::default()).await.unwrap();
+    let _unstarted = LocalCluster::start(dir.path(), 3, |_| Counter::default());
+    let cluster =
+        LocalCluster::start_with(dir.path(), 3, |_| Counter::default(), configure_for_test);
+    let mut cluster = cluster.await.unwrap();
     let leader: RaftHandle<Counter> = cluster.leader(MINUTE).await.unwrap();
     let leader = leader.status().raft.id;
     for node in cluster.nodes() {

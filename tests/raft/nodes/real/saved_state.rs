@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use node_tests::real::configure_for_test;
 use raft_grpc::{
     AppliedEntry, Capture, Consistency, LocalCluster, LogIndex, LogPosition, NodeId, RestoreError,
     StateMachine, Term,
@@ -65,7 +66,8 @@ async fn on_disk_state_skips_restore_and_replay_at_restart() {
     let disk = Arc::<Mutex<Files>>::default();
     let n1 = NodeId::new(1).unwrap();
     let start = |_| DiskMachine::open(&disk);
-    let mut cluster = LocalCluster::start(directory.path(), 1, start).await.unwrap();
+    let mut cluster =
+        LocalCluster::start_with(directory.path(), 1, start, configure_for_test).await.unwrap();
     let commands = || (0..20).map(|_| Bytes::new());
     let all = cluster.node(n1).propose_all(commands()).await;
     assert!(all.iter().all(Result::is_ok) && all.len() == 20);
@@ -98,12 +100,16 @@ async fn on_disk_state_not_matching_log_is_refused() {
     disk.lock().unwrap().saved = elsewhere;
     let n1 = NodeId::new(1).unwrap();
     let start = |_| DiskMachine::open(&disk);
-    let refused = LocalCluster::start(directory.path(), 1, start).await.unwrap_err().to_string();
+    let refused = LocalCluster::start_with(directory.path(), 1, start, configure_for_test)
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(refused.contains("another log"), "{refused}");
 
     *disk.lock().unwrap() = Files::default();
     let directory = tempfile::tempdir().unwrap();
-    let mut cluster = LocalCluster::start(directory.path(), 1, start).await.unwrap();
+    let mut cluster =
+        LocalCluster::start_with(directory.path(), 1, start, configure_for_test).await.unwrap();
     cluster.node(n1).propose_all((0..5).map(|_| Bytes::new())).await;
     cluster.stop(n1).await.unwrap();
     disk.lock().unwrap().saved = elsewhere;

@@ -9,10 +9,11 @@ use raft_grpc::{Consistency, LogIndex, ReadError};
 #[test]
 fn concurrent_proposals_apply_once_and_survive_crash_of_all() {
     let mut cluster = Cluster::start_new(3);
+    let rounds = test_size::quick_or_full(10, 50);
     let clients = (0..48).map(|client| {
         let handle = cluster.handle(1 + client % 3);
         async move {
-            for _ in 0..50 {
+            for _ in 0..rounds {
                 handle.propose(number_command(1)).await.expect("nothing is broken");
             }
         }
@@ -26,7 +27,7 @@ fn concurrent_proposals_apply_once_and_survive_crash_of_all() {
     });
     (1..=3).for_each(|number| cluster.kill(number));
     (1..=3).for_each(|number| cluster.start(number));
-    assert_eq!(cluster.wait_for_convergence(), (48 * 50, 48 * 50));
+    assert_eq!(cluster.wait_for_convergence(), (48 * rounds, 48 * rounds));
 }
 
 /// The lock of the system keeps new readers behind a waiting writer; the simulated one does not.

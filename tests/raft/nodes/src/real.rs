@@ -36,6 +36,14 @@ pub fn free_address() -> SocketAddr {
     listener.local_addr().expect("it is bound")
 }
 
+/// Settings with which a node starts quickly, and a busy machine causes no election and no timeout.
+pub fn configure_for_test(config: &mut NodeConfig) {
+    // Each node fills its first segments with zeros, which takes longer than most tests.
+    config.segment_bytes = 2 << 20;
+    config.election_timeout = Duration::from_secs(1);
+    config.request_timeout = TEST_TIMEOUT;
+}
+
 /// A running node.
 pub struct RunningNode<S: StateMachine> {
     runtime: Option<Runtime>,
@@ -104,10 +112,7 @@ impl Cluster {
         let configs = (1..).zip(&addresses).map(|(number, &address)| {
             let data_dir = dir.path().join(format!("n{number}"));
             let mut config = NodeConfig::new("test", id(number), data_dir, address, peers.clone());
-            // Each node fills its first segments with zeros, which takes longer than most tests.
-            config.segment_bytes = 2 << 20;
-            // Some requests wait for the founders' patience or a keepalive, most of the default.
-            config.request_timeout = TEST_TIMEOUT / 2;
+            configure_for_test(&mut config);
             config
         });
         let configs = configs.collect();

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use generator::Gn;
+use raft_grpc::NodeConfig;
 use raft_testkit::{Machine, Task, World};
 
 pub use crate::counter::{Counter, decode_number, id, number_command};
@@ -49,6 +50,12 @@ pub fn simulate(test: impl FnOnce() + Send + 'static) {
             world.sleep(time).await;
         }
     });
+}
+
+/// For a test that waits for long, and not for an election: heartbeats are most of its cost.
+pub fn send_few_heartbeats(config: &mut NodeConfig) {
+    config.heartbeat_interval = Duration::from_millis(250);
+    config.election_timeout = Duration::from_secs(1);
 }
 
 pub fn world() -> World {

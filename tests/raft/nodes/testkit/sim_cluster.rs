@@ -164,17 +164,17 @@ fn assert_wrong_count(bug: Bug) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn random_run_passes_and_replays_for_correct_machine() {
-    let seeds =
-        std::env::var("CLUSTER_SEEDS").map_or(test_size::share(2), |seeds| seeds.parse().unwrap());
+    let seeds = std::env::var("CLUSTER_SEEDS").map_or(2, |seeds| seeds.parse().unwrap());
     let traces: Vec<_> = (0..seeds).map(|seed| random_run(seed, Bug::None)).collect();
-    // A replay would double the time of the quick suite's one seed.
-    if seeds > 1 && World::IS_DETERMINISTIC {
+    if World::IS_DETERMINISTIC {
         assert!(traces[0] == random_run(0, Bug::None));
     }
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn random_run_detects_stale_read_within_apply_batch() {
     assert_wrong_count(Bug::BlindToItsBatch);
 }
@@ -185,6 +185,7 @@ fn random_run_detects_snapshot_not_point_in_time() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn random_run_reports_failing_snapshot_capture() {
     let failure = first_failure(Bug::FailingCapture);
     assert!(failure.contains("cannot write a snapshot: planted"), "{failure}");

@@ -19,6 +19,7 @@ use raft_grpc::{
 use raft_testkit::{Boot, GroupClient, PlantedFailure, SimHosts, World};
 
 const RUN_TIME: Duration = Duration::from_secs(15);
+const QUICK_RUN_TIME: Duration = Duration::from_secs(1);
 
 /// The size and the rate of a group.
 #[derive(Clone, Copy)]
@@ -139,6 +140,9 @@ async fn session(seed: u64, client: &GroupClient<'_, Tenant>) {
 }
 
 fn run(seed: u64) {
+    // A seed that is asked for must replay that of the gate.
+    let is_whole = test_size::is_full() || variable("SEED").or(variable("HOST_SEEDS")).is_some();
+    let time = if is_whole { RUN_TIME } else { QUICK_RUN_TIME };
     World::run(seed, async |world| {
         if seed.is_multiple_of(2) {
             world.lower_knobs();
@@ -169,8 +173,11 @@ fn run(seed: u64) {
         let _print = PrintTrace::of_single_seed(&world);
         let view =
             |Tenant { counter, .. }: &Tenant| (counter.sum, counter.commands, counter.digest);
-        let faults = hosts.run_with_faults(RUN_TIME, view, async |it| session(seed, it).await);
+        let faults = hosts.run_with_faults(time, view, async |it| session(seed, it).await);
         select(pin!(faults), pin!(trouble_snapshots(&world, &hosts, &troubles))).await;
+        if !is_whole {
+            return;
+        }
         lock(&troubles).clear();
         world.set_buggify(false);
         let groups = hosts.groups().into_iter().map(|group| Group::OnHosts(&hosts, group));

@@ -324,6 +324,15 @@ fn preferred_voter_gets_role_only_when_settled() {
             },
             None,
         ),
+        (
+            "the joint phase of a change is committed",
+            |it| {
+                it.reports[1].priority = Some(2);
+                let members = &mut it.seen.status.membership;
+                *members = members.toward(&Membership::new([1, 3, 4].map(n)).unwrap());
+            },
+            None,
+        ),
     ]);
 }
 

@@ -29,6 +29,7 @@ fn run_load(bytes_per_second: u32, clients: usize, command: usize, time: Duratio
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn saturated_links_cause_no_election() {
     simulate(|| {
         let (applied, elections) = run_load(2_500_000, 48, 50_000, Duration::from_secs(3));
@@ -38,6 +39,7 @@ fn saturated_links_cause_no_election() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn large_command_on_slow_link_causes_no_election() {
     simulate(|| {
         let (applied, elections) = run_load(600_000, 2, 1_000_000, Duration::from_secs(4));
@@ -47,6 +49,7 @@ fn large_command_on_slow_link_causes_no_election() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn snapshot_transfer_uses_full_link_bandwidth() {
     simulate(|| {
         const BYTES: u32 = 3 << 20;

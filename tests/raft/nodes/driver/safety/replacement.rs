@@ -81,6 +81,7 @@ fn replace_while_member_down() -> Cluster {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn returning_member_follows_replacement_node_as_leader() {
     simulate(|| {
         let mut cluster = replace_while_member_down();
@@ -110,6 +111,7 @@ fn quorum_with_replacement_node_elects_leader() {
 /// Nodes 2 and 3 of five were down for long. Node 3 lost its disk, and is replaced while node 2 is
 /// still catching up and knows it by its former directory.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn replacement_node_joins_despite_lagging_member() {
     simulate(|| {
         // Each snapshot takes two seconds.
@@ -160,11 +162,13 @@ fn assert_kept_directory_rejoins(sees_its_removal: bool) {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn removed_node_rejoins_after_all_others_were_replaced() {
     simulate(|| assert_kept_directory_rejoins(true));
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn node_removed_while_down_rejoins_after_all_others_were_replaced() {
     simulate(|| assert_kept_directory_rejoins(false));
 }
@@ -224,6 +228,7 @@ fn old_machine_is_refused_during_its_replacement() {
 
 /// Only the first leader knows where the operator wants the new node.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn next_leader_does_not_mistake_removed_node_for_replacement() {
     simulate(|| {
         let mut cluster = Cluster::start_new(3);

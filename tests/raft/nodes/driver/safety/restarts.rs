@@ -58,6 +58,7 @@ fn restarted_new_member_and_lagging_member_elect_leader() {
 /// Node 1 is away while node 3 is replaced. It returns together with the old machine, which announces
 /// its address later than the new one has.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn replacement_stays_reachable_when_old_machine_returns() {
     simulate(|| {
         let mut cluster = Cluster::new(5)

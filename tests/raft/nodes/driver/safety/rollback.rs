@@ -75,7 +75,7 @@ fn roll_back(cluster: &mut Cluster, number: usize, image: &Machine) {
 #[test]
 fn old_copies_beside_running_survivor_lose_nothing() {
     // Each pause meets the survivor's timers and reconnections at another point.
-    for pause in 0..8 {
+    for pause in (0..8).step_by(test_size::quick_or_full(3, 1)) {
         simulate(move || {
             let mut cluster = led_cluster(Cluster::new(3));
             let images = [1, 2].map(|number| take_image(&cluster, number));
