@@ -1,4 +1,4 @@
-//! The logs of the example cluster's nodes at their first start.
+//! What the example cluster and its nodes say at their first start.
 
 use std::path::Path;
 use std::time::Duration;
@@ -13,20 +13,26 @@ use crate::browser::launcher::Launcher;
 const ABOUT_MACHINE: [&str; 3] = ["disk", "open files", "slow"];
 
 pub(crate) fn trials() -> Vec<Trial> {
-    vec![crate::trial("first_start", "healthy_nodes_log_no_warning", |keep| {
-        Box::pin(healthy_nodes_log_no_warning(keep))
+    vec![crate::trial("first_start", "launcher_names_pages_and_nodes_log_no_warning", |keep| {
+        Box::pin(launcher_names_pages_and_nodes_log_no_warning(keep))
     })]
 }
 
-async fn healthy_nodes_log_no_warning(keep: &Path) -> Result<()> {
-    let launcher = Launcher::start(keep, &[]).await?;
+async fn launcher_names_pages_and_nodes_log_no_warning(keep: &Path) -> Result<()> {
+    // The nodes inherit this. A leader whose peers starve for an election timeout rightly warns.
+    let patient = ["env", "LEADERBOARD_ELECTION_TIMEOUT=1500ms"].map(str::to_owned);
+    let launcher = Launcher::start_under(keep, &patient, &[]).await?;
     for node in 1..=3 {
         let log = timeout(Duration::from_secs(60), log_with_leader(&launcher, node)).await??;
         let mut warnings = log.lines().filter(|line| line.contains("WARN"));
         assert!(warnings.all(|line| ABOUT_MACHINE.iter().any(|it| line.contains(it))), "{log}");
         assert_eq!(log.matches("RecoveryReport").count(), 1, "{log}");
     }
-    launcher.stop().await
+    let page = format!("{}cluster ", launcher.url());
+    launcher.stop().await?;
+    let printed = std::fs::read_to_string(keep.join("launcher.log"))?;
+    assert!(printed.contains(&page), "{printed}");
+    Ok(())
 }
 
 async fn log_with_leader(launcher: &Launcher, node: u16) -> Result<String> {

@@ -59,7 +59,7 @@ fn print_left_to_gate() {
         "This is the quick suite. It leaves to the gate (.ci/run):
   - the pages in a browser, the manual's transcripts, cut networks, and nodes under strace;
   - most files of earlier releases, and the other slow tests that are listed as ignored;
-  - most cases of long random and exhaustive tests: it runs 1 in {}, and fewer states of the model.
+  - most cases of long random and exhaustive tests: it runs about 1 in {}, and fewer states of the model.
 `-- --include-ignored` runs them too; tests/README.md has the optimised commands for that.
 ",
         test_size::DIVISOR

@@ -25,28 +25,25 @@ const GROUP: &str = "processes";
 
 pub(crate) fn trials() -> Vec<Trial> {
     vec![
-        trial("acknowledged_scores_count_once_despite_kills", |cluster, _| {
-            Box::pin(chaos::acknowledged_scores_count_once_despite_kills(cluster))
+        patient_trial("acknowledged_scores_count_once_despite_killed_leader", |cluster, _| {
+            Box::pin(chaos::acknowledged_scores_count_once_despite_kills(cluster, 1))
         }),
-        trial("cli_finds_tls_leader_through_any_node", |cluster, keep| {
+        patient_trial("cli_finds_tls_leader_through_any_node", |cluster, keep| {
             Box::pin(members::cli_finds_tls_leader_through_any_node(cluster, keep))
         }),
-        trial("backup_after_deleting_all_directories_is_complete", |cluster, keep| {
+        patient_trial("backup_after_deleting_all_directories_is_complete", |cluster, keep| {
             Box::pin(deleted::backup_after_deleting_all_directories_is_complete(cluster, keep))
         }),
-        trial("data_directory_rejects_second_node", |cluster, keep| {
+        patient_trial("data_directory_rejects_second_node", |cluster, keep| {
             Box::pin(refusals::data_directory_rejects_second_node(cluster, keep))
         }),
-        trial("damaged_log_is_repaired_but_lost_hard_state_is_fatal", |cluster, keep| {
+        patient_trial("damaged_log_is_repaired_but_lost_hard_state_is_fatal", |cluster, keep| {
             Box::pin(refusals::damaged_log_is_repaired_but_lost_hard_state_is_fatal(cluster, keep))
         }),
-        trial("raft_port_rejects_garbage_and_foreign_nodes", |cluster, keep| {
+        patient_trial("raft_port_rejects_garbage_and_foreign_nodes", |cluster, keep| {
             Box::pin(refusals::raft_port_rejects_garbage_and_foreign_nodes(cluster, keep))
         }),
-        trial("release_0_1_3_recorded_undos_stay_undone", |cluster, _| {
-            Box::pin(released::recorded_undos_stay_undone(cluster, "0.1.3"))
-        }),
-        trial("release_0_1_3_archive_keeps_retention", |cluster, _| {
+        patient_trial("release_0_1_3_archive_keeps_retention", |cluster, _| {
             Box::pin(released::archive_keeps_retention(cluster, "0.1.3"))
         }),
     ]
@@ -55,6 +52,9 @@ pub(crate) fn trials() -> Vec<Trial> {
 /// The tests that the quick suite leaves to the gate.
 pub(crate) fn slow_trials() -> Vec<Trial> {
     let mut trials = vec![
+        trial("acknowledged_scores_count_once_despite_kills", |cluster, _| {
+            Box::pin(chaos::acknowledged_scores_count_once_despite_kills(cluster, 4))
+        }),
         trial("killing_all_nodes_loses_no_scores", |cluster, _| {
             Box::pin(chaos::killing_all_nodes_loses_no_scores(cluster))
         }),
@@ -134,6 +134,9 @@ fn stored_data_trials() -> Vec<Trial> {
         trial("release_0_1_3_archive_is_followed_on", |cluster, _| {
             Box::pin(released::archive_is_followed_on(cluster, "0.1.3"))
         }),
+        trial("release_0_1_3_recorded_undos_stay_undone", |cluster, _| {
+            Box::pin(released::recorded_undos_stay_undone(cluster, "0.1.3"))
+        }),
         trial("release_0_1_3_interrupted_undo_finishes", |cluster, _| {
             Box::pin(released::interrupted_undo_finishes(cluster, "0.1.3"))
         }),
@@ -149,5 +152,12 @@ fn trial(name: &'static str, test: Test) -> Trial {
             let mut cluster = Cluster::start(keep).await?;
             test(&mut cluster, keep).await
         })
+    })
+}
+
+/// The same for the quick suite, whose unoptimised nodes may share a machine with anything.
+fn patient_trial(name: &'static str, test: Test) -> Trial {
+    crate::trial(GROUP, name, move |keep| {
+        Box::pin(async move { test(&mut Cluster::start_patient(keep).await?, keep).await })
     })
 }

@@ -4,6 +4,7 @@ mod access;
 mod admin;
 mod bad_input;
 mod boards;
+mod certificates;
 mod cluster;
 mod consistency;
 mod events;

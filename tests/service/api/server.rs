@@ -8,6 +8,7 @@ use std::time::Duration;
 use leaderboard_app::node::{Node, NodeSettings};
 use raft_grpc::{NodeConfig, NodeId};
 use service_tests::client::Endpoint;
+use service_tests::polling::TEST_TIMEOUT;
 
 /// A node that is its whole cluster, with a directory of its own.
 pub(crate) struct Server {
@@ -42,6 +43,14 @@ impl Server {
     }
 }
 
+/// Settings with which a node starts quickly, and a busy machine causes no election and no timeout.
+pub(crate) fn patient_settings(mut raft: NodeConfig, http: SocketAddr) -> NodeSettings {
+    raft.segment_bytes = service_tests::program::SEGMENT_BYTES;
+    raft.election_timeout = Duration::from_secs(1);
+    raft.request_timeout = TEST_TIMEOUT / 2;
+    NodeSettings::new(raft, http)
+}
+
 /// The settings of node 1 in a cluster of `members` nodes, of which no other runs.
 pub(crate) fn settings(directory: &Path, members: u64) -> NodeSettings {
     let id = |id| NodeId::new(id).unwrap();
@@ -52,6 +61,7 @@ pub(crate) fn settings(directory: &Path, members: u64) -> NodeSettings {
     raft.segment_bytes = service_tests::program::SEGMENT_BYTES;
     raft.election_timeout = Duration::from_millis(100);
     raft.heartbeat_interval = Duration::from_millis(20);
+    raft.request_timeout = TEST_TIMEOUT / 2;
     NodeSettings::new(raft, local)
 }
 

@@ -36,6 +36,15 @@ impl Launcher {
     /// Starts the launcher and waits until the balancer answers. The launcher's output is written
     /// to `keep`.
     pub(crate) async fn start(keep: &Path, options: &[&str]) -> Result<Self> {
+        Self::start_under(keep, &[], options).await
+    }
+
+    /// The same behind a command prefix.
+    pub(crate) async fn start_under(
+        keep: &Path,
+        under: &[String],
+        options: &[&str],
+    ) -> Result<Self> {
         let log = keep.join("launcher.log");
         for _ in 0..STARTS_MAX {
             let start = STARTS.fetch_add(1, Ordering::Relaxed);
@@ -43,7 +52,7 @@ impl Launcher {
             let port = 10_000 + (std::process::id() * 50 + start * 970) % 20_000;
             let address = SocketAddr::from(([127, 0, 0, 1], u16::try_from(port)?));
             let data = tempfile::tempdir()?;
-            let launcher = spawn(address, data.path(), &log, options)?;
+            let launcher = spawn(address, data.path(), &log, under, options)?;
             let mut visit = Self { launcher, address, data };
             if visit.wait_until_serving().await? {
                 return Ok(visit);
@@ -92,9 +101,15 @@ impl Launcher {
     }
 }
 
-fn spawn(address: SocketAddr, data: &Path, log: &Path, options: &[&str]) -> Result<Child> {
+fn spawn(
+    address: SocketAddr,
+    data: &Path,
+    log: &Path,
+    under: &[String],
+    options: &[&str],
+) -> Result<Child> {
     let log = File::create(log)?;
-    let mut command = Command::from(command_under(&[]));
+    let mut command = Command::from(command_under(under));
     command.args(["cluster", "--data-dir"]).arg(data);
     command.args(["--base-port", &address.port().to_string()]).args(options);
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).kill_on_drop(true);

@@ -94,7 +94,6 @@ fn certs_advice_in_hostile_directory_names_its_files() {
 }
 
 #[test]
-#[ignore = "slow: left to the gate"]
 fn import_offer_with_hostile_name_selects_it() {
     let dir = tempfile::tempdir().unwrap();
     let (_node, at) = start_single_node(&dir.path().join("data"));
@@ -118,7 +117,6 @@ fn import_offer_with_hostile_name_selects_it() {
 }
 
 #[test]
-#[ignore = "slow: left to the gate"]
 fn logged_advice_with_tls_and_host_name_adds_node() {
     let dir = tempfile::tempdir().unwrap();
     let [http, raft, second_raft] =
@@ -151,7 +149,7 @@ fn sources_format_no_value_into_a_command() {
     let formatted = format!(
         r#"leaderboard (({names}) [^`"\n]*)?\{{[a-z_0-9:?]*\}}|--[a-z-]+[ =]\{{[a-z_0-9]*:\?\}}"#
     );
-    let (formatted, continued) = (Regex::new(&formatted).unwrap(), Regex::new(r"\\\n *").unwrap());
+    let formatted = Regex::new(&formatted).unwrap();
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let mut paths = vec![root.join("leaderboard-app/src"), root.join("leaderboard-support")];
     while let Some(path) = paths.pop() {
@@ -162,8 +160,15 @@ fn sources_format_no_value_into_a_command() {
             paths.extend(fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));
         } else if path.extension().is_some_and(|it| it == "rs") {
             let text = fs::read_to_string(&path).unwrap();
-            let text = continued.replace_all(&text, "");
-            assert_eq!(formatted.find(&text), None, "{}: use `advice::command`", path.display());
+            let text = String::from_iter(text.split("\\\n").map(|it| it.trim_start_matches(' ')));
+            // Unoptimised, the expression would take seconds for all lines.
+            for line in text.lines().filter(|it| it.contains('{')) {
+                let may_match = line.contains("leaderboard ") || line.contains("--");
+                assert!(
+                    !may_match || !formatted.is_match(line),
+                    "{path:?}: use `advice::command`: {line}"
+                );
+            }
         }
     }
 }

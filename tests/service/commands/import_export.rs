@@ -311,6 +311,7 @@ fn import_refused_before_its_season_counts_once_after_it_has_begun() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn import_whose_season_ends_meanwhile_names_line_to_continue_from() {
     let directory = tempfile::tempdir().unwrap();
     let (_node, at) = start_single_node(&directory.path().join("data"));
@@ -332,6 +333,7 @@ fn import_whose_season_ends_meanwhile_names_line_to_continue_from() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn import_whose_board_is_deleted_meanwhile_names_line_to_continue_from() {
     let directory = tempfile::tempdir().unwrap();
     let (_node, at) = start_single_node(&directory.path().join("data"));

@@ -37,7 +37,7 @@ const READERS: [&str; 11] = [
 ];
 
 #[test]
-fn secret_from_any_flag_variable_or_file_is_never_shown() {
+fn secret_from_any_option_is_never_shown() {
     let site = Site::new();
     let mut tried = BTreeSet::new();
     for (command, option) in options() {
@@ -59,10 +59,15 @@ fn secret_from_any_flag_variable_or_file_is_never_shown() {
             assert!(is_read, "--{name} needs `hide_env_values`, or a place in a list of this test");
         }
     }
+    site.give_secrets_in_wrong_places();
+}
+
+#[test]
+fn secret_in_faulty_file_is_never_shown() {
+    let site = Site::new();
     for reader in READERS {
         site.give_faulty_files(reader);
     }
-    site.give_secrets_in_wrong_places();
 }
 
 #[test]

@@ -1,7 +1,9 @@
 //! `leaderboard node` without options is a cluster of one, and can grow.
 
 use service_tests::cluster::free_address_array;
-use service_tests::program::{ChildProcess, leaderboard_command, request, run, wait_until_ready};
+use service_tests::program::{
+    ChildProcess, leaderboard_command, request, run, start_single_node, wait_until_ready,
+};
 
 #[test]
 fn default_single_node_cluster_can_add_member() {
@@ -12,6 +14,8 @@ fn default_single_node_cluster_can_add_member() {
         command.env("XDG_DATA_HOME", home.path());
         // The usual ports may be in use.
         command.env("LEADERBOARD_HTTP", http).env("LEADERBOARD_RAFT", raft);
+        // A busy machine must cause no election.
+        command.env("LEADERBOARD_ELECTION_TIMEOUT", "1s");
         ChildProcess::start(command)
     };
     let mut first = start(&["node"], &http, &raft);
@@ -51,4 +55,15 @@ fn default_single_node_cluster_can_add_member() {
     first = start(&["node"], &http, &raft);
     first.http_address();
     agree();
+}
+
+/// In a process of its own, because the nodes of one process share their counters.
+#[test]
+fn metrics_of_healthy_node_count_no_failed_proposal() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_node, at) = start_single_node(directory.path());
+    assert_eq!(request(&at, "POST /add_vote?player=a").status, 200);
+    let metrics = request(&at, "GET /metrics");
+    let line = "\nraft_proposals_failed_total{outcome=\"unknown\"} 0\n";
+    assert!(metrics.text().contains(line), "{}", metrics.text());
 }

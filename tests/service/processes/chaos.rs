@@ -44,7 +44,12 @@ impl Ledger {
 
     async fn wait_for_more(&self, votes: u64) -> Result<()> {
         let goal = self.acknowledged() + votes;
-        wait_until(|| self.acknowledged() >= goal).await
+        // The time limit is for a standstill: the rate depends on the machine.
+        while self.acknowledged() < goal {
+            let before = self.acknowledged();
+            wait_until(|| self.acknowledged() > before).await?;
+        }
+        Ok(())
     }
 
     /// Checks that the totals contain all acknowledged votes, and each doubtful vote at most once.
@@ -75,10 +80,11 @@ fn is_subset_sum(scores: &[i64], sum: i64) -> bool {
     }
 }
 
-/// 32 clients add scores through the balancer, half of them with their own keys, while the
-/// leader is killed and restarted three times and a follower once.
+/// 32 clients add scores through the balancer, half of them with their own keys, while nodes
+/// are killed and restarted: the third is a follower, and the others lead.
 pub(crate) async fn acknowledged_scores_count_once_despite_kills(
     cluster: &mut Cluster,
+    kills: u32,
 ) -> Result<()> {
     let ledger = Rc::new(Ledger::default());
     let clients = LocalSet::new();
@@ -90,7 +96,7 @@ pub(crate) async fn acknowledged_scores_count_once_despite_kills(
         .collect();
     clients
         .run_until(async {
-            for turn in 1..=4 {
+            for turn in 1..=kills {
                 ledger.wait_for_more(BETWEEN_KILLS).await?;
                 let leader = leader_of(cluster).await?;
                 let victim = if turn == 3 { leader % 3 + 1 } else { leader };

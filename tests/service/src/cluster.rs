@@ -34,6 +34,13 @@ pub struct Network {
     pub under: Vec<String>,
 }
 
+/// Arguments beyond the usual ones.
+#[derive(Clone, Copy, Default)]
+struct MoreArguments<'a> {
+    nodes: &'a [&'a str],
+    balancer: &'a [&'a str],
+}
+
 /// A running cluster. Its processes end with it: they are killed when this is dropped, and they stop
 /// by themselves when this program dies, because their standard input closes.
 pub struct Cluster {
@@ -57,19 +64,26 @@ impl Cluster {
         nodes: usize,
         under: impl Fn(usize) -> Vec<String>,
     ) -> Result<Self> {
-        Self::start_with(keep, nodes, &under, &[]).await
+        Self::start_with(keep, nodes, &under, MoreArguments::default()).await
     }
 
     /// Like [`Cluster::start`], with more arguments for all processes.
     pub async fn start_with_arguments(keep: &Path, more: &[&str]) -> Result<Self> {
+        let more = MoreArguments { nodes: more, balancer: more };
         Self::start_with(keep, NODES, &|_| Vec::new(), more).await
+    }
+
+    /// Like [`Cluster::start`], with nodes that do not take a starved peer for a dead one.
+    pub async fn start_patient(keep: &Path) -> Result<Self> {
+        let nodes = &["--election-timeout=1500ms", "--heartbeat-interval=150ms"];
+        Self::start_with(keep, NODES, &|_| Vec::new(), MoreArguments { nodes, balancer: &[] }).await
     }
 
     async fn start_with(
         keep: &Path,
         nodes: usize,
         under: &impl Fn(usize) -> Vec<String>,
-        more: &[&str],
+        more: MoreArguments<'_>,
     ) -> Result<Self> {
         for _ in 0..STARTS_MAX {
             let free = free_addresses(2 * nodes + 1)?;
@@ -95,7 +109,9 @@ impl Cluster {
         let raft: Vec<SocketAddr> =
             networks.iter().map(|network| (network.ip, 7081).into()).collect();
         let under = |id: usize| networks[id - 1].under.clone();
-        let started = Self::spawn_processes(keep, &http, &raft, balancer, &under, &[]).await?;
+        let started =
+            Self::spawn_processes(keep, &http, &raft, balancer, &under, MoreArguments::default())
+                .await?;
         let mut cluster = started.ok_or("a port is taken in a network of our own")?;
         for (node, network) in cluster.nodes.iter_mut().zip(networks) {
             node.restarted_under.clone_from(&network.under);
@@ -110,7 +126,8 @@ impl Cluster {
         raft: &[SocketAddr],
         balancer: SocketAddr,
     ) -> Result<Option<Self>> {
-        Self::spawn_processes(keep, http, raft, balancer, &|_| Vec::new(), &[]).await
+        Self::spawn_processes(keep, http, raft, balancer, &|_| Vec::new(), MoreArguments::default())
+            .await
     }
 
     /// Starts all processes. `None` if a port was taken.
@@ -120,14 +137,13 @@ impl Cluster {
         raft: &[SocketAddr],
         listen: SocketAddr,
         under: &impl Fn(usize) -> Vec<String>,
-        more: &[&str],
+        more: MoreArguments<'_>,
     ) -> Result<Option<Self>> {
-        let more = more.iter().map(|&argument| argument.to_owned());
         let data = tempfile::tempdir()?;
         let nodes = (0..http.len()).map(|at| {
             let directory = node_directory(data.path(), at + 1);
             let mut arguments = node_arguments(at, &directory, http, raft);
-            arguments.extend(more.clone());
+            arguments.extend(more.nodes.iter().copied().map(str::to_owned));
             let log = keep.join(format!("node-{}.log", at + 1));
             Process::start(http[at], &under(at + 1), arguments, log)
         });
@@ -135,7 +151,7 @@ impl Cluster {
         let backends = http.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
         let arguments = ["balancer", "--listen", &listen.to_string(), "--nodes", &backends];
         let mut arguments = arguments.map(str::to_owned).to_vec();
-        arguments.extend(more);
+        arguments.extend(more.balancer.iter().copied().map(str::to_owned));
         // The directory is named after the test.
         let test = keep.file_name().unwrap_or_default().as_encoded_bytes();
         arguments.extend(threads_argument(test.iter().copied().map(usize::from).sum()));

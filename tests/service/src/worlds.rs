@@ -28,7 +28,9 @@ pub async fn run_in_simulation(world: &World, test: impl Future<Output = ()> + '
 pub async fn run_on(world: &World, machine: &Machine, test: impl Future<Output = ()> + 'static) {
     let mut task = machine.spawn(test);
     let end = loop {
-        match world.timeout(Duration::from_millis(1), &mut task).await {
+        // A long test mostly waits, and these steps would be much of its cost.
+        let step = if world.now() < Duration::from_secs(1) { 1 } else { 4 };
+        match world.timeout(Duration::from_millis(step), &mut task).await {
             Some(end) => break end,
             // A packet on the loopback interface does not wake its machine, but a new task does.
             None => drop(machine.spawn(async {})),

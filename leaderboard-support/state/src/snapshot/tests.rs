@@ -217,6 +217,7 @@ proptest! {
 
 /// The same with enough players and keys for trees of several levels, and with dropped records.
 #[test]
+#[ignore = "slow: left to the gate"]
 fn snapshots_written_during_votes_restore_correctly() {
     let keys = Limits { kept_at_least: 3_000, kept_at_most: 5_000, ..LIMITS };
     let mut leaderboard = Leaderboard::with_limits(keys);

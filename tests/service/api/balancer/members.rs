@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use http::HeaderValue;
 use leaderboard_app::balancer::BalancerConfig;
-use leaderboard_app::node::{Node, NodeSettings};
+use leaderboard_app::node::Node;
 use leaderboard_app::protection::Access;
 use raft_grpc::{NodeConfig, NodeId};
 use serde_json::json;
@@ -16,6 +16,7 @@ use service_tests::polling::{wait_until, with_timeout};
 use service_tests::response::TestResponse;
 
 use super::harness::TestBalancer;
+use crate::server::patient_settings;
 
 const KEY: (&str, &str) = ("authorization", "Bearer play");
 
@@ -26,7 +27,7 @@ async fn start_node(id: u64, at: SocketAddr, first: SocketAddr, directory: &Path
     let mut raft = NodeConfig::new("growing", id, directory.join(id.to_string()), at, peers);
     raft.join = id.get() != 1;
     raft.advertise = Some(at.to_string());
-    let mut settings = NodeSettings::new(raft, local);
+    let mut settings = patient_settings(raft, local);
     settings.protection.access = Access::Keys(directory.join("keys"));
     Node::start(settings).await.unwrap()
 }

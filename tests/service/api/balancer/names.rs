@@ -30,29 +30,37 @@ async fn settle(front: &TestBalancer) -> (BTreeSet<String>, usize) {
     (used, BTreeSet::from_iter(&readers[24..]).len())
 }
 
-/// For a while two names lead to one node. The balancer cannot know which of them will stay.
 #[test]
-fn names_that_swap_nodes_are_all_used_again() {
-    for at_last in [[1, 0, 2], [0, 1, 2]] {
-        Cluster::simulate_with(hide_from_discovery, async move |cluster| {
-            let point_names = |nodes: [usize; 3]| {
-                for (name, node) in NAMES.into_iter().zip(nodes) {
-                    cluster.world.set_name(name, cluster.machines[node].ip());
-                }
-            };
-            point_names([0, 0, 2]);
-            let nodes = NAMES.map(|name| format!("{name}:80").parse().unwrap());
-            let front = TestBalancer::with_config(BalancerConfig {
-                probe_interval: Duration::from_millis(100),
-                ..BalancerConfig::new("127.0.0.1:0".parse().unwrap(), nodes.into())
-            })
-            .await;
-            let (used, readers) = settle(&front).await;
-            assert_eq!((used.len(), readers), (2, 2), "{used:?}");
+fn names_are_all_used_again_after_first_one_moves() {
+    assert_all_used_again([1, 0, 2]);
+}
 
-            point_names(at_last);
-            let (used, readers) = settle(&front).await;
-            assert_eq!((used.len(), readers), (3, 3), "{used:?}");
-        });
-    }
+#[test]
+#[ignore = "slow: left to the gate"]
+fn names_are_all_used_again_after_second_one_moves() {
+    assert_all_used_again([0, 1, 2]);
+}
+
+/// For a while two names lead to one node. The balancer cannot know which of them will stay.
+fn assert_all_used_again(at_last: [usize; 3]) {
+    Cluster::simulate_with(hide_from_discovery, async move |cluster| {
+        let point_names = |nodes: [usize; 3]| {
+            for (name, node) in NAMES.into_iter().zip(nodes) {
+                cluster.world.set_name(name, cluster.machines[node].ip());
+            }
+        };
+        point_names([0, 0, 2]);
+        let nodes = NAMES.map(|name| format!("{name}:80").parse().unwrap());
+        let front = TestBalancer::with_config(BalancerConfig {
+            probe_interval: Duration::from_millis(100),
+            ..BalancerConfig::new("127.0.0.1:0".parse().unwrap(), nodes.into())
+        })
+        .await;
+        let (used, readers) = settle(&front).await;
+        assert_eq!((used.len(), readers), (2, 2), "{used:?}");
+
+        point_names(at_last);
+        let (used, readers) = settle(&front).await;
+        assert_eq!((used.len(), readers), (3, 3), "{used:?}");
+    });
 }

@@ -64,6 +64,7 @@ fn follower_with_hung_disk_delays_no_request_for_a_second() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn follower_with_hung_state_machine_is_left_out_until_it_recovers() {
     Cluster::simulate(async |cluster| {
         let front = start_balancer(&cluster).await;
@@ -76,6 +77,7 @@ fn follower_with_hung_state_machine_is_left_out_until_it_recovers() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn flapping_link_to_leader_is_left_out() {
     Cluster::simulate(async |cluster| {
         let front = start_balancer(&cluster).await;
@@ -141,6 +143,7 @@ fn outlier_returns_when_the_others_become_as_slow() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn relapses_that_all_nodes_share_cause_no_rest() {
     Cluster::simulate(async |cluster| {
         let front = start_balancer(&cluster).await;

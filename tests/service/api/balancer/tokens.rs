@@ -2,23 +2,25 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use http::Request;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use leaderboard_app::balancer::BalancerConfig;
-use leaderboard_app::node::{Node, NodeSettings};
+use leaderboard_app::node::Node;
 use leaderboard_app::protection::{Access, Protection};
 use raft_grpc::{NodeConfig, NodeId};
 use serde_json::{Value, json};
-use service_tests::polling::with_timeout;
+use service_tests::polling::{Polling, with_timeout};
 use service_tests::response::TestResponse;
+use service_tests::worlds::simulate;
 
 use super::fake::{self};
 use super::harness::{TestBalancer, test_config};
 use super::mux::Transport;
+use crate::server::patient_settings;
 
 mod matrix;
 mod quotas;
@@ -36,7 +38,7 @@ const TOP: &str = "/v1/boards/cup/top";
 const STREAM: &str = "/v1/boards/cup/stream";
 
 fn now() -> f64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64()
+    raft_env::wall_clock().duration_since(UNIX_EPOCH).unwrap().as_secs_f64()
 }
 
 fn claims(player: &str) -> Value {
@@ -111,12 +113,10 @@ impl Endpoint {
     }
 
     async fn wait_for_status(self, line: &str, bearer: &str, status: u16) {
-        let asking = async {
-            while self.status(line, bearer, "").await != status {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        };
-        with_timeout(line, asking).await;
+        let polling = Polling::start();
+        while self.status(line, bearer, "").await != status {
+            polling.sleep_or_fail(line).await.unwrap();
+        }
     }
 
     async fn follow(self, bearer: &str) -> Incoming {
@@ -148,8 +148,7 @@ impl Service {
         std::fs::write(&token_keys, format!("old HS256 {OLD}")).unwrap();
         let (id, local) = (NodeId::new(1).unwrap(), SocketAddr::from(([127, 0, 0, 1], 0)));
         let peers = std::collections::BTreeMap::from([(id, "127.0.0.1:1".to_owned())]);
-        let mut settings =
-            NodeSettings::new(NodeConfig::new("test", id, data, local, peers), local);
+        let mut settings = patient_settings(NodeConfig::new("test", id, data, local, peers), local);
         settings.protection.access = Access::Keys(keys);
         settings.protection.token_keys = Some(token_keys.clone());
         settings.protection.token_rate_limit = Some("1000/s".parse().unwrap());
@@ -232,6 +231,10 @@ async fn token_reaches_only_rankings_and_submissions_of_its_boards() {
             ("GET /top_n_scores", 200),
             ("GET /v1/boards/a%2Fb/top", 404),
             ("GET /v1/boards/other/top", 403),
+            ("GET /v1/boards/cup2/top", 403),
+            ("GET /v1/boards/cu/top", 403),
+            ("GET /v1/boards/Cup/top", 403),
+            ("GET /v1/boards/teacup/top", 403),
             ("POST /v1/boards/other/scores", 403),
             ("GET /v1/boards", 403),
             ("GET /v1/boards/cup/export", 403),
@@ -289,37 +292,69 @@ async fn expired_unsigned_or_foreign_token_is_rejected() {
     assert!(service.players("cup").await.is_empty());
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: left to the gate"]
-async fn rotation_accepts_both_keys_and_removal_ends_streams() {
-    let service = Service::start().await;
-    let (old, new) = (token("alice"), sign(Algorithm::HS256, NEW, &claims("alice")));
-    std::fs::write(&service.token_keys, format!("old HS256 {OLD}\nnew HS256 {NEW}")).unwrap();
-    let mut streams = Vec::new();
-    for at in service.endpoints() {
-        at.wait_for_status(&format!("GET {TOP}"), &new, 200).await;
-        assert_eq!(at.submit(&old, "alice").await.status, 200);
-        streams.push(at.follow(&old).await);
-    }
-    std::fs::write(&service.token_keys, format!("new HS256 {NEW}")).unwrap();
-    for (at, stream) in service.endpoints().into_iter().zip(streams) {
-        with_timeout("the end of the stream", stream.collect()).await.unwrap();
-        assert_eq!(at.submit(&old, "alice").await.status, 401);
-        assert_eq!(at.submit(&new, "alice").await.status, 200);
-    }
+#[test]
+fn rotation_accepts_both_keys_and_removal_ends_streams() {
+    simulate(async {
+        let service = Service::start().await;
+        let (old, new) = (token("alice"), sign(Algorithm::HS256, NEW, &claims("alice")));
+        std::fs::write(&service.token_keys, format!("old HS256 {OLD}\nnew HS256 {NEW}")).unwrap();
+        let mut streams = Vec::new();
+        for at in service.endpoints() {
+            at.wait_for_status(&format!("GET {TOP}"), &new, 200).await;
+            assert_eq!(at.submit(&old, "alice").await.status, 200);
+            streams.push(at.follow(&old).await);
+        }
+        std::fs::write(&service.token_keys, format!("new HS256 {NEW}")).unwrap();
+        for (at, stream) in service.endpoints().into_iter().zip(streams) {
+            with_timeout("the end of the stream", stream.collect()).await.unwrap();
+            assert_eq!(at.submit(&old, "alice").await.status, 401);
+            assert_eq!(at.submit(&new, "alice").await.status, 200);
+        }
+    });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: left to the gate"]
-async fn stream_ends_when_token_expires() {
-    let service = Service::start().await;
-    let expiry = now() + 3.0;
-    let short = token_with("exp", json!(expiry));
-    let [node, balancer] = service.endpoints();
-    for stream in [node.follow(&short).await, balancer.follow(&short).await] {
-        with_timeout("the end of the stream", stream.collect()).await.unwrap();
-        assert!(now() > expiry - 0.1);
-    }
+#[test]
+fn refused_file_of_keys_is_reported_until_it_is_restored() {
+    simulate(async {
+        let service = Service::start().await;
+        let await_troubles = async |expected: Value| {
+            let lines = ["GET /v1/cluster", "GET /lb/cluster"];
+            for (at, line) in service.endpoints().into_iter().zip(lines) {
+                let polling = Polling::start();
+                loop {
+                    let view = at.send(line, ADMIN, &[], "").await.json();
+                    let own = view.get("balancer").unwrap_or(&view);
+                    if *own.get("credential_troubles").unwrap_or(&json!([])) == expected {
+                        break;
+                    }
+                    polling.sleep_or_fail(view).await.unwrap();
+                }
+            }
+        };
+        for (name, credential) in [("keys", "api_keys"), ("tokens", "token_keys")] {
+            let file = service.token_keys.with_file_name(name);
+            let good = std::fs::read(&file).unwrap();
+            std::fs::write(&file, "nonsense").unwrap();
+            let trouble = json!({ "credential": credential, "state": "refused", "seconds": 0 });
+            await_troubles(json!([trouble])).await;
+            std::fs::write(&file, good).unwrap();
+        }
+        await_troubles(json!([])).await;
+    });
+}
+
+#[test]
+fn stream_ends_when_token_expires() {
+    simulate(async {
+        let service = Service::start().await;
+        let expiry = now() + 3.0;
+        let short = token_with("exp", json!(expiry));
+        let [node, balancer] = service.endpoints();
+        for stream in [node.follow(&short).await, balancer.follow(&short).await] {
+            with_timeout("the end of the stream", stream.collect()).await.unwrap();
+            assert!(now() > expiry - 0.1);
+        }
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -338,19 +373,21 @@ async fn idempotency_key_is_scoped_to_player() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn default_rate_limit_is_per_player() {
-    let without_limit = |node: &mut Protection, balancer: &mut Protection| {
-        (node.token_rate_limit, balancer.token_rate_limit) = (None, None);
-    };
-    let service = Service::start_with(without_limit).await;
-    let line = format!("GET {TOP}");
-    for at in service.endpoints() {
-        // Each request has a new token.
-        let flood = async { while at.status(&line, &token("alice"), "").await != 429 {} };
-        with_timeout("the rate limit", flood).await;
-        assert_eq!(at.status(&line, &token("bob"), "").await, 200);
-    }
+#[test]
+fn default_rate_limit_is_per_player() {
+    simulate(async {
+        let without_limit = |node: &mut Protection, balancer: &mut Protection| {
+            (node.token_rate_limit, balancer.token_rate_limit) = (None, None);
+        };
+        let service = Service::start_with(without_limit).await;
+        let line = format!("GET {TOP}");
+        for at in service.endpoints() {
+            // Each request has a new token.
+            let flood = async { while at.status(&line, &token("alice"), "").await != 429 {} };
+            with_timeout("the rate limit", flood).await;
+            assert_eq!(at.status(&line, &token("bob"), "").await, 200);
+        }
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]

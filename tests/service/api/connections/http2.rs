@@ -56,6 +56,7 @@ impl TlsFront {
             protection,
             head_read_timeout: limits.head_timeout,
             probe_timeout: TEST_TIMEOUT,
+            request_timeout: TEST_TIMEOUT / 2,
             connections_max: limits.connections.try_into().unwrap(),
             ..BalancerConfig::new(([127, 0, 0, 1], 0).into(), vec![node.into()])
         };

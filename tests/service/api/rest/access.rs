@@ -147,7 +147,6 @@ async fn request_on_mux(trunk: &mut TcpStream, number: u64, request: &str) -> St
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: left to the gate"]
 async fn mux_requests_each_require_api_key() {
     let server = start_with_keys(&KEYS).await;
     for (key, welcome) in [("", "401"), ("authorization: Bearer no\r\n", "401")] {

@@ -77,7 +77,6 @@ async fn metrics_use_prometheus_text_format() {
     assert!(value("wal_batch_entries_sum") >= 1.0);
     assert!(value("raft_leader_changes_total") >= 1.0);
     assert!(value("raft_proposal_seconds_count") >= 1.0 && value("apply_seconds_count") >= 1.0);
-    assert_eq!(value("raft_proposals_failed_total{outcome=\"unknown\"}"), 0.0);
     // All nodes of this process share the metrics, and the last writer of a gauge wins. None of
     // them has a damaged or full disk.
     assert!(value("raft_term") >= 0.0 && value("raft_commit_index") >= 0.0);
@@ -112,7 +111,7 @@ async fn node_without_quorum_is_live_but_rejects_requests() {
     ] {
         let asked = Instant::now();
         let answer = client.send(method, target, &soon, "").await;
-        assert!(asked.elapsed() < Duration::from_secs(4), "{target} took {:?}", asked.elapsed());
+        assert!(asked.elapsed() < TEST_TIMEOUT / 4, "{target} took {:?}", asked.elapsed());
         let problem = answer.json();
         // The status depends on what the node was doing at the timeout.
         match answer.status {

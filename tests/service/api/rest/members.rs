@@ -197,6 +197,7 @@ async fn smallest_voter_limits_writes_only_while_present() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn small_learner_stops_itself_and_no_write() {
     let plan = Plan::new(1);
     let (first, learner) = tokio::join!(plan.start(1, LARGE), plan.start(2, SMALL));

@@ -119,6 +119,7 @@ async fn idempotent_retry_succeeds_at_memory_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
 async fn full_idempotency_table_rejects_only_large_batches() {
     let tiny = |settings: &mut NodeSettings| settings.protection.memory_max = Some(LIMIT / 2);
     let server = Server::start_in(tempfile::tempdir().unwrap(), tiny).await;

@@ -7,7 +7,7 @@ use std::time::Instant;
 use leaderboard_app::board::Submission;
 use leaderboard_app::change::{Change, Presence};
 use leaderboard_app::leaderboard::Leaderboard;
-use leaderboard_app::node::{Node, NodeSettings};
+use leaderboard_app::node::Node;
 use leaderboard_app::rules::{RulesChange, SeasonName};
 use leaderboard_app::types::{BoardId, Score};
 use raft_grpc::{LogIndex, LogPosition, NodeConfig, NodeId, RaftHandle, Term, Timestamp};
@@ -19,7 +19,7 @@ use service_tests::program::run_cli_ok;
 use tokio::sync::oneshot;
 
 use super::subscriber::{PAUSE, Subscriber};
-use crate::server::Server;
+use crate::server::{Server, patient_settings};
 
 mod shared;
 
@@ -184,7 +184,7 @@ impl TestCluster {
             let data = directory.path().join(number.to_string());
             let config = NodeConfig::new("streams", id(number), data, address, peers.clone());
             let http = SocketAddr::from(([127, 0, 0, 1], 0));
-            nodes.push(Some(Node::start(NodeSettings::new(config, http)).await.unwrap()));
+            nodes.push(Some(Node::start(patient_settings(config, http)).await.unwrap()));
         }
         let cluster = Self { nodes, _directory: directory };
         for at in 0..3 {

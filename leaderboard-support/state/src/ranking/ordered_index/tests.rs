@@ -190,6 +190,7 @@ fn btree_matches_model_in_long_random_run() {
 }
 
 #[test]
+#[ignore = "slow: left to the gate"]
 fn btree_grows_deep_and_shrinks_to_empty() {
     let mut index = OrderedIndex::default();
     let count = 300_000_u32;

@@ -68,24 +68,25 @@ async fn connection_beyond_quota_of_player_is_closed_after_answer() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "slow: left to the gate"]
-async fn shared_stream_outlives_token_that_opened_it() {
-    let service = Service::start().await;
-    let [_, at] = service.endpoints();
-    std::fs::write(&service.token_keys, format!("old HS256 {OLD}\nnew HS256 {NEW}")).unwrap();
-    let lasting = sign(Algorithm::HS256, NEW, &claims("bea"));
-    at.wait_for_status(&format!("GET {TOP}"), &lasting, 200).await;
-    let (first, mut second) = (at.follow(&token("ann")).await, at.follow(&lasting).await);
-    std::fs::write(&service.token_keys, format!("new HS256 {NEW}")).unwrap();
-    with_timeout("the end of the first", first.collect()).await.unwrap();
-    service.endpoints()[0].wait_for_status(&format!("GET {TOP}"), &token("ann"), 401).await;
-    assert_eq!(at.submit(&lasting, "bea").await.status, 200);
-    let mut text = String::new();
-    while !text.contains("bea") {
-        let frame = with_timeout("the score", second.frame()).await.unwrap().unwrap();
-        text += str::from_utf8(frame.data_ref().unwrap()).unwrap();
-    }
+#[test]
+fn shared_stream_outlives_token_that_opened_it() {
+    simulate(async {
+        let service = Service::start().await;
+        let [_, at] = service.endpoints();
+        std::fs::write(&service.token_keys, format!("old HS256 {OLD}\nnew HS256 {NEW}")).unwrap();
+        let lasting = sign(Algorithm::HS256, NEW, &claims("bea"));
+        at.wait_for_status(&format!("GET {TOP}"), &lasting, 200).await;
+        let (first, mut second) = (at.follow(&token("ann")).await, at.follow(&lasting).await);
+        std::fs::write(&service.token_keys, format!("new HS256 {NEW}")).unwrap();
+        with_timeout("the end of the first", first.collect()).await.unwrap();
+        service.endpoints()[0].wait_for_status(&format!("GET {TOP}"), &token("ann"), 401).await;
+        assert_eq!(at.submit(&lasting, "bea").await.status, 200);
+        let mut text = String::new();
+        while !text.contains("bea") {
+            let frame = with_timeout("the score", second.frame()).await.unwrap().unwrap();
+            text += str::from_utf8(frame.data_ref().unwrap()).unwrap();
+        }
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]
