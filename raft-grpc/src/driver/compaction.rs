@@ -38,7 +38,7 @@ impl Compaction {
         self.next_callers.push(caller);
     }
 
-    /// Whether an idle group needs turns, because a trim waits for a peer or for a commit.
+    /// Whether an idle group needs turns, because a trim waits for a peer.
     pub(super) fn needs_timer(&self, wal: &Wal) -> bool {
         self.exempt_bytes > 0 || wal.trim_request().is_some() && !self.is_trimming
     }
@@ -145,8 +145,8 @@ impl Driver {
     /// A trim waits for a peer that would lose entries by it, but not at the price of an outage.
     fn should_trim(&self) -> bool {
         let Some(kept_bytes) = self.wal.trim_request() else { return false };
-        // Only the entries that are still to be applied can free more. An attempt before that would
-        // lengthen the log's backoff, which then outlasts the wait for them.
+        // Until more entries are applied, another trim frees little or nothing. It would lengthen the
+        // log's backoff, which then outlasts the wait for those entries.
         let applied = self.state.applied;
         if applied == self.state.compaction.trimmed_at && self.node.status().last.index > applied {
             return false;

@@ -139,7 +139,7 @@ impl<'a, S: StateMachine> Drill<'a, S> {
     async fn hold_beside_bystander(&mut self, time: Duration) {
         let term = self.term();
         // A forwarded write has two round trips, and it waits for the sync that is in progress.
-        let usual_pause = 4 * self.shared.latency();
+        let usual_pause = 3 * self.shared.latency();
         self.hold_within(time, usual_pause + Promise::ADDED_PAUSE_MAX).await;
         if self.term() != term {
             self.fail("a node that neither leads nor is needed costs a term");
