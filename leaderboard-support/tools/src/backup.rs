@@ -11,7 +11,6 @@ use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use leaderboard_app_state::backup::Head;
@@ -21,13 +20,13 @@ use leaderboard_app_state::snapshot::{self, Contents};
 use raft_grpc::{
     Backup, Inspector, NodeConfig, NodeId, RescueError, rescue_backup, restore_backup,
 };
-use tokio::time::{Instant, sleep};
 
 use self::archive::erasures::{apply_later_erasures, unknown_after};
 use self::archive::point::PointArgs;
 use self::archive::replay::Replay;
 use self::archive::scrub;
 use self::archive::source::Source;
+use self::missing_logs::BackupSource;
 use crate::client::Client;
 use crate::client::args::EndpointArgs;
 use crate::client::download::{
@@ -271,24 +270,21 @@ async fn save(client: &Client, file: &Path, stale: bool) -> Result<(), RequestEr
     };
     match from(client, stale).await {
         Err(error @ (RequestError::Refused(_) | RequestError::NotSent(_))) if !stale => {
-            let Some((node, address)) = missing_logs::find_backup_source(client).await else {
+            let Some(BackupSource { node, address, doubt }) =
+                missing_logs::find_backup_source(client).await
+            else {
                 return Err(error);
             };
             tell(&format!(
                 "too many nodes have lost their log files: saving the memory of node {node}"
             ));
-            let (source, begun) = (client.with_endpoints(vec![address]), Instant::now());
-            loop {
-                match from(&source, true).await {
-                    // The node may still be ending the backup that the search has begun.
-                    Err(RequestError::Refused(it))
-                        if it.code == "overloaded" && begun.elapsed() < client.timeout =>
-                    {
-                        sleep(Duration::from_millis(200)).await;
-                    }
-                    saved => return saved,
-                }
+            if let Some(why) = doubt {
+                tell(&format!(
+                    "warning: this backup may lack acknowledged writes, because {why}. Before you \
+                    restore it, save each other node with --stale or --data-dir, and compare"
+                ));
             }
+            from(&client.with_endpoints(vec![address]), true).await
         }
         saved => saved,
     }

@@ -55,7 +55,29 @@ const fn describe_queues(depths: &QueueDepths) -> QueuesView {
     QueuesView { proposals, proposals_in_log, reads, reads_waiting, frames, receipts }
 }
 
-fn describe_log(status: &LogStatus, missing: Option<&MissingLog>, applied: LogPosition) -> LogView {
+fn describe_missing_log(
+    missing: &MissingLog,
+    status: &NodeStatus,
+    applied: LogPosition,
+) -> MissingView {
+    let LogPosition { term, index } = missing.last.max(applied);
+    let members = &status.raft.membership;
+    let directory = |id: NodeId| match members.directory(id) {
+        Some(named) => Some(named.get()),
+        // A single node records no names.
+        None => members.nodes().eq([status.raft.id]).then_some(status.incarnation),
+    };
+    let voters = members.nodes().filter(|&id| members.is_voter(id));
+    MissingView {
+        file: missing.file.clone(),
+        last_term: term.0,
+        last_index: index.0,
+        voter_directories: voters.filter_map(directory).map(format_id).collect(),
+        joint: members.is_joint(),
+    }
+}
+
+fn describe_log(status: &LogStatus, missing: Option<MissingView>) -> LogView {
     let LogStatus { space, limping_until, stats, backlog_bytes, .. } = status;
     LogView {
         space: match space {
@@ -63,10 +85,7 @@ fn describe_log(status: &LogStatus, missing: Option<&MissingLog>, applied: LogPo
             Space::Low => "low".to_owned(),
         },
         limping: limping_until.is_some(),
-        missing: missing.map(|missing| {
-            let LogPosition { term, index } = missing.last.max(applied);
-            MissingView { file: missing.file.clone(), last_term: term.0, last_index: index.0 }
-        }),
+        missing,
         backlog_bytes: *backlog_bytes,
         syncs: stats.batches,
         longest_sync_ms: u64::try_from(stats.longest_sync.as_millis()).unwrap_or(u64::MAX),
@@ -133,6 +152,7 @@ pub(super) fn describe_cluster(api: &Api, summary: Summary) -> ClusterView {
         announced.is_some_and(|version| version < Version::NEWEST)
     };
     let Usage { used_bytes, max_bytes, limiting_node, full } = api.memory.usage();
+    let missing = api.raft.missing_log().map(|it| describe_missing_log(it, &status, applied));
     ClusterView {
         node: raft.id.get(),
         role: raft.role.to_string(),
@@ -171,7 +191,7 @@ pub(super) fn describe_cluster(api: &Api, summary: Summary) -> ClusterView {
         backup_age_seconds: api.backup_monitor.age().map(|it| it.as_secs()),
         backup_trouble: api.backup_monitor.trouble(),
         findings: Vec::new(),
-        log: describe_log(&status.log, api.raft.missing_log(), applied),
+        log: describe_log(&status.log, missing),
         disk: api.disk.latest().map(|DiskSpace { free_bytes, total_bytes, free_inodes }| {
             DiskView { free_bytes, total_bytes, free_inodes }
         }),

@@ -154,6 +154,10 @@ pub struct MissingView {
     /// The last entry that a stale backup of this node contains.
     pub last_term: u64,
     pub last_index: u64,
+    /// The `incarnation` of each voter for which this log names one.
+    pub voter_directories: Vec<String>,
+    /// Whether this log ends in the joint phase of a change of members.
+    pub joint: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, JsonSchema)]

@@ -1,23 +1,28 @@
 //! The source of a backup when so many nodes have lost their log files that none can lead.
+//!
+//! **The backup has every acknowledged write, or the command says why it may not.** A doubt is no
+//! reason to refuse, because the memory of these nodes may be the last copy.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
-use http::Request;
 use leaderboard_app_http::address::NodeAddress;
-use leaderboard_app_http::headers::RAFT_DIRECTORIES;
 
 use crate::client::Client;
 use crate::client::view::ClusterView;
-use crate::output::print_progress;
 
 /// The time limit of each node, which answers from its memory.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A node whose memory has every acknowledged write, and its address. `None` unless enough nodes
-/// without their logs answer.
-pub(super) async fn find_backup_source(client: &Client) -> Option<(u64, NodeAddress)> {
+pub(super) struct BackupSource {
+    pub(super) node: u64,
+    pub(super) address: NodeAddress,
+    /// Why its memory may lack acknowledged writes.
+    pub(super) doubt: Option<&'static str>,
+}
+
+/// `None` unless enough nodes without their logs answer.
+pub(super) async fn find_backup_source(client: &Client) -> Option<BackupSource> {
     let view_at = async |address: &NodeAddress| {
         client.fetch_view(address.as_str(), STATUS_TIMEOUT).await.ok().map(|(view, _)| view)
     };
@@ -33,51 +38,24 @@ pub(super) async fn find_backup_source(client: &Client) -> Option<(u64, NodeAddr
     members.sort_by_key(NodeAddress::to_string);
     members.dedup_by_key(|address| address.to_string());
     // Last, so that a node's own address replaces that of a balancer, which may ask any node.
-    for address in members {
-        let Some(view) = view_at(&address).await else { continue };
-        nodes.insert(identity(&view), (address, view));
+    for address in &members {
+        let Some(view) = view_at(address).await else { continue };
+        nodes.insert(identity(&view), (address.clone(), view));
     }
     let views = Vec::from_iter(nodes.values().map(|(_, view)| view));
     let source = choose_source(&views)?;
     let (address, _) = nodes.get(&identity(source))?;
-    if source.bootstrapping {
-        return Some((source.node, address.clone())); // Its log does not name all voters' directories yet.
-    }
-    let Some(directories) = fetch_directories(client, address).await else {
-        print_progress(&format!(
-            "node {} has lost its log files, and sends no backup now: keep it running, and try again",
-            source.node
-        ));
-        return None;
+    let may_be_balancer = members.iter().all(|member| member.as_str() != address.as_str());
+    let doubt = if may_be_balancer {
+        Some("that node does not answer at its own address, and a balancer may ask another")
+    } else {
+        find_doubt(source, &views)
     };
-    let confirmed = choose_source(&without_replaced(views, &directories))?;
-    (identity(confirmed) == identity(source)).then(|| (source.node, address.clone()))
+    Some(BackupSource { node: source.node, address: address.clone(), doubt })
 }
 
-/// The ids of the members' directories, which only the head of this node's backup has.
-async fn fetch_directories(client: &Client, address: &NodeAddress) -> Option<String> {
-    let path = "/v1/backup?consistency=stale";
-    let head = client.send(address.as_str(), path, Request::builder(), Bytes::new());
-    let head = tokio::time::timeout(client.timeout, head).await.ok()?.ok()?;
-    let ids = head.headers().get(RAFT_DIRECTORIES).and_then(|it| it.to_str().ok());
-    head.status().is_success().then(|| ids.unwrap_or_default().to_owned())
-}
-
-/// A replaced node must not count as the voter with its id: that one may have acknowledged more.
-fn without_replaced<'a>(
-    mut views: Vec<&'a ClusterView>,
-    directories: &str,
-) -> Vec<&'a ClusterView> {
-    // A log of an early release names no directories, and its node tells at most its own.
-    if directories.contains(',') {
-        views.retain(|view| directories.split(',').any(|id| id == view.incarnation));
-    }
-    views
-}
-
-/// Every acknowledged write is in the logs of a majority. If half of the voters have lost their
-/// files, one of them is in each majority, and so the most up-to-date of their logs has all those
-/// writes (§5.4.1). `None` also if that holds for several clusters, because either may be meant.
+/// The most up-to-date of the missing logs, if they are those of at least half of its voters. `None`
+/// also if that holds for several clusters, because either may be meant.
 fn choose_source<'a>(views: &[&'a ClusterView]) -> Option<&'a ClusterView> {
     let mut clusters: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for &view in views.iter().filter(|view| last_log_position(view).is_some()) {
@@ -85,12 +63,39 @@ fn choose_source<'a>(views: &[&'a ClusterView]) -> Option<&'a ClusterView> {
     }
     let mut chosen = clusters.values().filter_map(|lost| {
         let best = lost.iter().max_by_key(|view| last_log_position(view))?;
-        let voters = best.members.iter().filter(|member| member.is_voter());
-        let count =
-            voters.clone().filter(|voter| lost.iter().any(|it| it.node == voter.id)).count();
-        (count > 0 && 2 * count >= voters.count()).then_some(*best)
+        let voters = voter_ids(best);
+        let count = if best.missing_log()?.voter_directories.len() == voters.len() {
+            count_named_voters(best, lost)
+        } else {
+            voters.iter().filter(|&&id| lost.iter().any(|it| it.node == id)).count()
+        };
+        (count > 0 && 2 * count >= voters.len()).then_some(*best)
     });
     chosen.next().filter(|_| chosen.next().is_none())
+}
+
+/// A log that would win an election has every acknowledged write (§5.4.1), and the missing logs
+/// acknowledge no more. Half of the voters are too few for that: with one voter more or less, in a
+/// configuration that `source` does not have, the other half may have gone on.
+fn find_doubt(source: &ClusterView, views: &[&ClusterView]) -> Option<&'static str> {
+    if source.missing_log().is_some_and(|it| it.joint) {
+        return Some("the members were being changed");
+    }
+    let is_majority = 2 * count_named_voters(source, views) > voter_ids(source).len();
+    (!is_majority).then_some("no majority of the voters confirms it")
+}
+
+fn voter_ids(view: &ClusterView) -> Vec<u64> {
+    view.members.iter().filter(|member| member.is_voter()).map(|member| member.id).collect()
+}
+
+/// The voters of `source` whose missing logs end no later than its own. They count by directory,
+/// because a replaced node has the id of a voter that may have acknowledged more.
+fn count_named_voters(source: &ClusterView, views: &[&ClusterView]) -> usize {
+    let Some(missing) = source.missing_log() else { return 0 };
+    let end = (missing.last_term, missing.last_index);
+    let named = views.iter().filter(|it| missing.voter_directories.contains(&it.incarnation));
+    named.filter(|it| last_log_position(it).is_some_and(|own| own <= end)).count()
 }
 
 /// The term and index at which a missing log ends, if the node's memory has all of it. A node that
@@ -142,18 +147,38 @@ mod tests {
         assert_eq!(chosen_backup_source(&views), None, "either cluster may be meant");
     }
 
-    #[test]
-    fn backup_source_does_not_count_replaced_node_as_voter() {
+    /// Nodes 1 and 3 have lost the directories `a` and `c`. The log of node 3 is the longer, and has so many
+    /// voters, with these directories. Returns whether its backup is beyond doubt, if it is chosen.
+    fn is_certain(voters: u64, directories: &[&str], joint: bool) -> Option<bool> {
         let mut views = voter_views(&[Some((1, 5)), None, Some((1, 9))]);
         for (view, directory) in views.iter_mut().zip(["a", "b", "c"]) {
             view.incarnation = directory.to_owned();
         }
-        for (directories, source) in
-            [("a,b,c", Some(3)), ("b,c,d", None), ("c", Some(3)), ("", Some(3))]
-        {
-            let members = without_replaced(views.iter().collect(), directories);
-            assert_eq!(choose_source(&members).map(|view| view.node), source, "{directories}");
+        for id in 4..=voters {
+            views[2]
+                .members
+                .push(serde_json::from_value(json!({ "id": id, "kind": "voter" })).unwrap());
         }
+        let missing = views[2].log.missing.as_mut().unwrap();
+        missing.voter_directories = directories.iter().map(ToString::to_string).collect();
+        missing.joint = joint;
+        let views = Vec::from_iter(&views);
+        choose_source(&views).map(|source| find_doubt(source, &views).is_none())
+    }
+
+    #[test]
+    fn backup_source_does_not_count_replaced_node_as_voter() {
+        assert_eq!(is_certain(3, &["b", "c", "d"], false), None);
+        assert_eq!(is_certain(3, &["c", "d"], false), Some(false));
+    }
+
+    #[test]
+    fn backup_source_is_certain_only_with_majority_of_named_voters() {
+        assert_eq!(is_certain(3, &["a", "b", "c"], false), Some(true));
+        assert_eq!(is_certain(3, &["a", "c"], false), Some(true));
+        assert_eq!(is_certain(3, &[], false), Some(false), "an earlier release names none");
+        assert_eq!(is_certain(4, &["a", "b", "c", "d"], false), Some(false));
+        assert_eq!(is_certain(3, &["a", "b", "c"], true), Some(false));
     }
 
     #[test]
