@@ -280,8 +280,8 @@ async fn save(client: &Client, file: &Path, stale: bool) -> Result<(), RequestEr
             ));
             if let Some(why) = doubt {
                 tell(&format!(
-                    "warning: this backup may lack acknowledged writes, because {why}. Before you \
-                    restore it, save each other node with --stale or --data-dir, and compare"
+                    "warning: this backup may lack acknowledged writes, because {why}. Keep the \
+                    other nodes' data, and see \"A data directory was deleted\" in docs/trouble.md"
                 ));
             }
             from(&client.with_endpoints(vec![address]), true).await

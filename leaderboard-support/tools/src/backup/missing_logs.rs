@@ -64,11 +64,7 @@ fn choose_source<'a>(views: &[&'a ClusterView]) -> Option<&'a ClusterView> {
     let mut chosen = clusters.values().filter_map(|lost| {
         let best = lost.iter().max_by_key(|view| last_log_position(view))?;
         let voters = voter_ids(best);
-        let count = if best.missing_log()?.voter_directories.len() == voters.len() {
-            count_named_voters(best, lost)
-        } else {
-            voters.iter().filter(|&&id| lost.iter().any(|it| it.node == id)).count()
-        };
+        let count = voters.iter().filter(|&&id| lost.iter().any(|it| it.node == id)).count();
         (count > 0 && 2 * count >= voters.len()).then_some(*best)
     });
     chosen.next().filter(|_| chosen.next().is_none())
@@ -78,24 +74,28 @@ fn choose_source<'a>(views: &[&'a ClusterView]) -> Option<&'a ClusterView> {
 /// acknowledge no more. Half of the voters are too few for that: with one voter more or less, in a
 /// configuration that `source` does not have, the other half may have gone on.
 fn find_doubt(source: &ClusterView, views: &[&ClusterView]) -> Option<&'static str> {
-    if source.missing_log().is_some_and(|it| it.joint) {
+    let missing = source.missing_log().expect("a source has lost its log");
+    if missing.joint {
         return Some("the members were being changed");
     }
-    let is_majority = 2 * count_named_voters(source, views) > voter_ids(source).len();
-    (!is_majority).then_some("no majority of the voters confirms it")
+    if views.iter().any(|view| view.commit_index > missing.last_index) {
+        return Some("another node has committed more");
+    }
+    let end = (missing.last_term, missing.last_index);
+    let confirms = |view: &ClusterView| {
+        // By directory, because a replaced node has the id of a voter that may have acknowledged more.
+        missing.voter_directories.contains(&view.incarnation)
+            // A damaged log has lost entries that it had acknowledged.
+            && !view.log.limping
+            && last_log_position(view).is_some_and(|own| own <= end)
+    };
+    let confirmations = views.iter().filter(|view| confirms(view)).count();
+    (2 * confirmations <= voter_ids(source).len())
+        .then_some("no majority of the voters confirms it")
 }
 
 fn voter_ids(view: &ClusterView) -> Vec<u64> {
     view.members.iter().filter(|member| member.is_voter()).map(|member| member.id).collect()
-}
-
-/// The voters of `source` whose missing logs end no later than its own. They count by directory,
-/// because a replaced node has the id of a voter that may have acknowledged more.
-fn count_named_voters(source: &ClusterView, views: &[&ClusterView]) -> usize {
-    let Some(missing) = source.missing_log() else { return 0 };
-    let end = (missing.last_term, missing.last_index);
-    let named = views.iter().filter(|it| missing.voter_directories.contains(&it.incarnation));
-    named.filter(|it| last_log_position(it).is_some_and(|own| own <= end)).count()
 }
 
 /// The term and index at which a missing log ends, if the node's memory has all of it. A node that
@@ -107,6 +107,7 @@ fn last_log_position(view: &ClusterView) -> Option<(u64, u64)> {
 
 #[cfg(test)]
 mod tests {
+    use leaderboard_app_http::health::view::MissingView;
     use serde_json::json;
 
     use super::*;
@@ -147,38 +148,38 @@ mod tests {
         assert_eq!(chosen_backup_source(&views), None, "either cluster may be meant");
     }
 
-    /// Nodes 1 and 3 have lost the directories `a` and `c`. The log of node 3 is the longer, and has so many
-    /// voters, with these directories. Returns whether its backup is beyond doubt, if it is chosen.
-    fn is_certain(voters: u64, directories: &[&str], joint: bool) -> Option<bool> {
+    /// Whether the backup is in doubt after this change. Nodes 1 and 3 have lost their logs, and that of
+    /// node 3 is the longer.
+    fn has_doubt(change: impl FnOnce(&mut [ClusterView])) -> bool {
         let mut views = voter_views(&[Some((1, 5)), None, Some((1, 9))]);
-        for (view, directory) in views.iter_mut().zip(["a", "b", "c"]) {
-            view.incarnation = directory.to_owned();
+        for (at, directory) in ["a", "b", "c"].into_iter().enumerate() {
+            views[at].incarnation = directory.to_owned();
+            log_of_source(&mut views).voter_directories.push(directory.to_owned());
         }
-        for id in 4..=voters {
-            views[2]
-                .members
-                .push(serde_json::from_value(json!({ "id": id, "kind": "voter" })).unwrap());
-        }
-        let missing = views[2].log.missing.as_mut().unwrap();
-        missing.voter_directories = directories.iter().map(ToString::to_string).collect();
-        missing.joint = joint;
+        change(&mut views);
         let views = Vec::from_iter(&views);
-        choose_source(&views).map(|source| find_doubt(source, &views).is_none())
+        find_doubt(choose_source(&views).unwrap(), &views).is_some()
+    }
+
+    fn log_of_source(views: &mut [ClusterView]) -> &mut MissingView {
+        views[2].log.missing.as_mut().unwrap()
     }
 
     #[test]
-    fn backup_source_does_not_count_replaced_node_as_voter() {
-        assert_eq!(is_certain(3, &["b", "c", "d"], false), None);
-        assert_eq!(is_certain(3, &["c", "d"], false), Some(false));
+    fn backup_source_without_majority_of_intact_named_voters_is_in_doubt() {
+        assert!(!has_doubt(|_| {}));
+        assert!(has_doubt(|views| views[0].incarnation = "replaced".to_owned()));
+        assert!(has_doubt(|views| views[0].log.limping = true));
+        assert!(has_doubt(|views| log_of_source(views).voter_directories.clear()));
+        assert!(has_doubt(|views| log_of_source(views).joint = true));
+        let fourth = serde_json::from_value(json!({ "id": 4, "kind": "voter" })).unwrap();
+        assert!(has_doubt(|views| views[2].members.push(fourth)));
     }
 
     #[test]
-    fn backup_source_is_certain_only_with_majority_of_named_voters() {
-        assert_eq!(is_certain(3, &["a", "b", "c"], false), Some(true));
-        assert_eq!(is_certain(3, &["a", "c"], false), Some(true));
-        assert_eq!(is_certain(3, &[], false), Some(false), "an earlier release names none");
-        assert_eq!(is_certain(4, &["a", "b", "c", "d"], false), Some(false));
-        assert_eq!(is_certain(3, &["a", "b", "c"], true), Some(false));
+    fn backup_source_behind_commit_index_of_other_node_is_in_doubt() {
+        assert!(!has_doubt(|views| views[1].commit_index = 9));
+        assert!(has_doubt(|views| views[1].commit_index = 10));
     }
 
     #[test]
