@@ -1,23 +1,28 @@
 //! The source of a backup when so many nodes have lost their log files that none can lead.
+//!
+//! **The backup has every acknowledged write, or the command says why it may not.** A doubt is no
+//! reason to refuse, because the memory of these nodes may be the last copy.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
-use http::Request;
 use leaderboard_app_http::address::NodeAddress;
-use leaderboard_app_http::headers::RAFT_DIRECTORIES;
 
 use crate::client::Client;
 use crate::client::view::ClusterView;
-use crate::output::print_progress;
 
 /// The time limit of each node, which answers from its memory.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A node whose memory has every acknowledged write, and its address. `None` unless enough nodes
-/// without their logs answer.
-pub(super) async fn find_backup_source(client: &Client) -> Option<(u64, NodeAddress)> {
+pub(super) struct BackupSource {
+    pub(super) node: u64,
+    pub(super) address: NodeAddress,
+    /// Why its memory may lack acknowledged writes.
+    pub(super) doubt: Option<&'static str>,
+}
+
+/// `None` unless enough nodes without their logs answer.
+pub(super) async fn find_backup_source(client: &Client) -> Option<BackupSource> {
     let view_at = async |address: &NodeAddress| {
         client.fetch_view(address.as_str(), STATUS_TIMEOUT).await.ok().map(|(view, _)| view)
     };
@@ -33,51 +38,24 @@ pub(super) async fn find_backup_source(client: &Client) -> Option<(u64, NodeAddr
     members.sort_by_key(NodeAddress::to_string);
     members.dedup_by_key(|address| address.to_string());
     // Last, so that a node's own address replaces that of a balancer, which may ask any node.
-    for address in members {
-        let Some(view) = view_at(&address).await else { continue };
-        nodes.insert(identity(&view), (address, view));
+    for address in &members {
+        let Some(view) = view_at(address).await else { continue };
+        nodes.insert(identity(&view), (address.clone(), view));
     }
     let views = Vec::from_iter(nodes.values().map(|(_, view)| view));
     let source = choose_source(&views)?;
     let (address, _) = nodes.get(&identity(source))?;
-    if source.bootstrapping {
-        return Some((source.node, address.clone())); // Its log does not name all voters' directories yet.
-    }
-    let Some(directories) = fetch_directories(client, address).await else {
-        print_progress(&format!(
-            "node {} has lost its log files, and sends no backup now: keep it running, and try again",
-            source.node
-        ));
-        return None;
+    let may_be_balancer = members.iter().all(|member| member.as_str() != address.as_str());
+    let doubt = if may_be_balancer {
+        Some("that node does not answer at its own address, and a balancer may ask another")
+    } else {
+        find_doubt(source, &views)
     };
-    let confirmed = choose_source(&without_replaced(views, &directories))?;
-    (identity(confirmed) == identity(source)).then(|| (source.node, address.clone()))
+    Some(BackupSource { node: source.node, address: address.clone(), doubt })
 }
 
-/// The ids of the members' directories, which only the head of this node's backup has.
-async fn fetch_directories(client: &Client, address: &NodeAddress) -> Option<String> {
-    let path = "/v1/backup?consistency=stale";
-    let head = client.send(address.as_str(), path, Request::builder(), Bytes::new());
-    let head = tokio::time::timeout(client.timeout, head).await.ok()?.ok()?;
-    let ids = head.headers().get(RAFT_DIRECTORIES).and_then(|it| it.to_str().ok());
-    head.status().is_success().then(|| ids.unwrap_or_default().to_owned())
-}
-
-/// A replaced node must not count as the voter with its id: that one may have acknowledged more.
-fn without_replaced<'a>(
-    mut views: Vec<&'a ClusterView>,
-    directories: &str,
-) -> Vec<&'a ClusterView> {
-    // A log of an early release names no directories, and its node tells at most its own.
-    if directories.contains(',') {
-        views.retain(|view| directories.split(',').any(|id| id == view.incarnation));
-    }
-    views
-}
-
-/// Every acknowledged write is in the logs of a majority. If half of the voters have lost their
-/// files, one of them is in each majority, and so the most up-to-date of their logs has all those
-/// writes (§5.4.1). `None` also if that holds for several clusters, because either may be meant.
+/// The most up-to-date of the missing logs, if they are those of at least half of its voters. `None`
+/// also if that holds for several clusters, because either may be meant.
 fn choose_source<'a>(views: &[&'a ClusterView]) -> Option<&'a ClusterView> {
     let mut clusters: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for &view in views.iter().filter(|view| last_log_position(view).is_some()) {
@@ -85,12 +63,39 @@ fn choose_source<'a>(views: &[&'a ClusterView]) -> Option<&'a ClusterView> {
     }
     let mut chosen = clusters.values().filter_map(|lost| {
         let best = lost.iter().max_by_key(|view| last_log_position(view))?;
-        let voters = best.members.iter().filter(|member| member.is_voter());
-        let count =
-            voters.clone().filter(|voter| lost.iter().any(|it| it.node == voter.id)).count();
-        (count > 0 && 2 * count >= voters.count()).then_some(*best)
+        let voters = voter_ids(best);
+        let count = voters.iter().filter(|&&id| lost.iter().any(|it| it.node == id)).count();
+        (count > 0 && 2 * count >= voters.len()).then_some(*best)
     });
     chosen.next().filter(|_| chosen.next().is_none())
+}
+
+/// A log that would win an election has every acknowledged write (§5.4.1), and the missing logs
+/// acknowledge no more. Half of the voters are too few for that: with one voter more or less, in a
+/// configuration that `source` does not have, the other half may have gone on.
+fn find_doubt(source: &ClusterView, views: &[&ClusterView]) -> Option<&'static str> {
+    let missing = source.missing_log().expect("a source has lost its log");
+    if missing.joint {
+        return Some("the members were being changed");
+    }
+    if views.iter().any(|view| view.commit_index > missing.last_index) {
+        return Some("another node has committed more");
+    }
+    let end = (missing.last_term, missing.last_index);
+    let confirms = |view: &ClusterView| {
+        // By directory, because a replaced node has the id of a voter that may have acknowledged more.
+        missing.voter_directories.contains(&view.incarnation)
+            // A damaged log has lost entries that it had acknowledged.
+            && !view.log.limping
+            && last_log_position(view).is_some_and(|own| own <= end)
+    };
+    let confirmations = views.iter().filter(|view| confirms(view)).count();
+    (2 * confirmations <= voter_ids(source).len())
+        .then_some("no majority of the voters confirms it")
+}
+
+fn voter_ids(view: &ClusterView) -> Vec<u64> {
+    view.members.iter().filter(|member| member.is_voter()).map(|member| member.id).collect()
 }
 
 /// The term and index at which a missing log ends, if the node's memory has all of it. A node that
@@ -102,6 +107,7 @@ fn last_log_position(view: &ClusterView) -> Option<(u64, u64)> {
 
 #[cfg(test)]
 mod tests {
+    use leaderboard_app_http::health::view::MissingView;
     use serde_json::json;
 
     use super::*;
@@ -142,18 +148,38 @@ mod tests {
         assert_eq!(chosen_backup_source(&views), None, "either cluster may be meant");
     }
 
-    #[test]
-    fn backup_source_does_not_count_replaced_node_as_voter() {
+    /// Whether the backup is in doubt after this change. Nodes 1 and 3 have lost their logs, and that of
+    /// node 3 is the longer.
+    fn has_doubt(change: impl FnOnce(&mut [ClusterView])) -> bool {
         let mut views = voter_views(&[Some((1, 5)), None, Some((1, 9))]);
-        for (view, directory) in views.iter_mut().zip(["a", "b", "c"]) {
-            view.incarnation = directory.to_owned();
+        for (at, directory) in ["a", "b", "c"].into_iter().enumerate() {
+            views[at].incarnation = directory.to_owned();
+            log_of_source(&mut views).voter_directories.push(directory.to_owned());
         }
-        for (directories, source) in
-            [("a,b,c", Some(3)), ("b,c,d", None), ("c", Some(3)), ("", Some(3))]
-        {
-            let members = without_replaced(views.iter().collect(), directories);
-            assert_eq!(choose_source(&members).map(|view| view.node), source, "{directories}");
-        }
+        change(&mut views);
+        let views = Vec::from_iter(&views);
+        find_doubt(choose_source(&views).unwrap(), &views).is_some()
+    }
+
+    fn log_of_source(views: &mut [ClusterView]) -> &mut MissingView {
+        views[2].log.missing.as_mut().unwrap()
+    }
+
+    #[test]
+    fn backup_source_without_majority_of_intact_named_voters_is_in_doubt() {
+        assert!(!has_doubt(|_| {}));
+        assert!(has_doubt(|views| views[0].incarnation = "replaced".to_owned()));
+        assert!(has_doubt(|views| views[0].log.limping = true));
+        assert!(has_doubt(|views| log_of_source(views).voter_directories.clear()));
+        assert!(has_doubt(|views| log_of_source(views).joint = true));
+        let fourth = serde_json::from_value(json!({ "id": 4, "kind": "voter" })).unwrap();
+        assert!(has_doubt(|views| views[2].members.push(fourth)));
+    }
+
+    #[test]
+    fn backup_source_behind_commit_index_of_other_node_is_in_doubt() {
+        assert!(!has_doubt(|views| views[1].commit_index = 9));
+        assert!(has_doubt(|views| views[1].commit_index = 10));
     }
 
     #[test]
