@@ -34,7 +34,9 @@ export function verdict() {
   if (missing.length > 0) {
     const down = clause(missing.filter((n) => n.state === "down"), "down");
     const cut = clause(missing.filter((n) => n.state !== "down"), "cut off");
-    return `Accepting writes${down}${cut}`;
+    // The remaining voters may all be needed, and one with a full disk stores nothing.
+    const fit = nodes.filter((n) => n.votes && n.serves && !n.unfit).length;
+    return `${fit * 2 > size ? "Accepting writes" : "Something needs a look"}${down}${cut}`;
   }
   const { findings, onlyFrom } = cluster.view;
   const hasProblem = findings.some((f) => f.kind !== "note") || nodes.some((n) => n.unfit);

@@ -24,6 +24,7 @@ const _: () = assert!(
 type FileHandler = Box<dyn Fn(&Request) -> Response + Send + Sync>;
 
 /// Serves the description. Made at the first request, so that a start does not wait for it.
+/// The lock keeps the work of a request that is cancelled meanwhile.
 static HANDLER: LazyLock<FileHandler> = LazyLock::new(|| {
     let json = serde_json::to_vec(&build_document().finish()).expect("a JSON value can be written");
     Box::new(page::file_handler("application/json", json.into()))
