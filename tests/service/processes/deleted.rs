@@ -8,7 +8,7 @@ use leaderboard_app_state::backup::Head;
 use leaderboard_app_state::snapshot;
 use service_tests::Result;
 use service_tests::client::Client;
-use service_tests::cluster::Cluster;
+use service_tests::cluster::{Cluster, run_command};
 use service_tests::polling::Polling;
 use service_tests::votes::{Outcome, Vote};
 
@@ -19,6 +19,13 @@ pub(crate) async fn backup_after_deleting_all_directories_is_complete(
     keep: &Path,
 ) -> Result<()> {
     let client = Client::new();
+    // Only a log that names the voters' directories gives a backup without a warning.
+    for id in 1..=3 {
+        let (polling, address) = (Polling::start(), cluster.address_of(id));
+        while !client.get_text(address, "/v1/cluster").await?.contains(r#""bootstrapping":false"#) {
+            polling.sleep_or_fail("the log names no directories").await?;
+        }
+    }
     let vote =
         |player: &str| Vote { player: player.to_owned(), score: 1, key: Some(player.into()) };
     for (players, ids) in [(["a", "b"], &[1][..]), (["c", "d"], &[2, 3])] {
@@ -53,7 +60,9 @@ pub(crate) async fn backup_after_deleting_all_directories_is_complete(
     cluster.run_command(&["snapshot"], &[2]).await.expect_err("there is no directory");
 
     let file = keep.join("last.backup");
-    cluster.run_command(&["backup", "save", &file.to_string_lossy()], &[1]).await?;
+    let (is_saved, said) =
+        run_command(&["backup", "save", &file.to_string_lossy()], &[cluster.address_of(1)]).await?;
+    assert!(is_saved && !said.contains("may lack"), "{said}");
     let mut saved = BufReader::new(File::open(file)?);
     Head::read(&mut saved)?;
     assert_eq!(snapshot::check(&mut saved)?.scores, 4);

@@ -50,7 +50,6 @@ impl Site {
 }
 
 #[test]
-#[ignore = "slow: left to the gate"]
 fn votes_under_random_faults_count_once() {
     let seeds = std::env::var("MINI_SEEDS").map_or(1, |it| it.parse().unwrap());
     for seed in 1..=seeds {

@@ -80,6 +80,7 @@ fn config(dir: &Path) -> NodeConfig {
 #[tokio::test]
 async fn first_release_node_api_still_works() {
     let dir = tempfile::tempdir().unwrap();
+    // Only its signature is checked, because its default timeouts are too short for a busy machine.
     let _unstarted = LocalCluster::start(dir.path(), 3, |_| Counter::default());
     let cluster =
         LocalCluster::start_with(dir.path(), 3, |_| Counter::default(), configure_for_test);

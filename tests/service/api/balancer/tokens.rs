@@ -382,8 +382,14 @@ fn default_rate_limit_is_per_player() {
         let service = Service::start_with(without_limit).await;
         let line = format!("GET {TOP}");
         for at in service.endpoints() {
-            // Each request has a new token.
-            let flood = async { while at.status(&line, &token("alice"), "").await != 429 {} };
+            let flood = async {
+                for number in 0..u64::MAX {
+                    let new_token = token_with("jti", json!(number.to_string()));
+                    if at.status(&line, &new_token, "").await == 429 {
+                        break;
+                    }
+                }
+            };
             with_timeout("the rate limit", flood).await;
             assert_eq!(at.status(&line, &token("bob"), "").await, 200);
         }

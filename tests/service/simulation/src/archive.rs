@@ -167,7 +167,7 @@ impl<'a> Archive<'a> {
         if !site.had_wrong_clock()
             && let Err(violation) = self.check_time(&reach).await
         {
-            // A known limit: after a pause, the messages that have waited look like clocks that lag.
+            // A documented limit: after a pause, the messages that have waited look like clocks that lag.
             let had_long_pause = site.longest_pause.get() >= AHEAD_MAX;
             if !(had_long_pause && violation.contains("a clock was ahead")) {
                 return Err(violation);

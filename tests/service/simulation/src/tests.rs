@@ -31,7 +31,7 @@ fn short_run_keeps_all_promises() {
             nemesis.inject_faults_for(&cluster, Duration::from_secs(3)).await;
             nemesis.heal_all();
             check_final_state(&site, &cluster).await.unwrap();
-            println!("{:?} {:?}", site.counts.borrow(), cluster.history.stats());
+            assert!(cluster.history.stats().contains_key("acknowledged"));
         };
         let supervisors = async {
             loop {
