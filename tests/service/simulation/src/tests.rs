@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::select;
 use raft_testkit::World;
 
-use crate::clients::History;
+use crate::clients::{History, MIDNIGHT};
 use crate::cluster::Cluster;
 use crate::nemesis::Nemesis;
 use crate::oracles::{check_final_state, check_status};
@@ -20,6 +20,7 @@ const SEED: u64 = 4;
 fn short_run_keeps_all_promises() {
     World::run(SEED, async |world| {
         world.set_idle_interval(Duration::from_millis(50));
+        world.set_epoch(MIDNIGHT.saturating_sub(Duration::from_secs(10)));
         let site = Rc::new(RunContext::new(world.clone(), SEED));
         let cluster = Cluster::new(&site, "game", &[1, 2, 3], History::new("a"));
         cluster.nodes().iter().for_each(|node| node.is_enabled.set(true));
