@@ -29,8 +29,8 @@ pub(crate) struct Cluster {
     pub(crate) uses_dns: bool,
     /// Whether the names follow from the numbers, as in a `StatefulSet`.
     pub(crate) has_ordinal_names: bool,
-    /// Whether the nodes keep only a few idempotency keys.
-    pub(crate) has_few_keys: bool,
+    /// How many idempotency keys the nodes keep, if only a few.
+    pub(crate) keys_max: Option<usize>,
     pub(crate) has_little_memory: bool,
     pub(crate) election_timeout: Duration,
     /// The nodes take these priorities in turn, by their numbers.
@@ -62,7 +62,8 @@ impl Cluster {
     ) -> Rc<Self> {
         let election = random_election_timeout_ms(site);
         let heartbeat = if election == 300 { 50 } else { election / 4 };
-        let keys = site.pick(&[" --keys-max 3", " --keys-max 30", "", ""]).unwrap_or_default();
+        let keys_max = site.pick(&[Some(3), Some(30), None, None]).flatten();
+        let keys = keys_max.map(|max| format!(" --keys-max {max}")).unwrap_or_default();
         // A backup may be too large for that.
         let has_little_memory = site.one_in(5)
             && !site.has_happened(Kind::Restore)
@@ -87,7 +88,7 @@ impl Cluster {
             election_timeout: Duration::from_millis(election),
             priorities,
             usual_options: random_options(site),
-            has_few_keys: !keys.is_empty(),
+            keys_max,
             options,
             members: RefCell::default(),
             next_members: RefCell::default(),

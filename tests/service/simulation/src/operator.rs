@@ -173,7 +173,9 @@ impl Operator {
                 }
                 // Without its checkpoint, only the key keeps the first batch from counting twice.
                 let has_checkpoint = site.files.path().join(format!("{name}.import")).exists();
-                if !has_checkpoint && (cluster.has_few_keys || site.has_happened(Kind::Buggify)) {
+                if !has_checkpoint
+                    && (cluster.keys_max.is_some() || site.has_happened(Kind::Buggify))
+                {
                     break;
                 }
                 site.sleep_random(100..=2000).await;

@@ -161,12 +161,12 @@ async fn launch(site: &RunContext, cluster: &Rc<Cluster>) -> Result<(), Violatio
     }
     (0..site.random_in(1..=2)).for_each(|_| cluster.add_balancer());
     let traits = [
-        (cluster.has_few_keys, Kind::FewKeys),
+        (cluster.keys_max.is_some(), Kind::FewKeys),
         (cluster.has_little_memory, Kind::LittleMemory),
         (site.has_api_keys, Kind::ApiKeys),
     ];
     traits.iter().filter(|(has, _)| *has).for_each(|(_, kind)| site.count_event(*kind));
-    if cluster.has_few_keys || site.has_happened(Kind::Buggify) {
+    if cluster.keys_max.is_some() || site.has_happened(Kind::Buggify) {
         // Until the first leader has raised the version of commands, a key may go too early.
         site.world.sleep(Duration::from_secs(8)).await;
     }

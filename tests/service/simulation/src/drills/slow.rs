@@ -71,8 +71,10 @@ impl Drill<'_> {
         let (slowness, nodes) = (Slowness::random(site, NEEDED_MS_MAX), cluster.nodes());
         let healthy = if kind == Kind::AllSlow { &nodes } else { followers };
         let mut callers = self.callers(healthy, slowness.latency());
+        // The keys limit the writes in flight: one that more writes overtake is refused as a late copy.
+        let lacks_keys = cluster.keys_max.is_some_and(|max| max < 2 * callers.all.len());
         // Where commands go one by one, the load must stay below half of what the nodes carry.
-        if slowness.work == Some(Work::Apply) || site.has_happened(Kind::Buggify) {
+        if slowness.work == Some(Work::Apply) || site.has_happened(Kind::Buggify) || lacks_keys {
             callers.all = site.shuffled(callers.all);
             callers.all.truncate(LIGHT_CALLERS);
             callers.rest += 2 * slowness.latency() * LIGHT_CALLERS as u32;
