@@ -270,18 +270,19 @@ async fn save(client: &Client, file: &Path, stale: bool) -> Result<(), RequestEr
     };
     match from(client, stale).await {
         Err(error @ (RequestError::Refused(_) | RequestError::NotSent(_))) if !stale => {
-            let Some(BackupSource { node, address, doubt }) =
+            let Some(BackupSource { node, address, last: (term, index), doubt }) =
                 missing_logs::find_backup_source(client).await
             else {
-                return Err(error);
+                return Err(missing_logs::add_advice(error));
             };
             tell(&format!(
                 "too many nodes have lost their log files: saving the memory of node {node}"
             ));
             if let Some(why) = doubt {
                 tell(&format!(
-                    "warning: this backup may lack acknowledged writes, because {why}. Keep the \
-                    other nodes' data, and see \"A data directory was deleted\" in docs/trouble.md"
+                    "warning: this backup may lack acknowledged writes, because {why}. It ends at \
+                    entry {index} of term {term}. Save each other node too, with --stale or \
+                    --data-dir, and prefer a backup of a higher term to one with more entries"
                 ));
             }
             from(&client.with_endpoints(vec![address]), true).await

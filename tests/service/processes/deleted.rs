@@ -67,5 +67,13 @@ pub(crate) async fn backup_after_deleting_all_directories_is_complete(
     Head::read(&mut saved)?;
     assert_eq!(snapshot::check(&mut saved)?.scores, 4);
     assert_eq!(cluster.stop(1).await?, Some(4));
+
+    // One of three voters is too few to choose from, but its memory can be saved.
+    assert_eq!(cluster.stop(2).await?, Some(4));
+    let file = keep.join("alone.backup").to_string_lossy().into_owned();
+    let refusal = cluster.run_command(&["backup", "save", &file], &[3]).await.expect_err("alone");
+    assert!(refusal.to_string().contains("with --stale"), "{refusal}");
+    let said = cluster.run_command(&["backup", "save", &file, "--stale"], &[3]).await?;
+    assert!(said.contains("scores: 4"), "{said}");
     Ok(())
 }

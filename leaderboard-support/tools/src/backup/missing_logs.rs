@@ -9,6 +9,7 @@ use std::time::Duration;
 use leaderboard_app_http::address::NodeAddress;
 
 use crate::client::Client;
+use crate::client::request_error::RequestError;
 use crate::client::view::ClusterView;
 
 /// The time limit of each node, which answers from its memory.
@@ -17,6 +18,8 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct BackupSource {
     pub(super) node: u64,
     pub(super) address: NodeAddress,
+    /// The term and index of its last entry.
+    pub(super) last: (u64, u64),
     /// Why its memory may lack acknowledged writes.
     pub(super) doubt: Option<&'static str>,
 }
@@ -51,7 +54,21 @@ pub(super) async fn find_backup_source(client: &Client) -> Option<BackupSource> 
     } else {
         find_doubt(source, &views)
     };
-    Some(BackupSource { node: source.node, address: address.clone(), doubt })
+    let last = last_log_position(source)?;
+    Some(BackupSource { node: source.node, address: address.clone(), last, doubt })
+}
+
+/// For when no source is found. A node without its log advises the very command that has failed.
+pub(super) fn add_advice(mut error: RequestError) -> RequestError {
+    if let RequestError::Refused(refusal) = &mut error
+        && refusal.code == "log_missing"
+    {
+        refusal.detail.push_str(
+            "\nStop no node yet. List all nodes in --endpoints, and no balancer. If that fails \
+            too, save each node alone, with --stale.",
+        );
+    }
+    error
 }
 
 /// The most up-to-date of the missing logs, if they are those of at least half of its voters. `None`
