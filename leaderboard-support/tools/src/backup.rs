@@ -216,7 +216,11 @@ pub(crate) async fn backup(args: &BackupArgs) -> Result<(), Failure> {
                 let message = "a terminal can't show a backup: redirect the output".to_owned();
                 return Err(Failure { exit_code: BAD_USAGE, message });
             }
-            save(&client, file, *stale).await.map_err(|error| error.into_failure(client.guessing))
+            let saved = save(&client, file, *stale).await;
+            if !stale {
+                missing_logs::warn_of_missing_logs(&client).await;
+            }
+            saved.map_err(|error| error.into_failure(client.guessing))
         }
         BackupCommand::Verify { file } if file.is_dir() => verify_archive(file),
         BackupCommand::Verify { file } => verify(file).map(|about| print_line(&about)),
@@ -265,30 +269,45 @@ async fn save(client: &Client, file: &Path, stale: bool) -> Result<(), RequestEr
         if file == Path::new("-") {
             download_to_stdout(client, path, false, BUFFER_BYTES).await
         } else {
-            download(client, path, file, PRIVATE, verify).await
+            let check = if stale { verify_backup_of_one_node } else { verify };
+            download(client, path, file, PRIVATE, check).await
         }
     };
     match from(client, stale).await {
         Err(error @ (RequestError::Refused(_) | RequestError::NotSent(_))) if !stale => {
-            let Some(BackupSource { node, address, last: (term, index), doubt }) =
+            let Some(BackupSource { node, address, doubt }) =
                 missing_logs::find_backup_source(client).await
             else {
-                return Err(missing_logs::add_advice(error));
+                return Err(error);
             };
             tell(&format!(
                 "too many nodes have lost their log files: saving the memory of node {node}"
             ));
             if let Some(why) = doubt {
                 tell(&format!(
-                    "warning: this backup may lack acknowledged writes, because {why}. It ends at \
-                    entry {index} of term {term}. Save each other node too, with --stale or \
-                    --data-dir, and prefer a backup of a higher term to one with more entries"
+                    "warning: this backup may lack acknowledged writes, because {why}. Keep the \
+                    other nodes' data, and see \"A data directory was deleted\" in the manual"
                 ));
             }
             from(&client.with_endpoints(vec![address]), true).await
         }
         saved => saved,
     }
+}
+
+fn verify_backup_of_one_node(file: &Path) -> Result<String, Failure> {
+    let about = verify(file)?;
+    let head = File::open(file).and_then(|it| Head::read(&mut BufReader::new(it)));
+    tell_last_entry(&head.map_err(|error| file_failure(file, &error))?);
+    Ok(about)
+}
+
+/// For the choice among several nodes: a longer log of an earlier term can lack acknowledged writes.
+fn tell_last_entry(Head { position, .. }: &Head) {
+    tell(&format!(
+        "this node's state ends in term {}, at entry {}",
+        position.term.0, position.index.0
+    ));
 }
 
 /// Checks the whole backup, and describes its contents. The memory for this does not grow with the
@@ -336,6 +355,7 @@ fn save_from_data_dir(dir: &Path, to: &Path) -> Result<(), Failure> {
         tell(&format!("its disk has lost entries, up to {lost}: another node may have them"));
     }
     let head = Head { cluster, position, taken: timestamp };
+    tell_last_entry(&head);
     write_file(to, |file| head.write(file).and_then(|()| state.write(file)))
 }
 

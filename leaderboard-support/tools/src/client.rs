@@ -19,6 +19,7 @@ use keyed_write::{KeyedWrite, LatestIndex};
 use leaderboard_app_http::address::{NodeAddress, NodeAddressError};
 use leaderboard_app_http::body::Body;
 use leaderboard_app_http::connector::Connector;
+use leaderboard_app_http::greeting::PROBE_TARGET;
 use leaderboard_app_http::headers::{IDEMPOTENCY_SINCE, RAFT_CLUSTER, REQUEST_ID};
 use leaderboard_app_http::model::missing_scope;
 use leaderboard_app_http::node_answer;
@@ -327,6 +328,16 @@ impl Client {
         }
         self.latest_index.record(answer.headers());
         Ok(answer)
+    }
+
+    /// Why the server at this address serves no reads, of whichever cluster it is. It gets no key.
+    pub(crate) async fn probe_refusal(&self, endpoint: &str) -> Option<Refusal> {
+        let client = Self { key: None, ..self.for_any_cluster() };
+        let answer = client.send(endpoint, PROBE_TARGET, Request::builder(), Bytes::new()).await;
+        match read_response(answer.ok()?).await {
+            Err(RequestError::Refused(refusal)) => Some(refusal),
+            _ => None,
+        }
     }
 
     /// The view from this address, of whichever cluster it belongs to.

@@ -56,6 +56,12 @@ pub(crate) async fn backup_after_deleting_all_directories_is_complete(
         let status =
             cluster.run_command(&["status"], &[1, 2, 3]).await.expect_err("a log is missing");
         assert!(status.to_string().contains("the log of node 1 is missing"), "{status}");
+
+        // Also if an earlier endpoint gives a backup, which may be that of a new, empty cluster.
+        let file = keep.join(players[0]).to_string_lossy().into_owned();
+        let endpoints = [2, 3, 1].map(|id| cluster.address_of(id));
+        let (_, said) = run_command(&["backup", "save", &file], &endpoints).await?;
+        assert!(said.contains(&format!("{} has lost its log files", endpoints[2])), "{said}");
     }
     cluster.run_command(&["snapshot"], &[2]).await.expect_err("there is no directory");
 
@@ -71,9 +77,10 @@ pub(crate) async fn backup_after_deleting_all_directories_is_complete(
     // One of three voters is too few to choose from, but its memory can be saved.
     assert_eq!(cluster.stop(2).await?, Some(4));
     let file = keep.join("alone.backup").to_string_lossy().into_owned();
-    let refusal = cluster.run_command(&["backup", "save", &file], &[3]).await.expect_err("alone");
-    assert!(refusal.to_string().contains("with --stale"), "{refusal}");
-    let said = cluster.run_command(&["backup", "save", &file, "--stale"], &[3]).await?;
-    assert!(said.contains("scores: 4"), "{said}");
+    let endpoints = [cluster.address_of(3)];
+    let (is_saved, said) = run_command(&["backup", "save", &file], &endpoints).await?;
+    assert!(!is_saved && said.contains("give --stale"), "{said}");
+    let (_, said) = run_command(&["backup", "save", &file, "--stale"], &endpoints).await?;
+    assert!(said.contains("ends in term") && said.contains("scores: 4"), "{said}");
     Ok(())
 }

@@ -6,11 +6,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use leaderboard_app_http::address::NodeAddress;
+use tokio::time::timeout;
 
 use crate::client::Client;
-use crate::client::request_error::RequestError;
 use crate::client::view::ClusterView;
+use crate::output::print_progress as tell;
 
 /// The time limit of each node, which answers from its memory.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -18,10 +20,23 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct BackupSource {
     pub(super) node: u64,
     pub(super) address: NodeAddress,
-    /// The term and index of its last entry.
-    pub(super) last: (u64, u64),
     /// Why its memory may lack acknowledged writes.
     pub(super) doubt: Option<&'static str>,
+}
+
+/// Whatever was saved: the other nodes may have restarted empty, and bootstrapped a new cluster.
+pub(super) async fn warn_of_missing_logs(client: &Client) {
+    let probe = async |address: &NodeAddress| {
+        let refusal =
+            timeout(STATUS_TIMEOUT, client.probe_refusal(address.as_str())).await.ok()??;
+        (refusal.code == "log_missing").then(|| address.clone())
+    };
+    for address in join_all(client.endpoints.iter().map(probe)).await.into_iter().flatten() {
+        tell(&format!(
+            "warning: the node at {address} has lost its log files. Before you stop it, save its \
+            memory too: give --stale, and only this node in --endpoints"
+        ));
+    }
 }
 
 /// `None` unless enough nodes without their logs answer.
@@ -54,21 +69,7 @@ pub(super) async fn find_backup_source(client: &Client) -> Option<BackupSource> 
     } else {
         find_doubt(source, &views)
     };
-    let last = last_log_position(source)?;
-    Some(BackupSource { node: source.node, address: address.clone(), last, doubt })
-}
-
-/// For when no source is found. A node without its log advises the very command that has failed.
-pub(super) fn add_advice(mut error: RequestError) -> RequestError {
-    if let RequestError::Refused(refusal) = &mut error
-        && refusal.code == "log_missing"
-    {
-        refusal.detail.push_str(
-            "\nStop no node yet. List all nodes in --endpoints, and no balancer. If that fails \
-            too, save each node alone, with --stale.",
-        );
-    }
-    error
+    Some(BackupSource { node: source.node, address: address.clone(), doubt })
 }
 
 /// The most up-to-date of the missing logs, if they are those of at least half of its voters. `None`
