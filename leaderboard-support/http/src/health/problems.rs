@@ -343,7 +343,8 @@ fn report_stalled_apply(
 fn report_missing_log(view: &ClusterView) -> Option<String> {
     Some(format!(
         "the log of node {} is missing: {} or its directory was deleted, moved or replaced, and the \
-         node acknowledges nothing. Run `leaderboard backup save FILE` before you stop any node",
+         node acknowledges nothing. Before you stop any node, save its memory with `backup save`: \
+         give --stale, and only this node in --endpoints",
         view.node,
         view.missing_log()?.file
     ))
