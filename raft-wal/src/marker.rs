@@ -114,3 +114,28 @@ impl Marker {
 fn ignore(kind: ErrorKind, outcome: io::Result<()>) -> io::Result<()> {
     outcome.or_else(|error| if error.kind() == kind { Ok(()) } else { Err(error) })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sim::SimDisk;
+
+    #[test]
+    fn unsynced_marker_stored_again_survives_power_cut() {
+        let (prefix, by) = (MarkerKind::Superseded.prefix(1), NodeId::new(2).unwrap());
+        // A power cut may spare an unsynced name, so one seed would prove little.
+        for seed in 0..64 {
+            let disk = SimDisk::new(seed);
+            let find =
+                || Marker::find(Arc::new(disk.for_this_life()), prefix.clone(), &disk.names());
+            // An earlier run was killed before its sync.
+            drop(disk.create(&format!("{prefix}2")).unwrap());
+            disk.restart();
+            let marker = find();
+            assert_eq!(marker.told_by(), Some(by));
+            marker.store(by).unwrap();
+            disk.crash();
+            assert_eq!(find().told_by(), Some(by), "seed {seed}");
+        }
+    }
+}

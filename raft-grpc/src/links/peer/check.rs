@@ -135,3 +135,48 @@ impl Links {
         self.with_state(leader, cannot_forward) == Some(true)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use raft_core::GroupId;
+
+    use super::*;
+    use crate::fuzz::test_identity;
+    use crate::inbox::admin::AdminSender;
+    use crate::inbox::pending::CommandLimits;
+    use crate::inbox::{Inbox, InputBatch, InputGate};
+    use crate::links::groups::dispatch::GroupEndpoint;
+
+    /// An idle group has no other cause to judge itself again, and a retry must leave it idle.
+    #[tokio::test]
+    async fn check_whose_failure_begins_or_ends_wakes_groups() {
+        let (inbox, peer) = (Inbox::new(), NodeId::new(2).unwrap());
+        let check = ConnectionCheck {
+            identity: Arc::new(test_identity("c", 1, &[1, 2, 3], 0)),
+            groups: Arc::default(),
+            peer,
+            state: Arc::new(LinkState::new(peer, Arc::default())),
+        };
+        let endpoint = GroupEndpoint {
+            inbox: Arc::clone(&inbox),
+            applied: Arc::default(),
+            unfit: Arc::default(),
+            priority: 1,
+            orders: AdminSender::new(Arc::clone(&inbox)),
+            accepts: CommandLimits { command_bytes_max: 1, knows: |_| true },
+            status: None,
+            is_behind: false.into(),
+        };
+        check.groups.register(GroupId(0), endpoint);
+        let wakes = |error: Option<&str>| {
+            check.publish(error.map(str::to_owned));
+            let mut input = InputBatch::default();
+            inbox.take(InputGate::default(), &mut input);
+            matches!(input.notices[..], [Notice::Wake])
+        };
+        assert!(wakes(Some("timeout")), "the failure begins");
+        assert!(!wakes(Some("refused")), "it lasts");
+        assert!(wakes(None), "it ends");
+        assert!(!wakes(None), "nothing has changed");
+    }
+}

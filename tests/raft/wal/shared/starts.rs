@@ -111,6 +111,31 @@ fn damaged_segment_outlasts_cleaning_and_later_damage() {
     assert_eq!(segments(&disk).len(), 1);
 }
 
+/// The read error may pass, and the segment has the only copy of the other group's entry.
+#[test]
+fn damaged_segment_given_up_by_one_group_is_kept_for_other() {
+    let disk = SimDisk::new(1);
+    let log = SharedLog::open_on(Arc::new(disk.for_this_life()), &alone(), u64::MAX).unwrap();
+    for group in [1, 2] {
+        let (open, _) = Open::new(&log, group, &alone()).unwrap();
+        open.append(1, 15_000);
+        assert!(open.is_acknowledged());
+    }
+    log.close().unwrap();
+    disk.restart();
+    let name = segments(&disk).remove(0);
+    // One sector in the entry of each group.
+    with_unreadable_sector(&disk, &name, 20, || {
+        disk.damage(&name, &Damage::Unreadable { sector: 55 });
+        let log = open_host(&disk).unwrap();
+        assert!(Open::new(&log, 1, &alone()).is_err());
+        let accepting = configure(alone(), |it| it.accept_data_loss = true);
+        let (_, restored) = Open::new(&log, 2, &accepting).unwrap();
+        assert!(restored.entries.is_empty());
+    });
+    assert_eq!(entry_count(&disk).unwrap(), 1);
+}
+
 #[test]
 fn kept_segment_never_passes_for_missing_last_one() {
     let disk = host_with(1, 20_000);

@@ -86,6 +86,15 @@ fn backup_whose_capture_fails_is_refused() {
     assert_refused(&file, &state);
 }
 
+/// A buffered writer swallows the error if only its drop flushes it.
+#[test]
+fn backup_to_buffered_writer_without_room_fails() {
+    let mut room = vec![0_u8; file_of(b"123").len() - 1];
+    let mut to = io::BufWriter::new(&mut room[..]);
+    let error = backup_of(b"123".to_vec()).write_to(&mut to).unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::WriteZero);
+}
+
 #[test]
 fn legacy_file_with_damaged_head_is_refused() {
     let whole = b"[{\"term\":7,\"index\":1000},5]\nstate";
