@@ -201,13 +201,19 @@ fn batch_goes_without_force_only_if_each_of_its_scores_is_named() {
         &[],
         r#"{"scores":[{"player":"ann","score":700},{"player":"bob","score":700}]}"#,
     );
-    studio.ok("boards set b --capacity 9");
-    studio.change("changed capacity from null to 9");
+    studio.post_scores(
+        &[("Import-Id", "one"), ("Import-Offset", "0")],
+        r#"{"scores":[{"player":"dan","score":3},{"player":"eve","score":4}]}"#,
+    );
+    let import = studio.change("imported 2 scores")["index"].to_string();
     let lines: Value =
         serde_json::from_str(&studio.ok("backup history archive --player bob -o json")).unwrap();
     let (index, undo) =
         (&lines[0]["index"], "backup restore-board archive b --undo-file bad --replace");
     fs::write(studio.dir.path().join("bad"), format!("{index}\n")).unwrap();
+    studio.fails(undo, 0, 1, "has 2 scores, and all of them go");
+    // Unlike an index in `--undo`, one in a file does not stand for a whole import.
+    fs::write(studio.dir.path().join("bad"), import).unwrap();
     studio.fails(undo, 0, 1, "has 2 scores, and all of them go");
     fs::write(studio.dir.path().join("bad"), format!("{index}\n{index}\n")).unwrap();
     assert!(studio.ok(undo).contains("without 2 scores"));

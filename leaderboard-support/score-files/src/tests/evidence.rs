@@ -294,6 +294,21 @@ fn repeated_header_with_numbers_is_refused() {
     }
 }
 
+/// The list has another header, so only the row itself can keep the year from counting as a score.
+#[test]
+fn repeated_header_in_list_of_refused_rows_is_refused_again() {
+    let pages = "Drivers,2024,2025\na,210,190\nDrivers,2024,2025\nb,180,240";
+    let mut list = bad_rows_header(None).into_bytes();
+    Survey::with_options(Input::Text(Cursor::new(pages)), options("score=3 header=1"), |row| {
+        if let Err(bad) = row {
+            bad.write_csv(&mut list);
+        }
+    })
+    .unwrap();
+    let list = String::from_utf8(list).unwrap() + "5,,corrected,9,\n";
+    assert_eq!(outcome(&list, "").as_deref(), Ok("!2 corrected=9"));
+}
+
 #[rustfmt::skip]
 const WRONG_GUESSES: &[Case<'_>] = &[
     ["Event,Time,Grade,Runner Name\nx,25:10,51.5%,a\ny,24:40,52.6%,a\nx,26:05,49.7%,a", "board=1 timed=1", "\"Runner Name\"", "player=4 score=Time", "a=1510 a=1480 a=1565"],

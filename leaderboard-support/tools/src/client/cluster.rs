@@ -148,3 +148,45 @@ fn outnumbered_failure(mut theirs: Vec<&str>) -> Failure {
     );
     Failure { exit_code: FAILED, message }
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncBufReadExt as _, BufReader};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// The head of the first request that arrives whole.
+    async fn receive_head(listener: &TcpListener) -> String {
+        loop {
+            let (connection, _) = listener.accept().await.unwrap();
+            let (mut reader, mut head) = (BufReader::new(connection), String::new());
+            while let Ok(1..) = reader.read_line(&mut head).await {
+                if head.ends_with("\r\n\r\n") {
+                    return head;
+                }
+            }
+        }
+    }
+
+    /// It asks every endpoint, even an outdated one that the command would never have used.
+    #[tokio::test]
+    async fn cross_check_by_client_with_key_sends_no_key() {
+        let stranger = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let endpoints = vec![stranger.local_addr().unwrap().into()];
+        let key = Some("secret".parse().unwrap());
+        let client = Client::new(endpoints, CROSS_CHECK_TIMEOUT, false, key, None);
+        let own = HeaderValue::from_static("a");
+        let checks = async {
+            // On a busy machine, a check may time out before it has sent its probe.
+            for _ in 0..60 {
+                client.compare_endpoints(&own, CROSS_CHECK_TIMEOUT).await.unwrap();
+            }
+        };
+        let head = tokio::select! {
+            head = receive_head(&stranger) => head,
+            () = checks => panic!("no probe has arrived"),
+        };
+        assert!(head.contains(PROBE_TARGET) && !head.contains("secret"), "{head}");
+    }
+}

@@ -137,6 +137,8 @@ pub(crate) enum ProbeReply {
     Ready,
     /// Ready, and closes the connection.
     Closing,
+    /// Ready and with a leader, but fails read probes.
+    RefusingReads,
     NotReady,
     /// Answers only greetings, so that requests still arrive.
     Silent,
@@ -269,9 +271,10 @@ async fn handle(
     if is_node && request.uri().path() == "/readyz" {
         let probes = *desk.probes.lock().unwrap();
         let is_greeting = request.headers().get("via").is_some_and(|via| via == GREETING_VIA);
-        let is_periodic = !is_greeting && request.uri().query().is_some();
+        let is_read = request.uri().query().is_none();
+        let is_periodic = !is_greeting && !is_read;
         desk.was_probed.fetch_or(is_periodic, Ordering::Relaxed);
-        return Ok(named(answer_probe(probes, is_greeting).await));
+        return Ok(named(answer_probe(probes, is_greeting, is_read).await));
     }
     if is_node && request.uri().path() == "/v1/trunk" {
         if !desk.knows_trunks.load(Ordering::Relaxed) {
@@ -297,7 +300,11 @@ async fn handle(
     }
 }
 
-async fn answer_probe(probes: ProbeReply, is_greeting: bool) -> Response<ChannelBody> {
+async fn answer_probe(
+    probes: ProbeReply,
+    is_greeting: bool,
+    is_read: bool,
+) -> Response<ChannelBody> {
     let mut ready = empty_response(StatusCode::OK);
     let headers = ready.headers_mut();
     match probes {
@@ -318,6 +325,12 @@ async fn answer_probe(probes: ProbeReply, is_greeting: bool) -> Response<Channel
         }
         ProbeReply::Ready => drop(headers.insert("raft-leader", NO_NUMBER)),
         ProbeReply::Closing => drop(headers.insert("connection", "close".parse().unwrap())),
+        ProbeReply::RefusingReads => {
+            headers.insert("raft-leader", NO_NUMBER);
+            if is_read {
+                *ready.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+            }
+        }
         ProbeReply::NotReady => *ready.status_mut() = StatusCode::SERVICE_UNAVAILABLE,
         ProbeReply::Silent if is_greeting => {}
         ProbeReply::Silent => std::future::pending().await,

@@ -7,8 +7,10 @@ use futures_util::future::join_all;
 use leaderboard_app::balancer::BalancerConfig;
 use raft_testkit::{Link, Work};
 use service_tests::response::TestResponse;
+use service_tests::worlds;
 use tokio::time::{Instant, sleep};
 
+use super::fake::{Node, ProbeReply};
 use super::harness::TestBalancer;
 use super::real_nodes::Cluster;
 
@@ -138,6 +140,24 @@ fn outlier_returns_when_the_others_become_as_slow() {
                 cluster.world.set_link(from, to, Link::delayed(SECOND / 2));
             }
         }
+        front.wait_for_health(&[true; 3]).await;
+    });
+}
+
+/// What most nodes refuse is the cluster's trouble, and ejecting them would only overload the rest.
+#[test]
+fn node_refusing_reads_is_left_out_only_while_most_others_pass() {
+    worlds::simulate(async {
+        let nodes = [
+            Node::replying_with_name("a").await,
+            Node::replying_with_name("b").await,
+            Node::replying_with_name("c").await,
+        ];
+        let front = TestBalancer::start(&nodes.each_ref()).await;
+        front.wait_for_health(&[true; 3]).await;
+        nodes[0].set_probe_reply(ProbeReply::RefusingReads);
+        front.wait_for_health(&[false, true, true]).await;
+        nodes[1].set_probe_reply(ProbeReply::RefusingReads);
         front.wait_for_health(&[true; 3]).await;
     });
 }

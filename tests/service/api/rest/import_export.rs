@@ -66,6 +66,15 @@ async fn import_is_idempotent_and_lists_bad_rows() {
     assert_eq!(plain.await.status, StatusCode::UNSUPPORTED_MEDIA_TYPE);
 }
 
+/// The page shows this notice before the rows count, while they can still be told apart.
+#[tokio::test(flavor = "multi_thread")]
+async fn dry_run_with_namesakes_warns_of_them() {
+    let server = Server::start().await;
+    let file = "player,bib,score\na,7,9\na,8,5\n";
+    let said = import(server.client, "/v1/boards/default/import?dry_run=true", file).await.json();
+    assert!(said["namesakes"].as_str().is_some_and(|it| it.contains("player+bib")), "{said}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn export_works_for_open_and_ended_seasons() {
     let server = Server::start().await;

@@ -212,6 +212,17 @@ mod tests {
         }
     }
 
+    /// The index has a word without its signs, so all three names are candidates.
+    #[test]
+    fn search_with_sign_before_word_finds_only_names_with_that_sign() {
+        let mut names = Names::default();
+        for (player, name) in ["Mika#1234", "Mika 1234", "#Mika-1234"].into_iter().enumerate() {
+            set(&mut names, player, Some(name));
+        }
+        assert_eq!(names.search("12", Some).players, ["p0", "p1", "p2"]);
+        assert_eq!(names.search("#12", Some).players, ["p0"]);
+    }
+
     #[test]
     fn long_beginning_narrows_more_names_than_a_search_looks_at() {
         let mut names = Names::default();
