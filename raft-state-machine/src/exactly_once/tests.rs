@@ -93,6 +93,15 @@ fn format_and_default_limits_are_pinned() {
 }
 
 #[test]
+fn read_of_answer_that_should_be_dropped_fails() {
+    let too_old = ExactlyOnce { dropped: Some(id(4, 5)), ..example() };
+    let too_many = ExactlyOnce { answers_max: 0, ..example() };
+    for once in [too_old, too_many] {
+        assert!(ExactlyOnce::read_from(&mut &bytes_of(&once)[..]).is_err(), "{once:?}");
+    }
+}
+
+#[test]
 fn id_from_other_text_is_refused() {
     for text in ["", "7", "7-5f3a9c0e7b21d86", "-5f3a9c0e7b21d864", "7-5f3a9c0e7b21d86x"] {
         assert!(text.parse::<CommandId>().is_err(), "{text}");

@@ -135,21 +135,4 @@ fn ask(group: &OpenGroup, bytes: u64, now: Instant) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn share_is_what_smaller_logs_leave_and_at_least_an_equal_part() {
-        assert_eq!(share(100, &[]), 100);
-        assert_eq!(share(100, &[70, 20, 10, 0]), 100);
-        assert_eq!(share(100, &[200, 20, 10, 0]), 70);
-        assert_eq!(share(100, &[200, 60, 10, 0]), 45);
-        assert_eq!(share(100, &[200, 150, 10, 0]), 25);
-    }
-
-    #[test]
-    fn share_beside_one_log_of_any_size_is_what_smaller_logs_leave() {
-        assert_eq!(share(100, &[100_000, 20, 10, 0]), 70);
-        assert_eq!(share(100, &[100_000, 150, 10, 0]), 25);
-    }
-}
+mod tests;

@@ -194,4 +194,9 @@ mod tests {
             (0..=KEYS_MAX).map(|n| format_key_line(&n.to_string(), Scope::Read, &n.to_string()));
         assert!(KeyRing::parse(many.collect::<Vec<_>>().join("\n").as_bytes()).is_err());
     }
+
+    #[test]
+    fn hashes_whose_differences_cancel_out_are_unequal() {
+        assert!(!constant_time_eq(&[0; 32], &[1; 32]));
+    }
 }

@@ -272,6 +272,7 @@ mod tests {
         let good = format!("a HS256 {SECRET}");
         for (bad, why) in [
             (format!("b HS256 {}", &SECRET[1..]), "weak"),
+            (format!("b HS384 {SECRET}"), "weak"),
             (format!("b HS512 {SECRET}"), "weak"),
             (format!("b HS256 {}", "ab".repeat(32)), "weak"),
             ("b HS256 put-your-own-long-Secret-into-this-line".to_owned(), "weak"),

@@ -100,3 +100,73 @@ async fn rate_limit_is_per_key_or_else_per_address() {
     // The proxy sends requests of its own, such as probes.
     assert!((0..9).all(|_| ask(proxy, "", "") == Err(Denial::NoKey)));
 }
+
+/// With API keys and player tokens.
+fn build_token_guard(change: impl FnOnce(&mut Protection)) -> (Guard, tempfile::TempDir) {
+    let dir = tempfile::tempdir().unwrap();
+    let (keys, token_keys) = (dir.path().join("keys"), dir.path().join("token-keys"));
+    std::fs::write(&keys, format_key_line("r", Scope::Read, "look")).unwrap();
+    std::fs::write(&token_keys, "a HS256 0f1e2d3c4b5a69788796a5b4c3d2e1f0").unwrap();
+    let mut protection = Protection {
+        access: Access::Keys(keys),
+        token_keys: Some(token_keys),
+        ..Protection::default()
+    };
+    change(&mut protection);
+    (Guard::open(&protection, (CLIENT, 1).into()).unwrap(), dir)
+}
+
+fn reading(board: &str) -> Requirement<'_> {
+    Requirement { scopes: Some(Scope::Read.and_above()), reads_rankings: true, board: Some(board) }
+}
+
+fn bearing(secret: &str) -> HeaderMap {
+    HeaderMap::from_iter([(AUTHORIZATION, keys::bearer_header(secret).unwrap())])
+}
+
+#[tokio::test]
+async fn read_only_token_reads_its_boards_and_public_ones_only() {
+    for is_public in [false, true] {
+        let (guard, _dir) = build_token_guard(|it| it.public_rankings = is_public);
+        let claims = serde_json::json!({ "sub": "ann", "boards": ["own"], "read_only": true });
+        let signing = guard.tokens.as_ref().unwrap().0.current();
+        let headers = bearing(&signing.sign(claims, Duration::from_secs(3600)).unwrap());
+        assert!(is_player_token(&headers[AUTHORIZATION]));
+        let allows = |required| guard.check(CLIENT, &headers, required).is_ok();
+        assert!(allows(reading("own")));
+        assert_eq!(allows(reading("other")), is_public);
+        assert!(!allows(Requirement { reads_rankings: false, ..reading("own") }));
+    }
+}
+
+#[tokio::test]
+async fn public_rankings_refuse_wrong_key_and_dropped_token() {
+    let (guard, _dir) = build_token_guard(|it| it.public_rankings = true);
+    let ask = |headers| guard.check(CLIENT, &headers, reading("any")).map(drop);
+    assert_eq!(ask(HeaderMap::new()), Ok(()));
+    assert_eq!(ask(bearing("wrong")), Err(Denial::UnknownKey));
+    assert!(!is_player_token(&bearing("wrong")[AUTHORIZATION]));
+    assert_eq!(ask(HeaderMap::from_iter([(PLAYER_TOKEN_REQUIRED, 1.into())])), Err(Denial::NoKey));
+}
+
+#[tokio::test]
+async fn forwarded_key_name_counts_only_at_node_without_keys() {
+    let headers = HeaderMap::from_iter([(API_KEY_NAME, HeaderValue::from_static("ops"))]);
+    let open = build_access_guard("127.0.0.1:1", Access::OpenOnLoopback).unwrap();
+    assert_eq!(open.forwarded_key_name(&headers).as_deref(), Some("ops"));
+    assert_eq!(build_token_guard(|_| {}).0.forwarded_key_name(&headers), None);
+}
+
+#[tokio::test]
+async fn connections_and_streams_of_address_are_limited_unless_it_is_trusted_proxy() {
+    let (guard, _dir) = build_token_guard(|it| {
+        it.connections_per_client = Some(1);
+        it.trusted_proxies = vec!["10.0.0.1".parse().unwrap()];
+    });
+    for (peer, gets_second) in [(CLIENT, false), ([10, 0, 0, 1].into(), true)] {
+        let _connection = guard.try_connection_permit(peer).unwrap();
+        assert_eq!(guard.try_connection_permit(peer).is_some(), gets_second);
+        let _stream = guard.reserve(peer, None, Usage::Stream).unwrap();
+        assert_eq!(guard.reserve(peer, None, Usage::Stream).is_ok(), gets_second);
+    }
+}

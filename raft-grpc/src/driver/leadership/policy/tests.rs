@@ -8,6 +8,10 @@ use raft_core::{
 use super::Decision::{HandOverAsUnfit, HandOverByPriority, StepDown};
 use super::*;
 
+mod successors;
+mod timers;
+mod verdicts;
+
 fn n(number: u64) -> NodeId {
     NodeId::new(number).unwrap()
 }
@@ -92,25 +96,41 @@ type Trouble = fn(&mut Check);
 /// The name, the trouble, and the first decision with its time in milliseconds.
 type Row = (&'static str, Trouble, Option<(u64, Decision)>);
 
+fn config() -> NodeConfig {
+    NodeConfig::new("test", n(1), "data", ([0; 4], 0).into(), Default::default())
+}
+
 fn policy() -> Policy {
-    let config = NodeConfig::new("test", n(1), "data", ([0; 4], 0).into(), Default::default());
-    Policy::new(&config, GroupId(0), 0)
+    Policy::new(&config(), GroupId(0), 0)
+}
+
+fn check(policy: &mut Policy, ms: u64, trouble: impl Fn(&mut Check)) -> Decision {
+    let mut check = Check::healthy(ms);
+    trouble(&mut check);
+    for (peer, report) in [2, 3].into_iter().zip(check.reports) {
+        policy.on_report(n(peer), report, true);
+        policy.on_report_to_leader(at(ms), n(peer), report);
+    }
+    let decision = policy.decide(&check.seen);
+    if let HandOverAsUnfit(to, _) | HandOverByPriority(to) = decision {
+        policy.on_handover_begun(&check.seen, to);
+    }
+    decision
+}
+
+fn policy_after(end_ms: u64, trouble: impl Fn(&mut Check)) -> Policy {
+    let mut policy = policy();
+    for ms in (0..=end_ms).step_by(100) {
+        check(&mut policy, ms, &trouble);
+    }
+    policy
 }
 
 /// The decisions of 40 seconds. No handover succeeds.
 fn decisions(policy: &mut Policy, trouble: Trouble) -> Vec<(u64, Decision)> {
     let mut decisions = Vec::new();
     for ms in (0..=40_000).step_by(100) {
-        let mut check = Check::healthy(ms);
-        trouble(&mut check);
-        for (peer, report) in [2, 3].into_iter().zip(check.reports) {
-            policy.on_report(n(peer), report, true);
-            policy.on_report_to_leader(at(ms), n(peer), report);
-        }
-        let decision = policy.decide(&check.seen);
-        if let HandOverAsUnfit(to, _) | HandOverByPriority(to) = decision {
-            policy.on_handover_begun(&check.seen, to);
-        }
+        let decision = check(policy, ms, trouble);
         if decision != Decision::Stay {
             decisions.push((ms, decision));
         }
