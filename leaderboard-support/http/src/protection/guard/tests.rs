@@ -72,6 +72,7 @@ async fn rate_limit_is_per_key_or_else_per_address() {
     protection.rate_limit = Some("2/m".parse().unwrap());
     protection.trusted_proxies = vec!["10.0.0.1".parse().unwrap()];
     let guard = Guard::open(&protection, "0.0.0.0:1".parse().unwrap()).unwrap();
+    assert!(guard.has_rate_limit() && !guard.accepts_tokens());
     let ask = |peer: [u8; 4], named: &str, key: &str| {
         let mut headers = HeaderMap::new();
         for (name, value) in [(FORWARDED_FOR, named), (AUTHORIZATION, key)] {
@@ -142,6 +143,7 @@ async fn read_only_token_reads_its_boards_and_public_ones_only() {
 #[tokio::test]
 async fn public_rankings_refuse_wrong_key_and_dropped_token() {
     let (guard, _dir) = build_token_guard(|it| it.public_rankings = true);
+    assert!(!guard.has_rate_limit(), "that of players does not count");
     let ask = |headers| guard.check(CLIENT, &headers, reading("any")).map(drop);
     assert_eq!(ask(HeaderMap::new()), Ok(()));
     assert_eq!(ask(bearing("wrong")), Err(Denial::UnknownKey));

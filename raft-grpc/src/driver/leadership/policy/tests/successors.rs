@@ -10,12 +10,14 @@ fn successor_among_equals_has_longest_log() {
 }
 
 #[test]
-fn fit_voter_of_lowest_priority_is_wanted_before_unfit_one() {
-    let policy = policy_after(0, |it| {
-        it.reports[0].priority = Some(0);
-        it.reports[1].unfit = Some(Unfit::DiskFull);
-    });
-    assert_eq!(Vec::from_iter(policy.preferences()), [(n(2), 1), (n(3), 0)]);
+fn fit_voter_of_any_priority_is_wanted_before_unfit_one() {
+    for (priority, preference) in [(0, 1), (255, 256)] {
+        let policy = policy_after(0, |it| {
+            it.reports[0].priority = Some(priority);
+            it.reports[1].unfit = Some(Unfit::DiskFull);
+        });
+        assert_eq!(Vec::from_iter(policy.preferences()), [(n(2), preference), (n(3), 0)]);
+    }
 }
 
 #[test]
