@@ -73,7 +73,7 @@ groups:
         annotations:
           causes: log_missing
           summary: The log files of {{ $labels.instance }} were deleted, moved or replaced
-          action: Before you stop any node, run `leaderboard backup save FILE --stale` with only this node in `--endpoints`. Then replace it, if a majority still has its logs.
+          action: Before you stop any node, run `leaderboard backup save FILE --stale` with only this node in `--endpoints`. Keep that file. Replace the node only if a majority still has its original logs.
 
       - alert: LeaderboardTwoLeaders
         expr: sum by (job) (raft_is_leader{job="leaderboard-node"}) > 1

@@ -12,8 +12,8 @@ use service_tests::cluster::{Cluster, run_command};
 use service_tests::polling::Polling;
 use service_tests::votes::{Outcome, Vote};
 
-/// Node 1 loses its directory first, so it lacks later scores. It is the only node that the command
-/// is told of.
+/// Node 1 loses its directory first, so it lacks later scores. The command finds them, even if it is
+/// told only of that node.
 pub(crate) async fn backup_after_deleting_all_directories_is_complete(
     cluster: &mut Cluster,
     keep: &Path,
@@ -60,7 +60,13 @@ pub(crate) async fn backup_after_deleting_all_directories_is_complete(
         // Also if an earlier endpoint gives a backup, which may be that of a new, empty cluster.
         let file = keep.join(players[0]).to_string_lossy().into_owned();
         let endpoints = [2, 3, 1].map(|id| cluster.address_of(id));
-        let (_, said) = run_command(&["backup", "save", &file], &endpoints).await?;
+        let polling = Polling::start();
+        let said = loop {
+            match run_command(&["backup", "save", &file], &endpoints).await? {
+                (true, said) => break said,
+                (false, said) => polling.sleep_or_fail(said).await?,
+            }
+        };
         assert!(said.contains(&format!("{} has lost its log files", endpoints[2])), "{said}");
     }
     cluster.run_command(&["snapshot"], &[2]).await.expect_err("there is no directory");
@@ -81,6 +87,8 @@ pub(crate) async fn backup_after_deleting_all_directories_is_complete(
     let (is_saved, said) = run_command(&["backup", "save", &file], &endpoints).await?;
     assert!(!is_saved && said.contains("give --stale"), "{said}");
     let (_, said) = run_command(&["backup", "save", &file, "--stale"], &endpoints).await?;
-    assert!(said.contains("ends in term") && said.contains("scores: 4"), "{said}");
+    let last = Head::read(&mut BufReader::new(File::open(file)?))?.position;
+    let end = format!("ends in term {}, at entry {}", last.term.0, last.index.0);
+    assert!(said.contains(&end) && said.contains("scores: 4"), "{said}");
     Ok(())
 }

@@ -50,7 +50,7 @@ fn standstill_that_all_share_is_stall_only_if_long_and_unusual() {
             it.seen.status.snapshot =
                 Some(SnapshotId { position, length: 1, digest: Default::default() });
         });
-        assert_eq!(policy.stall(), expected, "a restore shows no progress");
+        assert_eq!(policy.stall(), expected, "with a snapshot at {snapshot_index}");
     }
     for (latency, expected) in [(2, Some(Stall::Commit)), (3, None)] {
         let policy = policy_after(6000, |it| {
