@@ -171,7 +171,7 @@ async fn launch(site: &RunContext, cluster: &Rc<Cluster>) -> Result<(), Violatio
         site.world.sleep(Duration::from_secs(8)).await;
     }
     if cluster.has_little_memory {
-        // A probe needs no more memory once its board and its player exist.
+        // A small probe needs no more memory once its board and its player exist.
         can_write_within(site, cluster, &cluster.directly_queryable_members(), PATIENCE).await;
     }
     cluster.start_clients();

@@ -154,6 +154,15 @@ impl History {
                         call.since = Some(index);
                         continue;
                     }
+                    // After a small probe, the padding is longer metadata, which needs memory.
+                    Attempt::NotApplied { may_retry: false, .. }
+                        if call.padding > 0
+                            && self.shared.borrow().refusals.contains("memory_full") =>
+                    {
+                        self.record_not_applied(number);
+                        (call.padding, call.key) = (0, Some(self.new_idempotency_key()));
+                        continue;
+                    }
                     Attempt::NotApplied { .. } => self.record_not_applied(number),
                     Attempt::Unknown { .. } | Attempt::Expired { .. } => {}
                 }
