@@ -24,7 +24,7 @@ pub(super) struct BackupSource {
     pub(super) doubt: Option<&'static str>,
 }
 
-/// Whatever was saved: the other nodes may have restarted empty, and bootstrapped a new cluster.
+/// A successful backup needs this too: it may be that of a new cluster, of nodes that restarted empty.
 pub(super) async fn warn_of_missing_logs(client: &Client) {
     let probe = async |address: &NodeAddress| {
         let refusal =

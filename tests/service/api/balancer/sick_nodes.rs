@@ -144,7 +144,7 @@ fn outlier_returns_when_the_others_become_as_slow() {
     });
 }
 
-/// What most nodes refuse is the cluster's trouble, and ejecting them would only overload the rest.
+/// A refusal by most nodes is the cluster's trouble, and ejecting them would only overload the rest.
 #[test]
 fn node_refusing_reads_is_left_out_only_while_most_others_pass() {
     worlds::simulate(async {

@@ -1,4 +1,4 @@
-//! What the policy reports of this node and of the other voters.
+//! The policy's verdicts on this node and on the other voters.
 
 use raft_env::sync::lock;
 
