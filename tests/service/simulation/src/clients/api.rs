@@ -37,8 +37,8 @@ pub(super) struct Call {
 pub(super) enum Attempt {
     /// `is_final`: the answer holds for every request with the same key.
     Answered { seen: Observation, is_final: bool },
-    /// `key`: the one that a balancer has added.
-    NotApplied { may_retry: bool, key: Option<String> },
+    /// `key`: the one that a balancer has added. `code`: that of the refusal, if there was one.
+    NotApplied { may_retry: bool, key: Option<String>, code: Option<String> },
     /// The same `key`.
     Unknown { key: Option<String> },
     /// The key may have been dropped. `renewal`: the index for another attempt, if this is the only one.
@@ -104,7 +104,7 @@ impl History {
             Ok(response) => response,
             Err(Failure::NotSent) => {
                 log(&"no connection");
-                return Attempt::NotApplied { may_retry: true, key: None };
+                return Attempt::NotApplied { may_retry: true, key: None, code: None };
             }
             Err(Failure::NoAnswer) => {
                 log(&"no answer");
@@ -118,7 +118,7 @@ impl History {
             && response.headers().get("raft-cluster").is_some_and(|it| it == "unconfirmed")
         {
             log(&"perhaps from another cluster");
-            return Attempt::NotApplied { may_retry: true, key: None };
+            return Attempt::NotApplied { may_retry: true, key: None, code: None };
         }
         let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
         if let Some(rule) = broken_rule((&method, &headers), &response, &body) {
@@ -392,8 +392,8 @@ fn classify_response(call: &Call, response: &Response<Bytes>, body: &Value) -> O
     } else {
         let is_expected =
             body["outcome"] == "not_applied" && (may_retry || status.is_server_error());
-        return is_expected
-            .then_some(Attempt::NotApplied { may_retry, key: header("idempotency-key") });
+        let (key, code) = (header("idempotency-key"), body["code"].as_str().map(str::to_owned));
+        return is_expected.then_some(Attempt::NotApplied { may_retry, key, code });
     };
     let index = Some(header("raft-index")?.parse().ok()?);
     Some(Attempt::Answered {

@@ -155,9 +155,8 @@ impl History {
                         continue;
                     }
                     // After a small probe, the padding is longer metadata, which needs memory.
-                    Attempt::NotApplied { may_retry: false, .. }
-                        if call.padding > 0
-                            && self.shared.borrow().refusals.contains("memory_full") =>
+                    Attempt::NotApplied { code: Some(code), .. }
+                        if call.padding > 0 && code == "memory_full" =>
                     {
                         self.record_not_applied(number);
                         (call.padding, call.key) = (0, Some(self.new_idempotency_key()));

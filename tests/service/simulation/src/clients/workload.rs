@@ -281,7 +281,7 @@ impl Client {
         let endpoints = (self.endpoints.usual)();
         if !endpoints.contains(&self.connection.endpoint) || self.rng.u8(..16) == 0 {
             let Some(endpoint) = self.rng.choice(&endpoints) else {
-                return Attempt::NotApplied { may_retry: true, key: None };
+                return Attempt::NotApplied { may_retry: true, key: None, code: None };
             };
             self.connection = Connection::for_endpoint(endpoint);
         }
