@@ -18,6 +18,7 @@ PLAIN = {
     "referrer-policy",
     "set-cookie",
     "transfer-encoding",
+    "vary",
     "x-accel-buffering",
     "x-content-type-options",
 }
