@@ -35,6 +35,8 @@ pub(crate) enum AttemptResult {
     Stalled,
     /// Without an answer, from a node that is much later than the others. The request may be the cause.
     Overtaken,
+    /// Without an answer, at the end of a [pin](crate::poison). The request may be the cause.
+    Unpinned,
     /// Without an answer, because the leader has changed.
     LeaderChanged(Successor),
 }
@@ -53,6 +55,7 @@ impl AttemptResult {
             self,
             Self::Stalled
                 | Self::Overtaken
+                | Self::Unpinned
                 | Self::LeaderChanged(Successor { leaves_stalled: true, .. })
         )
     }

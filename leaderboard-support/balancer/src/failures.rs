@@ -9,6 +9,7 @@ use crate::attempt::{AttemptResult, Rejection};
 use crate::cluster::UNCONFIRMED;
 use crate::node::{Node, TimedOutAttempt};
 use crate::outliers::LATE;
+use crate::poison::StalledNodes;
 use crate::problem::{Code, Outcome, Problem};
 use crate::reply::ReplyBody;
 use crate::request::ClientRequest;
@@ -31,8 +32,7 @@ pub(crate) struct Failures {
     pub(crate) late: Vec<TimedOutAttempt>,
     /// Whether the cluster of the last attempt was confirmed; `None` if none was known.
     pub(crate) is_cluster_confirmed: Option<bool>,
-    /// The nodes that have stalled while they had this request.
-    stalled: Vec<Arc<Node>>,
+    pub(crate) stalled: StalledNodes,
     last_refusal: Option<Box<Rejection>>,
     last_error: Option<String>,
 }
@@ -40,8 +40,8 @@ pub(crate) struct Failures {
 impl Failures {
     pub(crate) fn record(&mut self, node: &Arc<Node>, result: AttemptResult) {
         self.count += 1;
-        if result.leaves_stalled() && !self.has_stalled(node) {
-            self.stalled.push(Arc::clone(node));
+        if result.leaves_stalled() {
+            self.stalled.insert(node);
         }
         let error = match result {
             AttemptResult::Refused(refused) => {
@@ -56,22 +56,11 @@ impl Failures {
             }),
             AttemptResult::Unreachable(error) | AttemptResult::Broken(error) => error,
             AttemptResult::Stalled => SILENT.to_owned(),
+            AttemptResult::Unpinned => "no answer in time".to_owned(),
             AttemptResult::Overtaken => LATE.to_owned(),
             AttemptResult::LeaderChanged(_) => "the leader changed".to_owned(),
         };
         self.last_error = Some(error);
-    }
-
-    /// Whether the request may move on if this node stalls, in a cluster in which `tolerated` nodes
-    /// may fail. The request may be the reason for the stalls. A node that has failed before is no
-    /// further loss.
-    pub(crate) fn may_leave_if_stalled(&self, node: &Arc<Node>, tolerated: usize) -> bool {
-        let count = self.stalled.len();
-        count == 0 || count < tolerated || node.is_down() || self.has_stalled(node)
-    }
-
-    fn has_stalled(&self, node: &Arc<Node>) -> bool {
-        self.stalled.iter().any(|it| Arc::ptr_eq(it, node))
     }
 
     pub(crate) fn into_response(

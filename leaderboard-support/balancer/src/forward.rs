@@ -34,6 +34,7 @@ use crate::attempt::{AttemptResult, classify_response, is_final_for_all_attempts
 use crate::coalesce::{Coalescer, Flight, Turn};
 use crate::failures::{Failures, Limit, SILENT};
 use crate::outliers::{LATE, OutlierDetection};
+use crate::poison::StalledNodes;
 use crate::pool_slot::AnswerTimer;
 use crate::retry::{Cause, Event, RetryState, Step};
 
@@ -75,6 +76,7 @@ impl RetryCounters {
             AttemptResult::Broken(_)
             | AttemptResult::Stalled
             | AttemptResult::Overtaken
+            | AttemptResult::Unpinned
             | AttemptResult::LeaderChanged(_) => &self.broken,
         };
         counter.fetch_add(1, Ordering::Relaxed);
@@ -289,9 +291,10 @@ impl Forwarder {
                 Event::OutdatedCluster
             }
             AttemptResult::Misdirected(_) | AttemptResult::Unreachable(_) => Event::NotDelivered,
-            AttemptResult::Broken(_) | AttemptResult::Stalled | AttemptResult::Overtaken => {
-                Event::NoAnswer
-            }
+            AttemptResult::Broken(_)
+            | AttemptResult::Stalled
+            | AttemptResult::Overtaken
+            | AttemptResult::Unpinned => Event::NoAnswer,
             AttemptResult::LeaderChanged(new) => Event::NewLeader(new.leader.id().unwrap_or(0)),
         }
     }
@@ -338,9 +341,8 @@ impl Forwarder {
             return AttemptResult::Unreachable(format!("{}: {FOREIGN}", node.address()));
         }
         // One file could stall all nodes.
-        let stays = request.is_upload()
-            || !failures.may_leave_if_stalled(node, self.nodes.tolerated_failures());
-        // A request that is not sent again gets all the remaining time.
+        let stays = request.is_upload() || failures.stalled.pins_to(node, &self.nodes);
+        // A request that may never be sent again gets all the remaining time.
         let limit = match stays || !request.is_idempotent() {
             true => request.time_left(),
             false => request.time_left().min(self.try_timeout),
@@ -348,7 +350,8 @@ impl Forwarder {
         let attempt = node.start_attempt();
         let waiting = node.track_pending();
         let led_by = self.nodes.last_leader();
-        let tried = self.send_and_wait(node, request, limit, led_by, stays).await;
+        let tried =
+            self.send_and_wait(node, request, limit, led_by, stays, &failures.stalled).await;
         drop(waiting);
         // If the client has set a shorter time limit, a timeout says nothing about the node.
         let had_its_time = limit >= self.try_timeout;
@@ -367,6 +370,8 @@ impl Forwarder {
             AttemptResult::Unreachable(error) | AttemptResult::Broken(error) => failed(error),
             AttemptResult::Stalled => failed(SILENT),
             AttemptResult::Overtaken => attempt.record_failure(LATE),
+            // The node was told a later deadline, and may be waiting for a leader. Probes judge it.
+            AttemptResult::Unpinned => {}
             AttemptResult::LeaderChanged(successor) => {
                 self.nodes.record_leader_change(&successor.leader, led_by);
             }
@@ -397,8 +402,8 @@ impl Forwarder {
         }
     }
 
-    /// Waits for the answer until `limit`, until the node stalls or is overtaken (unless the request
-    /// `stays`), or until the request should go to the successor of the leader `led_by`.
+    /// Waits for the answer until `limit`, until the node stalls or is overtaken (if the request
+    /// `stays`: until its pin ends), or until it should go to the successor of the leader `led_by`.
     async fn send_and_wait(
         &self,
         node: &Arc<Node>,
@@ -406,6 +411,7 @@ impl Forwarder {
         limit: Duration,
         led_by: u64,
         stays: bool,
+        stalled: &StalledNodes,
     ) -> Result<AttemptResult, Elapsed> {
         // A process that hangs still accepts connections. Only its silence reveals it, and a
         // probe notices that sooner than this request would.
@@ -425,12 +431,14 @@ impl Forwarder {
                 overtaken.await;
                 self.budgets.for_request(request.is_write()).has_room(Instant::now())
             };
+            let unpinned = stalled.wait_unpinned(node, &self.nodes, self.try_timeout);
             tokio::select! {
                 biased;
                 tried = sending => tried,
                 successor = successor, if may_move => AttemptResult::LeaderChanged(successor),
                 () = stall, if !stays => AttemptResult::Stalled,
                 true = can_leave, if may_move && !stays => AttemptResult::Overtaken,
+                () = unpinned, if may_move && stays => AttemptResult::Unpinned,
             }
         };
         // Boxed, so that the future of a quick request stays small.

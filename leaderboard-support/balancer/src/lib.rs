@@ -52,6 +52,7 @@ mod node;
 mod nodes;
 mod origin;
 mod outliers;
+mod poison;
 mod pool_slot;
 mod problem;
 mod prometheus;

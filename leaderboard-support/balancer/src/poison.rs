@@ -1,0 +1,122 @@
+//! The guard against a poison request: one that stalls each node which gets it.
+//!
+//! A request that has left as many stalled nodes as the cluster tolerates is **pinned** to the next
+//! node. But nodes also fail together for other reasons, such as a power cut. So the pin ends once
+//! the number of these nodes that fail their probes has been tolerable for a try timeout.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use crate::node::Node;
+use crate::nodes::Nodes;
+
+/// How often a pinned request looks at its nodes.
+const POLL_PAUSE: Duration = Duration::from_millis(100);
+
+/// The nodes that have stalled while they had one request.
+#[derive(Default)]
+pub(crate) struct StalledNodes(Vec<Arc<Node>>);
+
+impl StalledNodes {
+    pub(crate) fn insert(&mut self, node: &Arc<Node>) {
+        if !self.contains(node) {
+            self.0.push(Arc::clone(node));
+        }
+    }
+
+    fn contains(&self, node: &Arc<Node>) -> bool {
+        self.0.iter().any(|it| Arc::ptr_eq(it, node))
+    }
+
+    /// Whether the request must stay if this node stalls too. A node that has failed before is no
+    /// further loss.
+    pub(crate) fn pins_to(&self, node: &Arc<Node>, nodes: &Nodes) -> bool {
+        self.0.len() >= stalls_max(nodes) && !node.is_down() && !self.contains(node)
+    }
+
+    /// Waits until the pin to `node` ends. If the request is the cause of the stalls, `node` is the
+    /// last to recover: `try_timeout` gives it the time to do so, and to answer.
+    pub(crate) async fn wait_unpinned(
+        &self,
+        node: &Arc<Node>,
+        nodes: &Nodes,
+        try_timeout: Duration,
+    ) {
+        let has_had_it = |it: &Arc<Node>| Arc::ptr_eq(it, node) || self.contains(it);
+        let mut tolerable_since = Instant::now();
+        while tolerable_since.elapsed() < try_timeout {
+            sleep(POLL_PAUSE).await;
+            // Only nodes in use: one that has returned at another address stays down at the old one.
+            let down = nodes.all().iter().filter(|it| has_had_it(it) && it.is_down()).count();
+            if down > stalls_max(nodes) {
+                tolerable_since = Instant::now();
+            }
+        }
+    }
+}
+
+/// At least one, because a single stall casts no suspicion on a request.
+fn stalls_max(nodes: &Nodes) -> usize {
+    nodes.tolerated_failures().max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use leaderboard_app_http::connector::Connector;
+    use tokio::time::timeout;
+
+    use super::*;
+
+    const TRY_TIMEOUT: Duration = Duration::from_secs(3);
+
+    /// A request that has left the first nodes of a cluster, which are down.
+    fn after_stalls(size: usize, stalls: usize) -> (Nodes, StalledNodes) {
+        let addresses: Vec<_> = (0..size).map(|at| format!("n{at}:1").parse().unwrap()).collect();
+        let nodes = Nodes::new(&addresses, &Connector::new(Duration::ZERO, None), Duration::ZERO);
+        let mut stalled = StalledNodes::default();
+        for node in &nodes.all()[..stalls] {
+            node.mark_down("silent");
+            stalled.insert(node);
+        }
+        (nodes, stalled)
+    }
+
+    async fn pin_ends(stalled: &StalledNodes, node: &Arc<Node>, nodes: &Nodes) -> bool {
+        timeout(2 * TRY_TIMEOUT, stalled.wait_unpinned(node, nodes, TRY_TIMEOUT)).await.is_ok()
+    }
+
+    #[test]
+    fn request_after_as_many_stalls_as_tolerated_is_pinned() {
+        for (size, pinned_from) in [(2, 1), (3, 1), (4, 1), (5, 2), (7, 3)] {
+            for stalls in 0..size {
+                let (nodes, stalled) = after_stalls(size, stalls);
+                let is_pinned = stalled.pins_to(&nodes.all()[stalls], &nodes);
+                assert_eq!(is_pinned, stalls >= pinned_from, "{stalls} of {size}");
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pin_among_five_nodes_lasts_while_three_are_down() {
+        let (nodes, stalled) = after_stalls(5, 2);
+        let all = nodes.all();
+        assert!(pin_ends(&stalled, &all[2], &nodes).await);
+        all[2].mark_down("silent");
+        assert!(!pin_ends(&stalled, &all[2], &nodes).await);
+        all[0].mark_healthy();
+        assert!(pin_ends(&stalled, &all[2], &nodes).await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pin_after_return_at_another_address_ends() {
+        let (nodes, stalled) = after_stalls(3, 1);
+        let mut all = nodes.all().to_vec();
+        all[1].mark_down("silent");
+        let connector = Connector::new(Duration::ZERO, None);
+        all[0] = Arc::new(Node::new("moved:1".parse().unwrap(), &connector, None));
+        nodes.replace(all.clone());
+        assert!(pin_ends(&stalled, &all[1], &nodes).await);
+    }
+}
