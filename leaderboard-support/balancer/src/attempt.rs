@@ -49,7 +49,7 @@ pub(crate) struct Rejection {
 }
 
 impl AttemptResult {
-    /// Whether the request leaves a node that gives no sign of life.
+    /// Whether the request leaves a node that it may have stalled.
     pub(crate) fn leaves_stalled(&self) -> bool {
         matches!(
             self,

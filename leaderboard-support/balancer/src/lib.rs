@@ -18,6 +18,7 @@
 //!    (`mux_slot`, `leaderboard_app_http::mux`) or a separate one (`pool_slot`). `attempt` classifies
 //!    each answer; `retry` decides on the next step; `budget` limits retries; `failures` words the
 //!    answer if no node gives one; `failover` ends attempts that wait for a replaced leader;
+//!    `poison` keeps one request from stalling all nodes;
 //!    `reply` streams the answer to the client. `coalesce` and `streams` let many clients share one
 //!    request to a node.
 //! 5. `nodes`, `node` and `health` track which nodes answer, from requests and from probes (`client`);

@@ -30,10 +30,11 @@ impl StalledNodes {
         self.0.iter().any(|it| Arc::ptr_eq(it, node))
     }
 
-    /// Whether the request must stay if this node stalls too. A node that has failed before is no
+    /// Whether the request must stay if this node stalls too. A node that is down already is no
     /// further loss.
     pub(crate) fn pins_to(&self, node: &Arc<Node>, nodes: &Nodes) -> bool {
-        self.0.len() >= stalls_max(nodes) && !node.is_down() && !self.contains(node)
+        let others = self.0.iter().filter(|it| !Arc::ptr_eq(it, node)).count();
+        others >= stalls_max(nodes) && !node.is_down()
     }
 
     /// Waits until the pin to `node` ends. If the request is the cause of the stalls, `node` is the
@@ -118,5 +119,16 @@ mod tests {
         all[0] = Arc::new(Node::new("moved:1".parse().unwrap(), &connector, None));
         nodes.replace(all.clone());
         assert!(pin_ends(&stalled, &all[1], &nodes).await);
+    }
+
+    #[test]
+    fn request_back_at_recovered_node_is_pinned_only_for_the_others() {
+        for (stalls, is_pinned) in [(1, false), (2, true)] {
+            let (nodes, stalled) = after_stalls(3, stalls);
+            let first = &nodes.all()[0];
+            assert!(!stalled.pins_to(first, &nodes));
+            first.mark_healthy();
+            assert_eq!(stalled.pins_to(first, &nodes), is_pinned);
+        }
     }
 }
