@@ -304,7 +304,7 @@ impl<'d> Operation<'d> {
     fn add_response(&mut self, status: StatusCode, description: &str, content: Option<Value>) {
         let is_there = |name: &&str| match *name {
             "Retry-After" => status == StatusCode::SERVICE_UNAVAILABLE,
-            "Idempotency-Recorded" => status.is_client_error(),
+            "Idempotency-Recorded" => status.is_client_error() || status == StatusCode::OK,
             name => status.as_u16() < 400 || !OF_SUCCESS.contains(&name),
         };
         let reference = |name: &str| {

@@ -128,7 +128,7 @@ pub(super) fn headers() -> Value {
             "With `idempotency_key_expired`: the value for another attempt, if you sent no other copy.", json!({ "type": "integer" }),
         ),
         "Idempotency-Recorded": header(
-            "`true` if the refusal holds for every request with this key.", json!({ "type": "string" }),
+            "`true` if the refusal holds for every request with this key. `false` with status 200 if all scores were refused, and nothing was recorded.", json!({ "type": "string" }),
         ),
         "Idempotency-Replayed": header(
             "`true` if an earlier request with the same key decided it.", json!({ "type": "string" }),
