@@ -3,9 +3,12 @@
 import uuid
 
 import schemathesis
+from schemathesis.core.failures import AcceptedNegativeData, Failure
+from schemathesis.openapi.checks import UndefinedContentType
 
 # Headers that need no description: those of any HTTP server, and those for browsers.
 PLAIN = {
+    "accept-patch",
     "allow",
     "cache-control",
     "connection",
@@ -35,6 +38,25 @@ def no_undocumented_header(ctx, response, case):
     assert not unknown, f"headers that are not documented: {', '.join(sorted(unknown))}"
 
 
+@schemathesis.hook
+def filter_failure(
+    ctx: schemathesis.HookContext, failure: Failure, case: schemathesis.Case, response: schemathesis.Response
+) -> bool:
+    """Keeps all failures, except where the service is right."""
+    if isinstance(failure, UndefinedContentType) and case.operation.label == "GET /v1/boards/{board}/export":
+        # The document has only the default type, because generated clients parse all responses as the first one.
+        return case.query.get("format", "csv") == "csv"
+    if not isinstance(failure, AcceptedNegativeData):
+        return True
+    if "in header" in failure.message and str(case.headers.get("Last-Event-ID")).isdecimal():
+        # Schemathesis validates this number after it has turned it into text.
+        return False
+    if case.operation.label == "POST /v1/boards/{board}/scores":
+        # Each score of a batch is refused in its own result.
+        return not any("error" in result for result in response.json().get("results", []))
+    return True
+
+
 def without_points(value):
     """Turns `10.0` into `10`: both are integers for a schema, but the service accepts only the second."""
     if isinstance(value, float) and value.is_integer():
@@ -58,6 +80,20 @@ def before_call(ctx, case, kwargs):
         query.pop("cursor", None)
         if "player" in query:
             query.pop("limit", None)
+    if query.get("format") in ("json", "jsonl"):
+        # It is only for tables.
+        query.pop("spreadsheet", None)
+    body = case.body if isinstance(case.body, dict) else {}
+    if "if_score" in body:
+        # A write has only one condition.
+        headers.pop("If-Match", None)
+        headers.pop("If-None-Match", None)
+    if "season" in body:
+        # These exclude each other.
+        body.pop("all_time_only", None)
+    if body.get("step", "begin") != "begin":
+        # The later steps of a restore name its beginning.
+        body.setdefault("id", 1)
     if "consistency" in query:
         # The header is the same parameter.
         headers.pop("Consistency", None)
