@@ -184,7 +184,7 @@ impl Policy {
     }
 
     /// Until when a node that does not lead lets the others campaign first. It does so while it is
-    /// unfit, for a while after it has stepped down, and always if its priority is zero.
+    /// unfit, after it has stepped down or failed to replicate, and always if its priority is zero.
     pub(super) fn earliest_campaign(
         &self,
         now: Moment,
@@ -192,14 +192,17 @@ impl Policy {
         election_timeout: Duration,
     ) -> Option<Moment> {
         let probation_start = self.watchdog.probation_start(now);
+        // The others take a leader for alive for one more election timeout.
+        let failed_at = self.watchdog.led_in_vain_until().map(|it| it.after(self.election_timeout));
         let timeouts = match self.handover.priority {
             _ if probation_start.is_some() => UNFIT_DELAY << self.delay_doublings,
-            _ if self.fitness.own_obstacle().is_some() => UNFIT_DELAY,
+            _ if failed_at.is_some() || self.fitness.own_obstacle().is_some() => UNFIT_DELAY,
             0 => LOWEST_PRIORITY_DELAY,
             _ => return None,
         };
-        let leaderless_from =
-            led_until.max(probation_start.unwrap_or_default()).max(self.others_campaign_until);
+        let leaderless_from = led_until
+            .max(probation_start.max(failed_at).unwrap_or_default())
+            .max(self.others_campaign_until);
         let jitter = self.election_timeout / 256 * u32::from(self.jitter);
         Some(leaderless_from.after(election_timeout.saturating_mul(timeouts)).after(jitter))
     }

@@ -49,6 +49,7 @@ pub(super) struct Watchdog {
     apply: Option<StuckIndex>,
     apply_lag: ApplyLag,
     deposed_at: Option<Moment>,
+    replication_failure: Option<ReplicationFailure>,
     /// When a follower has last reported lost proposals.
     unreached_at: Option<Moment>,
 }
@@ -67,6 +68,17 @@ impl StuckIndex {
     }
 }
 
+/// This node's entries have reached no majority, and nothing has committed since.
+///
+/// Bad links can cost a leader its quorum before it would step down. It has the longest log, so it
+/// could win again, and each term would restart the wait. So it lets the others campaign first. That
+/// is no probation, which would forbid the next step-down.
+#[derive(Clone, Copy, Debug)]
+struct ReplicationFailure {
+    commit: LogIndex,
+    led_until: Moment,
+}
+
 impl Watchdog {
     pub(super) fn new(stall_timeout: Duration) -> Self {
         Self { stall_timeout, ..Self::default() }
@@ -76,6 +88,22 @@ impl Watchdog {
         self.apply_stall = self.detect_apply_stall(seen);
         self.commit_stall = self.detect_commit_stall(seen);
         self.unreached_at.take_if(|at| !seen.leads() || seen.now.since(*at) > PROBING_TIME);
+        self.track_replication_failure(seen);
+    }
+
+    fn track_replication_failure(&mut self, seen: &Observation) {
+        let commit = seen.status.commit;
+        self.replication_failure.take_if(|it| it.commit != commit);
+        let has_failed =
+            self.replication_failure.is_some() || self.commit_stall == Some(Stall::Replication);
+        if has_failed && seen.leads() {
+            self.replication_failure = Some(ReplicationFailure { commit, led_until: seen.now });
+        }
+    }
+
+    /// When this node last led, if that was during a [`ReplicationFailure`].
+    pub(super) fn led_in_vain_until(&self) -> Option<Moment> {
+        self.replication_failure.map(|it| it.led_until)
     }
 
     pub(super) fn stall(&self) -> Option<Stall> {
@@ -120,6 +148,7 @@ impl Watchdog {
     }
 
     pub(super) const fn begin_probation(&mut self, at: Moment) {
+        self.replication_failure = None; // The probation has its own delay.
         self.deposed_at = Some(at);
     }
 

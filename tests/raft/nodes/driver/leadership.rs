@@ -162,6 +162,39 @@ fn leader_that_stops_or_is_removed_passes_over_unfit_voter() {
 }
 
 #[test]
+fn stalled_leader_that_loses_quorum_campaigns_late() {
+    World::run(1, async |world| {
+        let cluster = start(&world, &[1, 1, 1]).await;
+        let group = Group::Alone(&cluster);
+        let role = |id| cluster.status(n(id)).unwrap().raft.role;
+        group.inject(&world, n(1), Trouble::LargePackets);
+        cluster.cut(n(1), n(3));
+        world.timeout(SECOND, group.write(n(1))).await;
+        world.until(|| cluster.status(n(1)).unwrap().stall.is_some()).await;
+        cluster.cut(n(1), n(2));
+        world.until(|| role(1) != RoleKind::Leader).await;
+        world.sleep(SECOND).await; // Over two election timeouts.
+        assert_eq!(role(1), RoleKind::Follower);
+    });
+}
+
+#[test]
+fn lowest_priority_beside_absent_initial_member_campaigns_late() {
+    World::run(1, async |world| {
+        let configure = |config: &mut NodeConfig| config.leader_priority = 0;
+        let cluster = SimCluster::start_with(&world, 3, |_| Counter::default(), configure);
+        cluster.crash(n(3));
+        let leader = cluster.leader().await;
+        world.sleep(SECOND).await;
+        cluster.isolate(leader);
+        let (follower, cut_at) = (n(3 - leader.get()), world.now());
+        world.until(|| cluster.status(follower).unwrap().raft.role != RoleKind::Follower).await;
+        // Three election timeouts from the last heartbeat, in place of one or two.
+        assert!(world.now() > cut_at + SECOND * 3 / 4);
+    });
+}
+
+#[test]
 fn lowest_priority_with_only_whole_log_leads_and_hands_over() {
     World::run(1, async |world| {
         let cluster = start(&world, &[1, 1, 0]).await;

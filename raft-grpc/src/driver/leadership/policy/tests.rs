@@ -448,6 +448,50 @@ fn head_start_after_step_down_grows_while_others_campaign() {
     assert_eq!(earliest_campaign(33_000, RoleKind::Follower, 5), None);
 }
 
+fn lose_entries_beside_silent_voter(check: &mut Check) {
+    check.lose_entries();
+    check.silence_node_3();
+}
+
+fn lose_role(check: &mut Check) {
+    check.stop_commits();
+    check.seen.status.role = RoleKind::Follower;
+}
+
+#[test]
+fn leader_that_loses_quorum_after_lost_entries_lets_others_campaign_first() {
+    // What follows three seconds of lost entries, and until when the node has led since.
+    let rows: [(&str, Trouble, Option<u64>); 4] = [
+        ("the loss", lose_role, Some(3000)),
+        ("the links seem to recover", Check::stop_commits, Some(5000)),
+        (
+            "a short further term",
+            |it| if it.ms < 4000 { lose_role(it) } else { it.stop_commits() },
+            Some(5000),
+        ),
+        ("entries commit", |_| {}, None),
+    ];
+    for (name, then, led_until) in rows {
+        let policy = policy_after(5100, |it| match it.ms {
+            ..=3000 => lose_entries_beside_silent_voter(it),
+            3001..=5000 => then(it),
+            _ => lose_role(it),
+        });
+        // The core counts only the time under other leaders.
+        let earliest = policy.earliest_campaign(at(5100), at(0), policy.election_timeout());
+        assert_eq!(earliest, led_until.map(|ms| at(ms + 300 + 1200)), "{name}");
+    }
+}
+
+#[test]
+fn leader_that_is_elected_again_after_lost_quorum_still_steps_down() {
+    let all = decisions(&mut policy(), |it| match it.ms {
+        3000..5000 => lose_role(it),
+        _ => lose_entries_beside_silent_voter(it),
+    });
+    assert_eq!(all.first(), Some(&(11_000, StepDown(Stall::Replication))));
+}
+
 #[test]
 fn throttling_makes_trim_urgent_long_before_node_is_unfit() {
     let mut policy = policy();
