@@ -460,7 +460,7 @@ fn lose_role(check: &mut Check) {
 
 #[test]
 fn leader_that_loses_quorum_after_lost_entries_lets_others_campaign_first() {
-    // What follows three seconds of lost entries, and until when the node has led since.
+    // The trouble after three seconds of lost entries, and the last moment at which the node led in vain.
     let rows: [(&str, Trouble, Option<u64>); 4] = [
         ("the loss", lose_role, Some(3000)),
         ("the links seem to recover", Check::stop_commits, Some(5000)),
