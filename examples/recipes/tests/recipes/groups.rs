@@ -109,8 +109,19 @@ fn founding_and_move_under_faults_keep_writes_if_repeated() {
         let operator = Operator { world, hosts: &hosts, placed, sent, acknowledged };
         let session = async |client: &GroupClient<'_, Counter>| _ = client.propose(ADD_ONE).await;
         let run = async {
-            let faults = hosts.run_with_faults(FAULTS, |it| it.count, session);
-            tokio::join!(faults, operator.found_and_move());
+            let have_faults_ended = Cell::new(false);
+            let faults = async {
+                hosts.run_with_faults(FAULTS, |it| it.count, session).await;
+                have_faults_ended.set(true);
+            };
+            let operate = async {
+                operator.found_and_move().await;
+                // The run expects all groups to become idle. None does while a live host leaves it stopped.
+                while !have_faults_ended.get() {
+                    operator.start_everywhere().await;
+                }
+            };
+            tokio::join!(faults, operate);
             operator.check_new_host().await;
         };
         let disk_is_lost = async {

@@ -9,6 +9,7 @@ mod leases;
 mod operations;
 mod released;
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use raft_grpc::NodeId;
@@ -17,12 +18,21 @@ use raft_testkit::World;
 /// How long a random run injects faults.
 const FAULTS: Duration = Duration::from_secs(4);
 
-/// `RECIPE_SEEDS` sets how many.
+/// Runs the seeds from `FIRST_SEED` or 1 to `RECIPE_SEEDS`, or only the one in `SEED`.
 fn for_each_seed(test: impl AsyncFn(&World) + Copy) {
-    let seeds = std::env::var("RECIPE_SEEDS").map_or(test_size::share(3), |it| it.parse().unwrap());
-    for seed in 1..=seeds {
-        World::run(seed, async |world| test(&world).await);
+    let variable = |name| std::env::var(name).ok().map(|it| it.parse::<u64>().unwrap());
+    let first = variable("SEED").or(variable("FIRST_SEED")).unwrap_or(1);
+    let last = variable("SEED").or(variable("RECIPE_SEEDS")).unwrap_or(test_size::share(3));
+    assert!(first <= last, "no seed would run: set RECIPE_SEEDS to {first} or more");
+    // A long run goes on after a failure, so that it finds all failures at once.
+    let mut failed = Vec::new();
+    for seed in first..=last {
+        let run = || World::run(seed, async |world| test(&world).await);
+        if catch_unwind(AssertUnwindSafe(run)).is_err() {
+            failed.push(seed);
+        }
     }
+    assert!(failed.is_empty(), "replay these with SEED=: {failed:?}");
 }
 
 fn n(number: u64) -> NodeId {

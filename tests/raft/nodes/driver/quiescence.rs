@@ -105,6 +105,26 @@ fn idle_leader_survives_follower_that_cannot_reach_it() {
     });
 }
 
+/// The failure detector watches hosts, so only a heartbeat shows whether the group runs there again.
+#[test]
+fn group_stopped_on_live_host_is_idle_only_after_its_start() {
+    simulate(|| {
+        let cluster = Cluster::new(3);
+        let (hosts, [leader, _follower, stopped]) = idle_group(&cluster);
+        let _keeps_the_links = hosts.each_ref().map(|host| host.found(2, &[1, 2, 3]));
+        let term = leader.status().raft.term;
+        stopped.shutdown();
+        assert_eq!(leader.propose(1), Ok(6));
+        advance_time(2 * SECOND);
+        assert!(count_messages(|| advance_time(SECOND)) > 0);
+
+        let started = hosts[2].found(1, &[1, 2, 3]);
+        advance_time(SECOND);
+        assert_eq!(count_messages(|| advance_time(SECOND)), 0);
+        assert_eq!((started.read(Consistency::Stale), started.status().raft.term), (Ok(6), term));
+    });
+}
+
 /// A learner never asks for votes, which would wake the leader.
 #[test]
 #[ignore = "slow: left to the gate"]
