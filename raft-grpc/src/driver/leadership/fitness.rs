@@ -28,14 +28,37 @@ pub(super) struct Fitness {
     reported: Arc<Mutex<Option<Unfit>>>,
     throttled_since: Option<Moment>,
     is_trim_urgent: bool,
-    /// When the disk was first and last seen overtaken.
-    disk_overtaken: Option<(Moment, Moment)>,
+    held_back: Episode,
+    last_at_check: LogPosition,
+    base_at_release: LogPosition,
+    /// A slow disk catches up for a moment with each sync.
+    disk_overtaken: Episode,
     /// How far a peer must be: as far as this node was an election timeout ago, or some slow commits ago.
     goal: Goal,
     next_goal: Goal,
     next_goal_since: Option<Moment>,
     /// The other voters, while this node leads.
     voters: Voters,
+}
+
+/// A trouble that comes and goes: when it was first and last seen.
+#[derive(Debug, Default)]
+struct Episode(Option<(Moment, Moment)>);
+
+impl Episode {
+    /// Returns whether the trouble has lasted for `timeout`. Only a gap of that length ends it.
+    fn observe(&mut self, now: Moment, is_seen: bool, timeout: Duration) -> bool {
+        if is_seen {
+            let first = self.0.map_or(now, |(first, _)| first);
+            self.0 = Some((first, now));
+        }
+        self.0.take_if(|(_, last)| now.since(*last) >= timeout);
+        self.0.is_some_and(|(first, last)| last.since(first) >= timeout)
+    }
+
+    const fn is_open(&self) -> bool {
+        self.0.is_some()
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -142,12 +165,6 @@ impl Fitness {
         })
     }
 
-    /// The budget has let go of the group since the last verdict.
-    pub(super) const fn forget_throttling(&mut self) {
-        self.throttled_since = None;
-        self.is_trim_urgent = false;
-    }
-
     pub(super) const fn is_trim_urgent(&self) -> bool {
         self.is_trim_urgent
     }
@@ -186,13 +203,9 @@ impl Fitness {
 
     /// `stalled` is the finding of the watchdog.
     pub(super) fn judge_self(&mut self, seen: &Observation, stalled: Option<Unfit>) {
-        let now = seen.now;
-        // For a shorter time, that is ordinary backpressure.
-        self.throttled_since = seen.is_throttled.then(|| self.throttled_since.unwrap_or(now));
-        let throttled_for = self.throttled_since.map_or(Duration::ZERO, |at| now.since(at));
-        let is_held_back = throttled_for >= self.stall_timeout;
-        self.is_trim_urgent = throttled_for >= TRIM_DELAY_MAX;
-        let is_disk_slow = self.judge_disk(seen);
+        let is_held_back = self.judge_budget(seen);
+        let is_disk_slow =
+            self.disk_overtaken.observe(seen.now, seen.is_disk_overtaken, self.stall_timeout);
         let verdict = match stalled {
             _ if seen.is_disk_full => Some(Unfit::DiskFull),
             _ if is_held_back => Some(Unfit::LogBudget),
@@ -206,19 +219,31 @@ impl Fitness {
         }
     }
 
-    /// Whether the disk stays overtaken. Short gaps do not count: it catches up with each sync.
-    fn judge_disk(&mut self, seen: &Observation) -> bool {
-        if seen.is_disk_overtaken {
-            let first = self.disk_overtaken.map_or(seen.now, |(first, _)| first);
-            self.disk_overtaken = Some((first, seen.now));
+    /// Whether the budget holds the log back for longer than ordinary backpressure does.
+    fn judge_budget(&mut self, seen: &Observation) -> bool {
+        let now = seen.now;
+        let was_released = self.throttled_since.is_none() || !seen.is_throttled;
+        self.throttled_since = seen.is_throttled.then(|| self.throttled_since.unwrap_or(now));
+        self.is_trim_urgent =
+            self.throttled_since.is_some_and(|at| now.since(at) >= TRIM_DELAY_MAX);
+        // Each trim of another group may release this one for a moment, which a leader's backoff can
+        // miss. So a short release counts only if the log has grown in it, or has shrunk since the last.
+        let (base, last) = (seen.status.base, seen.status.last);
+        if was_released {
+            if last != self.last_at_check || base != self.base_at_release {
+                self.held_back = Episode::default();
+            }
+            self.base_at_release = base;
         }
-        self.disk_overtaken.take_if(|(_, last)| seen.now.since(*last) >= self.stall_timeout);
-        self.disk_overtaken.is_some_and(|(first, last)| last.since(first) >= self.stall_timeout)
+        self.last_at_check = last;
+        self.held_back.observe(now, seen.is_throttled, self.stall_timeout)
     }
 
     pub(super) fn needs_timer(&self) -> bool {
         // The log wakes all groups when its disk has room again.
-        self.own.is_some_and(|reason| reason != Unfit::DiskFull) || self.disk_overtaken.is_some()
+        self.own.is_some_and(|reason| reason != Unfit::DiskFull)
+            || self.held_back.is_open()
+            || self.disk_overtaken.is_open()
     }
 
     /// A follower calls this too, so that it has a goal as soon as it leads. `apply_goal` is the index that

@@ -251,7 +251,6 @@ impl Policy {
     /// Nothing was stuck while the group slept, and most groups sleep again before a check is due.
     pub(super) fn on_wake(&mut self, now: Moment) {
         self.check_due = now.after(CHECK_INTERVAL);
-        self.fitness.forget_throttling();
     }
 
     /// In this turn, because an idle group may get no other.

@@ -79,6 +79,11 @@ impl Check {
         }
     }
 
+    fn keep_log_still(&mut self) {
+        self.stop_commits();
+        self.seen.status.last.index = LogIndex(1);
+    }
+
     fn lose_entries(&mut self) {
         self.stop_commits();
         for link in self.seen.links.values_mut() {

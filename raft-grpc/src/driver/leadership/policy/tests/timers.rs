@@ -17,11 +17,20 @@ fn check_is_due_at_intervals_and_at_once_after_news() {
 }
 
 #[test]
-fn group_that_wakes_counts_no_throttling_from_before() {
-    let mut policy = policy_after(1000, |it| it.seen.is_throttled = true);
+fn released_group_sleeps_only_once_its_throttling_is_forgotten() {
+    let throttled_at_first: Trouble = |it| {
+        it.keep_log_still();
+        it.seen.is_throttled = it.ms <= 1000;
+    };
+    assert!(policy_after(2900, throttled_at_first).needs_timer());
+    let mut policy = policy_after(3000, throttled_at_first);
+    assert!(!policy.needs_timer());
     policy.on_wake(at(9000));
-    assert_eq!(check(&mut policy, 9100, |it| it.seen.is_throttled = true), Decision::Stay);
-    assert!(!policy.is_trim_urgent());
+    check(&mut policy, 9100, |it| {
+        it.keep_log_still();
+        it.seen.is_throttled = true;
+    });
+    assert_eq!((policy.unfit(), policy.is_trim_urgent()), (None, false));
 }
 
 #[test]

@@ -80,3 +80,34 @@ fn new_role_voids_reports_and_needs_check() {
     policy.on_role(at(1), None, 0);
     assert_eq!((policy.voters().count(), policy.needs_timer()), (0, true));
 }
+
+#[test]
+fn short_release_by_budget_counts_only_if_log_moves() {
+    // The budget releases the group at each full second.
+    let rows: [(&str, Trouble, bool); 6] = [
+        ("nothing moves", |_| {}, true),
+        ("it grows", |it| it.seen.status.last.index = LogIndex(1 + it.ms / 1000), false),
+        ("it shrinks", |it| it.seen.status.base.index = LogIndex(it.ms / 1000), false),
+        ("it shrinks earlier", |it| it.seen.status.base.index = LogIndex(it.ms / 1500), false),
+        (
+            "it grows just before it is held back again",
+            |it| it.seen.status.last.index = LogIndex(1 + (it.ms + 900) / 1000),
+            false,
+        ),
+        (
+            "it takes only a new leader's entry",
+            |it| it.seen.status.last.index = LogIndex(1 + it.ms / 2500),
+            true,
+        ),
+    ];
+    for (name, change, is_unfit) in rows {
+        for end_ms in [2900, 3000] {
+            let policy = policy_after(end_ms, |it| {
+                it.keep_log_still();
+                it.seen.is_throttled = it.ms % 1000 > 0;
+                change(it);
+            });
+            assert_eq!(policy.unfit() == Some(Unfit::LogBudget), is_unfit, "{name}, at {end_ms}");
+        }
+    }
+}
