@@ -30,7 +30,6 @@ use crate::links::peer::Links;
 use crate::requests::Requests;
 use crate::status::{LinkSample, Publisher};
 use crate::telemetry::{facts, trail};
-use crate::unfit::Unfit;
 
 mod admin_requests;
 pub(crate) mod apply;
@@ -178,7 +177,7 @@ impl Driver {
         &mut self,
         round: &mut Round<'_>,
     ) -> ControlFlow<Result<(), Fatal>, Option<Instant>> {
-        let is_stopping = self.inbox.begin_turn(self.backpressure(), round.input);
+        let is_stopping = self.take_input(round.input);
         // After the input, or a leader's lease could outlast the promise that a follower takes from it.
         let (now, instant) = self.clock.read();
         if let Err(fatal) = self.step_node(now, round.input) {
@@ -203,8 +202,22 @@ impl Driver {
         if self.applied.has_changed().unwrap_or(false) {
             self.inbox.poke();
         }
-        self.inbox.end_turn(self.backpressure(), due.is_none());
+        self.inbox.end_turn(self.backpressure(&self.state.full_disk), due.is_none());
         ControlFlow::Continue(due.map(|due| instant + due.since(now).min(SLEEP_MAX)))
+    }
+
+    /// Returns whether the node was asked to stop.
+    fn take_input(&mut self, input: &mut InputBatch) -> bool {
+        // One reading serves the gate and the turn. Other groups fill a shared log at any time, so a
+        // second one could refuse the proposals that the first has admitted.
+        let mut space = DiskSpace::default();
+        let gate = || {
+            space.refresh(&self.wal, self.apply.is_disk_full());
+            self.backpressure(&space)
+        };
+        let is_stopping = self.inbox.begin_turn(gate, input);
+        self.state.full_disk = space;
+        is_stopping
     }
 
     fn poll_node(&mut self, now: Moment) {
@@ -243,18 +256,15 @@ impl Driver {
     /// whichever comes first. Those that arrive meanwhile form one batch, which costs every node
     /// one turn, one sync and one message, whatever its size. Neither a slow local disk nor a slow
     /// network can delay them alone.
-    fn backpressure(&self) -> InputGate {
+    fn backpressure(&self, space: &DiskSpace) -> InputGate {
         let backlog = self.wal.backlog_bytes();
         let previous_is_done = backlog == 0 || self.state.proposals.is_empty();
-        // After a long wait for the budget, they get the next leader or a refusal.
-        let awaits_room = self.state.full_disk.is_low_on_space()
-            && self.leadership.unfit() != Some(Unfit::LogBudget);
         InputGate {
             frames: backlog < BACKLOG_BYTES_MAX_FOR_MESSAGES,
             proposals: previous_is_done
                 && backlog < BACKLOG_BYTES_MAX_FOR_PROPOSALS
                 && !self.state.proposals.is_full()
-                && !awaits_room,
+                && !space.delays_proposals(self.leadership.unfit()),
         }
     }
 
@@ -268,12 +278,11 @@ impl Driver {
         if !turn.notices.is_empty() {
             self.leadership.check_now(now);
         }
-        // These five decide which input the node may take.
+        // These four decide which input the node may take.
         self.stop_if_contradicted()?;
         self.stop_if_superseded()?;
         self.poll_founding(now)?;
         self.mark_joined_if_added()?;
-        self.state.full_disk.refresh(&self.wal, self.apply.is_disk_full());
         self.step_inputs(now, turn)?;
         self.run_periodic_duties(now)
     }

@@ -317,8 +317,11 @@ impl Inbox {
     }
 
     /// Begins a turn: moves all that the gate admits into the empty batch.
-    pub(crate) fn take(&self, gate: InputGate, turn: &mut InputBatch) {
+    ///
+    /// `gate` runs under the lock, so it sees each change whose poke this turn consumes. It must take no lock.
+    pub(crate) fn take(&self, gate: impl FnOnce() -> InputGate, turn: &mut InputBatch) {
         let mut state = lock(&self.state);
+        let gate = gate();
         let State { queued, proposal_bytes, is_poked, .. } = &mut *state;
         *is_poked = false;
         move_all(&mut queued.completions, &mut turn.completions);

@@ -11,6 +11,8 @@ use bytes::Bytes;
 use raft_core::{Entry, Envelope, Message, Payload};
 use raft_wal::{Space, Wal};
 
+use crate::unfit::Unfit;
+
 /// The size of a batch without its entries, including a vote and a truncation.
 const BATCH_BYTES: u64 = 1024;
 /// The size of an entry without its command: the header of its record, and padding.
@@ -45,9 +47,16 @@ impl DiskSpace {
         self.room = room;
     }
 
-    /// Whether proposals should wait in their queue until the next segment is prepared. False if
-    /// the disk is full: then they are refused.
-    pub(crate) fn is_low_on_space(&self) -> bool {
+    /// Whether proposals should wait in their queue for room. `unfit` is this node's verdict.
+    pub(crate) fn delays_proposals(&self, unfit: Option<Unfit>) -> bool {
+        // After a long wait for the budget, they get the next leader or a refusal.
+        let has_waited_long = self.is_throttled && unfit == Some(Unfit::LogBudget);
+        self.is_low_on_space() && !has_waited_long
+    }
+
+    /// Whether the log waits for its next segment or for the budget. False if the disk is full: then
+    /// proposals are refused.
+    fn is_low_on_space(&self) -> bool {
         !self.is_full() && self.room < self.normal_batch_bytes_max()
     }
 
@@ -182,6 +191,15 @@ mod tests {
         assert!(!disk.needs_to_shrink(&of_same_term, || true, |_| false));
         assert!(disk.needs_to_shrink(&of_same_term, || false, |_| false));
         assert!(disk.needs_to_shrink(&of_same_term, || true, |_| true));
+    }
+
+    #[test]
+    fn proposals_without_room_wait_unless_throttled_and_unfit() {
+        let released = DiskSpace { segment_bytes: 64 << 10, ..DiskSpace::default() };
+        let throttled = DiskSpace { is_throttled: true, ..released };
+        assert!(released.delays_proposals(Some(Unfit::LogBudget)));
+        assert!(throttled.delays_proposals(None));
+        assert!(!throttled.delays_proposals(Some(Unfit::LogBudget)));
     }
 
     #[test]

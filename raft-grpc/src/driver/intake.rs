@@ -28,7 +28,11 @@ impl Intake {
     }
 
     /// Takes the input of a turn, and returns whether the node was asked to stop.
-    pub(super) fn begin_turn(&self, gate: InputGate, turn: &mut InputBatch) -> bool {
+    pub(super) fn begin_turn(
+        &self,
+        gate: impl FnOnce() -> InputGate,
+        turn: &mut InputBatch,
+    ) -> bool {
         self.inbox.take(gate, turn);
         // Only now, because that has cleared the poke of the alarm.
         let is_stopping = self.draining.is_cancelled();

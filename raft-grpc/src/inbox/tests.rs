@@ -54,14 +54,14 @@ fn input_asks_for_one_turn_and_only_if_gate_admits_it() {
     inbox.attach(Arc::clone(&turns).into());
     inbox.notify(Notice::Wake);
     assert_eq!(asked(), 1);
-    inbox.take(OPEN, &mut batch);
+    inbox.take(|| OPEN, &mut batch);
     inbox.try_push_proposal(proposal(1)).unwrap();
     assert_eq!(asked(), 0, "the turn has not ended");
     inbox.end_turn(InputGate::default(), false);
     inbox.try_push_proposal(proposal(1)).unwrap();
     assert_eq!(asked(), 0, "the gate is closed");
     inbox.poke();
-    inbox.take(InputGate::default(), &mut batch);
+    inbox.take(InputGate::default, &mut batch);
     inbox.end_turn(OPEN, false);
     assert_eq!((asked(), batch.notices.len(), batch.proposals.len()), (2, 1, 0));
 }
@@ -71,12 +71,12 @@ fn proposals_are_bounded_by_bytes_in_queue_and_in_turn() {
     let (inbox, mut batch) = (Inbox::new(), InputBatch::default());
     inbox.try_push_proposal(proposal(40 << 20)).unwrap();
     assert!(matches!(inbox.try_push_proposal(proposal(1)), Err(SendError::Full(_))));
-    inbox.take(OPEN, &mut InputBatch::default());
+    inbox.take(|| OPEN, &mut InputBatch::default());
     assert_eq!(
         (0..40).take_while(|_| inbox.try_push_proposal(proposal(1 << 20)).is_ok()).count(),
         31
     );
-    inbox.take(OPEN, &mut batch);
+    inbox.take(|| OPEN, &mut batch);
     assert_eq!(batch.proposals.len(), 4);
     inbox.refuse_requests();
     assert!(matches!(inbox.try_push_proposal(proposal(1)), Err(SendError::Closed(_))));

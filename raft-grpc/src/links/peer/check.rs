@@ -171,7 +171,7 @@ mod tests {
         let wakes = |error: Option<&str>| {
             check.publish(error.map(str::to_owned));
             let mut input = InputBatch::default();
-            inbox.take(InputGate::default(), &mut input);
+            inbox.take(InputGate::default, &mut input);
             matches!(input.notices[..], [Notice::Wake])
         };
         assert!(wakes(Some("timeout")), "the failure begins");

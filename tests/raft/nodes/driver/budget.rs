@@ -391,6 +391,22 @@ fn trim_with_failing_snapshots_backs_off() {
     });
 }
 
+/// The idle group has last seen the shared log with plenty of room.
+#[test]
+fn idle_group_after_neighbour_has_filled_segment_waits_for_room() {
+    World::run(1, async |world| {
+        let hosts = Hosts::start_led_by_first(&world, 1, BUDGET, 2, Snapshots::Quick).await;
+        hosts.0.machine(hosts.0.hosts()[0]).set_sync_time(Some(SECOND / 20));
+        for bytes in (SEGMENT / 2..SEGMENT).step_by(2048) {
+            world.sleep(SECOND).await;
+            assert!(hosts.write(0, 8).await);
+            world.sleep(SECOND).await;
+            assert!(hosts.write(1, bytes).await);
+            assert!(hosts.write(0, 4096).await, "refused after {bytes} bytes of its neighbour");
+        }
+    });
+}
+
 impl Hosts {
     /// Has this leader of group 0 held back by a command that it cannot commit.
     async fn overfill(&self, id: NodeId) {
