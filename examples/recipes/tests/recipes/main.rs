@@ -20,7 +20,7 @@ const FAULTS: Duration = Duration::from_secs(4);
 
 /// Runs the seeds from `FIRST_SEED` or 1 to `RECIPE_SEEDS`, or only the one in `SEED`.
 fn for_each_seed(test: impl AsyncFn(&World) + Copy) {
-    let variable = |name| std::env::var(name).ok().map(|it| it.parse::<u64>().unwrap());
+    let variable = |name| std::env::var(name).ok().map(|it| it.parse().expect("it is a number"));
     let first = variable("SEED").or(variable("FIRST_SEED")).unwrap_or(1);
     let last = variable("SEED").or(variable("RECIPE_SEEDS")).unwrap_or(test_size::share(3));
     assert!(first <= last, "no seed would run: set RECIPE_SEEDS to {first} or more");
