@@ -483,7 +483,8 @@ fn full_disk_delays_only_commands_and_deletion_makes_room() {
 fn full_host_restarts_and_deletion_of_interleaved_group_makes_room() {
     for_seeds(6, |seed| {
         let (disk, vote) = (SimDisk::new(seed), HardState { term: Term(1), voted_for: None });
-        disk.set_capacity(Some((250 + 70 * seed) << 10));
+        // Bounded, because each seed fills its disk. The modulus is prime, so that the sizes differ.
+        disk.set_capacity(Some((250 + 70 * seed % 1009) << 10));
         let log = open_host(&disk).unwrap();
         let [hog, small] = [1, 2].map(|group| Open::new(&log, group, &config()).unwrap().0);
         let mut last = 0;
