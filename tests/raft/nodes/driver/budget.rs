@@ -29,12 +29,13 @@ enum Snapshots {
     Failing,
 }
 
-/// A state of a fixed size. Its clones share their trouble and their count.
+/// A state of a fixed size. Its clones share their trouble and their counts.
 #[derive(Clone, Default)]
 struct Ballast {
     bytes: usize,
     snapshots: Arc<Mutex<Snapshots>>,
     taken: Arc<AtomicU64>,
+    restored: Arc<AtomicU64>,
 }
 
 impl StateMachine for Ballast {
@@ -61,6 +62,7 @@ impl StateMachine for Ballast {
 
     fn restore(&self, snapshot: &mut dyn Read) -> Result<Self, RestoreError> {
         io::copy(snapshot, &mut io::sink())?;
+        self.restored.fetch_add(1, Relaxed);
         Ok(self.clone())
     }
 }
@@ -372,6 +374,40 @@ fn trim_beside_follower_with_hung_disk_pauses_no_write() {
             assert_eq!(world.timeout(SECOND / 2, hosts.write(1, BUDGET / 16)).await, Some(true));
             world.sleep(SECOND / 8).await;
         }
+    });
+}
+
+#[test]
+fn follower_with_hung_snapshots_follows_by_those_of_leader() {
+    World::run(1, async |world| {
+        let hosts = Hosts::start(&world, 3, BUDGET).await;
+        let [first, second, third] = hosts.0.hosts()[..] else { panic!("three hosts") };
+        let (leader, follower) = (Ballast::default(), Ballast::default());
+        hosts.start_group(first, 1, leader.clone()).await;
+        hosts.start_group(second, 1, Ballast::default()).await;
+        hosts.start_group(third, 1, follower.clone()).await;
+        let lead = hosts.call(first, 1, async move |node| {
+            node.transfer_leadership(Some(first), 9 * SECOND).await
+        });
+        lead.await.unwrap();
+        let restores_during_writes = async || {
+            for _ in 0..40 {
+                assert_eq!(world.timeout(SECOND / 2, hosts.write(1, BUDGET / 4)).await, Some(true));
+                world.sleep(SECOND / 8).await;
+                assert_eq!(hosts.status(third, 1).await.unfit, None);
+                assert!(hosts.most_entries(1).await <= 12, "three budgets");
+            }
+            follower.restored.swap(0, Relaxed)
+        };
+
+        *lock(&follower.snapshots) = Snapshots::Hung;
+        let restores = restores_during_writes().await;
+        assert!((2..=leader.taken.load(Relaxed)).contains(&restores), "{restores}");
+
+        *lock(&follower.snapshots) = Snapshots::Quick;
+        world.sleep(2 * SECOND).await;
+        follower.restored.store(0, Relaxed);
+        assert_eq!(restores_during_writes().await, 0);
     });
 }
 
