@@ -11,8 +11,8 @@ use futures_util::future::{join, join_all};
 use node_tests::seeds::{run_seeds, variable};
 use raft_env::sync::lock;
 use raft_grpc::{
-    AppliedEntry, Capture, GroupConfig, GroupId, Host, NodeConfig, NodeId, NodeStatus, RaftHandle,
-    RestoreError, StateMachine, Unfit,
+    AppliedEntry, Capture, Consistency, GroupConfig, GroupId, Host, NodeConfig, NodeId, NodeStatus,
+    RaftHandle, RestoreError, StateMachine, Unfit,
 };
 use raft_testkit::{Link, SimHosts, World};
 
@@ -29,10 +29,12 @@ enum Snapshots {
     Failing,
 }
 
-/// A state of a fixed size. Its clones share their trouble and their counts.
+/// A state of a fixed size. Its clones share their trouble and their counts of snapshots.
 #[derive(Clone, Default)]
 struct Ballast {
     bytes: usize,
+    /// Modulo 256.
+    commands: u8,
     snapshots: Arc<Mutex<Snapshots>>,
     taken: Arc<AtomicU64>,
     restored: Arc<AtomicU64>,
@@ -40,6 +42,7 @@ struct Ballast {
 
 impl StateMachine for Ballast {
     fn apply(&mut self, _: &AppliedEntry) -> Bytes {
+        self.commands = self.commands.wrapping_add(1);
         Bytes::new()
     }
 
@@ -56,14 +59,16 @@ impl StateMachine for Ballast {
                 Snapshots::Slow => raft_env::thread::sleep(SECOND),
                 Snapshots::Quick | Snapshots::Hung => {}
             }
-            to.write_all(&vec![7; 1 + this.bytes])
+            to.write_all(&vec![this.commands; 1 + this.bytes])
         })
     }
 
     fn restore(&self, snapshot: &mut dyn Read) -> Result<Self, RestoreError> {
+        let mut commands = [0];
+        snapshot.read_exact(&mut commands)?;
         io::copy(snapshot, &mut io::sink())?;
         self.restored.fetch_add(1, Relaxed);
-        Ok(self.clone())
+        Ok(Self { commands: commands[0], ..self.clone() })
     }
 }
 
@@ -399,15 +404,28 @@ fn follower_with_hung_snapshots_follows_by_those_of_leader() {
             }
             follower.restored.swap(0, Relaxed)
         };
+        let commands_at_follower = || {
+            hosts.call(third, 1, async |node| {
+                node.read(Consistency::Linearizable).await.unwrap().commands
+            })
+        };
 
         *lock(&follower.snapshots) = Snapshots::Hung;
         let restores = restores_during_writes().await;
         assert!((2..=leader.taken.load(Relaxed)).contains(&restores), "{restores}");
 
+        // Its own snapshot ends now, and is older than those that it has installed.
         *lock(&follower.snapshots) = Snapshots::Quick;
         world.sleep(2 * SECOND).await;
+        assert_eq!(commands_at_follower().await, 40);
+        hosts.0.restart(third);
+        world.sleep(SECOND).await;
+        hosts.start_group(third, 1, follower.clone()).await;
+        assert_eq!(commands_at_follower().await, 40);
+
         follower.restored.store(0, Relaxed);
         assert_eq!(restores_during_writes().await, 0);
+        assert_eq!(commands_at_follower().await, 80);
     });
 }
 
