@@ -85,6 +85,7 @@ impl Rest {
     pub(crate) fn new(api: Arc<Api>, guard: Arc<Guard>) -> Self {
         // Registers both metrics, so that they are exported before the first event.
         idempotent_replay_counter().increment(0);
+        ::metrics::describe_gauge!("sse_clients", "Clients that receive server-sent events");
         events::subscriber_gauge().increment(0.0);
         Self {
             node: api.node.get().into(),

@@ -2,7 +2,7 @@
 //! server-sent events from `GET /v1/cluster/events`.
 
 use std::convert::Infallible;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -162,28 +162,27 @@ pub(crate) fn end_stream_when(
 }
 
 /// A client that listens, counted until dropped.
-pub(crate) struct SubscriberGuard(
-    #[expect(dead_code, reason = "given back when dropped")] OwnedSemaphorePermit,
-);
+pub(crate) struct SubscriberGuard {
+    _place: OwnedSemaphorePermit,
+    gauge: Gauge,
+}
 
-pub(crate) fn subscriber_gauge() -> &'static Gauge {
-    static GAUGE: LazyLock<Gauge> = LazyLock::new(|| {
-        metrics::describe_gauge!("sse_clients", "Clients that receive server-sent events");
-        metrics::gauge!("sse_clients")
-    });
-    &GAUGE
+/// Not kept in a static: a simulated node installs no recorder, and its gauge would never record.
+pub(crate) fn subscriber_gauge() -> Gauge {
+    metrics::gauge!("sse_clients")
 }
 
 impl SubscriberGuard {
     pub(crate) fn new(place: OwnedSemaphorePermit) -> Self {
-        subscriber_gauge().increment(1.0);
-        Self(place)
+        let gauge = subscriber_gauge();
+        gauge.increment(1.0);
+        Self { _place: place, gauge }
     }
 }
 
 impl Drop for SubscriberGuard {
     fn drop(&mut self) {
-        subscriber_gauge().decrement(1.0);
+        self.gauge.decrement(1.0);
     }
 }
 
