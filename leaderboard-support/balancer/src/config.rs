@@ -12,7 +12,7 @@ use leaderboard_app_http::model::ProtectionOptions;
 use leaderboard_app_http::protection::{Protection, bearer_header};
 use leaderboard_app_http::threads::Threads;
 
-use super::BalancerError;
+use crate::BalancerError;
 
 /// Options of `leaderboard balancer`.
 #[derive(Clone, Debug, clap::Args)]

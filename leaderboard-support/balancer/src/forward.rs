@@ -1,5 +1,14 @@
-//! Forwarding of a request: tries nodes until one answers, or the [policy](crate::retry), the
+//! Forwarding of a request: tries nodes until one answers, or the [policy](crate::forward::retry), the
 //! deadline or the budget ends that.
+
+mod attempt;
+pub(crate) mod budget;
+mod coalesce;
+mod failover;
+mod failures;
+mod poison;
+pub(crate) mod reply;
+mod retry;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -20,23 +29,23 @@ use tokio::time::error::Elapsed;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
-use super::budget::RetryBudgets;
-use super::client::{ProbeClient, error_chain};
-use super::cluster::{ClusterClaim, FOREIGN, NO_CLUSTER};
-use super::config::{BalancerConfig, WritesTo};
-use super::failover::{Failover, SLOW};
-use super::node::Node;
-use super::nodes::Nodes;
-use super::problem::wrong_cluster;
-use super::reply::ReplyBody;
-use super::request::ClientRequest;
-use crate::attempt::{AttemptResult, classify_response, is_final_for_all_attempts};
-use crate::coalesce::{Coalescer, Flight, Turn};
-use crate::failures::{Failures, Limit, SILENT};
-use crate::outliers::{LATE, OutlierDetection};
-use crate::poison::StalledNodes;
-use crate::pool_slot::AnswerTimer;
-use crate::retry::{Cause, Event, RetryState, Step};
+use self::attempt::{AttemptResult, classify_response, is_final_for_all_attempts};
+use self::budget::RetryBudgets;
+use self::coalesce::{Coalescer, Flight, Turn};
+use self::failover::{Failover, SLOW};
+use self::failures::{Failures, Limit, SILENT};
+use self::poison::StalledNodes;
+use self::reply::ReplyBody;
+use self::retry::{Cause, Event, RetryState, Step};
+use crate::config::{BalancerConfig, WritesTo};
+use crate::nodes::Nodes;
+use crate::nodes::client::{ProbeClient, error_chain};
+use crate::nodes::cluster::{ClusterClaim, FOREIGN, NO_CLUSTER};
+use crate::nodes::node::Node;
+use crate::nodes::outliers::{LATE, OutlierDetection};
+use crate::nodes::pool_slot::AnswerTimer;
+use crate::problem::wrong_cluster;
+use crate::request::ClientRequest;
 
 /// Log filters depend on this name.
 const LOG_TARGET: &str = "leaderboard_app::balancer::forward";

@@ -13,9 +13,9 @@ use leaderboard_app_http::protection::Proxies;
 use leaderboard_app_http::routes;
 use leaderboard_app_http::routes::Kind;
 
-use super::config::BalancerConfig;
-use super::origin::Origin;
-use super::request::{self, BodyBudget, ClientRequest, KeyGenerator};
+use crate::config::BalancerConfig;
+use crate::request::origin::Origin;
+use crate::request::{self, BodyBudget, ClientRequest, KeyGenerator};
 
 const BODY_BYTES_MAX: usize = 64 << 10;
 

@@ -31,40 +31,17 @@
 //!
 //! Deliberately not supported: sticky sessions and caching.
 
-mod attempt;
-mod budget;
-mod circuit_breaker;
-mod client;
-mod cluster;
-mod coalesce;
 mod config;
 mod counters;
-mod failover;
-mod failures;
 mod forward;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
-mod health;
-mod launcher;
 mod loops;
-mod members;
-mod mux_slot;
-mod node;
 mod nodes;
-mod origin;
-mod outliers;
-mod poison;
-mod pool_slot;
 mod problem;
-mod prometheus;
-mod proximity;
 mod released;
-mod reply;
 mod request;
-mod retry;
-mod rotation;
 mod server;
-mod session;
 mod status;
 mod streams;
 

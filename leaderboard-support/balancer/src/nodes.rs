@@ -1,5 +1,18 @@
 //! The balancer's nodes: which of them answer, and which one is next.
 
+pub(crate) mod circuit_breaker;
+pub(crate) mod client;
+pub(crate) mod cluster;
+pub(crate) mod health;
+pub(crate) mod members;
+pub(crate) mod mux_slot;
+pub(crate) mod node;
+pub(crate) mod outliers;
+pub(crate) mod pool_slot;
+pub(crate) mod proximity;
+mod rotation;
+pub(crate) mod view;
+
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -12,16 +25,14 @@ use leaderboard_app_http::headers::{IDEMPOTENCY_SINCE, RAFT_INDEX, RAFT_LEADER};
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::cluster::{self, ClusterClaim, ServedCluster};
-use super::node::{Node, header_u64};
-use super::rotation;
-use crate::circuit_breaker::Availability;
-use crate::proximity;
+use self::circuit_breaker::Availability;
+use self::cluster::{ClusterClaim, ServedCluster};
+use self::node::{Node, header_u64};
 
 /// Log filters depend on this name.
 const LOG_TARGET: &str = "leaderboard_app::balancer::nodes";
 
-/// The nodes in use: first those of the configuration, then those that [`members`](super::members)
+/// The nodes in use: first those of the configuration, then those that [`members`](crate::nodes::members)
 /// has found.
 #[derive(Debug)]
 pub(crate) struct Nodes {
@@ -300,8 +311,8 @@ impl Nodes {
 mod tests {
     use leaderboard_app_http::headers::RAFT_NODE;
 
+    use super::circuit_breaker::CONSECUTIVE_ERRORS_MAX;
     use super::*;
-    use crate::circuit_breaker::CONSECUTIVE_ERRORS_MAX;
 
     fn test_nodes(count: u16) -> Nodes {
         let address = |port: u16| format!("127.0.0.1:{}", 9000 + port).parse().unwrap();

@@ -1,5 +1,8 @@
 //! Requests of clients as the balancer forwards them: checked, buffered, with rewritten headers.
 
+pub(crate) mod origin;
+pub(crate) mod session;
+
 use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -27,12 +30,11 @@ use leaderboard_app_http::routes::Kind;
 use leaderboard_app_http::{hex, routes};
 use tokio::time::{Instant, timeout_at};
 
-use super::cluster::{NO_CLUSTER, ServedCluster};
-use super::config::BalancerConfig;
-use super::origin::Origin;
-use super::problem::{Code, Problem};
-use super::retry::RequestKind;
-use super::session::{Session, parse_index};
+use self::origin::Origin;
+use self::session::{Session, parse_index};
+use crate::config::BalancerConfig;
+use crate::nodes::cluster::{NO_CLUSTER, ServedCluster};
+use crate::problem::{Code, Problem};
 
 const ALLOWED_METHODS: &str = "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS";
 
@@ -44,6 +46,18 @@ const LATER_HEAD_BYTES: usize = 543;
 
 /// The longest body of a score with its metadata, with room to spare.
 const SMALL_BODY_BYTES: usize = 8 << 10;
+
+/// The kinds of requests that retries tell apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RequestKind {
+    Read,
+    /// With an idempotency key. `sets_since`: the balancer chooses its `Idempotency-Since`.
+    Write {
+        sets_since: bool,
+    },
+    /// An operator's change, which no key protects.
+    Operation,
+}
 
 /// A client's request, ready to be sent to any node any number of times.
 #[derive(Debug)]

@@ -24,20 +24,20 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::{Instrument as _, debug_span};
 
-use super::client::ProbeClient;
-use super::config::BalancerConfig;
-use super::counters::GaugeGuard;
-use super::forward::Forwarder;
-use super::launcher;
-use super::loops::{self, Arrival, BALANCER_VIA, OwnVia};
-use super::members::MemberDiscovery;
-use super::nodes::Nodes;
-use super::origin::Origin;
-use super::problem::{self, Problem};
-use super::reply::ReplyBody;
-use super::request::{self, BodyBudget, KeyGenerator};
-use super::status::StatusHandler;
-use super::streams::{self, Streams};
+use crate::config::BalancerConfig;
+use crate::counters::GaugeGuard;
+use crate::forward::Forwarder;
+use crate::forward::reply::ReplyBody;
+use crate::loops::{self, Arrival, BALANCER_VIA, OwnVia};
+use crate::nodes::Nodes;
+use crate::nodes::client::ProbeClient;
+use crate::nodes::members::MemberDiscovery;
+use crate::problem::{self, Problem};
+use crate::request::origin::Origin;
+use crate::request::{self, BodyBudget, KeyGenerator};
+use crate::status::StatusHandler;
+use crate::status::launcher;
+use crate::streams::{self, Streams};
 
 /// Log filters depend on this name.
 const LOG_TARGET: &str = "leaderboard_app::balancer::server";

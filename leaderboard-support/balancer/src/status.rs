@@ -1,43 +1,36 @@
 //! Status of the balancer and the nodes, below `/lb/`.
 
+pub(crate) mod launcher;
+mod prometheus;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE};
-use http::uri::PathAndQuery;
-use http::{HeaderValue, Method, Request, Response, StatusCode};
-use http_body_util::{BodyExt, Full, Limited};
-use leaderboard_app_http::body::Body;
-use leaderboard_app_http::headers::RAFT_CLUSTER;
+use http::{HeaderValue, Method, Request, Response};
 use leaderboard_app_http::health::view::{ClusterView, most_authoritative_view};
 use leaderboard_app_http::health::{
     CredentialTrouble, Finding, HealthCheck, report_unconfirmed_balancer,
 };
 use leaderboard_app_http::protection::{Authorities, Guard};
+use leaderboard_app_http::recorder;
 use leaderboard_app_http::routes::BalancerPath;
-use leaderboard_app_http::{node_answer, recorder, routes};
-use raft_env::net::root_cause;
 use serde::{Deserialize as _, Serialize};
 use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::budget::{BudgetSnapshot, WINDOW};
-use super::cluster;
-use super::config::BalancerConfig;
-use super::counters::Counters;
-use super::forward::Forwarder;
-use super::problem::{Code, Problem};
-use crate::circuit_breaker::Availability;
-use crate::node::Node;
-use crate::pool_slot::AnswerTimer;
-use crate::prometheus;
-
-/// Maximum bytes of a node's description of itself.
-const DESCRIPTION_BYTES_MAX: usize = 256 << 10;
+use crate::config::BalancerConfig;
+use crate::counters::Counters;
+use crate::forward::Forwarder;
+use crate::forward::budget::{BudgetSnapshot, WINDOW};
+use crate::nodes::circuit_breaker::Availability;
+use crate::nodes::cluster;
+use crate::nodes::view::fetch_cluster_view;
+use crate::problem::{Code, Problem};
 
 /// How long an overview is reused, so that more open pages do not mean more load for the nodes.
 const OVERVIEW_AGE_MAX: Duration = Duration::from_millis(200);
@@ -313,37 +306,6 @@ fn member_views<'a>(said: impl Iterator<Item = &'a Value>) -> Vec<ClusterView> {
     let members = most_authoritative_view(&views).into_iter().flat_map(|it| &it.members);
     let view_of = |id| most_authoritative_view(views.iter().filter(|it| it.node == id));
     members.filter_map(|member| view_of(member.id)).cloned().collect()
-}
-
-/// Requests `GET /v1/cluster` from a node, which must belong to `cluster` if that is given.
-pub(crate) async fn fetch_cluster_view(
-    node: &Node,
-    key: Option<HeaderValue>,
-    cluster: Option<HeaderValue>,
-    limit: Duration,
-) -> Result<Value, String> {
-    let mut request = Request::new(Full::default());
-    request.headers_mut().extend(key.map(|key| (AUTHORIZATION, key)));
-    request.headers_mut().extend(cluster.map(|id| (RAFT_CLUSTER, id)));
-    let (target, timer) =
-        (PathAndQuery::from_static(routes::CLUSTER.pattern), AnswerTimer::default());
-    let asking = async {
-        let answer = node.send_pooled(target, request, &timer).await;
-        let mut answer = answer.map_err(|error| root_cause(&error))?.map(Body::new);
-        node_answer::check(&mut answer, &Method::GET).await.map_err(|it| it.to_string())?;
-        if answer.status() == StatusCode::MISDIRECTED_REQUEST {
-            return Err(cluster::FOREIGN.to_owned());
-        }
-        if answer.status() != StatusCode::OK {
-            return Err(format!("/v1/cluster was answered with {}", answer.status()));
-        }
-        let body =
-            Body::new(Limited::new(answer.into_body(), DESCRIPTION_BYTES_MAX)).collect().await;
-        let body = body.map_err(|error| format!("/v1/cluster broke off: {error}"))?.to_bytes();
-        serde_json::from_slice(&body).map_err(|error| format!("/v1/cluster is not JSON: {error}"))
-    };
-    let answered = timer.timeout(limit, (limit, Instant::now() + 2 * limit), asking).await;
-    answered.unwrap_or_else(|_| Err(format!("no answer within {limit:?}")))
 }
 
 fn is_false(value: &bool) -> bool {

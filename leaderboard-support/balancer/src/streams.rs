@@ -26,9 +26,9 @@ use tokio::task::JoinSet;
 use tokio::time::{timeout, timeout_at};
 
 use crate::forward::Forwarder;
-use crate::node::header_u64;
+use crate::forward::reply::ReplyBody;
+use crate::nodes::node::header_u64;
 use crate::problem::{Code, Problem};
-use crate::reply::ReplyBody;
 use crate::request::ClientRequest;
 
 mod events;

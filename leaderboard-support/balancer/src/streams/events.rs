@@ -6,7 +6,7 @@ use hyper::body::Body as _;
 use memchr::memmem;
 
 use super::position::Position;
-use crate::reply::ReplyBody;
+use crate::forward::reply::ReplyBody;
 
 /// Several times the longest list.
 const EVENT_BYTES_MAX: usize = 4 << 20;

@@ -21,7 +21,7 @@ use super::feed::Feed;
 use super::position::Position;
 use crate::forward::Forwarder;
 use crate::loops::BALANCER_VIA;
-use crate::node::header_u64;
+use crate::nodes::node::header_u64;
 use crate::request::ClientRequest;
 
 /// A node that is up to date sends something every three seconds.

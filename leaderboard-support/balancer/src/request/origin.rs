@@ -13,7 +13,7 @@ use leaderboard_app_http::protection::Proxies;
 #[derive(Clone, Debug)]
 pub(crate) struct Origin {
     pub(crate) peer: SocketAddr,
-    /// For the [session](crate::session) of a browser.
+    /// For the [session](crate::request::session) of a browser.
     pub(crate) highest_index: Arc<AtomicU64>,
     /// The peer is a trusted proxy, which may report the client's address and protocol.
     is_trusted: bool,

@@ -18,13 +18,13 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::cluster::{self, ClusterClaim};
-use super::counters::GaugeGuard;
-use super::rotation;
-use crate::circuit_breaker::{Availability, CircuitBreaker, Transition};
-use crate::mux_slot::MuxSlot;
-use crate::pool_slot::{AnswerTimer, PoolSlot};
-use crate::proximity::RoundTrips;
+use crate::counters::GaugeGuard;
+use crate::nodes::circuit_breaker::{Availability, CircuitBreaker, Transition};
+use crate::nodes::cluster::{self, ClusterClaim};
+use crate::nodes::mux_slot::MuxSlot;
+use crate::nodes::pool_slot::{AnswerTimer, PoolSlot};
+use crate::nodes::proximity::RoundTrips;
+use crate::nodes::rotation;
 
 /// The log target of everything about nodes.
 const LOG: &str = "leaderboard_app::balancer::nodes";

@@ -14,7 +14,7 @@
 //! | the balancer's own index has expired   | has not acted      | same node, with a later index   | no      |
 //! | any other answer                       | has decided        | hand it on                      |         |
 //!
-//! A charged retry takes from the [`budget`](crate::budget). A failover must not fail for that, and
+//! A charged retry takes from the [`budget`](crate::forward::budget). A failover must not fail for that, and
 //! a node that refuses at once has done almost no work.
 //!
 //! Once a node may have acted on a write, the write is **in doubt**, and stays so. `not_applied` is
@@ -31,6 +31,7 @@ mod tests;
 use std::time::Duration;
 
 use crate::problem::Outcome;
+use crate::request::RequestKind;
 
 /// Maximum number of rounds over the nodes if no refusal has a temporary cause. After a temporary
 /// one, such as an election, the balancer goes on until the deadline.
@@ -44,18 +45,6 @@ const PAUSE_MAX: Duration = Duration::from_millis(200);
 /// How often a write gets a later `Idempotency-Since`. Once is enough, unless the cluster drops keys
 /// within a round trip.
 const RENEWALS_MAX: u32 = 8;
-
-/// The kinds of requests that retries tell apart.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RequestKind {
-    Read,
-    /// With an idempotency key. `sets_since`: the balancer chooses its `Idempotency-Since`.
-    Write {
-        sets_since: bool,
-    },
-    /// An operator's change, which no key protects.
-    Operation,
-}
 
 /// The end of an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

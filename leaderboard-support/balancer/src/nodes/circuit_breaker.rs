@@ -17,7 +17,7 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::rotation::WHOLE;
+use crate::nodes::rotation::WHOLE;
 
 /// The share of a node that has just come back.
 const FIRST_SHARE: u32 = WHOLE / 10;

@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use http::Response;
 
-use crate::attempt::{AttemptResult, Rejection};
-use crate::cluster::UNCONFIRMED;
-use crate::node::{Node, TimedOutAttempt};
-use crate::outliers::LATE;
-use crate::poison::StalledNodes;
+use crate::forward::attempt::{AttemptResult, Rejection};
+use crate::forward::poison::StalledNodes;
+use crate::forward::reply::ReplyBody;
+use crate::forward::retry::RetryState;
+use crate::nodes::cluster::UNCONFIRMED;
+use crate::nodes::node::{Node, TimedOutAttempt};
+use crate::nodes::outliers::LATE;
 use crate::problem::{Code, Outcome, Problem};
-use crate::reply::ReplyBody;
 use crate::request::ClientRequest;
-use crate::retry::RetryState;
 
 pub(crate) const SILENT: &str = "the node fell silent";
 

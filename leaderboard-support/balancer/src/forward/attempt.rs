@@ -8,12 +8,12 @@ use leaderboard_app_http::headers::{
 };
 use leaderboard_app_http::node_answer::{self, REFUSAL_BYTES_MAX, RetryAdvice, is_problem_json};
 
-use super::cluster::ClusterClaim;
-use super::failover::Successor;
-use super::problem::{Outcome, Retry};
-use super::reply::ReplyBody;
-use super::request::{ClientRequest, remove_hop_by_hop};
-use super::retry::Cause;
+use crate::forward::failover::Successor;
+use crate::forward::reply::ReplyBody;
+use crate::forward::retry::Cause;
+use crate::nodes::cluster::ClusterClaim;
+use crate::problem::{Outcome, Retry};
+use crate::request::{ClientRequest, remove_hop_by_hop};
 
 /// Refusals whose cause a retry does not remove: an overloaded cluster, and a leader with a full
 /// disk that no other node can replace.
@@ -35,7 +35,7 @@ pub(crate) enum AttemptResult {
     Stalled,
     /// Without an answer, from a node that is much later than the others. The request may be the cause.
     Overtaken,
-    /// Without an answer, at the end of a [pin](crate::poison). The request may be the cause.
+    /// Without an answer, at the end of a [pin](crate::forward::poison). The request may be the cause.
     Unpinned,
     /// Without an answer, because the leader has changed.
     LeaderChanged(Successor),

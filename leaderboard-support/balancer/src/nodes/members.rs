@@ -19,13 +19,13 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use super::client::ProbeClient;
-use super::cluster::{ServedCluster, UNCONFIRMED};
-use super::config::BalancerConfig;
-use super::health;
-use super::node::Node;
-use super::nodes::Nodes;
-use super::status::fetch_cluster_view;
+use crate::config::BalancerConfig;
+use crate::nodes::Nodes;
+use crate::nodes::client::ProbeClient;
+use crate::nodes::cluster::{ServedCluster, UNCONFIRMED};
+use crate::nodes::health;
+use crate::nodes::node::Node;
+use crate::nodes::view::fetch_cluster_view;
 
 /// Log filters depend on this name.
 const LOG_TARGET: &str = "leaderboard_app::balancer::members";

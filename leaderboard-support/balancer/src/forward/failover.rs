@@ -12,10 +12,10 @@ use leaderboard_app_http::headers::RAFT_LEADER;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-use super::client::ProbeClient;
-use super::health;
-use super::node::{Node, header_u64};
-use super::nodes::Nodes;
+use crate::nodes::Nodes;
+use crate::nodes::client::ProbeClient;
+use crate::nodes::health;
+use crate::nodes::node::{Node, header_u64};
 
 /// An attempt that takes this long is slow. An election after a leader's silence takes longer.
 pub(crate) const SLOW: Duration = Duration::from_millis(100);

@@ -20,8 +20,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 
-use super::problem::{Code, Outcome, Problem};
-use super::status::json_response;
+use crate::problem::{Code, Outcome, Problem};
+use crate::status::json_response;
 
 /// Time limit for the launcher's answer.
 const LAUNCHER_TIMEOUT: Duration = Duration::from_secs(2);

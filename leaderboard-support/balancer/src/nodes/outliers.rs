@@ -21,10 +21,10 @@ use leaderboard_app_http::routes::{LIVEZ, READYZ};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::client::ProbeClient;
 use crate::config::BalancerConfig;
-use crate::node::Node;
 use crate::nodes::Nodes;
+use crate::nodes::client::ProbeClient;
+use crate::nodes::node::Node;
 
 pub(crate) const LATE: &str = "it answers much later than the other nodes";
 const REFUSING: &str = "it fails /readyz, which the other nodes pass";

@@ -12,12 +12,12 @@ use leaderboard_app_http::node_answer;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
-use super::client::{ProbeClient, error_chain};
-use super::cluster::{ClusterClaim, FOREIGN};
-use super::config::BalancerConfig;
-use super::loops::has_passed_balancer;
-use super::node::{Node, header_u64};
-use super::nodes::Nodes;
+use crate::config::BalancerConfig;
+use crate::loops::has_passed_balancer;
+use crate::nodes::Nodes;
+use crate::nodes::client::{ProbeClient, error_chain};
+use crate::nodes::cluster::{ClusterClaim, FOREIGN};
+use crate::nodes::node::{Node, header_u64};
 
 /// Log filters depend on this name.
 const LOG_TARGET: &str = "leaderboard_app::balancer::health";

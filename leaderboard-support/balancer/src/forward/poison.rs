@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::node::Node;
 use crate::nodes::Nodes;
+use crate::nodes::node::Node;
 
 /// How often a pinned request looks at its nodes.
 const POLL_PAUSE: Duration = Duration::from_millis(100);

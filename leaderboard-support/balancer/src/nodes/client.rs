@@ -14,7 +14,7 @@ use leaderboard_app_http::headers::REQUEST_TIMEOUT;
 use raft_env::resolver::Resolver;
 
 use crate::loops::OwnVia;
-use crate::node::Node;
+use crate::nodes::node::Node;
 
 /// Sends probes.
 #[derive(Clone, Debug)]

@@ -10,9 +10,9 @@ use leaderboard_app_http::recorder;
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 use tokio::time::Instant;
 
-use super::counters::Counters;
-use super::forward::Forwarder;
-use super::node::NodeSnapshot;
+use crate::counters::Counters;
+use crate::forward::Forwarder;
+use crate::nodes::node::NodeSnapshot;
 
 /// Renders the balancer's counters, which other modules keep and this one only reads.
 pub(crate) fn render(
