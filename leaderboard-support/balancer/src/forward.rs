@@ -39,11 +39,12 @@ use self::reply::ReplyBody;
 use self::retry::{Cause, Event, RetryState, Step};
 use crate::config::{BalancerConfig, WritesTo};
 use crate::nodes::Nodes;
-use crate::nodes::client::{ProbeClient, error_chain};
 use crate::nodes::cluster::{ClusterClaim, FOREIGN, NO_CLUSTER};
+use crate::nodes::health::{LATE, Observation};
 use crate::nodes::node::Node;
-use crate::nodes::outliers::{LATE, OutlierDetection};
+use crate::nodes::outliers::OutlierDetection;
 use crate::nodes::pool_slot::AnswerTimer;
+use crate::nodes::probe::{Prober, error_chain};
 use crate::problem::wrong_cluster;
 use crate::request::ClientRequest;
 
@@ -96,7 +97,7 @@ impl RetryCounters {
 #[derive(Debug)]
 pub(crate) struct Forwarder {
     nodes: Arc<Nodes>,
-    client: ProbeClient,
+    prober: Prober,
     try_timeout: Duration,
     writes: WritesTo,
     retries: RetryCounters,
@@ -107,10 +108,10 @@ pub(crate) struct Forwarder {
 }
 
 impl Forwarder {
-    pub(crate) fn new(nodes: Arc<Nodes>, client: ProbeClient, config: &BalancerConfig) -> Self {
+    pub(crate) fn new(nodes: Arc<Nodes>, prober: Prober, config: &BalancerConfig) -> Self {
         Self {
             nodes,
-            client,
+            prober,
             // There must be time for a second attempt.
             try_timeout: config.try_timeout.min(config.request_timeout / 2),
             writes: config.writes,
@@ -125,8 +126,8 @@ impl Forwarder {
     /// Looks for the causes of slow requests: a new leader, or an outlier. Runs for ever.
     pub(crate) async fn watch_nodes(&self, config: &BalancerConfig) {
         tokio::join!(
-            self.failover.run_leader_polling(&self.nodes, &self.client, config.probe_timeout),
-            self.outliers.run(&self.nodes, &self.client, config),
+            self.failover.run_leader_polling(&self.nodes, &self.prober),
+            self.outliers.run(&self.nodes, &self.prober, config),
         );
     }
 
@@ -387,7 +388,7 @@ impl Forwarder {
             AttemptResult::Misdirected(claim) => {
                 self.nodes.record_reported_cluster(node, claim.clone());
                 if self.nodes.is_in_other_cluster(node) {
-                    node.mark_down(FOREIGN);
+                    node.observe(Observation::NotReady(FOREIGN.to_owned()));
                 }
             }
             AttemptResult::Answered(_) | AttemptResult::Refused(_) => {

@@ -1,14 +1,14 @@
 //! The balancer's nodes: which of them answer, and which one is next.
 
-pub(crate) mod circuit_breaker;
-pub(crate) mod client;
 pub(crate) mod cluster;
 pub(crate) mod health;
 pub(crate) mod members;
+mod monitor;
 pub(crate) mod mux_slot;
 pub(crate) mod node;
 pub(crate) mod outliers;
 pub(crate) mod pool_slot;
+pub(crate) mod probe;
 pub(crate) mod proximity;
 mod rotation;
 pub(crate) mod view;
@@ -25,8 +25,9 @@ use leaderboard_app_http::headers::{IDEMPOTENCY_SINCE, RAFT_INDEX, RAFT_LEADER};
 use tokio::time::Instant;
 use tracing::warn;
 
-use self::circuit_breaker::Availability;
 use self::cluster::{ClusterClaim, ServedCluster};
+use self::health::Observation;
+use self::health::circuit_breaker::Availability;
 use self::node::{Node, header_u64};
 
 /// Log filters depend on this name.
@@ -87,7 +88,7 @@ impl Nodes {
         let all = self.all();
         if 2 * all.iter().filter(|node| node.is_healthy()).count() < all.len() {
             for node in all.iter() {
-                node.forget_relapses();
+                node.observe(Observation::MostAreOut);
             }
         }
     }
@@ -135,7 +136,9 @@ impl Nodes {
     pub(crate) fn record_leader_change(&self, leader: &Node, former: u64) {
         self.record_leader(leader.id().unwrap_or(0));
         let is_deposed = |node: &&Arc<Node>| node.id() == Some(former) && node.id() != leader.id();
-        self.all().iter().filter(is_deposed).for_each(|node| node.mark_deposed());
+        for node in self.all().iter().filter(is_deposed) {
+            node.observe(Observation::Deposed);
+        }
     }
 
     /// The cluster that the balancer serves, if it is known.
@@ -311,7 +314,7 @@ impl Nodes {
 mod tests {
     use leaderboard_app_http::headers::RAFT_NODE;
 
-    use super::circuit_breaker::CONSECUTIVE_ERRORS_MAX;
+    use super::health::circuit_breaker::CONSECUTIVE_ERRORS_MAX;
     use super::*;
 
     fn test_nodes(count: u16) -> Nodes {
@@ -350,7 +353,7 @@ mod tests {
                     node.lock_round_trips().record(Duration::from_millis(ms + queueing));
                 }
             }
-            down.inspect(|&at| nodes.all()[at].mark_down("refused"));
+            down.inspect(|&at| nodes.all()[at].observe(Observation::Silent("refused".into())));
             let place = |near| nodes.all().iter().position(|node| Arc::ptr_eq(node, &near));
             [(); 4].map(|()| nodes.near_node().and_then(place))
         };
@@ -367,7 +370,7 @@ mod tests {
         for node in nodes.all().iter() {
             assert_eq!(choices.iter().filter(|c| *c == node.address().as_str()).count(), 100);
         }
-        nodes.all()[1].mark_down("refused");
+        nodes.all()[1].observe(Observation::Silent("refused".into()));
         let choices = first_node_per_request(&nodes, 300);
         assert_eq!(choices.iter().filter(|c| c.ends_with("9001")).count(), 0);
         assert_eq!(choices.iter().filter(|c| c.ends_with("9002")).count(), 150);
@@ -399,7 +402,7 @@ mod tests {
         assert_eq!(writes_begin_at().as_deref(), Some("127.0.0.1:9001"));
         let reads = first_node_per_request(&nodes, 300);
         assert_eq!(reads.iter().filter(|read| read.ends_with("9001")).count(), 100);
-        nodes.all()[1].mark_down("refused");
+        nodes.all()[1].observe(Observation::Silent("refused".into()));
         assert!(nodes.leader().is_none());
         says(0, "1", None);
         assert_eq!(writes_begin_at(), None, "nobody leads");
@@ -408,10 +411,8 @@ mod tests {
     #[test]
     fn leaderless_node_is_ordered_before_down_nodes() {
         let nodes = test_nodes(4);
-        let mut headers = HeaderMap::new();
-        headers.insert(RAFT_NODE, 2.into());
-        nodes.all()[1].record_probe_headers(&headers);
-        nodes.all()[2].mark_down("refused");
+        nodes.all()[1].observe(Observation::Ready { has_leader: false });
+        nodes.all()[2].observe(Observation::Silent("refused".into()));
         let choices = first_node_per_request(&nodes, 100);
         for node in [0, 3] {
             let address = nodes.all()[node].address().to_string();
@@ -420,21 +421,20 @@ mod tests {
         let round = nodes.attempt_order();
         assert_eq!(round[2].address(), nodes.all()[1].address());
         assert_eq!(round[3].address(), nodes.all()[2].address());
-        headers.insert(RAFT_LEADER, 1.into());
-        nodes.all()[1].record_probe_headers(&headers);
+        nodes.all()[1].observe(Observation::Ready { has_leader: true });
         assert!(first_node_per_request(&nodes, 3).contains(&nodes.all()[1].address().to_string()));
     }
 
     #[test]
     fn down_node_is_tried_last() {
         let nodes = test_nodes(3);
-        nodes.all()[0].mark_down("refused");
+        nodes.all()[0].observe(Observation::Silent("refused".into()));
         for _ in 0..6 {
             let round = nodes.attempt_order();
             assert_eq!(round.len(), 3);
             assert_eq!(round[2].address(), nodes.all()[0].address());
         }
-        nodes.all()[0].mark_healthy();
+        nodes.all()[0].observe(Observation::Ready { has_leader: true });
         let snapshot = nodes.all()[0].status_report(Duration::ZERO);
         assert!(snapshot.is_healthy());
         assert_eq!(snapshot.ejection.last_error.as_deref(), Some("refused"));
@@ -444,7 +444,7 @@ mod tests {
     fn fail_until_ejected(node: &Arc<Node>) {
         while node.status_report(Duration::ZERO).ejection.availability != Availability::Resting {
             node.start_attempt().record_failure("no answer");
-            node.mark_healthy();
+            node.observe(Observation::Ready { has_leader: true });
         }
     }
 
@@ -456,12 +456,12 @@ mod tests {
             || (0..300).filter(|_| Arc::ptr_eq(&nodes.attempt_order()[0], &nodes.all()[0])).count();
         assert_eq!(begins_there(), 0);
         assert!(Arc::ptr_eq(&nodes.attempt_order()[2], &nodes.all()[0]));
-        nodes.all()[1].mark_down("refused");
+        nodes.all()[1].observe(Observation::Silent("refused".into()));
         assert!(
             Arc::ptr_eq(&nodes.attempt_order()[2], &nodes.all()[1]),
             "who is down comes after it"
         );
-        nodes.all()[2].mark_down("refused");
+        nodes.all()[2].observe(Observation::Silent("refused".into()));
         assert_eq!(begins_there(), 300, "nobody else is left");
     }
 
@@ -470,12 +470,12 @@ mod tests {
         let nodes = test_nodes(3);
         let returns = || {
             nodes.forget_shared_relapses();
-            nodes.all()[0].mark_healthy();
+            nodes.all()[0].observe(Observation::Ready { has_leader: true });
             nodes.all()[0].is_healthy()
         };
         for _ in 0..8 {
-            nodes.all()[0].mark_healthy();
-            nodes.all()[0].mark_down("refused");
+            nodes.all()[0].observe(Observation::Ready { has_leader: true });
+            nodes.all()[0].observe(Observation::Silent("refused".into()));
         }
         assert!(!returns());
         nodes.all()[1].start_attempt().record_failure("no answer");
@@ -485,8 +485,8 @@ mod tests {
     #[test]
     fn half_open_node_gets_one_request_at_a_time() {
         let nodes = test_nodes(2);
-        nodes.all()[0].mark_down("refused");
-        nodes.all()[0].mark_healthy();
+        nodes.all()[0].observe(Observation::Silent("refused".into()));
+        nodes.all()[0].observe(Observation::Ready { has_leader: true });
         let may_begin_there =
             || (0..2).any(|_| Arc::ptr_eq(&nodes.attempt_order()[0], &nodes.all()[0]));
         assert!(may_begin_there());

@@ -30,8 +30,8 @@ use crate::forward::Forwarder;
 use crate::forward::reply::ReplyBody;
 use crate::loops::{self, Arrival, BALANCER_VIA, OwnVia};
 use crate::nodes::Nodes;
-use crate::nodes::client::ProbeClient;
 use crate::nodes::members::MemberDiscovery;
+use crate::nodes::probe::Prober;
 use crate::problem::{self, Problem};
 use crate::request::origin::Origin;
 use crate::request::{self, BodyBudget, KeyGenerator};
@@ -77,10 +77,10 @@ pub(crate) async fn serve(
     let connector = Connector::with_resolver(resolver, config.connect_timeout, authorities.clone());
     let nodes = Arc::new(Nodes::new(&config.nodes, &connector, config.slow_start));
     let via = OwnVia::new();
-    let client = ProbeClient::new(connector.resolver().clone(), via.clone());
+    let prober = Prober::new(connector.resolver().clone(), via.clone(), config.probe_timeout);
     let members = MemberDiscovery {
         nodes: Arc::clone(&nodes),
-        client: client.clone(),
+        prober: prober.clone(),
         connector,
         config: config.clone(),
         own: address,
@@ -94,7 +94,7 @@ pub(crate) async fn serve(
         head_bytes_max: config.head_bytes_max,
         drain_timeout: config.drain_timeout,
     };
-    let forwarder = Arc::new(Forwarder::new(nodes, client, &config));
+    let forwarder = Arc::new(Forwarder::new(nodes, prober, &config));
     let shared = Arc::new(Shared {
         streams: Streams::new(Arc::clone(&forwarder), limits.connections_max),
         forwarder,

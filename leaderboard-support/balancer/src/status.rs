@@ -27,8 +27,8 @@ use crate::config::BalancerConfig;
 use crate::counters::Counters;
 use crate::forward::Forwarder;
 use crate::forward::budget::{BudgetSnapshot, WINDOW};
-use crate::nodes::circuit_breaker::Availability;
 use crate::nodes::cluster;
+use crate::nodes::health::circuit_breaker::Availability;
 use crate::nodes::view::fetch_cluster_view;
 use crate::problem::{Code, Problem};
 

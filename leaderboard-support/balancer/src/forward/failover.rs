@@ -13,9 +13,8 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
 use crate::nodes::Nodes;
-use crate::nodes::client::ProbeClient;
-use crate::nodes::health;
 use crate::nodes::node::{Node, header_u64};
+use crate::nodes::probe::Prober;
 
 /// An attempt that takes this long is slow. An election after a leader's silence takes longer.
 pub(crate) const SLOW: Duration = Duration::from_millis(100);
@@ -51,12 +50,7 @@ pub(crate) struct Successor {
 
 impl Failover {
     /// Polls the nodes whenever a request is slow. Runs for ever.
-    pub(crate) async fn run_leader_polling(
-        &self,
-        nodes: &Nodes,
-        client: &ProbeClient,
-        limit: Duration,
-    ) {
+    pub(crate) async fn run_leader_polling(&self, nodes: &Nodes, prober: &Prober) {
         loop {
             if self.views.is_closed() {
                 self.is_needed.notified().await;
@@ -66,7 +60,7 @@ impl Failover {
             all.retain(|node| !nodes.is_in_other_cluster(node));
             let unknown = |node: &Arc<Node>| LeaderReport { node: Arc::clone(node), leader: None };
             self.views.send_replace(all.iter().map(unknown).collect());
-            let polls = all.iter().enumerate().map(|it| self.poll_node(it, client, limit));
+            let polls = all.iter().enumerate().map(|it| self.poll_node(it, prober));
             tokio::select! {
                 _ = join_all(polls), if !all.is_empty() => {}
                 _ = timeout(POLLING_MAX, self.views.closed()) => {}
@@ -75,17 +69,11 @@ impl Failover {
         }
     }
 
-    async fn poll_node(
-        &self,
-        (at, node): (usize, &Arc<Node>),
-        client: &ProbeClient,
-        limit: Duration,
-    ) {
+    async fn poll_node(&self, (at, node): (usize, &Arc<Node>), prober: &Prober) {
         loop {
-            let answer = health::send_probe(node, client, limit, true).await;
-            let leader = answer.ok().map(|answer| {
-                node.record_node_id(answer.headers());
-                header_u64(answer.headers(), &RAFT_LEADER).unwrap_or(0)
+            let leader = prober.probe(node, true).await.headers.map(|headers| {
+                node.record_node_id(&headers);
+                header_u64(&headers, &RAFT_LEADER).unwrap_or(0)
             });
             self.views.send_if_modified(|views| {
                 std::mem::replace(&mut views[at].leader, leader) != leader

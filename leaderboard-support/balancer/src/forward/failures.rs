@@ -10,8 +10,8 @@ use crate::forward::poison::StalledNodes;
 use crate::forward::reply::ReplyBody;
 use crate::forward::retry::RetryState;
 use crate::nodes::cluster::UNCONFIRMED;
+use crate::nodes::health::LATE;
 use crate::nodes::node::{Node, TimedOutAttempt};
-use crate::nodes::outliers::LATE;
 use crate::problem::{Code, Outcome, Problem};
 use crate::request::ClientRequest;
 

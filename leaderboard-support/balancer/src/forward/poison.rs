@@ -69,6 +69,7 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
+    use crate::nodes::health::Observation;
 
     const TRY_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -78,7 +79,7 @@ mod tests {
         let nodes = Nodes::new(&addresses, &Connector::new(Duration::ZERO, None), Duration::ZERO);
         let mut stalled = StalledNodes::default();
         for node in &nodes.all()[..stalls] {
-            node.mark_down("silent");
+            node.observe(Observation::Silent("silent".into()));
             stalled.insert(node);
         }
         (nodes, stalled)
@@ -104,9 +105,9 @@ mod tests {
         let (nodes, stalled) = after_stalls(5, 2);
         let all = nodes.all();
         assert!(pin_ends(&stalled, &all[2], &nodes).await);
-        all[2].mark_down("silent");
+        all[2].observe(Observation::Silent("silent".into()));
         assert!(!pin_ends(&stalled, &all[2], &nodes).await);
-        all[0].mark_healthy();
+        all[0].observe(Observation::Ready { has_leader: true });
         assert!(pin_ends(&stalled, &all[2], &nodes).await);
     }
 
@@ -114,7 +115,7 @@ mod tests {
     async fn pin_after_return_at_another_address_ends() {
         let (nodes, stalled) = after_stalls(3, 1);
         let mut all = nodes.all().to_vec();
-        all[1].mark_down("silent");
+        all[1].observe(Observation::Silent("silent".into()));
         let connector = Connector::new(Duration::ZERO, None);
         all[0] = Arc::new(Node::new("moved:1".parse().unwrap(), &connector, None));
         nodes.replace(all.clone());
@@ -127,7 +128,7 @@ mod tests {
             let (nodes, stalled) = after_stalls(3, stalls);
             let first = &nodes.all()[0];
             assert!(!stalled.pins_to(first, &nodes));
-            first.mark_healthy();
+            first.observe(Observation::Ready { has_leader: true });
             assert_eq!(stalled.pins_to(first, &nodes), is_pinned);
         }
     }

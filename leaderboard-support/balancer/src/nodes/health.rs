@@ -1,187 +1,179 @@
-//! Probes in the background: they bring a node back, and notice one that hangs before clients do.
+//! The health of a node: a pure table from each observation to the verdict. Nothing else changes it.
+//!
+//! | observation    | the node                                  | connections that go | waiting requests |
+//! |----------------|-------------------------------------------|---------------------|------------------|
+//! | `Ready`        | is in, after its rest                     | all, if it has a leader again | stay   |
+//! | `NotReady`     | is down                                   | all                 | stay             |
+//! | `Silent`       | is down                                   | all                 | leave            |
+//! | `KeptUp`       | may return                                |                     | stay             |
+//! | `RefusedRead`  | rests                                     |                     | stay             |
+//! | `Late`         | rests                                     | the trunk           | may leave        |
+//! | `Answered`     | gets more than one request at a time      |                     | stay             |
+//! | `ServerError`  | has `Failed`, after several in a row      |                     | stay             |
+//! | `Failed`       | is down, unless it has returned meanwhile | all, if it is down  | stay             |
+//! | `Deposed`      | has no leader                             |                     | stay             |
+//! | `MostAreOut`   | needs no rest                             |                     | stay             |
+//!
+//! [`circuit_breaker`] has the lengths of the rests, and the slow start.
 
-use std::net::SocketAddr;
-use std::sync::Arc;
+pub(crate) mod circuit_breaker;
+#[cfg(test)]
+mod tests;
+
+use std::mem::replace;
 use std::time::Duration;
 
-use http::{Method, StatusCode};
-use leaderboard_app_http::body::{Body, Response};
-use leaderboard_app_http::greeting::PROBE_TARGET;
-use leaderboard_app_http::headers::RAFT_LEADER;
-use leaderboard_app_http::node_answer;
-use tokio::time::{Instant, sleep, timeout};
-use tracing::warn;
+use tokio::time::Instant;
 
-use crate::config::BalancerConfig;
-use crate::loops::has_passed_balancer;
-use crate::nodes::Nodes;
-use crate::nodes::client::{ProbeClient, error_chain};
-use crate::nodes::cluster::{ClusterClaim, FOREIGN};
-use crate::nodes::node::{Node, header_u64};
+use self::circuit_breaker::{CircuitBreaker, Transition};
 
-/// Log filters depend on this name.
-const LOG_TARGET: &str = "leaderboard_app::balancer::health";
+pub(crate) const LATE: &str = "it answers much later than the other nodes";
+const REFUSING: &str = "it fails /readyz, which the other nodes pass";
 
-/// The pause before the first probe of a node that is down. Often only one connection broke.
-const BACK_OFF_MIN: Duration = Duration::from_millis(100);
-
-/// The longest pause between probes of a node that is down, so that it is used soon after a
-/// restart.
-const BACK_OFF_MAX: Duration = Duration::from_secs(1);
-
-/// Probes one node until it is no longer in use.
-pub(crate) async fn run_probe_loop(
-    node: Arc<Node>,
-    nodes: Arc<Nodes>,
-    client: ProbeClient,
-    config: BalancerConfig,
-) {
-    let mut back_off = BACK_OFF_MIN;
-    let mut was_foreign = false;
-    let mut resolved = Vec::new();
-    follow_name(&node, &client, &mut resolved).await;
-    while !node.is_drained() {
-        if node.is_healthy() {
-            back_off = BACK_OFF_MIN;
-            tokio::select! {
-                () = sleep(config.probe_interval) => {}
-                () = node.wait_down() => sleep(back_off).await,
-            }
-        } else {
-            sleep(back_off).await;
-            back_off = (back_off * 2).min(BACK_OFF_MAX);
-        }
-        // First, so that the probe shows at once to which cluster a new machine belongs.
-        follow_name(&node, &client, &mut resolved).await;
-        let probed = probe_once(&node, &nodes, &client, config.probe_timeout).await;
-        let is_foreign = matches!(probed, ProbeResult::ForeignCluster);
-        if is_foreign && !was_foreign {
-            let its_cluster = node.cluster_id();
-            warn!(target: LOG_TARGET, node = %node.address(), its_cluster, "not using a node of another cluster");
-        }
-        was_foreign = is_foreign;
-        match probed {
-            ProbeResult::Ready => {
-                node.mark_responsive();
-                nodes.forget_shared_relapses();
-                node.mark_healthy();
-            }
-            ProbeResult::NotReady(error) => {
-                node.mark_responsive();
-                node.mark_down(&error);
-            }
-            ProbeResult::Unresponsive(error) => node.mark_unresponsive(&error),
-            // This also ends the streams that clients follow there.
-            ProbeResult::ForeignCluster => node.mark_unresponsive(FOREIGN),
-        }
-    }
-}
-
-/// Drops the connections if the name has lost all addresses that it `resolved` to. Another
-/// member may answer there, so that they would never break.
-async fn follow_name(node: &Node, client: &ProbeClient, resolved: &mut Vec<SocketAddr>) {
-    let Ok(now) = client.resolver().resolve(node.address().authority().host()).await else {
-        return;
-    };
-    if !resolved.is_empty() && resolved.iter().all(|address| !now.contains(address)) {
-        node.mark_moved();
-    }
-    *resolved = now;
-}
-
-/// Checks once whether the node is ready.
-pub(crate) async fn check_ready(
-    node: &Node,
-    nodes: &Nodes,
-    client: &ProbeClient,
-    limit: Duration,
-) -> Result<(), String> {
-    match probe_once(node, nodes, client, limit).await {
-        ProbeResult::Ready => Ok(()),
-        ProbeResult::NotReady(error) | ProbeResult::Unresponsive(error) => Err(error),
-        ProbeResult::ForeignCluster => Err(FOREIGN.to_owned()),
-    }
-}
-
-/// The result of a probe.
-enum ProbeResult {
-    Ready,
-    /// The node answers, but should get no new requests, for example because it stops. It may
-    /// finish those that it has.
+/// The evidence of one probe or request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Observation {
+    /// The node has passed a probe.
+    Ready { has_leader: bool },
+    /// It answers, but should get no new requests, for example because it stops.
     NotReady(String),
-    /// The node will not finish the requests that it has.
-    Unresponsive(String),
-    /// The node belongs to another cluster.
-    ForeignCluster,
+    /// No node of the cluster has answered a probe.
+    Silent(String),
+    /// A comparison with the other nodes has shown nothing against it.
+    KeptUp,
+    /// It has refused a read probe that most nodes have passed. It may be stopping.
+    RefusedRead,
+    /// It is much later with such a probe.
+    Late,
+    /// It has answered a request as it should.
+    Answered,
+    /// Its answer to a request reports an error of its own.
+    ServerError { begun: Instant, error: String },
+    /// A request got no connection, or no answer.
+    Failed { begun: Instant, error: String },
+    /// Another node has replaced it as the leader, which it may not know yet.
+    Deposed,
+    /// The trouble is the whole cluster's, or the balancer's own.
+    MostAreOut,
 }
 
-/// Sends a probe, and returns a node's answer. The time limit begins when the address is known.
-pub(crate) async fn send_probe(
-    node: &Node,
-    client: &ProbeClient,
-    limit: Duration,
-    keeps_connection: bool,
-) -> Result<Response, String> {
-    let host = node.address().authority().host();
-    client.resolver().prefetch(host).await.map_err(|error| error.to_string())?;
-    let probe = async {
-        let answer = client.probe(node, PROBE_TARGET, keeps_connection).await;
-        let mut answer = answer.map_err(|error| error_chain(&error))?.map(Body::new);
-        node_answer::check(&mut answer, &Method::GET).await.map_err(|it| it.to_string())?;
-        node.set_balancer(has_passed_balancer(answer.headers()));
-        Ok(answer)
-    };
-    let error = match timeout(limit, probe).await {
-        Ok(Ok(answer)) => return Ok(answer),
-        Ok(Err(error)) => error,
-        Err(_) => format!("no answer to a probe within {limit:?}"),
-    };
-    Err(match client.resolver().trouble(host) {
-        Some(dns) => format!("{dns}, and at its last known address: {error}"),
-        None => error,
-    })
+/// The effects of an observation.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Verdict {
+    pub(crate) change: Option<Change>,
+    /// Later requests get new connections in place of these.
+    pub(crate) drops: Option<Connections>,
+    /// Tells the requests that wait at the node.
+    pub(crate) alarm: Option<Alarm>,
 }
 
-async fn probe_once(
-    node: &Node,
-    nodes: &Nodes,
-    client: &ProbeClient,
-    limit: Duration,
-) -> ProbeResult {
-    // An open connection would stay with a stranger or a removed node after the name has moved.
-    let served = nodes.cluster_id();
-    let is_own = node.lock_reported_cluster().id() == served.as_ref();
-    let is_member = is_own && !node.is_down() && !node.has_no_leader();
-    let begun = Instant::now();
-    let answer = send_probe(node, client, limit, is_member).await;
-    let claim = answer
-        .as_ref()
-        .map_or(ClusterClaim::Nothing, |answer| ClusterClaim::from_headers(answer.headers()));
-    let its_cluster = claim.id().cloned();
-    nodes.record_reported_cluster(node, claim);
-    match answer {
-        _ if nodes.is_in_other_cluster(node) => ProbeResult::ForeignCluster,
-        Err(error) => ProbeResult::Unresponsive(error),
-        Ok(response) if response.status() == StatusCode::OK => {
-            node.record_probe_headers(response.headers());
-            if its_cluster.is_some_and(|id| nodes.serves(&id)) {
-                nodes.record_index(response.headers());
-            }
-            node.lock_round_trips().record(begun.elapsed());
-            if let Some(leader) = header_u64(response.headers(), &RAFT_LEADER) {
-                nodes.record_leader(leader);
-            }
-            ProbeResult::Ready
-        }
-        Ok(response) if response.status() == StatusCode::BAD_REQUEST => ProbeResult::NotReady(
-            "it refuses the probe as malformed; if it uses TLS, name it as https://HOST:PORT"
-                .to_owned(),
-        ),
-        Ok(_) if node.is_balancer() => ProbeResult::NotReady(
-            "it is this balancer itself, or another one that has no ready node".to_owned(),
-        ),
-        Ok(response) => {
-            ProbeResult::NotReady(format!("a probe was answered with {}", response.status()))
-        }
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Change {
+    Down(String),
+    Outlier(&'static str),
+    Rests(Duration),
+    Returned { down_for: Duration },
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Connections {
+    Trunk,
+    All,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Alarm {
+    /// The node will not finish its requests.
+    Silent,
+    /// Other nodes would answer sooner.
+    Overtaken,
+}
+
+#[derive(Debug)]
+pub(crate) struct Health {
+    breaker: CircuitBreaker,
+    has_no_leader: bool,
+    is_silent: bool,
+}
+
+impl Health {
+    pub(crate) fn new(now: Instant) -> Self {
+        Self { breaker: CircuitBreaker::new(now), has_no_leader: false, is_silent: false }
     }
+
+    pub(crate) const fn breaker(&self) -> &CircuitBreaker {
+        &self.breaker
+    }
+
+    pub(crate) const fn has_no_leader(&self) -> bool {
+        self.has_no_leader
+    }
+
+    /// The table.
+    pub(crate) fn observe(&mut self, now: Instant, observation: Observation) -> Verdict {
+        let mut verdict = Verdict::default();
+        match observation {
+            Observation::Ready { has_leader } => verdict = self.on_ready(now, has_leader),
+            Observation::NotReady(error) => {
+                self.is_silent = false;
+                verdict = down(self.breaker.on_probe_failure(now, &error), error);
+            }
+            Observation::Silent(error) => {
+                verdict = down(self.breaker.on_probe_failure(now, &error), error);
+                // Only once: later requests come as a last resort, and have nowhere else to go.
+                if !replace(&mut self.is_silent, true) {
+                    verdict.alarm = Some(Alarm::Silent);
+                }
+            }
+            Observation::KeptUp => self.breaker.clear_outlier(),
+            Observation::RefusedRead => verdict.change = self.on_outlier(now, REFUSING),
+            Observation::Late => {
+                verdict.change = self.on_outlier(now, LATE);
+                verdict.drops = Some(Connections::Trunk);
+                verdict.alarm = Some(Alarm::Overtaken);
+            }
+            Observation::Answered => self.breaker.on_request_success(),
+            Observation::ServerError { begun, error } => {
+                if self.breaker.count_server_error() {
+                    verdict = self.on_failed(now, begun, error);
+                }
+            }
+            Observation::Failed { begun, error } => verdict = self.on_failed(now, begun, error),
+            Observation::Deposed => self.has_no_leader = true,
+            Observation::MostAreOut => self.breaker.forget_relapses(),
+        }
+        verdict
+    }
+
+    fn on_ready(&mut self, now: Instant, has_leader: bool) -> Verdict {
+        self.is_silent = false;
+        let had_no_leader = replace(&mut self.has_no_leader, !has_leader);
+        let change = match self.breaker.on_probe_success(now) {
+            Transition::Unchanged => None,
+            Transition::HalfOpened(down_for) => Some(Change::Returned { down_for }),
+            Transition::StaysOpen(rest) => Some(Change::Rests(rest)),
+        };
+        // The name may have moved from a replaced machine, to which connections still lead.
+        let drops = (had_no_leader && has_leader).then_some(Connections::All);
+        Verdict { change, drops, alarm: None }
+    }
+
+    fn on_outlier(&mut self, now: Instant, error: &'static str) -> Option<Change> {
+        self.breaker.on_read_probe_failure(now, error).then_some(Change::Outlier(error))
+    }
+
+    fn on_failed(&mut self, now: Instant, begun: Instant, error: String) -> Verdict {
+        self.breaker.consecutive_errors = 0;
+        if self.breaker.is_readmitted_since(begun) {
+            return Verdict::default(); // The node has returned since then, on new connections.
+        }
+        down(self.breaker.on_request_failure(now, &error), error)
+    }
+}
+
+/// A connection can be dead while new ones work, and TCP takes long to notice. One through a proxy
+/// can lead to another server by now.
+fn down(is_news: bool, error: String) -> Verdict {
+    let change = is_news.then_some(Change::Down(error));
+    Verdict { change, drops: Some(Connections::All), alarm: None }
 }

@@ -21,10 +21,10 @@ use tracing::{info, warn};
 
 use crate::config::BalancerConfig;
 use crate::nodes::Nodes;
-use crate::nodes::client::ProbeClient;
 use crate::nodes::cluster::{ServedCluster, UNCONFIRMED};
-use crate::nodes::health;
+use crate::nodes::monitor;
 use crate::nodes::node::Node;
+use crate::nodes::probe::Prober;
 use crate::nodes::view::fetch_cluster_view;
 
 /// Log filters depend on this name.
@@ -36,7 +36,7 @@ const NODES_MAX: usize = 64;
 /// Follows the members, and probes all nodes in use.
 pub(crate) struct MemberDiscovery {
     pub(crate) nodes: Arc<Nodes>,
-    pub(crate) client: ProbeClient,
+    pub(crate) prober: Prober,
     pub(crate) connector: Connector,
     pub(crate) config: BalancerConfig,
     /// The balancer's own address, which is never one of a node.
@@ -183,9 +183,7 @@ impl MemberDiscovery {
                 continue;
             }
             let node = Node::new(address.clone(), &self.connector, None);
-            let probed =
-                health::check_ready(&node, &self.nodes, &self.client, self.config.probe_timeout)
-                    .await;
+            let probed = monitor::check_ready(&node, &self.nodes, &self.prober).await;
             let is_missing = |id| used.iter().all(|other| told.verified_id(other) != Some(id));
             if probed.is_ok() && told.verified_id(&node).is_some_and(is_missing) {
                 info!(target: LOG_TARGET, node = %address, id = node.id(), "using a member of the cluster");
@@ -197,10 +195,10 @@ impl MemberDiscovery {
     }
 
     fn probe_task(&self, node: &Arc<Node>) -> impl Future<Output = ()> + Send + use<> {
-        health::run_probe_loop(
+        monitor::run_probe_loop(
             Arc::clone(node),
             Arc::clone(&self.nodes),
-            self.client.clone(),
+            self.prober.clone(),
             self.config.clone(),
         )
     }
@@ -278,7 +276,7 @@ impl MemberDiscovery {
             return Err("no node can have this HTTP address: set its --advertise-http".to_owned());
         }
         let node = Node::new(address, &self.connector, None);
-        health::check_ready(&node, &self.nodes, &self.client, self.config.probe_timeout).await?;
+        monitor::check_ready(&node, &self.nodes, &self.prober).await?;
         match node.id() {
             Some(id) if id == place.id => Ok(node),
             _ => Err("another server answers at its HTTP address".to_owned()),

@@ -12,15 +12,16 @@ use hyper::body::Incoming;
 use hyper_util::client::legacy;
 use leaderboard_app_http::address::NodeAddress;
 use leaderboard_app_http::connector::Connector;
-use leaderboard_app_http::headers::{COALESCE_BY, COALESCE_BY_VALUE, RAFT_LEADER, RAFT_NODE};
+use leaderboard_app_http::headers::{COALESCE_BY, COALESCE_BY_VALUE, RAFT_NODE};
 use leaderboard_app_http::mux::MuxClient;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::counters::GaugeGuard;
-use crate::nodes::circuit_breaker::{Availability, CircuitBreaker, Transition};
 use crate::nodes::cluster::{self, ClusterClaim};
+use crate::nodes::health::circuit_breaker::{Availability, CircuitBreaker};
+use crate::nodes::health::{Alarm, Change, Connections, Health, Observation, Verdict};
 use crate::nodes::mux_slot::MuxSlot;
 use crate::nodes::pool_slot::{AnswerTimer, PoolSlot};
 use crate::nodes::proximity::RoundTrips;
@@ -43,8 +44,6 @@ pub(crate) struct Node {
     claim: Mutex<ClusterClaim>,
     /// A node at this address has advertised it, spelled the same.
     was_advertised: AtomicBool,
-    /// The node answers, but knows no leader.
-    has_no_leader: AtomicBool,
     /// The node lets identical reads share a request.
     allows_coalescing: AtomicBool,
     /// The address leads to a balancer, which answers for any of its nodes.
@@ -56,13 +55,13 @@ pub(crate) struct Node {
     pool_slot: PoolSlot,
     /// These connections may lead to any server, so they carry nothing but probes.
     probe_slot: PoolSlot,
-    ejection: Mutex<CircuitBreaker>,
+    health: Mutex<Health>,
     /// Wakes the prober when a request has found the node down.
     went_down: Notify,
     /// Wakes the waiting requests when the node is much later than the others.
     was_overtaken: Notify,
-    /// Whether the last probe got no answer at all.
-    silent: watch::Sender<bool>,
+    /// Wakes them when it stops answering probes.
+    fell_silent: Notify,
     /// Attempts whose answer has not begun.
     waiting: AtomicUsize,
     in_flight: AtomicUsize,
@@ -81,7 +80,6 @@ impl Node {
             id: AtomicU64::new(id.unwrap_or(0)),
             claim: Mutex::default(),
             was_advertised: AtomicBool::new(false),
-            has_no_leader: AtomicBool::new(false),
             allows_coalescing: AtomicBool::new(false),
             is_balancer: AtomicBool::new(false),
             round_trips: Mutex::default(),
@@ -89,10 +87,10 @@ impl Node {
             mux_slot: MuxSlot::new(connector.clone()),
             pool_slot: PoolSlot::new(connector),
             probe_slot,
-            ejection: Mutex::new(CircuitBreaker::new(Instant::now())),
+            health: Mutex::new(Health::new(Instant::now())),
             went_down: Notify::new(),
             was_overtaken: Notify::new(),
-            silent: watch::Sender::new(false),
+            fell_silent: Notify::new(),
             waiting: AtomicUsize::new(0),
             in_flight: AtomicUsize::new(0),
             attempts: AtomicU64::new(0),
@@ -111,7 +109,7 @@ impl Node {
 
     /// Whether the node has answered the last probe without naming a leader.
     pub(crate) fn has_no_leader(&self) -> bool {
-        self.has_no_leader.load(Ordering::Relaxed)
+        self.lock_health().has_no_leader()
     }
 
     /// The id of the node's cluster, if it has told it.
@@ -206,11 +204,11 @@ impl Node {
     }
 
     pub(crate) fn is_healthy(&self) -> bool {
-        self.lock_breaker().availability == Availability::In
+        self.lock_health().breaker().availability == Availability::In
     }
 
     pub(crate) fn is_down(&self) -> bool {
-        self.lock_breaker().availability == Availability::Down
+        self.lock_health().breaker().availability == Availability::Down
     }
 
     pub(crate) fn availability_and_weight(
@@ -218,7 +216,8 @@ impl Node {
         now: Instant,
         slow_start: Duration,
     ) -> (Availability, u32) {
-        let ejection = self.lock_breaker();
+        let health = self.lock_health();
+        let ejection = health.breaker();
         match ejection.availability {
             Availability::In => (Availability::In, ejection.traffic_share(now, slow_start)),
             out => (out, 0),
@@ -228,86 +227,49 @@ impl Node {
     /// A node that was out gets one request at a time until it has answered one: probes show little
     /// about a node that hangs.
     pub(crate) fn is_half_open_and_busy(&self) -> bool {
-        self.waiting.load(Ordering::Relaxed) > 0 && self.lock_breaker().is_half_open
+        self.waiting.load(Ordering::Relaxed) > 0 && self.lock_health().breaker().is_half_open
     }
 
-    /// Records that a probe failed, and why.
-    pub(crate) fn mark_down(&self, error: &str) {
-        let is_news = self.lock_breaker().on_probe_failure(Instant::now(), error);
-        self.on_breaker_open(is_news, error);
-    }
-
-    /// Records that the node has failed a read probe that others have passed.
-    pub(crate) fn mark_outlier(&self, error: &str) {
-        let is_news = self.lock_breaker().on_read_probe_failure(Instant::now(), error);
-        if is_news {
-            warn!(target: LOG, node = %self.address, error, "node is behind the others: not using it");
+    /// Judges the node by this observation, and carries out the verdict.
+    pub(crate) fn observe(&self, observation: Observation) {
+        if matches!(observation, Observation::ServerError { .. } | Observation::Failed { .. }) {
+            self.failures.fetch_add(1, Ordering::Relaxed);
         }
-    }
-
-    pub(crate) fn clear_outlier(&self) {
-        self.lock_breaker().clear_outlier();
-    }
-
-    pub(crate) fn forget_relapses(&self) {
-        self.lock_breaker().forget_relapses();
-    }
-
-    /// Tells the requests that wait at this node that others would answer sooner.
-    pub(crate) fn mark_overtaken(&self) {
-        self.mux_slot.invalidate();
-        self.was_overtaken.notify_waiters();
+        let Verdict { change, drops, alarm } =
+            self.lock_health().observe(Instant::now(), observation);
+        match drops {
+            Some(Connections::All) => self.invalidate_connections(),
+            Some(Connections::Trunk) => self.mux_slot.invalidate(),
+            None => {}
+        }
+        match alarm {
+            Some(Alarm::Silent) => self.fell_silent.notify_waiters(),
+            Some(Alarm::Overtaken) => self.was_overtaken.notify_waiters(),
+            None => {}
+        }
+        let node = &self.address;
+        match change {
+            Some(Change::Down(error)) => {
+                warn!(target: LOG, %node, error, "node is down");
+                self.went_down.notify_one();
+            }
+            Some(Change::Outlier(error)) => {
+                warn!(target: LOG, %node, error, "node is behind the others: not using it");
+            }
+            Some(Change::Rests(rest)) => {
+                warn!(target: LOG, %node, ?rest, "node answers probes, but has failed repeatedly: \
+                    not using it for a while");
+            }
+            Some(Change::Returned { down_for }) => {
+                info!(target: LOG, %node, ?down_for, "node answers again");
+            }
+            None => {}
+        }
     }
 
     /// Resolves when the node is marked as overtaken after this call.
     pub(crate) fn wait_overtaken(&self) -> impl Future<Output = ()> {
         self.was_overtaken.notified()
-    }
-
-    fn on_breaker_open(&self, is_news: bool, error: &str) {
-        // A connection can be dead while new ones work, and TCP takes long to notice. One through a
-        // proxy can lead to another server by now.
-        self.invalidate_connections();
-        if is_news {
-            warn!(target: LOG, node = %self.address, error, "node is down");
-            self.went_down.notify_one();
-        }
-    }
-
-    /// Counts an answer that reports an error of the node itself. Its request began at `begun`.
-    fn record_server_error(&self, begun: Instant, error: &str) {
-        self.failures.fetch_add(1, Ordering::Relaxed);
-        let is_too_many = self.lock_breaker().count_server_error();
-        if is_too_many {
-            self.trip_breaker(begun, error);
-        }
-    }
-
-    /// Takes the node out because a request that began at `begun` failed.
-    fn trip_breaker(&self, begun: Instant, error: &str) {
-        let mut ejection = self.lock_breaker();
-        ejection.consecutive_errors = 0;
-        if ejection.is_readmitted_since(begun) {
-            return; // The node has returned since then, on new connections.
-        }
-        let is_news = ejection.on_request_failure(Instant::now(), error);
-        drop(ejection);
-        self.on_breaker_open(is_news, error);
-    }
-
-    /// Records that the node answered a probe.
-    pub(crate) fn mark_healthy(&self) {
-        let change = self.lock_breaker().on_probe_success(Instant::now());
-        match change {
-            Transition::Unchanged => {}
-            Transition::HalfOpened(down_for) => {
-                info!(target: LOG, node = %self.address, ?down_for, "node answers again");
-            }
-            Transition::StaysOpen(rest) => {
-                warn!(target: LOG, node = %self.address, ?rest, "node answers probes, but has failed \
-                    repeatedly: not using it for a while");
-            }
-        }
     }
 
     /// Records the node's number from one of its answers.
@@ -330,40 +292,11 @@ impl Node {
         self.record_node_id(headers);
         let allows = headers.get(COALESCE_BY) == Some(&COALESCE_BY_VALUE);
         self.allows_coalescing.store(allows, Ordering::Relaxed);
-        let has_no_leader = !headers.contains_key(RAFT_LEADER);
-        if self.has_no_leader.swap(has_no_leader, Ordering::Relaxed) && !has_no_leader {
-            // The name may have moved from a replaced machine, to which connections still lead.
-            self.invalidate_connections();
-        }
-    }
-
-    /// Records that the node has lost its leadership, which it may not know yet.
-    pub(crate) fn mark_deposed(&self) {
-        self.has_no_leader.store(true, Ordering::Relaxed);
-    }
-
-    /// Records that the node sent no answer at all to a probe.
-    pub(crate) fn mark_unresponsive(&self, error: &str) {
-        self.mark_down(error);
-        self.silent.send_if_modified(|silent| !std::mem::replace(silent, true));
-    }
-
-    /// Records that the node answered a probe, even if it is not ready.
-    pub(crate) fn mark_responsive(&self) {
-        self.silent.send_if_modified(|silent| std::mem::replace(silent, false));
     }
 
     /// Resolves when the node has stopped answering probes after this call.
-    pub(crate) fn wait_unresponsive(&self) -> impl Future<Output = ()> + use<> {
-        let mut silent = self.silent.subscribe();
-        async move {
-            while silent.changed().await.is_ok() {
-                if *silent.borrow_and_update() {
-                    return;
-                }
-            }
-            std::future::pending::<()>().await;
-        }
+    pub(crate) fn wait_unresponsive(&self) -> impl Future<Output = ()> {
+        self.fell_silent.notified()
     }
 
     /// Resolves when the node is marked down, at once if that happened since the last call.
@@ -385,7 +318,7 @@ impl Node {
 
     /// A copy of everything, for status.
     pub(crate) fn status_report(&self, slow_start: Duration) -> NodeSnapshot {
-        let (ejection, now) = (self.lock_breaker().clone(), Instant::now());
+        let (ejection, now) = (self.lock_health().breaker().clone(), Instant::now());
         let share = if ejection.availability == Availability::In {
             ejection.traffic_share(now, slow_start)
         } else {
@@ -401,9 +334,9 @@ impl Node {
         }
     }
 
-    fn lock_breaker(&self) -> MutexGuard<'_, CircuitBreaker> {
+    fn lock_health(&self) -> MutexGuard<'_, Health> {
         // Nothing is done under the lock that could leave the record half written.
-        self.ejection.lock().unwrap_or_else(PoisonError::into_inner)
+        self.health.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -439,10 +372,8 @@ impl TimedOutAttempt {
     /// request.
     pub(crate) fn count_as_node_error(self, other: &Arc<Node>) {
         if !Arc::ptr_eq(&self.node, other) {
-            self.node.record_server_error(
-                self.begun,
-                "timed out on requests that other nodes could answer",
-            );
+            let error = "timed out on requests that other nodes could answer".to_owned();
+            self.node.observe(Observation::ServerError { begun: self.begun, error });
         }
     }
 }
@@ -469,13 +400,12 @@ impl Attempt {
 
     /// Records that the node broke the connection or did not answer.
     pub(crate) fn record_failure(&self, error: &str) {
-        self.node.failures.fetch_add(1, Ordering::Relaxed);
-        self.node.trip_breaker(self.begun, error);
+        self.node.observe(Observation::Failed { begun: self.begun, error: error.to_owned() });
     }
 
     /// Records that the node's answer reports an error of the node itself.
     pub(crate) fn record_server_error(&self, error: &str) {
-        self.node.record_server_error(self.begun, error);
+        self.node.observe(Observation::ServerError { begun: self.begun, error: error.to_owned() });
     }
 
     /// Ends an attempt without an answer in time. It is an error only if another node answers.
@@ -485,7 +415,7 @@ impl Attempt {
 
     /// Records that the node answered as it should.
     pub(crate) fn record_success(&self) {
-        self.node.lock_breaker().on_request_success();
+        self.node.observe(Observation::Answered);
     }
 }
 

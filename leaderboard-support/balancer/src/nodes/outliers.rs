@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use http::uri::PathAndQuery;
-use http::{HeaderMap, Method, StatusCode};
+use http::{HeaderMap, Method};
 use leaderboard_app_http::greeting::PROBE_TARGET;
 use leaderboard_app_http::headers::RAFT_LEADER;
 use leaderboard_app_http::mux::RequestHead;
@@ -23,11 +23,9 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::config::BalancerConfig;
 use crate::nodes::Nodes;
-use crate::nodes::client::ProbeClient;
+use crate::nodes::health::Observation;
 use crate::nodes::node::Node;
-
-pub(crate) const LATE: &str = "it answers much later than the other nodes";
-const REFUSING: &str = "it fails /readyz, which the other nodes pass";
+use crate::nodes::probe::{Probed, Prober};
 
 /// If most nodes need longer than this, none is an outlier.
 const MEDIAN_MAX: Duration = Duration::from_secs(3);
@@ -47,45 +45,45 @@ impl OutlierDetection {
     }
 
     /// Runs for ever.
-    pub(crate) async fn run(&self, nodes: &Nodes, client: &ProbeClient, config: &BalancerConfig) {
+    pub(crate) async fn run(&self, nodes: &Nodes, prober: &Prober, config: &BalancerConfig) {
         let pause_min = config.probe_interval / 4;
         loop {
             sleep(pause_min).await;
             let _ = timeout(config.probe_interval - pause_min, self.is_urgent.notified()).await;
-            compare(nodes, client, config).await;
+            compare(nodes, prober, config).await;
         }
     }
 }
 
 /// The result of one node's probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
+enum Grade {
     Passed,
     Refused,
     Late,
     Exempt,
 }
 
-async fn compare(nodes: &Nodes, client: &ProbeClient, config: &BalancerConfig) {
+async fn compare(nodes: &Nodes, prober: &Prober, config: &BalancerConfig) {
     let (all, leader) = (&nodes.all(), nodes.last_leader());
     // At least two, because the leader's probe alone shows nothing about reads.
     let majority = (all.iter().filter(|node| !node.is_down()).count() / 2 + 1).max(2);
-    let mut verdicts = vec![Verdict::Late; all.len()];
+    let mut grades = vec![Grade::Late; all.len()];
     let probe = |at: usize| async move {
         let node = &all[at];
         // Other rules deal with these.
         if node.is_down() || node.has_no_leader() || node.is_balancer() {
-            return (at, Verdict::Exempt);
+            return (at, Grade::Exempt);
         }
-        let (verdict, ()) = tokio::join!(probe(node, leader, client, config), ping_trunk(node));
-        (at, verdict)
+        let (grade, ()) = tokio::join!(probe(node, leader, prober, config), ping_trunk(node));
+        (at, grade)
     };
     let mut pending: FuturesUnordered<_> = (0..all.len()).map(probe).collect();
     let begun = Instant::now();
     let (mut passed, mut deadline) = (0, begun + MEDIAN_MAX);
-    while let Ok(Some((at, verdict))) = timeout_at(deadline, pending.next()).await {
-        verdicts[at] = verdict;
-        if verdict == Verdict::Passed {
+    while let Ok(Some((at, grade))) = timeout_at(deadline, pending.next()).await {
+        grades[at] = grade;
+        if grade == Grade::Passed {
             passed += 1;
             if passed == majority {
                 // A read that just misses a round of the leader's takes two.
@@ -93,28 +91,25 @@ async fn compare(nodes: &Nodes, client: &ProbeClient, config: &BalancerConfig) {
             }
         }
     }
-    for (node, verdict) in all.iter().zip(verdicts) {
-        match verdict {
-            // It may be stopping, and then finishes the requests that it has.
-            Verdict::Refused if passed >= majority => node.mark_outlier(REFUSING),
-            Verdict::Late if passed >= majority => {
-                node.mark_outlier(LATE);
-                node.mark_overtaken();
-            }
-            _ => node.clear_outlier(),
-        }
+    for (node, grade) in all.iter().zip(grades) {
+        node.observe(match grade {
+            Grade::Refused if passed >= majority => Observation::RefusedRead,
+            Grade::Late if passed >= majority => Observation::Late,
+            _ => Observation::KeptUp,
+        });
     }
 }
 
-async fn probe(node: &Node, leader: u64, client: &ProbeClient, config: &BalancerConfig) -> Verdict {
+async fn probe(node: &Node, leader: u64, prober: &Prober, config: &BalancerConfig) -> Grade {
     let target = if node.id() == Some(leader) { PROBE_TARGET } else { READYZ.pattern };
     let begun = Instant::now();
-    match client.probe(node, target, true).await {
-        Ok(answer) if !answer.headers().contains_key(RAFT_LEADER) => Verdict::Exempt,
-        Ok(answer) if answer.status() == StatusCode::OK => Verdict::Passed,
-        Ok(_) => Verdict::Refused,
-        Err(_) if begun.elapsed() >= config.connect_timeout => Verdict::Late,
-        Err(_) => Verdict::Exempt,
+    let Probed { observation, headers } = prober.probe_untimed(node, target).await;
+    let has_leader = headers.is_some_and(|it| it.contains_key(RAFT_LEADER));
+    match observation {
+        Observation::Ready { .. } if has_leader => Grade::Passed,
+        Observation::NotReady(_) if has_leader => Grade::Refused,
+        Observation::Silent(_) if begun.elapsed() >= config.connect_timeout => Grade::Late,
+        _ => Grade::Exempt,
     }
 }
 

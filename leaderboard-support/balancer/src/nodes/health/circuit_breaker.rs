@@ -65,7 +65,7 @@ pub(crate) struct CircuitBreaker {
 
 /// The effect of an answered probe.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Transition {
+pub(super) enum Transition {
     Unchanged,
     /// The node is in again, after it was out for this time.
     HalfOpened(Duration),
@@ -75,7 +75,7 @@ pub(crate) enum Transition {
 
 impl CircuitBreaker {
     /// A new node counts as healthy: the first request will find out.
-    pub(crate) fn new(now: Instant) -> Self {
+    pub(super) fn new(now: Instant) -> Self {
         Self {
             availability: Availability::In,
             since: now,
@@ -91,24 +91,24 @@ impl CircuitBreaker {
     }
 
     /// Whether the node has returned since `begun`: an older request shows nothing about it now.
-    pub(crate) fn is_readmitted_since(&self, begun: Instant) -> bool {
+    pub(super) fn is_readmitted_since(&self, begun: Instant) -> bool {
         self.availability == Availability::In && begun < self.since
     }
 
     /// Records an answer without an error.
-    pub(crate) const fn on_request_success(&mut self) {
+    pub(super) const fn on_request_success(&mut self) {
         (self.consecutive_errors, self.is_half_open) = (0, false);
     }
 
     /// Records an answer that reports an error of the node itself; returns whether there were too many.
     /// One is enough if the node has answered nothing else since its return.
-    pub(crate) const fn count_server_error(&mut self) -> bool {
+    pub(super) const fn count_server_error(&mut self) -> bool {
         self.consecutive_errors = self.consecutive_errors.saturating_add(1);
         self.is_half_open || self.consecutive_errors >= CONSECUTIVE_ERRORS_MAX
     }
 
     /// Records a failed request; returns whether it took the node out.
-    pub(crate) fn on_request_failure(&mut self, now: Instant, error: &str) -> bool {
+    pub(super) fn on_request_failure(&mut self, now: Instant, error: &str) -> bool {
         if self.availability != Availability::In {
             // The request is older than the ejection, or came as a last resort.
             self.last_error = Some(error.to_owned());
@@ -118,14 +118,14 @@ impl CircuitBreaker {
     }
 
     /// Records a failed probe; returns whether the node was not down before.
-    pub(crate) fn on_probe_failure(&mut self, now: Instant, error: &str) -> bool {
+    pub(super) fn on_probe_failure(&mut self, now: Instant, error: &str) -> bool {
         let is_news = self.fail(now, error, Availability::Down);
         self.is_outlier = false; // It may be restarting.
         is_news
     }
 
     /// Records a failed read probe that others have passed; returns whether it took the node out.
-    pub(crate) fn on_read_probe_failure(&mut self, now: Instant, error: &str) -> bool {
+    pub(super) fn on_read_probe_failure(&mut self, now: Instant, error: &str) -> bool {
         if self.availability == Availability::Down {
             return false;
         }
@@ -134,18 +134,18 @@ impl CircuitBreaker {
         is_news
     }
 
-    pub(crate) const fn clear_outlier(&mut self) {
+    pub(super) const fn clear_outlier(&mut self) {
         self.is_outlier = false;
     }
 
     /// Ends the rest.
-    pub(crate) const fn forget_relapses(&mut self) {
+    pub(super) const fn forget_relapses(&mut self) {
         (self.relapses, self.trouble_began) = (0, None);
     }
 
     /// Records an answered probe. Only this brings a node back: an answer to a request may be the
     /// refusal of a node that is not ready. `last_error` stays, for status.
-    pub(crate) fn on_probe_success(&mut self, now: Instant) -> Transition {
+    pub(super) fn on_probe_success(&mut self, now: Instant) -> Transition {
         let left = (self.last_failure + rest_after(self.relapses)).saturating_duration_since(now);
         match self.availability {
             Availability::In => Transition::Unchanged,
