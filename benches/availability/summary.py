@@ -13,6 +13,7 @@ class Cell:
     """The medians of one system under one fault."""
 
     writes: float
+    writes_ever: float
     reads: float
     gap: float
     seconds: int
@@ -36,6 +37,7 @@ def medians(results: list[Result], system: str) -> Column:
     return {
         fault: Cell(
             writes=round(median(run.writes.quick for run in runs), 1),
+            writes_ever=round(median(run.writes.ever for run in runs), 1),
             reads=round(median(run.reads.quick for run in runs), 1),
             gap=round(median(run.writes.gap for run in runs), 1),
             seconds=runs[0].seconds,
@@ -51,6 +53,7 @@ def verdicts(column: Column, etcd: Column) -> dict[str, list[bool]]:
     pairs = [(cell, etcd[fault]) for fault, cell in cells.items() if fault in etcd]
     return {
         "95 % of the writes take under 1 s": [cell.writes >= 95 for cell in cells.values()],
+        "95 % of the writes succeed at all": [cell.writes_ever >= 95 for cell in cells.values()],
         "writes are more than five points behind etcd's": [is_behind(a.writes, b.writes) for a, b in pairs],
         "reads are more than five points behind etcd's": [is_behind(a.reads, b.reads) for a, b in pairs],
         # A write that was under way can still succeed as the fault begins.

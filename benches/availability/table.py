@@ -2,6 +2,7 @@
 
 from . import summary
 from .faults import CONTROL, FAULTS
+from .figures import PATIENCE
 from .results import SYSTEMS, Result
 from .summary import Cell, Column
 
@@ -46,7 +47,8 @@ def counts(columns: dict[str, Column]) -> str:
 def legend(runs: list[Result]) -> str:
     seconds = " or ".join(map(str, sorted({run.seconds for run in runs})))
     text = (
-        f"Each fault lasts {seconds} s. A cell has the percentage of the writes that succeed within 1 s, "
+        f"Each fault lasts {seconds} s. A cell has the percentage of the writes that succeed within 1 s "
+        f"(and at all, within the {PATIENCE} s that a client waits), "
         "that of the reads, and the longest pause of the writes. Of several runs, each figure is the median."
     )
     if busy := sum(run.was_busy for run in runs):
@@ -65,7 +67,7 @@ def matrix(columns: dict[str, Column]) -> str:
 
 
 def cell_text(cell: Cell | None) -> str:
-    return f"{cell.writes:g}, {cell.reads:g}, {cell.gap:.1f} s" if cell else ""
+    return f"{cell.writes:g} ({cell.writes_ever:g}), {cell.reads:g}, {cell.gap:.1f} s" if cell else ""
 
 
 def lost_rows(ours: Column, etcd: Column) -> str:
