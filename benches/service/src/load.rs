@@ -51,8 +51,7 @@ pub trait Client {
 #[derive(Debug, Default)]
 pub struct Outcome {
     latencies: Vec<Duration>,
-    /// The times until requests were refused.
-    refusals: Vec<Duration>,
+    errors: u64,
     /// The answers that came after the end. They count for latency, but not for the rate: the last
     /// writes to Valkey wait up to a second for a sign from its replicas.
     late: usize,
@@ -69,7 +68,7 @@ impl Outcome {
     }
 
     pub fn errors(&self) -> u64 {
-        self.refusals.len() as u64
+        self.errors
     }
 
     /// The latency in milliseconds that this part of all answers did not exceed.
@@ -80,11 +79,6 @@ impl Outcome {
     /// The mean latency of answers in milliseconds.
     pub fn mean(&self) -> f64 {
         self.latencies.iter().sum::<Duration>().as_secs_f64() * 1e3 / self.answers() as f64
-    }
-
-    /// The quantile for refusals.
-    pub fn refusal_quantile(&self, part: f64) -> f64 {
-        quantile(&self.refusals, part)
     }
 }
 
@@ -120,7 +114,7 @@ pub async fn run<C: Client + 'static>(
                             left.set(left.get().saturating_sub(1));
                         }
                         Err(_) => {
-                            seen.refusals.push(asked.elapsed());
+                            seen.errors += 1;
                             tokio::time::sleep(Duration::from_millis(5)).await;
                         }
                     }
@@ -133,11 +127,10 @@ pub async fn run<C: Client + 'static>(
     let mut all = Outcome::default();
     for mut seen in together.await {
         all.latencies.append(&mut seen.latencies);
-        all.refusals.append(&mut seen.refusals);
+        all.errors += seen.errors;
         all.late += seen.late;
     }
     all.took = begin.elapsed().min(time);
     all.latencies.sort_unstable();
-    all.refusals.sort_unstable();
     all
 }

@@ -44,7 +44,7 @@ struct Options {
     #[arg(long, value_name = "PROGRAM")]
     nginx: Option<PathBuf>,
     /// Only this, such as write,64, top,64,changing, memory, tail, slow-links or regions; may be given several times
-    #[arg(long)]
+    #[arg(long, conflicts_with = "overload")]
     only: Vec<String>,
     /// Start nothing, and ask what answers `POST /add_vote` there
     #[arg(long, value_name = "HOST:PORT", conflicts_with = "overload")]
@@ -55,7 +55,7 @@ struct Options {
     /// Where the logs are; the target directory must lie on a real disk
     #[arg(long, default_value = "../target")]
     dir: PathBuf,
-    /// Only this: ten times as many clients as are enough, for 30 seconds
+    /// Only this: freezes, outages and more calls than the service can answer, beside HAProxy
     #[arg(long)]
     overload: bool,
     /// How many writes a new cluster gets before its memory is measured; 0 skips that
@@ -70,6 +70,8 @@ struct Options {
     /// Seconds of overload that `slow-links` measures; its warm-up and its peak take half as long
     #[arg(long, default_value_t = 20)]
     flood_seconds: u64,
+    #[command(flatten)]
+    trials: overload::Options,
 }
 
 impl Options {
@@ -102,11 +104,7 @@ async fn main() -> Result<(), Failure> {
     }
     std::fs::create_dir_all(&options.dir)?;
     if options.overload {
-        let dir = tempfile::tempdir_in(&options.dir)?;
-        let (_servers, doors) =
-            ours::start(&options.leaderboard[0], dir.path(), &ours::Setup::default()).await?;
-        return overload::measure_and_print(doors.balancer, &doors.nodes, Duration::from_secs(30))
-            .await;
+        return overload::compare(&options).await;
     }
     compare_speed(&options).await?;
     if options.at.is_some() {

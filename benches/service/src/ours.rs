@@ -26,6 +26,8 @@ pub struct Setup {
     pub to_far_nodes: Option<Link>,
     pub node_options: Vec<String>,
     pub balancer_options: Vec<String>,
+    /// The caller starts proxies of its own.
+    pub without_balancer: bool,
     /// A command and its options, under which each process runs.
     pub wrapper: Vec<String>,
 }
@@ -71,10 +73,13 @@ pub async fn start(
         let arguments = [&arguments[..], &setup.node_options].concat();
         launch(&format!("node-{}", at + 1), &arguments)?;
     }
-    let nodes = http_peers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-    let arguments = ["balancer".into(), format!("--listen={listen}"), format!("--nodes={nodes}")];
-    launch("balancer", &[&arguments[..], &setup.balancer_options].concat())?;
-    listens(listen).await?;
+    if !setup.without_balancer {
+        let nodes = http_peers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+        let arguments =
+            ["balancer".into(), format!("--listen={listen}"), format!("--nodes={nodes}")];
+        launch("balancer", &[&arguments[..], &setup.balancer_options].concat())?;
+        listens(listen).await?;
+    }
     Ok((servers, Endpoints { balancer: listen, nodes: http.to_vec(), _relays: relays }))
 }
 

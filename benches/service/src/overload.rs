@@ -1,72 +1,163 @@
-//! Measures the service with ten times as many clients as keep it busy.
+//! Whether a busy service comes back by itself, and what it serves under lasting overload.
+//!
+//! Each pass starts a `cluster` of each system, measures its capacity, and runs the `trials` in
+//! turn. The `load` is an open loop of `call`s, each over a `connection` of its own. At the end, the
+//! `ledger` checks how often each write has counted.
 
-use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::path::PathBuf;
 
-use crate::load::{Failure, Outcome, Work, run};
-use crate::ours::{self, term};
+use clap::{Args, ValueEnum};
 
-/// The number of clients that keep the service busy.
-const ENOUGH: usize = 256;
-const TIMES: usize = 10;
+use crate::load::Failure;
+use crate::report::{in_turn, median};
+use crate::servers::raise_file_limit;
+use cluster::Cluster;
+use trials::{Row, Trials};
 
-/// The length of the short runs that test whether the service is as fast as before.
-const RECOVERY_SLICE: Duration = Duration::from_millis(250);
-const RECOVERY_MAX: Duration = Duration::from_secs(30);
+mod call;
+mod cluster;
+mod connection;
+mod credentials;
+mod ledger;
+mod load;
+mod trials;
+mod viewers;
 
-/// Measures the peak, then ten times the clients for `time`, then the recovery, and prints the
-/// results.
-pub async fn measure_and_print(
-    balancer: SocketAddr,
-    nodes: &[SocketAddr],
-    time: Duration,
-) -> Result<(), Failure> {
-    let peak = run_load(balancer, ENOUGH, time / 3).await?;
-    let before = term(nodes[0]).await?;
-    let flood = run_load(balancer, ENOUGH * TIMES, time).await?;
-    let end = Instant::now();
-    let usual = peak.quantile(0.5);
-    let recovered = loop {
-        let after = run_load(balancer, ENOUGH, RECOVERY_SLICE).await?;
-        if after.errors() == 0 && after.quantile(0.5) < 1.5 * usual {
-            break Some(end.elapsed());
-        }
-        if end.elapsed() > RECOVERY_MAX {
-            break None;
-        }
-    };
-    let elections = term(nodes[0]).await? - before;
-    println!(
-        "{:14} {:>10} {:>9} {:>9} {:>9} {:>12}",
-        "clients", "writes/s", "p50 ms", "p99 ms", "refused", "refusal p99"
-    );
-    for (clients, outcome) in [(ENOUGH, &peak), (ENOUGH * TIMES, &flood)] {
-        println!(
-            "{clients:<14} {:>10.0} {:>9.1} {:>9.1} {:>9} {:>9.1} ms",
-            outcome.per_second(),
-            outcome.quantile(0.5),
-            outcome.quantile(0.99),
-            outcome.errors(),
-            outcome.refusal_quantile(0.99),
-        );
+/// A proxy needs files for the load's connections, and for its own to the nodes.
+const FILES_MIN: u64 = 20_000;
+
+#[derive(Debug, Args)]
+#[group(id = "trials", requires = "overload")]
+#[command(next_help_heading = "With --overload")]
+pub struct Options {
+    /// The rows of the table [default: all]
+    #[arg(long, value_delimiter = ',')]
+    rows: Vec<Row>,
+    /// The threads of each server; each number gives a table
+    #[arg(long, value_delimiter = ',', default_value = "1,4")]
+    threads: Vec<usize>,
+    /// The columns of the table [default: ours, haproxy and any baseline]
+    #[arg(long, value_delimiter = ',')]
+    systems: Vec<System>,
+    /// Variants of the setup, which all apply at once
+    #[arg(long, value_delimiter = ',')]
+    with: Vec<Variant>,
+    /// An earlier release of the leaderboard
+    #[arg(long, value_name = "PROGRAM", required_if_eq("systems", "baseline"))]
+    baseline: Option<PathBuf>,
+    /// The program of HAProxy
+    #[arg(long, value_name = "PROGRAM", default_value = "haproxy")]
+    haproxy: PathBuf,
+    /// Seconds of lasting overload that are measured, after the queues have filled
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
+    overload_seconds: u8,
+    /// Also print the successes of each second
+    #[arg(long)]
+    each_second: bool,
+    /// Keep the logs and data of each cluster below --dir
+    #[arg(long)]
+    keep_logs: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum System {
+    /// The nodes and the balancer of --leaderboard
+    Ours,
+    /// The nodes and the balancer of --baseline
+    Baseline,
+    /// The nodes of --leaderboard behind HAProxy
+    Haproxy,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Variant {
+    /// Callers use TLS, with a full handshake for each connection
+    Tls,
+    /// Callers use TLS and HTTP/2, and eight of them share a connection
+    Http2,
+    /// Callers spread over two balancers, and fail over between them
+    TwoBalancers,
+    /// 5,000 of the connections follow top lists. HAProxy has too few places for them
+    Viewers,
+    /// Callers have player tokens, and the balancer has no key to open a multiplexed connection
+    NoMultiplexing,
+}
+
+impl Options {
+    fn has(&self, variant: Variant) -> bool {
+        self.with.contains(&variant)
     }
-    println!(
-        "{:.0} % of the peak, {elections} elections",
-        100.0 * flood.per_second() / peak.per_second()
-    );
-    match recovered {
-        Some(after) => println!("as fast as before {:.1} s after the flood", after.as_secs_f64()),
-        None => {
-            println!("not as fast as before within {} s after the flood", RECOVERY_MAX.as_secs())
+
+    /// The capacity is always the first row.
+    fn rows(&self) -> Vec<Row> {
+        let is_chosen =
+            |row: &Row| *row == Row::Capacity || self.rows.is_empty() || self.rows.contains(row);
+        Row::value_variants().iter().copied().filter(is_chosen).collect()
+    }
+
+    fn systems(&self) -> Vec<System> {
+        if !self.systems.is_empty() {
+            return self.systems.clone();
         }
+        let baseline = self.baseline.is_some().then_some(System::Baseline);
+        let haproxy = (!self.has(Variant::Viewers)).then_some(System::Haproxy);
+        [Some(System::Ours), baseline, haproxy].into_iter().flatten().collect()
+    }
+}
+
+/// Prints each trial as it ends, and a table of medians for each number of threads.
+pub async fn compare(options: &crate::Options) -> Result<(), Failure> {
+    if raise_file_limit()? < FILES_MIN {
+        return Err(format!("--overload needs `ulimit -Hn` of {FILES_MIN}").into());
+    }
+    let systems = options.trials.systems();
+    for &threads in &options.trials.threads {
+        let measure = async |at: usize| run_pass(options, systems[at], threads).await;
+        let columns = in_turn(options.passes, systems.len(), measure).await?;
+        println!("\nmedians of {}, --threads {threads}\n", options.passes);
+        print_table(&options.trials.rows(), &systems, &columns);
     }
     Ok(())
 }
 
-async fn run_load(balancer: SocketAddr, count: usize, time: Duration) -> Result<Outcome, Failure> {
-    let mut clients = Vec::with_capacity(count);
-    for _ in 0..count {
-        clients.push(ours::Connection::open(balancer).await?);
+/// A figure for each row.
+type Pass = Vec<f64>;
+
+async fn run_pass(
+    options: &crate::Options,
+    system: System,
+    threads: usize,
+) -> Result<Pass, Failure> {
+    println!("{}, --threads {threads}", name(&system));
+    let cluster = Cluster::start(options, system, threads).await?;
+    let mut trials = Trials::new(cluster, &options.trials).await?;
+    let mut pass = Vec::new();
+    for row in options.trials.rows() {
+        pass.push(trials.run(row).await?);
     }
-    Ok(run(clients, Work::Write, time, usize::MAX).await)
+    trials.check_writes().await?;
+    Ok(pass)
+}
+
+fn print_table(rows: &[Row], systems: &[System], columns: &[Vec<Pass>]) {
+    println!("| | {} |", systems.iter().map(name).collect::<Vec<_>>().join(" | "));
+    println!("|---|{}", "--:|".repeat(systems.len()));
+    let print_row = |title: &str, cell: &dyn Fn(&Vec<Pass>) -> String| {
+        println!("| {title} | {} |", columns.iter().map(cell).collect::<Vec<_>>().join(" | "));
+    };
+    for (at, row) in rows.iter().enumerate() {
+        print_row(&row.title(), &|passes| row.format(median(passes.iter().map(|pass| pass[at]))));
+    }
+    if let Some(baseline) = systems.iter().position(|system| *system == System::Baseline) {
+        print_row("capacity, as a ratio to the baseline's in the same pass", &|passes| {
+            let pairs = passes.iter().zip(&columns[baseline]);
+            format!("{:.2}", median(pairs.map(|(pass, baseline)| pass[0] / baseline[0])))
+        });
+    }
+    println!();
+}
+
+/// The name of a value on the command line.
+fn name(value: &impl ValueEnum) -> String {
+    value.to_possible_value().expect("no value is hidden").get_name().to_owned()
 }

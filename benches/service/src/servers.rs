@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
 use tokio::process::{Child, Command};
 
 use crate::load::Failure;
@@ -13,6 +14,7 @@ use crate::load::Failure;
 /// The server processes of one side. Dropping this kills them.
 pub struct Servers {
     children: Vec<(String, Child)>,
+    commands: Vec<Command>,
     logs: Vec<PathBuf>,
 }
 
@@ -25,7 +27,7 @@ pub fn free_addresses(count: usize) -> Result<Vec<SocketAddr>, Failure> {
 
 impl Servers {
     pub fn none() -> Self {
-        Self { children: Vec::new(), logs: Vec::new() }
+        Self { children: Vec::new(), commands: Vec::new(), logs: Vec::new() }
     }
 
     /// Starts another process, with its output in a file beside its data.
@@ -44,6 +46,25 @@ impl Servers {
         let child = command.kill_on_drop(true).spawn();
         let child = child.map_err(|error| format!("{}: {error}", program.display()))?;
         self.children.push((name.to_owned(), child));
+        self.commands.push(command);
+        Ok(())
+    }
+
+    /// Signals a process. `at` counts in the order of the starts.
+    pub fn signal(&self, at: usize, signal: Signal) -> Result<(), Failure> {
+        let (name, child) = &self.children[at];
+        let id = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
+        Ok(kill_process(id.ok_or_else(|| format!("{name} has ended"))?, signal)?)
+    }
+
+    /// Kills a process, and waits for its end.
+    pub async fn kill(&mut self, at: usize) -> Result<(), Failure> {
+        Ok(self.children[at].1.kill().await?)
+    }
+
+    /// Starts a killed process again.
+    pub fn restart(&mut self, at: usize) -> Result<(), Failure> {
+        self.children[at].1 = self.commands[at].spawn()?;
         Ok(())
     }
 
@@ -76,7 +97,15 @@ impl Servers {
     }
 }
 
-fn processor_time(id: u32) -> Option<Duration> {
+/// Lets this process and its children open as many files as they may, and returns that number.
+pub fn raise_file_limit() -> Result<u64, Failure> {
+    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
+    Ok(maximum.unwrap_or(u64::MAX))
+}
+
+/// The processor time that a process has used.
+pub fn processor_time(id: u32) -> Option<Duration> {
     let stat = fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
     // After the name, which may contain spaces: fields 14 and 15 of the whole line, in ticks of 10
     // ms.

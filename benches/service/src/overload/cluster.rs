@@ -1,0 +1,192 @@
+//! Three nodes behind balancers or HAProxy.
+
+use std::collections::HashMap;
+use std::fmt::Write as _;
+use std::fs;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use ring::hmac;
+use tempfile::TempDir;
+use tokio::process::Command;
+
+use super::connection::Proxy;
+use super::credentials::tls_connector;
+use super::ledger::PLAYERS;
+use super::{System, Variant};
+use crate::load::Failure;
+use crate::ours::{self, Setup};
+use crate::servers::{Servers, free_addresses, listens};
+
+pub struct Cluster {
+    /// The nodes come first.
+    pub servers: Servers,
+    pub nodes: Vec<SocketAddr>,
+    pub proxies: Vec<Proxy>,
+    program: PathBuf,
+    admin_key: Option<String>,
+    dir: TempDir,
+}
+
+impl Cluster {
+    pub async fn start(
+        options: &crate::Options,
+        system: System,
+        threads: usize,
+    ) -> Result<Self, Failure> {
+        let trials = &options.trials;
+        let baseline = trials.baseline.as_ref().filter(|_| system == System::Baseline);
+        let mut cluster = Self {
+            servers: Servers::none(),
+            nodes: Vec::new(),
+            proxies: Vec::new(),
+            program: baseline.unwrap_or(&options.leaderboard[0]).clone(),
+            admin_key: None,
+            dir: tempfile::tempdir_in(&options.dir)?,
+        };
+        if trials.keep_logs {
+            cluster.dir.disable_cleanup(true);
+            println!("  the logs are in {}", cluster.dir.path().display());
+        }
+        let (mut flags, mut token_key, mut tls) =
+            (vec![format!("--threads={threads}")], None, None);
+        if trials.has(Variant::NoMultiplexing) {
+            token_key = Some(cluster.set_up_tokens(&mut flags).await?);
+        }
+        cluster.start_nodes(&flags).await?;
+        let is_http2 = trials.has(Variant::Http2);
+        if is_http2 || trials.has(Variant::Tls) {
+            cluster.set_up_tls(&mut flags).await?;
+            tls = Some(tls_connector(if is_http2 { "h2" } else { "http/1.1" })?);
+        }
+        for address in free_addresses(if trials.has(Variant::TwoBalancers) { 2 } else { 1 })? {
+            let proxy = Proxy { address, tls: tls.clone(), is_http2, token_key: token_key.clone() };
+            let (program, arguments) = if system == System::Haproxy {
+                (&trials.haproxy, cluster.configure_haproxy(&proxy, threads)?)
+            } else {
+                let nodes = format!("--nodes={}", list(&cluster.nodes));
+                let arguments = ["balancer".into(), format!("--listen={address}"), nodes];
+                (&cluster.program, [&arguments[..], &flags].concat())
+            };
+            let name = format!("proxy-{}", cluster.proxies.len() + 1);
+            cluster.servers.start(&name, program, &arguments, cluster.dir.path())?;
+            listens(address).await?;
+            cluster.proxies.push(proxy);
+        }
+        Ok(cluster)
+    }
+
+    pub async fn restart_proxies(&mut self) -> Result<(), Failure> {
+        for (at, proxy) in (self.nodes.len()..).zip(&self.proxies) {
+            self.servers.kill(at).await?;
+            self.servers.restart(at)?;
+            listens(proxy.address).await?;
+        }
+        Ok(())
+    }
+
+    /// The score of each player at this node.
+    pub async fn scores(&self, node: SocketAddr) -> Result<HashMap<usize, u64>, Failure> {
+        let file = self.path(&format!("scores-{}.csv", node.port()));
+        self.command(&["export", "default", &file, "--endpoints", &node.to_string()]).await?;
+        let parse = |line: &str| {
+            let (player, score) = line.strip_prefix('p')?.split_once(',')?;
+            Some((player.parse().ok()?, score.parse().ok()?))
+        };
+        let scores: Option<_> = fs::read_to_string(file)?.lines().skip(1).map(parse).collect();
+        scores.ok_or_else(|| "the export has a row that no caller wrote".into())
+    }
+
+    async fn start_nodes(&mut self, flags: &[String]) -> Result<(), Failure> {
+        let setup =
+            Setup { node_options: flags.to_vec(), without_balancer: true, ..Setup::default() };
+        let (servers, endpoints) = ours::start(&self.program, self.dir.path(), &setup).await?;
+        (self.servers, self.nodes) = (servers, endpoints.nodes);
+        let (file, nodes) = (self.path("players.csv"), list(&self.nodes));
+        let rows: String = (0..PLAYERS).map(|player| format!("p{player},0\n")).collect();
+        fs::write(&file, format!("player,score\n{rows}"))?;
+        self.command(&["status", "--wait=30s", "--endpoints", &nodes]).await?;
+        self.command(&["import", "default", &file, "--endpoints", &nodes]).await.map(drop)
+    }
+
+    async fn set_up_tokens(&mut self, flags: &mut Vec<String>) -> Result<hmac::Key, Failure> {
+        let (line, message) =
+            self.command(&["key", "new", "--name=bench", "--scope=admin"]).await?;
+        fs::write(self.path("api-keys"), line)?;
+        self.admin_key =
+            message.split_whitespace().find(|it| it.starts_with("lbk_")).map(String::from);
+        let (line, _) = self.command(&["key", "new-secret", "--name=bench"]).await?;
+        fs::write(self.path("token-keys"), &line)?;
+        flags
+            .extend(["api-keys", "token-keys"].map(|name| format!("--{name}={}", self.path(name))));
+        // The load's few players stand for many.
+        flags.extend(
+            ["--token-rate-limit=100000/s", "--token-connections-max=20000"].map(String::from),
+        );
+        let secret = line.split_whitespace().last().ok_or("`key new-secret` printed nothing")?;
+        Ok(hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()))
+    }
+
+    async fn set_up_tls(&self, flags: &mut Vec<String>) -> Result<(), Failure> {
+        self.command(&["certs", "--http", "localhost", "--out", &self.path("certs")]).await?;
+        let (certificate, key) = (self.path("certs/http.pem"), self.path("certs/http.key"));
+        // HAProxy looks for the key under this name.
+        fs::copy(&key, format!("{certificate}.key"))?;
+        flags.extend([format!("--http-tls-cert={certificate}"), format!("--http-tls-key={key}")]);
+        Ok(())
+    }
+
+    /// Sets HAProxy up for overload: it queues what exceeds 256 requests for each node, and drops a
+    /// request whose caller has left. Returns its arguments.
+    fn configure_haproxy(&self, proxy: &Proxy, threads: usize) -> Result<Vec<String>, Failure> {
+        let mut bind = proxy.address.to_string();
+        if proxy.tls.is_some() {
+            write!(bind, " ssl crt {} alpn h2,http/1.1", self.path("certs/http.pem"))?;
+        }
+        let mut config = format!(
+            "global
+                nbthread {threads}
+                maxconn 16000
+                ulimit-n 20000
+                no strict-limits
+            defaults
+                mode http
+                timeout client 30s
+                timeout server 10s
+                timeout connect 3s
+                timeout queue 2400ms
+                option abortonclose
+                option redispatch 1
+                http-reuse always
+            listen front
+                bind {bind}
+                balance leastconn\n"
+        );
+        for (node, id) in self.nodes.iter().zip(1..) {
+            writeln!(config, "server n{id} {node} maxconn 256 check inter 500ms rise 1")?;
+        }
+        let file = self.path("haproxy.cfg");
+        fs::write(&file, config)?;
+        Ok(vec!["-db".into(), "-f".into(), file])
+    }
+
+    /// Runs a command of the leaderboard, and returns its standard output and error.
+    async fn command(&self, arguments: &[&str]) -> Result<(String, String), Failure> {
+        let key = self.admin_key.iter().map(|key| ("LEADERBOARD_API_KEY", key));
+        let output = Command::new(&self.program).args(arguments).envs(key).output().await;
+        let output = output.map_err(|error| format!("{}: {error}", self.program.display()))?;
+        let (out, error) = (String::from_utf8(output.stdout)?, String::from_utf8(output.stderr)?);
+        if !output.status.success() {
+            return Err(format!("`{}` failed: {out}{error}", arguments.join(" ")).into());
+        }
+        Ok((out, error))
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.dir.path().join(name).display().to_string()
+    }
+}
+
+fn list(addresses: &[SocketAddr]) -> String {
+    addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+}
