@@ -12,6 +12,7 @@ use crate::encoding::codec;
 use crate::encoding::digest::Digest;
 use crate::extra_rules::{ExtraRules, ExtraRulesChange};
 use crate::outcome::{Applied, Outcome, Refusal};
+use crate::ranking::arc_allocation_size;
 use crate::ranking::names::{NameLookup, Names};
 use crate::ranking::recent_changes::RecentChanges;
 use crate::ranking::standings::{Place, Scope, Scores, Standings};
@@ -32,6 +33,9 @@ pub(crate) use hide::Rankings;
 pub use lifecycle::{Effects, SeasonAction};
 pub use season::{Seal, Season, SeasonKind};
 pub(crate) use season::{SeasonEnd, SeasonState};
+
+/// The usual memory of a board's name, its effects, and its entry among all boards.
+const BOARD_OVERHEAD_BYTES: usize = 256;
 
 /// The entry that makes a change.
 #[derive(Clone, Copy, Debug)]
@@ -109,9 +113,11 @@ impl BoardState {
         rules: board_rules::Rules,
         created: LogIndex,
         all_time: Standings,
-        [open, ended]: [Vec<SeasonState>; 2],
+        [mut open, mut ended]: [Vec<SeasonState>; 2],
         effects: Option<(LogIndex, Arc<Effects>)>,
     ) -> Self {
+        open.shrink_to_fit();
+        ended.shrink_to_fit();
         let mut board = Self {
             id,
             created,
@@ -147,6 +153,17 @@ impl BoardState {
     /// A read-only view of the board, with the names of its players.
     pub(crate) const fn view<'a>(&'a self, names: &'a Names) -> Board<'a> {
         Board { state: self, names }
+    }
+
+    /// An estimate of the memory of the board, without the names of its players.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let season_bytes =
+            |it: &SeasonState| size_of::<SeasonState>() + arc_allocation_size(it.name.len());
+        size_of::<Self>()
+            + BOARD_OVERHEAD_BYTES
+            + self.rules.zone.as_ref().map_or(0, |zone| size_of_val(zone.transitions()))
+            + self.open.iter().chain(&self.ended).map(season_bytes).sum::<usize>()
+            + self.all_rankings().map(Standings::memory_bytes).sum::<usize>()
     }
 
     pub(crate) fn digest(&self) -> Digest {

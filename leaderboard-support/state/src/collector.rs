@@ -2,12 +2,9 @@
 //! with a step after each entry. It is no part of the replicated state, and nothing shows whether a
 //! name that no ranking has is still there.
 
-use std::collections::BTreeMap;
-use std::ops::Bound;
-
 use raft_env::sim;
 
-use crate::board::BoardState;
+use crate::boards::Boards;
 use crate::ranking::names::Names;
 use crate::ranking::place::Slot;
 use crate::ranking::recent_changes::RecentChanges;
@@ -19,8 +16,10 @@ use crate::types::BoardId;
 /// not before this many have.
 const TURNOVER_MIN: u64 = 1 << 14;
 /// The work for each entry, and for each name that it adds, so that a collection outruns the
-/// garbage. A unit takes about 100 ns: a board, a page of places, 64 numbers, or a name to free.
+/// garbage. A unit takes about 100 ns: a board, 64 places or numbers, or a name to free.
 const WORK: usize = 8;
+/// The places in a unit of work.
+const PLACES_PER_UNIT: usize = 64;
 /// The work for an entry that may have removed many players.
 const WORK_AFTER_MANY: usize = 1 << 16;
 
@@ -50,7 +49,7 @@ struct MarkCursor {
     /// The rankings of `board` that are left, as they were when the walk reached it.
     rankings: Vec<SparseArray<Slot>>,
     /// The next number in the last of them.
-    next: usize,
+    next: u32,
 }
 
 impl NameCollector {
@@ -74,7 +73,7 @@ impl NameCollector {
     pub(crate) fn run_gc_step(
         &mut self,
         names: &mut Names,
-        boards: &BTreeMap<BoardId, BoardState>,
+        boards: &Boards,
         stagings: &Stagings,
         recent: &RecentChanges,
     ) {
@@ -94,7 +93,7 @@ impl NameCollector {
                     self.phase = Phase::Marking(MarkCursor { rankings, ..MarkCursor::default() });
                 }
                 Phase::Marking(marking) => {
-                    if !marking.mark_next_page(names, boards) {
+                    if !marking.mark_next_places(names, boards) {
                         // Last, because it has players who left a ranking before the walk came.
                         recent.for_each_changed_player(|player| names.mark(player as usize));
                         self.phase = Phase::Sweeping;
@@ -117,26 +116,21 @@ fn gc_threshold(names: &Names) -> u64 {
 }
 
 impl MarkCursor {
-    /// Marks the players of a page, or turns to the next ranking or board. Returns false at the end.
-    fn mark_next_page(
-        &mut self,
-        names: &mut Names,
-        boards: &BTreeMap<BoardId, BoardState>,
-    ) -> bool {
+    /// Marks some players, or turns to the next ranking or board. Returns false at the end.
+    fn mark_next_places(&mut self, names: &mut Names, boards: &Boards) -> bool {
         let Some(places) = self.rankings.last() else {
-            let after = self.board.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-            let mut later = boards.range::<BoardId, _>((after, Bound::Unbounded));
-            let Some((id, board)) = later.next() else { return false };
+            let Some(board) = boards.next_after(self.board.as_ref()) else { return false };
             self.rankings
                 .extend(board.all_rankings().map(|ranking| ranking.player_places().clone()));
-            self.board = Some(id.clone());
+            self.board = Some(board.id.clone());
             return true;
         };
-        if let Some((first, page)) = places.first_page_at_or_after(self.next) {
-            for (number, _) in (first..).zip(page).filter(|(_, place)| place.exists()) {
-                names.mark(number);
-            }
-            self.next = first + page.len();
+        let players = places.numbers_from(self.next, PLACES_PER_UNIT + 1);
+        for player in &players {
+            names.mark(*player as usize);
+        }
+        if let Some(next) = players.get(PLACES_PER_UNIT) {
+            self.next = *next;
         } else {
             self.rankings.pop();
             self.next = 0;

@@ -9,11 +9,13 @@
 /// The number of tables. The highest bits of the hash select the table.
 const SHARDS: usize = 1 << SHARD_BITS;
 const SHARD_BITS: u32 = 10;
+/// The size of the smallest table that has a number.
+const SLOTS_MIN: usize = 4;
 
 /// A map from hashes to numbers. Several numbers may have the same hash, but each number is there
 /// once.
 ///
-/// A number takes 10 to 13 bytes.
+/// A number takes 10 to 13 bytes, and up to 24 after many were removed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HashIndex {
     /// Empty before the first insert.
@@ -42,7 +44,7 @@ const fn slot_value(slot: Slot) -> u32 {
 }
 
 impl HashIndex {
-    /// The most memory that a number takes.
+    /// The most memory that a number takes while the index grows.
     pub(crate) const NUMBER_BYTES: usize = 13;
 
     /// The number with this hash for which `is_it` holds.
@@ -114,15 +116,22 @@ impl Shard {
         // At most four fifths of the slots are used: with more, searches would take long.
         if (self.used + 1) * 5 > self.slots.len() * 4 {
             // 4, 5, 6, 7, 8, 10, 12, 14, 16, 20 …: the size classes of allocators.
-            let len =
-                self.slots.len().checked_ilog2().map_or(4, |log| self.slots.len() + (1 << log) / 4);
-            let before = std::mem::replace(&mut self.slots, vec![0; len]);
-            for slot in before.into_iter().filter(|slot| *slot != 0) {
-                self.put_in_free_slot(slot);
-            }
+            let len = self
+                .slots
+                .len()
+                .checked_ilog2()
+                .map_or(SLOTS_MIN, |log| self.slots.len() + (1 << log) / 4);
+            self.resize(len);
         }
         self.put_in_free_slot(slot);
         self.used += 1;
+    }
+
+    fn resize(&mut self, len: usize) {
+        let before = std::mem::replace(&mut self.slots, vec![0; len]);
+        for slot in before.into_iter().filter(|slot| *slot != 0) {
+            self.put_in_free_slot(slot);
+        }
     }
 
     fn put_in_free_slot(&mut self, slot: Slot) {
@@ -148,6 +157,12 @@ impl Shard {
         }
         self.slots[hole] = 0;
         self.used -= 1;
+        // Half of a size class is a size class too.
+        if self.used * 3 < self.slots.len() && self.slots.len() >= 2 * SLOTS_MIN {
+            self.resize(self.slots.len() / 2);
+        } else if self.used == 0 {
+            self.resize(0);
+        }
     }
 
     /// The number of steps from one slot to another, around the end if necessary.

@@ -16,7 +16,7 @@ pub const HIDDEN_PLAYERS_MAX: usize = 100_000;
 /// The longest reason.
 pub const REASON_BYTES_MAX: usize = 200;
 
-/// The memory of a hidden player or row, with a reason of usual length.
+/// The memory of a hidden player, with a reason of usual length.
 pub(crate) const HIDING_BYTES: usize = 200;
 
 /// A moderator's decision to hide a player or a score.

@@ -4,7 +4,6 @@
 //! It is pure: no clock, no I/O, no random numbers, no order that differs between nodes. The time
 //! is the leader's, from the entry.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +15,7 @@ use crate::agreement::Agreement;
 use crate::bans::Bans;
 use crate::board::{Board, BoardState};
 use crate::board_time::BoardTime;
+use crate::boards::Boards;
 use crate::collector::NameCollector;
 use crate::encoding::digest::Digest;
 use crate::hiding::HiddenPlayers;
@@ -42,7 +42,7 @@ pub(crate) mod restore;
 pub struct Leaderboard {
     names: Names,
     collector: NameCollector,
-    boards: BTreeMap<BoardId, BoardState>,
+    boards: Boards,
     pub(crate) stagings: Stagings,
     keys: IdempotencyTable,
     time: BoardTime,
@@ -81,7 +81,7 @@ impl Leaderboard {
     /// Creates the initial state, with other limits on idempotency keys than the default.
     #[must_use]
     pub fn with_limits(limits: Limits) -> Self {
-        let boards = BTreeMap::from([(BoardId::default(), BoardState::default_board())]);
+        let boards = Boards::from_iter([BoardState::default_board()]);
         let keys = IdempotencyTable::with_limits(limits);
         Self::from_parts(
             Names::default(),
@@ -96,7 +96,7 @@ impl Leaderboard {
     /// Restores the state from the parts of a snapshot.
     pub(crate) fn from_parts(
         names: Names,
-        boards: BTreeMap<BoardId, BoardState>,
+        boards: Boards,
         keys: IdempotencyTable,
         time: BoardTime,
         bans: Bans,
@@ -154,7 +154,7 @@ impl Leaderboard {
     }
 
     /// The names of players, and the state of each board, in the order of their names.
-    pub(crate) const fn names_and_boards(&self) -> (&Names, &BTreeMap<BoardId, BoardState>) {
+    pub(crate) const fn names_and_boards(&self) -> (&Names, &Boards) {
         (&self.names, &self.boards)
     }
 
@@ -187,7 +187,7 @@ impl Leaderboard {
             rest.add(&bytes);
         }
         self.stagings.iter().for_each(|(name, it)| it.add_to_digest(name, &mut rest));
-        self.boards.values().fold(rest, |sum, board| sum.and(board.digest()))
+        rest.and(self.boards.digest())
     }
 
     /// The banned players in the order of their names, after this one.
@@ -272,7 +272,7 @@ impl Leaderboard {
     /// The digest of all boards together.
     #[doc(hidden)]
     pub fn boards_digest(&self) -> Digest {
-        self.boards.values().fold(Digest::default(), |sum, board| sum.and(board.digest()))
+        self.boards.digest()
     }
 }
 
@@ -307,6 +307,8 @@ impl StateMachine for Leaderboard {
 
 #[cfg(test)]
 mod admin_tests;
+#[cfg(test)]
+mod footprint_tests;
 #[cfg(test)]
 mod late_copy_tests;
 #[cfg(test)]

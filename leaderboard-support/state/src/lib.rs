@@ -24,6 +24,7 @@ pub mod board;
 mod board_rules;
 #[doc(hidden)]
 pub mod board_time;
+mod boards;
 pub mod calendar;
 mod collector;
 mod discard;

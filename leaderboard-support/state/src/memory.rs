@@ -37,16 +37,13 @@ impl Leaderboard {
         sanctions_bytes(self.bans(), &self.hidden)
     }
 
-    /// Estimates the memory of the state. The time depends on the number of boards and seasons.
+    /// Estimates the memory of the state. The time depends on the number of boards.
     #[doc(hidden)]
     #[must_use]
     pub fn footprint(&self) -> Footprint {
         let (names, boards) = self.names_and_boards();
-        let rankings =
-            boards.values().flat_map(BoardState::all_rankings).map(Standings::memory_bytes);
         let boards = names.memory_bytes()
-            + size_of::<BoardState>() * boards.len()
-            + rankings.sum::<usize>()
+            + boards.memory_bytes()
             + self.stagings.values().map(Staging::memory_bytes).sum::<usize>()
             + self.sanctions_bytes();
         let large_keys = self.keys().batches().large_batch_bytes() as u64;

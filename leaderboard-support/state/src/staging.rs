@@ -105,7 +105,7 @@ impl Staging {
         self.terms
             .as_ref()
             .map_or(self.backlog_bytes, |it| it.reserved_bytes.min(u32::MAX.into()) as usize)
-            + self.rankings().map(Standings::memory_bytes).sum::<usize>()
+            + self.board.as_ref().map_or(0, BoardState::memory_bytes)
     }
 
     pub(crate) fn exceeds_limits(&self, now: Timestamp) -> bool {

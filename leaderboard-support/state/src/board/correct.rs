@@ -72,6 +72,12 @@ impl BoardState {
         self.all_rankings().any(|standings| standings.player_place(player).is_some())
     }
 
+    /// Whether an entry about this player on all boards may change this one. Such an entry also ends
+    /// the seasons whose time is over.
+    pub(crate) fn is_affected(&self, player: Option<u32>, by: ApplyContext) -> bool {
+        self.next_end <= by.now || self.has_reopened || player.is_some_and(|it| self.has_player(it))
+    }
+
     /// Gives a player another name in all rankings; there, nobody has it yet.
     pub(crate) fn rename_player(&mut self, from: (u32, &str), to: (u32, &str), by: ApplyContext) {
         self.all_time.rename(from, to, by.index);
@@ -114,15 +120,15 @@ impl BoardState {
     pub(crate) fn ban(
         &mut self,
         names: &Names,
-        player: &str,
+        (number, player): (Option<u32>, &str),
         keeps_scores: bool,
         by: ApplyContext,
     ) -> bool {
-        let Some(number) = names.number_of(player) else { return false };
+        let Some(number) = number else { return false };
         let mut has_row = !keeps_scores && self.remove_from_open_rankings(number, player, by);
         if by.cluster.has_moderation() {
             let rankings = if keeps_scores { Rankings::All } else { Rankings::AwaitingSeal };
-            self.change_hiding(names, player, rankings, by, |it| {
+            self.change_hiding(names, (Some(number), player), rankings, by, |it| {
                 has_row |= keeps_scores;
                 it.ban = true;
             });
@@ -136,9 +142,10 @@ impl BoardState {
             return;
         }
         for (name, ban) in bans.iter() {
+            let number = names.number_of(name);
             if ban.keeps_scores {
-                self.ban(names, name, true, by);
-            } else if let Some(number) = names.number_of(name) {
+                self.ban(names, (number, name), true, by);
+            } else if let Some(number) = number {
                 self.remove_from_open_rankings(number, name, by);
             }
         }

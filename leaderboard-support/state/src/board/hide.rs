@@ -23,12 +23,12 @@ impl BoardState {
     pub(crate) fn change_hiding(
         &mut self,
         names: &Names,
-        player: &str,
+        (number, player): (Option<u32>, &str),
         rankings: Rankings<'_>,
         by: ApplyContext,
         mut change: impl FnMut(&mut HiddenBy),
     ) {
-        let Some(number) = names.number_of(player) else { return };
+        let Some(number) = number else { return };
         let Self { rules, all_time, open, ended, .. } = self;
         let is_chosen = |season: &&mut SeasonState| match rankings {
             _ if season.seal.is_some() => false,
@@ -65,7 +65,7 @@ impl BoardState {
         let were_hidden: BTreeSet<_> = keys.map(|key| names.name_store().get(key.player)).collect();
         // Those who leave the ranks come first, so that those who return evict as few as possible.
         for player in hidden.iter_after("").map(|it| it.0).chain(were_hidden) {
-            self.change_hiding(names, player, Rankings::All, by, |it| {
+            self.change_hiding(names, (names.number_of(player), player), Rankings::All, by, |it| {
                 also(player, it);
                 it.player = hidden.contains(player);
             });

@@ -103,7 +103,7 @@ impl BoardState {
         for mut season in self.open.extract_if(.., |season| is_over(season)) {
             if season.standings.has_records() || self.version.keeps_empty_seasons() {
                 season.end(now);
-                self.ended.push(season);
+                push_exact(&mut self.ended, season);
             }
         }
         self.prune_ended_seasons();
@@ -131,6 +131,8 @@ impl BoardState {
             };
             self.ended.extract_if(.., goes).for_each(drop_in_background);
         }
+        // With room for the next one, so that a midnight seldom allocates.
+        self.ended.shrink_to(self.ended.len() + 1);
     }
 
     /// Begins the seasons that the rules ask for.
@@ -183,7 +185,7 @@ impl BoardState {
     fn begin_season(&mut self, mut season: SeasonState, index: LogIndex) {
         season.standings.start_history_at(index);
         self.has_reopened |= season.standings.has_records();
-        self.open.push(season);
+        push_exact(&mut self.open, season);
     }
 
     /// Moves the open days, weeks and months to the new calendar. One that is ahead of it hands its
@@ -321,4 +323,10 @@ impl BoardState {
         (self.version.extends_boards() && self.created <= index && *last <= index)
             .then(|| if *last == index { Effects::clone(effects) } else { Effects::default() })
     }
+}
+
+/// Appends without spare capacity, which would take as much memory as empty seasons do.
+fn push_exact(seasons: &mut Vec<SeasonState>, season: SeasonState) {
+    seasons.reserve_exact(1);
+    seasons.push(season);
 }

@@ -221,7 +221,7 @@ impl Batches {
         self.numbers.insert(hash(&batch.key), slot);
         self.records.rooms[room].len += 1;
         self.records.rooms[room].bytes += bytes;
-        *self.records.slots.get_mut(slot) = Some(Arc::new(batch));
+        self.records.slots.insert(slot, Some(Arc::new(batch)));
     }
 
     /// The first record of the small requests, unless it was decided after this entry.
@@ -261,7 +261,7 @@ impl Batches {
 
     fn drop_oldest(&mut self, room: usize, hash: impl Fn(&str) -> u64) {
         let slot = record_slot_index(room, self.records.rooms[room].first);
-        if let Some(batch) = self.records.slots.get_mut(slot).take() {
+        if let Some(batch) = self.records.slots.take(slot) {
             self.digest.remove(&batch.digest_bytes());
             self.numbers.remove(hash(&batch.key), slot);
             self.records.rooms[room].bytes -= batch.memory_bytes();

@@ -8,6 +8,7 @@ use raft_state_machine::{LogPosition, Timestamp};
 
 use super::Leaderboard;
 use crate::board::{ApplyContext, BoardState, Season};
+use crate::discard;
 use crate::idempotency::{Asked, Decision, Known, derive_per_score_key};
 use crate::log::codec::Logged;
 use crate::log::condition::Condition;
@@ -34,7 +35,8 @@ impl Leaderboard {
             self.keys.note_reuse(logged.command.key.unwrap_or_default(), position.index);
             response
         } else {
-            let response = Response::new(position, self.decide(&logged, position, timestamp));
+            let outcomes = discard::batch(|| self.decide(&logged, position, timestamp));
+            let response = Response::new(position, outcomes);
             self.record(&logged, timestamp, &response);
             response
         };

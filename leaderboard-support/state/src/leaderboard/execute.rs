@@ -216,9 +216,9 @@ impl Leaderboard {
             return Err(Refusal::TooManyBoards);
         }
         let id = BoardId::new(name).expect("it was checked when it was read");
-        let mut board = BoardState::new(id.clone(), Rules::default(), by.index);
+        let mut board = BoardState::new(id, Rules::default(), by.index);
         board.change_rules(&mut self.names, rules, version, by)?;
-        self.boards.insert(id, board);
+        self.boards.insert(board);
         Ok(Applied::BoardCreated)
     }
 
@@ -274,7 +274,7 @@ impl Leaderboard {
         by: ApplyContext,
         follow: impl Fn(&mut BoardState, &mut Names),
     ) -> Outcome {
-        for board in self.boards.values_mut() {
+        for board in self.boards.filter_mut(|_| true) {
             follow(board, &mut self.names);
             board.remove_banned(&self.names, &self.bans, by);
         }
@@ -299,9 +299,9 @@ impl Leaderboard {
         }
         let number = self.names.number_of(player);
         let was_hidden = board.is_none() && self.hidden.remove(player).is_some();
-        let concerned = |name: &BoardId| board.is_none_or(|board| board == name.as_str());
-        let boards = self.boards.iter_mut().filter(|(name, _)| concerned(name));
-        let boards = boards.filter_map(|(_, board)| {
+        let is_chosen = |it: &BoardState| board.is_none_or(|board| board == it.id.as_str());
+        let boards = self.boards.filter_mut(|it| is_chosen(it) && it.is_affected(number, by));
+        let boards = boards.filter_map(|board| {
             board.roll_seasons_and_attach_history(&self.recent, &self.names, &self.bans, by);
             number.filter(|number| board.erase_player(&mut self.names, (*number, player), by))
         });
@@ -343,7 +343,7 @@ impl Leaderboard {
             self.bans.insert(to, ban);
         }
         let (from, new) = (self.names.intern(player), self.names.intern(to));
-        for board in self.boards.values_mut() {
+        for board in self.boards.filter_mut(|it| it.is_affected(Some(from), by)) {
             board.roll_seasons_and_attach_history(&self.recent, &self.names, &self.bans, by);
             board.rename_player((from, player), (new, to), by);
         }

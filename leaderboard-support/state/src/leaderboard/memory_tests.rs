@@ -7,7 +7,6 @@ use crate::board::{BoardState, Submission};
 use crate::log::model::Presence;
 use crate::memory::Growth::{self, New, Update};
 use crate::model::{Action, Command, RestoreStep, RulesChange};
-use crate::ranking::standings::Standings;
 use crate::types::Score;
 
 impl Cluster {
@@ -88,8 +87,9 @@ fn footprint_counts_each_board_and_each_sanction() {
     let mut cluster = Cluster::new();
     let before = cluster.state.footprint().boards;
     cluster.apply(set_board("empty", 0)).unwrap();
-    let rankings = cluster.state.boards["empty"].all_rankings().map(Standings::memory_bytes);
-    let expected = before + (size_of::<BoardState>() + rankings.sum::<usize>()) as u64;
+    let board = cluster.state.boards.get("empty").unwrap().memory_bytes();
+    assert!(board > size_of::<BoardState>(), "{board}");
+    let expected = before + board as u64;
     assert_eq!(cluster.state.footprint().boards, expected);
 
     cluster.apply(Action::plain_ban("stranger")).unwrap();

@@ -19,11 +19,11 @@ impl Leaderboard {
         if !self.bans.insert(player, Ban { keeps_scores, reason: reason.map(Into::into), time }) {
             return Err(Refusal::TooManyBans);
         }
-        let mut boards = 0;
+        let (number, mut boards) = (self.names.number_of(player), 0);
         // Also for an unknown name: nodes differ in the unused names that they still have.
-        for board in self.boards.values_mut() {
+        for board in self.boards.filter_mut(|it| it.is_affected(number, by)) {
             board.roll_seasons_and_attach_history(&self.recent, &self.names, &self.bans, by);
-            boards += u64::from(board.ban(&self.names, player, keeps_scores, by));
+            boards += u64::from(board.ban(&self.names, (number, player), keeps_scores, by));
         }
         Ok(Applied::Banned(boards))
     }
@@ -75,7 +75,7 @@ impl Leaderboard {
         };
         let time = by.score_time.unwrap_or(by.now); // `now` stands still for a board from the past.
         let (hiding, mut rows) = (reason.map(|it| Hiding { reason: it.into(), time }), 0);
-        board.change_hiding(names, player, rankings, by, |it| {
+        board.change_hiding(names, (names.number_of(player), player), rankings, by, |it| {
             rows += u64::from(hiding.is_some() || it.score.is_some() || it.ban && lifts_ban);
             it.ban &= !lifts_ban;
             it.score.clone_from(&hiding);
@@ -95,11 +95,11 @@ impl Leaderboard {
         by: ApplyContext,
         change: impl Fn(&mut HiddenBy),
     ) -> u64 {
-        let mut boards = 0;
-        for board in self.boards.values_mut() {
+        let (number, mut boards) = (self.names.number_of(player), 0);
+        for board in self.boards.filter_mut(|it| it.is_affected(number, by)) {
             board.roll_seasons_and_attach_history(&self.recent, &self.names, &self.bans, by);
             let mut has_row = false;
-            board.change_hiding(&self.names, player, rankings, by, |it| {
+            board.change_hiding(&self.names, (number, player), rankings, by, |it| {
                 has_row = true;
                 change(it);
             });

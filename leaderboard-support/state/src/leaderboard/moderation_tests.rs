@@ -342,7 +342,7 @@ fn renewed_zone_moves_scores_back_with_times_and_hidings_and_discards_nothing() 
         let before = dan(&cluster);
         cluster.apply(back).unwrap();
         assert_eq!((dan(&cluster), cluster.top("day")), (before, vec!["cat", "ann", "bea"]));
-        assert_eq!(cluster.state.boards["b"].effects.1.discarded, []);
+        assert_eq!(cluster.state.boards.get("b").unwrap().effects.1.discarded, []);
     }
 }
 

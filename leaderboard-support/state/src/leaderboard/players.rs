@@ -11,7 +11,7 @@ use crate::log::model::{Action, Command};
 use crate::log::response::Outcomes;
 use crate::outcome::{Applied, Refusal};
 use crate::ranking::names::{DisplayName, Matches};
-use crate::ranking::standings::Scores;
+use crate::ranking::standings::{Record, Scores};
 use crate::types::Player;
 
 /// How many rows of a ranking may expect a prize.
@@ -22,6 +22,16 @@ impl Leaderboard {
     /// Whether this player has a row in any ranking, or a display name, or is banned or hidden.
     pub fn has_player(&self, player: &Player) -> bool {
         self.knows_player(player.as_str())
+    }
+
+    /// A function that finds this player's record in a ranking of this state, even a hidden one. It
+    /// looks the name up only once, for a walk over many rankings.
+    pub fn record_finder<'a>(
+        &'a self,
+        player: &str,
+    ) -> impl Fn(Scores<'a>) -> Option<Record<'a>> + use<'a> {
+        let number = self.names.number_of(player);
+        move |scores| scores.record_by_number(number?)
     }
 
     pub fn display_name(&self, player: &str) -> Option<&str> {

@@ -132,7 +132,7 @@ impl Leaderboard {
         for (ranking, _) in board.rankings_mut() {
             ranking.start_history_at(by.index);
         }
-        if let Some(replaced) = self.boards.insert(board.id.clone(), board) {
+        if let Some(replaced) = self.boards.insert(board) {
             drop_in_background(replaced);
         }
         Ok(Applied::BoardCreated)

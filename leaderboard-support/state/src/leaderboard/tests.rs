@@ -456,9 +456,7 @@ fn only_votes_and_small_batches_apply_inline() {
 
 impl Leaderboard {
     /// The parts for a step of the collection of names.
-    pub(crate) fn name_gc_parts(
-        &mut self,
-    ) -> (&mut NameCollector, &mut Names, &BTreeMap<BoardId, BoardState>) {
+    pub(crate) fn name_gc_parts(&mut self) -> (&mut NameCollector, &mut Names, &Boards) {
         (&mut self.collector, &mut self.names, &self.boards)
     }
 }

@@ -63,7 +63,7 @@ impl NameStore {
             cell[0] = IS_LONG;
             self.long.replace(number, name);
         }
-        *self.cells.get_mut(number) = cell;
+        self.cells.insert(number, cell);
     }
 
     fn remove(&mut self, number: u32) {
@@ -96,9 +96,9 @@ impl LongNames {
     }
 
     fn replace(&mut self, number: u32, name: &str) {
-        let page = self.pages.get_mut(number / PAGE);
-        self.allocated -= page.as_ref().map_or(0, |page| arc_allocation_size(page.len()));
-        let (ends, texts) = page.as_deref().unwrap_or(&[0; ENDS_BYTES]).split_at(ENDS_BYTES);
+        let page = self.pages.get(number / PAGE).and_then(Option::as_deref);
+        self.allocated -= page.map_or(0, |page| arc_allocation_size(page.len()));
+        let (ends, texts) = page.unwrap_or(&[0; ENDS_BYTES]).split_at(ENDS_BYTES);
         let at = (number % PAGE) as usize;
         let old = name_byte_range(ends, at);
         if name.is_empty() && old.len() == texts.len() {
@@ -113,7 +113,7 @@ impl LongNames {
             end.copy_from_slice(&later.to_le_bytes());
         }
         self.allocated += arc_allocation_size(new.len());
-        *page = Some(new.into());
+        self.pages.insert(number / PAGE, Some(new.into()));
     }
 }
 
@@ -251,7 +251,8 @@ impl Names {
     /// An estimate of the memory of the names.
     pub(crate) const fn memory_bytes(&self) -> usize {
         let NameStore { cells, long, display } = &self.texts;
-        cells.memory_bytes()
+        // The lowest free number goes first, so cells fill their pages.
+        cells.len() * size_of::<InlineName>()
             + long.pages.memory_bytes()
             + long.allocated
             + display.pages.memory_bytes()

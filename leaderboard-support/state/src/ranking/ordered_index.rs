@@ -14,7 +14,7 @@
 //!
 //! Only the keys have an observable effect, not the shape of the tree.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 mod bulk;
 mod keys;
@@ -68,7 +68,9 @@ pub struct OrderedIndex {
 
 impl Default for OrderedIndex {
     fn default() -> Self {
-        Self { len: 0, root: Node::Leaf(Arc::new(Keys::EMPTY)) }
+        // Shared, because an old game has many empty seasons, and only dense ranks have levels.
+        static EMPTY: LazyLock<Arc<Keys>> = LazyLock::new(|| Arc::new(Keys::EMPTY));
+        Self { len: 0, root: Node::Leaf(Arc::clone(&EMPTY)) }
     }
 }
 
@@ -76,10 +78,14 @@ impl OrderedIndex {
     /// The usual memory of a key, with its share of the tree.
     pub(crate) const KEY_BYTES: usize = 28;
 
-    /// An estimate of the memory of the index: a leaf, and more leaves that are about three quarters
-    /// full.
+    /// An estimate of the memory of the index: its root, and leaves that are about three quarters
+    /// full. No index counts less than a [`Builder`] makes of the same keys.
     pub(crate) const fn memory_bytes(&self) -> usize {
-        size_of::<Keys>() + Self::KEY_BYTES * self.len()
+        match self.root {
+            _ if self.is_empty() => 0,
+            Node::Leaf(_) => size_of::<Keys>(),
+            Node::Inner(_) => Inner::BYTES + size_of::<Keys>() / 2 + Self::KEY_BYTES * self.len,
+        }
     }
 
     /// Builds an index from these keys in O(n), instead of O(n log n) for single inserts.
@@ -122,6 +128,8 @@ impl OrderedIndex {
         self.len -= 1;
         if let Some(only) = self.root.only_child() {
             self.root = only;
+        } else if self.is_empty() {
+            *self = Self::default();
         }
         Some(rank)
     }

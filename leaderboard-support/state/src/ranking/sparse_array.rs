@@ -1,186 +1,288 @@
-//! A persistent sparse array: three levels of shared pages, copied on write. It holds a board's
-//! data for each player.
+//! A persistent sparse array: a burst trie whose nodes are copied on write. It holds a ranking's
+//! data for each player, in memory that follows the number of values, whatever their numbers are.
+//!
+//! Each node stands for a range of numbers. While the range has few values, the node is a sorted
+//! *list* of them. A list that grows too long bursts into a *branch* with a child for each part of
+//! the range or, on level 0, into a *page* with a place for each number. Both turn back into a list
+//! as values leave. So a league of scattered players is one list, and a ranking of all players is
+//! found without a search.
 
 use std::sync::Arc;
 
-/// How many values share a page, which is copied when one of them changes. With values of 16 bytes,
-/// a page and the counts of its `Arc` take a kilobyte; with one more value, allocators would
-/// reserve a quarter more.
+/// The range of a node on level 0. With values of 16 bytes, a page and the counts of its `Arc` take
+/// a kilobyte; with one more value, allocators would reserve a quarter more.
 const PAGE: usize = 63;
-/// How many pages a page table has.
-const PAGES: usize = 512;
+/// The number of children of a branch.
+const FANOUT: usize = 1 << FANOUT_BITS;
+const FANOUT_BITS: u32 = 4;
 
-type Page<T> = Arc<[T; PAGE]>;
-type Pages<T> = Arc<[Option<Page<T>>; PAGES]>;
-
-/// A value for every `u32`. Most are the default one, which takes no memory in pages without other
-/// values.
+/// A map from `u32` to values other than the default one, which marks an empty place in a page.
 ///
-/// It is a tree of three levels: reads, writes and clones take O(1), and the first write after a
-/// clone copies one node of each level. Used numbers should be close to each other, because a
-/// single one takes a whole page.
-#[derive(Clone, Debug)]
+/// A clone takes O(1), and the first write after it copies one node of each level.
+#[derive(Clone, Debug, Default)]
 pub(crate) struct SparseArray<T> {
-    root: Arc<Vec<Option<Pages<T>>>>,
-    /// The size of all pages and page tables.
-    bytes: usize,
+    root: Node<T>,
+    /// The level of the root, whose range begins at 0. At most 7.
+    level: u32,
+    len: u32,
 }
 
-impl<T> Default for SparseArray<T> {
-    fn default() -> Self {
-        Self { root: Arc::new(Vec::new()), bytes: 0 }
+/// `len` is the number of values in the node's range.
+#[derive(Clone, Debug, Default)]
+enum Node<T> {
+    #[default]
+    Empty,
+    List(Arc<Vec<(u32, T)>>),
+    Page {
+        len: u32,
+        values: Arc<[T; PAGE]>,
+    },
+    Branch {
+        len: u32,
+        children: Arc<[Node<T>; FANOUT]>,
+    },
+}
+
+impl<T: Clone + Default + PartialEq> SparseArray<T> {
+    pub(crate) const fn len(&self) -> usize {
+        self.len as usize
     }
-}
 
-/// The indexes of a number on the three levels.
-const fn level_indexes(number: u32) -> (usize, usize, usize) {
-    let number = number as usize;
-    (number / PAGE / PAGES, number / PAGE % PAGES, number % PAGE)
-}
-
-impl<T: Clone + Default> SparseArray<T> {
-    const PAGE_BYTES: usize = size_of::<[T; PAGE]>() + 2 * size_of::<usize>();
-    /// With the quarter that allocators add to a size just above a power of two.
-    const TABLE_BYTES: usize = size_of::<[Option<Page<T>>; PAGES]>() * 5 / 4;
-
-    /// The memory of the array, without what its values point to.
+    /// An estimate of the memory of the array, without what its values point to. Full pages take a
+    /// little less, and short lists a little more. It ignores that, because each node of a cluster
+    /// numbers the players in its own way, and all must agree on whether a state fits.
     pub(crate) const fn memory_bytes(&self) -> usize {
-        self.bytes
+        self.len() * size_of::<(u32, T)>()
     }
 
-    /// The first page that begins at `from` or later, with the number of its first value.
-    pub(crate) fn first_page_at_or_after(&self, from: usize) -> Option<(usize, &[T])> {
-        let first = from.div_ceil(PAGE);
-        let tables = self.root.iter().enumerate().skip(first / PAGES);
-        tables.filter_map(|(high, table)| Some((high * PAGES, table.as_ref()?))).find_map(
-            |(base, table)| {
-                let mut pages = table.iter().enumerate().skip(first.saturating_sub(base));
-                pages.find_map(|(middle, page)| Some(((base + middle) * PAGE, &page.as_ref()?[..])))
-            },
-        )
-    }
-
-    /// The value of this number; `None` if its whole page has only default values.
     pub(crate) fn get(&self, number: u32) -> Option<&T> {
-        Some(&self.page(number)?[number as usize % PAGE])
+        match self.leaf(number) {
+            Node::Page { values, .. } => {
+                Some(&values[number as usize % PAGE]).filter(|it| is_present(*it))
+            }
+            Node::List(list) => search(list, number).ok().map(|at| &list[at].1),
+            Node::Empty | Node::Branch { .. } => None,
+        }
     }
 
-    /// Reads the reference counts that [`get_mut`](Self::get_mut) will check for these numbers, so
+    /// Reads the reference counts that [`insert`](Self::insert) will check for these numbers, so
     /// that the processor waits for all of them together.
     pub(crate) fn prefetch(&self, numbers: impl Iterator<Item = u32>) {
-        let counts = numbers.filter_map(|number| self.page(number)).map(Arc::strong_count);
+        let counts = numbers.map(|number| match self.leaf(number) {
+            Node::Page { values, .. } => Arc::strong_count(values),
+            Node::List(list) => Arc::strong_count(list),
+            Node::Empty | Node::Branch { .. } => 0,
+        });
         std::hint::black_box(counts.sum::<usize>());
     }
 
-    fn page(&self, number: u32) -> Option<&Page<T>> {
-        let (high, middle, _) = level_indexes(number);
-        self.root.get(high)?.as_ref()?[middle].as_ref()
-    }
-
-    /// The value of this number, for changes.
-    pub(crate) fn get_mut(&mut self, number: u32) -> &mut T {
-        let (high, middle, low) = level_indexes(number);
-        let root = Arc::make_mut(&mut self.root);
-        if root.len() <= high {
-            root.resize(high + 1, None);
+    /// The lowest node whose range has this number.
+    fn leaf(&self, number: u32) -> &Node<T> {
+        if u64::from(number) >= range_len(self.level) {
+            return &Node::Empty;
         }
-        let pages = root[high].get_or_insert_with(|| {
-            self.bytes += Self::TABLE_BYTES;
-            Arc::new([const { None }; PAGES])
-        });
-        let page = Arc::make_mut(pages)[middle].get_or_insert_with(|| {
-            self.bytes += Self::PAGE_BYTES;
-            Arc::new(std::array::from_fn(|_| T::default()))
-        });
-        &mut Arc::make_mut(page)[low]
+        let (mut node, mut level) = (&self.root, self.level);
+        while let Node::Branch { children, .. } = node {
+            node = &children[child_index(number, level)];
+            level -= 1;
+        }
+        node
     }
 
-    /// Takes the value of this number, and frees a page that has no other.
-    pub(crate) fn take(&mut self, number: u32) -> T
-    where
-        T: PartialEq,
-    {
-        let value = std::mem::take(self.get_mut(number));
-        let none = T::default();
-        // From the end, because old numbers tend to go first.
-        if self.page(number).is_some_and(|page| page.iter().rev().all(|value| *value == none)) {
-            self.free_page(number);
+    /// The first `count` numbers from `from` on that have a value.
+    pub(crate) fn numbers_from(&self, from: u32, count: usize) -> Vec<u32> {
+        let mut numbers = Vec::with_capacity(count.min(self.len()));
+        self.root.visit_while((0, self.level), from, &mut |number, _| {
+            let has_room = numbers.len() < count;
+            numbers.extend(has_room.then_some(number));
+            has_room
+        });
+        numbers
+    }
+
+    /// Sets the value of this number, and returns the one before, or the default.
+    pub(crate) fn insert(&mut self, number: u32, value: T) -> T {
+        debug_assert!(is_present(&value));
+        while u64::from(number) >= range_len(self.level) {
+            self.level += 1;
+            if let Node::Page { len, .. } | Node::Branch { len, .. } = self.root {
+                let mut children = [const { Node::Empty }; FANOUT];
+                children[0] = std::mem::take(&mut self.root);
+                self.root = Node::Branch { len, children: Arc::new(children) };
+            }
+        }
+        let before = self.root.insert(self.level, number, value);
+        self.len += u32::from(before.is_none());
+        before.unwrap_or_default()
+    }
+
+    /// Removes the value of this number, and returns it, or the default.
+    pub(crate) fn take(&mut self, number: u32) -> T {
+        if self.get(number).is_none() {
+            return T::default();
+        }
+        self.len -= 1;
+        self.root.take(self.level, number)
+    }
+}
+
+impl<T: Clone + Default + PartialEq> Node<T> {
+    /// The node for these values of one range, in the order of their numbers.
+    fn new(level: u32, entries: &[(u32, T)]) -> Self {
+        let len = entries.len() as u32;
+        if len == 0 {
+            Self::Empty
+        } else if len <= list_len_max(level) {
+            Self::List(Arc::new(entries.to_vec()))
+        } else if level == 0 {
+            let mut values = std::array::from_fn(|_| T::default());
+            for (number, value) in entries {
+                values[*number as usize % PAGE] = value.clone();
+            }
+            Self::Page { len, values: Arc::new(values) }
+        } else {
+            let mut children = [const { Self::Empty }; FANOUT];
+            let child = |entry: &(u32, T)| child_index(entry.0, level);
+            for part in entries.chunk_by(|left, right| child(left) == child(right)) {
+                children[child(&part[0])] = Self::new(level - 1, part);
+            }
+            Self::Branch { len, children: Arc::new(children) }
+        }
+    }
+
+    fn insert(&mut self, level: u32, number: u32, value: T) -> Option<T> {
+        match self {
+            Self::Empty => {
+                *self = Self::new(level, &[(number, value)]);
+                None
+            }
+            Self::List(list) => {
+                let before = insert_into_list(Arc::make_mut(list), number, value);
+                if list.len() > list_len_max(level) as usize {
+                    *self = Self::new(level, list);
+                }
+                before
+            }
+            Self::Page { len, values } => {
+                let place = &mut Arc::make_mut(values)[number as usize % PAGE];
+                let before = Some(std::mem::replace(place, value)).filter(is_present);
+                *len += u32::from(before.is_none());
+                before
+            }
+            Self::Branch { len, children } => {
+                let child = &mut Arc::make_mut(children)[child_index(number, level)];
+                let before = child.insert(level - 1, number, value);
+                *len += u32::from(before.is_none());
+                before
+            }
+        }
+    }
+
+    /// Removes a value, which must be there.
+    fn take(&mut self, level: u32, number: u32) -> T {
+        // Well below the longest list, so that a value that comes and goes rebuilds nothing.
+        let len_min = list_len_max(level) * 3 / 4;
+        let (value, is_underfull) = match self {
+            Self::Empty => unreachable!("the value was found"),
+            Self::List(list) => (take_from_list(Arc::make_mut(list), number), list.is_empty()),
+            Self::Page { len, values } => {
+                *len -= 1;
+                let place = &mut Arc::make_mut(values)[number as usize % PAGE];
+                (std::mem::take(place), *len < len_min)
+            }
+            Self::Branch { len, children } => {
+                *len -= 1;
+                let child = &mut Arc::make_mut(children)[child_index(number, level)];
+                (child.take(level - 1, number), *len < len_min)
+            }
+        };
+        if is_underfull {
+            let first = u64::from(number) / range_len(level) * range_len(level);
+            let mut entries = Vec::new();
+            self.visit_while((first, level), 0, &mut |number, value| {
+                entries.push((number, value.clone()));
+                true
+            });
+            *self = Self::new(level, &entries);
         }
         value
     }
 
-    fn free_page(&mut self, number: u32) {
-        let (high, middle, _) = level_indexes(number);
-        let table = &mut Arc::make_mut(&mut self.root)[high];
-        let Some(pages) = table.as_mut().map(Arc::make_mut) else { return };
-        pages[middle] = None;
-        self.bytes -= Self::PAGE_BYTES;
-        if pages.iter().all(Option::is_none) {
-            *table = None;
-            self.bytes -= Self::TABLE_BYTES;
+    /// Visits the values from the number `from` on, in order, and returns false as soon as `visit`
+    /// does. The node's range begins at `first`.
+    fn visit_while(
+        &self,
+        (first, level): (u64, u32),
+        from: u32,
+        visit: &mut impl FnMut(u32, &T) -> bool,
+    ) -> bool {
+        match self {
+            _ if first + range_len(level) <= from.into() => true,
+            Self::Empty => true,
+            Self::List(list) => {
+                let (Ok(at) | Err(at)) = search(list, from);
+                list[at..].iter().all(|(number, value)| visit(*number, value))
+            }
+            Self::Page { values, .. } => (first..)
+                .zip(values.iter())
+                .filter(|(number, value)| *number >= from.into() && is_present(*value))
+                .all(|(number, value)| visit(number as u32, value)),
+            Self::Branch { children, .. } => (0..).zip(children.iter()).all(|(at, child)| {
+                child.visit_while((first + at * range_len(level - 1), level - 1), from, visit)
+            }),
         }
     }
+}
+
+fn is_present<T: Default + PartialEq>(value: &T) -> bool {
+    *value != T::default()
+}
+
+/// How many numbers a node of this level stands for.
+const fn range_len(level: u32) -> u64 {
+    (PAGE as u64) << (FANOUT_BITS * level)
+}
+
+/// The child whose range has this number, in a branch of this level.
+const fn child_index(number: u32, level: u32) -> usize {
+    ((number as usize / PAGE) >> (FANOUT_BITS * (level - 1))) % FANOUT
+}
+
+/// The longest list. On level 0 it takes about as much memory as a page. Above, it bursts into lists
+/// that are long enough to share out their fixed cost.
+const fn list_len_max(level: u32) -> u32 {
+    if level == 0 { 44 } else { 16 * FANOUT as u32 }
+}
+
+fn search<T>(list: &[(u32, T)], number: u32) -> Result<usize, usize> {
+    list.binary_search_by_key(&number, |entry| entry.0)
+}
+
+/// How many places a full list gets. A `Vec` would double, and leave a quarter unused on average.
+const fn growth(len: usize) -> usize {
+    3 + len / 8
+}
+
+fn insert_into_list<T>(list: &mut Vec<(u32, T)>, number: u32, value: T) -> Option<T> {
+    match search(list, number) {
+        Ok(at) => Some(std::mem::replace(&mut list[at].1, value)),
+        Err(at) => {
+            if list.len() == list.capacity() {
+                list.reserve_exact(growth(list.len()));
+            }
+            list.insert(at, (number, value));
+            None
+        }
+    }
+}
+
+fn take_from_list<T>(list: &mut Vec<(u32, T)>, number: u32) -> T {
+    let (_, value) = list.remove(search(list, number).expect("the value was found"));
+    if list.capacity() > list.len() + 2 * growth(list.len()) {
+        list.shrink_to_fit();
+    }
+    value
 }
 
 #[cfg(test)]
-mod tests {
-    use std::collections::HashMap;
-
-    use proptest::prelude::*;
-
-    use super::*;
-
-    fn arb_index() -> impl Strategy<Value = u32> {
-        prop_oneof![
-            0..200_u32,
-            32_700..32_900_u32,
-            Just(u32::MAX / 64),
-            any::<u32>().prop_map(|n| n >> 4)
-        ]
-    }
-
-    proptest! {
-        #![proptest_config(ProptestConfig::with_cases(test_size::share(256)))]
-
-        #[test]
-        fn sparse_array_frees_emptied_pages(numbers in prop::collection::btree_set(arb_index(), 0..50)) {
-            let mut values = SparseArray::default();
-            for number in &numbers {
-                *values.get_mut(*number) = true;
-            }
-            let (mut from, mut found) = (0, Vec::new());
-            while let Some((first, page)) = values.first_page_at_or_after(from) {
-                found.extend((first as u32..).zip(page).filter(|it| *it.1).map(|it| it.0));
-                from = first + page.len();
-            }
-            prop_assert!(found.iter().eq(&numbers));
-            for number in &numbers {
-                prop_assert!(values.take(*number));
-            }
-            prop_assert_eq!((values.memory_bytes(), values.first_page_at_or_after(0)), (0, None));
-        }
-
-        #[test]
-        fn sparse_array_and_clones_match_map_model(
-            changes in prop::collection::vec((arb_index(), any::<u64>(), prop::bool::weighted(0.1)), 0..200),
-        ) {
-            let mut values = SparseArray::default();
-            let mut twin = HashMap::new();
-            let mut kept = Vec::new();
-            for (number, value, keep) in &changes {
-                *values.get_mut(*number) = *value;
-                twin.insert(*number, *value);
-                if *keep {
-                    kept.push((values.clone(), twin.clone()));
-                }
-            }
-            kept.push((values, twin));
-            for (values, twin) in kept {
-                for (number, ..) in &changes {
-                    let value = values.get(*number).copied().unwrap_or_default();
-                    prop_assert_eq!(value, twin.get(number).copied().unwrap_or_default());
-                }
-            }
-        }
-    }
-}
+mod tests;

@@ -1,6 +1,6 @@
 //! One ranking: the score and the place of each player.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::BufMut;
@@ -10,7 +10,7 @@ use super::sparse_array::SparseArray;
 use crate::discard::drop_in_background;
 use crate::encoding::codec;
 use crate::encoding::digest::Digest;
-use crate::hiding::{HIDING_BYTES, HiddenBy};
+use crate::hiding::HiddenBy;
 use crate::ranking::arc_allocation_size;
 use crate::ranking::names::NameStore;
 use crate::ranking::ordered_index::{Key, OrderedIndex};
@@ -59,15 +59,15 @@ pub(crate) struct Standings {
     ranking: Ranking,
     /// The number of changes so far.
     seq: u64,
-    /// The places, by player. A player without a place has the default value, or no value.
+    /// The places, by player.
     places: SparseArray<Slot>,
     index: OrderedIndex,
     levels: OrderedIndex,
     metadata: SparseArray<Option<Arc<str>>>,
-    /// The memory of the texts in `metadata`.
-    metadata_bytes: usize,
+    /// The memory of the texts in `metadata` and `hidden`.
+    text_bytes: usize,
     records_digest: Digest,
-    hidden: Arc<BTreeMap<u32, HiddenBy>>,
+    hidden: SparseArray<HiddenBy>,
     hidden_digest: Digest,
     own_digest: Digest,
     history: History,
@@ -91,9 +91,9 @@ impl Standings {
             index: OrderedIndex::default(),
             levels: OrderedIndex::default(),
             metadata: SparseArray::default(),
-            metadata_bytes: 0,
+            text_bytes: 0,
             records_digest: Digest::default(),
-            hidden: Arc::default(),
+            hidden: SparseArray::default(),
             hidden_digest: Digest::default(),
             history: History::default(),
         }
@@ -119,15 +119,14 @@ impl Standings {
         self.index.len() as u64
     }
 
-    /// An estimate of the memory of the ranking, without names. O(1).
+    /// An estimate of the memory that the ranking points to, without names. O(1).
     pub(crate) fn memory_bytes(&self) -> usize {
         let indexes = self.index.memory_bytes() + self.levels.memory_bytes();
-        size_of::<Self>()
-            + indexes
+        indexes
             + self.places.memory_bytes()
             + self.metadata.memory_bytes()
-            + self.metadata_bytes
-            + self.hidden.len() * HIDING_BYTES
+            + self.text_bytes
+            + self.hidden.memory_bytes()
     }
 
     /// The places of all players.
@@ -141,7 +140,7 @@ impl Standings {
     }
 
     fn slot_of(&self, player: u32) -> Option<Slot> {
-        self.places.get(player).copied().filter(|slot| slot.exists())
+        self.places.get(player).copied()
     }
 
     /// How many players would stand before a new one with this score.
@@ -183,7 +182,7 @@ impl Standings {
         by: LogIndex,
     ) -> u64 {
         let now = Slot::new(Place { score, seq: self.seq + 1 }, time);
-        let before = std::mem::replace(self.places.get_mut(player), now);
+        let before = self.places.insert(player, now);
         let before =
             if before.exists() { self.unlink(player, name, before) } else { Place::default() };
         let position = self.link(player, name, now);
@@ -241,7 +240,7 @@ impl Standings {
         hidden_by: HiddenBy,
     ) {
         self.set_causes(player, name, hidden_by);
-        *self.places.get_mut(player) = slot;
+        self.places.insert(player, slot);
         self.link(player, name, slot);
         self.set_metadata(player, name, metadata);
     }
@@ -362,7 +361,7 @@ impl Standings {
             None => self.metadata.take(player),
         };
         if let Some(before) = before {
-            self.metadata_bytes -= arc_allocation_size(before.len());
+            self.text_bytes -= arc_allocation_size(before.len());
             self.update_metadata_digest(Digest::remove, self.is_hidden(player), name, &before);
         }
         if let Some(metadata) = metadata {
@@ -371,8 +370,8 @@ impl Standings {
     }
 
     fn replace_metadata(&mut self, player: u32, metadata: &str) -> Option<Arc<str>> {
-        self.metadata_bytes += arc_allocation_size(metadata.len());
-        self.metadata.get_mut(player).replace(Arc::from(metadata))
+        self.text_bytes += arc_allocation_size(metadata.len());
+        self.metadata.insert(player, Some(Arc::from(metadata)))
     }
 
     pub(crate) fn metadata_of(&self, player: u32) -> Option<&str> {

@@ -1,6 +1,6 @@
 //! The decoder for snapshots. It refuses any bytes that are not a valid state.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +13,7 @@ use crate::bans::{Ban, Bans};
 use crate::board::{ApplyContext, BoardState, Effects, Seal, SeasonEnd, SeasonKind, SeasonState};
 use crate::board_rules;
 use crate::board_time::BoardTime;
+use crate::boards::Boards;
 use crate::calendar::Window;
 use crate::encoding::codec::{DecodeError, Reader};
 use crate::encoding::digest::Digest;
@@ -79,8 +80,8 @@ pub(super) struct Decoder<'a> {
     keeps: bool,
     /// The number of lines in the rankings of all time.
     scores: u64,
-    /// The memory of the rankings that are complete.
-    ranking_bytes: usize,
+    /// The memory of the boards and rankings that are complete.
+    complete_bytes: usize,
     pub(super) bytes_max: u64,
     /// Whether the decoder has given up at `bytes_max`.
     pub(super) is_too_large: bool,
@@ -95,7 +96,7 @@ impl<'a> Decoder<'a> {
             names,
             keeps,
             scores: 0,
-            ranking_bytes: 0,
+            complete_bytes: 0,
             bytes_max: u64::MAX,
             is_too_large: false,
         }
@@ -103,7 +104,7 @@ impl<'a> Decoder<'a> {
 
     /// Gives up if the state so far, with the part that is being read, takes too much memory.
     fn check_memory(&mut self, part: usize) -> Result<(), DecodeError> {
-        let bytes = self.names.memory_bytes() + self.ranking_bytes + part;
+        let bytes = self.names.memory_bytes() + self.complete_bytes + part;
         self.is_too_large = bytes as u64 > self.bytes_max;
         if self.is_too_large { Err(DecodeError::Damaged("the state is too large")) } else { Ok(()) }
     }
@@ -132,13 +133,13 @@ impl<'a> Decoder<'a> {
             return Err(DecodeError::Damaged("the time is set, to what it was"));
         }
         let limits = self.source.read_record(read_limits)?;
-        let mut boards: BTreeMap<BoardId, BoardState> = BTreeMap::new();
+        let (mut boards, mut last) = (Boards::default(), None);
         for _ in 0..self.source.read_record(Reader::u64)? {
             let board = self.decode_board()?;
-            if boards.last_key_value().is_some_and(|(last, _)| *last >= board.id) {
+            if last.replace(board.id.clone()).is_some_and(|last| last >= board.id) {
                 return Err(DecodeError::Damaged("the boards are not in order"));
             }
-            boards.insert(board.id.clone(), board);
+            boards.insert(board);
         }
         if !boards.contains_key(&BoardId::default()) {
             return Err(DecodeError::Damaged("the board that always exists does not"));
@@ -337,6 +338,14 @@ impl<'a> Decoder<'a> {
     }
 
     pub(super) fn decode_board(&mut self) -> Result<BoardState, DecodeError> {
+        let before = self.complete_bytes;
+        let board = self.decode_rules_and_rankings()?;
+        self.complete_bytes = before + board.memory_bytes();
+        self.check_memory(0)?;
+        Ok(board)
+    }
+
+    fn decode_rules_and_rankings(&mut self) -> Result<BoardState, DecodeError> {
         let id = self.source.read_record(|reader| {
             BoardId::new(reader.read_short_string()?)
                 .map_err(|_| DecodeError::Damaged("a board has no valid name"))
@@ -448,7 +457,7 @@ impl<'a> Decoder<'a> {
             self.check_memory(ranking.memory_bytes())?;
         }
         let standings = ranking.finish()?;
-        self.ranking_bytes += standings.memory_bytes();
+        self.complete_bytes += standings.memory_bytes();
         Ok((standings, lines))
     }
 }

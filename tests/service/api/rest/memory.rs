@@ -200,3 +200,97 @@ async fn bans_and_abandoned_restores_stay_within_the_limit() {
     assert!(used < LIMIT + LIMIT / 4, "{used}");
     server.stop().await;
 }
+
+/// What fills a game's memory, beside the board `default` with all players.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Shape {
+    Leagues,
+    RandomPlayers,
+    OldSeasons,
+    Metadata,
+    HiddenRows,
+    RemovedPlayers,
+}
+
+impl Shape {
+    const PLAYERS: usize = 2000;
+    const ROWS: usize = 40;
+
+    /// The requests that add the board with this number.
+    fn requests(self, number: usize, random: &mut fastrand::Rng) -> Vec<String> {
+        let players = match self {
+            Self::RandomPlayers => random.choose_multiple(0..Self::PLAYERS, Self::ROWS),
+            _ => (0..Self::ROWS).map(|row| (number * Self::ROWS + row) % Self::PLAYERS).collect(),
+        };
+        let board = format!("/v1/boards/league-{number}");
+        let play = self.submission(&board, &players, random);
+        let mut requests = vec![format!(r#"PUT {board} {{"season":"first"}}"#), play.clone()];
+        let some = players[..5].iter();
+        match self {
+            Self::OldSeasons => {
+                requests.extend([format!(r#"PATCH {board} {{"season":"next"}}"#), play])
+            }
+            Self::HiddenRows => requests
+                .extend(some.map(|it| format!(r#"PUT /v1/hidden/p{it} {{"reason":"why"}}"#))),
+            Self::RemovedPlayers => {
+                requests.extend(some.map(|it| format!("DELETE /v1/players/p{it}")))
+            }
+            Self::Leagues | Self::RandomPlayers | Self::Metadata => {}
+        }
+        requests
+    }
+
+    fn submission(self, board: &str, players: &[usize], random: &mut fastrand::Rng) -> String {
+        let score = |player| {
+            let mut score = json!({ "player": format!("p{player}"), "score": random.u16(..) });
+            if self == Self::Metadata {
+                score["metadata"] = json!({ "car": "red" });
+            }
+            score
+        };
+        format!(
+            "POST {board}/scores {}",
+            json!({ "scores": players.iter().map(score).collect::<Value>() })
+        )
+    }
+
+    async fn fill_memory(self, client: Endpoint) {
+        let random = &mut fastrand::Rng::with_seed(1);
+        for some in Vec::from_iter(0..Self::PLAYERS).chunks(500) {
+            send_ok(client, &Self::Leagues.submission("/v1/boards/default", some, random), None)
+                .await;
+        }
+        for request in (0..200).flat_map(|number| self.requests(number, random)) {
+            let answer = send(client, &request, None).await;
+            if !answer.status.is_success() {
+                return assert_eq!(answer.json()["code"], "memory_full", "{request}");
+            }
+        }
+        panic!("the memory has no bound");
+    }
+}
+
+async fn used_bytes(client: Endpoint) -> u64 {
+    client.get("/v1/cluster").await.json()["memory"]["used_bytes"].as_u64().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn full_node_of_any_shape_starts_again_from_its_snapshot() {
+    use Shape::*;
+    let restart = async |shape: Shape| {
+        let server = Server::start_in(tempfile::tempdir().unwrap(), set_memory_limit).await;
+        shape.fill_memory(server.client).await;
+        let before = used_bytes(server.client).await;
+        let boards = server.client.get("/v1/boards").await;
+        send_ok(server.client, "POST /v1/snapshots", None).await;
+
+        let server = Server::start_in(server.stop().await, set_memory_limit).await;
+        assert_eq!(server.client.get("/v1/boards").await.header("etag"), boards.header("etag"));
+        send_ok(server.client, r#"POST /add_vote {"player":"p39"}"#, None).await;
+        let after = used_bytes(server.client).await;
+        assert!(after <= before + before / 50, "{shape:?}: {before}, then {after}");
+        server.stop().await;
+    };
+    let shapes = [Leagues, RandomPlayers, OldSeasons, Metadata, HiddenRows, RemovedPlayers];
+    futures_util::future::join_all(shapes.map(restart)).await;
+}

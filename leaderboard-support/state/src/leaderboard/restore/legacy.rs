@@ -1,8 +1,6 @@
 //! The rule of restores that began in version 6 of commands. **It must never change**: logs and
 //! snapshots of release 0.1.2 have such restores, and every node must reach the same state from them.
 
-use std::collections::BTreeMap;
-
 use raft_state_machine::Timestamp;
 
 use crate::bans::{Ban, Bans};
@@ -43,7 +41,7 @@ pub(super) fn finish(
     by: ApplyContext,
 ) -> (BoardState, bool) {
     let (id, names) = (board.id.clone(), std::mem::take(&mut cluster.names));
-    let boards = BTreeMap::from([(id.clone(), board)]);
+    let boards = [board].into_iter().collect();
     let (mut state, mut fits) = (Leaderboard { names, boards, ..Leaderboard::default() }, true);
     for (then, command) in staging.backlog() {
         if let Ok(logged) = Logged::decode(command) {
@@ -108,6 +106,7 @@ fn reconcile(
     });
     if !merges {
         for player in bans.iter_after("") {
+            let player = (names.number_of(player), player);
             board.change_hiding(names, player, Rankings::AwaitingSeal, by, |it| it.ban = true);
         }
         return true;

@@ -64,7 +64,7 @@ impl Rerun {
         if let Some(mut settled) = self.settle(first, entry) {
             settled.move_to(first, entry);
             let (board, found) = settled.into_parts();
-            self.state.boards.insert(self.id.clone(), board);
+            self.state.boards.insert(board);
             conflicts = found;
         }
         self.state.bans = first.bans.clone();

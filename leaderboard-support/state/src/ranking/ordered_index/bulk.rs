@@ -42,7 +42,17 @@ impl Builder {
     pub(crate) fn finish(self) -> OrderedIndex {
         let Self { leaves: mut level, leaf } = self;
         let len = WIDTH * level.len() + leaf.len();
+        if len == 0 {
+            return OrderedIndex::default();
+        }
         level.push(Node::Leaf(Arc::new(leaf)));
+        // Single inserts put so few keys into one leaf, which takes a quarter of the memory.
+        if let [left, right] = &mut level[..]
+            && len <= WIDTH_MAX
+        {
+            left.redistribute(right, len);
+            level.pop();
+        }
         while level.len() > 1 {
             rebalance_last_two_nodes(&mut level);
             level = build_parent_level(level);

@@ -126,6 +126,9 @@ impl Node {
 }
 
 impl Inner {
+    /// The memory of a node, without the nodes below it.
+    pub(super) const BYTES: usize = size_of::<Self>() + size_of::<[Node; WIDTH_MAX]>();
+
     pub(super) fn new() -> Self {
         let children = Vec::with_capacity(WIDTH_MAX);
         Self { firsts: Keys::EMPTY, counts: [0; WIDTH_MAX], children }

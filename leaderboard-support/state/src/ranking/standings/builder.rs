@@ -1,7 +1,5 @@
 //! Restores a ranking from its lines, or only checks them.
 
-use std::sync::Arc;
-
 use super::{Record, Row, Scope, Standings};
 use crate::encoding::codec::DecodeError;
 use crate::encoding::digest::Digest;
@@ -57,16 +55,14 @@ impl StandingsBuilder {
     /// Adds the next line, of the player with this number.
     pub(crate) fn add_row(&mut self, record: &Record<'_>, player: u32) -> Result<(), DecodeError> {
         self.check_row(record)?;
-        let known = self.standings.places.get_mut(player);
-        if known.exists() {
+        if self.standings.places.insert(player, record.slot()).exists() {
             return Err(DecodeError::Damaged("a board has a player twice"));
         }
-        *known = record.slot();
         if let Some(metadata) = record.metadata {
             self.standings.replace_metadata(player, metadata);
         }
         if record.hidden_by.any() {
-            Arc::make_mut(&mut self.standings.hidden).insert(player, record.hidden_by.clone());
+            self.standings.insert_causes(player, record.hidden_by.clone());
         } else {
             self.index.push(record.place.index_key(self.standings.order, player)).expect(ASCEND);
         }
@@ -76,7 +72,8 @@ impl StandingsBuilder {
 
     /// An estimate of the memory of the lines so far.
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.standings.memory_bytes() + self.rows * OrderedIndex::KEY_BYTES
+        let ranked = self.rows - self.standings.hidden.len();
+        self.standings.memory_bytes() + ranked * OrderedIndex::KEY_BYTES
     }
 
     /// The ranking with the lines that were added.

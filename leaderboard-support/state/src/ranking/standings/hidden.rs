@@ -1,14 +1,13 @@
 //! The hidden records of a ranking. They keep their places, and lack only their keys in the index,
 //! from which all ranks, pages, streams and exports come.
 
-use std::sync::Arc;
-
 use raft_state_machine::LogIndex;
 
 use super::{Hash, Record, Standings};
 use crate::encoding::codec;
 use crate::encoding::digest::Digest;
 use crate::hiding::HiddenBy;
+use crate::ranking::arc_allocation_size;
 use crate::ranking::names::NameStore;
 use crate::ranking::ordered_index::Key;
 use crate::ranking::recent_changes::Change;
@@ -24,11 +23,11 @@ impl Standings {
     }
 
     pub(crate) fn is_hidden(&self, player: u32) -> bool {
-        self.hidden.contains_key(&player)
+        self.hidden.get(player).is_some()
     }
 
     pub(crate) fn hidden_by(&self, player: u32) -> HiddenBy {
-        self.hidden.get(&player).cloned().unwrap_or_default()
+        self.hidden.get(player).cloned().unwrap_or_default()
     }
 
     /// Changes the causes that hide a player's record, if there is one. That takes no `seq`, so the
@@ -53,13 +52,20 @@ impl Standings {
     /// Only for a player who has no record at the moment.
     pub(super) fn set_causes(&mut self, player: u32, name: &str, hidden_by: HiddenBy) {
         if self.is_hidden(player) {
-            self.update_causes_digest(Digest::remove, name, &self.hidden_by(player));
-            Arc::make_mut(&mut self.hidden).remove(&player);
+            let before = self.hidden.take(player);
+            self.update_causes_digest(Digest::remove, name, &before);
+            self.text_bytes -= reason_bytes(&before);
         }
         if hidden_by.any() {
             self.update_causes_digest(Digest::add, name, &hidden_by);
-            Arc::make_mut(&mut self.hidden).insert(player, hidden_by);
+            self.insert_causes(player, hidden_by);
         }
+    }
+
+    /// Stores the causes of a player who has none, and leaves the digest to the caller.
+    pub(super) fn insert_causes(&mut self, player: u32, hidden_by: HiddenBy) {
+        self.text_bytes += reason_bytes(&hidden_by);
+        self.hidden.insert(player, hidden_by);
     }
 
     /// Hashes `h`, board, player, causes. For a season: `i`, and the season after the board.
@@ -74,7 +80,8 @@ impl Standings {
     /// The keys that the hidden records would have, in order.
     pub(crate) fn hidden_keys(&self) -> Vec<Key> {
         let key = |&player| Some(self.player_place(player)?.index_key(self.order, player));
-        let mut keys: Vec<Key> = self.hidden.keys().filter_map(key).collect();
+        let players = self.hidden.numbers_from(0, self.hidden.len());
+        let mut keys: Vec<Key> = players.iter().filter_map(key).collect();
         keys.sort_unstable();
         keys
     }
@@ -99,4 +106,9 @@ impl Standings {
             None => ranked.next(),
         })
     }
+}
+
+/// Rows that were hidden together share their reason only until a snapshot is loaded, so each counts it.
+fn reason_bytes(hidden_by: &HiddenBy) -> usize {
+    hidden_by.score.as_ref().map_or(0, |hiding| arc_allocation_size(hiding.reason.len()))
 }

@@ -53,7 +53,11 @@ impl<'a> Scores<'a> {
     #[doc(hidden)]
     #[must_use]
     pub fn record_of(self, player: &str) -> Option<Record<'a>> {
-        self.standings.record_of(self.names.name_store(), self.names.number_of(player)?)
+        self.record_by_number(self.names.number_of(player)?)
+    }
+
+    pub(crate) fn record_by_number(self, player: u32) -> Option<Record<'a>> {
+        self.standings.record_of(self.names.name_store(), player)
     }
 
     /// The score of a player, even a hidden one. O(1).

@@ -9,8 +9,6 @@
 //! The ordinary state machine executes the actions. The rules here say which of its refusals are
 //! conflicts, and what happens to a score for a closed season and to a rename to an id that is taken.
 
-use std::collections::BTreeMap;
-
 use super::reaches_the_past;
 use crate::bans::Bans;
 use crate::board::{ApplyContext, BoardState};
@@ -45,10 +43,7 @@ impl Rerun {
         hidden: HiddenPlayers,
         merges: bool,
     ) -> Self {
-        let mut boards = BTreeMap::new();
-        if let Some(board) = board {
-            boards.insert(id.clone(), board);
-        }
+        let boards = board.into_iter().collect();
         let state = Leaderboard { names, boards, bans, hidden, ..Leaderboard::default() };
         Self { state, id: id.clone(), merges }
     }

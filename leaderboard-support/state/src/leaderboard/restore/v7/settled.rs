@@ -51,7 +51,7 @@ impl<'a> Settled<'a> {
         let Self { board, names, conflicts } = self;
         for (player, ban) in bans.iter() {
             if followed.get(player).is_none_or(|it| it.keeps_scores != ban.keeps_scores) {
-                board.ban(names, player, ban.keeps_scores, by);
+                board.ban(names, (names.number_of(player), player), ban.keeps_scores, by);
             }
         }
         // Any open ranking may have a banned player, and `remove_banned` looks only if this is set.
