@@ -8,7 +8,7 @@ use leaderboard_app_http::body::{Request, Response};
 use leaderboard_app_http::openapi::Document;
 use leaderboard_app_http::routes;
 use leaderboard_app_state::leaderboard::Leaderboard;
-use leaderboard_app_state::model::{Action, Applied, Ban, HiddenBy};
+use leaderboard_app_state::model::{Action, Applied, Ban};
 use leaderboard_app_state::types::BoardId;
 use percent_encoding::utf8_percent_encode;
 use schemars::JsonSchema;
@@ -106,21 +106,25 @@ struct EndedRank<'a> {
     rank: u64,
 }
 
-/// The first of a player's rows in unsealed seasons that `is_wanted` accepts.
-fn unsealed_ranks<'a>(
-    state: &'a Leaderboard,
-    player: &str,
-    is_wanted: fn(&HiddenBy) -> bool,
-) -> Vec<EndedRank<'a>> {
-    let seasons =
-        state.boards().flat_map(|board| board.seasons().map(move |season| (board, season)));
-    let ranks = seasons
-        .filter(|(_, season)| !season.is_open() && season.seal().is_none())
-        .filter_map(|(board, season)| {
-            let record = season.scores().record_of(player).filter(|it| is_wanted(&it.hidden_by))?;
-            Some(EndedRank { board: board.id().as_str(), season: season.name(), rank: record.rank })
-        });
-    ranks.take(PAGE).collect()
+impl<'a> Banned<'a> {
+    /// Lists the first of the player's rows in ended seasons without a seal.
+    fn add_unsealed_ranks(&mut self, state: &'a Leaderboard) {
+        let find_record = state.record_finder(self.player);
+        for board in state.boards() {
+            for season in board.seasons().filter(|it| !it.is_open() && it.seal().is_none()) {
+                let Some(record) = find_record(season.scores()) else { continue };
+                let list = match &record.hidden_by {
+                    by if by.ban => &mut self.hidden_in,
+                    by if by.any() => continue,
+                    _ => &mut self.still_ranked_in,
+                };
+                if list.len() < PAGE {
+                    let (board, season) = (board.id().as_str(), season.name());
+                    list.push(EndedRank { board, season, rank: record.rank });
+                }
+            }
+        }
+    }
 }
 
 /// `PUT /v1/bans/{player}`
@@ -139,15 +143,11 @@ pub(super) async fn ban(api: Arc<Api>, mut request: Request) -> Result<Response,
         _ => None,
     })?;
     let state = writing.read_after(&api, &decided).await;
-    let ranks = |is_wanted| {
-        state.as_ref().map(|it| unsealed_ranks(it, player, is_wanted)).unwrap_or_default()
-    };
-    Ok(decided.respond(&Banned {
-        player,
-        boards,
-        hidden_in: ranks(|it| it.ban),
-        still_ranked_in: ranks(|it| !it.any()),
-    }))
+    let mut banned = Banned { player, boards, ..Banned::default() };
+    if let Some(state) = &state {
+        banned.add_unsealed_ranks(state);
+    }
+    Ok(decided.respond(&banned))
 }
 
 /// A player whose ban was lifted.

@@ -152,22 +152,21 @@ pub(super) async fn get_profile(api: Arc<Api>, mut request: Request) -> Result<R
     let (from, in_link) =
         (params.text("cursor")?.unwrap_or_default(), reading.consistency_query_param());
     let look = |state: &Leaderboard| {
-        let known =
-            names::normalize_name_if_new(state, player).ok().filter(|it| state.has_player(it));
-        let player = known
-            .ok_or_else(|| Problem::client_error(Code::UnknownPlayer, "No player has this id."))?;
-        let (player, mut scores) = (player.as_str(), Vec::new());
+        let unknown = || Problem::client_error(Code::UnknownPlayer, "No player has this id.");
+        let id = names::normalize_name_if_new(state, player).map_err(|_| unknown())?;
+        let (player, mut scores) = (id.as_str(), Vec::new());
+        let find_record = state.record_finder(player);
         let mut boards = state.boards().skip_while(|board| *board.id().as_str() < *from);
         while scores.len() < ROWS_MAX
             && let Some(board) = boards.next()
         {
-            scores.extend([None].into_iter().chain(board.seasons().map(Some)).filter_map(
-                |season| {
-                    let scores = scores_of(board, season);
-                    let row = ModeratedRow::new(scores, scores.record_of(player)?);
-                    Some(ProfileScore { ranking: RankingJson::new(board, season), row })
-                },
-            ));
+            scores.extend(board.rankings().filter_map(|(season, scores)| {
+                let row = ModeratedRow::new(scores, find_record(scores)?);
+                Some(ProfileScore { ranking: RankingJson::new(board, season), row })
+            }));
+        }
+        if scores.is_empty() && !state.has_player(&id) {
+            return Err(unknown());
         }
         let next = boards.next().map(|board| {
             let [player, board] =

@@ -178,3 +178,30 @@ async fn long_profile_comes_in_pages() {
     assert_eq!([first, second].map(|it| it["scores"].as_array().unwrap().len()), [1000, 5]);
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn conditional_ban_takes_etag_of_any_read_of_all_boards_until_one_changes() {
+    let (server, client) = start(None).await;
+    let reads = [
+        "/v1/boards",
+        "/v1/bans",
+        "/v1/hidden",
+        "/v1/players?name=ann",
+        "/v1/players/ann",
+        "/v1/boards/b/review",
+    ];
+    for (number, read) in reads.into_iter().enumerate() {
+        let player = format!("cheater{number}");
+        let etag = async || client.get(read).await.header("etag").unwrap().to_owned();
+        let ban = async |tag: &str| {
+            client.send("PUT", &format!("/v1/bans/{player}"), &[("if-match", tag)], "").await.status
+        };
+        let before_score = etag().await;
+        client.submit(&player, 1).await;
+        assert_eq!(ban(&before_score).await, 412, "{read}");
+        let before_ban = etag().await;
+        assert_eq!(ban(&before_ban).await, 200, "{read}");
+        assert_eq!(ban(&before_ban).await, 412, "{read}");
+    }
+    server.stop().await;
+}
