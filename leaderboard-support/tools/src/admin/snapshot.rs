@@ -19,6 +19,8 @@ Examples:
 
 /// Options of `leaderboard snapshot`.
 #[derive(Clone, Debug, Args)]
+// A node answers only when its whole state is on disk.
+#[command(mut_arg("timeout", |timeout| timeout.default_value("60s")))]
 pub(crate) struct SnapshotArgs {
     #[command(flatten)]
     endpoints: EndpointArgs,
@@ -42,7 +44,7 @@ pub(crate) async fn run(args: &SnapshotArgs) -> Result<(), Failure> {
                     failed += 1;
                     print_progress(&format!(
                         "{endpoint}: removed players are still in its log. That needs a majority, \
-                         free space, and with many players a longer --timeout. The node logs the cause"
+                         free space, and enough time within --timeout. The node logs the cause"
                     ));
                 }
             }
