@@ -21,7 +21,9 @@ mod busy_body;
 mod handler;
 mod http1;
 mod http2;
+mod intake;
 pub use handler::{Handler, Limits};
+use intake::{ACCEPT_BATCH, Intake};
 
 /// The pause after a failed accept (no free file descriptors, say), instead of a busy loop.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -53,7 +55,10 @@ pub async fn serve<H: Handler>(
 ) {
     let mut connections = JoinSet::new();
     let requests = Arc::new(Semaphore::new(limits.connections_max.min(Semaphore::MAX_PERMITS)));
-    let server = Server { guard, limits, requests, stopping: stop.subscribe() };
+    // Dropping the set ends the task, which the drain needs too.
+    let (intake, mut refills) = (Intake::new(), JoinSet::new());
+    refills.spawn(Arc::clone(&intake).run());
+    let server = Server { guard, limits, requests, intake, stopping: stop.subscribe() };
     tokio::select! {
         () = server.accept_loop(&listener, &handler, &mut connections) => {}
         () = shutdown => {}
@@ -88,6 +93,7 @@ struct Server {
     limits: Limits,
     /// For the requests of connections with HTTP/2, beyond a few for each.
     requests: Arc<Semaphore>,
+    intake: Arc<Intake>,
     stopping: watch::Receiver<bool>,
 }
 
@@ -100,7 +106,10 @@ impl Server {
         connections: &mut JoinSet<()>,
     ) {
         let limit = ConnectionLimit::new(self.limits.connections_max);
-        loop {
+        for place_in_batch in (0..ACCEPT_BATCH).cycle() {
+            if place_in_batch == 0 {
+                self.intake.pause_accepting().await;
+            }
             // Ended connections are removed before more begin, so the set stays bounded.
             while connections.try_join_next().is_some() {}
             match listener.accept().await {
@@ -113,7 +122,8 @@ impl Server {
                     let serving =
                         self.clone().serve_connection(stream, handler(client), Arc::clone(&slot));
                     // Boxed, or the task would have room for it twice.
-                    connections.spawn(slot.serve(Box::pin(serving)));
+                    let serving = Arc::clone(&slot).serve(Box::pin(serving));
+                    connections.spawn(Arc::clone(&self.intake).pace(slot, serving));
                 }
                 Err(error) => {
                     log!(H, warn, %error, "cannot accept an HTTP connection");
@@ -139,9 +149,9 @@ impl Server {
         let Some((stream, is_http2)) = accepted else { return };
         let stream = ClientStream::new(stream, head_bytes_max, slot.exchange().clone())
             .with_write_timeout(head_timeout, Arc::clone(&slot));
-        let Self { limits, requests, stopping, .. } = &mut self;
+        let Self { limits, requests, intake, stopping, .. } = &mut self;
         let ended = if is_http2 {
-            let serving = http2::serve(stream, handler, slot, *limits, requests, stopping);
+            let serving = http2::serve(stream, handler, slot, *limits, requests, intake, stopping);
             Box::pin(serving).await.map_err(|error| error.to_string())
         } else {
             let serving = http1::serve(stream, &handler, &slot, *limits, stopping);

@@ -1,4 +1,4 @@
-//! The limit on connections. If all slots are taken, the longest idle connection is closed.
+//! The limit on connections. If all slots are taken, the longest idle connections are closed.
 //!
 //! An idle connection costs a client next to nothing, so it must not keep others out. A connection
 //! is idle when it has no complete request: before the first one, between two, or in the middle of
@@ -21,6 +21,10 @@ const GRACE: Duration = Duration::from_secs(1);
 
 /// How often to look for an idle connection when all slots are taken.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A search for idle connections looks at all of them, so it closes one in so many. An accept then
+/// costs the same at any limit.
+const EVICTED_SHARE: usize = 100;
 
 /// The slots of a server.
 #[derive(Debug)]
@@ -102,17 +106,23 @@ impl ConnectionLimit {
         })
     }
 
-    /// Asks the longest idle connection to close, unless it was busy a moment ago.
+    /// Asks the longest idle connections to close, unless they were busy a moment ago.
     fn evict_idlest(&self) {
         let grace = u64::try_from(self.grace.as_millis()).unwrap_or(u64::MAX);
         let Some(latest) = self.elapsed_ms().checked_sub(grace) else { return };
         let taken = self.lock_slots();
         let idle = taken.iter().filter(|(_, connection)| connection.is_idle());
-        let since = idle
-            .map(|(number, connection)| (connection.idle_since.load(Ordering::Relaxed), number));
-        if let Some((since, number)) = since.min()
-            && since <= latest
-        {
+        let mut idle: Vec<_> = idle
+            .map(|(number, connection)| (connection.idle_since.load(Ordering::Relaxed), number))
+            .filter(|(since, _)| *since <= latest)
+            .collect();
+        let count = (taken.len() / EVICTED_SHARE).max(1);
+        if count < idle.len() {
+            idle.select_nth_unstable(count);
+            idle.truncate(count);
+        }
+        idle.sort_unstable(); // No seed determines the order of a hash map.
+        for (_, number) in idle {
             taken[number].leave.notify_one();
         }
     }
@@ -157,6 +167,11 @@ impl Slot {
                 return;
             }
         }
+    }
+
+    /// Whether the next bytes begin a request or a handshake. HTTP/2 has other frames too.
+    pub(crate) fn awaits_request(&self) -> bool {
+        self.connection.busy.load(Ordering::Relaxed) == 0 && !self.exchange().is_upgraded()
     }
 
     /// For how long no request has been in progress.
@@ -223,6 +238,8 @@ pub(crate) mod testing {
 mod tests {
     use std::future::pending;
 
+    use futures_util::FutureExt as _;
+
     use super::*;
 
     const TEST_TIMEOUT: Duration = Duration::from_secs(20);
@@ -255,6 +272,17 @@ mod tests {
         let _sixth = acquire_slot(&limit).await;
         assert!(busy.await.is_ok(), "it is idle now");
         assert_eq!(limit.lock_slots().len(), 3, "who has left is forgotten");
+    }
+
+    #[tokio::test]
+    async fn one_search_makes_room_for_a_share_of_the_limit() {
+        let (limit, mut slots) = (ConnectionLimit::with_grace(300, Duration::ZERO), Vec::new());
+        for _ in 0..300 {
+            slots.push(acquire_slot(&limit).await);
+        }
+        limit.evict_idlest();
+        slots.retain(|slot| slot.wait_evicted().now_or_never().is_some());
+        assert_eq!(slots.iter().map(|slot| slot.number).collect::<Vec<_>>(), [0, 1, 2]);
     }
 
     #[tokio::test]

@@ -17,7 +17,7 @@ use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ServerConfig, SupportedProtocolVersion};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, Interest};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsAcceptor;
@@ -137,6 +137,12 @@ impl Tls {
         if first.ok_or(io::ErrorKind::UnexpectedEof)? != HANDSHAKE {
             reject_plaintext(stream).await?;
             return Err(io::Error::other("it is plaintext, and this port requires TLS"));
+        }
+        // A client that has given up in the kernel's backlog is not worth a signature.
+        if let Some(socket) = stream.as_tcp()
+            && socket.ready(Interest::READABLE).await?.is_read_closed()
+        {
+            return Err(io::ErrorKind::UnexpectedEof.into());
         }
         let current = self.certificate.current();
         let config = if offers_http2 { &current.http2 } else { &current.http1 };
