@@ -14,6 +14,24 @@ use leaderboard_app_http::threads::Threads;
 
 use crate::BalancerError;
 
+/// The try timeout, unless one is set.
+pub(crate) const TRY_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The longest round trip to a node that is used, and half a second for the node's work.
+pub(crate) const ROUND_TRIP_MAX: Duration = Duration::from_millis(2500);
+
+/// TCP, TLS, the greeting and the upgrade take a round trip each.
+pub(crate) const OPEN_TIMEOUT: Duration = ROUND_TRIP_MAX.saturating_mul(4);
+
+/// Where the balancer may wait beyond the timeouts of its configuration, because nobody has chosen them.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Patience {
+    /// A write stays with a leader that is working on it.
+    pub(crate) with_leader: bool,
+    /// Unless another node is quicker, a round trip may take [`ROUND_TRIP_MAX`].
+    pub(crate) with_far_nodes: bool,
+}
+
 /// Options of `leaderboard balancer`.
 #[derive(Clone, Debug, clap::Args)]
 #[doc(hidden)]
@@ -60,15 +78,14 @@ pub struct Options {
     )]
     pub request_timeout: Duration,
     /// How long to wait for a node's response before trying another node (e.g. 3s); at most half of
-    /// --request-timeout
+    /// --request-timeout [default: 3s, but a write stays with a leader that is working on it]
     #[arg(
         long,
         env = "LEADERBOARD_TRY_TIMEOUT",
         value_name = "DURATION",
-        default_value = "3s",
         value_parser = parse_nonzero_duration
     )]
-    pub try_timeout: Duration,
+    pub try_timeout: Option<Duration>,
     /// Maximum share of requests that may be retried, in percent of the last ten seconds' requests. A
     /// hundred retries in ten seconds are always allowed
     #[arg(
@@ -112,8 +129,8 @@ pub struct Options {
         value_parser = parse_nonzero_duration
     )]
     pub idle_timeout: Duration,
-    /// Maximum number of client connections. When it is reached, the connection that has been idle longest
-    /// is closed. Lowered to what the limits of open files and memory allow
+    /// Maximum number of client connections. When it is reached, the connections that have been idle longest
+    /// are closed. Lowered to what the limits of open files and memory allow
     #[arg(
         long,
         env = "LEADERBOARD_CONNECTIONS_MAX",
@@ -207,7 +224,7 @@ impl BalancerConfig {
             nodes_ca: None,
             nodes_key: None,
             request_timeout: Duration::from_secs(10),
-            try_timeout: Duration::from_secs(3),
+            try_timeout: TRY_TIMEOUT,
             retry_budget_percent: 20,
             slow_start: Duration::from_secs(5),
             writes: WritesTo::Leader,
@@ -234,7 +251,7 @@ impl BalancerConfig {
             nodes_ca: args.nodes_ca,
             nodes_key: args.nodes_key,
             request_timeout: args.request_timeout,
-            try_timeout: args.try_timeout,
+            try_timeout: args.try_timeout.unwrap_or(TRY_TIMEOUT),
             retry_budget_percent: args.retry_budget,
             slow_start: args.slow_start,
             writes: args.writes,

@@ -11,6 +11,8 @@ pub(crate) struct Counters {
     pub(crate) connections: AtomicUsize,
     pub(crate) in_flight: AtomicUsize,
     pub(crate) requests: AtomicU64,
+    /// Those that the balancer itself has answered with a status of 500 or more.
+    pub(crate) failed: AtomicU64,
 }
 
 /// Raises a gauge by one until dropped, even if a client leaves before its request is done.
@@ -24,6 +26,7 @@ impl Counters {
             connections: AtomicUsize::new(0),
             in_flight: AtomicUsize::new(0),
             requests: AtomicU64::new(0),
+            failed: AtomicU64::new(0),
         }
     }
 }

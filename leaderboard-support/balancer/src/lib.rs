@@ -10,23 +10,16 @@
 //! The path of a request through the modules:
 //!
 //! 1. `leaderboard_app_http::connection::framing` rejects requests whose end is ambiguous in the raw bytes.
-//! 2. `server`: hyper parses the requests; connections, headers and waiting times are bounded.
-//! 3. `request` checks the request, buffers its body and rewrites its headers; `origin` adds the
-//!    client's address for the nodes; `session` remembers which state a browser has seen, so that
-//!    no other node shows it an older one. `loops` ends circles of balancers.
-//! 4. `forward` tries nodes until one answers or the deadline passes, over a multiplexed connection
-//!    (`mux_slot`, `leaderboard_app_http::mux`) or a separate one (`pool_slot`). `attempt` classifies
-//!    each answer; `retry` decides on the next step; `budget` limits retries; `failures` words the
-//!    answer if no node gives one; `failover` ends attempts that wait for a replaced leader;
-//!    `poison` keeps one request from stalling all nodes;
-//!    `reply` streams the answer to the client. `coalesce` and `streams` let many clients share one
-//!    request to a node.
-//! 5. `nodes`, `node` and `health` track which nodes answer, from requests and from probes (`client`);
-//!    `outliers` finds one that answers, but cannot serve;
-//!    `circuit_breaker` ejects a node that fails; `rotation` picks the next node; `cluster` keeps
-//!    nodes of other clusters out; `members` notices nodes that join or leave the cluster.
-//! 6. `status` serves `GET /lb/status` and `GET /lb/cluster`, `prometheus` serves `GET /lb/metrics`.
-//!    `launcher` connects to `leaderboard cluster`, if that has started the balancer.
+//! 2. `server` checks access. `loops` ends circles of balancers.
+//! 3. `request/` checks the request, buffers its body, rewrites its headers, and finds its `lane`.
+//! 4. `forward/` waits for a place in that lane (`admission`), and tries nodes until one answers or the
+//!    deadline passes. An attempt gets a connection (`connect`) and waits for the answer (`send`); the
+//!    table in `retry` decides on the next step. `coalesce`, and `streams/` for viewers, let many
+//!    clients share one request to a node.
+//! 5. `nodes/` has the nodes, their connections (`trunk`, `pool`) and their health. Requests and each
+//!    `probe` give observations, and the table in `health` gives the verdict. `cluster` keeps nodes of
+//!    other clusters out, and `members` notices nodes that join or leave.
+//! 6. `status/` serves the routes below `/lb/`.
 //! 7. `problem`: refusals that come from the balancer itself (RFC 9457).
 //!
 //! Deliberately not supported: sticky sessions and caching.
@@ -36,6 +29,7 @@ mod counters;
 mod forward;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
+mod lane;
 mod loops;
 mod nodes;
 mod problem;
@@ -50,6 +44,7 @@ pub use forward::NothingApplied;
 use std::future::Future;
 use std::net::SocketAddr;
 
+use config::Patience;
 pub use config::{BalancerConfig, Options, WritesTo};
 pub use leaderboard_app_http::address::{NodeAddress, NodeAddressError};
 use leaderboard_app_http::listen::explain_bind_error;
@@ -132,7 +127,9 @@ impl Options {
         {
             return Err(BalancerError::ListensOnNode(listen));
         }
-        Balancer::bind(BalancerConfig::from_options(self, listen)?).await?.serve(shutdown).1.await;
+        let patience = Patience { with_leader: self.try_timeout.is_none(), with_far_nodes: true };
+        let balancer = Balancer::bind(BalancerConfig::from_options(self, listen)?).await?;
+        Balancer { patience, ..balancer }.serve(shutdown).1.await;
         Ok(())
     }
 }
@@ -141,6 +138,7 @@ impl Options {
 #[derive(Debug)]
 pub struct Balancer {
     config: BalancerConfig,
+    patience: Patience,
     guard: Guard,
     /// The authorities that sign the nodes' certificates, if nodes speak TLS.
     authorities: Option<Authorities>,
@@ -171,7 +169,7 @@ impl Balancer {
             return Err(BalancerError::ListensOnNode(address));
         }
         let guard = Guard::open(&config.protection, address)?;
-        Ok(Self { config, guard, authorities, listener, address })
+        Ok(Self { config, patience: Patience::default(), guard, authorities, listener, address })
     }
 
     /// The address that it listens on, with the actual port if port 0 was configured.
@@ -190,7 +188,15 @@ impl Balancer {
             let nodes: Vec<&str> = self.config.nodes.iter().map(NodeAddress::as_str).collect();
             info!(target: LOG_TARGET, %address, nodes = nodes.join(","), "balancer listens");
             let socket = (self.listener, address);
-            server::serve(self.config, self.guard, self.authorities, socket, shutdown).await;
+            server::serve(
+                self.config,
+                self.patience,
+                self.guard,
+                self.authorities,
+                socket,
+                shutdown,
+            )
+            .await;
             info!(target: LOG_TARGET, %address, "balancer stopped");
         };
         (address, serving)

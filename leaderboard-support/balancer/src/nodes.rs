@@ -1,16 +1,17 @@
 //! The balancer's nodes: which of them answer, and which one is next.
 
 pub(crate) mod cluster;
+pub(crate) mod dialer;
 pub(crate) mod health;
 pub(crate) mod members;
 mod monitor;
-pub(crate) mod mux_slot;
 pub(crate) mod node;
 pub(crate) mod outliers;
-pub(crate) mod pool_slot;
+pub(crate) mod pool;
 pub(crate) mod probe;
 pub(crate) mod proximity;
 mod rotation;
+pub(crate) mod trunk;
 pub(crate) mod view;
 
 use std::collections::VecDeque;
@@ -130,6 +131,11 @@ impl Nodes {
     /// The number of the last leader that a node has named; 0 if none has.
     pub(crate) fn last_leader(&self) -> u64 {
         self.last_leader.load(Ordering::Relaxed)
+    }
+
+    /// Whether the node leads, as far as the balancer knows.
+    pub(crate) fn is_leader(&self, node: &Node) -> bool {
+        node.id() == Some(self.last_leader()) && !node.has_no_leader()
     }
 
     /// Records that `leader` has replaced the node with the number `former`.

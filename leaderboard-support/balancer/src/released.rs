@@ -22,7 +22,7 @@ released_args! {
         Optional nodes_ca: Option<PathBuf>,
         Optional nodes_key: Option<HeaderValue>,
         Required request_timeout: Duration,
-        Required try_timeout: Duration,
+        TryTimeout try_timeout: Duration,
         Required retry_budget: u32,
         Required slow_start: Duration,
         Required writes: WritesTo,

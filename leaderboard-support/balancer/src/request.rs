@@ -1,5 +1,6 @@
 //! Requests of clients as the balancer forwards them: checked, buffered, with rewritten headers.
 
+mod classify;
 pub(crate) mod origin;
 pub(crate) mod session;
 
@@ -18,6 +19,7 @@ use http::{Method, Request, Version};
 use http_body_util::BodyExt;
 use hyper::body::Body;
 use leaderboard_app_http::connection::framing::{HEADERS_MAX, NODE_HEAD_BYTES_MAX};
+use leaderboard_app_http::consistency::Level;
 use leaderboard_app_http::duration::parse_request_timeout;
 use leaderboard_app_http::headers::{
     CONSISTENCY, IDEMPOTENCY_KEY, IDEMPOTENCY_SINCE, JOIN, PAGE_VARY, PLAYER_TOKEN_REQUIRED,
@@ -69,6 +71,7 @@ pub(crate) struct ClientRequest {
     /// End-to-end headers and the balancer's own, without the time limit of an attempt.
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
+    pub(crate) arrived: Instant,
     pub(crate) deadline: Instant,
     /// The idempotency key that the balancer added to a write without one.
     pub(crate) given_key: Option<HeaderValue>,
@@ -100,6 +103,7 @@ impl ClientRequest {
             is_relayed: false,
             headers,
             body: Bytes::new(),
+            arrived: Instant::now(),
             deadline: Instant::now() + limit,
             given_key: None,
             session: None,
@@ -123,10 +127,7 @@ impl ClientRequest {
 
     /// Whether the leader answers the request with less work than other nodes.
     pub(crate) fn prefers_leader(&self) -> bool {
-        let parameters = || self.target.query().into_iter().flat_map(|query| query.split('&'));
-        self.is_write()
-            || self.headers.get(CONSISTENCY).is_some_and(|level| level == "leader")
-            || parameters().any(|parameter| parameter == "consistency=leader")
+        self.is_write() || self.level() == Level::Leader
     }
 
     /// The coalescing key of a read of a page. `None` if a node must see this very request:
@@ -246,7 +247,8 @@ where
         TimeoutHeader::Valid(limit) => limit.min(config.request_timeout),
         TimeoutHeader::Missing | TimeoutHeader::Invalid => config.request_timeout,
     };
-    let deadline = Instant::now() + limit;
+    let arrived = Instant::now();
+    let deadline = arrived + limit;
 
     let (mut lease, mut body) = (None, Bytes::new());
     if !request.body().is_end_stream() {
@@ -295,6 +297,7 @@ where
             && headers[RAFT_CLUSTER].as_bytes().ends_with(UNCONFIRMED_SUFFIX),
         headers,
         body,
+        arrived,
         deadline,
         given_key,
         session,

@@ -12,8 +12,9 @@ use hyper::body::{Body as _, Incoming};
 use leaderboard_app_http::connection::exchange::TrackedBody;
 use leaderboard_app_http::connection::framing::FramingError;
 use leaderboard_app_http::connector::Connector;
-use leaderboard_app_http::headers::{API_KEY_NAME, PLAYER_TOKEN_REQUIRED, REQUEST_ID};
+use leaderboard_app_http::headers::{API_KEY_NAME, PLAYER_TOKEN_REQUIRED, RAFT_NODE, REQUEST_ID};
 use leaderboard_app_http::model::{Caller, Denial, Requirement, Scopes};
+use leaderboard_app_http::mux::is_mux_upgrade;
 use leaderboard_app_http::protection::{Authorities, Guard, Usage, preflight_response};
 use leaderboard_app_http::routes::BalancerPath;
 use leaderboard_app_http::server::{Handler, Limits};
@@ -24,7 +25,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::{Instrument as _, debug_span};
 
-use crate::config::BalancerConfig;
+use crate::config::{BalancerConfig, Patience, ROUND_TRIP_MAX};
 use crate::counters::GaugeGuard;
 use crate::forward::Forwarder;
 use crate::forward::reply::ReplyBody;
@@ -32,7 +33,7 @@ use crate::loops::{self, Arrival, BALANCER_VIA, OwnVia};
 use crate::nodes::Nodes;
 use crate::nodes::members::MemberDiscovery;
 use crate::nodes::probe::Prober;
-use crate::problem::{self, Problem};
+use crate::problem::{self, Code, Problem};
 use crate::request::origin::Origin;
 use crate::request::{self, BodyBudget, KeyGenerator};
 use crate::status::StatusHandler;
@@ -62,6 +63,7 @@ struct Shared {
 /// Serves until `shutdown` resolves, then lets requests in progress finish.
 pub(crate) async fn serve(
     config: BalancerConfig,
+    patience: Patience,
     guard: Guard,
     authorities: Option<Authorities>,
     (listener, address): (Listener, SocketAddr),
@@ -74,10 +76,13 @@ pub(crate) async fn serve(
     }
     // A request goes on to the next node while the first look-up of a name is slow.
     let resolver = Resolver::new(config.connect_timeout);
-    let connector = Connector::with_resolver(resolver, config.connect_timeout, authorities.clone());
+    let connect_timeout =
+        if patience.with_far_nodes { ROUND_TRIP_MAX } else { config.connect_timeout };
+    let connector = Connector::with_resolver(resolver, connect_timeout, authorities.clone());
     let nodes = Arc::new(Nodes::new(&config.nodes, &connector, config.slow_start));
     let via = OwnVia::new();
-    let prober = Prober::new(connector.resolver().clone(), via.clone(), config.probe_timeout);
+    let prober =
+        Prober::new(connector.resolver().clone(), via.clone(), config.probe_timeout, patience);
     let members = MemberDiscovery {
         nodes: Arc::clone(&nodes),
         prober: prober.clone(),
@@ -94,7 +99,7 @@ pub(crate) async fn serve(
         head_bytes_max: config.head_bytes_max,
         drain_timeout: config.drain_timeout,
     };
-    let forwarder = Arc::new(Forwarder::new(nodes, prober, &config));
+    let forwarder = Arc::new(Forwarder::new(nodes, prober, &config, patience));
     let shared = Arc::new(Shared {
         streams: Streams::new(Arc::clone(&forwarder), limits.connections_max),
         forwarder,
@@ -219,6 +224,12 @@ async fn handle_request(
         let answer = shared.status.handle(own, request, &shared.forwarder);
         return Box::pin(answer).await.map(ReplyBody::from);
     }
+    // If it were forwarded, two balancers could wait for each other's trunks.
+    if is_mux_upgrade(request) {
+        let refusal =
+            Problem::new(Code::UnknownPath, "a balancer accepts no multiplexed connection");
+        return refusal.response().map(ReplyBody::from);
+    }
     let is_relayed = match shared.via.arrival(request.headers()) {
         Arrival::Direct => false,
         Arrival::Relayed => true,
@@ -236,6 +247,9 @@ async fn handle_request(
     };
     let answer = forward(shared, request, route, origin, is_relayed, caller, scopes).await;
     let mut answer = answer.unwrap_or_else(|problem| problem.response().map(ReplyBody::from));
+    if answer.status().is_server_error() && !answer.headers().contains_key(RAFT_NODE) {
+        counters.failed.fetch_add(1, Ordering::Relaxed);
+    }
     if is_relayed {
         answer.headers_mut().insert(VIA, BALANCER_VIA);
     }

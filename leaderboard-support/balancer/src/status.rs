@@ -3,6 +3,7 @@
 pub(crate) mod launcher;
 mod prometheus;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -26,6 +27,7 @@ use tokio::time::Instant;
 use crate::config::BalancerConfig;
 use crate::counters::Counters;
 use crate::forward::Forwarder;
+use crate::forward::admission::LaneSnapshot;
 use crate::forward::budget::{BudgetSnapshot, WINDOW};
 use crate::nodes::cluster;
 use crate::nodes::health::circuit_breaker::Availability;
@@ -82,6 +84,8 @@ struct BalancerStatus {
     connections: usize,
     in_flight: usize,
     requests: u64,
+    requests_max: usize,
+    lanes: BTreeMap<&'static str, LaneSnapshot>,
     retries: RetryCounts,
     /// Whether a launcher accepts commands below `/lb/launcher`.
     #[serde(skip_serializing_if = "is_false")]
@@ -134,6 +138,9 @@ struct NodeStatus {
     cluster_id: Option<String>,
     /// Whether it belongs to another cluster.
     foreign: bool,
+    /// Whether it refuses `--nodes-key`.
+    #[serde(skip_serializing_if = "is_false")]
+    key_refused: bool,
 }
 
 #[derive(Serialize)]
@@ -147,6 +154,9 @@ struct NodeOverview {
     since_ms: u64,
     /// Whether it belongs to another cluster.
     foreign: bool,
+    /// Whether it refuses `--nodes-key`.
+    #[serde(skip_serializing_if = "is_false")]
+    key_refused: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     cluster: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -220,6 +230,7 @@ impl StatusHandler {
                 last_error: now.ejection.last_error,
                 cluster_id: node.cluster_id(),
                 foreign: forwarder.nodes().is_in_other_cluster(node),
+                key_refused: node.refuses_key(),
             }
         });
         let document =
@@ -262,7 +273,8 @@ impl StatusHandler {
                 healthy: now.is_healthy(),
                 since_ms: saturating_millis(now.since),
                 foreign: forwarder.nodes().is_in_other_cluster(node),
-                error: said.as_ref().err().cloned(),
+                key_refused: node.refuses_key(),
+                error: said.as_ref().err().map(ToString::to_string),
                 cluster: said.ok(),
             }
         });
@@ -285,6 +297,8 @@ impl StatusHandler {
             connections: self.counters.connections.load(Ordering::Relaxed),
             in_flight: self.counters.in_flight.load(Ordering::Relaxed),
             requests: self.counters.requests.load(Ordering::Relaxed),
+            requests_max: forwarder.admission().requests_max,
+            lanes: forwarder.admission().status_report(),
             retries: RetryCounts {
                 unreachable: retries.unreachable.load(Ordering::Relaxed),
                 broken: retries.broken.load(Ordering::Relaxed),

@@ -23,7 +23,7 @@ use raft_env::sim;
 use raft_env::sync::lock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
-use tokio::time::{timeout, timeout_at};
+use tokio::time::timeout_at;
 
 use crate::forward::Forwarder;
 use crate::forward::reply::ReplyBody;
@@ -44,11 +44,8 @@ use upstream::{Source, Upstream};
 /// Viewers leave a quarter of the connections to other requests, but need not leave more than this.
 const RESERVE_MAX: usize = 2048;
 
-/// Three quarters of the descriptors that a balancer keeps for connections to nodes.
-const UPSTREAMS: usize = 1536;
-
-/// So many viewers are admitted at once. After an outage all return together, and would fill the nodes.
-const JOINS_MAX: usize = 64;
+/// The descriptors that a balancer keeps for connections to nodes, less those of the lanes to three nodes.
+const UPSTREAMS: usize = 640;
 
 /// All lists that viewers follow.
 pub(crate) struct Streams {
@@ -56,7 +53,6 @@ pub(crate) struct Streams {
     viewers: Arc<Semaphore>,
     /// For streams from nodes. When these are used up, such a stream takes the permit of a viewer.
     upstreams: Arc<Semaphore>,
-    joins: Semaphore,
     subscriptions: Mutex<HashMap<Key, Weak<Subscription>>>,
 }
 
@@ -96,7 +92,6 @@ impl Streams {
             forwarder,
             viewers: Arc::new(Semaphore::new(viewers)),
             upstreams: Arc::new(Semaphore::new(viewers.min(UPSTREAMS))),
-            joins: Semaphore::new(JOINS_MAX),
             subscriptions: Mutex::default(),
         })
     }
@@ -141,10 +136,6 @@ impl Streams {
         has_token: bool,
     ) -> Result<Response<ReplyBody>, Problem> {
         let permit = self.try_permit()?;
-        let busy = |_| Problem::new(Code::Overloaded, "too many viewers are connecting; try again");
-        // Half, or in a long queue each viewer would get its turn with no time left.
-        let _joining =
-            timeout(request.time_left() / 2, self.joins.acquire()).await.map_err(busy)?;
         // The client is a balancer, which shares the stream itself.
         if request.is_relayed || request.headers.contains_key(SHARED_STREAM) {
             return self.pass_on(self.forwarder.forward(request).await, permit);

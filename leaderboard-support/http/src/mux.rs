@@ -20,12 +20,12 @@
 //! the requests that it has, and accepts no new ones.
 //!
 //! It carries only answers that are complete when their head is sent, so no event streams. For
-//! any other answer, and for a request that it cannot parse, a node responds with 421. That means
-//! that nothing was done, and that a separate connection will do (RFC 9110 §15.5.20).
+//! any other answer, a very long one, a read without room and a request that it cannot parse, a node
+//! responds with 421 and no headers: a separate connection will do (RFC 9110 §15.5.20). The node may
+//! have run the request.
 //!
 //! Multiplexing is optional. Requests use separate connections if a node does not support it,
-//! because it is older, or has too many such connections, and if the one to it has closed, is full,
-//! or has not answered in time.
+//! because it is older, or has too many such connections.
 
 mod client;
 mod header_cache;

@@ -20,6 +20,8 @@ mod members;
 mod multiplexing;
 mod mux;
 mod names;
+mod overload;
+mod patience;
 mod raw;
 mod real_nodes;
 mod retries;

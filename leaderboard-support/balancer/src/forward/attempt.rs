@@ -6,7 +6,7 @@ use leaderboard_app_http::body::Body;
 use leaderboard_app_http::headers::{
     COALESCE_BY, IDEMPOTENCY_RECORDED, RAFT_ADDRESS, RAFT_CLUSTER,
 };
-use leaderboard_app_http::node_answer::{self, REFUSAL_BYTES_MAX, RetryAdvice, is_problem_json};
+use leaderboard_app_http::node_answer::{REFUSAL_BYTES_MAX, RetryAdvice, is_problem_json};
 
 use crate::forward::failover::Successor;
 use crate::forward::reply::ReplyBody;
@@ -29,8 +29,16 @@ pub(crate) enum AttemptResult {
     Misdirected(ClusterClaim),
     /// Without a connection: the node has not seen the request.
     Unreachable(String),
+    /// Unsent, because all separate connections to the node stayed busy.
+    NoPlace,
+    /// Unsent, because waiting for a connection made no more sense.
+    Withdrawn(&'static str),
+    /// With the need for a separate connection. If the request `was_sent`, the node may have run it.
+    Diverted { was_sent: bool },
     /// After the request was sent, without an answer of a node.
     Broken(String),
+    /// Like `Broken`, but the node need not be at fault.
+    Abandoned(String),
     /// Like `Broken`, but the node answers no probes either. The request may be the cause.
     Stalled,
     /// Without an answer, from a node that is much later than the others. The request may be the cause.
@@ -104,14 +112,11 @@ pub(crate) fn is_final_for_all_attempts<B>(answer: &Response<B>) -> bool {
     recorded.map_or(answer.status().is_success(), |recorded| recorded == "true")
 }
 
-/// Separates answers for the client from refusals after which another node may accept the request.
+/// Separates a node's answers for the client from refusals after which another node may accept the request.
 pub(crate) async fn classify_response(
     mut answer: Response<Body>,
     request: &ClientRequest,
 ) -> AttemptResult {
-    if let Err(stranger) = node_answer::check(&mut answer, &request.method).await {
-        return AttemptResult::Broken(stranger.to_string());
-    }
     let status = answer.status();
     if status.is_informational() {
         return AttemptResult::Broken(format!("the node answered with status {status}"));

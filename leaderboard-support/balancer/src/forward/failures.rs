@@ -16,6 +16,7 @@ use crate::problem::{Code, Outcome, Problem};
 use crate::request::ClientRequest;
 
 pub(crate) const SILENT: &str = "the node fell silent";
+pub(crate) const LEADER_CHANGED: &str = "the leader changed";
 
 /// Why there is no further attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +34,10 @@ pub(crate) struct Failures {
     /// Whether the cluster of the last attempt was confirmed; `None` if none was known.
     pub(crate) is_cluster_confirmed: Option<bool>,
     pub(crate) stalled: StalledNodes,
+    /// The request has waited in vain for a separate connection.
+    pub(crate) had_no_place: bool,
+    /// The next attempt cannot use the trunk.
+    pub(crate) needs_separate: bool,
     last_refusal: Option<Box<Rejection>>,
     last_error: Option<String>,
 }
@@ -54,11 +59,22 @@ impl Failures {
             AttemptResult::Misdirected(_) => self.last_error.take().unwrap_or_else(|| {
                 "the node does not belong to the cluster that most nodes name".to_owned()
             }),
-            AttemptResult::Unreachable(error) | AttemptResult::Broken(error) => error,
+            AttemptResult::Unreachable(error)
+            | AttemptResult::Broken(error)
+            | AttemptResult::Abandoned(error) => error,
+            AttemptResult::Withdrawn(why) => why.to_owned(),
+            AttemptResult::NoPlace => {
+                self.had_no_place = true;
+                "all connections to the node are busy".to_owned()
+            }
+            AttemptResult::Diverted { .. } => {
+                self.needs_separate = true;
+                "the request needs a separate connection".to_owned()
+            }
             AttemptResult::Stalled => SILENT.to_owned(),
             AttemptResult::Unpinned => "no answer in time".to_owned(),
             AttemptResult::Overtaken => LATE.to_owned(),
-            AttemptResult::LeaderChanged(_) => "the leader changed".to_owned(),
+            AttemptResult::LeaderChanged(_) => LEADER_CHANGED.to_owned(),
         };
         self.last_error = Some(error);
     }

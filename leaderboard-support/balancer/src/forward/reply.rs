@@ -9,8 +9,8 @@ use http_body_util::BodyExt as _;
 use hyper::body::{Body, Frame, SizeHint};
 use leaderboard_app_http::body::Body as Content;
 
+use crate::nodes::dialer::error_chain;
 use crate::nodes::node::Attempt;
-use crate::nodes::probe::error_chain;
 
 /// The body of a reply: complete, or streamed from a node.
 pub(crate) struct ReplyBody {

@@ -4,6 +4,9 @@
 //! | the attempt ended with                 | the node           | next step                       | charged |
 //! |----------------------------------------|--------------------|---------------------------------|---------|
 //! | no connection to a node, or 421        | has not acted      | next node                       | no      |
+//! | leaving a node before the request was sent | has not acted  | next node, also in a new round  | no      |
+//! | a trunk that is full or has closed     | has not acted      | same node, separately           | no      |
+//! | the 421 of a trunk                     | may have acted     | same node, separately           | no      |
 //! | 421 from the cluster that is served by now | has not acted  | next node, also in a new round  | no      |
 //! | 421 for the cluster that the client named | has not acted   | refuse                          |         |
 //! | a broken connection, or no answer      | may have acted     | next node                       | yes     |
@@ -51,6 +54,12 @@ const RENEWALS_MAX: u32 = 8;
 pub(crate) enum Event {
     /// The request has reached no node of its cluster.
     NotDelivered,
+    /// The request has stopped waiting for a connection.
+    Withdrawn,
+    /// The request needs a separate connection. A node also says so if its answer is too long.
+    Diverted {
+        was_sent: bool,
+    },
     /// The node belongs to the cluster that the balancer has confirmed since it sent the request, as
     /// at the end of the first election.
     OutdatedCluster,
@@ -93,6 +102,8 @@ pub(crate) enum Step {
     NextNode {
         is_charged: bool,
     },
+    /// Try this node again, and then go on with the round.
+    Resend,
     /// Begin the round anew, at the same node.
     SameNode,
     /// Begin the round anew, at the new leader.
@@ -128,18 +139,24 @@ impl RetryState {
     pub(crate) fn next_step(mut self, event: Event) -> (Self, Step) {
         let may_have_acted = matches!(
             event,
-            Event::NoAnswer | Event::NewLeader(_) | Event::Refused(Outcome::Unknown, _)
+            Event::NoAnswer
+                | Event::NewLeader(_)
+                | Event::Refused(Outcome::Unknown, _)
+                | Event::Diverted { was_sent: true }
         );
         self.is_in_doubt |= may_have_acted && self.kind != RequestKind::Read;
         self.has_hope |= matches!(event, Event::Refused(_, Cause::Unavailable | Cause::Transient));
+        self.has_hope |= event == Event::Withdrawn;
         // A write in doubt may be bound to the cluster that it has named, so another round may not help.
         self.has_hope |= event == Event::OutdatedCluster && !self.is_in_doubt;
         let step = match event {
             _ if self.is_in_doubt && self.kind == RequestKind::Operation => Step::GiveUp,
             Event::WrongCluster if !self.is_in_doubt => Step::RefuseCluster,
-            Event::NotDelivered | Event::OutdatedCluster | Event::WrongCluster => {
-                Step::NextNode { is_charged: false }
-            }
+            Event::Diverted { .. } => Step::Resend,
+            Event::NotDelivered
+            | Event::Withdrawn
+            | Event::OutdatedCluster
+            | Event::WrongCluster => Step::NextNode { is_charged: false },
             Event::NoAnswer => Step::NextNode { is_charged: true },
             // Otherwise the round would never end.
             Event::NewLeader(id) if self.followed_leader == Some(id) => {

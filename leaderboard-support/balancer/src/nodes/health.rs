@@ -10,7 +10,7 @@
 //! | `Late`         | rests                                     | the trunk           | may leave        |
 //! | `Answered`     | gets more than one request at a time      |                     | stay             |
 //! | `ServerError`  | has `Failed`, after several in a row      |                     | stay             |
-//! | `Failed`       | is down, unless it has returned meanwhile | all, if it is down  | stay             |
+//! | `Failed`       | is down, unless it has returned meanwhile | all, once           | stay             |
 //! | `Deposed`      | has no leader                             |                     | stay             |
 //! | `MostAreOut`   | needs no rest                             |                     | stay             |
 //!
@@ -94,11 +94,18 @@ pub(crate) struct Health {
     breaker: CircuitBreaker,
     has_no_leader: bool,
     is_silent: bool,
+    /// When all connections were last dropped.
+    dropped_at: Instant,
 }
 
 impl Health {
     pub(crate) fn new(now: Instant) -> Self {
-        Self { breaker: CircuitBreaker::new(now), has_no_leader: false, is_silent: false }
+        Self {
+            breaker: CircuitBreaker::new(now),
+            has_no_leader: false,
+            is_silent: false,
+            dropped_at: now,
+        }
     }
 
     pub(crate) const fn breaker(&self) -> &CircuitBreaker {
@@ -142,6 +149,9 @@ impl Health {
             Observation::Deposed => self.has_no_leader = true,
             Observation::MostAreOut => self.breaker.forget_relapses(),
         }
+        if verdict.drops == Some(Connections::All) {
+            self.dropped_at = now;
+        }
         verdict
     }
 
@@ -167,7 +177,11 @@ impl Health {
         if self.breaker.is_readmitted_since(begun) {
             return Verdict::default(); // The node has returned since then, on new connections.
         }
-        down(self.breaker.on_request_failure(now, &error), error)
+        let is_news = self.breaker.on_request_failure(now, &error);
+        if !is_news && begun < self.dropped_at {
+            return Verdict::default(); // Or each request on a dead trunk would cost a new trunk.
+        }
+        down(is_news, error)
     }
 }
 

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 
-use http::HeaderValue;
+use http::{HeaderValue, StatusCode};
 use leaderboard_app_http::address::NodeAddress;
 use leaderboard_app_http::connector::Connector;
 use leaderboard_app_http::health::view::{ClusterView, MemberView};
@@ -25,7 +25,7 @@ use crate::nodes::cluster::{ServedCluster, UNCONFIRMED};
 use crate::nodes::monitor;
 use crate::nodes::node::Node;
 use crate::nodes::probe::Prober;
-use crate::nodes::view::fetch_cluster_view;
+use crate::nodes::view::{ViewError, fetch_cluster_view};
 
 /// Log filters depend on this name.
 const LOG_TARGET: &str = "leaderboard_app::balancer::members";
@@ -55,7 +55,8 @@ impl MemberDiscovery {
         // Those of them that have left as the second address of a node.
         let mut twins = Vec::new();
         let mut refused = BTreeMap::new();
-        let (mut is_told, mut is_warned) = (false, false);
+        // The advice to set a key is only for a balancer without one.
+        let (mut is_told, mut is_warned) = (self.config.nodes_key.is_some(), false);
         loop {
             sleep(5 * self.config.probe_interval).await;
             while probes.try_join_next().is_some() {}
@@ -220,7 +221,18 @@ impl MemberDiscovery {
             let node = Arc::clone(node);
             let (key, limit) = (self.config.nodes_key.clone(), self.config.probe_timeout);
             let cluster = choice.map(|choice| choice.id.clone());
-            answers.spawn(async move { fetch_cluster_view(&node, key, cluster, limit).await.ok() });
+            answers.spawn(async move {
+                let has_key = key.is_some();
+                let view = fetch_cluster_view(&node, key, cluster, limit).await;
+                match view {
+                    Ok(_) => node.set_refuses_key(false),
+                    Err(ViewError::Refused(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)) => {
+                        node.set_refuses_key(has_key)
+                    }
+                    Err(_) => {}
+                }
+                view.ok()
+            });
         }
         let answers = answers.join_all().await;
         if choice.is_none() && answers.iter().flatten().any(|it| it.get("cluster_id").is_some()) {

@@ -25,6 +25,9 @@ const BACK_OFF_MIN: Duration = Duration::from_millis(100);
 /// restart.
 const BACK_OFF_MAX: Duration = Duration::from_secs(1);
 
+/// Limits the probes that show whether this node is quicker than a late one.
+const COMPARISON_PAUSE: Duration = Duration::from_millis(20);
+
 /// Probes one node until it is no longer in use.
 pub(crate) async fn run_probe_loop(
     node: Arc<Node>,
@@ -41,7 +44,8 @@ pub(crate) async fn run_probe_loop(
             back_off = BACK_OFF_MIN;
             tokio::select! {
                 () = sleep(config.probe_interval) => {}
-                () = node.wait_down() => sleep(back_off).await,
+                () = node.wait_probe_needed() => sleep(back_off).await,
+                () = prober.wait_comparison_needed() => sleep(COMPARISON_PAUSE).await,
             }
         } else {
             sleep(back_off).await;

@@ -4,28 +4,25 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
-use http::uri::PathAndQuery;
-use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
-use http_body_util::Full;
-use hyper::body::Incoming;
-use hyper_util::client::legacy;
+use http::{HeaderMap, HeaderName};
 use leaderboard_app_http::address::NodeAddress;
 use leaderboard_app_http::connector::Connector;
 use leaderboard_app_http::headers::{COALESCE_BY, COALESCE_BY_VALUE, RAFT_NODE};
-use leaderboard_app_http::mux::MuxClient;
-use tokio::sync::{Notify, watch};
+use raft_env::sim;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::counters::GaugeGuard;
+use crate::lane::Lane;
 use crate::nodes::cluster::{self, ClusterClaim};
+use crate::nodes::dialer::Dialer;
 use crate::nodes::health::circuit_breaker::{Availability, CircuitBreaker};
 use crate::nodes::health::{Alarm, Change, Connections, Health, Observation, Verdict};
-use crate::nodes::mux_slot::MuxSlot;
-use crate::nodes::pool_slot::{AnswerTimer, PoolSlot};
+use crate::nodes::pool::Pool;
 use crate::nodes::proximity::RoundTrips;
 use crate::nodes::rotation;
+use crate::nodes::trunk::TrunkSlot;
 
 /// The log target of everything about nodes.
 const LOG: &str = "leaderboard_app::balancer::nodes";
@@ -51,13 +48,17 @@ pub(crate) struct Node {
     round_trips: Mutex<RoundTrips>,
     /// The node is no longer in use. It may still have requests.
     has_left: watch::Sender<bool>,
-    mux_slot: MuxSlot,
-    pool_slot: PoolSlot,
+    /// The node has refused `--nodes-key`.
+    refuses_key: AtomicBool,
+    trunk: TrunkSlot,
+    pool: Pool,
+    /// For the connections of `pool`.
+    permits: [Arc<Semaphore>; Lane::ALL.len()],
     /// These connections may lead to any server, so they carry nothing but probes.
-    probe_slot: PoolSlot,
+    probe_pool: Pool,
     health: Mutex<Health>,
-    /// Wakes the prober when a request has found the node down.
-    went_down: Notify,
+    /// Wakes the prober when a request has cast doubt on the node.
+    needs_probe: Notify,
     /// Wakes the waiting requests when the node is much later than the others.
     was_overtaken: Notify,
     /// Wakes them when it stops answering probes.
@@ -72,9 +73,9 @@ pub(crate) struct Node {
 impl Node {
     /// A node with this number, if it is known already.
     pub(crate) fn new(address: NodeAddress, connector: &Connector, id: Option<u64>) -> Self {
-        let probe_slot = PoolSlot::new(connector.clone());
+        let probe_pool = Pool::new(Dialer::new(connector.clone(), address.clone()));
         // Only these connections carry keys and the requests of clients.
-        let connector = connector.clone().with_greeting();
+        let dialer = Dialer::new(connector.clone().with_greeting(), address.clone());
         Self {
             address,
             id: AtomicU64::new(id.unwrap_or(0)),
@@ -84,11 +85,13 @@ impl Node {
             is_balancer: AtomicBool::new(false),
             round_trips: Mutex::default(),
             has_left: watch::Sender::new(false),
-            mux_slot: MuxSlot::new(connector.clone()),
-            pool_slot: PoolSlot::new(connector),
-            probe_slot,
+            refuses_key: AtomicBool::new(false),
+            trunk: TrunkSlot::new(Arc::clone(&dialer)),
+            pool: Pool::new(dialer),
+            permits: Lane::ALL.map(|lane| Arc::new(Semaphore::new(lane.connections_per_node()))),
+            probe_pool,
             health: Mutex::new(Health::new(Instant::now())),
-            went_down: Notify::new(),
+            needs_probe: Notify::new(),
             was_overtaken: Notify::new(),
             fell_silent: Notify::new(),
             waiting: AtomicUsize::new(0),
@@ -151,14 +154,14 @@ impl Node {
         *self.has_left.borrow() && self.in_flight.load(Ordering::Relaxed) == 0
     }
 
-    /// The multiplexed connection to this node, if it is open. If not, begins to open one with this
-    /// key.
-    pub(crate) fn get_or_connect_mux(&self, key: Option<&HeaderValue>) -> Option<Arc<MuxClient>> {
-        self.mux_slot.get_or_connect(&self.address, key)
+    pub(crate) fn refuses_key(&self) -> bool {
+        self.refuses_key.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn mux(&self) -> Option<Arc<MuxClient>> {
-        self.mux_slot.get()
+    pub(crate) fn set_refuses_key(&self, refuses: bool) {
+        if !self.refuses_key.swap(refuses, Ordering::Relaxed) && refuses {
+            warn!(target: LOG, node = %self.address, "node refuses --nodes-key: it needs a key with the scope `read`");
+        }
     }
 
     /// The number of requests whose answer has not begun.
@@ -166,33 +169,36 @@ impl Node {
         self.waiting.load(Ordering::Relaxed)
     }
 
-    /// Sends a request on a separate connection.
-    pub(crate) async fn send_pooled(
-        &self,
-        target: PathAndQuery,
-        mut request: Request<Full<Bytes>>,
-        timer: &AnswerTimer,
-    ) -> Result<Response<Incoming>, legacy::Error> {
-        *request.uri_mut() = self.address.uri(target);
-        self.pool_slot.send(request, timer).await
+    pub(crate) const fn trunk(&self) -> &TrunkSlot {
+        &self.trunk
     }
 
-    pub(crate) async fn send_probe(
-        &self,
-        probe: Request<Full<Bytes>>,
-    ) -> Result<Response<Incoming>, legacy::Error> {
-        self.probe_slot.send(probe, &AnswerTimer::default()).await
+    pub(crate) const fn pool(&self) -> &Pool {
+        &self.pool
+    }
+
+    pub(crate) const fn probe_pool(&self) -> &Pool {
+        &self.probe_pool
+    }
+
+    /// Waits until this lane may have another connection of the pool.
+    pub(crate) async fn connection_permit(&self, lane: Lane) -> OwnedSemaphorePermit {
+        let permits = Arc::clone(&self.permits[lane as usize]);
+        if permits.available_permits() == 0 {
+            sim::probe("a request waits for a separate connection");
+        }
+        permits.acquire_owned().await.expect("the semaphore is never closed")
     }
 
     /// Lets later requests and probes connect anew, because the name leads to another machine.
     pub(crate) fn mark_moved(&self) {
         self.invalidate_connections();
-        self.probe_slot.invalidate();
+        self.probe_pool.invalidate();
     }
 
     fn invalidate_connections(&self) {
-        self.mux_slot.invalidate();
-        self.pool_slot.invalidate();
+        self.trunk.invalidate();
+        self.pool.invalidate();
     }
 
     pub(crate) fn is_balancer(&self) -> bool {
@@ -239,7 +245,7 @@ impl Node {
             self.lock_health().observe(Instant::now(), observation);
         match drops {
             Some(Connections::All) => self.invalidate_connections(),
-            Some(Connections::Trunk) => self.mux_slot.invalidate(),
+            Some(Connections::Trunk) => self.trunk.invalidate(),
             None => {}
         }
         match alarm {
@@ -251,7 +257,7 @@ impl Node {
         match change {
             Some(Change::Down(error)) => {
                 warn!(target: LOG, %node, error, "node is down");
-                self.went_down.notify_one();
+                self.hurry_probe();
             }
             Some(Change::Outlier(error)) => {
                 warn!(target: LOG, %node, error, "node is behind the others: not using it");
@@ -299,9 +305,13 @@ impl Node {
         self.fell_silent.notified()
     }
 
-    /// Resolves when the node is marked down, at once if that happened since the last call.
-    pub(crate) async fn wait_down(&self) {
-        self.went_down.notified().await;
+    pub(crate) fn hurry_probe(&self) {
+        self.needs_probe.notify_one();
+    }
+
+    /// Resolves when a probe is needed soon, at once if that happened since the last call.
+    pub(crate) async fn wait_probe_needed(&self) {
+        self.needs_probe.notified().await;
     }
 
     /// Counts one attempt until the returned value is dropped.

@@ -12,12 +12,9 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use http::uri::PathAndQuery;
-use http::{HeaderMap, Method};
 use leaderboard_app_http::greeting::PROBE_TARGET;
 use leaderboard_app_http::headers::RAFT_LEADER;
-use leaderboard_app_http::mux::RequestHead;
-use leaderboard_app_http::routes::{LIVEZ, READYZ};
+use leaderboard_app_http::routes::READYZ;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -80,14 +77,16 @@ async fn compare(nodes: &Nodes, prober: &Prober, config: &BalancerConfig) {
     };
     let mut pending: FuturesUnordered<_> = (0..all.len()).map(probe).collect();
     let begun = Instant::now();
-    let (mut passed, mut deadline) = (0, begun + MEDIAN_MAX);
+    let (mut passed, mut quickest, mut deadline) = (0, MEDIAN_MAX, begun + MEDIAN_MAX);
     while let Ok(Some((at, grade))) = timeout_at(deadline, pending.next()).await {
         grades[at] = grade;
         if grade == Grade::Passed {
             passed += 1;
+            quickest = quickest.min(begun.elapsed());
             if passed == majority {
-                // A read that just misses a round of the leader's takes two.
-                deadline = begun + 2 * begun.elapsed() + config.probe_timeout;
+                // A read that just misses a round of the leader's takes two. A probe that has
+                // to connect with TLS takes three round trips.
+                deadline = begun + 2 * begun.elapsed() + quickest + config.probe_timeout;
             }
         }
     }
@@ -116,11 +115,9 @@ async fn probe(node: &Node, leader: u64, prober: &Prober, config: &BalancerConfi
 /// Waits for any answer over the trunk, if requests may be waiting on it. After lost packets, TCP can
 /// hold up that one connection for seconds, while the probes pass on theirs.
 async fn ping_trunk(node: &Node) {
-    if let Some(trunk) = node.mux()
+    if let Some(trunk) = node.trunk().get()
         && (1..=PING_QUEUE_MAX).contains(&node.pending_count())
     {
-        let (target, headers) = (&PathAndQuery::from_static(LIVEZ.pattern), &HeaderMap::new());
-        let ping = RequestHead { method: &Method::GET, target, headers, instead: None };
-        let _ = trunk.request(&ping, &[]).await;
+        trunk.ping().await;
     }
 }

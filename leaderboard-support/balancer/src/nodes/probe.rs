@@ -1,23 +1,29 @@
 //! Probes: the one place that sends them, and turns each into an observation.
+//!
+//! Far is not down. A node gets only the probe timeout while another node shows that a quick answer is
+//! possible. If all are late, the cause may be the way to them, or the balancer's own load.
 
-use std::error::Error;
-use std::fmt::Write;
+use std::future::pending;
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::header::{CONNECTION, VIA};
 use http::uri::PathAndQuery;
-use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
+use http::{HeaderMap, HeaderValue, Request, StatusCode};
 use http_body_util::Full;
-use leaderboard_app_http::body::{Body, Response};
+use leaderboard_app_http::address::NodeAddress;
+use leaderboard_app_http::body::Response;
 use leaderboard_app_http::greeting::PROBE_TARGET;
 use leaderboard_app_http::headers::{RAFT_LEADER, REQUEST_TIMEOUT};
-use leaderboard_app_http::node_answer;
 use raft_env::resolver::Resolver;
-use tokio::time::timeout;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::config::{Patience, ROUND_TRIP_MAX};
 use crate::loops::{OwnVia, has_passed_balancer};
 use crate::nodes::health::Observation;
 use crate::nodes::node::Node;
+use crate::nodes::pool::Connection;
 
 /// Sends probes.
 #[derive(Clone, Debug)]
@@ -25,6 +31,17 @@ pub(crate) struct Prober {
     resolver: Resolver,
     via: OwnVia,
     timeout: Duration,
+    patience: Patience,
+    last_pass: watch::Sender<Option<Pass>>,
+    needs_comparison: Arc<Notify>,
+}
+
+/// A plain probe that a node in use has passed.
+#[derive(Debug)]
+struct Pass {
+    node: NodeAddress,
+    round_trip: Duration,
+    has_leader: bool,
 }
 
 /// The result of a probe.
@@ -35,8 +52,14 @@ pub(crate) struct Probed {
 }
 
 impl Prober {
-    pub(crate) const fn new(resolver: Resolver, via: OwnVia, timeout: Duration) -> Self {
-        Self { resolver, via, timeout }
+    pub(crate) fn new(
+        resolver: Resolver,
+        via: OwnVia,
+        timeout: Duration,
+        patience: Patience,
+    ) -> Self {
+        let (last_pass, needs_comparison) = Default::default();
+        Self { resolver, via, timeout, patience, last_pass, needs_comparison }
     }
 
     pub(crate) fn resolver(&self) -> &Resolver {
@@ -50,10 +73,7 @@ impl Prober {
         if let Err(error) = self.resolver.prefetch(host).await {
             return interpret(Err(error.to_string()));
         }
-        let limit = self.timeout;
-        let answer = timeout(limit, self.send(node, PROBE_TARGET, keeps_connection)).await;
-        let answer =
-            answer.unwrap_or_else(|_| Err(format!("no answer to a probe within {limit:?}")));
+        let answer = self.send_in_time(node, keeps_connection).await;
         interpret(answer.map_err(|error| match self.resolver.trouble(host) {
             Some(dns) => format!("{dns}, and at its last known address: {error}"),
             None => error,
@@ -62,17 +82,88 @@ impl Prober {
 
     /// Sends a probe for which the caller has a time limit.
     pub(crate) async fn probe_untimed(&self, node: &Node, target: &'static str) -> Probed {
-        interpret(self.send(node, target, true).await)
+        interpret(match connect(node).await {
+            Ok(connection) => self.send(node, connection, target, true).await,
+            Err(error) => Err(error),
+        })
+    }
+
+    /// Resolves when some node is late, so that probes of the others are needed.
+    pub(crate) async fn wait_comparison_needed(&self) {
+        self.needs_comparison.notified().await;
+    }
+
+    /// Resolves after the probe timeout, but only once another node has passed a probe meanwhile.
+    /// Never with timeouts that somebody has chosen.
+    pub(crate) async fn wait_outpaced(&self, node: &Node) {
+        if !self.patience.with_far_nodes {
+            return pending().await;
+        }
+        let half = self.timeout / 2;
+        sleep(half).await;
+        // A near node that is cut off must not keep a far majority out.
+        let may_be_far = node.is_down() || node.lock_round_trips().latest() > half;
+        let counts =
+            |pass: &&Pass| pass.node != *node.address() && (pass.has_leader || !may_be_far);
+        let mut passes = self.last_pass.subscribe();
+        self.needs_comparison.notify_waiters();
+        let round_trip = loop {
+            // This cannot fail, because `self` holds the sender.
+            let _ = passes.changed().await;
+            if let Some(pass) = passes.borrow_and_update().as_ref().filter(counts) {
+                break pass.round_trip;
+            }
+        };
+        // The other half comes last: after a stall of all nodes, one of them has to be the first.
+        sleep(half + 2 * round_trip).await;
+    }
+
+    async fn send_in_time(&self, node: &Node, keeps_connection: bool) -> Result<Response, String> {
+        let begun = Instant::now();
+        let connection = self.limit(node, begun, 2, connect(node)).await?;
+        let sent = Instant::now();
+        let sending = self.send(node, connection, PROBE_TARGET, keeps_connection);
+        let answer = self.limit(node, begun, 1, sending).await?;
+        if answer.status() == StatusCode::OK && node.is_healthy() {
+            self.last_pass.send_replace(Some(Pass {
+                node: node.address().clone(),
+                round_trip: sent.elapsed(),
+                has_leader: answer.headers().contains_key(RAFT_LEADER),
+            }));
+        }
+        Ok(answer)
+    }
+
+    /// Limits the time for one step, with so many round trips, of a probe that has `begun`.
+    async fn limit<T>(
+        &self,
+        node: &Node,
+        begun: Instant,
+        round_trips: u32,
+        step: impl Future<Output = Result<T, String>>,
+    ) -> Result<T, String> {
+        let (since, longest) = match self.patience.with_far_nodes {
+            true => (Instant::now(), round_trips * ROUND_TRIP_MAX),
+            false => (begun, self.timeout),
+        };
+        let limit = tokio::select! {
+            biased;
+            result = step => return result,
+            () = sleep_until(since + longest) => longest,
+            () = self.wait_outpaced(node) => self.timeout,
+        };
+        Err(format!("no answer to a probe within {limit:?}"))
     }
 
     async fn send(
         &self,
         node: &Node,
+        connection: Connection,
         target: &'static str,
         keeps_connection: bool,
     ) -> Result<Response, String> {
         let mut request = Request::new(Full::default());
-        *request.uri_mut() = node.address().uri(PathAndQuery::from_static(target));
+        *request.uri_mut() = PathAndQuery::from_static(target).into();
         request.headers_mut().insert(VIA, self.via.value());
         if target != PROBE_TARGET {
             // Longer than the balancer waits: a node that gave up would look worse than a slow one.
@@ -81,12 +172,15 @@ impl Prober {
         if !keeps_connection {
             request.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
-        let answer = node.send_probe(request).await;
-        let mut answer = answer.map_err(|error| error_chain(&error))?.map(Body::new);
-        node_answer::check(&mut answer, &Method::GET).await.map_err(|it| it.to_string())?;
+        let answer = connection.send(request).await.map_err(|error| error.to_string())?;
         node.set_balancer(has_passed_balancer(answer.headers()));
         Ok(answer)
     }
+}
+
+/// Needs no permit: each of the three schedules of probes has one at a time.
+async fn connect(node: &Node) -> Result<Connection, String> {
+    node.probe_pool().checkout(None).await.map_err(|error| error.to_string())
 }
 
 /// Turns a probe into an observation.
@@ -107,15 +201,4 @@ fn interpret(answer: Result<Response, String>) -> Probed {
         status => Observation::NotReady(format!("a probe was answered with {status}")),
     };
     Probed { observation, headers: Some(head.headers) }
-}
-
-/// The error and its causes on one line, because only a cause says "connection refused".
-pub(crate) fn error_chain(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        let _ = write!(text, ": {error}");
-        cause = error.source();
-    }
-    text
 }

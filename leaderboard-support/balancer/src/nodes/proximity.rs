@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::config::ROUND_TRIP_MAX;
+
 /// Nodes that are less than this farther than the nearest share the reads with it: zones of one
 /// region do, and regions do not.
 const MARGIN: Duration = Duration::from_millis(5);
@@ -18,6 +20,11 @@ impl RoundTrips {
         self.last.rotate_right(1);
         self.last[0] = Some(round_trip);
         self.shortest = self.last[2].and(self.last.into_iter().flatten().min());
+    }
+
+    /// Zero before the first probe.
+    pub(crate) fn latest(&self) -> Duration {
+        self.last[0].unwrap_or_default().min(ROUND_TRIP_MAX)
     }
 
     /// `None` until there are three: the first probe also opens a connection.

@@ -32,6 +32,12 @@ pub(crate) fn render(
         counter!("balancer_retries_total", "reason" => reason).absolute(now(count));
     }
     counter!("balancer_requests_total").absolute(now(&counters.requests));
+    counter!("balancer_requests_failed_total").absolute(now(&counters.failed));
+    for (kind, lane) in forwarder.admission().status_report() {
+        gauge!("balancer_requests_in_progress", "kind" => kind).set(lane.in_progress as f64);
+        gauge!("balancer_requests_waiting", "kind" => kind).set(lane.waiting as f64);
+        counter!("balancer_requests_dropped_total", "kind" => kind).absolute(lane.dropped);
+    }
     let gauges = [
         ("balancer_requests_in_flight", &counters.in_flight),
         ("balancer_connections", &counters.connections),
@@ -99,7 +105,23 @@ fn describe_metrics() {
             "Requests from clients, without those for \
             /lb/"
         );
-        describe_gauge!("balancer_requests_in_flight", "Requests in progress");
+        describe_gauge!("balancer_requests_in_flight", "Requests without an answer yet");
+        describe_gauge!(
+            "balancer_requests_in_progress",
+            "Requests that have a place in their lane"
+        );
+        describe_gauge!(
+            "balancer_requests_waiting",
+            "Requests that wait for a place in their lane"
+        );
+        describe_counter!(
+            "balancer_requests_dropped_total",
+            "Requests that got no place or connection in time, and were refused as overloaded"
+        );
+        describe_counter!(
+            "balancer_requests_failed_total",
+            "Requests that the balancer itself answered with a status of 500 or more"
+        );
         describe_gauge!("balancer_connections", "Connected clients");
         describe_gauge!("balancer_viewers", "Clients that follow a shared stream");
         describe_gauge!("balancer_shared_streams", "Different lists that they follow");

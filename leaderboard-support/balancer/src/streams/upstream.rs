@@ -90,7 +90,7 @@ impl Upstream {
     /// Opens another stream, and meanwhile relays the old one, if that still works.
     async fn replace(&self, mut old: Source) -> Result<Source, OpenError> {
         let mut opening = pin!(async {
-            sleep(PAUSE).await;
+            sleep(with_jitter(PAUSE)).await;
             self.open_with_retries().await
         });
         let relaying =
@@ -116,9 +116,11 @@ impl Upstream {
             match self.open().await {
                 Err(OpenError::Refused) if refusals < REFUSALS_MAX => {
                     refusals += 1;
-                    sleep(PAUSE).await;
+                    sleep(with_jitter(PAUSE)).await;
                 }
-                Err(OpenError::Unavailable) if Instant::now() < deadline => sleep(BACKOFF).await,
+                Err(OpenError::Unavailable) if Instant::now() < deadline => {
+                    sleep(with_jitter(BACKOFF)).await
+                }
                 opened => return opened,
             }
         }
@@ -185,4 +187,9 @@ impl Upstream {
         self.feed.publish(position, *leader, resync.take());
         true
     }
+}
+
+/// Between half and one and a half of the pause, because all streams of a node end together.
+fn with_jitter(pause: Duration) -> Duration {
+    pause * (500 + (raft_env::random() % 1000) as u32) / 1000
 }

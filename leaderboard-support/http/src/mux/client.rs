@@ -24,10 +24,19 @@ use crate::socket::Socket;
 /// Maximum bytes of the response to an upgrade request.
 const WELCOME_BYTES_MAX: usize = 16 << 10;
 
+/// These answers to an upgrade, of a node or a proxy, say nothing about support for it.
+const PASSING_REFUSALS: [StatusCode; 4] = [
+    StatusCode::TOO_MANY_REQUESTS,
+    StatusCode::BAD_GATEWAY,
+    StatusCode::SERVICE_UNAVAILABLE,
+    StatusCode::GATEWAY_TIMEOUT,
+];
+
 /// Why a request has no answer.
 #[derive(Debug)]
 pub enum MuxError {
-    /// The request was not sent, or the node wants it on a separate connection. It had no effect.
+    /// The request was not sent, or the node wants it on a separate connection. The node may have
+    /// run it, if only the answer was too long.
     UseSeparate,
     /// The node may have acted on it.
     Broken(String),
@@ -65,8 +74,18 @@ impl MuxClient {
         address: &NodeAddress,
         key: Option<HeaderValue>,
     ) -> io::Result<Option<Self>> {
+        Self::open_on(connector.connect(address).await?, address, key).await
+    }
+
+    /// The same, on a new connection to `address`.
+    #[doc(hidden)]
+    pub async fn open_on(
+        connection: HttpConnection,
+        address: &NodeAddress,
+        key: Option<HeaderValue>,
+    ) -> io::Result<Option<Self>> {
         let host = HeaderValue::from_str(address.authority().as_str()).map_err(io::Error::other)?;
-        let mut wire = TokioIo::new(connector.connect(address).await?);
+        let mut wire = TokioIo::new(connection);
         let Some(held) = upgrade(&mut wire, &host, key).await? else { return Ok(None) };
         Ok(Some(match wire.into_inner() {
             HttpConnection::Http(stream) => match stream.into_inner() {
@@ -128,6 +147,20 @@ impl MuxClient {
         head: &RequestHead<'_>,
         body: &[u8],
     ) -> Result<Response<Bytes>, MuxError> {
+        let answer = self.exchange(head, body).await?;
+        match answer.status() {
+            StatusCode::MISDIRECTED_REQUEST => Err(MuxError::UseSeparate),
+            _ => Ok(answer),
+        }
+    }
+
+    /// The same, but 421 is an answer too, so [`MuxError::UseSeparate`] means that nothing was sent.
+    #[doc(hidden)]
+    pub async fn exchange(
+        &self,
+        head: &RequestHead<'_>,
+        body: &[u8],
+    ) -> Result<Response<Bytes>, MuxError> {
         if self.calls.outbox.is_full() {
             return Err(MuxError::UseSeparate);
         }
@@ -136,15 +169,9 @@ impl MuxClient {
         if !self.calls.outbox.push(number, |out| put_request(out, head, &self.host, body)) {
             return Err(MuxError::UseSeparate);
         }
-        match answer.await {
-            Ok(answer) if answer.status() == StatusCode::MISDIRECTED_REQUEST => {
-                Err(MuxError::UseSeparate)
-            }
-            Ok(answer) => Ok(answer),
-            Err(_dropped) => Err(MuxError::Broken(
-                "the node did not answer, or the trunk to it broke".to_owned(),
-            )),
-        }
+        answer.await.map_err(|_dropped| {
+            MuxError::Broken("the node did not answer, or the trunk to it broke".to_owned())
+        })
     }
 }
 
@@ -250,8 +277,8 @@ async fn upgrade(
             if [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&welcome.status()) {
                 return Err(io::Error::new(io::ErrorKind::PermissionDenied, "it needs a key"));
             }
-            if welcome.status() == StatusCode::SERVICE_UNAVAILABLE {
-                return Err(io::Error::other("it is starting"));
+            if PASSING_REFUSALS.contains(&welcome.status()) {
+                return Err(io::Error::other("it is starting or busy"));
             }
             let accepted = welcome.status() == StatusCode::SWITCHING_PROTOCOLS
                 && welcome.headers().get(UPGRADE) == Some(&PROTOCOL);

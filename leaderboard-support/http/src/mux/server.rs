@@ -29,10 +29,13 @@ use crate::headers::FORWARDED_FOR;
 /// end.
 const CONNECTIONS_MAX: usize = 32;
 
-/// Backpressure: the maximum size of all multiplexed requests in progress, until their answers are
-/// written, in KiB. When it is reached, reads need separate connections. For a write the node stops
-/// reading, and TCP makes the balancers wait.
+/// Backpressure: the maximum size of all multiplexed reads in progress, until their answers are
+/// written, in KiB. When it is reached, reads need separate connections.
 pub(super) const BUDGET_KIB: usize = 128 << 10;
+
+/// The same for writes. When it is reached, the node stops reading, and TCP makes the balancers
+/// wait. That holds up reads too, so it has room for all the scores of three balancers.
+const WRITE_BUDGET_KIB: usize = 100 << 10;
 
 /// The cost of a request in addition to its bytes, in KiB: a write has a short answer, anything
 /// else may have a page of a thousand players.
@@ -69,7 +72,8 @@ pub struct MuxServer {
     /// The node closes a multiplexed connection after this time without requests.
     idle_max: Duration,
     places: Arc<Semaphore>,
-    budget: Arc<Semaphore>,
+    read_budget: Arc<Semaphore>,
+    write_budget: Arc<Semaphore>,
 }
 
 impl MuxServer {
@@ -89,7 +93,8 @@ impl MuxServer {
             stopping,
             idle_max,
             places: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
-            budget: Arc::new(Semaphore::new(BUDGET_KIB)),
+            read_budget: Arc::new(Semaphore::new(BUDGET_KIB)),
+            write_budget: Arc::new(Semaphore::new(WRITE_BUDGET_KIB)),
         }
     }
 
@@ -207,7 +212,7 @@ impl MuxServer {
         let is_safe = request.method().is_safe();
         let answer = if is_safe { READ_KIB } else { WRITE_KIB };
         let weight = u32::try_from(answer + bytes / 1024).expect("messages have a limit");
-        let budget = Arc::clone(&self.budget);
+        let budget = Arc::clone(if is_safe { &self.read_budget } else { &self.write_budget });
         let share = Arc::clone(&budget).try_acquire_many_owned(weight).ok();
         if is_safe || share.is_some() {
             return share;

@@ -2,6 +2,7 @@
 //! flags, variables, defaults and help from the one definition of that command.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use clap::builder::{Resettable, Str};
 use clap::error::ErrorKind;
@@ -122,6 +123,23 @@ impl Field<SocketAddr> for Numeric {
     fn define(command: Command, all: &Command, id: &str) -> Command {
         <Required as Field<SocketAddr>>::define(command, all, id)
             .mut_arg(id, |flag| flag.value_parser(clap::value_parser!(SocketAddr)))
+    }
+}
+
+/// The balancer's `--try-timeout`, whose field has no room for the command's default.
+#[non_exhaustive]
+pub struct TryTimeout;
+
+impl Field<Duration> for TryTimeout {
+    fn read(matches: &ArgMatches, id: &str) -> Result<Duration, Error> {
+        Required::read(matches, id)
+    }
+
+    fn define(command: Command, all: &Command, id: &str) -> Command {
+        let help = "How long to wait for a node's response before trying another node (e.g. 3s); at \
+            most half of --request-timeout";
+        <Required as Field<Duration>>::define(command, all, id)
+            .mut_arg(id, |flag| flag.default_value("3s").help(help))
     }
 }
 

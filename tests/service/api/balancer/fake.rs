@@ -62,6 +62,8 @@ pub(crate) enum Action {
     Disconnect,
     /// Reports that there is no answer. Other requests on the same trunk are not affected.
     NoResponse,
+    /// A proxy before the node answers with this status.
+    Foreign(StatusCode),
     /// Never answers.
     Hang,
     /// Answers with this text after the notification.
@@ -120,6 +122,9 @@ struct SharedState {
     was_probed: AtomicBool,
     knows_trunks: AtomicBool,
     trunks: AtomicU64,
+    /// Trunks up to this number answer nothing.
+    dead_trunks: AtomicU64,
+    connections: AtomicU64,
     /// The status with which another web server answers in the node's place.
     stranger: Mutex<Option<StatusCode>>,
     delay: Mutex<Duration>,
@@ -156,6 +161,8 @@ impl Node {
             was_probed: AtomicBool::new(false),
             knows_trunks: AtomicBool::new(false),
             trunks: AtomicU64::new(0),
+            dead_trunks: AtomicU64::new(0),
+            connections: AtomicU64::new(0),
             stranger: Mutex::default(),
             delay: Mutex::default(),
         });
@@ -220,6 +227,16 @@ impl Node {
         self.desk.seen.lock().unwrap().clone()
     }
 
+    /// How many connections it has accepted.
+    pub(crate) fn connection_count(&self) -> u64 {
+        self.desk.connections.load(Ordering::Relaxed)
+    }
+
+    /// The open trunks lose all requests from now on, pings too.
+    pub(crate) fn silence_trunks(&self) {
+        self.desk.dead_trunks.store(self.desk.trunks.load(Ordering::Relaxed), Ordering::Relaxed);
+    }
+
     /// A node that does not know trunks behaves like an older version.
     pub(crate) fn set_mux_support(&self, known: bool) {
         self.desk.knows_trunks.store(known, Ordering::Relaxed);
@@ -231,6 +248,7 @@ impl Node {
             // Dropping this task drops the set, which closes all connections.
             let mut connections = JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
+                desk.connections.fetch_add(1, Ordering::Relaxed);
                 connections.spawn(serve_connection(Arc::clone(&desk), stream));
             }
         }));
@@ -368,6 +386,9 @@ impl SharedState {
     ) -> io::Result<FakeResponse> {
         let (head, body) = request.into_parts();
         let target = head.uri.to_string();
+        if trunk.is_some_and(|it| it <= self.dead_trunks.load(Ordering::Relaxed)) {
+            return std::future::pending().await;
+        }
         if target == mux::WHICH_WAY {
             let way = if trunk.is_some() { mux::MULTIPLEXED } else { "alone" };
             return Ok(FakeResponse::Full(named(Response::new(way.into()))));
@@ -387,6 +408,7 @@ impl SharedState {
             Action::Stream(pieces) => Ok(FakeResponse::Streamed(pieces)),
             Action::Disconnect => Err(io::Error::other("told to break")),
             Action::NoResponse => Ok(FakeResponse::None),
+            Action::Foreign(status) => Ok(FakeResponse::Full(empty_response(status))),
             Action::Hang => std::future::pending().await,
             Action::Wait(told, text) => {
                 told.notified().await;

@@ -4,11 +4,14 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use clap::{Args as _, Command, FromArgMatches as _};
 use http::{Request, Response};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use leaderboard_app::balancer::{Balancer, BalancerConfig};
+use leaderboard_app_balancer::Options;
 use service_tests::client::{Client, request};
+use service_tests::cluster::unique_loopback;
 use service_tests::polling::with_timeout;
 use service_tests::response::TestResponse;
 use tokio::sync::oneshot;
@@ -51,6 +54,29 @@ impl TestBalancer {
             let _ = stopped.await;
         });
         Self { address, client: Client::new(), stop: Some(stop), serving: tokio::spawn(serving) }
+    }
+
+    /// A balancer as the command starts it. Only in a simulation, where its port is free.
+    pub(crate) async fn with_flags(nodes: &[&Node], flags: &str) -> Self {
+        let address = SocketAddr::new(unique_loopback().ip(), 8080);
+        let nodes: Vec<_> = nodes.iter().map(|node| node.address.to_string()).collect();
+        let line = format!("balancer --listen {address} --nodes {} {flags}", nodes.join(","));
+        let command = Options::augment_args(Command::new("balancer"));
+        let matches = command.try_get_matches_from(line.split_whitespace()).unwrap();
+        let (stop, stopped) = oneshot::channel();
+        let running = Options::from_arg_matches(&matches).unwrap().run(async {
+            let _ = stopped.await;
+        });
+        let serving = tokio::spawn(async { running.await.unwrap() });
+        tokio::time::sleep(Duration::from_millis(1100)).await; // Until after the first probes.
+        Self { address, client: Client::new(), stop: Some(stop), serving }
+    }
+
+    /// How often nodes were taken out.
+    pub(crate) async fn ejections(&self) -> u64 {
+        let status = self.get("/lb/status").await.json();
+        let nodes = status["nodes"].as_array().unwrap();
+        nodes.iter().map(|node| node["ejections"].as_u64().unwrap()).sum()
     }
 
     /// Sends a request on an idle connection or a new one, and waits for the head of the reply.

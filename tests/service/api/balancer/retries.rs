@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::fake::{Action, Node, ProbeReply, SeenRequest, streaming_behaviour};
 use super::harness::{TestBalancer, test_config};
-use super::mux::{Transport, both_ways};
+use super::mux::{Transport, WHICH_WAY, both_ways};
 
 both_ways![simulate:
     dead_node_is_skipped_until_restart,
@@ -405,6 +405,9 @@ async fn request_timeout_bounds_all_attempts(way: Transport) {
 async fn minimal_request_timeout_gets_one_attempt(way: Transport) {
     let nodes = [Node::start(|_| Action::Hang).await, Node::start(|_| Action::Hang).await];
     let front = way.start_balancer(&nodes.each_ref()).await;
+    for _ in &nodes {
+        front.get(WHICH_WAY).await; // Without an open connection, the write would not be sent.
+    }
     let reply = front.request("POST", "/add_vote", &[("Request-Timeout", "1ms")], "").await;
     reply.assert_problem(504, "deadline_passed", "unknown", "same_key_only");
     assert!(reply.text().contains("in 1 try:"), "{}", reply.text());

@@ -19,6 +19,7 @@ both_ways!(simulate:
     stranger_between_two_probes_gets_no_request_and_no_key,
     write_answered_by_stranger_has_unknown_outcome,
     read_answered_by_stranger_goes_to_next_node,
+    request_refused_by_proxy_ejects_no_node,
 );
 
 fn config_without_probes(nodes: &[&Node]) -> BalancerConfig {
@@ -75,6 +76,14 @@ async fn read_answered_by_stranger_goes_to_next_node(way: Transport) {
         }
         assert!(nodes[0].requests().iter().any(|seen| seen.target == "/top_n_scores"));
     }
+}
+
+async fn request_refused_by_proxy_ejects_no_node(way: Transport) {
+    let node = Node::start(|_| Action::Foreign(StatusCode::BAD_REQUEST)).await;
+    let front = way.start_balancer(&[&node]).await;
+    let reply = front.post("/add_vote?player=100%", "").await;
+    reply.assert_problem(503, "no_node_reachable", "unknown", "same_key_only");
+    assert_eq!(front.ejections().await, 0);
 }
 
 #[test]

@@ -34,6 +34,20 @@ fn undelivered_request_goes_to_next_node_for_free() {
 }
 
 #[test]
+fn withdrawn_request_is_not_in_doubt_and_gets_another_round() {
+    assert_eq!(after(Operation, &[Withdrawn]), (FREE, false));
+    let (second_round, _) = state_after(WRITE, &[NotDelivered]).next_round().unwrap();
+    assert!(second_round.next_step(Withdrawn).0.next_round().is_some());
+}
+
+#[test]
+fn diverted_write_is_resent_and_in_doubt_if_the_node_has_seen_it() {
+    for was_sent in [false, true] {
+        assert_eq!(after(WRITE, &[Diverted { was_sent }]), (Resend, was_sent));
+    }
+}
+
+#[test]
 fn outdated_cluster_gives_another_round_unless_in_doubt() {
     let has_third_round = |first| {
         let (second_round, _) = state_after(WRITE, &[first]).next_round().unwrap();
@@ -128,6 +142,7 @@ fn any_event() -> impl Strategy<Value = Event> {
     let mut events =
         vec![NotDelivered, OutdatedCluster, WrongCluster, NoAnswer, NewLeader(1), NewLeader(2)];
     events.extend([KeyExpired, Answered { is_final: false }, Answered { is_final: true }]);
+    events.extend([Withdrawn, Diverted { was_sent: false }, Diverted { was_sent: true }]);
     for cause in [Unavailable, Transient, Lasting, Shed] {
         events.extend([Refused(NotApplied, cause), Refused(Unknown, cause)]);
     }
@@ -142,6 +157,7 @@ proptest! {
         let (mut state, mut may_count) = (RetryState::new(WRITE), false);
         for event in events {
             may_count |= matches!(event, NoAnswer | NewLeader(_) | Refused(Unknown, _));
+            may_count |= event == Diverted { was_sent: true };
             let (next, step) = state.next_step(event);
             state = next.next_round().map_or(next, |(later, _)| later);
             prop_assert_eq!((state.is_in_doubt(), state.takes_latest_index()), (may_count, !may_count));

@@ -70,6 +70,7 @@ fn node_with_a_leader_again_gets_new_connections() {
 async fn failed_request_counts_unless_the_node_has_returned_since() {
     let failed = Failed { begun: Instant::now(), error: "broke".to_owned() };
     assert_eq!(after(&[READY, failed.clone()]), (Down, Some(All), None));
+    assert_eq!(after(&[failed.clone(), failed.clone()]), (Down, None, None));
     assert_eq!(after(&[silent(), READY, failed]), (In, None, None));
 }
 

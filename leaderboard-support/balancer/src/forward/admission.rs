@@ -1,0 +1,154 @@
+//! Admission control: a request is forwarded only while it has a **place** in its lane.
+//!
+//! The others wait in order of arrival. A refusal would cost almost as much as a read, and come back
+//! as a retry. A request waits for at most half of its time, or in a long queue each would get its
+//! place with no time left.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+use raft_env::sim;
+use serde::Serialize;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{Instant, timeout_at};
+
+use crate::counters::GaugeGuard;
+use crate::lane::Lane;
+use crate::problem::{Code, Problem};
+
+#[derive(Debug)]
+pub(crate) struct Admission {
+    queues: [Queue; Lane::ALL.len()],
+    /// With so many requests in all lanes, no further one waits. Each holds a connection, and the
+    /// lanes that are not blocked need some too.
+    pub(crate) requests_max: usize,
+}
+
+#[derive(Debug)]
+struct Queue {
+    places: usize,
+    free: Semaphore,
+    waiting: AtomicUsize,
+    dropped: AtomicU64,
+}
+
+/// A lane at one moment.
+#[derive(Debug, Serialize)]
+pub(crate) struct LaneSnapshot {
+    places: usize,
+    connections_per_node: usize,
+    pub(crate) in_progress: usize,
+    pub(crate) waiting: usize,
+    pub(crate) dropped: u64,
+}
+
+impl Admission {
+    pub(crate) fn new(connections_max: usize) -> Self {
+        let queues = Lane::ALL.map(|lane| Queue {
+            places: lane.places(),
+            free: Semaphore::new(lane.places()),
+            waiting: AtomicUsize::new(0),
+            dropped: AtomicU64::new(0),
+        });
+        Self { queues, requests_max: connections_max - connections_max / 8 }
+    }
+
+    /// Takes a place, for as long as the permit is kept. `None` if there is none in time.
+    pub(crate) async fn enter(
+        &self,
+        lane: Lane,
+        arrived: Instant,
+        deadline: Instant,
+    ) -> Option<SemaphorePermit<'_>> {
+        let queue = &self.queues[lane as usize];
+        if let Ok(place) = queue.free.try_acquire() {
+            return Some(place);
+        }
+        let requests: usize = self.queues.iter().map(|it| it.in_progress() + it.waiting()).sum();
+        if requests >= self.requests_max {
+            return None;
+        }
+        sim::probe("a request waits for a place");
+        let _waiting = GaugeGuard::new(&queue.waiting);
+        timeout_at(arrived + (deadline - arrived) / 2, queue.free.acquire()).await.ok()?.ok()
+    }
+
+    /// Counts and refuses a request that has got no place or no connection, and has had no effect.
+    pub(crate) fn drop_request(&self, lane: Lane) -> Problem {
+        sim::probe("a request gets no place");
+        self.queues[lane as usize].dropped.fetch_add(1, Ordering::Relaxed);
+        let detail =
+            "too many requests of this kind are waiting at the balancer; try again in a second";
+        Problem::new(Code::Overloaded, detail)
+    }
+
+    /// All lanes, by name.
+    pub(crate) fn status_report(&self) -> BTreeMap<&'static str, LaneSnapshot> {
+        let report = |(lane, queue): (Lane, &Queue)| {
+            let snapshot = LaneSnapshot {
+                places: queue.places,
+                connections_per_node: lane.connections_per_node(),
+                in_progress: queue.in_progress(),
+                waiting: queue.waiting(),
+                dropped: queue.dropped.load(Ordering::Relaxed),
+            };
+            (lane.name(), snapshot)
+        };
+        Lane::ALL.into_iter().zip(&self.queues).map(report).collect()
+    }
+}
+
+impl Queue {
+    fn in_progress(&self) -> usize {
+        self.places - self.free.available_permits()
+    }
+
+    fn waiting(&self) -> usize {
+        self.waiting.load(Ordering::Relaxed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use futures_util::FutureExt as _;
+    use futures_util::future::join_all;
+
+    use super::*;
+
+    const TIMEOUT: Duration = Duration::from_secs(10);
+
+    async fn enter(admission: &Admission, lane: Lane) -> Option<SemaphorePermit<'_>> {
+        admission.enter(lane, Instant::now(), Instant::now() + TIMEOUT).await
+    }
+
+    async fn fill(admission: &Admission, lane: Lane) -> Vec<Option<SemaphorePermit<'_>>> {
+        join_all((0..lane.places()).map(|_| enter(admission, lane))).await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn full_lane_drops_after_half_of_the_time_and_blocks_no_other() {
+        let admission = Admission::new(60_000);
+        for full in Lane::ALL {
+            let (_places, begun) = (fill(&admission, full).await, Instant::now());
+            for lane in Lane::ALL {
+                assert_eq!(enter(&admission, lane).await.is_some(), lane != full);
+            }
+            assert_eq!(begun.elapsed(), TIMEOUT / 2);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn queue_leaves_connections_to_other_lanes_and_drains() {
+        let admission = Admission::new(32);
+        let places = fill(&admission, Lane::Operation).await;
+        let mut queue: Vec<_> =
+            (0..20).map(|_| Box::pin(enter(&admission, Lane::Operation))).collect();
+        queue.retain_mut(|request| request.now_or_never().is_none());
+        assert_eq!(places.len() + queue.len(), 28);
+        assert!(enter(&admission, Lane::Stale).await.is_some());
+        drop((places, queue));
+        assert!(admission.status_report().values().all(|it| it.in_progress + it.waiting == 0));
+    }
+}

@@ -1,0 +1,125 @@
+//! The first half of an attempt: getting a connection to the node. Nothing is sent yet, so the
+//! request can leave at any time, and only a failed connect counts against the node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_env::sim;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use super::Forwarder;
+use super::attempt::AttemptResult;
+use super::failover::SLOW;
+use super::failures::{Failures, LEADER_CHANGED, SILENT};
+use crate::lane::Lane;
+use crate::nodes::health::LATE;
+use crate::nodes::node::Node;
+use crate::nodes::pool::Connection;
+use crate::nodes::trunk::Trunk;
+use crate::request::ClientRequest;
+
+/// A request with a longer body uses a separate connection, so that it does not hold up others.
+const SHARED_BODY_BYTES_MAX: usize = 16 << 10;
+
+/// Requests stop waiting for a trunk that needs this much longer to open than its round trips. It may
+/// have lost packets, while new connections work.
+const TRUNK_DELAY_MAX: Duration = Duration::from_secs(1);
+
+/// The connection of an attempt.
+pub(super) enum Channel {
+    Trunk(Arc<Trunk>),
+    Separate(Connection),
+}
+
+impl Forwarder {
+    pub(super) async fn connect(
+        &self,
+        node: &Arc<Node>,
+        request: &ClientRequest,
+        lane: Lane,
+        failures: &mut Failures,
+    ) -> Result<Channel, AttemptResult> {
+        let may_share = !std::mem::take(&mut failures.needs_separate) && fits_trunk(request);
+        if may_share && let Some(trunk) = node.trunk().get() {
+            return Ok(Channel::Trunk(trunk));
+        }
+        let had_no_place = failures.had_no_place;
+        // Boxed, so that the future of a multiplexed request stays small.
+        Box::pin(async {
+            tokio::select! {
+                biased;
+                channel = self.wait_for_channel(node, request, lane, may_share, had_no_place) => channel,
+                result = self.wait_for_better_node(node) => Err(result),
+            }
+        })
+        .await
+    }
+
+    async fn wait_for_channel(
+        &self,
+        node: &Node,
+        request: &ClientRequest,
+        lane: Lane,
+        may_share: bool,
+        had_no_place: bool,
+    ) -> Result<Channel, AttemptResult> {
+        // Half, as for a place in the lane, and not again at each node.
+        let wait = if had_no_place { Duration::ZERO } else { request.time_left() / 2 };
+        let (wait_end, round_trip) = (Instant::now() + wait, node.lock_round_trips().latest());
+        if may_share {
+            node.trunk().start_opening(request.mux_key());
+            let opening = node.trunk().wait_while_opening(TRUNK_DELAY_MAX + 4 * round_trip);
+            let _ = timeout_at(wait_end, opening).await;
+        }
+        let separate = async {
+            let permit = timeout_at(wait_end, node.connection_permit(lane)).await;
+            let permit = permit.map_err(|_| AttemptResult::NoPlace)?;
+            // TCP, TLS and the greeting take a round trip each.
+            let enough = self.try_timeout + 3 * round_trip;
+            let limit = request.time_left().min(enough);
+            match timeout(limit, node.pool().checkout(Some(permit))).await {
+                Ok(Ok(connection)) => Ok(Channel::Separate(connection)),
+                Ok(Err(error)) => Err(AttemptResult::Unreachable(error.to_string())),
+                Err(_) if limit == enough => {
+                    Err(AttemptResult::Unreachable(format!("no connection within {limit:.1?}")))
+                }
+                Err(_) => Err(AttemptResult::Withdrawn("no connection in time")),
+            }
+        };
+        tokio::select! {
+            biased;
+            trunk = node.trunk().wait_open(), if may_share => Ok(Channel::Trunk(trunk)),
+            separate = separate => separate,
+        }
+    }
+
+    /// Resolves when there is evidence that the request waits at the wrong node.
+    async fn wait_for_better_node(&self, node: &Arc<Node>) -> AttemptResult {
+        let led_by = self.nodes.last_leader();
+        let successor = async {
+            sleep(SLOW).await;
+            self.outliers.hurry();
+            self.failover.wait_for_new_leader(node, led_by, true).await
+        };
+        tokio::select! {
+            biased;
+            () = node.wait_unresponsive() => AttemptResult::Withdrawn(SILENT),
+            () = node.wait_overtaken() => AttemptResult::Withdrawn(LATE),
+            successor = successor => {
+                self.nodes.record_leader_change(&successor.leader, led_by);
+                AttemptResult::Withdrawn(LEADER_CHANGED)
+            }
+            // A node that is down raises no further alarm.
+            () = self.prober.wait_outpaced(node), if node.is_down() => {
+                AttemptResult::Unreachable("no connection in time".to_owned())
+            }
+        }
+    }
+}
+
+fn fits_trunk(request: &ClientRequest) -> bool {
+    let bytes_max = sim::knob("bytes of a multiplexed body", SHARED_BODY_BYTES_MAX, 16);
+    // A request that cannot be repeated must not fail because of other requests. And a trunk carries
+    // only complete answers.
+    request.is_idempotent() && request.body.len() <= bytes_max && !request.wants_stream()
+}

@@ -1,0 +1,291 @@
+//! The second half of an attempt: sending the request, and waiting for as long as that makes sense.
+
+use std::future::pending;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{HeaderValue, Request, StatusCode};
+use http_body_util::Full;
+use leaderboard_app_http::body::Body;
+use leaderboard_app_http::headers::REQUEST_TIMEOUT;
+use leaderboard_app_http::mux::{MuxError, RequestHead};
+use leaderboard_app_http::node_answer::{self, Stranger};
+use raft_env::sim;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::debug;
+
+use super::Forwarder;
+use super::attempt::{AttemptResult, classify_response};
+use super::connect::Channel;
+use super::failover::SLOW;
+use super::failures::{Failures, SILENT};
+use super::poison::StalledNodes;
+use crate::lane::Lane;
+use crate::nodes::cluster::{ClusterClaim, FOREIGN};
+use crate::nodes::health::{LATE, Observation};
+use crate::nodes::node::Node;
+use crate::nodes::pool::{Connection, SendError};
+use crate::nodes::trunk::Trunk;
+use crate::request::ClientRequest;
+
+/// Log filters depend on this name.
+const LOG_TARGET: &str = "leaderboard_app::balancer::forward";
+
+/// How often a slow write checks that its leader can still answer it.
+const LEADER_CHECK_PAUSE: Duration = Duration::from_millis(250);
+
+impl Forwarder {
+    /// Makes one attempt, and reports what it shows about the node.
+    pub(super) async fn send_and_judge_node(
+        &self,
+        node: &Arc<Node>,
+        request: &ClientRequest,
+        lane: Lane,
+        failures: &mut Failures,
+    ) -> AttemptResult {
+        // It would refuse the request, but should not see the client's API key either.
+        if self.nodes.is_in_other_cluster(node) {
+            return AttemptResult::Unreachable(format!("{}: {FOREIGN}", node.address()));
+        }
+        let (attempt, waiting) = (node.start_attempt(), node.track_pending());
+        let channel = self.connect(node, request, lane, failures).await;
+        let (led_by, time_left) = (self.nodes.last_leader(), request.time_left());
+        let tried = match channel {
+            Ok(channel) => {
+                self.send_and_wait(node, channel, request, time_left, led_by, &failures.stalled)
+                    .await
+            }
+            Err(unsent) => unsent,
+        };
+        drop(waiting);
+        let failed = |error: &str| {
+            debug!(target: LOG_TARGET, node = %node.address(), method = %request.method, error, "a try failed");
+            attempt.record_failure(error);
+            self.nodes.record_reported_cluster(node, ClusterClaim::Nothing);
+        };
+        match &tried {
+            AttemptResult::Unreachable(error) | AttemptResult::Broken(error) => failed(error),
+            AttemptResult::Stalled => failed(SILENT),
+            AttemptResult::Overtaken => attempt.record_failure(LATE),
+            // These are no evidence against the node. Probes judge it.
+            AttemptResult::NoPlace
+            | AttemptResult::Withdrawn(_)
+            | AttemptResult::Diverted { .. }
+            | AttemptResult::Abandoned(_)
+            | AttemptResult::Unpinned => {}
+            AttemptResult::LeaderChanged(successor) => {
+                self.nodes.record_leader_change(&successor.leader, led_by);
+            }
+            AttemptResult::Misdirected(claim) => {
+                self.nodes.record_reported_cluster(node, claim.clone());
+                if self.nodes.is_in_other_cluster(node) {
+                    node.observe(Observation::NotReady(FOREIGN.to_owned()));
+                }
+            }
+            AttemptResult::Answered(_) | AttemptResult::Refused(_) => {
+                match tried.node_fault_status() {
+                    Some(StatusCode::GATEWAY_TIMEOUT) if time_left >= self.try_timeout => {
+                        failures.late.push(attempt.to_timed_out());
+                    }
+                    Some(StatusCode::GATEWAY_TIMEOUT) | None => attempt.record_success(),
+                    Some(status) => {
+                        attempt.record_server_error(&format!("answered requests with {status}"));
+                    }
+                }
+            }
+        }
+        match tried {
+            AttemptResult::Answered(answer) => {
+                self.nodes.record_node_id_and_leader(node, answer.headers());
+                AttemptResult::Answered(answer.map(|body| body.with_attempt(attempt)))
+            }
+            tried => tried,
+        }
+    }
+
+    /// Waits for the answer until the attempt's time is over, until the node stalls or is overtaken
+    /// (if the request is pinned: until that ends), or until the request should go to the successor
+    /// of the leader `led_by`.
+    async fn send_and_wait(
+        &self,
+        node: &Arc<Node>,
+        channel: Channel,
+        request: &ClientRequest,
+        time_left: Duration,
+        led_by: u64,
+        stalled: &StalledNodes,
+    ) -> AttemptResult {
+        // One file could stall all nodes.
+        let stays = request.is_upload() || stalled.pins_to(node, &self.nodes);
+        let may_move = request.is_idempotent() && !request.is_upload();
+        let may_leave = may_move && !stays;
+        // Any other node would only put a second copy at the end of the same log.
+        let awaits_leader =
+            self.patience.with_leader && request.is_write() && self.nodes.is_leader(node);
+        let limit = match may_leave && !awaits_leader {
+            true => time_left.min(self.try_timeout),
+            false => time_left,
+        };
+        // A process that hangs still accepts connections. Only its silence reveals it, and a
+        // probe notices that sooner than this request would.
+        let (stall, overtaken) = (node.wait_unresponsive(), node.wait_overtaken());
+        let trunk = match &channel {
+            Channel::Trunk(trunk) => Some(Arc::clone(trunk)),
+            Channel::Separate(_) => None,
+        };
+        let mut sending = pin!(send(node, channel, request, limit));
+        if let Ok(tried) = timeout(limit.min(SLOW), &mut sending).await {
+            return tried;
+        }
+        self.outliers.hurry();
+        let slow = async {
+            let successor = self.failover.wait_for_new_leader(node, led_by, !stays);
+            // A late answer is better than none.
+            let can_leave = async {
+                overtaken.await;
+                self.budgets.for_request(request.is_write()).has_room(Instant::now())
+            };
+            let unpinned = stalled.wait_unpinned(node, &self.nodes, self.try_timeout);
+            tokio::select! {
+                biased;
+                tried = sending => tried,
+                successor = successor, if may_move => AttemptResult::LeaderChanged(successor),
+                () = stall, if !stays => AttemptResult::Stalled,
+                true = can_leave, if may_leave => AttemptResult::Overtaken,
+                () = unpinned, if may_move && stays => AttemptResult::Unpinned,
+                lost = self.wait_leader_lost(node, trunk), if may_leave && awaits_leader => lost,
+            }
+        };
+        // Boxed, so that the future of a quick request stays small.
+        Box::pin(timeout(limit.saturating_sub(SLOW), slow)).await.unwrap_or_else(|_| {
+            let error = format!("no answer within {limit:?}");
+            // If the client has set a shorter time limit, a timeout says nothing about the node.
+            match limit >= self.try_timeout {
+                true => AttemptResult::Broken(error),
+                false => AttemptResult::Abandoned(error),
+            }
+        })
+    }
+
+    /// Resolves, after a try timeout at the earliest, when the node no longer leads, or the trunk with
+    /// the write answers no ping.
+    async fn wait_leader_lost(&self, node: &Node, trunk: Option<Arc<Trunk>>) -> AttemptResult {
+        let deposed = async {
+            sleep(self.try_timeout.saturating_sub(SLOW)).await;
+            while self.nodes.is_leader(node) {
+                sim::probe("a write stays with a slow leader");
+                sleep(LEADER_CHECK_PAUSE).await;
+            }
+        };
+        let dead = async {
+            let Some(trunk) = trunk else { return pending().await };
+            while timeout(self.try_timeout, trunk.ping()).await.is_ok() {
+                sleep(LEADER_CHECK_PAUSE).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = deposed => AttemptResult::Abandoned("the node no longer leads".to_owned()),
+            () = dead => AttemptResult::Broken(format!("no answer within {:?}", self.try_timeout)),
+        }
+    }
+}
+
+async fn send(
+    node: &Node,
+    channel: Channel,
+    request: &ClientRequest,
+    limit: Duration,
+) -> AttemptResult {
+    let tried = match channel {
+        Channel::Trunk(trunk) => send_multiplexed(node, &trunk, request, limit).await,
+        // Boxed, so that the future of a multiplexed request stays small.
+        Channel::Separate(connection) => {
+            Box::pin(send_separately(node, connection, request, limit)).await
+        }
+    };
+    if request.is_write() && sim::buggify("the answer to a write is lost", 8) {
+        return AttemptResult::Broken("the connection has closed".to_owned());
+    }
+    if matches!(&tried, AttemptResult::Refused(refusal) if refusal.is_dead_end()) {
+        node.set_balancer(true);
+        return AttemptResult::Unreachable("it is a balancer that reaches no node".to_owned());
+    }
+    tried
+}
+
+async fn send_multiplexed(
+    node: &Node,
+    trunk: &Trunk,
+    request: &ClientRequest,
+    limit: Duration,
+) -> AttemptResult {
+    let ClientRequest { method, target, headers, body, .. } = request;
+    let instead = timeout_header(request, limit).map(|value| (REQUEST_TIMEOUT, value));
+    let head = RequestHead { method, target, headers, instead };
+    let mut answer = match trunk.client.exchange(&head, body).await {
+        Ok(answer) => answer.map(Body::Full),
+        Err(MuxError::Broken(error)) => return AttemptResult::Broken(error),
+        Err(MuxError::UseSeparate) => return AttemptResult::Diverted { was_sent: false },
+    };
+    match node_answer::check(&mut answer, method).await {
+        Ok(()) => classify_response(answer, request).await,
+        // The trunk's own 421 names no node, unlike the one for a wrong cluster.
+        Err(Stranger { status: StatusCode::MISDIRECTED_REQUEST }) => {
+            AttemptResult::Diverted { was_sent: true }
+        }
+        Err(stranger) => {
+            node.trunk().invalidate();
+            on_foreign_answer(node, stranger)
+        }
+    }
+}
+
+async fn send_separately(
+    node: &Node,
+    connection: Connection,
+    request: &ClientRequest,
+    limit: Duration,
+) -> AttemptResult {
+    match connection.send(upstream_request(request, limit)).await {
+        Ok(answer) => classify_response(answer, request).await,
+        Err(SendError::Unsent(error)) => AttemptResult::Unreachable(error.to_string()),
+        Err(SendError::Foreign(stranger)) => on_foreign_answer(node, stranger),
+        Err(error) => AttemptResult::Broken(error.to_string()),
+    }
+}
+
+fn on_foreign_answer(node: &Node, stranger: Stranger) -> AttemptResult {
+    if !stranger.status.is_client_error() {
+        return AttemptResult::Broken(stranger.to_string());
+    }
+    // A proxy before a healthy node may dislike this one request.
+    node.hurry_probe();
+    AttemptResult::Abandoned(stranger.to_string())
+}
+
+/// The request that is sent to a node.
+fn upstream_request(request: &ClientRequest, limit: Duration) -> Request<Full<Bytes>> {
+    let mut message = Request::new(Full::new(request.body.clone()));
+    *message.method_mut() = request.method.clone();
+    *message.uri_mut() = request.target.clone().into();
+    *message.headers_mut() = request.headers.clone();
+    if let Some(value) = timeout_header(request, limit) {
+        message.headers_mut().insert(REQUEST_TIMEOUT, value);
+    }
+    message
+}
+
+/// The time limit that is sent to the node.
+fn timeout_header(request: &ClientRequest, limit: Duration) -> Option<HeaderValue> {
+    request.announces_timeout.then(|| {
+        // A little less than the balancer waits, so that the node's response to a timeout arrives.
+        let margin = (limit / 10).min(Duration::from_millis(100));
+        let (mut digits, milliseconds) =
+            (itoa::Buffer::new(), (limit - margin).as_millis().max(1) as u64);
+        HeaderValue::try_from([digits.format(milliseconds), "ms"].concat())
+            .expect("digits and a unit")
+    })
+}

@@ -1,0 +1,91 @@
+//! More requests than places and connections, and the way back.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use http::StatusCode;
+use service_tests::response::TestResponse;
+use service_tests::worlds::simulate;
+use tokio::time::{Instant, sleep};
+
+use super::fake::{Action, Node};
+use super::harness::TestBalancer;
+use super::mux::{Transport, both_ways};
+
+both_ways!(simulate: blocked_lane_is_bounded_blocks_no_other_and_drains);
+
+const MOMENT: Duration = Duration::from_millis(200);
+
+/// More than the 24 places of the lane `health`.
+const BURST: usize = 32;
+
+async fn send_burst(front: &TestBalancer, target: &str) -> Vec<TestResponse> {
+    join_all((0..BURST).map(|_| front.request("GET", target, &[("request-timeout", "1s")], "")))
+        .await
+}
+
+async fn blocked_lane_is_bounded_blocks_no_other_and_drains(way: Transport) {
+    const BLOCKED: &str = "/v1/cluster";
+    let node =
+        Node::start(|seen| if seen.target == BLOCKED { Action::Hang } else { Action::ok("a") })
+            .await;
+    let front = way.start_balancer(&[&node]).await;
+    let lane = async || front.get("/lb/status").await.json()["lanes"]["health"].take();
+    let bound = if way == Transport::Mux { "places" } else { "connections_per_node" };
+    let bound = lane().await[bound].as_u64().unwrap() as usize;
+    let others = async {
+        sleep(MOMENT).await;
+        assert_eq!(lane().await["waiting"], BURST - 24);
+        let begun = Instant::now();
+        for target in ["/add_vote", "/v1/snapshots", "/v1/boards/b/players:batchGet"] {
+            assert_eq!(front.post(target, "{}").await.text(), "a");
+        }
+        assert!(begun.elapsed() < MOMENT);
+    };
+    let (replies, ()) = tokio::join!(send_burst(&front, BLOCKED), others);
+
+    assert_eq!(node.requests().iter().filter(|seen| seen.target == BLOCKED).count(), bound);
+    let dropped: Vec<_> = replies.iter().filter(|reply| reply.status == 503).collect();
+    assert_eq!(dropped.len(), BURST - bound);
+    for reply in dropped {
+        reply.assert_problem(503, "overloaded", "not_applied", "safe");
+    }
+    assert_eq!(front.ejections().await, 0);
+
+    node.set_behaviour(|_| Action::ok("a"));
+    assert!(send_burst(&front, BLOCKED).await.iter().all(|reply| reply.status == 200));
+    let lane = lane().await;
+    assert_eq!([&lane["in_progress"], &lane["waiting"], &lane["dropped"]], [0, 0, BURST - bound]);
+}
+
+#[test]
+fn burst_waits_for_the_trunk_and_opens_no_other_connection() {
+    simulate(async {
+        let node = Node::replying_with_name("a").await;
+        node.set_mux_support(true);
+        let front = TestBalancer::with_flags(&[&node], "").await;
+        node.set_delay(MOMENT / 2);
+        let before = node.connection_count();
+        assert!(send_burst(&front, "/v1/boards").await.iter().all(|it| it.status == 200));
+        assert!(node.requests().iter().all(|seen| seen.trunk == Some(1)));
+        assert!(node.connection_count() <= before + 3, "the trunk, and probes");
+    });
+}
+
+/// A node sends this 421 also after it has run the request.
+#[test]
+fn write_diverted_from_the_trunk_is_never_denied() {
+    simulate(async {
+        let node = Node::start(|seen| match (seen.transport(), seen.target.as_str()) {
+            (Transport::Mux, _) => Action::Foreign(StatusCode::MISDIRECTED_REQUEST),
+            (_, "/add_vote") => Action::ok("counted"),
+            _ => Action::problem_with_code("overloaded", 503, "not_applied", "safe"),
+        })
+        .await;
+        let front = Transport::Mux.start_balancer(&[&node]).await;
+        assert_eq!(front.post("/add_vote", "{}").await.text(), "counted");
+        let reply = front.post("/v1/boards/b/scores", "{}").await;
+        reply.assert_problem(503, "no_node_reachable", "unknown", "same_key_only");
+        assert_eq!(front.ejections().await, 0);
+    });
+}
