@@ -14,7 +14,7 @@ use std::sync::Arc;
 const PAGE: usize = 63;
 /// The number of children of a branch.
 const FANOUT: usize = 1 << FANOUT_BITS;
-const FANOUT_BITS: u32 = 4;
+const FANOUT_BITS: u32 = 5;
 
 /// A map from `u32` to values other than the default one, which marks an empty place in a page.
 ///
@@ -22,7 +22,7 @@ const FANOUT_BITS: u32 = 4;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SparseArray<T> {
     root: Node<T>,
-    /// The level of the root, whose range begins at 0. At most 7.
+    /// The level of the root, whose range begins at 0. At most 6.
     level: u32,
     len: u32,
 }
@@ -55,6 +55,7 @@ impl<T: Clone + Default + PartialEq> SparseArray<T> {
         self.len() * size_of::<(u32, T)>()
     }
 
+    #[inline]
     pub(crate) fn get(&self, number: u32) -> Option<&T> {
         match self.leaf(number) {
             Node::Page { values, .. } => {
@@ -111,9 +112,24 @@ impl<T: Clone + Default + PartialEq> SparseArray<T> {
                 self.root = Node::Branch { len, children: Arc::new(children) };
             }
         }
-        let before = self.root.insert(self.level, number, value);
-        self.len += u32::from(before.is_none());
-        before.unwrap_or_default()
+        let added = u32::from(self.get(number).is_none());
+        self.len += added;
+        let (mut node, mut level) = (&mut self.root, self.level);
+        loop {
+            match node {
+                Node::Branch { len, children } => {
+                    *len += added;
+                    node = &mut Arc::make_mut(children)[child_index(number, level)];
+                    level -= 1;
+                }
+                Node::Page { len, values } => {
+                    *len += added;
+                    let place = &mut Arc::make_mut(values)[number as usize % PAGE];
+                    return std::mem::replace(place, value);
+                }
+                Node::Empty | Node::List(_) => return node.insert_into_list(level, number, value),
+            }
+        }
     }
 
     /// Removes the value of this number, and returns it, or the default.
@@ -150,32 +166,25 @@ impl<T: Clone + Default + PartialEq> Node<T> {
         }
     }
 
-    fn insert(&mut self, level: u32, number: u32, value: T) -> Option<T> {
-        match self {
-            Self::Empty => {
-                *self = Self::new(level, &[(number, value)]);
-                None
-            }
-            Self::List(list) => {
-                let before = insert_into_list(Arc::make_mut(list), number, value);
-                if list.len() > list_len_max(level) as usize {
-                    *self = Self::new(level, list);
-                }
-                before
-            }
-            Self::Page { len, values } => {
-                let place = &mut Arc::make_mut(values)[number as usize % PAGE];
-                let before = Some(std::mem::replace(place, value)).filter(is_present);
-                *len += u32::from(before.is_none());
-                before
-            }
-            Self::Branch { len, children } => {
-                let child = &mut Arc::make_mut(children)[child_index(number, level)];
-                let before = child.insert(level - 1, number, value);
-                *len += u32::from(before.is_none());
-                before
-            }
+    /// Sets a value in a list or an empty node, and returns the one before, or the default.
+    fn insert_into_list(&mut self, level: u32, number: u32, value: T) -> T {
+        let Self::List(list) = self else {
+            *self = Self::new(level, &[(number, value)]);
+            return T::default();
+        };
+        let list = Arc::make_mut(list);
+        let at = match search(list, number) {
+            Ok(at) => return std::mem::replace(&mut list[at].1, value),
+            Err(at) => at,
+        };
+        if list.len() == list.capacity() {
+            list.reserve_exact(growth(list.len()));
         }
+        list.insert(at, (number, value));
+        if list.len() > list_len_max(level) as usize {
+            *self = Self::new(level, list);
+        }
+        T::default()
     }
 
     /// Removes a value, which must be there.
@@ -255,25 +264,16 @@ const fn list_len_max(level: u32) -> u32 {
 }
 
 fn search<T>(list: &[(u32, T)], number: u32) -> Result<usize, usize> {
+    // A new player mostly has the highest number.
+    if list.last().is_some_and(|last| last.0 < number) {
+        return Err(list.len());
+    }
     list.binary_search_by_key(&number, |entry| entry.0)
 }
 
 /// How many places a full list gets. A `Vec` would double, and leave a quarter unused on average.
 const fn growth(len: usize) -> usize {
     3 + len / 8
-}
-
-fn insert_into_list<T>(list: &mut Vec<(u32, T)>, number: u32, value: T) -> Option<T> {
-    match search(list, number) {
-        Ok(at) => Some(std::mem::replace(&mut list[at].1, value)),
-        Err(at) => {
-            if list.len() == list.capacity() {
-                list.reserve_exact(growth(list.len()));
-            }
-            list.insert(at, (number, value));
-            None
-        }
-    }
 }
 
 fn take_from_list<T>(list: &mut Vec<(u32, T)>, number: u32) -> T {

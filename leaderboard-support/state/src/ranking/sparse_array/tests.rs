@@ -8,15 +8,15 @@ use super::*;
 
 /// Numbers at equal distances. Runs overlap often, and some wrap around the last number.
 fn arb_run() -> impl Strategy<Value = Vec<u32>> {
-    let first = prop_oneof![0..300_u32, 16_000..16_200_u32, u32::MAX - 300.., any::<u32>()];
-    let step = prop::sample::select(vec![1_u32, 1, 1, 2, 3, 63, 1008, 1 << 22, u32::MAX]);
-    (first, step, 0..600_u32).prop_map(|(first, step, len)| {
+    let first = prop_oneof![0..300_u32, 64_400..64_600_u32, u32::MAX - 300.., any::<u32>()];
+    let step = prop::sample::select(vec![1_u32, 1, 1, 2, 3, 63, 2016, 1 << 22, u32::MAX]);
+    (first, step, 0..1200_u32).prop_map(|(first, step, len)| {
         (0..len).map(|at| first.wrapping_add(at.wrapping_mul(step))).collect()
     })
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(test_size::share(128)))]
+    #![proptest_config(ProptestConfig::with_cases(test_size::share(64)))]
 
     #[test]
     fn sparse_array_and_clones_match_map_model(
@@ -56,7 +56,7 @@ proptest! {
 #[test]
 fn sparse_array_with_any_density_allocates_about_its_estimate() {
     let mut random = fastrand::Rng::with_seed(1);
-    for len in [100, 257, 4200] {
+    for len in [100, 520, 2100] {
         for range in (0..40).map(|step| (f64::from(len) * 1.4_f64.powi(step)) as u32) {
             let mut values = SparseArray::default();
             for _ in 0..len {
