@@ -1,5 +1,5 @@
 //! A board with millions of players in memory, compared with rivals: `cargo run --release [players]
-//! [passes]`.
+//! [passes]`. With the argument `shared`, it measures rankings that share their players.
 //!
 //! Each side runs in its own process, one after the other, in several passes. So no side gets
 //! memory that another has used, and other programs on the machine disturb all sides alike.
@@ -7,6 +7,7 @@
 mod keys;
 mod ours;
 mod rivals;
+mod shared;
 mod work;
 
 use std::process::Command;
@@ -27,6 +28,8 @@ fn main() {
             keys::measure(number(1, 2_000_000));
             keys::capture(number(1, 2_000_000));
         }
+        Some("shared") => shared::print_table(),
+        Some("game") => shared::print_line(number(1, 0), number(2, 0)),
         Some("side") => measure(&arguments[1], number(2, 0)),
         _ => compare(number(0, 10_000_000), number(1, 3)),
     }
