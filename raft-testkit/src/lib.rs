@@ -2,6 +2,7 @@
 
 mod boot_tasks;
 mod cluster;
+mod connections;
 mod disk;
 mod fabric;
 mod hooks;
@@ -22,6 +23,8 @@ mod trace;
 mod world;
 
 pub use cluster::{Client, SimCluster};
+#[doc(hidden)]
+pub use connections::ConnectionCount;
 pub use fabric::Link;
 pub use hosts::{GroupClient, SimHosts};
 pub use machine::{Machine, Task};

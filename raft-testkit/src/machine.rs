@@ -1,8 +1,9 @@
 //! A simulated machine, and what can happen to it.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -15,6 +16,7 @@ use raft_env::sync::lock;
 use raft_wal::sim::SimDisk;
 use tokio::sync::oneshot;
 
+use crate::connections::ConnectionCount;
 use crate::disk::DiskControl;
 use crate::fabric::Fabric;
 use crate::hooks::{ProcessHooks, WorldHooks};
@@ -61,7 +63,12 @@ impl Machine {
         let hardware = Hardware {
             disk: SimDisk::new(shared.rng.borrow_mut().u64(..)),
             control: Arc::default(),
-            sockets: Sockets { ip, directory: Arc::clone(&shared.directory), dns: Arc::default() },
+            sockets: Sockets {
+                ip,
+                directory: Arc::clone(&shared.directory),
+                dns: Arc::default(),
+                connections: Arc::default(),
+            },
             clock_offset_ms: Rc::default(),
             epoch: Rc::clone(&shared.epoch),
         };
@@ -112,6 +119,7 @@ impl Machine {
             let (host, rng) =
                 (shared.fabric.borrow().host_id_of(self.ip()), shared.rng.borrow_mut().fork());
             let (hardware, name) = (hardware.borrow().clone(), Arc::clone(&self.0.name));
+            lock(&hardware.sockets.connections).clear();
             let disk = NodeDisk::new(hardware.disk.clone(), Arc::clone(&hardware.control));
             let (world, control) = (Rc::clone(&shared.hooks), Arc::clone(&hardware.control));
             let hooks = ProcessHooks::new(world, name, disk, control, !rng.get_seed());
@@ -132,6 +140,13 @@ impl Machine {
     #[must_use]
     pub fn is_running(&self) -> bool {
         self.next_due().is_some()
+    }
+
+    /// The connections that its latest process has opened, by their destination.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn connections(&self) -> BTreeMap<SocketAddr, ConnectionCount> {
+        lock(&self.0.hardware.borrow().sockets.connections).clone()
     }
 
     /// Kills the process, as `kill -9` does: its connections close, and all its writes stay.

@@ -14,6 +14,7 @@ use raft_env::net::{Accept, Listener, Network, Pending, Stream};
 use raft_env::sync::lock;
 use turmoil_net::shim::tokio::net::{TcpListener, TcpStream};
 
+use crate::connections::{ConnectionCount, Counted};
 use crate::reset_filter::ResetFilter;
 
 /// How the name server answers a machine.
@@ -44,6 +45,7 @@ pub(crate) struct Sockets {
     pub(crate) ip: IpAddr,
     pub(crate) directory: Arc<Mutex<NetworkRegistry>>,
     pub(crate) dns: Arc<Mutex<Dns>>,
+    pub(crate) connections: Arc<Mutex<BTreeMap<SocketAddr, ConnectionCount>>>,
 }
 
 impl Network for Sockets {
@@ -63,10 +65,14 @@ impl Network for Sockets {
     }
 
     fn connect(&self, mut address: SocketAddr) -> Pending<Stream> {
+        let ticket = lock(&self.connections).entry(address).or_default().add();
         let ip = if address.ip().is_loopback() { self.ip } else { address.ip() };
         let port = lock(&self.directory).ports.get(&SocketAddr::new(ip, address.port())).copied();
         address.set_port(port.unwrap_or(address.port()));
-        Box::pin(async move { Ok(to_stream(TcpStream::connect(address).await?)) })
+        Box::pin(async move {
+            let socket = ResetFilter::new(TcpStream::connect(address).await?);
+            Ok(Stream::new(Counted { socket, _ticket: ticket }))
+        })
     }
 
     fn lookup(&self, host: String) -> Pending<Vec<SocketAddr>> {
@@ -87,10 +93,6 @@ impl Network for Sockets {
     }
 }
 
-fn to_stream(socket: TcpStream) -> Stream {
-    Stream::new(ResetFilter::new(socket))
-}
-
 struct Port {
     listener: TcpListener,
     public: SocketAddr,
@@ -106,6 +108,8 @@ impl Drop for Port {
 impl Accept for Port {
     fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<io::Result<(Stream, SocketAddr)>> {
         let accepting: Pin<&mut _> = pin!(self.listener.accept());
-        accepting.poll(cx).map_ok(|(stream, address)| (to_stream(stream), address))
+        accepting
+            .poll(cx)
+            .map_ok(|(stream, address)| (Stream::new(ResetFilter::new(stream)), address))
     }
 }

@@ -4,11 +4,13 @@
 //! `workload` retries the operations of `choices`, `api` and `answers` translate them to and from
 //! HTTP, and `connection` sends them. `check` compares the history with `model`, by the
 //! linearizability checker of `raft-sim`, and `stamps` checks the times of the rows in it.
-//! `reads` and `stream` add reads to that history, and `undo` restores. `tally`, `browse` and `manual` have oracles of their own.
+//! `reads` and `stream` add reads to that history, and `undo` restores. `tally`, `browse` and `manual` have oracles of their own,
+//! which also judge a `burst`.
 
 mod answers;
 mod api;
 mod browse;
+mod burst;
 mod check;
 mod choices;
 mod connection;
@@ -31,6 +33,7 @@ use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
 pub(crate) use browse::run_browser;
+pub(crate) use burst::Burst;
 use http::Request;
 use http::request::Builder;
 use jsonwebtoken::{EncodingKey, Header};
@@ -311,7 +314,7 @@ impl History {
     }
 
     /// Records a wrong answer to a request that has no record.
-    fn fail(&self, why: String) {
+    pub(crate) fn fail(&self, why: String) {
         self.shared.borrow_mut().violation.get_or_insert(why);
     }
 

@@ -203,12 +203,13 @@ impl Cluster {
         let nodes = endpoints(&self.members.borrow());
         for balancer in self.balancers.borrow().iter() {
             let writes = self.site.pick(&["leader", "leader", "round-robin"]).unwrap_or_default();
-            let try_timeout = self.site.pick(&["1s", "3s", "3s"]).unwrap_or_default();
             let mut line = format!(
-                "balancer --listen 0.0.0.0:{HTTP_PORT} {} --nodes {nodes} --writes {writes} \
-                 --try-timeout {try_timeout}",
+                "balancer --listen 0.0.0.0:{HTTP_PORT} {} --nodes {nodes} --writes {writes}",
                 access_options(&self.site)
             );
+            if let Some(timeout) = self.site.pick(&[Some("1s"), Some("3s"), None, None]).flatten() {
+                line += &format!(" --try-timeout {timeout}");
+            }
             if self.site.has_api_keys {
                 line += &format!(" --nodes-key {READER_KEY}");
             }

@@ -2,6 +2,7 @@
 //! succeed within the time that docs/guarantees.md promises, and until `status` prints what
 //! docs/trouble.md says.
 
+mod bursts;
 mod conditions;
 mod outages;
 mod promise;
@@ -92,6 +93,7 @@ impl<'a> Drill<'a> {
         self.expect_write(self.pause_max()).await?;
         match kind {
             _ if Kind::SLOWNESS_DRILLS.contains(&kind) => self.hold_slowness(kind).await,
+            _ if Kind::BURST_DRILLS.contains(&kind) => self.burst_at_paused_nodes(kind).await,
             _ if Kind::OUTAGE_DRILLS.contains(&kind) => self.fail_leader_under_viewers(kind).await,
             Kind::LinkDown
             | Kind::FollowerLags

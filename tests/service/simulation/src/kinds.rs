@@ -89,6 +89,8 @@ kinds! {
         WebServerAnswers,
         /// A retired machine boots with its old disk.
         RetiredBoots,
+        /// A balancer gets hundreds of reads and writes at once.
+        Burst,
     }
     PROCEDURES: {
         /// A node is added.
@@ -193,6 +195,12 @@ kinds! {
         FollowerSlow,
         /// The leader keeps its connections but gets no new ones, and a balancer restarts.
         LeaderLosesName,
+    }
+    BURST_DRILLS: {
+        /// All nodes are stopped until their probes fail, and a balancer gets hundreds of reads.
+        ReadBurst,
+        /// The same with reads and writes, of which some cannot be multiplexed.
+        MixedBurst,
     }
     OTHERS: {
         /// The limits inside the product are lowered, and rare branches taken on purpose.

@@ -1,6 +1,7 @@
 //! The whole service in a deterministic simulation: see README.md. [`run`] is one seed.
 
 mod archive;
+mod bounds;
 pub mod campaign;
 pub mod clients;
 mod cluster;

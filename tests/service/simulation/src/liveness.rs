@@ -13,8 +13,12 @@ use crate::pauses::{Caller, Callers, LOOK_INTERVAL, can_keep, pause_max, promise
 use crate::server::Server;
 use crate::site::{RunContext, Violation};
 
-/// A leader that commits within this time has no reason to shed the writes of a balancer.
+/// A leader that commits within this time has no reason to shed the writes of a balancer that has
+/// a `--try-timeout`.
 const QUICK_WRITE: Duration = Duration::from_secs(1);
+
+/// The same without that flag: writes then have the balancer's whole `--request-timeout`.
+const SLOW_WRITE: Duration = Duration::from_secs(8);
 
 /// The faults stay until each caller has had so many acknowledgements.
 const ACKNOWLEDGEMENTS: u32 = 2;
@@ -156,9 +160,10 @@ impl Check<'_> {
         if !can_write_within(site, cluster, &[nodes, balancers].concat(), PATIENCE).await {
             return Err("liveness: no write succeeds".to_owned());
         }
+        let has_try_timeout = balancers.iter().any(|it| it.try_timeout.get().is_some());
+        let timeout = if has_try_timeout { QUICK_WRITE } else { SLOW_WRITE };
         if !can_write_within(site, cluster, balancers, PATIENCE).await
-            // A slow leader sheds writes that have only the balancer's `--try-timeout`.
-            && can_write_with_timeouts(site, cluster, nodes, OUTAGE, &[QUICK_WRITE]).await
+            && can_write_with_timeouts(site, cluster, nodes, OUTAGE, &[timeout]).await
         {
             return Err(format!("liveness: no write succeeds at {balancers:?}"));
         }

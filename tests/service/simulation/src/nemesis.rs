@@ -1,6 +1,7 @@
 //! Faults of machines and of the network. Each ends after a while, and loses no synced data.
 
 mod aimed;
+mod burst;
 mod slow;
 mod stranger;
 
@@ -176,6 +177,9 @@ impl Nemesis {
         self.inject_aimed_fault(kind, cluster).await;
         if kind == Kind::Slowness {
             self.inject_slowness(&victim, cluster);
+        }
+        if kind == Kind::Burst {
+            self.inject_burst(cluster).await;
         }
         if kind == Kind::Blackout {
             site.retired_with_data()

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::{Either, select, select_all};
 
+use crate::bounds::check_drained;
 use crate::clients::History;
 use crate::cluster::{Cluster, endpoints};
 use crate::kinds::Kind;
@@ -138,6 +139,10 @@ pub(crate) async fn check_final_state(
     stopped.ok_or("liveness: without faults, a client gets no certain answer")?;
     let members = cluster.members.borrow().clone();
     check_status(site, &members).await?;
+    let balancers = cluster.balancers.borrow().clone();
+    for balancer in &balancers {
+        check_drained(site, cluster, balancer).await?;
+    }
     check_highest_leads(site, cluster).await?;
     check_replicas(site, &cluster.history, &members, None).await?;
     check_convergence(site, &cluster.history, &members).await?;

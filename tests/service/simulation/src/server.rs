@@ -62,7 +62,7 @@ pub(crate) struct Server {
     pub(crate) has_disk_trouble: Cell<bool>,
     /// How many faults have given its name or address to another.
     pub(crate) impostors: Cell<u32>,
-    /// The `--try-timeout` with which a balancer runs.
+    /// The `--try-timeout` with which a balancer runs, if it has that flag.
     pub(crate) try_timeout: Cell<Option<Duration>>,
     /// Whether a balancer runs with `--writes round-robin`.
     pub(crate) is_round_robin: Cell<bool>,

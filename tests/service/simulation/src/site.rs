@@ -23,8 +23,8 @@ use crate::server::Server;
 /// How many of the world's addresses are for servers.
 const ADDRESSES_MAX: usize = 20;
 
-/// Of so many consecutive seeds, one has each drill with slowness, and the rest have none.
-const SLOWNESS_PERIOD: u64 = 10;
+/// Of so many consecutive seeds, one has each drill with slowness or a burst, and the rest have none.
+const THIRD_DRILL_PERIOD: u64 = 10;
 
 /// A broken promise, in words.
 pub(crate) type Violation = String;
@@ -65,9 +65,10 @@ impl RunContext {
         credentials::write_files(files.path(), &[credentials::VISITOR_KEY]);
         let drills = [Kind::OUTAGE_DRILLS, Kind::CONDITION_DRILLS]
             .map(|kinds| kinds[(seed % kinds.len() as u64) as usize]);
-        let slow = Kind::SLOWNESS_DRILLS.get((seed % SLOWNESS_PERIOD) as usize).copied();
+        let thirds = [Kind::SLOWNESS_DRILLS, Kind::BURST_DRILLS].concat();
+        let third = thirds.get((seed % THIRD_DRILL_PERIOD) as usize).copied();
         Self {
-            drills: drills.into_iter().chain(slow).collect(),
+            drills: drills.into_iter().chain(third).collect(),
             replicas,
             outages: RefCell::default(),
             longest_pause: Cell::default(),

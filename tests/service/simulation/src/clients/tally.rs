@@ -18,8 +18,8 @@ use tokio::time::sleep;
 
 use super::connection::{Connection, Failure};
 use super::{
-    Endpoints, History, MODERATOR_KEY, READER_KEY, SUBMITTER_KEY, TOKEN_SECRET, YEAR_SECONDS,
-    sign_token,
+    AddressList, Endpoints, History, MODERATOR_KEY, READER_KEY, SUBMITTER_KEY, TOKEN_SECRET,
+    YEAR_SECONDS, sign_token,
 };
 
 /// The midnight that falls into a run, since 1970: a day, a week and a month end.
@@ -28,6 +28,9 @@ pub(crate) const MIDNIGHT: Duration = Duration::from_secs(1_780_272_000);
 const SEAL_AFTER_SECONDS_MAX: u64 = 40;
 const ATTEMPTS_MAX: u32 = 8;
 const PATIENCE: Duration = Duration::from_secs(6);
+
+/// A balancer sends a longer body over a separate connection.
+const MULTIPLEXED_BYTES_MAX: usize = 16 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Tally {
@@ -59,12 +62,19 @@ enum Fate {
 pub(crate) async fn run_tally(history: History, seed: u64, endpoints: Endpoints) {
     let mut rng = Rng::with_seed(seed);
     let seal_after = rng.u64(1..=SEAL_AFTER_SECONDS_MAX);
-    let mut client = Client { history: &history, rng, endpoints, seal_after, answered: Vec::new() };
+    let mut client = Client {
+        history: &history,
+        rng,
+        endpoints,
+        seal_after,
+        attempts_max: ATTEMPTS_MAX,
+        answered: Vec::new(),
+    };
     while !history.is_stopped() {
         history.wait_while_writes_are_held().await;
         match client.rng.u8(..11) {
             _ if !history.shared.borrow().tally.has_board => client.create_board().await,
-            0..3 => client.submit().await,
+            0..3 => client.submit(0).await,
             3..6 => client.import().await,
             6 => client.trespass().await,
             7..9 => client.send_late_copy().await,
@@ -72,6 +82,18 @@ pub(crate) async fn run_tally(history: History, seed: u64, endpoints: Endpoints)
             _ => client.read_seals().await,
         }
         sleep(Duration::from_millis(client.rng.u64(..2000))).await;
+    }
+}
+
+/// Adds one point at this balancer, with at most one retry.
+pub(super) async fn submit_in_burst(history: &History, endpoint: String, mut rng: Rng) {
+    let padding = if rng.u8(..4) == 0 { MULTIPLEXED_BYTES_MAX } else { 0 };
+    let all: AddressList = Rc::new(move || vec![endpoint.clone()]);
+    let endpoints = Endpoints { usual: Rc::clone(&all), are_balancers: true, all };
+    let mut client =
+        Client { history, rng, endpoints, seal_after: 0, attempts_max: 2, answered: Vec::new() };
+    if history.shared.borrow().tally.has_board {
+        client.submit(padding).await;
     }
 }
 
@@ -88,6 +110,7 @@ struct Client<'a> {
     rng: Rng,
     endpoints: Endpoints,
     seal_after: u64,
+    attempts_max: u32,
     /// The writes that it may send again, as late copies.
     answered: Vec<Write>,
 }
@@ -118,12 +141,12 @@ impl Client<'_> {
         self.history.shared.borrow_mut().tally.has_board = matches!(fate, Fate::Acknowledged(_));
     }
 
-    async fn submit(&mut self) {
+    async fn submit(&mut self, padding: usize) {
         let players = self.history.new_players(1, Fate::Unknown);
         let claims = json!({ "sub": players[0], "boards": [self.history.tally_board()] });
         let token = sign_token(claims, TOKEN_SECRET);
         let bearer = Some(if self.rng.bool() { &token } else { SUBMITTER_KEY });
-        let body = json!({ "player": players[0], "score": 1 }).to_string();
+        let body = json!({ "player": players[0], "score": 1 }).to_string() + &" ".repeat(padding);
         let path = format!("{}/scores", self.history.tally_board());
         let fate =
             self.write("POST", &path, bearer.filter(|_| self.history.is_protected()), body).await;
@@ -193,7 +216,7 @@ impl Client<'_> {
         let since = history.shared.borrow().highest;
         let mut write = Write { method, path, bearer: bearer.map(str::to_owned), key, since, body };
         let mut fate = Fate::NotApplied;
-        for _ in 0..self.rng.u32(1..=ATTEMPTS_MAX) {
+        for _ in 0..self.rng.u32(1..=self.attempts_max) {
             let response = match self.attempt(&write).await {
                 Ok(response) => response,
                 Err(Failure::NotSent) => continue,
