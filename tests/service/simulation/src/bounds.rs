@@ -11,7 +11,6 @@ use serde_json::Value;
 use crate::clients::Burst;
 use crate::cluster::Cluster;
 use crate::kinds::Kind;
-use crate::oracles::PATIENCE;
 use crate::server::Server;
 use crate::site::{RunContext, Violation};
 
@@ -20,6 +19,9 @@ pub(crate) const OTHER_CONNECTIONS_MAX: usize = 20;
 
 /// A node's 1,024 connections must be enough for two balancers.
 const CONNECTIONS_MAX: usize = 512;
+
+/// Idle connections may stay until the longest `--idle-timeout` of a node, which is 30 s.
+const DRAIN_TIME: Duration = Duration::from_secs(45);
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -53,7 +55,7 @@ pub(crate) async fn check_drained(
     cluster: &Cluster,
     balancer: &Server,
 ) -> Result<(), Violation> {
-    let deadline = site.world.now() + PATIENCE;
+    let deadline = site.world.now() + DRAIN_TIME;
     loop {
         let status = check_bounds(site, cluster, balancer).await?;
         let connections = most_connections(balancer, ConnectionCount::current);
