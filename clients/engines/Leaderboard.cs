@@ -53,7 +53,7 @@ public class Leaderboard
     readonly Random random = new Random();
     // A redirect would take the token elsewhere.
     readonly HttpClient http = new HttpClient(new HttpClientHandler { AllowAutoRedirect = false })
-        { Timeout = TimeSpan.FromSeconds(6) };
+        { Timeout = TimeSpan.FromSeconds(10) };
 
     // Returns "counted", "not_applied" or "unknown".
     public async Task<string> Submit(Score score)
@@ -112,7 +112,7 @@ public class Leaderboard
         if (token == null) return new Answer();
         var request = new HttpRequestMessage(score == null ? HttpMethod.Get : HttpMethod.Post, Url + path);
         request.Headers.Add("Authorization", "Bearer " + token);
-        request.Headers.Add("Request-Timeout", "4800ms");
+        request.Headers.Add("Request-Timeout", "8000ms");
         if (score == null) return await Send(request);
         if (score.Since == null)
         {

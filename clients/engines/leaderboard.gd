@@ -3,7 +3,7 @@
 extends Node
 
 const CALL_MS = 30000
-const ATTEMPT_MS = 6000
+const ATTEMPT_MS = 10000
 const METADATA_KEY = '"metadata":'
 
 var url = OS.get_environment("SERVICE_URL")
@@ -93,7 +93,7 @@ func _attempt(path, score):
 		_token = yield(_send(token_url, [], ""), "completed").json.get("token", "")
 		if _token == "":
 			return unsent
-	var headers = ["Authorization: Bearer " + _token, "Request-Timeout: 4800ms"]
+	var headers = ["Authorization: Bearer " + _token, "Request-Timeout: 8000ms"]
 	if not score:
 		return yield(_send(url + path, headers, ""), "completed")
 	if score.since == "":

@@ -32,7 +32,7 @@ export class Leaderboard {
      * @param {string | (() => string | Promise<string>)} [options.token] An API key or player token,
      *   or a function that fetches one: it is called again when the service refuses its result.
      * @param {number} [options.timeoutMs] The limit of a call with all its retries; default 30 s.
-     * @param {number} [options.attemptMs] The limit of one attempt; default 6 s.
+     * @param {number} [options.attemptMs] The limit of one attempt; default 10 s.
      * @param {number} [options.silenceMs] After this silence, a stream reconnects; default 8 s.
      * @param {number} [options.streamsMax] How many lists of all tabs of a browser get a stream; default 2.
      *   The others poll. Raise it only with HTTP/2.

@@ -120,12 +120,12 @@ export class Leaderboard {
    * @param {string | (() => string | Promise<string>)} [options.token] An API key or player token,
    *   or a function that fetches one: it is called again when the service refuses its result.
    * @param {number} [options.timeoutMs] The limit of a call with all its retries; default 30 s.
-   * @param {number} [options.attemptMs] The limit of one attempt; default 6 s.
+   * @param {number} [options.attemptMs] The limit of one attempt; default 10 s.
    * @param {number} [options.silenceMs] After this silence, a stream reconnects; default 8 s.
    * @param {number} [options.streamsMax] How many lists of all tabs of a browser get a stream; default 2.
    *   The others poll. Raise it only with HTTP/2.
    */
-  constructor(endpoints, { token, timeoutMs = 30_000, attemptMs = 6000, silenceMs = 8000, streamsMax = 2 } = {}) {
+  constructor(endpoints, { token, timeoutMs = 30_000, attemptMs = 10_000, silenceMs = 8000, streamsMax = 2 } = {}) {
     this.#endpoints = [endpoints].flat().map(parseEndpoint);
     if (this.#endpoints.length === 0) throw new TypeError("Give at least one endpoint.");
     if (!(timeoutMs > 0 && attemptMs > 0 && silenceMs > 0)) throw new RangeError("Time limits must be positive.");

@@ -32,6 +32,12 @@ test("submit_answer_lost_counts_once_with_one_key_at_all_endpoints", async (t) =
   assert.equal(keysOf(first, second).size, 1);
 });
 
+test("submit_by_default_leaves_time_for_four_syncs_of_two_seconds", async (t) => {
+  const { url, seen } = await proxy(t, balancer, pass);
+  await connect(url).submit("default", "patient", 1);
+  assert.equal(seen.at(-1)["request-timeout"], "8000ms");
+});
+
 test("call_after_one_that_ran_out_of_time_begins_at_next_endpoint", async (t) => {
   for (const hasSignal of [false, true]) {
     const [hung, next] = [await proxy(t, balancer, hang), await proxy(t, balancer, hang)];

@@ -69,7 +69,7 @@ class AsyncLeaderboard(AsyncMethods):
         *,
         token: str | Callable[[], str | Awaitable[str]] | None = None,
         timeout: float = 30,
-        attempt_timeout: float = 6,
+        attempt_timeout: float = 10,
         silence_timeout: float = 8,
         ssl_context: ssl.SSLContext | None = None,
     ) -> None:

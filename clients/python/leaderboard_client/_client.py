@@ -83,7 +83,7 @@ class Leaderboard(Methods):
         *,
         token: str | Callable[[], str] | None = None,
         timeout: float = 30,
-        attempt_timeout: float = 6,
+        attempt_timeout: float = 10,
         silence_timeout: float = 8,
         ssl_context: ssl.SSLContext | None = None,
     ) -> None:

@@ -90,6 +90,12 @@ class ClientTest(unittest.TestCase):
         self.assertEqual(ADMIN.player("default", "once")["score"], 5)
         self.assertEqual(len({it["Idempotency-Key"] for it in first.seen + second.seen}), 1)
 
+    def test_submit_by_default_leaves_time_for_four_syncs_of_two_seconds(self) -> None:
+        proxy = self.proxy(Exchange.relay)
+        connect(proxy.url).submit("default", "patient", 1)
+        asyncio.run(AsyncLeaderboard(proxy.url, token=CLUSTER.admin_key).submit("default", "patient", 1))
+        self.assertEqual({it["Request-Timeout"] for it in proxy.seen if "Idempotency-Key" in it}, {"8000ms"})
+
     def test_call_after_one_that_ran_out_of_time_begins_at_next_endpoint(self) -> None:
         urls = [self.proxy(Exchange.hang).url for _ in range(2)]
         client = connect(urls, timeout=0.1)
