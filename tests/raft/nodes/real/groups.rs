@@ -1,6 +1,7 @@
 //! Hosts of several groups: their directories, backups, metrics and ports.
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io::Cursor;
 use std::path::Path;
 use std::process::Command;
@@ -371,6 +372,50 @@ async fn host_of_release_0_1_4_keeps_its_verdicts() {
         assert_eq!(add(&start_group(&host, 8).await, 0).await, 108);
         host.shutdown().await;
     }
+}
+
+/// `hosts-0.1.5.tar.gz` has `n1` of commit `e7a72f89`: as a host of the groups 0 and 7, and in `plain/` as a
+/// node. Each log added 1 and 20, and took a snapshot. Then the other two voters returned from copies
+/// without the 20.
+#[tokio::test]
+async fn contradicted_logs_of_release_0_1_5_stay_stopped() {
+    let dir = unpack_hosts("0.1.5");
+    let [of_host, ..] = configs::<3>(dir.path());
+    let [of_node, ..] = configs::<3>(&dir.path().join("plain"));
+    for _life in 1..=2 {
+        let host = Host::start(of_host.clone()).await.unwrap();
+        for started in [
+            raft_grpc::start(of_node.clone(), Counter::default()).await,
+            host.start_group(GroupId(0), Counter::default()).await,
+            host.start_group(GroupId(7), Counter::default()).await,
+        ] {
+            let (_node, task) = started.unwrap();
+            let end = tokio::time::timeout(TEST_TIMEOUT, task.wait()).await.unwrap();
+            assert!(matches!(end, Err(Fatal::Contradicted { by, .. }) if by == id(2)), "{end:?}");
+        }
+        host.shutdown().await;
+    }
+}
+
+/// `counter.backup` is of that node. `long.backup` has its head, and a state of three chunks.
+#[tokio::test]
+async fn backups_of_release_0_1_5_are_restored() {
+    let dir = unpack_hosts("0.1.5");
+    let open = |name| BackupReader::new(File::open(dir.path().join(name)).unwrap()).unwrap();
+    let mut long = Vec::new();
+    std::io::copy(&mut open("long.backup"), &mut long).unwrap();
+    assert!(long.into_iter().eq((0..251).cycle().take(150_000)));
+
+    let file = open("counter.backup");
+    assert!(file.has_checksums());
+    assert_eq!((file.cluster.as_str(), file.lost), ("test", None));
+    assert_eq!(file.position, LogPosition::new(Term(4), LogIndex(7)));
+    assert_eq!(file.timestamp.0, 1_798_928_593_557);
+    let [config] = configs(&dir.path().join("restored"));
+    let host = Host::start(config).await.unwrap();
+    host.restore_group(GroupId(1), [id(1)], file.position, file.timestamp, file).await.unwrap();
+    assert_eq!(add(&start_group(&host, 1).await, 0).await, 21);
+    host.shutdown().await;
 }
 
 #[tokio::test]
