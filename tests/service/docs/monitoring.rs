@@ -90,7 +90,7 @@ pub(crate) fn promtool_trial() -> Trial {
         let said = String::from_utf8([output.stdout, output.stderr].concat())?;
         if output.status.success() { Ok(()) } else { Err(said.into()) }
     });
-    crate::skip_if(promtool().arg("--version").output().is_err(), trial)
+    crate::skip_if(!crate::must_not_skip() && promtool().arg("--version").output().is_err(), trial)
 }
 
 /// Checks that the page has a row for every alert and for no other, under the heading of its
