@@ -31,6 +31,7 @@ mod deposed;
 mod shedding;
 
 pub(crate) use admin_routing::send_to_leader;
+use shedding::ApplyProgress;
 pub(crate) use shedding::LoadShedder;
 
 /// The bounds of the exponential backoff between attempts to find a leader during an election.
@@ -188,9 +189,8 @@ impl Requests {
     async fn propose_at(&self, leader: NodeId, command: Bytes, deadline: Instant) -> Answer {
         trail::log_sent_to(leader);
         let (proposal, ticket) = Proposal::local(command);
-        let permit = self
-            .shedder
-            .admit(leader, proposal.size_bytes(), deadline, || self.has_applied_all())?;
+        let permit =
+            self.shedder.admit(leader, proposal.size_bytes(), deadline, self.apply_progress())?;
         let answer = if leader == self.id {
             self.inbox.try_push_proposal(proposal).map_err(|refused| match refused {
                 SendError::Full(_) => Failure::from(NotApplied::Busy),
@@ -208,9 +208,9 @@ impl Requests {
         answer
     }
 
-    fn has_applied_all(&self) -> bool {
+    fn apply_progress(&self) -> ApplyProgress {
         let commit = self.status.borrow().raft.commit;
-        *self.applied.borrow() >= commit
+        ApplyProgress { commit, applied: *self.applied.borrow() }
     }
 
     /// Starts the election timer of an idle follower: the leader's host may be up while the leader
@@ -300,6 +300,7 @@ impl Requests {
         if let Some(leader) = known {
             return Ok(leader);
         }
+        self.shedder.on_leader_lost();
         let mut leadership = self.leadership.clone();
         let is_settled = |known: &Leadership| known.leader.is_some() || known.is_left_out;
         tokio::select! {

@@ -5,13 +5,14 @@
 //! link, disk or state machine alike, at the leader and at a follower that forwards.
 //!
 //! A slow sync or round trip looks like such a queue, but serves all waiting proposals at once. So a
-//! queue that fits into one batch is not shed while answers come in time and the state machine keeps up.
+//! queue that fits into one batch is not shed, unless entries wait for the state machine, or
+//! proposals time out. An outage says nothing about the capacity after it.
 
 use std::collections::VecDeque;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use raft_core::NodeId;
+use raft_core::{LogIndex, NodeId};
 use raft_env::sync::lock;
 use tokio::time::Instant;
 
@@ -24,10 +25,6 @@ const INHERITED_BYTES_MIN: u64 = 64 << 10;
 
 /// So many bytes take hardly longer to send and to sync than one proposal does.
 const BATCH_BYTES: u64 = 64 << 10;
-
-/// A batch may be twice as long as the last one, or have so many proposals: the first slow sync
-/// serves only one.
-const BATCH_PROPOSALS_MIN: u64 = 64;
 
 /// For this long after a standing queue, a short one counts as the effect of shedding. Otherwise all
 /// who were refused would be admitted at once.
@@ -43,26 +40,35 @@ struct Queue {
     waiting: u64,
     /// The bytes of all that were applied.
     applied: u64,
-    /// Where the last proposal went.
+    /// Where the last proposal went, unless there has been no leader since.
     leader: Option<NodeId>,
     /// Counts the changes of `leader`.
     epoch: u64,
     /// The shortest latency with that leader, which has the least queueing in it.
     base_latency: Option<Duration>,
     last: Option<Sample>,
-    /// When a queue that was too long has last met a backlog of the state machine.
-    backlog_seen: Option<Instant>,
-    /// A sliding-window maximum: each is shorter than the one before it, and expires later. So
-    /// impatient callers neither end nor prolong what protects the others.
-    congestions: VecDeque<Congestion>,
+    /// The delays of queues that were too long for some budget.
+    congestion: RecentDelays,
+    /// How long committed entries have waited for the state machine.
+    apply_lag: RecentDelays,
+    /// A commit index that the state machine has not reached, and when it was seen.
+    unapplied: Option<(LogIndex, Instant)>,
+    /// What passes as one batch. It is a congestion window, because a narrow link or another node's
+    /// state machine may be too slow for [`BATCH_BYTES`]: timeouts halve it, answers restore it.
+    batch_bytes: u64,
 }
 
-/// A queueing delay for which a proposal was refused. It is too long only for some budgets.
+/// How far this node's state machine is.
 #[derive(Clone, Copy, Debug)]
-struct Congestion {
-    delay: Duration,
-    expires: Instant,
+pub(crate) struct ApplyProgress {
+    pub(crate) commit: LogIndex,
+    pub(crate) applied: LogIndex,
 }
+
+/// A sliding-window maximum: each delay is shorter than the one before it, and expires later. So
+/// impatient callers neither end nor prolong what protects the others.
+#[derive(Debug, Default)]
+struct RecentDelays(VecDeque<(Duration, Instant)>);
 
 /// The latency of a proposal, and the bytes that were applied meanwhile.
 #[derive(Clone, Copy, Debug)]
@@ -70,7 +76,6 @@ struct Sample {
     latency: Duration,
     bytes: u64,
     taken: Instant,
-    is_timeout: bool,
 }
 
 /// A proposal in the queue.
@@ -89,62 +94,96 @@ impl LoadShedder {
         leader: NodeId,
         bytes: u64,
         deadline: Instant,
-        has_applied_all: impl FnOnce() -> bool,
+        progress: ApplyProgress,
     ) -> Result<Permit<'_>, NotApplied> {
         let begun = Instant::now();
         let mut queue = lock(&self.0);
-        while queue.congestions.front().is_some_and(|longest| begun > longest.expires) {
-            queue.congestions.pop_front();
-        }
-        let is_congested = !queue.congestions.is_empty();
+        queue.observe_state_machine(progress, begun);
+        queue.congestion.expire(begun);
+        let is_congested = !queue.congestion.longest().is_zero();
         if queue.leader.replace(leader) != Some(leader) {
             (queue.epoch, queue.waiting, queue.base_latency) = (queue.epoch + 1, 0, None);
             queue.last = queue.last.filter(|_| is_congested).map(Sample::inherited);
+            if !is_congested {
+                queue.batch_bytes = BATCH_BYTES;
+            }
         }
         if queue.waiting == 0 && !is_congested {
             queue.last.take_if(|last| begun > last.taken + last.latency);
         }
-        if queue.sheds(deadline.saturating_duration_since(begun)) {
-            // A backlog is remembered, because a burst is admitted before any of it is committed.
-            if !has_applied_all() {
-                queue.backlog_seen = Some(begun);
-            }
-            let keeps_up = queue.backlog_seen.is_none_or(|at| begun > at + HYSTERESIS);
-            if !(keeps_up && queue.is_one_batch_with(bytes)) {
-                return Err(NotApplied::Busy);
-            }
+        let budget = deadline.saturating_duration_since(begun);
+        if queue.is_too_long(budget) && !queue.is_one_batch_with(bytes, budget) {
+            return Err(NotApplied::Busy);
         }
         queue.waiting += bytes;
         let (epoch, applied_before) = (queue.epoch, queue.applied);
         Ok(Permit { shedder: self, epoch, bytes, begun, applied_before })
     }
+
+    /// The next leader counts as a new one, even if the same node wins.
+    pub(crate) fn on_leader_lost(&self) {
+        lock(&self.0).leader = None;
+    }
 }
 
 impl Queue {
-    fn is_one_batch_with(&self, bytes: u64) -> bool {
-        let Some(last) = self.last.filter(|last| !last.is_timeout) else { return false };
-        self.waiting + bytes <= (2 * last.bytes).max(BATCH_PROPOSALS_MIN * bytes).min(BATCH_BYTES)
+    /// Every commit leaves the state machine behind for a moment, so only the time counts.
+    fn observe_state_machine(&mut self, progress: ApplyProgress, now: Instant) {
+        let ApplyProgress { commit, applied } = progress;
+        self.apply_lag.expire(now);
+        match self.unapplied {
+            Some((index, since)) if applied < index => {
+                self.apply_lag.record(now.saturating_duration_since(since), now);
+            }
+            _ => self.unapplied = (applied < commit).then_some((commit, now)),
+        }
+    }
+
+    fn is_one_batch_with(&self, bytes: u64, budget: Duration) -> bool {
+        self.waiting + bytes <= self.batch_bytes && !is_standing(self.apply_lag.longest(), budget)
     }
 
     /// Whether the queue is too long for this budget. An empty one never is, so there are always
     /// new samples.
-    fn sheds(&mut self, budget: Duration) -> bool {
-        let Some(Sample { latency, bytes, taken, .. }) = self.last else { return false };
+    fn is_too_long(&mut self, budget: Duration) -> bool {
+        let Some(Sample { latency, bytes, taken }) = self.last else { return false };
         // The wait is `waiting` over the rate of the sample. A third of the budget is a reserve.
         let needed = latency.as_micros() * u128::from(self.waiting);
         if 3 * needed <= 2 * budget.as_micros() * u128::from(bytes) {
             return false;
         }
         // Only a standing queue shows the capacity. Without one, a sample shows the demand.
-        let is_standing = |delay| delay > budget / 4;
         let delay = latency.saturating_sub(self.base_latency.unwrap_or_default());
-        if is_standing(delay) {
-            while self.congestions.back().is_some_and(|shortest| shortest.delay <= delay) {
-                self.congestions.pop_back();
-            }
-            self.congestions.push_back(Congestion { delay, expires: taken + HYSTERESIS });
+        // The wait for two slow syncs is no queue, so a delay without other evidence must be longer.
+        let has_evidence =
+            is_standing(self.congestion.longest().max(self.apply_lag.longest()), budget);
+        if is_standing(if has_evidence { delay } else { delay / 2 }, budget) {
+            self.congestion.record(delay, taken);
         }
-        self.congestions.front().is_some_and(|longest| is_standing(longest.delay))
+        is_standing(self.congestion.longest(), budget)
+    }
+}
+
+fn is_standing(delay: Duration, budget: Duration) -> bool {
+    delay > budget / 4
+}
+
+impl RecentDelays {
+    fn record(&mut self, delay: Duration, seen: Instant) {
+        while self.0.back().is_some_and(|&(shortest, _)| shortest <= delay) {
+            self.0.pop_back();
+        }
+        self.0.push_back((delay, seen + HYSTERESIS));
+    }
+
+    fn expire(&mut self, now: Instant) {
+        while self.0.front().is_some_and(|&(_, expires)| now > expires) {
+            self.0.pop_front();
+        }
+    }
+
+    fn longest(&self) -> Duration {
+        self.0.front().map_or(Duration::ZERO, |&(delay, _)| delay)
     }
 }
 
@@ -166,18 +205,23 @@ impl Permit<'_> {
         match answer {
             Ok(_) if is_current => {
                 queue.applied += self.bytes;
+                queue.batch_bytes = (queue.batch_bytes + self.bytes).min(BATCH_BYTES);
                 queue.base_latency = Some(queue.base_latency.map_or(latency, |it| it.min(latency)));
             }
             // The queue is at least that slow. A timeout far below the last sample says nothing.
             Err(Failure::Final(ProposeError::Unknown(Unknown::Timeout)))
-                if queue.last.is_none_or(|last| last.latency / 2 < latency) => {}
+                if queue.last.is_none_or(|last| last.latency / 2 < latency) =>
+            {
+                if is_current {
+                    queue.batch_bytes /= 2;
+                }
+            }
             _ => return,
         }
         // A timeout shows only that this proposal takes longer, not that nothing moves. For a large
         // one, it shows no high rate either.
         let bytes = (queue.applied - self.applied_before).max(self.bytes.min(INHERITED_BYTES_MIN));
-        let sample =
-            Sample { latency, bytes, taken: self.begun + latency, is_timeout: answer.is_err() };
+        let sample = Sample { latency, bytes, taken: self.begun + latency };
         queue.last = Some(if is_current { sample } else { sample.inherited() });
     }
 }
@@ -201,8 +245,11 @@ mod tests {
 
     const BUDGET: Duration = Duration::from_secs(2);
 
+    /// With this state machine no batch is exempt, so the measured rate alone decides.
+    const STUCK: ApplyProgress = ApplyProgress { commit: LogIndex(1), applied: LogIndex(0) };
+
     fn admit(shedder: &LoadShedder, leader: u64) -> Option<Permit<'_>> {
-        shedder.admit(NodeId::new(leader).unwrap(), 1000, Instant::now() + BUDGET, || false).ok()
+        shedder.admit(NodeId::new(leader).unwrap(), 1000, Instant::now() + BUDGET, STUCK).ok()
     }
 
     /// Those of 100 proposals that are admitted.
@@ -220,19 +267,31 @@ mod tests {
         permit.finish(&Ok(Applied { position: LogPosition::default(), response: "".into() }));
     }
 
+    /// A burst while the state machine is one entry behind this commit index.
+    fn burst_at(shedder: &LoadShedder, commit: u64) -> Vec<Permit<'_>> {
+        let (leader, deadline) = (NodeId::new(1).unwrap(), Instant::now() + BUDGET);
+        let progress = ApplyProgress { commit: LogIndex(commit), applied: LogIndex(commit - 1) };
+        (0..100).filter_map(|_| shedder.admit(leader, 1024, deadline, progress).ok()).collect()
+    }
+
     #[tokio::test(start_paused = true)]
-    async fn slow_answer_admits_one_batch_unless_state_machine_has_lagged() {
+    async fn one_batch_is_admitted_unless_state_machine_has_lagged_for_long() {
         let shedder = LoadShedder::default();
-        apply(admit(&shedder, 1).unwrap()).await;
-        let slow = admit(&shedder, 1).unwrap();
+        time_out(admit(&shedder, 1).unwrap()).await;
+        assert_eq!([2, 2, 3].map(|commit| burst_at(&shedder, commit).len()), [32; 3]);
         advance(BUDGET / 2).await;
-        apply(slow).await;
-        let admitted = |has_applied_all: bool| {
-            let (leader, deadline) = (NodeId::new(1).unwrap(), Instant::now() + BUDGET);
-            let admit = |_| shedder.admit(leader, 100, deadline, || has_applied_all).ok();
-            Vec::from_iter((0..1000).filter_map(admit))
-        };
-        assert_eq!([true, false, true].map(|it| admitted(it).len()), [64, 13, 13]);
+        assert_eq!([3, 4].map(|commit| burst_at(&shedder, commit).len()), [1; 2]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn batch_halves_with_each_timeout() {
+        let shedder = LoadShedder::default();
+        time_out(admit(&shedder, 1).unwrap()).await;
+        for (commit, admitted) in [(2, 32), (3, 16), (4, 8)] {
+            let mut batch = burst_at(&shedder, commit);
+            assert_eq!(batch.len(), admitted);
+            time_out(batch.pop().unwrap()).await;
+        }
     }
 
     #[tokio::test(start_paused = true)]
@@ -258,8 +317,7 @@ mod tests {
     /// A caller with this budget times out, and then is refused.
     async fn shed_impatient_caller(shedder: &LoadShedder, budget_ms: u64) {
         let budget = Duration::from_millis(budget_ms);
-        let hurry =
-            || shedder.admit(NodeId::new(1).unwrap(), 1000, Instant::now() + budget, || false);
+        let hurry = || shedder.admit(NodeId::new(1).unwrap(), 1000, Instant::now() + budget, STUCK);
         let (first, _second) = (hurry().unwrap(), hurry());
         advance(budget).await;
         first.finish(&Err(Failure::Final(Unknown::Timeout.into())));
@@ -296,8 +354,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn timeout_of_large_proposal_keeps_shedding() {
         let shedder = LoadShedder::default();
-        let large =
-            shedder.admit(NodeId::new(1).unwrap(), 1 << 20, Instant::now() + BUDGET, || false);
+        let large = shedder.admit(NodeId::new(1).unwrap(), 1 << 20, Instant::now() + BUDGET, STUCK);
         time_out(large.unwrap()).await;
         assert!(burst(&shedder, 1).len() < 50);
     }

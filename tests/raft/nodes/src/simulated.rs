@@ -32,13 +32,18 @@ thread_local! {
 
 /// Runs a test in a new world.
 pub fn simulate(test: impl FnOnce() + Send + 'static) {
+    let seed = std::env::var("SEED").map_or(1, |seed| seed.parse().expect("SEED is a number"));
+    simulate_seed(seed, test);
+}
+
+/// Runs a test in the world of this seed.
+pub fn simulate_seed(seed: u64, test: impl FnOnce() + Send + 'static) {
     struct WorldGuard;
     impl Drop for WorldGuard {
         fn drop(&mut self) {
             WORLD.take();
         }
     }
-    let seed = std::env::var("SEED").map_or(1, |seed| seed.parse().expect("SEED is a number"));
     World::run(seed, async |world| {
         WORLD.set(Some(world.clone()));
         let _leave = WorldGuard;
