@@ -85,15 +85,15 @@ pub(crate) async fn check_balancer(
     let troubles: Vec<CredentialTrouble> =
         serde_json::from_value(balancer["credential_troubles"].clone()).unwrap_or_default();
     found.extend(troubles.iter().map(|it| it.to_finding(&format!("the balancer at {at}"))));
-    let nodes = said["nodes"].as_array().into_iter().flatten();
-    found.extend(nodes.filter_map(|node| report_missed_node(at, node, views)));
+    let nodes = said["nodes"].as_array().map_or(&[][..], Vec::as_slice);
+    found.extend(nodes.iter().filter_map(|node| report_missed_node(at, node, views)));
+    found.extend(report_refused_key(at, nodes));
     found
 }
 
-/// A node that the balancer neither uses nor reaches. A node that only rests still answers it, and a
-/// member that is down for all has a finding of its own.
+/// A node that the balancer does not use. A member that is down for all has a finding of its own.
 fn report_missed_node(balancer: &str, node: &Value, views: &[ClusterView]) -> Option<Finding> {
-    let (address, error) = (node["address"].as_str()?, node["error"].as_str()?);
+    let address = node["address"].as_str()?;
     let members = &most_authoritative_view(views)?.members;
     let member = members.iter().find(|it| it.http.as_deref() == Some(address));
     let is_down = |it: &MemberView| !it.healthy && views.iter().all(|view| view.node != it.id);
@@ -101,10 +101,28 @@ fn report_missed_node(balancer: &str, node: &Value, views: &[ClusterView]) -> Op
         return None;
     }
     let name = member.map_or_else(|| "a node".to_owned(), |it| format!("node {}", it.id));
-    Some(Finding::note(sanitize(&format!(
-        "the balancer at {balancer} cannot reach {name} at {address} ({error}): check that \
-         node, the network between them, and the balancer's --nodes"
-    ))))
+    let text = match node["error"].as_str() {
+        Some(error) => format!(
+            "the balancer at {balancer} cannot reach {name} at {address} ({error}): check that \
+             node, the network between them, and the balancer's --nodes"
+        ),
+        None => format!(
+            "the balancer at {balancer} does not use {name} at {address}, although it answers: \
+             if that lasts, read the reason in the balancer's log"
+        ),
+    };
+    Some(Finding::note(sanitize(&text)))
+}
+
+fn report_refused_key(balancer: &str, nodes: &[Value]) -> Option<Finding> {
+    let refusing = nodes.iter().filter(|node| node["key_refused"] == true);
+    let addresses = Vec::from_iter(refusing.filter_map(|node| node["address"].as_str())).join(", ");
+    (!addresses.is_empty()).then(|| {
+        Finding::note(sanitize(&format!(
+            "the --nodes-key of the balancer at {balancer} is refused at {addresses}: give it a \
+             key with the scope `read` from the nodes' --api-keys"
+        )))
+    })
 }
 
 /// Adds the views of unseen members. Seen from here, an address may belong to another cluster.
@@ -125,10 +143,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn node_is_missed_only_if_it_runs_and_balancer_neither_uses_nor_reaches_it() {
+    fn refused_key_has_one_note_with_refusing_nodes() {
+        let refusing = |address| json!({ "address": address, "key_refused": true });
+        let nodes = [json!({ "address": "a:1" }), refusing("a:2"), refusing("a:3")];
+        assert!(report_refused_key("b:1", &nodes[..1]).is_none());
+        assert!(report_refused_key("b:1", &nodes).unwrap().text.contains("refused at a:2, a:3:"));
+    }
+
+    #[test]
+    fn node_is_missed_only_if_it_runs_and_balancer_does_not_use_it() {
         for (runs, is_used, error, is_missed) in [
             (true, false, Some("timeout"), true),
-            (true, false, None, false),
+            (true, false, None, true),
             (true, true, Some("timeout"), false),
             (false, false, Some("timeout"), false),
         ] {
