@@ -1,9 +1,9 @@
 //! The HTTP client of the commands: requests to one address.
 //!
 //! `failover` tries one address after another, from the one whose `turn` it is; `cluster` keeps them
-//! to one cluster; `download` saves long responses; `view` has the types of responses,
-//! `request_error` the errors, `keyed_write` what the attempts of a write share, and `args` the
-//! options that all commands share.
+//! to one cluster; `hung` spares them a second wait; `download` saves long responses; `view` has the
+//! types of responses, `request_error` the errors, `keyed_write` what the attempts of a write share,
+//! and `args` the options that all commands share.
 
 use std::str::FromStr;
 use std::sync::{Arc, OnceLock};
@@ -15,6 +15,7 @@ use http::request::Builder;
 use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Full, Limited};
+use hung::HungAddresses;
 use keyed_write::{KeyedWrite, LatestIndex};
 use leaderboard_app_http::address::{NodeAddress, NodeAddressError};
 use leaderboard_app_http::body::Body;
@@ -74,6 +75,8 @@ pub(crate) struct Client {
     cross_check: Arc<OnceCell<()>>,
     /// Clones share it.
     latest_index: Arc<LatestIndex>,
+    /// Clones share it.
+    hung: Arc<HungAddresses>,
 }
 
 /// An API key as a header value. It is never printed.
@@ -121,6 +124,7 @@ impl Client {
             cluster_id: Arc::default(),
             cross_check: Arc::default(),
             latest_index: Arc::default(),
+            hung: Arc::default(),
         }
     }
 
@@ -222,13 +226,14 @@ impl Client {
             request = request.header(CONTENT_TYPE, "application/json");
         }
         let body = body.unwrap_or_default();
-        with_timeout(limit, async {
+        self.unless_hung(endpoint, limit, async {
             read_response(self.send(endpoint, path, request, body).await?).await
         })
         .await
     }
 
-    /// Sends a `GET` with this header, and returns the headers of the answer too.
+    /// Sends a `GET` with this header, and returns the headers of the answer too. It waits also for
+    /// an address that has hung, because its caller retries with a longer limit.
     pub(crate) async fn get_with_headers(
         &self,
         endpoint: &str,
@@ -267,7 +272,7 @@ impl Client {
             let said: Value = parse_response(&read_response(answer).await?)?;
             Err(RequestError::Broken(format!("it sent something else: {said}")))
         };
-        with_timeout(limit, opening).await
+        self.unless_hung(endpoint, limit, opening).await
     }
 
     pub(crate) async fn send(
@@ -333,8 +338,13 @@ impl Client {
     /// Why the server at this address serves no reads, of whichever cluster it is. It gets no key.
     pub(crate) async fn probe_refusal(&self, endpoint: &str) -> Option<Refusal> {
         let client = Self { key: None, ..self.for_any_cluster() };
-        let answer = client.send(endpoint, PROBE_TARGET, Request::builder(), Bytes::new()).await;
-        match read_response(answer.ok()?).await {
+        let asking = async {
+            read_response(
+                client.send(endpoint, PROBE_TARGET, Request::builder(), Bytes::new()).await?,
+            )
+            .await
+        };
+        match self.unless_hung(endpoint, self.timeout, asking).await {
             Err(RequestError::Refused(refusal)) => Some(refusal),
             _ => None,
         }
@@ -356,7 +366,7 @@ impl Client {
     ) -> Result<(ClusterView, Value), RequestError> {
         let request = Request::builder().header("request-timeout", timeout_header(limit));
         let client = self.for_any_cluster();
-        with_timeout(limit, async {
+        self.unless_hung(endpoint, limit, async {
             let answer = client.send(endpoint, "/v1/cluster", request, Bytes::new()).await?;
             let is_unconfirmed =
                 answer.headers().get(RAFT_CLUSTER).is_some_and(|it| it == "unconfirmed");
@@ -447,6 +457,7 @@ pub(crate) mod args;
 mod cluster;
 pub(crate) mod download;
 pub(crate) mod failover;
+mod hung;
 pub(crate) mod keyed_write;
 pub(crate) mod request_error;
 mod turn;

@@ -61,9 +61,6 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// How long a temporary problem, such as an election, may last before it is reported.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The time limit of an address that has just failed.
-const RECHECK_TIMEOUT: Duration = Duration::from_secs(1);
-
 const HEAD: [&str; 13] = [
     "ENDPOINT", "ID", "ROLE", "LEADER", "TERM", "MEMBERS", "LAST", "COMMIT", "APPLIED", "SNAPSHOT",
     "DIGEST", "VERSION", "PRIORITY",
@@ -79,8 +76,6 @@ const DIGEST_SHOWN: usize = 12;
 struct EndpointReport {
     endpoint: String,
     said: Result<(ClusterView, Value), EndpointError>,
-    /// Whether it has failed only after a long wait.
-    hangs: bool,
 }
 
 /// Why an address gave no view.
@@ -177,7 +172,7 @@ async fn poll_until_stable(client: &Client, endpoints: &[String]) -> (StatusPoll
     // However long the first round took: one round cannot tell a standstill from a moment's lag.
     while has_transient_problem(&found) && (last.is_none() || begun.elapsed() < SETTLE_TIMEOUT) {
         tokio::time::sleep(PAUSE).await;
-        found = last.insert(first.fetch_again(client, endpoints).await).diagnose_since(&first);
+        found = last.insert(StatusPoll::fetch(client, endpoints).await).diagnose_since(&first);
     }
     (last.unwrap_or(first), found)
 }
@@ -221,18 +216,9 @@ async fn wait_until_healthy(
 
 impl StatusPoll {
     async fn fetch(client: &Client, endpoints: &[String]) -> Self {
-        Self::default().fetch_again(client, endpoints).await
-    }
-
-    /// An address that has hung in this poll gets only a short time, so that it costs one wait.
-    async fn fetch_again(&self, client: &Client, endpoints: &[String]) -> Self {
         let lines = join_all(endpoints.iter().map(|endpoint| async move {
-            let has_hung = self.lines.iter().any(|it| it.endpoint == *endpoint && it.hangs);
-            let limit = if has_hung { client.timeout.min(RECHECK_TIMEOUT) } else { client.timeout };
-            let begun = Instant::now();
-            let said = client.request_view(endpoint, limit).await.map_err(Into::into);
-            let hangs = said.is_err() && begun.elapsed() >= RECHECK_TIMEOUT;
-            EndpointReport { endpoint: endpoint.clone(), said, hangs }
+            let said = client.request_view(endpoint, client.timeout).await.map_err(Into::into);
+            EndpointReport { endpoint: endpoint.clone(), said }
         }));
         let lines = lines.await;
         let given = lines.iter().filter_map(|line| Some(line.said.as_ref().ok()?.0.clone()));

@@ -70,11 +70,18 @@ impl Client {
     where
         F: Future<Output = Result<T, RequestError>>,
     {
+        self.forget_hangs_if_all_hang();
         let mut failures = Vec::new();
         let mut refused = None;
         for (asked, (place, endpoint)) in self.endpoints_in_turn().enumerate() {
             let limit = match policy {
                 RetryPolicy::Once => self.timeout,
+                // The cluster works but is slow, so another short attempt would fail too.
+                _ if refused.as_ref().is_some_and(RequestError::is_deadline_passed)
+                    && self.is_ready(endpoint.as_str()).await =>
+                {
+                    self.timeout
+                }
                 _ => self.attempt_timeout(place, asked),
             };
             match ask(endpoint.as_str(), limit).await {

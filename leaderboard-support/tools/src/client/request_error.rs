@@ -1,6 +1,6 @@
 //! Why a request was not carried out, with advice for the user.
 
-use http::Method;
+use http::{Method, StatusCode};
 use leaderboard_app_http::advice::{self, Argument::Named};
 use leaderboard_app_http::connector::INVALID_CERTIFICATE;
 use leaderboard_app_http::node_answer::Stranger;
@@ -48,6 +48,11 @@ impl RequestError {
     /// Whether the cluster may have dropped the idempotency key, so that no repetition is safe.
     pub(crate) fn is_key_expired(&self) -> bool {
         matches!(self, Self::Refused(refusal) if refusal.code == "idempotency_key_expired")
+    }
+
+    /// Whether the service has answered that the time of the request is over.
+    pub(super) fn is_deadline_passed(&self) -> bool {
+        self.refusal_of_service().is_some_and(|it| it.status == StatusCode::GATEWAY_TIMEOUT)
     }
 
     /// Whether the cluster has found no such player.

@@ -1,5 +1,4 @@
-//! Sticky failover: a command stays with an address until that fails, so one that hangs costs it
-//! one wait.
+//! Sticky failover: a command stays with an address until that fails.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

@@ -7,6 +7,7 @@ use hyper::body::{Bytes, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use leaderboard_app_http::duration::parse_duration;
 use leaderboard_app_http::headers::{RAFT_CLUSTER, RAFT_NODE};
 use tokio::net::TcpListener;
 
@@ -24,6 +25,8 @@ struct MockNode {
     is_unconfirmed: bool,
     leads: bool,
     hangs: bool,
+    /// A change with a shorter `Request-Timeout` times out.
+    commit_time: Duration,
 }
 
 fn follower(cluster_id: &'static str, commit_index: u64) -> MockNode {
@@ -64,6 +67,10 @@ impl MockNode {
             return Ok(refuse(StatusCode::MISDIRECTED_REQUEST, "wrong_cluster"));
         }
         if request.method() != Method::GET {
+            let limit = parse_duration(request.headers()["request-timeout"].to_str().unwrap());
+            if limit.unwrap() < self.commit_time {
+                return Ok(refuse(StatusCode::GATEWAY_TIMEOUT, "deadline_passed"));
+            }
             let body = request.collect().await?.to_bytes();
             changes.send(Change { at: self.cluster_id, named_cluster, body }).unwrap();
             if let Some((status, code)) = self.refusal {
@@ -235,4 +242,13 @@ async fn cluster_that_a_balancer_has_not_confirmed_is_not_named() {
         start(&[MockNode { is_unconfirmed: true, ..follower("stranger", 5) }]).await;
     promote(&client, 4).await.unwrap();
     assert_eq!(changes.try_recv().unwrap().named_cluster, None);
+}
+
+#[tokio::test]
+async fn write_that_has_timed_out_gets_remaining_time_at_ready_node() {
+    let slow = MockNode { commit_time: Duration::from_secs(5), ..follower("own", 5) };
+    let hung = MockNode { hangs: true, ..MockNode::default() };
+    // Several, because a busy machine can fail a probe. The last address has more time anyway.
+    let (client, _changes) = start(&[slow, slow, slow, slow, slow, hung]).await;
+    client.request(&Method::DELETE, "/v1/boards/b", None, Some("key")).await.unwrap();
 }
