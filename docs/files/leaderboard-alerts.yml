@@ -84,6 +84,23 @@ groups:
           summary: Two nodes lead at once. There are two clusters, and each accepts scores that the other lacks
           action: Run `leaderboard status` with all nodes in --endpoints. It names the two leaders, and shows what to do.
 
+      - alert: LeaderboardBalancerHasNoNode
+        expr: max by (job, instance) (balancer_node_healthy) == 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: The balancer {{ $labels.instance }} can use none of its nodes
+          action: Read each `last_error` in `GET /lb/status`. If the nodes run, check the network to them, and the balancer's --nodes.
+
+      # The window is shorter than `for`, so that one short outage pages nobody after its end.
+      - alert: LeaderboardBalancerFails
+        expr: rate(balancer_requests_failed_total[2m]) / rate(balancer_requests_total[2m]) > 0.01
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: The balancer {{ $labels.instance }} itself fails more than 1 % of its requests
+          action: Run `leaderboard status` at this balancer. If that finds nothing and `balancer_requests_dropped_total` grows, reduce the load or add capacity.
+
       - alert: LeaderboardBalancerRefusesWrites
         expr: leaderboard_finding{cause="balancer_unconfirmed"} > 0
         for: 1m

@@ -229,3 +229,35 @@ tests:
           - { labels: '{alertname="LeaderboardClocksApart"}', value: 1 }
           - { labels: '{alertname="LeaderboardDaysStandStill"}', value: 1 }
           - { labels: '{alertname="LeaderboardDiskNearlyFull"}', value: 1 }
+  - name: one balancer reaches no node, one misses a node, and one has just lost all
+    interval: 15s
+    input_series:
+      - { series: 'raft_is_leader{job="leaderboard-node",instance="a"}', values: 1x300 }
+      - { series: 'balancer_node_healthy{job="leaderboard-balancer",instance="c",node="a"}', values: 0x300 }
+      - { series: 'balancer_node_healthy{job="leaderboard-balancer",instance="c",node="b"}', values: 0x300 }
+      - { series: 'balancer_node_healthy{job="leaderboard-balancer",instance="c",node="former"}', values: NaN NaN NaN NaN NaN NaN NaN NaN NaN }
+      - { series: 'balancer_node_healthy{job="leaderboard-balancer",instance="d",node="a"}', values: 0x300 }
+      - { series: 'balancer_node_healthy{job="leaderboard-balancer",instance="d",node="b"}', values: 1x300 }
+      - { series: 'balancer_node_healthy{job="leaderboard-balancer",instance="e",node="a"}', values: 1x6 0x300 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="LeaderboardBalancerHasNoNode",instance="c"}', value: 1 }
+  - name: one balancer fails many requests, one few, one is idle, and one had a short outage
+    interval: 15s
+    input_series:
+      - { series: 'raft_is_leader{job="leaderboard-node",instance="a"}', values: 1x300 }
+      - { series: 'balancer_requests_total{job="leaderboard-balancer",instance="c"}', values: 0+100x300 }
+      - { series: 'balancer_requests_failed_total{job="leaderboard-balancer",instance="c"}', values: 0+5x300 }
+      - { series: 'balancer_requests_total{job="leaderboard-balancer",instance="d"}', values: 0+10000x300 }
+      - { series: 'balancer_requests_failed_total{job="leaderboard-balancer",instance="d"}', values: 0+5x300 }
+      - { series: 'balancer_requests_total{job="leaderboard-balancer",instance="e"}', values: 0x300 }
+      - { series: 'balancer_requests_failed_total{job="leaderboard-balancer",instance="e"}', values: 0x300 }
+      - { series: 'balancer_requests_total{job="leaderboard-balancer",instance="f"}', values: 0+100x300 }
+      - { series: 'balancer_requests_failed_total{job="leaderboard-balancer",instance="f"}', values: 0x19 100 200x300 }
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing",severity="page"})
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="LeaderboardBalancerFails",instance="c"}', value: 1 }
