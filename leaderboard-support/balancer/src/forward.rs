@@ -151,6 +151,7 @@ impl Forwarder {
     /// Returns a node's answer, or a problem if there is none.
     pub(crate) async fn forward(&self, request: &mut ClientRequest) -> Response<ReplyBody> {
         self.budgets.for_request(request.is_write()).record_request(request.arrived);
+        let _request = self.admission.track_request();
         let turn = match request.coalescing_key() {
             Some(key) if self.nodes.allow_coalescing() => {
                 self.coalescer.wait_for_turn(key, request.deadline).await
@@ -166,7 +167,7 @@ impl Forwarder {
                 // Boxed, so that the future of other requests stays small.
                 Box::pin(self.forward_and_share(request, flight)).await
             }
-            _flight => self.forward_with_retries(request).await,
+            _flight => self.admit_and_forward(request).await,
         };
         if let Some(key) = &request.given_key {
             // After an unknown outcome, the client can repeat the request with this key.
@@ -188,7 +189,7 @@ impl Forwarder {
         request: &mut ClientRequest,
         flight: Flight<'_>,
     ) -> Response<ReplyBody> {
-        let response = self.forward_with_retries(request).await;
+        let response = self.admit_and_forward(request).await;
         let is_small = response.body().size_hint().upper().is_some_and(|it| it <= PAGE_BYTES_MAX);
         if !is_small || request.targets_unconfirmed_cluster() {
             return response;
@@ -197,25 +198,36 @@ impl Forwarder {
         let limit = request.time_left().min(self.try_timeout);
         let Ok(Ok(body)) = timeout(limit, body.collect()).await.map(|it| it.map_err(drop)) else {
             drop(flight);
-            return self.forward_with_retries(request).await;
+            return self.admit_and_forward(request).await;
         };
         let response = Response::from_parts(head, body.to_bytes());
         flight.share(&response);
         response.map(ReplyBody::from)
     }
 
-    async fn forward_with_retries(&self, request: &mut ClientRequest) -> Response<ReplyBody> {
+    async fn admit_and_forward(&self, request: &mut ClientRequest) -> Response<ReplyBody> {
         let lane = request.lane(self.nodes.index());
         let Some(_place) = self.admission.enter(lane, request.arrived, request.deadline).await
         else {
             return self.admission.drop_request(lane).response().map(ReplyBody::from);
         };
+        self.forward_with_retries(request, lane).await
+    }
+
+    async fn forward_with_retries(
+        &self,
+        request: &mut ClientRequest,
+        lane: Lane,
+    ) -> Response<ReplyBody> {
         let (mut state, mut failures) =
             (RetryState::new(request.retry_kind()), Failures::default());
         let mut round = self.nodes.attempt_order_from(self.preferred_node(request));
-        let (mut last_step, mut resend_to) = (None, None);
+        let (mut last_step, mut next_node) = (None, round.next());
+        if let Some(relief) = next_node.as_ref().and_then(|it| self.nodes.relief_for(it, lane)) {
+            (next_node, round) = (None, self.nodes.attempt_order_from(Some(relief)));
+        }
         let limit = loop {
-            let Some(node) = resend_to.take().or_else(|| round.next()) else {
+            let Some(node) = next_node.take().or_else(|| round.next()) else {
                 let Some((next, pause)) = state.next_round() else { break Limit::Policy };
                 sleep(pause.min(request.time_left())).await;
                 (state, round) = (next, self.nodes.attempt_order_from(None));
@@ -258,14 +270,14 @@ impl Forwarder {
                     report_to_simulation(&result, request, state);
                     self.retries.record(&result);
                     failures.record(&node, result);
-                    resend_to = (step == Step::Resend).then_some(node);
+                    next_node = (step == Step::Resend).then_some(node);
                 }
             }
             if step == Step::GiveUp {
                 break Limit::Policy;
             }
         };
-        if failures.had_no_place && !state.is_in_doubt() {
+        if failures.lacked_only_a_place() && !state.is_in_doubt() {
             return self.admission.drop_request(lane).response().map(ReplyBody::from);
         }
         failures.into_response(request, state, limit)

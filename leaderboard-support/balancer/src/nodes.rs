@@ -30,6 +30,7 @@ use self::cluster::{ClusterClaim, ServedCluster};
 use self::health::Observation;
 use self::health::circuit_breaker::Availability;
 use self::node::{Node, header_u64};
+use crate::lane::Lane;
 
 /// Log filters depend on this name.
 const LOG_TARGET: &str = "leaderboard_app::balancer::nodes";
@@ -220,19 +221,16 @@ impl Nodes {
     /// The next of the nearest healthy nodes, if others are far.
     pub(crate) fn near_node(&self) -> Option<Arc<Node>> {
         let round_trip = |node: &Arc<Node>| node.lock_round_trips().shortest();
-        let serves = |node: &Arc<Node>| {
-            node.is_healthy() && !node.has_no_leader() && !node.is_half_open_and_busy()
-        };
         let all = self.all();
         if !all.iter().any(|node| proximity::is_far(round_trip(node), Some(Duration::ZERO))) {
             return None; // As in one region.
         }
-        let nearest = all.iter().filter(|node| serves(node)).filter_map(round_trip).min();
+        let nearest = all.iter().filter(|node| node.can_serve()).filter_map(round_trip).min();
         let is_far = |node: &Arc<Node>| proximity::is_far(round_trip(node), nearest);
         if !all.iter().any(is_far) {
             return None;
         }
-        let near: Vec<_> = all.iter().filter(|node| serves(node) && !is_far(node)).collect();
+        let near: Vec<_> = all.iter().filter(|node| node.can_serve() && !is_far(node)).collect();
         let now = Instant::now();
         let share = |node: &&Arc<Node>| node.availability_and_weight(now, self.slow_start).1;
         let mut shares: Vec<u32> = near.iter().map(share).collect();
@@ -240,6 +238,20 @@ impl Nodes {
         shares.extend(rotation::WHOLE.checked_sub(shares.iter().sum()).filter(|rest| *rest > 0));
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         near.get(rotation::pick_weighted(turn, &shares)).copied().cloned()
+    }
+
+    /// If the node is crowded: one that is not, and no farther away.
+    pub(crate) fn relief_for(&self, node: &Node, lane: Lane) -> Option<Arc<Node>> {
+        // An operator's request is meant for the leader.
+        if lane == Lane::Operation || !node.is_crowded(lane) {
+            return None;
+        }
+        let round_trip = node.lock_round_trips().shortest();
+        self.attempt_order().into_iter().find(|other| {
+            other.can_serve()
+                && !other.is_crowded(lane)
+                && !proximity::is_far(other.lock_round_trips().shortest(), round_trip)
+        })
     }
 
     /// The leader, if it is known and healthy.
@@ -431,6 +443,26 @@ mod tests {
         assert!(first_node_per_request(&nodes, 3).contains(&nodes.all()[1].address().to_string()));
     }
 
+    #[tokio::test]
+    async fn node_with_half_of_the_reads_or_no_connection_is_relieved() {
+        let nodes = test_nodes(2);
+        let (node, other) = (&nodes.all()[0], &nodes.all()[1]);
+        let is_relieved = |lane| nodes.relief_for(node, lane).is_some();
+        for lane in [Lane::Read, Lane::Write] {
+            let _pending: Vec<_> =
+                (0..lane.places() / 2).map(|_| node.track_pending(lane)).collect();
+            assert!(!is_relieved(lane));
+            let _more = node.track_pending(lane);
+            assert_eq!(is_relieved(lane), lane == Lane::Read);
+        }
+        for _ in 0..Lane::Write.connections_per_node() {
+            node.connection_permit(Lane::Write).await.forget();
+        }
+        assert!(is_relieved(Lane::Write));
+        other.observe(Observation::Late);
+        assert!(!is_relieved(Lane::Write));
+    }
+
     #[test]
     fn down_node_is_tried_last() {
         let nodes = test_nodes(3);
@@ -497,7 +529,7 @@ mod tests {
             || (0..2).any(|_| Arc::ptr_eq(&nodes.attempt_order()[0], &nodes.all()[0]));
         assert!(may_begin_there());
         let node = Arc::clone(&nodes.all()[0]);
-        let (first, waiting) = (node.start_attempt(), node.track_pending());
+        let (first, waiting) = (node.start_attempt(), node.track_pending(Lane::Read));
         assert!(!may_begin_there());
         first.record_success();
         assert!(may_begin_there());

@@ -76,9 +76,11 @@ pub(crate) async fn serve(
     }
     // A request goes on to the next node while the first look-up of a name is slow.
     let resolver = Resolver::new(config.connect_timeout);
-    let connect_timeout =
-        if patience.with_far_nodes { ROUND_TRIP_MAX } else { config.connect_timeout };
-    let connector = Connector::with_resolver(resolver, connect_timeout, authorities.clone());
+    let connector = |timeout| Connector::with_resolver(resolver, timeout, authorities.clone());
+    let connector = match patience.with_far_nodes {
+        true => connector(ROUND_TRIP_MAX).with_happy_eyeballs(),
+        false => connector(config.connect_timeout),
+    };
     let nodes = Arc::new(Nodes::new(&config.nodes, &connector, config.slow_start));
     let via = OwnVia::new();
     let prober =
@@ -101,7 +103,7 @@ pub(crate) async fn serve(
     };
     let forwarder = Arc::new(Forwarder::new(nodes, prober, &config, patience));
     let shared = Arc::new(Shared {
-        streams: Streams::new(Arc::clone(&forwarder), limits.connections_max),
+        streams: Streams::new(Arc::clone(&forwarder)),
         forwarder,
         status: StatusHandler::new(&config, Arc::clone(&guard), authorities),
         guard: Arc::clone(&guard),

@@ -41,16 +41,12 @@ use feed::{Feed, Viewer};
 use step::Step;
 use upstream::{Source, Upstream};
 
-/// Viewers leave a quarter of the connections to other requests, but need not leave more than this.
-const RESERVE_MAX: usize = 2048;
-
 /// The descriptors that a balancer keeps for connections to nodes, less those of the lanes to three nodes.
 const UPSTREAMS: usize = 640;
 
 /// All lists that viewers follow.
 pub(crate) struct Streams {
     forwarder: Arc<Forwarder>,
-    viewers: Arc<Semaphore>,
     /// For streams from nodes. When these are used up, such a stream takes the permit of a viewer.
     upstreams: Arc<Semaphore>,
     subscriptions: Mutex<HashMap<Key, Weak<Subscription>>>,
@@ -85,12 +81,10 @@ struct Running {
 }
 
 impl Streams {
-    pub(crate) fn new(forwarder: Arc<Forwarder>, connections_max: usize) -> Arc<Self> {
-        let viewers =
-            (connections_max - RESERVE_MAX.min(connections_max / 4)).min(Semaphore::MAX_PERMITS);
+    pub(crate) fn new(forwarder: Arc<Forwarder>) -> Arc<Self> {
+        let viewers = forwarder.admission().viewers_max;
         Arc::new(Self {
             forwarder,
-            viewers: Arc::new(Semaphore::new(viewers)),
             upstreams: Arc::new(Semaphore::new(viewers.min(UPSTREAMS))),
             subscriptions: Mutex::default(),
         })
@@ -103,9 +97,10 @@ impl Streams {
     fn try_permit(&self) -> Result<OwnedSemaphorePermit, Problem> {
         let detail =
             "this balancer has as many viewers as its --connections-max allows; try again later";
-        Arc::clone(&self.viewers)
-            .try_acquire_owned()
-            .map_err(|_| Problem::new(Code::Overloaded, detail))
+        self.forwarder
+            .admission()
+            .try_admit_viewer()
+            .ok_or_else(|| Problem::new(Code::Overloaded, detail))
     }
 
     /// The subscription with this key, and whether it is new.

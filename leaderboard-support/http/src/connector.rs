@@ -5,10 +5,13 @@
 use std::error::Error;
 use std::future::{Future, poll_fn};
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use http::Uri;
 use http::uri::{PathAndQuery, Scheme};
 use hyper_rustls::{DefaultServerNameResolver, MaybeHttpsStream, ResolveServerName as _};
@@ -17,7 +20,7 @@ use hyper_util::rt::TokioIo;
 use raft_env::net::{connect_any, network};
 use raft_env::resolver::Resolver;
 use rustls::CertificateError;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 use tower_service::Service;
 
@@ -32,6 +35,9 @@ use crate::socket::Socket;
 /// and then between these questions.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 
+/// The head start of each address of a name over the next one (RFC 8305 §5).
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+
 /// Opens connections. `HttpsConnector` of hyper-rustls has no time limit for the TLS handshake.
 #[derive(Clone, Debug)]
 pub struct Connector {
@@ -41,6 +47,7 @@ pub struct Connector {
     connect_timeout: Duration,
     authorities: Option<Authorities>,
     greets: bool,
+    races_addresses: bool,
 }
 
 /// A connection for HTTP, in plaintext or TLS.
@@ -66,7 +73,7 @@ impl Connector {
         tcp.set_keepalive_interval(Some(KEEPALIVE));
         #[cfg(target_os = "linux")]
         tcp.set_tcp_user_timeout(Some(VANISHED_TIMEOUT));
-        Self { tcp, resolver, connect_timeout, authorities, greets: false }
+        Self { tcp, resolver, connect_timeout, authorities, greets: false, races_addresses: false }
     }
 
     /// The same connector, but it returns a connection only after a node has answered a probe.
@@ -74,6 +81,14 @@ impl Connector {
     #[must_use]
     pub fn with_greeting(self) -> Self {
         Self { greets: true, ..self }
+    }
+
+    /// The same connector, but the addresses of a name overlap, and each gets the whole timeout.
+    /// Otherwise they share it, one after the other.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_happy_eyeballs(self) -> Self {
+        Self { races_addresses: true, ..self }
     }
 
     pub fn resolver(&self) -> &Resolver {
@@ -89,7 +104,10 @@ impl Connector {
     }
 
     async fn open(&mut self, uri: &Uri) -> Result<HttpConnection, Box<dyn Error + Send + Sync>> {
-        let stream = TokioIo::new(self.dial(uri).await?);
+        let stream = TokioIo::new(match self.races_addresses {
+            true => self.race_addresses(uri).await?,
+            false => self.dial(uri).await?,
+        });
         if uri.scheme() != Some(&Scheme::HTTPS) {
             return Ok(stream.into());
         }
@@ -100,6 +118,29 @@ impl Connector {
         let shaking = timeout(self.connect_timeout, connector.connect(name, TokioIo::new(stream)));
         let stream = shaking.await.map_err(|_| "no TLS handshake in time")?;
         Ok(stream.map_err(|error| explain_tls_error(&error))?.into())
+    }
+
+    async fn race_addresses(&mut self, uri: &Uri) -> Result<Socket, Box<dyn Error + Send + Sync>> {
+        let hosts = self.resolver.resolve(uri.host().unwrap_or_default()).await?;
+        let (Some(port), 2..) = (uri.port_u16(), hosts.len()) else { return self.dial(uri).await };
+        let (mut hosts, mut attempts) = (hosts.into_iter(), FuturesUnordered::new());
+        loop {
+            if let Some(host) = hosts.next() {
+                let uri: Uri = format!("http://{}", SocketAddr::new(host.ip(), port)).parse()?;
+                let mut connector = self.clone();
+                attempts.push(async move { connector.dial(&uri).await });
+            }
+            let has_more = hosts.len() > 0;
+            tokio::select! {
+                biased;
+                Some(dialed) = attempts.next() => {
+                    if dialed.is_ok() || attempts.is_empty() && !has_more {
+                        return dialed;
+                    }
+                }
+                () = sleep(ATTEMPT_DELAY), if has_more => {}
+            }
+        }
     }
 
     async fn dial(&mut self, uri: &Uri) -> Result<Socket, Box<dyn Error + Send + Sync>> {

@@ -5,22 +5,32 @@
 //! place with no time left.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use raft_env::sim;
 use serde::Serialize;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
 
 use crate::counters::GaugeGuard;
 use crate::lane::Lane;
 use crate::problem::{Code, Problem};
 
+/// Viewers leave a quarter of the connections to other requests, but need not leave more than this.
+const VIEWERS_RESERVE_MAX: usize = 2048;
+
+/// Waiting requests leave an eighth of the connections to lanes that are not blocked, or this many.
+const QUEUES_RESERVE_MAX: usize = 512;
+
 #[derive(Debug)]
 pub(crate) struct Admission {
     queues: [Queue; Lane::ALL.len()],
-    /// With so many requests in all lanes, no further one waits. Each holds a connection, and the
-    /// lanes that are not blocked need some too.
+    /// Requests in all lanes, and reads that wait to share the answer to one of them.
+    requests: AtomicUsize,
+    viewers: Arc<Semaphore>,
+    pub(crate) viewers_max: usize,
+    /// Beyond so many requests and viewers, no further request waits.
     pub(crate) requests_max: usize,
 }
 
@@ -50,7 +60,24 @@ impl Admission {
             waiting: AtomicUsize::new(0),
             dropped: AtomicU64::new(0),
         });
-        Self { queues, requests_max: connections_max - connections_max / 8 }
+        let viewers_max = connections_max - VIEWERS_RESERVE_MAX.min(connections_max / 4);
+        let viewers_max = viewers_max.min(Semaphore::MAX_PERMITS);
+        Self {
+            queues,
+            requests: AtomicUsize::new(0),
+            viewers: Arc::new(Semaphore::new(viewers_max)),
+            viewers_max,
+            requests_max: connections_max - QUEUES_RESERVE_MAX.min(connections_max / 8),
+        }
+    }
+
+    /// Counts a request, until the returned value is dropped.
+    pub(crate) fn track_request(&self) -> GaugeGuard<'_> {
+        GaugeGuard::new(&self.requests)
+    }
+
+    pub(crate) fn try_admit_viewer(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.viewers).try_acquire_owned().ok()
     }
 
     /// Takes a place, for as long as the permit is kept. `None` if there is none in time.
@@ -64,13 +91,19 @@ impl Admission {
         if let Ok(place) = queue.free.try_acquire() {
             return Some(place);
         }
-        let requests: usize = self.queues.iter().map(|it| it.in_progress() + it.waiting()).sum();
-        if requests >= self.requests_max {
+        if self.busy_connections() > self.requests_max {
             return None;
         }
         sim::probe("a request waits for a place");
         let _waiting = GaugeGuard::new(&queue.waiting);
         timeout_at(arrived + (deadline - arrived) / 2, queue.free.acquire()).await.ok()?.ok()
+    }
+
+    fn busy_connections(&self) -> usize {
+        let viewers = self.viewers_max - self.viewers.available_permits();
+        // These viewers are among the requests.
+        let joining = self.queues[Lane::Stream as usize].waiting();
+        self.requests.load(Ordering::Relaxed) + viewers.saturating_sub(joining)
     }
 
     /// Counts and refuses a request that has got no place or no connection, and has had no effect.
@@ -120,6 +153,7 @@ mod tests {
     const TIMEOUT: Duration = Duration::from_secs(10);
 
     async fn enter(admission: &Admission, lane: Lane) -> Option<SemaphorePermit<'_>> {
+        let _request = admission.track_request();
         admission.enter(lane, Instant::now(), Instant::now() + TIMEOUT).await
     }
 
@@ -143,10 +177,12 @@ mod tests {
     async fn queue_leaves_connections_to_other_lanes_and_drains() {
         let admission = Admission::new(32);
         let places = fill(&admission, Lane::Operation).await;
+        let in_progress: Vec<_> = places.iter().map(|_| admission.track_request()).collect();
+        let viewers = [(); 5].map(|()| admission.try_admit_viewer().unwrap());
         let mut queue: Vec<_> =
             (0..20).map(|_| Box::pin(enter(&admission, Lane::Operation))).collect();
         queue.retain_mut(|request| request.now_or_never().is_none());
-        assert_eq!(places.len() + queue.len(), 28);
+        assert_eq!(in_progress.len() + viewers.len() + queue.len(), 28);
         assert!(enter(&admission, Lane::Stale).await.is_some());
         drop((places, queue));
         assert!(admission.status_report().values().all(|it| it.in_progress + it.waiting == 0));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_env::sim;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::Forwarder;
 use super::attempt::AttemptResult;
@@ -21,9 +21,7 @@ use crate::request::ClientRequest;
 /// A request with a longer body uses a separate connection, so that it does not hold up others.
 const SHARED_BODY_BYTES_MAX: usize = 16 << 10;
 
-/// Requests stop waiting for a trunk that needs this much longer to open than its round trips. It may
-/// have lost packets, while new connections work.
-const TRUNK_DELAY_MAX: Duration = Duration::from_secs(1);
+const NO_CONNECTION: &str = "no connection in time";
 
 /// The connection of an attempt.
 pub(super) enum Channel {
@@ -65,31 +63,50 @@ impl Forwarder {
     ) -> Result<Channel, AttemptResult> {
         // Half, as for a place in the lane, and not again at each node.
         let wait = if had_no_place { Duration::ZERO } else { request.time_left() / 2 };
-        let (wait_end, round_trip) = (Instant::now() + wait, node.lock_round_trips().latest());
+        let wait_end = Instant::now() + wait;
         if may_share {
             node.trunk().start_opening(request.mux_key());
-            let opening = node.trunk().wait_while_opening(TRUNK_DELAY_MAX + 4 * round_trip);
-            let _ = timeout_at(wait_end, opening).await;
+            // A far node needs most of a request's time for a trunk, but may have an idle connection.
+            let has_shortcut = async {
+                sleep_until(wait_end).await;
+                node.is_healthy()
+            };
+            tokio::select! {
+                biased;
+                () = node.trunk().wait_while_opening() => {}
+                true = has_shortcut => {}
+                _ = timeout_at(request.deadline, self.wait_connect_overdue(node)) => {
+                    return Err(AttemptResult::Withdrawn(NO_CONNECTION));
+                }
+            }
         }
         let separate = async {
             let permit = timeout_at(wait_end, node.connection_permit(lane)).await;
             let permit = permit.map_err(|_| AttemptResult::NoPlace)?;
-            // TCP, TLS and the greeting take a round trip each.
-            let enough = self.try_timeout + 3 * round_trip;
-            let limit = request.time_left().min(enough);
-            match timeout(limit, node.pool().checkout(Some(permit))).await {
-                Ok(Ok(connection)) => Ok(Channel::Separate(connection)),
-                Ok(Err(error)) => Err(AttemptResult::Unreachable(error.to_string())),
-                Err(_) if limit == enough => {
-                    Err(AttemptResult::Unreachable(format!("no connection within {limit:.1?}")))
-                }
-                Err(_) => Err(AttemptResult::Withdrawn("no connection in time")),
+            let overdue = self.wait_connect_overdue(node);
+            tokio::select! {
+                biased;
+                opened = node.pool().checkout(Some(permit)) => match opened {
+                    Ok(connection) => Ok(Channel::Separate(connection)),
+                    Err(error) => Err(AttemptResult::Unreachable(error.to_string())),
+                },
+                () = overdue => Err(AttemptResult::Unreachable(NO_CONNECTION.to_owned())),
+                () = sleep_until(request.deadline) => Err(AttemptResult::Withdrawn(NO_CONNECTION)),
             }
         };
         tokio::select! {
             biased;
             trunk = node.trunk().wait_open(), if may_share => Ok(Channel::Trunk(trunk)),
             separate = separate => separate,
+        }
+    }
+
+    async fn wait_connect_overdue(&self, node: &Node) {
+        // TCP, TLS and the greeting take a round trip each.
+        let round_trips = 3 * node.lock_round_trips().latest();
+        sleep(self.try_timeout + round_trips).await;
+        if self.patience.with_far_nodes {
+            self.prober.wait_outpaced(node).await;
         }
     }
 
@@ -111,7 +128,7 @@ impl Forwarder {
             }
             // A node that is down raises no further alarm.
             () = self.prober.wait_outpaced(node), if node.is_down() => {
-                AttemptResult::Unreachable("no connection in time".to_owned())
+                AttemptResult::Unreachable(NO_CONNECTION.to_owned())
             }
         }
     }

@@ -38,6 +38,9 @@ pub(crate) struct Failures {
     pub(crate) had_no_place: bool,
     /// The next attempt cannot use the trunk.
     pub(crate) needs_separate: bool,
+    /// Only chooses the wording: the outcome comes from [`RetryState`].
+    was_sent: bool,
+    was_unreachable: bool,
     last_refusal: Option<Box<Rejection>>,
     last_error: Option<String>,
 }
@@ -45,6 +48,13 @@ pub(crate) struct Failures {
 impl Failures {
     pub(crate) fn record(&mut self, node: &Arc<Node>, result: AttemptResult) {
         self.count += 1;
+        match result {
+            AttemptResult::Unreachable(_) => self.was_unreachable = true,
+            AttemptResult::NoPlace
+            | AttemptResult::Withdrawn(_)
+            | AttemptResult::Diverted { .. } => {}
+            _ => self.was_sent = true,
+        }
         if result.leaves_stalled() {
             self.stalled.insert(node);
         }
@@ -79,6 +89,10 @@ impl Failures {
         self.last_error = Some(error);
     }
 
+    pub(crate) const fn lacked_only_a_place(&self) -> bool {
+        self.had_no_place && !self.was_sent
+    }
+
     pub(crate) fn into_response(
         self,
         request: &ClientRequest,
@@ -98,6 +112,9 @@ impl Failures {
         };
         let (code, more) = match limit {
             Limit::Policy => (Code::NoNodeReachable, ""),
+            Limit::Deadline if self.was_unreachable && !self.was_sent => {
+                (Code::NoNodeReachable, "")
+            }
             Limit::Deadline => (Code::DeadlinePassed, ""),
             Limit::Budget => (
                 Code::NoNodeReachable,

@@ -49,7 +49,7 @@ impl Forwarder {
         if self.nodes.is_in_other_cluster(node) {
             return AttemptResult::Unreachable(format!("{}: {FOREIGN}", node.address()));
         }
-        let (attempt, waiting) = (node.start_attempt(), node.track_pending());
+        let (attempt, waiting) = (node.start_attempt(), node.track_pending(lane));
         let channel = self.connect(node, request, lane, failures).await;
         let (led_by, time_left) = (self.nodes.last_leader(), request.time_left());
         let tried = match channel {
@@ -169,12 +169,12 @@ impl Forwarder {
         })
     }
 
-    /// Resolves, after a try timeout at the earliest, when the node no longer leads, or the trunk with
-    /// the write answers no ping.
+    /// Resolves, after a try timeout at the earliest, when the node is down or no longer leads, or
+    /// the trunk with the write answers no ping.
     async fn wait_leader_lost(&self, node: &Node, trunk: Option<Arc<Trunk>>) -> AttemptResult {
         let deposed = async {
             sleep(self.try_timeout.saturating_sub(SLOW)).await;
-            while self.nodes.is_leader(node) {
+            while self.nodes.is_leader(node) && !node.is_down() {
                 sim::probe("a write stays with a slow leader");
                 sleep(LEADER_CHECK_PAUSE).await;
             }
@@ -187,7 +187,7 @@ impl Forwarder {
         };
         tokio::select! {
             biased;
-            () = deposed => AttemptResult::Abandoned("the node no longer leads".to_owned()),
+            () = deposed => AttemptResult::Abandoned("the node is down, or no longer leads".to_owned()),
             () = dead => AttemptResult::Broken(format!("no answer within {:?}", self.try_timeout)),
         }
     }

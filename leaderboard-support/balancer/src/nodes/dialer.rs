@@ -9,6 +9,7 @@ use leaderboard_app_http::address::NodeAddress;
 use leaderboard_app_http::connector::{Connector, HttpConnection};
 use raft_env::net::root_cause;
 use raft_env::sync::lock;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// For so long, further requests share a failure, so that a dead node costs no connect for each of
@@ -20,6 +21,8 @@ pub(crate) struct Dialer {
     connector: Connector,
     pub(crate) address: NodeAddress,
     last_failure: Mutex<Option<(Instant, ConnectError)>>,
+    /// Connects that are older than this begin anew when it is set.
+    restart_age: watch::Sender<Duration>,
 }
 
 /// Why there is no connection. The node has seen no request.
@@ -32,7 +35,12 @@ pub(crate) struct ConnectError {
 
 impl Dialer {
     pub(crate) fn new(connector: Connector, address: NodeAddress) -> Arc<Self> {
-        Arc::new(Self { connector, address, last_failure: Mutex::new(None) })
+        Arc::new(Self {
+            connector,
+            address,
+            last_failure: Mutex::new(None),
+            restart_age: watch::Sender::default(),
+        })
     }
 
     pub(crate) async fn connect(&self) -> Result<HttpConnection, ConnectError> {
@@ -41,11 +49,30 @@ impl Dialer {
         {
             return Err(error.clone());
         }
-        self.connector.connect(&self.address).await.map_err(|error| {
+        self.connect_with_restarts().await.map_err(|error| {
             let error = ConnectError::new(error.get_ref().map_or(&error, |inner| inner));
             *lock(&self.last_failure) = Some((Instant::now(), error.clone()));
             error
         })
+    }
+
+    /// For when the node is back: a connect from its outage may hang while new ones work.
+    pub(crate) fn restart_older_than(&self, age: Duration) {
+        self.restart_age.send_replace(age);
+    }
+
+    async fn connect_with_restarts(&self) -> std::io::Result<HttpConnection> {
+        let mut age = self.restart_age.subscribe();
+        loop {
+            let begun = Instant::now();
+            let outdated =
+                async { while age.changed().await.is_ok() && begun.elapsed() < *age.borrow() {} };
+            tokio::select! {
+                biased;
+                connected = self.connector.connect(&self.address) => return connected,
+                () = outdated => {}
+            }
+        }
     }
 }
 

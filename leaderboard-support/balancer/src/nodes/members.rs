@@ -227,7 +227,7 @@ impl MemberDiscovery {
                 match view {
                     Ok(_) => node.set_refuses_key(false),
                     Err(ViewError::Refused(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)) => {
-                        node.set_refuses_key(has_key)
+                        node.set_refuses_key(has_key);
                     }
                     Err(_) => {}
                 }

@@ -50,6 +50,7 @@ pub(crate) struct Node {
     has_left: watch::Sender<bool>,
     /// The node has refused `--nodes-key`.
     refuses_key: AtomicBool,
+    dialer: Arc<Dialer>,
     trunk: TrunkSlot,
     pool: Pool,
     /// For the connections of `pool`.
@@ -64,7 +65,7 @@ pub(crate) struct Node {
     /// Wakes them when it stops answering probes.
     fell_silent: Notify,
     /// Attempts whose answer has not begun.
-    waiting: AtomicUsize,
+    waiting: [AtomicUsize; Lane::ALL.len()],
     in_flight: AtomicUsize,
     attempts: AtomicU64,
     failures: AtomicU64,
@@ -87,14 +88,15 @@ impl Node {
             has_left: watch::Sender::new(false),
             refuses_key: AtomicBool::new(false),
             trunk: TrunkSlot::new(Arc::clone(&dialer)),
-            pool: Pool::new(dialer),
+            pool: Pool::new(Arc::clone(&dialer)),
+            dialer,
             permits: Lane::ALL.map(|lane| Arc::new(Semaphore::new(lane.connections_per_node()))),
             probe_pool,
             health: Mutex::new(Health::new(Instant::now())),
             needs_probe: Notify::new(),
             was_overtaken: Notify::new(),
             fell_silent: Notify::new(),
-            waiting: AtomicUsize::new(0),
+            waiting: Default::default(),
             in_flight: AtomicUsize::new(0),
             attempts: AtomicU64::new(0),
             failures: AtomicU64::new(0),
@@ -166,7 +168,15 @@ impl Node {
 
     /// The number of requests whose answer has not begun.
     pub(crate) fn pending_count(&self) -> usize {
-        self.waiting.load(Ordering::Relaxed)
+        self.waiting.iter().map(|count| count.load(Ordering::Relaxed)).sum()
+    }
+
+    /// Whether the lane has no free connection here, or half of its reads are here. A node that has just
+    /// frozen would otherwise get all places before a probe notices it.
+    pub(crate) fn is_crowded(&self, lane: Lane) -> bool {
+        let pending = self.waiting[lane as usize].load(Ordering::Relaxed);
+        self.permits[lane as usize].available_permits() == 0
+            || lane != Lane::Write && pending > lane.places() / 2
     }
 
     pub(crate) const fn trunk(&self) -> &TrunkSlot {
@@ -194,6 +204,7 @@ impl Node {
     pub(crate) fn mark_moved(&self) {
         self.invalidate_connections();
         self.probe_pool.invalidate();
+        self.dialer.restart_older_than(Duration::ZERO);
     }
 
     fn invalidate_connections(&self) {
@@ -211,6 +222,11 @@ impl Node {
 
     pub(crate) fn is_healthy(&self) -> bool {
         self.lock_health().breaker().availability == Availability::In
+    }
+
+    /// Whether the node is a good first choice for a request.
+    pub(crate) fn can_serve(&self) -> bool {
+        self.is_healthy() && !self.has_no_leader() && !self.is_half_open_and_busy()
     }
 
     pub(crate) fn is_down(&self) -> bool {
@@ -233,7 +249,7 @@ impl Node {
     /// A node that was out gets one request at a time until it has answered one: probes show little
     /// about a node that hangs.
     pub(crate) fn is_half_open_and_busy(&self) -> bool {
-        self.waiting.load(Ordering::Relaxed) > 0 && self.lock_health().breaker().is_half_open
+        self.lock_health().breaker().is_half_open && self.pending_count() > 0
     }
 
     /// Judges the node by this observation, and carries out the verdict.
@@ -268,6 +284,8 @@ impl Node {
             }
             Some(Change::Returned { down_for }) => {
                 info!(target: LOG, %node, ?down_for, "node answers again");
+                // A connect takes up to three round trips.
+                self.dialer.restart_older_than(4 * self.lock_round_trips().latest());
             }
             None => {}
         }
@@ -322,8 +340,8 @@ impl Node {
     }
 
     /// Counts one request that waits for its answer to begin, until the returned value is dropped.
-    pub(crate) fn track_pending(&self) -> GaugeGuard<'_> {
-        GaugeGuard::new(&self.waiting)
+    pub(crate) fn track_pending(&self, lane: Lane) -> GaugeGuard<'_> {
+        GaugeGuard::new(&self.waiting[lane as usize])
     }
 
     /// A copy of everything, for status.

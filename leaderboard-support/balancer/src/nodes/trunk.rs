@@ -22,13 +22,18 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// upgraded. The same before trying again without a key.
 const PAUSE_WITHOUT_MUX: Duration = Duration::from_secs(30);
 
+/// How much longer than its four round trips an opening may take while the node answers probes.
+const OPEN_DELAY_MAX: Duration = Duration::from_millis(500);
+
 /// For so long, one ping stands for those of all waiting requests.
 const PING_AGE_MAX: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(crate) struct Trunk {
     pub(crate) client: MuxClient,
-    pinged_at: Mutex<Option<Instant>>,
+    /// Held by the one request that pings.
+    pinger: Mutex<()>,
+    pinged_at: watch::Sender<Option<Instant>>,
 }
 
 /// Holds the trunk to one node.
@@ -50,20 +55,30 @@ enum State {
     Opening {
         since: Instant,
     },
-    /// Opening after a refusal. It will probably fail again, so no request waits for it.
-    Retrying,
+    /// Opening after a refusal, or for too long. It will probably fail, so no request waits for it.
+    Doubtful,
     Open(Arc<Trunk>),
 }
 
 impl Trunk {
     /// Waits for any answer of the node, or until the trunk takes no more requests.
     pub(crate) async fn ping(&self) {
-        let mut pinged_at = self.pinged_at.lock().await;
-        if pinged_at.is_none_or(|at| at.elapsed() > PING_AGE_MAX) {
+        let mut pinged_at = self.pinged_at.subscribe();
+        if pinged_at.borrow_and_update().is_some_and(|at| at.elapsed() <= PING_AGE_MAX) {
+            return;
+        }
+        let pinging = async {
+            let _pinger = self.pinger.lock().await;
             let (target, headers) = (&PathAndQuery::from_static(LIVEZ.pattern), &HeaderMap::new());
             let ping = RequestHead { method: &Method::GET, target, headers, instead: None };
             let _ = self.client.exchange(&ping, &[]).await;
-            *pinged_at = Some(Instant::now());
+            self.pinged_at.send_replace(Some(Instant::now()));
+        };
+        // All wake together. Handing the lock on would take a round of the scheduler for each.
+        tokio::select! {
+            biased;
+            _ = pinged_at.changed() => {}
+            () = pinging => {}
         }
     }
 }
@@ -89,7 +104,7 @@ impl TrunkSlot {
                 State::Refused { needs_key: true, .. } if key.is_some() => {
                     State::Opening { since: now }
                 }
-                State::Refused { until, .. } if now >= *until => State::Retrying,
+                State::Refused { until, .. } if now >= *until => State::Doubtful,
                 _ => return false,
             };
             true
@@ -102,11 +117,24 @@ impl TrunkSlot {
         }
     }
 
-    /// Waits for the end of the current opening, but only until that has lasted for `limit`.
-    pub(crate) async fn wait_while_opening(&self, limit: Duration) {
+    /// Waits for the end of the current opening, unless that is doubtful.
+    pub(crate) async fn wait_while_opening(&self) {
         let mut state = self.state.subscribe();
-        let State::Opening { since } = *state.borrow_and_update() else { return };
-        let _ = timeout_at(since + limit, state.changed()).await;
+        if matches!(*state.borrow_and_update(), State::Opening { .. }) {
+            let _ = state.changed().await;
+        }
+    }
+
+    /// The node has passed a probe in this time, so an opening that takes much longer is stuck.
+    pub(crate) fn on_probe_passed(&self, round_trip: Duration) {
+        let limit = OPEN_DELAY_MAX + 4 * round_trip;
+        self.state.send_if_modified(|state| {
+            let is_stuck = matches!(state, State::Opening { since } if since.elapsed() > limit);
+            if is_stuck {
+                *state = State::Doubtful;
+            }
+            is_stuck
+        });
     }
 
     /// Waits until the trunk is open.
@@ -150,7 +178,11 @@ async fn open(dialer: &Dialer, key: Option<HeaderValue>) -> State {
     match timeout_at(end, MuxClient::open_on(connection, &dialer.address, key)).await {
         Ok(Ok(Some(client))) => {
             debug!(target: "leaderboard_app::balancer::line", node = %dialer.address, "a trunk is open");
-            State::Open(Arc::new(Trunk { client, pinged_at: Mutex::new(None) }))
+            State::Open(Arc::new(Trunk {
+                client,
+                pinger: Mutex::new(()),
+                pinged_at: watch::Sender::new(None),
+            }))
         }
         Ok(Ok(None)) => refused(PAUSE_WITHOUT_MUX, false),
         Ok(Err(error)) if !has_key && error.kind() == ErrorKind::PermissionDenied => {

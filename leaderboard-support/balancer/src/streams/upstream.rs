@@ -119,7 +119,7 @@ impl Upstream {
                     sleep(with_jitter(PAUSE)).await;
                 }
                 Err(OpenError::Unavailable) if Instant::now() < deadline => {
-                    sleep(with_jitter(BACKOFF)).await
+                    sleep(with_jitter(BACKOFF)).await;
                 }
                 opened => return opened,
             }

@@ -33,6 +33,8 @@ pub(crate) struct ConnectionLimit {
     grace: Duration,
     began: Instant,
     arrivals: AtomicU64,
+    /// The next search for idle connections is due at this time, or at this number of arrivals.
+    next_search: Mutex<(Instant, u64)>,
     taken: Mutex<HashMap<u64, Arc<Connection>>>,
 }
 
@@ -71,6 +73,7 @@ impl ConnectionLimit {
             grace,
             began: Instant::now(),
             arrivals: AtomicU64::new(0),
+            next_search: Mutex::new((Instant::now(), 0)),
             taken: Mutex::default(),
         })
     }
@@ -111,12 +114,18 @@ impl ConnectionLimit {
         let grace = u64::try_from(self.grace.as_millis()).unwrap_or(u64::MAX);
         let Some(latest) = self.elapsed_ms().checked_sub(grace) else { return };
         let taken = self.lock_slots();
+        let count = (taken.len() / EVICTED_SHARE).max(1);
+        let (now, arrivals) = (Instant::now(), self.arrivals.load(Ordering::Relaxed));
+        let (due_at, due_arrivals) = &mut *raft_env::sync::lock(&self.next_search);
+        if now < *due_at && arrivals < *due_arrivals {
+            return; // The last search has found too few, or those are still closing.
+        }
+        (*due_at, *due_arrivals) = (now + LOOK_INTERVAL, arrivals + count as u64);
         let idle = taken.iter().filter(|(_, connection)| connection.is_idle());
         let mut idle: Vec<_> = idle
             .map(|(number, connection)| (connection.idle_since.load(Ordering::Relaxed), number))
             .filter(|(since, _)| *since <= latest)
             .collect();
-        let count = (taken.len() / EVICTED_SHARE).max(1);
         if count < idle.len() {
             idle.select_nth_unstable(count);
             idle.truncate(count);
@@ -274,14 +283,16 @@ mod tests {
         assert_eq!(limit.lock_slots().len(), 3, "who has left is forgotten");
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn one_search_makes_room_for_a_share_of_the_limit() {
         let (limit, mut slots) = (ConnectionLimit::with_grace(300, Duration::ZERO), Vec::new());
         for _ in 0..300 {
             slots.push(acquire_slot(&limit).await);
         }
         limit.evict_idlest();
-        slots.retain(|slot| slot.wait_evicted().now_or_never().is_some());
+        let _busy = [0, 1, 2].map(|at| slots[at].mark_busy());
+        limit.evict_idlest();
+        slots.retain(|slot| slot.connection.leave.notified().now_or_never().is_some());
         assert_eq!(slots.iter().map(|slot| slot.number).collect::<Vec<_>>(), [0, 1, 2]);
     }
 

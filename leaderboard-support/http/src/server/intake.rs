@@ -26,21 +26,21 @@ use tokio::time::{Instant, sleep};
 use crate::connection::slots::Slot;
 
 /// Fewer turns make the batches to the nodes smaller, and more let work in progress wait longer.
-const TURNS: usize = 128;
+const TURNS: usize = 256;
 
 /// Beyond this delay the newest requests go first (adaptive LIFO). In order of arrival, all of them
 /// might get their turn only when their callers have given up.
 const LIFO_DELAY: Duration = Duration::from_millis(250);
 
 /// Even then the oldest request gets one of so many turns, so that none starves.
-const OLDEST_SHARE: u64 = 4;
+const OLDEST_SHARE: u64 = 8;
 
 /// So many connections are accepted between two pauses.
 pub(super) const ACCEPT_BATCH: usize = 32;
 
 /// A shorter pause is below the resolution of timers, and a longer one would starve new clients.
 const ACCEPT_PAUSE_MIN: Duration = Duration::from_millis(1);
-const ACCEPT_PAUSE_MAX: Duration = Duration::from_millis(100);
+const ACCEPT_PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// Other tasks may keep the scheduler busy for ever, and must not stop the intake.
 const YIELDS_MAX: usize = 64;

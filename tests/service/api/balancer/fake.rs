@@ -121,6 +121,7 @@ struct SharedState {
     probes: Mutex<ProbeReply>,
     was_probed: AtomicBool,
     knows_trunks: AtomicBool,
+    ignores_upgrades: AtomicBool,
     trunks: AtomicU64,
     /// Trunks up to this number answer nothing.
     dead_trunks: AtomicU64,
@@ -160,6 +161,7 @@ impl Node {
             probes: Mutex::new(ProbeReply::Ready),
             was_probed: AtomicBool::new(false),
             knows_trunks: AtomicBool::new(false),
+            ignores_upgrades: AtomicBool::new(false),
             trunks: AtomicU64::new(0),
             dead_trunks: AtomicU64::new(0),
             connections: AtomicU64::new(0),
@@ -232,6 +234,10 @@ impl Node {
         self.desk.connections.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn ignore_upgrades(&self) {
+        self.desk.ignores_upgrades.store(true, Ordering::Relaxed);
+    }
+
     /// The open trunks lose all requests from now on, pings too.
     pub(crate) fn silence_trunks(&self) {
         self.desk.dead_trunks.store(self.desk.trunks.load(Ordering::Relaxed), Ordering::Relaxed);
@@ -295,6 +301,9 @@ async fn handle(
         return Ok(named(answer_probe(probes, is_greeting, is_read).await));
     }
     if is_node && request.uri().path() == "/v1/trunk" {
+        if desk.ignores_upgrades.load(Ordering::Relaxed) {
+            return std::future::pending().await;
+        }
         if !desk.knows_trunks.load(Ordering::Relaxed) {
             return Ok(empty_response(StatusCode::NOT_FOUND));
         }

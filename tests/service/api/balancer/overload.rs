@@ -72,6 +72,21 @@ fn burst_waits_for_the_trunk_and_opens_no_other_connection() {
     });
 }
 
+#[test]
+fn node_whose_upgrade_hangs_is_used_after_the_next_probe() {
+    simulate(async {
+        let node = Node::replying_with_name("a").await;
+        node.ignore_upgrades();
+        let front = TestBalancer::with_flags(&[&node], "--try-timeout 200ms").await;
+        let begun = Instant::now();
+        for _ in 0..3 {
+            assert_eq!(front.post("/add_vote", "{}").await.text(), "a");
+        }
+        assert!(begun.elapsed() < Duration::from_secs(2));
+        assert_eq!(front.ejections().await, 0);
+    });
+}
+
 /// A node sends this 421 also after it has run the request.
 #[test]
 fn write_diverted_from_the_trunk_is_never_denied() {
