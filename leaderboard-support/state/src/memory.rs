@@ -1,11 +1,18 @@
 //! How much memory the state takes, and which writes add to it. The figures are counted, not asked
 //! of the allocator, which keeps freed pages: so they fall as soon as a board is deleted.
 
-use crate::board::{BoardState, Submission};
+use crate::board::{BoardState, SeasonState, Submission};
+use crate::board_rules::Rules;
+use crate::calendar::Window;
 use crate::leaderboard::Leaderboard;
-use crate::log::model::{Action, Command, RestoreStep};
+use crate::log::model::{Action, Command, Presence, RestoreStep};
+use crate::ranking::arc_allocation_size;
 use crate::ranking::standings::Standings;
 use crate::staging::{Staging, sanctions_bytes};
+
+/// The memory of a day, week or month without rows.
+const EMPTY_SEASON_BYTES: usize =
+    size_of::<SeasonState>() + arc_allocation_size("2026-12-18".len());
 
 /// An estimate of the memory of the state, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,6 +56,30 @@ impl Leaderboard {
         let large_keys = self.keys().batches().large_batch_bytes() as u64;
         Footprint { boards: boards as u64, keys: self.keys().memory_bytes() as u64, large_keys }
     }
+
+    /// The most memory that time alone can add to the boards, as empty days, weeks and months.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn calendar_bytes(&self) -> u64 {
+        self.names_and_boards().1.values().map(|board| calendar_bytes(&board.rules)).sum()
+    }
+}
+
+/// The memory of all empty calendar seasons that these rules keep at a time. The seasons that a
+/// board has are not deducted: those with players stay beside the empty ones.
+fn calendar_bytes(rules: &Rules) -> u64 {
+    let seasons = |window| {
+        let days_min = match window {
+            Window::Day => 1,
+            Window::Week => 7,
+            Window::Month => 28,
+        };
+        // A season that gets its seal pushes out an older one only when the next season ends.
+        let grace = rules.extra.seal_after_seconds;
+        let unsealed = grace.map_or(0, |seconds| seconds.div_ceil(days_min * 86_400) + 1);
+        1 + u64::from(unsealed) + u64::from(rules.seasons_kept)
+    };
+    rules.windows.iter().map(seasons).sum::<u64>() * EMPTY_SEASON_BYTES as u64
 }
 
 impl Command<'_> {
@@ -72,6 +103,44 @@ fn name_growth(state: &Leaderboard, player: &str, name: &str) -> Growth {
 }
 
 impl Action<'_> {
+    /// Whether [`Action::calendar_growth`] is above zero for any state.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_grow_calendar(&self) -> bool {
+        match self {
+            Self::SetBoard { rules, .. } => match rules.basic.windows {
+                Some(windows) => windows.iter().next().is_some(),
+                None => {
+                    rules.basic.seasons_kept.is_some()
+                        || rules.extra.seal_after_seconds.flatten().is_some()
+                }
+            },
+            Self::Restore { step: RestoreStep::Finish { .. }, .. } => true,
+            _ => false,
+        }
+    }
+
+    /// The bytes that this action adds to [`Leaderboard::calendar_bytes`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn calendar_growth(&self, state: &Leaderboard) -> u64 {
+        let rules_of = |board: &str| state.names_and_boards().1.get(board).map(|it| &it.rules);
+        let (board, after) = match *self {
+            Self::SetBoard { board, presence, ref rules } => match (rules_of(board), presence) {
+                (Some(_), Presence::Absent) | (None, Presence::Present) => return 0,
+                (old, _) => {
+                    (board, calendar_bytes(&rules.applied_to(old.unwrap_or(&Rules::default()))))
+                }
+            },
+            Self::Restore { board, step: RestoreStep::Finish { .. } } => {
+                let staged = state.stagings.get(board).and_then(|it| it.board.as_ref());
+                (board, staged.map_or(0, |it| calendar_bytes(&it.rules)))
+            }
+            _ => return 0,
+        };
+        after.saturating_sub(rules_of(board).map_or(0, calendar_bytes))
+    }
+
     pub(crate) fn growth(&self, state: &Leaderboard) -> Growth {
         match *self {
             Self::Restore {
@@ -110,6 +179,7 @@ impl Action<'_> {
                     board.open.iter().chain(&board.ended).find(|it| it.matches_name_or_alias(name));
                 season.map(|season| growth(&season.standings, score))
             }
+            Self::SetBoard { .. } if self.calendar_growth(state) > 0 => Some(Growth::Update),
             _ => None,
         };
         most.unwrap_or(Growth::None)

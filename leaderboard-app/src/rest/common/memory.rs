@@ -21,6 +21,7 @@ use super::problem::{Code, Problem};
 use super::request::Deadline;
 use crate::member_metadata;
 
+mod calendar;
 mod limit;
 
 use limit::Limit;
@@ -112,6 +113,8 @@ pub(crate) struct MemoryBudget {
     unmeasured_keys: AtomicU64,
     /// How many bytes the writes in progress may need.
     pending: AtomicU64,
+    /// How many bytes of calendar seasons the writes in progress add.
+    pending_calendar: AtomicU64,
     imports: Arc<Semaphore>,
 }
 
@@ -119,11 +122,15 @@ pub(crate) struct MemoryBudget {
 pub(crate) struct Reservation<'a> {
     memory: &'a MemoryBudget,
     bytes: u64,
+    calendar_bytes: u64,
 }
 
 impl Drop for Reservation<'_> {
     fn drop(&mut self) {
         self.memory.pending.fetch_sub(self.bytes, Relaxed);
+        if self.calendar_bytes > 0 {
+            self.memory.pending_calendar.fetch_sub(self.calendar_bytes, Relaxed);
+        }
     }
 }
 
@@ -158,6 +165,7 @@ impl MemoryBudget {
             credit: AtomicU64::new(0),
             unmeasured_keys: AtomicU64::new(0),
             pending: AtomicU64::new(0),
+            pending_calendar: AtomicU64::new(0),
             imports: Arc::new(Semaphore::new(
                 (own_max / LIMIT_PER_IMPORT).clamp(1, IMPORTS_MAX) as usize
             )),
@@ -269,10 +277,29 @@ impl MemoryBudget {
         key: Option<&IdempotencyKey>,
         deadline: Deadline,
     ) -> Result<Reservation<'_>, Problem> {
+        let mut reservation = self.reserve_growth(raft, command, key, deadline).await?;
+        if command.action.may_grow_calendar() {
+            let state = raft.read_within(Consistency::Linearizable, deadline.remaining()).await;
+            let state = state.map_err(Problem::from_read_error)?;
+            if !key.is_some_and(|key| state.keys().knows(key)) {
+                reservation.add_calendar_seasons(&command.action, &state)?;
+            }
+        }
+        Ok(reservation)
+    }
+
+    /// Reserves the memory that a write takes at once.
+    async fn reserve_growth(
+        &self,
+        raft: &RaftHandle<Leaderboard>,
+        command: &Command<'_>,
+        key: Option<&IdempotencyKey>,
+        deadline: Deadline,
+    ) -> Result<Reservation<'_>, Problem> {
         let bytes = peak_bytes_for_state(max_growth_bytes(command) as u64);
         let admitted = |bytes| {
             self.pending.fetch_add(bytes, Relaxed);
-            Ok(Reservation { memory: self, bytes })
+            Ok(Reservation { memory: self, bytes, calendar_bytes: 0 })
         };
         let key_bytes = key.map_or(0, |key| KEY_BYTES + key.as_str().len() as u64);
         let cost = bytes + key_bytes;
