@@ -90,6 +90,13 @@ impl Boards {
     pub(crate) fn memory_bytes(&self) -> usize {
         self.0.values().map(|it| it.memory_bytes.get_or_init(|| it.board.memory_bytes())).sum()
     }
+
+    /// The names of the boards whose digest and size are cached.
+    #[cfg(test)]
+    pub(crate) fn cached(&self) -> Vec<&str> {
+        let is_cached = |it: &&Entry| it.digest.get().is_some() && it.memory_bytes.get().is_some();
+        self.0.values().filter(is_cached).map(|it| it.board.id.as_str()).collect()
+    }
 }
 
 impl FromIterator<BoardState> for Boards {

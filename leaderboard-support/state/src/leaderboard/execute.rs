@@ -249,7 +249,11 @@ impl Leaderboard {
 
     fn turn(&mut self, by: ApplyContext) -> Outcome {
         self.collector.request_collection();
-        self.move_seasons(by, |board, _| board.roll_over_seasons(by))
+        for board in self.boards.filter_mut(|it| it.is_affected(None, by)) {
+            board.roll_over_seasons(by);
+            board.remove_banned(&self.names, &self.bans, by);
+        }
+        Ok(Applied::Done)
     }
 
     fn renew_zone(&mut self, zone: &Zone, version: Version, by: ApplyContext) -> Outcome {

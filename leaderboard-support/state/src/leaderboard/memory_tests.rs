@@ -2,11 +2,14 @@
 
 use std::num::NonZeroU64;
 
+use raft_state_machine::{AppliedEntry, Timestamp};
+
 use super::test_cluster::*;
+use super::tests::log_position;
 use crate::board::{BoardState, Submission};
 use crate::log::model::Presence;
 use crate::memory::Growth::{self, New, Update};
-use crate::model::{Action, Command, RestoreStep, RulesChange};
+use crate::model::{Action, Command, RestoreStep, RulesChange, Version};
 use crate::types::Score;
 
 impl Cluster {
@@ -96,4 +99,39 @@ fn footprint_counts_each_board_and_each_sanction() {
     let ban = cluster.state.sanctions_bytes();
     assert!(ban > "stranger".len(), "{ban}");
     assert_eq!(cluster.state.footprint().boards, expected + ban as u64);
+}
+
+#[test]
+fn rules_grow_only_if_they_keep_more_calendar_seasons() {
+    let cluster = Cluster::new();
+    let keep = |seasons| {
+        let mut rules = RulesChange::default();
+        rules.basic.seasons_kept = Some(seasons);
+        cluster.growth(Action::SetBoard { board: "b", presence: Presence::Present, rules })
+    };
+    assert_eq!([9, 10, 11].map(keep), [Growth::None, Growth::None, Update]);
+}
+
+#[test]
+fn restore_grows_the_calendar_unless_it_replaces_as_much() {
+    let mut cluster = Cluster::new();
+    for (board, expected) in [("b", 0), ("copy", cluster.state.calendar_bytes())] {
+        let step = cluster.stage(board, &cluster.parts(board), board == "b").unwrap();
+        let finish = Action::Restore { board, step };
+        assert!(finish.may_grow_calendar());
+        assert_eq!(finish.calendar_growth(&cluster.state), expected);
+    }
+}
+
+#[test]
+fn ban_and_turn_keep_the_caches_of_other_boards() {
+    for (action, later_ms) in [(Action::plain_ban("ann"), 0), (Action::Turn, 86_400_000)] {
+        let Cluster { mut state, index, now } = Cluster::new();
+        let _ = (state.digest(), state.footprint());
+        assert_eq!(state.boards.cached(), ["b", "default"]);
+        let command = Command::from(action).encode(Version::NEWEST);
+        let entry = AppliedEntry::new(log_position(index + 1), Timestamp(now + later_ms), command);
+        state.apply_entry(&entry).outcome().unwrap();
+        assert_eq!(state.boards.cached(), ["default"]);
+    }
 }
