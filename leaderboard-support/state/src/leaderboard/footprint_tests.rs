@@ -122,8 +122,13 @@ impl Game {
         for player in &self.sample(100) {
             self.apply(Action::HidePlayer { player, reason });
         }
-        for player in &self.sample(1000) {
-            self.apply(Action::HideScores { board: "all", season: None, player, reason });
+        let mut rules = RulesChange::default();
+        rules.basic.windows = Some(Window::ALL.into_iter().take(self.random.usize(..4)).collect());
+        self.create("cup", rules);
+        let players = self.sample(1000);
+        self.submit("cup", &players, None);
+        for player in &players {
+            self.apply(Action::HideScores { board: "cup", season: None, player, reason });
         }
     }
 
@@ -235,4 +240,27 @@ fn footprint_of_mixed_shapes_survives_a_load() {
             [Leagues, RandomPlayers, OldSeasons, Metadata, DisplayNames, HiddenRows, Removals];
         all.into_iter().filter(|_| random.bool()).collect()
     });
+}
+
+#[test]
+fn footprint_of_idle_board_grows_by_at_most_its_calendar_bytes() {
+    for seed in 0..test_size::share(16) {
+        let mut game = Game::new(seed);
+        let mut rules = RulesChange::default();
+        rules.basic.windows = Some(Window::ALL.into_iter().skip(game.random.usize(..3)).collect());
+        rules.basic.seasons_kept = Some(game.random.u16(..6));
+        let grace = game.random.u32(..80) * 43_200;
+        rules.extra.seal_after_seconds = Some(game.random.bool().then_some(grace));
+        game.create("cup", rules);
+        for _ in 0..game.random.usize(..10) {
+            game.now += DAY_MS;
+            game.submit("cup", &["ann".to_owned()], None);
+        }
+        let bound = game.state.footprint().boards + game.state.calendar_bytes();
+        for day in 0..300 {
+            game.now += DAY_MS;
+            game.apply(Action::Turn);
+            assert!(game.state.footprint().boards <= bound, "seed {seed}, day {day}");
+        }
+    }
 }

@@ -74,11 +74,12 @@ impl Leaderboard {
             Some(season) => board.unsealed_season_mut(season).map(|_| Rankings::Season(season))?,
         };
         let time = by.score_time.unwrap_or(by.now); // `now` stands still for a board from the past.
-        let (hiding, mut rows) = (reason.map(|it| Hiding { reason: it.into(), time }), 0);
+        let mut rows = 0;
         board.change_hiding(names, (names.number_of(player), player), rankings, by, |it| {
-            rows += u64::from(hiding.is_some() || it.score.is_some() || it.ban && lifts_ban);
+            rows += u64::from(reason.is_some() || it.score.is_some() || it.ban && lifts_ban);
             it.ban &= !lifts_ban;
-            it.score.clone_from(&hiding);
+            // Each row owns its reason, as it does after a snapshot is loaded.
+            it.score = reason.map(|reason| Hiding { reason: reason.into(), time });
         });
         match (rows, reason) {
             (0, Some(_)) => Err(Refusal::UnknownPlayer),

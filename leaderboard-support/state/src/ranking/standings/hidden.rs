@@ -108,7 +108,6 @@ impl Standings {
     }
 }
 
-/// Rows that were hidden together share their reason only until a snapshot is loaded, so each counts it.
 fn reason_bytes(hidden_by: &HiddenBy) -> usize {
     hidden_by.score.as_ref().map_or(0, |hiding| arc_allocation_size(hiding.reason.len()))
 }
