@@ -20,18 +20,18 @@ const LARGE: u64 = 1 << 30;
 const SMALL: u64 = 2 << 20;
 
 /// The directories and addresses of four nodes, of which the first `voters` bootstrap a cluster.
-struct Plan {
+pub(super) struct Plan {
     voters: u64,
     directory: tempfile::TempDir,
     addresses: [SocketAddr; 4],
 }
 
 impl Plan {
-    fn new(voters: u64) -> Self {
+    pub(super) fn new(voters: u64) -> Self {
         Self { voters, directory: tempfile::tempdir().unwrap(), addresses: free_address_array() }
     }
 
-    fn settings(&self, id: u64) -> NodeSettings {
+    pub(super) fn settings(&self, id: u64) -> NodeSettings {
         let mut settings = settings(&self.directory.path().join(id.to_string()), 1);
         let peer = |id| (NodeId::new(id).unwrap(), self.address(id).to_string());
         (settings.raft.id, settings.raft.listen) = (peer(id).0, self.address(id));
@@ -58,13 +58,13 @@ impl Plan {
         raft_grpc::start(config, Leaderboard::default()).await.unwrap().0
     }
 
-    async fn add(&self, client: Endpoint, id: u64, learner: bool) -> TestResponse {
+    pub(super) async fn add(&self, client: Endpoint, id: u64, learner: bool) -> TestResponse {
         let member = json!({ "id": id, "raft": self.address(id).to_string(), "learner": learner });
         client.post_json("/v1/cluster/members", &member.to_string()).await
     }
 }
 
-async fn ready_client(node: &Node) -> Endpoint {
+pub(super) async fn ready_client(node: &Node) -> Endpoint {
     let client = Endpoint(node.http_address());
     client.wait_until_ready().await;
     client

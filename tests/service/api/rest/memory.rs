@@ -3,12 +3,14 @@
 use std::time::{Duration, Instant};
 
 use http::StatusCode;
-use leaderboard_app::node::NodeSettings;
+use leaderboard_app::node::{Node, NodeSettings};
 use serde_json::{Value, json};
 use service_tests::client::Endpoint;
 use service_tests::polling::TEST_TIMEOUT;
+use service_tests::program::{leaderboard_command, run_cli_ok};
 use service_tests::response::TestResponse;
 
+use super::members::{Plan, ready_client};
 use crate::server::Server;
 
 const LIMIT: u64 = 2 << 20;
@@ -201,6 +203,29 @@ async fn bans_and_abandoned_restores_stay_within_the_limit() {
     server.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn rules_whose_seasons_would_outgrow_the_node_are_refused() {
+    let server = Server::start_in(tempfile::tempdir().unwrap(), set_memory_limit).await;
+    let client = server.client;
+    let create = |board, kept| {
+        format!(
+            r#"PUT /v1/boards/{board} {{"windows":["day","week","month"],"seasons_kept":{kept}}}"#
+        )
+    };
+    let keep = |board, kept| format!(r#"PATCH /v1/boards/{board} {{"seasons_kept":{kept}}}"#);
+    send_ok(client, &create("a", 400), Some("first")).await;
+    send_ok(client, &create("b", 10), None).await;
+    for request in [create("c", 400), keep("b", 400)] {
+        assert_eq!(send(client, &request, None).await.json()["code"], "memory_full", "{request}");
+    }
+    for request in [&create("a", 400), GROWING[2], GROWING[6], &keep("a", 10), &keep("b", 400)] {
+        send_ok(client, request, None).await;
+    }
+    let retry = send_ok(client, &create("a", 400), Some("first")).await;
+    assert_eq!(retry.header("idempotency-replayed"), Some("true"));
+    server.stop().await;
+}
+
 /// What fills a game's memory, beside the board `default` with all players.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Shape {
@@ -274,23 +299,72 @@ async fn used_bytes(client: Endpoint) -> u64 {
     client.get("/v1/cluster").await.json()["memory"]["used_bytes"].as_u64().unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn full_node_of_any_shape_starts_again_from_its_snapshot() {
-    use Shape::*;
-    let restart = async |shape: Shape| {
-        let server = Server::start_in(tempfile::tempdir().unwrap(), set_memory_limit).await;
-        shape.fill_memory(server.client).await;
-        let before = used_bytes(server.client).await;
-        let boards = server.client.get("/v1/boards").await;
-        send_ok(server.client, "POST /v1/snapshots", None).await;
+/// Checks that a node takes a score, and counts about as much memory as `before`.
+async fn assert_loaded(client: Endpoint, before: u64, case: &str) {
+    send_ok(client, r#"POST /add_vote {"player":"p39"}"#, None).await;
+    // The last measurement may be older than the load.
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    while used_bytes(client).await < before - before / 10 {
+        assert!(Instant::now() < deadline, "{case}: far less than {before}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    let after = used_bytes(client).await;
+    assert!(after <= before + before / 50, "{case}: {before}, then {after}");
+}
 
-        let server = Server::start_in(server.stop().await, set_memory_limit).await;
-        assert_eq!(server.client.get("/v1/boards").await.header("etag"), boards.header("etag"));
-        send_ok(server.client, r#"POST /add_vote {"player":"p39"}"#, None).await;
-        let after = used_bytes(server.client).await;
-        assert!(after <= before + before / 50, "{shape:?}: {before}, then {after}");
-        server.stop().await;
+fn limit_memory_and_log(settings: &mut NodeSettings) {
+    set_memory_limit(settings);
+    settings.raft.trailing_bytes_max = 1; // A new member needs the snapshot.
+}
+
+/// Starts a new cluster from a backup of this one.
+async fn start_from_backup(client: Endpoint) -> Server {
+    let [files, data] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let file = files.path().join("backup");
+    run_cli_ok(&format!("backup save {}", file.display()), &client.0.to_string());
+    let words = ["backup", "restore", "--cluster=restored", "--id=1", "--peers=1=127.0.0.1:1"];
+    let output =
+        leaderboard_command(&words).arg(file).arg("--data-dir").arg(data.path()).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    Server::start_in(data, |settings| {
+        limit_memory_and_log(settings);
+        settings.raft.cluster = "restored".into();
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: left to the gate"]
+async fn full_state_of_any_shape_loads_after_restart_join_and_restore() {
+    use Shape::*;
+    let check = async |shape: Shape| {
+        let plan = Plan::new(1);
+        let start = async |id| {
+            let mut settings = plan.settings(id);
+            limit_memory_and_log(&mut settings);
+            Node::start(settings).await.unwrap()
+        };
+        let first = start(1).await;
+        let client = ready_client(&first).await;
+        shape.fill_memory(client).await;
+        let before = used_bytes(client).await;
+        let boards = client.get("/v1/boards").await;
+        send_ok(client, "POST /v1/snapshots", None).await;
+        first.stop().await.unwrap();
+
+        let (first, second) = (start(1).await, start(2).await);
+        let client = ready_client(&first).await;
+        assert_eq!(client.get("/v1/boards").await.header("etag"), boards.header("etag"));
+        let restored = start_from_backup(client).await;
+        assert_eq!(plan.add(client, 2, true).await.status, StatusCode::OK);
+        let joined = ready_client(&second).await;
+        for (how, client) in [("restart", client), ("join", joined), ("restore", restored.client)] {
+            assert_loaded(client, before, &format!("{shape:?}, {how}")).await;
+        }
+        restored.stop().await;
+        second.stop().await.unwrap();
+        first.stop().await.unwrap();
     };
     let shapes = [Leagues, RandomPlayers, OldSeasons, Metadata, HiddenRows, RemovedPlayers];
-    futures_util::future::join_all(shapes.map(restart)).await;
+    futures_util::future::join_all(shapes.map(check)).await;
 }
