@@ -43,8 +43,8 @@ pub(crate) async fn run(args: &SnapshotArgs) -> Result<(), Failure> {
                 if taken["erased"] == false {
                     failed += 1;
                     print_progress(&format!(
-                        "{endpoint}: removed players are still in its log. That needs a majority, \
-                         free space, and enough time within --timeout. The node logs the cause"
+                        "{endpoint}: removed players are still in its log. That needs a majority \
+                         and free space. Look for the cause in the node's messages, and try again"
                     ));
                 }
             }
