@@ -16,9 +16,9 @@ use leaderboard_app_http::greeting::PROBE_TARGET;
 use leaderboard_app_http::headers::RAFT_CLUSTER;
 use tokio::time::{Instant, timeout_at};
 
-use super::Client;
 use super::request_error::RequestError;
 use super::view::ClusterView;
+use super::{Client, with_timeout};
 use crate::exit::{FAILED, Failure};
 
 /// How long endpoints that hang can delay the first change of a command.
@@ -60,7 +60,7 @@ impl Client {
         endpoint: &str,
         limit: Duration,
     ) -> Result<(), RequestError> {
-        let found = self.fetch_cluster_id(endpoint, limit).await;
+        let found = self.unless_hung(endpoint, limit, self.fetch_cluster_id(endpoint)).await;
         let found = found.map_err(|error| match error {
             RequestError::Broken(why) => RequestError::NotSent(why),
             error => error,
@@ -80,7 +80,8 @@ impl Client {
         let limit = self.timeout.min(CROSS_CHECK_TIMEOUT);
         let mut probes = FuturesOrdered::new();
         for earlier in &self.endpoints[..self.current_place()] {
-            probes.push_back(self.fetch_cluster_id(earlier.as_str(), limit));
+            // Also if it has hung: to miss its answer could send the write to another cluster.
+            probes.push_back(with_timeout(limit, self.fetch_cluster_id(earlier.as_str())));
         }
         while let Some(found) = probes.next().await {
             // If it is silent, the next one decides.
@@ -92,13 +93,8 @@ impl Client {
     }
 
     /// `None` for an empty node, and for a balancer that is not sure of its cluster.
-    async fn fetch_cluster_id(
-        &self,
-        endpoint: &str,
-        limit: Duration,
-    ) -> Result<Option<HeaderValue>, RequestError> {
-        let asking = self.send(endpoint, PROBE_TARGET, Request::builder(), Bytes::new());
-        let answer = self.unless_hung(endpoint, limit, asking).await?;
+    async fn fetch_cluster_id(&self, endpoint: &str) -> Result<Option<HeaderValue>, RequestError> {
+        let answer = self.send(endpoint, PROBE_TARGET, Request::builder(), Bytes::new()).await?;
         Ok(answer.headers().get(RAFT_CLUSTER).filter(|id| *id != "unconfirmed").cloned())
     }
 
@@ -121,7 +117,7 @@ impl Client {
         let client = &Self { key: None, ..self.for_any_cluster() };
         let mut probes = FuturesUnordered::new();
         for endpoint in BTreeSet::from_iter(self.given_endpoints.iter().map(NodeAddress::as_str)) {
-            probes.push(async move { (endpoint, client.fetch_cluster_id(endpoint, limit).await) });
+            probes.push(async move { (endpoint, client.fetch_cluster_id(endpoint).await) });
         }
         let mut ours = Vec::new();
         let mut others: BTreeMap<HeaderValue, Vec<&str>> = BTreeMap::new();
