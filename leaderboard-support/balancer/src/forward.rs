@@ -224,6 +224,7 @@ impl Forwarder {
         let mut round = self.nodes.attempt_order_from(self.preferred_node(request));
         let (mut last_step, mut next_node) = (None, round.next());
         if let Some(relief) = next_node.as_ref().and_then(|it| self.nodes.relief_for(it, lane)) {
+            request.has_relief = true;
             (next_node, round) = (None, self.nodes.attempt_order_from(Some(relief)));
         }
         let limit = loop {

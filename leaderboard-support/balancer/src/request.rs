@@ -84,6 +84,8 @@ pub(crate) struct ClientRequest {
     pub(crate) names_cluster: bool,
     /// The client is a balancer: see [`loops`](crate::loops).
     pub(crate) is_relayed: bool,
+    /// Its first choice was crowded, so another node stands in for that.
+    pub(crate) has_relief: bool,
     /// The request is a write with a key, and the client has set no `Idempotency-Since`.
     needs_since: bool,
     is_unconfirmed: bool,
@@ -101,6 +103,7 @@ impl ClientRequest {
             target,
             names_cluster: headers.contains_key(RAFT_CLUSTER),
             is_relayed: false,
+            has_relief: false,
             headers,
             body: Bytes::new(),
             arrived: Instant::now(),
@@ -293,6 +296,7 @@ where
         needs_since,
         names_cluster,
         is_relayed: false,
+        has_relief: false,
         is_unconfirmed: names_cluster
             && headers[RAFT_CLUSTER].as_bytes().ends_with(UNCONFIRMED_SUFFIX),
         headers,

@@ -123,7 +123,7 @@ impl Forwarder {
         let may_leave = may_move && !stays;
         // Any other node would only put a second copy at the end of the same log.
         let awaits_leader =
-            self.patience.with_leader && request.is_write() && self.nodes.is_leader(node);
+            self.patience.with_leader && request.is_write() && self.acts_as_leader(node, request);
         let limit = match may_leave && !awaits_leader {
             true => time_left.min(self.try_timeout),
             false => time_left,
@@ -155,7 +155,7 @@ impl Forwarder {
                 () = stall, if !stays => AttemptResult::Stalled,
                 true = can_leave, if may_leave => AttemptResult::Overtaken,
                 () = unpinned, if may_move && stays => AttemptResult::Unpinned,
-                lost = self.wait_leader_lost(node, trunk), if may_leave && awaits_leader => lost,
+                lost = self.wait_leader_lost(node, request, trunk), if may_leave && awaits_leader => lost,
             }
         };
         // Boxed, so that the future of a quick request stays small.
@@ -169,12 +169,21 @@ impl Forwarder {
         })
     }
 
+    fn acts_as_leader(&self, node: &Node, request: &ClientRequest) -> bool {
+        self.nodes.is_leader(node) || request.has_relief && !node.has_no_leader()
+    }
+
     /// Resolves, after a try timeout at the earliest, when the node is down or no longer leads, or
     /// the trunk with the write answers no ping.
-    async fn wait_leader_lost(&self, node: &Node, trunk: Option<Arc<Trunk>>) -> AttemptResult {
+    async fn wait_leader_lost(
+        &self,
+        node: &Node,
+        request: &ClientRequest,
+        trunk: Option<Arc<Trunk>>,
+    ) -> AttemptResult {
         let deposed = async {
             sleep(self.try_timeout.saturating_sub(SLOW)).await;
-            while self.nodes.is_leader(node) && !node.is_down() {
+            while self.acts_as_leader(node, request) && !node.is_down() {
                 sim::probe("a write stays with a slow leader");
                 sleep(LEADER_CHECK_PAUSE).await;
             }

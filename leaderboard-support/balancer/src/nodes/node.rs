@@ -175,7 +175,7 @@ impl Node {
     /// frozen would otherwise get all places before a probe notices it.
     pub(crate) fn is_crowded(&self, lane: Lane) -> bool {
         let pending = self.waiting[lane as usize].load(Ordering::Relaxed);
-        self.permits[lane as usize].available_permits() == 0
+        self.permits[lane as usize].available_permits() == 0 && self.trunk.get().is_none()
             || lane != Lane::Write && pending > lane.places() / 2
     }
 

@@ -27,7 +27,7 @@ use crate::nodes::dialer::{ConnectError, Dialer, error_chain};
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An answer up to this length is read at once, so that no slow client holds a connection.
-const BUFFERED_BYTES_MAX: u64 = 1 << 20;
+const BUFFERED_BYTES_MAX: u64 = 128 << 10;
 
 type Sender = http1::SendRequest<Full<Bytes>>;
 

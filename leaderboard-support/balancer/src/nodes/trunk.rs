@@ -8,7 +8,7 @@ use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderValue, Method};
 use leaderboard_app_http::mux::{MuxClient, RequestHead};
 use leaderboard_app_http::routes::LIVEZ;
-use tokio::sync::{Mutex, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use tracing::debug;
 
@@ -31,9 +31,14 @@ const PING_AGE_MAX: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(crate) struct Trunk {
     pub(crate) client: MuxClient,
-    /// Held by the one request that pings.
-    pinger: Mutex<()>,
-    pinged_at: watch::Sender<Option<Instant>>,
+    ping: watch::Sender<Ping>,
+}
+
+#[derive(Debug)]
+enum Ping {
+    Unsent,
+    Pending,
+    Answered(Instant),
 }
 
 /// Holds the trunk to one node.
@@ -62,23 +67,45 @@ enum State {
 
 impl Trunk {
     /// Waits for any answer of the node, or until the trunk takes no more requests.
-    pub(crate) async fn ping(&self) {
-        let mut pinged_at = self.pinged_at.subscribe();
-        if pinged_at.borrow_and_update().is_some_and(|at| at.elapsed() <= PING_AGE_MAX) {
-            return;
+    pub(crate) async fn ping(self: &Arc<Self>) {
+        let mut ping = self.ping.subscribe();
+        let is_due = self.ping.send_if_modified(|ping| match ping {
+            Ping::Pending => false,
+            Ping::Answered(at) if at.elapsed() <= PING_AGE_MAX => false,
+            Ping::Unsent | Ping::Answered(_) => {
+                *ping = Ping::Pending;
+                true
+            }
+        });
+        if is_due {
+            // A task of its own, because the other requests need the answer even if this one ends.
+            tokio::spawn(Arc::clone(self).send_ping());
         }
-        let pinging = async {
-            let _pinger = self.pinger.lock().await;
-            let (target, headers) = (&PathAndQuery::from_static(LIVEZ.pattern), &HeaderMap::new());
-            let ping = RequestHead { method: &Method::GET, target, headers, instead: None };
-            let _ = self.client.exchange(&ping, &[]).await;
-            self.pinged_at.send_replace(Some(Instant::now()));
+        let _ = ping.wait_for(|ping| matches!(ping, Ping::Answered(_))).await;
+    }
+
+    async fn send_ping(self: Arc<Self>) {
+        let (target, headers) = (&PathAndQuery::from_static(LIVEZ.pattern), &HeaderMap::new());
+        let ping = RequestHead { method: &Method::GET, target, headers, instead: None };
+        // Without waiters it ends too, or it would keep a dead trunk open.
+        let unwanted = async {
+            let give_up = |ping: &mut Ping| {
+                let is_unwanted = self.ping.is_closed();
+                if is_unwanted {
+                    *ping = Ping::Unsent;
+                }
+                is_unwanted
+            };
+            while !self.ping.send_if_modified(give_up) {
+                self.ping.closed().await;
+            }
         };
-        // All wake together. Handing the lock on would take a round of the scheduler for each.
         tokio::select! {
             biased;
-            _ = pinged_at.changed() => {}
-            () = pinging => {}
+            _ = self.client.exchange(&ping, &[]) => {
+                self.ping.send_replace(Ping::Answered(Instant::now()));
+            }
+            () = unwanted => {}
         }
     }
 }
@@ -178,11 +205,7 @@ async fn open(dialer: &Dialer, key: Option<HeaderValue>) -> State {
     match timeout_at(end, MuxClient::open_on(connection, &dialer.address, key)).await {
         Ok(Ok(Some(client))) => {
             debug!(target: "leaderboard_app::balancer::line", node = %dialer.address, "a trunk is open");
-            State::Open(Arc::new(Trunk {
-                client,
-                pinger: Mutex::new(()),
-                pinged_at: watch::Sender::new(None),
-            }))
+            State::Open(Arc::new(Trunk { client, ping: watch::Sender::new(Ping::Unsent) }))
         }
         Ok(Ok(None)) => refused(PAUSE_WITHOUT_MUX, false),
         Ok(Err(error)) if !has_key && error.kind() == ErrorKind::PermissionDenied => {
