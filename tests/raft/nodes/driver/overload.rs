@@ -114,9 +114,13 @@ impl Load {
     /// Offers the load while the other nodes are down.
     fn offer_in_outage(self, cluster: &mut Cluster, seconds: u64) -> Vec<Write> {
         let others = || (1..=3).filter(|&it| it != self.node);
-        others().for_each(|it| cluster.kill(it));
+        for it in others() {
+            cluster.kill(it);
+        }
         let writes = self.offer(cluster, seconds);
-        others().for_each(|it| cluster.start(it));
+        for it in others() {
+            cluster.start(it);
+        }
         writes
     }
 }
@@ -187,6 +191,7 @@ fn random_slowness_and_outages_below_half_of_capacity_are_not_shed() {
             }
             writes.extend(load.offer(&cluster, 2));
             let seen = count_outcomes(writes);
+            assert!(seen.applied >= load.per_second as usize * 2, "seed {seed}: {seen:?}");
             assert!(100 * seen.shed <= seen.offered, "seed {seed}: {seen:?} {load:?} {history:?}");
         });
     });

@@ -253,12 +253,12 @@ impl Shape {
         let some = players[..5].iter();
         match self {
             Self::OldSeasons => {
-                requests.extend([format!(r#"PATCH {board} {{"season":"next"}}"#), play])
+                requests.extend([format!(r#"PATCH {board} {{"season":"next"}}"#), play]);
             }
             Self::HiddenRows => requests
                 .extend(some.map(|it| format!(r#"PUT /v1/hidden/p{it} {{"reason":"why"}}"#))),
             Self::RemovedPlayers => {
-                requests.extend(some.map(|it| format!("DELETE /v1/players/p{it}")))
+                requests.extend(some.map(|it| format!("DELETE /v1/players/p{it}")));
             }
             Self::Leagues | Self::RandomPlayers | Self::Metadata => {}
         }
