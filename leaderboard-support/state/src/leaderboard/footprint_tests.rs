@@ -109,9 +109,9 @@ impl Game {
         for board in &boards {
             self.create(board, rules.clone());
         }
-        for day in 0..self.random.usize(1..16) {
+        for board in &boards[..self.random.usize(1..16)] {
             let players = self.sample(40);
-            self.submit(&boards[day], &players, None);
+            self.submit(board, &players, None);
             self.now += 9 * DAY_MS;
             self.apply(Action::Turn);
         }
