@@ -168,8 +168,8 @@ pub(crate) struct NodeOptions {
         value_parser = parse_nonzero_duration
     )]
     pub(crate) idle_timeout: Duration,
-    /// Maximum number of client connections. When it is reached, the connection that has been idle longest
-    /// is closed
+    /// Maximum number of client connections. When it is reached, the connections that have been idle longest
+    /// are closed
     #[arg(
         long,
         env = "LEADERBOARD_CONNECTIONS_MAX",

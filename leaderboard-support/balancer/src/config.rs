@@ -26,8 +26,8 @@ pub(crate) const OPEN_TIMEOUT: Duration = ROUND_TRIP_MAX.saturating_mul(4);
 /// Where the balancer may wait beyond the timeouts of its configuration, because nobody has chosen them.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Patience {
-    /// A write stays with a leader that is working on it.
-    pub(crate) with_leader: bool,
+    /// A write stays with a leader that is working on it, and an attempt at a far node takes longer.
+    pub(crate) with_attempts: bool,
     /// Unless another node is quicker, a round trip may take [`ROUND_TRIP_MAX`].
     pub(crate) with_far_nodes: bool,
 }

@@ -127,7 +127,7 @@ impl Options {
         {
             return Err(BalancerError::ListensOnNode(listen));
         }
-        let patience = Patience { with_leader: self.try_timeout.is_none(), with_far_nodes: true };
+        let patience = Patience { with_attempts: self.try_timeout.is_none(), with_far_nodes: true };
         let balancer = Balancer::bind(BalancerConfig::from_options(self, listen)?).await?;
         Balancer { patience, ..balancer }.serve(shutdown).1.await;
         Ok(())

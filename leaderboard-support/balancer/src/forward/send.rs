@@ -123,7 +123,7 @@ impl Forwarder {
         let may_leave = may_move && !stays;
         // Any other node would only put a second copy at the end of the same log.
         let awaits_leader =
-            self.patience.with_leader && request.is_write() && self.acts_as_leader(node, request);
+            self.patience.with_attempts && request.is_write() && self.acts_as_leader(node, request);
         let limit = match may_leave && !awaits_leader {
             true => time_left.min(self.try_timeout),
             false => time_left,
@@ -156,17 +156,39 @@ impl Forwarder {
                 true = can_leave, if may_leave => AttemptResult::Overtaken,
                 () = unpinned, if may_move && stays => AttemptResult::Unpinned,
                 lost = self.wait_leader_lost(node, request, trunk), if may_leave && awaits_leader => lost,
+                late = self.wait_timed_out(node, request, limit, time_left) => late,
             }
         };
         // Boxed, so that the future of a quick request stays small.
-        Box::pin(timeout(limit.saturating_sub(SLOW), slow)).await.unwrap_or_else(|_| {
-            let error = format!("no answer within {limit:?}");
-            // If the client has set a shorter time limit, a timeout says nothing about the node.
-            match limit >= self.try_timeout {
-                true => AttemptResult::Broken(error),
-                false => AttemptResult::Abandoned(error),
-            }
-        })
+        Box::pin(slow).await
+    }
+
+    /// Resolves at the end of a slow attempt that has begun with this `limit` and `time_left`.
+    async fn wait_timed_out(
+        &self,
+        node: &Node,
+        request: &ClientRequest,
+        limit: Duration,
+        time_left: Duration,
+    ) -> AttemptResult {
+        sleep(limit.saturating_sub(SLOW)).await;
+        let transit = self.transit_time(node);
+        sleep(transit.min(request.time_left())).await;
+        let error = format!("no answer within {limit:?}");
+        // If the client has set a shorter time limit, a timeout says nothing about the node.
+        match time_left >= self.try_timeout + transit {
+            true => AttemptResult::Broken(error),
+            false => AttemptResult::Abandoned(error),
+        }
+    }
+
+    /// The time that the default try timeout leaves for the way. TCP's slow start needs several round
+    /// trips for the requests that have waited for a new trunk.
+    fn transit_time(&self, node: &Node) -> Duration {
+        match self.patience.with_attempts {
+            true => 4 * node.lock_round_trips().latest(),
+            false => Duration::ZERO,
+        }
     }
 
     fn acts_as_leader(&self, node: &Node, request: &ClientRequest) -> bool {
@@ -190,8 +212,16 @@ impl Forwarder {
         };
         let dead = async {
             let Some(trunk) = trunk else { return pending().await };
-            while timeout(self.try_timeout, trunk.ping()).await.is_ok() {
-                sleep(LEADER_CHECK_PAUSE).await;
+            loop {
+                let overdue = async {
+                    sleep(self.try_timeout).await;
+                    sleep(self.transit_time(node)).await;
+                };
+                tokio::select! {
+                    biased;
+                    () = trunk.ping() => sleep(LEADER_CHECK_PAUSE).await,
+                    () = overdue => return,
+                }
             }
         };
         tokio::select! {

@@ -85,8 +85,8 @@ async fn compare(nodes: &Nodes, prober: &Prober, config: &BalancerConfig) {
             quickest = quickest.min(begun.elapsed());
             if passed == majority {
                 // A read that just misses a round of the leader's takes two. A probe that has
-                // to connect with TLS takes three round trips.
-                deadline = begun + 2 * begun.elapsed() + quickest + config.probe_timeout;
+                // to connect with TLS, or a ping on a new trunk, takes further round trips.
+                deadline = begun + 2 * begun.elapsed() + 2 * quickest + config.probe_timeout;
             }
         }
     }

@@ -77,6 +77,17 @@ async fn far_nodes_stay_in_use(way: Transport) {
     for _ in 0..2 {
         assert_eq!(front.post("/add_vote", "{}").await.text(), "1");
     }
+    // As behind a backlog in TCP's slow start.
+    let arrival = Arc::new(Notify::new());
+    for node in &nodes {
+        let arrival = Arc::clone(&arrival);
+        node.set_behaviour(move |_| Action::Wait(Arc::clone(&arrival), "late"));
+    }
+    let travelling = async {
+        sleep(9 * SECOND).await;
+        arrival.notify_waiters();
+    };
+    assert_eq!(tokio::join!(front.get("/v1/boards"), travelling).0.text(), "late");
     assert_eq!(front.ejections().await, 0);
 }
 
