@@ -33,7 +33,7 @@ use crate::request::ClientRequest;
 /// Log filters depend on this name.
 const LOG_TARGET: &str = "leaderboard_app::balancer::forward";
 
-/// How often a slow write checks that its leader can still answer it.
+/// How often a slow write checks that its node still leads.
 const LEADER_CHECK_PAUSE: Duration = Duration::from_millis(250);
 
 impl Forwarder {
@@ -213,13 +213,15 @@ impl Forwarder {
         let dead = async {
             let Some(trunk) = trunk else { return pending().await };
             loop {
+                // No sooner, because a write may be slow for a link that has no room for pings.
+                sleep(self.try_timeout / 2).await;
                 let overdue = async {
-                    sleep(self.try_timeout).await;
+                    sleep(self.try_timeout / 2).await;
                     sleep(self.transit_time(node)).await;
                 };
                 tokio::select! {
                     biased;
-                    () = trunk.ping() => sleep(LEADER_CHECK_PAUSE).await,
+                    () = trunk.ping() => {}
                     () = overdue => return,
                 }
             }

@@ -45,7 +45,7 @@ pub(crate) async fn run_probe_loop(
             tokio::select! {
                 () = sleep(config.probe_interval) => {}
                 () = node.wait_probe_needed() => sleep(back_off).await,
-                () = prober.wait_comparison_needed() => sleep(COMPARISON_PAUSE).await,
+                () = prober.wait_comparison_needed(&node) => sleep(COMPARISON_PAUSE).await,
             }
         } else {
             sleep(back_off).await;

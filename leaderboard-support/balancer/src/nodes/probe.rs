@@ -4,7 +4,6 @@
 //! possible. If all are late, the cause may be the way to them, or the balancer's own load.
 
 use std::future::pending;
-use std::sync::Arc;
 use std::time::Duration;
 
 use http::header::{CONNECTION, VIA};
@@ -16,7 +15,7 @@ use leaderboard_app_http::body::Response;
 use leaderboard_app_http::greeting::PROBE_TARGET;
 use leaderboard_app_http::headers::{RAFT_LEADER, REQUEST_TIMEOUT};
 use raft_env::resolver::Resolver;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::config::{Patience, ROUND_TRIP_MAX};
@@ -33,7 +32,7 @@ pub(crate) struct Prober {
     timeout: Duration,
     patience: Patience,
     last_pass: watch::Sender<Option<Pass>>,
-    needs_comparison: Arc<Notify>,
+    last_late: watch::Sender<Option<NodeAddress>>,
 }
 
 /// A plain probe that a node in use has passed.
@@ -58,8 +57,8 @@ impl Prober {
         timeout: Duration,
         patience: Patience,
     ) -> Self {
-        let (last_pass, needs_comparison) = Default::default();
-        Self { resolver, via, timeout, patience, last_pass, needs_comparison }
+        let (last_pass, last_late) = Default::default();
+        Self { resolver, via, timeout, patience, last_pass, last_late }
     }
 
     pub(crate) fn resolver(&self) -> &Resolver {
@@ -88,9 +87,10 @@ impl Prober {
         })
     }
 
-    /// Resolves when some node is late, so that probes of the others are needed.
-    pub(crate) async fn wait_comparison_needed(&self) {
-        self.needs_comparison.notified().await;
+    /// Resolves when another node is late, so that a probe of this one is needed.
+    pub(crate) async fn wait_comparison_needed(&self, node: &Node) {
+        let mut late = self.last_late.subscribe();
+        while late.changed().await.is_ok() && late.borrow().as_ref() == Some(node.address()) {}
     }
 
     /// Resolves after the probe timeout, but only once another node has passed a probe meanwhile.
@@ -106,7 +106,7 @@ impl Prober {
         let counts =
             |pass: &&Pass| pass.node != *node.address() && (pass.has_leader || !may_be_far);
         let mut passes = self.last_pass.subscribe();
-        self.needs_comparison.notify_waiters();
+        self.last_late.send_replace(Some(node.address().clone()));
         let round_trip = loop {
             // This cannot fail, because `self` holds the sender.
             let _ = passes.changed().await;

@@ -26,7 +26,7 @@ const PAUSE_WITHOUT_MUX: Duration = Duration::from_secs(30);
 const OPEN_DELAY_MAX: Duration = Duration::from_millis(500);
 
 /// For so long, one ping stands for those of all waiting requests.
-const PING_AGE_MAX: Duration = Duration::from_millis(100);
+const PING_AGE_MAX: Duration = Duration::from_millis(200);
 
 #[derive(Debug)]
 pub(crate) struct Trunk {
