@@ -83,6 +83,8 @@ mod tests {
         assert_eq!(about, Some("Options of `leaderboard node`".into()));
         let balancer = "--nodes a:1,b:2 --nodes-key k --writes round-robin --no-api-keys";
         let released = Options::from(parse::<BalancerArgs>(balancer));
-        assert_eq!(format!("{released:?}"), format!("{:?}", parse::<Options>(balancer)));
+        // The struct always has a try timeout, which acts as one that is set.
+        let command = parse::<Options>(&format!("{balancer} --try-timeout 3s"));
+        assert_eq!(format!("{released:?}"), format!("{command:?}"));
     }
 }
