@@ -448,6 +448,10 @@ impl<'a> Board<'a> {
         self.state.created
     }
 
+    pub(crate) fn has_player(self, player: u32) -> bool {
+        self.state.has_player(player)
+    }
+
     /// The rules of the board.
     #[must_use]
     pub const fn rules(self) -> &'a Rules {

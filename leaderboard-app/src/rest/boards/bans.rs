@@ -109,10 +109,10 @@ struct EndedRank<'a> {
 impl<'a> Banned<'a> {
     /// Lists the first of the player's rows in ended seasons without a seal.
     fn add_unsealed_ranks(&mut self, state: &'a Leaderboard) {
-        let find_record = state.record_finder(self.player);
-        for board in state.boards() {
+        let finder = state.record_finder(self.player);
+        for board in state.boards().filter(|it| finder.is_on(*it)) {
             for season in board.seasons().filter(|it| !it.is_open() && it.seal().is_none()) {
-                let Some(record) = find_record(season.scores()) else { continue };
+                let Some(record) = finder.find(season.scores()) else { continue };
                 let list = match &record.hidden_by {
                     by if by.ban => &mut self.hidden_in,
                     by if by.any() => continue,

@@ -155,13 +155,16 @@ pub(super) async fn get_profile(api: Arc<Api>, mut request: Request) -> Result<R
         let unknown = || Problem::client_error(Code::UnknownPlayer, "No player has this id.");
         let id = names::normalize_name_if_new(state, player).map_err(|_| unknown())?;
         let (player, mut scores) = (id.as_str(), Vec::new());
-        let find_record = state.record_finder(player);
+        let finder = state.record_finder(player);
         let mut boards = state.boards().skip_while(|board| *board.id().as_str() < *from);
         while scores.len() < ROWS_MAX
             && let Some(board) = boards.next()
         {
+            if !finder.is_on(board) {
+                continue;
+            }
             scores.extend(board.rankings().filter_map(|(season, scores)| {
-                let row = ModeratedRow::new(scores, find_record(scores)?);
+                let row = ModeratedRow::new(scores, finder.find(scores)?);
                 Some(ProfileScore { ranking: RankingJson::new(board, season), row })
             }));
         }

@@ -4,7 +4,7 @@ use raft_state_machine::LogIndex;
 
 use super::Leaderboard;
 use crate::bans::Ban;
-use crate::board::ApplyContext;
+use crate::board::{ApplyContext, Board};
 use crate::encoding::digest::Digest;
 use crate::hiding::Hiding;
 use crate::log::model::{Action, Command};
@@ -17,6 +17,22 @@ use crate::types::Player;
 /// How many rows of a ranking may expect a prize.
 const WINNERS: usize = 100;
 
+/// Finds the records of one player, even hidden ones.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct RecordFinder(Option<u32>);
+
+impl RecordFinder {
+    /// Quicker than asking each ranking of the board, and most boards lack the player.
+    pub fn is_on(self, board: Board<'_>) -> bool {
+        self.0.is_some_and(|player| board.has_player(player))
+    }
+
+    pub fn find(self, scores: Scores<'_>) -> Option<Record<'_>> {
+        scores.record_by_number(self.0?)
+    }
+}
+
 #[doc(hidden)]
 impl Leaderboard {
     /// Whether this player has a row in any ranking, or a display name, or is banned or hidden.
@@ -24,14 +40,9 @@ impl Leaderboard {
         self.knows_player(player.as_str())
     }
 
-    /// A function that finds this player's record in a ranking of this state, even a hidden one. It
-    /// looks the name up only once, for a walk over many rankings.
-    pub fn record_finder<'a>(
-        &'a self,
-        player: &str,
-    ) -> impl Fn(Scores<'a>) -> Option<Record<'a>> + use<'a> {
-        let number = self.names.number_of(player);
-        move |scores| scores.record_by_number(number?)
+    /// Looks the name up once, for a walk over many rankings of this state.
+    pub fn record_finder(&self, player: &str) -> RecordFinder {
+        RecordFinder(self.names.number_of(player))
     }
 
     pub fn display_name(&self, player: &str) -> Option<&str> {
