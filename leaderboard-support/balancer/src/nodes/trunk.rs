@@ -58,7 +58,8 @@ enum State {
         needs_key: bool,
     },
     Opening {
-        since: Instant,
+        /// When the node first passed a probe meanwhile. Until then it may have been frozen.
+        answers_since: Option<Instant>,
     },
     /// Opening after a refusal, or for too long. It will probably fail, so no request waits for it.
     Doubtful,
@@ -126,10 +127,12 @@ impl TrunkSlot {
         let is_due = self.state.send_if_modified(|state| {
             let now = Instant::now();
             *state = match state {
-                State::Closed => State::Opening { since: now },
-                State::Open(trunk) if trunk.client.is_closed() => State::Opening { since: now },
+                State::Closed => State::Opening { answers_since: None },
+                State::Open(trunk) if trunk.client.is_closed() => {
+                    State::Opening { answers_since: None }
+                }
                 State::Refused { needs_key: true, .. } if key.is_some() => {
-                    State::Opening { since: now }
+                    State::Opening { answers_since: None }
                 }
                 State::Refused { until, .. } if now >= *until => State::Doubtful,
                 _ => return false,
@@ -156,7 +159,8 @@ impl TrunkSlot {
     pub(crate) fn on_probe_passed(&self, round_trip: Duration) {
         let limit = OPEN_DELAY_MAX + 4 * round_trip;
         self.state.send_if_modified(|state| {
-            let is_stuck = matches!(state, State::Opening { since } if since.elapsed() > limit);
+            let State::Opening { answers_since } = state else { return false };
+            let is_stuck = answers_since.get_or_insert_with(Instant::now).elapsed() > limit;
             if is_stuck {
                 *state = State::Doubtful;
             }

@@ -73,7 +73,7 @@ fn burst_waits_for_the_trunk_and_opens_no_other_connection() {
 }
 
 #[test]
-fn node_whose_upgrade_hangs_is_used_after_the_next_probe() {
+fn node_whose_upgrade_hangs_is_used_after_two_probes() {
     simulate(async {
         let node = Node::replying_with_name("a").await;
         node.ignore_upgrades();
@@ -82,7 +82,7 @@ fn node_whose_upgrade_hangs_is_used_after_the_next_probe() {
         for _ in 0..3 {
             assert_eq!(front.post("/add_vote", "{}").await.text(), "a");
         }
-        assert!(begun.elapsed() < Duration::from_secs(2));
+        assert!(begun.elapsed() < Duration::from_secs(3));
         assert_eq!(front.ejections().await, 0);
     });
 }
