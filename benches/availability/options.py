@@ -13,6 +13,26 @@ DESCRIPTION = """\
 Holds each fault against a fresh cluster of each system, and prints a table in Markdown.
 Exits with 1 if a write is lost or doubled, and with 2 if a run gave no result."""
 
+EPILOG = """\
+examples:
+  --systems ours,etcd,etcd300       also measure etcd with the leaderboard's timeouts
+  --faults narrow,loss-30 --runs 2  add two runs of rows that vary to --results, for a median of three
+  --keep-logs DIR                   find out why a row is bad; --results has the errors, and what `status` said
+
+In a file of results, runs of another build or length supersede the earlier ones of the same fault and system.
+
+Each run prints a line about its writes, with times in ms unless they are gaps:
+  in 1 s, ever     the share that succeeds within one second, and within ten
+  x                the median latency, divided by that of the calm
+  gap, healed gap  the longest pause in seconds, with the fault and after it
+  terms            the number of new terms
+  direct           the percentage within a second at each node, beginning with the first leader
+  status           the exit codes of three calls of `leaderboard status`
+  BUSY MACHINE     writes were slow in the calm, so do not trust this run
+
+faults:
+"""
+
 
 @dataclass(frozen=True)
 class Options:
@@ -33,7 +53,7 @@ def parse() -> Options:
     parser = argparse.ArgumentParser(
         prog="benches/availability/run",
         description=DESCRIPTION,
-        epilog="faults:\n" + "\n".join(f"  {name:17}{fault.words}" for name, fault in FAULTS.items()),
+        epilog=EPILOG + "\n".join(f"  {name:17}{fault.words}" for name, fault in FAULTS.items()),
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     release = str(Path(__file__).parents[2] / "target/release/leaderboard")

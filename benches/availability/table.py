@@ -47,9 +47,9 @@ def counts(columns: dict[str, Column]) -> str:
 def legend(runs: list[Result]) -> str:
     seconds = " or ".join(map(str, sorted({run.seconds for run in runs})))
     text = (
-        f"Each fault lasts {seconds} s. A cell has the percentage of the writes that succeed within 1 s "
-        f"(and at all, within the {PATIENCE} s that a client waits), "
-        "that of the reads, and the longest pause of the writes. Of several runs, each figure is the median."
+        f"Each fault lasts {seconds} s. The table has the share of the requests that succeed, and the longest pause "
+        f"of the writes. *At all* means within the {PATIENCE} s that a client waits. "
+        "Of several runs, each figure is the median."
     )
     if busy := sum(run.was_busy for run in runs):
         text += f"\n**The machine was busy:** in {busy} of {len(runs)} runs, writes were slow before the fault."
@@ -59,15 +59,17 @@ def legend(runs: list[Result]) -> str:
 def matrix(columns: dict[str, Column]) -> str:
     rows = []
     for name, fault in FAULTS.items():
-        cells = [column.get(name) for column in columns.values()]
-        if runs := [str(cell.runs) for cell in cells if cell]:
-            how_many = runs[0] if len(set(runs)) == 1 else ", ".join(runs)
-            rows.append([f"`{name}`", fault.words, *map(cell_text, cells), how_many])
-    return markdown(["name", "fault"], [*(SYSTEMS[system] for system in columns), "runs"], rows)
+        heading = [f"`{name}`", fault.words]
+        for system, column in columns.items():
+            if cell := column.get(name):
+                rows.append([*heading, SYSTEMS[system], *figures(cell)])
+                heading = ["", ""]
+    titles = ["writes in 1 s, %", "writes at all, %", "reads in 1 s, %", "longest pause, s", "runs"]
+    return markdown(["name", "fault", "system"], titles, rows)
 
 
-def cell_text(cell: Cell | None) -> str:
-    return f"{cell.writes:g} ({cell.writes_ever:g}), {cell.reads:g}, {cell.gap:.1f} s" if cell else ""
+def figures(cell: Cell) -> list[str]:
+    return [f"{cell.writes:g}", f"{cell.writes_ever:g}", f"{cell.reads:g}", f"{cell.gap:.1f}", str(cell.runs)]
 
 
 def lost_rows(ours: Column, etcd: Column) -> str:
@@ -87,8 +89,7 @@ def safety(results: list[Result]) -> str:
     ]
     if lines:
         return "\n".join(["**Writes were lost, doubled, or applied in spite of a refusal:**", "", *lines])
-    ours = sum(run.acknowledged for run in results if run.system == "ours")
-    return f"Each acknowledged write counts exactly once; the leaderboard had {ours:,}."
+    return "Each acknowledged write counts exactly once."
 
 
 def markdown(left: list[str], right: list[str], rows: list[list[str]]) -> str:

@@ -47,7 +47,7 @@ class TableTest(TestCase):
         failing = [replace(run("pause"), writes=replace(WELL, quick=0, ever=ever)) for ever in (100, 20, 94.9)]
         slow = replace(run("crash"), writes=replace(WELL, quick=0, ever=95))
         lines = render([*failing, slow]).splitlines()
-        self.assertIn("| `pause` | the leader is frozen | 0 (94.9), 100, 0.1 s | 3 |", lines)
+        self.assertIn("| `pause` | the leader is frozen | the leaderboard | 0 | 94.9 | 100 | 0.1 | 3 |", lines)
         self.assertIn("| 95 % of the writes succeed at all | 1 |", lines)
 
     def test_run_of_another_build_or_length_supersedes_only_its_cell(self) -> None:
@@ -64,7 +64,8 @@ class TableTest(TestCase):
             "| writes are more than five points behind etcd's | 2 | 0 of 1 |  |",
             "| reads are more than five points behind etcd's | 1 | 0 of 1 |  |",
             "| writes stop for the whole time | 1 | 0 of 1 | 0 |",
-            "| `pause` | the leader is frozen | 94.9 (100), 100, 0.1 s |  | 100 (100), 100, 0.1 s | 1 |",
+            "| `pause` | the leader is frozen | the leaderboard | 94.9 | 100 | 100 | 0.1 | 1 |",
+            "|  |  | etcd | 100 | 100 | 100 | 0.1 | 1 |",
             "- `pause`: writes 94.9 % against 100 %.",
             "- `narrow`: writes 0 % against 100 %, reads 0 % against 100 %, a pause of 29.9 s against 0.1 s.",
         ]:
