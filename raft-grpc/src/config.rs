@@ -72,7 +72,7 @@ pub struct NodeConfig {
     /// Who should lead; 1 unless set. A leader hands over to the voter with the highest priority
     /// above its own, once that has been [fit](crate::Unfit) for a while. With 0, a node also lets
     /// the others campaign first, so it leads only if it must. No priority ever refuses a vote.
-    /// See [the guide](crate::guide#who-leads).
+    /// See [the guide](crate::guide::operations#who-leads).
     #[doc(alias("preferred leader", "election priority", "weight"))]
     pub leader_priority: u8,
     /// Gives each [`Host`](crate::Host) an equal share of the leaders: among voters with the same

@@ -393,9 +393,55 @@ pub enum Fatal {
         by: NodeId,
     },
     /// The leader lacks entries that this node has committed, because other disks were
-    /// [rolled back](crate::guide#disks-that-were-rolled-back). This node may have the only copy. It
+    /// [rolled back](crate::guide::operations#disks-that-were-rolled-back). This node may have the only copy. It
     /// refuses all reads but [`read_stale`](crate::RaftHandle::read_stale), and every later start of this
     /// log ends the same way. A program should exit with code 3, and **must not delete the log**.
+    ///
+    /// Save its writes with [`rescue_backup`](crate::rescue_backup). Then choose one history:
+    ///
+    /// | to keep | do this |
+    /// |---|---|
+    /// | the cluster's writes since the rollback | Remove the node from the members, start it with an empty directory and an empty state machine, and add it again. On a `Host`, delete the group and join it. |
+    /// | the stopped node's writes | Restore the rescued backup into a new cluster. |
+    ///
+    /// # What a rollback can cost
+    ///
+    /// Say that some nodes were started from old copies, and that a *survivor* still has the later
+    /// writes. If the copies are no majority, and no voter beside them lacks those writes, the
+    /// leader sends them again, and logs an error.
+    ///
+    /// If the copies are a majority, they could elect each other. But a copy that has heard from
+    /// the survivor votes for no log that lacks the survivor's applied writes. So the writes are
+    /// safe if the survivor has run all the time, and the copies that have not heard from it during
+    /// the election are no majority. Of three voters, it must reach one of the two copies. The
+    /// survivor then leads. If it fails at that moment, the others elect no leader until it returns
+    /// or you restart them, and their logs say so.
+    ///
+    /// **The cluster goes on without the later writes** if:
+    ///
+    /// - the survivor is down, cut off, or answers only after the copies have elected each other;
+    /// - the survivor has not applied the writes. After a restart, it has applied only its last
+    ///   snapshot;
+    /// - the survivor is a learner, which takes no part in elections;
+    /// - the old copy is the only voter. The same happens if an only voter starts with
+    ///   `accept_data_loss`, so rescue its learners first.
+    ///
+    /// There are then two histories. When they meet, each follower compares the leader's log with
+    /// its own committed entries, and stops if they differ. That is usually the survivor. If the
+    /// survivor's log has the later term, it usually wins the election, and the others stop. Until
+    /// a node stops, it answers stale reads from its own history.
+    ///
+    /// A node cannot see the difference in these cases:
+    ///
+    /// - It has restarted since it committed the entries, and its last snapshot lacks them. The
+    ///   leader's entries then replace them.
+    /// - The leader has restarted, or installed a snapshot, since it compacted its log beyond those
+    ///   entries. The leader's snapshot then replaces them.
+    /// - Both histories have used the same term for different entries, so that only their
+    ///   timestamps tell them apart, and that comparison fails. It fails if the node has restarted,
+    ///   if the node or the leader has compacted the entries, if the timestamps are equal, or if
+    ///   the leader's message about them is lost. The node then goes on with a state that differs
+    ///   from the others', or the leader's snapshot replaces it.
     #[doc(alias("rollback", "divergence"))]
     #[error(
         "the leader {by} lacks entries that this node has committed: nodes were started from old copies of their \

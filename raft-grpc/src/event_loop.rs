@@ -8,6 +8,10 @@
 //! A turn publishes its status only if that is urgent, as after a change of role or members. The group
 //! also joins a queue, from which the loop publishes a few at a time. So writes to many groups build
 //! few statuses.
+//!
+//! A round has up to 256 turns, and a panic in a turn ends only its group. A turn does only the
+//! protocol's work: the watchdog looks only at groups that stay awake, and an idle group sets no
+//! timer (`driver/quiescence.rs`).
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};

@@ -1,29 +1,37 @@
 // The pages link to each other's files, which rustdoc does not have. The first definition of a
 // link wins, so these replace the definitions at the end of each page.
 
+//! [operations]: crate::guide::operations
 //! [Replicate a database]: crate::guide::database
 //! [Many groups]: crate::guide::groups
-//! [log budget]: crate::guide::groups#the-log-budget
-//! [restore a group]: crate::guide::groups#restore-a-group
+//! [backup]: crate::guide::operations#backup
 //!
 #![doc = include_str!("../docs/guide.md")]
 
+/// [fencing]: crate::guide#what-clocks-can-do-to-a-lease
+/// [log budget]: crate::guide::groups#the-log-budget
+/// [restore a group]: crate::guide::groups#restore-a-group
 /// [library guide]: crate::guide
-/// [who leads]: crate::guide#who-leads
-/// [fitness]: crate::guide#fitness
-/// [lost directory]: crate::guide#a-lost-data-directory
-/// [backup]: crate::guide#backup
-/// [lost majority]: crate::guide#a-lost-majority
+///
+#[doc = include_str!("../docs/library-operations.md")]
+pub mod operations {}
+
+/// [library guide]: crate::guide
+/// [who leads]: crate::guide::operations#who-leads
+/// [fitness]: crate::guide::operations#fitness
+/// [lost directory]: crate::guide::operations#a-lost-data-directory
+/// [backup]: crate::guide::operations#backup
+/// [lost majority]: crate::guide::operations#a-lost-majority
 ///
 #[doc = include_str!("../docs/groups.md")]
 pub mod groups {}
 
 /// [library guide]: crate::guide
-/// [backup]: crate::guide#backup
+/// [backup]: crate::guide::operations#backup
 /// [exactly once]: crate::guide#commands-that-take-effect-exactly-once
 /// [tick]: crate::guide#timers
-/// [full log]: crate::guide#shutdown-and-failures
-/// [admin routes]: crate::guide#operate-a-cluster
+/// [full log]: crate::guide::operations#shutdown-and-failures
+/// [admin routes]: crate::guide::operations#admin-routes
 ///
 #[doc = include_str!("../docs/database.md")]
 pub mod database {}

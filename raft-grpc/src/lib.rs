@@ -41,8 +41,8 @@
 //! # }
 //! ```
 //!
-//! **Continue with the [`guide`]**: it has a complete program, exactly-once commands, reads,
-//! members, security, backups and tests.
+//! **Continue with the [`guide`]**: it has a complete program, exactly-once commands, reads and
+//! tests. Its [second part](guide::operations) has members, security, monitoring and backups.
 //!
 //! # Names by task
 //!

@@ -3,6 +3,14 @@
 //! The promise: after a crash each group has all that it has acknowledged; after damage in one place it
 //! has at least its vote and knows what it has lost. The logs are in memory (`group.rs`), and the disk is
 //! their redo log (`format/shared.rs`). Snapshots are files of their groups.
+//!
+//! One thread writes (`writer.rs`). The cleaner (`cleaner.rs`) keeps the use of the disk in
+//! proportion to the entries, and the budget (`budget.rs`) bounds those.
+//!
+//! The log preallocates up to two empty segments, the *spares*. When the disk is full, it keeps the
+//! last spare from commands, because the cleaner must write before it frees anything, and a
+//! starting host begins a new segment. Each segment also reserves room for votes and tombstones, so
+//! a full host can still vote and delete groups.
 
 use std::collections::BTreeSet;
 use std::sync::mpsc::{SyncSender, sync_channel};

@@ -54,7 +54,7 @@ async fn run() -> Result<(), Box<dyn Error + Send + Sync>> {
         (id(3), "10.0.0.3:7081".to_owned()),
     ]);
     let mut config = NodeConfig::new("prod", id(1), "data/n1", "0.0.0.0:7081".parse()?, peers);
-    // "Security" below shows how to create the files.
+    // "Security" in the guide's second part shows how to create the files.
     config.security = PeerSecurity::Tls(TlsFiles {
         ca: "certs/ca.pem".into(),
         certificate: "certs/n1.pem".into(),

@@ -1,4 +1,5 @@
-//! Each module is one block of code in `docs/library.md`, `docs/database.md` or `docs/groups.md`.
+//! Each module is one block of code in `docs/library.md`, `library-operations.md`, `database.md` or
+//! `groups.md`, except `admin`, which the guide only names.
 //! `cargo test --test recipes` runs them, and with `UPDATE_GOLDENFILES=1` copies them into those pages.
 #![allow(missing_docs, reason = "the guide explains them")]
 

@@ -6,6 +6,18 @@
 //!   directory has founded.
 //! - **What a host remembers of a deleted log binds it only in that log's history.** The node
 //!   gets its losses for each history, and chooses among them.
+//!
+//! The cases of the first rule:
+//!
+//! - Every handshake and every update of members is evidence, also from a peer that is refused.
+//! - Say that this node has bootstrapped a history. Another history is older if this node's number
+//!   had another directory there, or if such a directory has bootstrapped it.
+//! - A new node that is its own only member also stops for a history that merely lists its number.
+//! - A history that an operator has joined or restored is never stopped that way.
+//! - The node stores the verdict as a marker file before it reports it (`stored_verdict.rs`).
+//! - A node of `start` stores that marker only if the peer has called it. If the peer has merely
+//!   refused this node's own call, it may be a stranger at a member's address: the node stops, but
+//!   may start again. A restored node stores no marker either.
 
 use std::sync::OnceLock;
 

@@ -1,6 +1,18 @@
 //! The first election of a group on a host. **A group has one history**: a node with an empty log
 //! votes, campaigns and takes entries only as the [`rule`] allows, from the answers of all hosts
 //! that it knows.
+//!
+//! A *history* is one log with one cluster id. A node of `start` learns of an existing history from
+//! the handshake. A group can't, because its host's connections are older than the group. So a
+//! founder sends an inquiry about the group to every host that it knows, or that has called it.
+//!
+//! If the hosts that have the group don't answer in time, a second history begins. Evidence of the
+//! older history then stops the younger one (`cluster_history.rs`); for that rule, group 0 is like
+//! a node of `start`.
+//!
+//! If one of several founders finds that the group exists, it stores only that it must join, just
+//! after its status says `joining`. That record lasts until the empty log is started with other
+//! members.
 
 mod rule;
 

@@ -1,5 +1,7 @@
 //! The handshake on every stream: both nodes check each other's identity. A non-member is refused
 //! before anything that it sends can change any state.
+//!
+//! The rows that the comments cite are those of the table in raft-core's `admission.rs`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

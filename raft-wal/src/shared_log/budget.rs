@@ -9,6 +9,11 @@
 //! In the last row a log counts with at most two budgets, so that no single log lowers the shares of all.
 //! That row bounds the sum by four budgets, however many logs cannot shrink. What a log has beyond two
 //! budgets comes on top: it was opened with that, or has kept it for a peer, and is held back.
+//!
+//! Trimming the largest logs frees the most bytes with the fewest snapshots. The log can't drop an
+//! entry by itself: only a snapshot replaces entries, and only the group can take one. Refusing
+//! writes would free nothing, and each group's own threshold for snapshots doesn't bound the sum of
+//! thousands.
 
 use std::cmp::Reverse;
 use std::sync::Arc;

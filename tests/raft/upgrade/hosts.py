@@ -207,7 +207,7 @@ def run(hosts: list[Host], new: Path, writes: Writes) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("commit", help="the release to begin with, 0.1.2 or later: see CHANGELOG.md")
+    parser.add_argument("commit", help="the release to begin with, 0.1.2 or later: see docs/upgrade.md")
     commit = parser.parse_args().commit
     with tempfile.TemporaryDirectory() as directory:
         work = Path(directory)

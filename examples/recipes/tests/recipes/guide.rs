@@ -11,16 +11,20 @@ use recipes::{found_group, own_server};
 use crate::{ms, n};
 
 const GUIDE: &str = "../../docs/library.md";
+const OPERATIONS: &str = "../../docs/library-operations.md";
 const DATABASE: &str = "../../docs/database.md";
 const GROUPS: &str = "../../docs/groups.md";
+const PAGES: [&str; 4] = [GUIDE, OPERATIONS, DATABASE, GROUPS];
 
 /// A block of Rust begins with this, and the name of its file.
 const FILE_COMMENT: &str = "// examples/recipes/src/";
 
 #[test]
 fn guide_code_equals_the_files() {
-    let mut shown = BTreeSet::from(["lib.rs".into()]);
-    for page in [GUIDE, DATABASE, GROUPS] {
+    // The admin routes are copied whole, so the guide only names their file.
+    assert!(fs::read_to_string(OPERATIONS).unwrap().contains("`examples/recipes/src/admin.rs`"));
+    let mut shown = BTreeSet::from(["lib.rs".into(), "admin.rs".into()]);
+    for page in PAGES {
         let text = fs::read_to_string(page).unwrap();
         let mut parts = text.split("```rust");
         let mut expected = parts.next().unwrap().to_owned();
@@ -45,13 +49,14 @@ fn guide_code_equals_the_files() {
 #[test]
 fn guide_links_between_pages_have_targets_for_rustdoc() {
     let module = fs::read_to_string("../../raft-grpc/src/guide.rs").unwrap();
-    for (page, file, path) in [
-        (GUIDE, "groups.md", "crate::guide::groups"),
-        (GUIDE, "database.md", "crate::guide::database"),
-        (DATABASE, "library.md", "crate::guide"),
-        (GROUPS, "library.md", "crate::guide"),
+    let pages = PAGES.map(|page| fs::read_to_string(page).unwrap()).concat();
+    for (file, path) in [
+        ("library.md", "crate::guide"),
+        ("library-operations.md", "crate::guide::operations"),
+        ("database.md", "crate::guide::database"),
+        ("groups.md", "crate::guide::groups"),
     ] {
-        for line in fs::read_to_string(page).unwrap().lines().filter(|it| it.contains(file)) {
+        for line in pages.lines().filter(|it| it.contains(file)) {
             let definition = line.replace(file, path);
             assert!(module.contains(&definition), "raft-grpc/src/guide.rs lacks {definition}");
         }
@@ -60,7 +65,7 @@ fn guide_links_between_pages_have_targets_for_rustdoc() {
 
 #[test]
 fn guide_alerts_name_metrics_of_the_library() {
-    let guide = fs::read_to_string(GUIDE).unwrap();
+    let guide = fs::read_to_string(OPERATIONS).unwrap();
     let table = guide.split_once("| metric | alert if |").unwrap().1.split_once("\n\n").unwrap().0;
     let names: Vec<_> = table.lines().filter_map(|row| row.split('`').nth(1)).collect();
     assert!(!names.is_empty());
@@ -74,7 +79,7 @@ fn guide_alerts_name_metrics_of_the_library() {
 #[tokio::test]
 #[ignore = "needs OpenSSL 3: left to the gate"]
 async fn guide_openssl_commands_make_certificates_that_nodes_accept() {
-    let guide = fs::read_to_string(GUIDE).unwrap();
+    let guide = fs::read_to_string(OPERATIONS).unwrap();
     let mut blocks = guide.split("```").filter_map(|block| block.strip_prefix("text\n"));
     let script = blocks.find(|block| block.contains("openssl req")).unwrap();
     let dir = tempfile::tempdir().unwrap();

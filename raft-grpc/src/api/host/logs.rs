@@ -2,6 +2,14 @@
 //!
 //! The other hosts know a host by its directory, which outlives a deleted log. So a new log of the
 //! same group must keep the promises of the deleted one, which its tombstone has.
+//!
+//! A host that has deleted a group must not help to elect a leader that lacks entries which the
+//! host had acknowledged. So the tombstone has the last entry of each history that the host was in.
+//! A candidate needs only the entry of its own history (`raft-core/src/node/losses.rs`).
+//!
+//! A host whose log was unreadable knows neither its vote nor its last entry. It returns once a
+//! majority confirms that the group has removed it, and takes their term and last entry in place of
+//! those that it has lost.
 
 use std::io;
 

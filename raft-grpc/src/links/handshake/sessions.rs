@@ -51,7 +51,7 @@ impl Process {
         (self.directory, self.life) == (other.directory, other.life)
     }
 
-    /// Row 13 of the table "Admission" in `ARCHITECTURE.md`.
+    /// Row 13 of the table in raft-core's `admission.rs`.
     fn check_replaceable_by(&self, other: &Self) -> Result<(), Refusal> {
         let replaces = self.directory != other.directory && other.member_since > self.member_since;
         if self.is_same(other) || replaces {

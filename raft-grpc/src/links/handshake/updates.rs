@@ -1,6 +1,12 @@
 //! Admission for each group. A connection is older than most groups of a host, so the sender repeats
 //! its part of the handshake for a group whenever that has changed, and the receiver checks the
 //! sender of each frame against the log of the group.
+//!
+//! Two hosts stay connected as long as one group admits the peer, by the table in raft-core's
+//! `admission.rs`. There is one more case. Say that a voter was restored from the wrong backup, has
+//! deleted that group, and now wants to join. Row 2 calls it a `Stranger`, but it needs a
+//! connection before the log can name its directory. So a host keeps that connection, once it has
+//! itself reached the voter at its address.
 
 use std::collections::BTreeMap;
 

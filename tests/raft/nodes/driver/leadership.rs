@@ -1,5 +1,9 @@
 //! A node that is not fit says so and does not lead; of the fit ones, the preferred leads.
 //! `PRIORITY_SEEDS`, `SITE_SEEDS` and `SPREAD_GROUPS` set the sizes, and `--nocapture` shows the figures.
+//!
+//! The random runs of priorities have one excuse: the preferred node may lead only after as long as
+//! the run has taken, plus 40 s. Each handover by priority doubles the wait, and a node that has
+//! stepped down waits for 30 s.
 
 use std::time::Duration;
 

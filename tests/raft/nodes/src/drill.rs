@@ -1,5 +1,15 @@
 //! The [`Promise`] of availability as an oracle: a drill holds random faults under a load, and checks
 //! the three sentences meanwhile. It begins with healthy nodes and a leader that has no reason to go.
+//!
+//! Beside those of the testkit, a drill has these excuses:
+//!
+//! | excuse | reason |
+//! |---|---|
+//! | writes at the node that has the fault | the promise is for healthy nodes. A node with a `Trouble` must write, or say why it does not |
+//! | pauses while all nodes hang, or while the leader is down beside a laggard | no majority has a *d* of at most 2 s |
+//! | beside a follower's trouble, a pause of 3 *d* on top of the second | a write takes that long without the trouble: it may be forwarded, and waits for the sync in progress |
+//! | three more syncs in any pause, once a healthy node has begun or deleted a segment | *d* has one sync, and a new segment needs those of its header, its name and the old one's seal |
+//! | no lasting slowness at all nodes in the runs of hosts and of priorities, and only one write in two round trips of their leader | their segments, budgets and queues are far below the defaults |
 
 mod callers;
 mod faults;

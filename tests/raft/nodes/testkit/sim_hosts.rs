@@ -1,5 +1,7 @@
 //! Hosts with many groups under random faults. `HOST_SEEDS=2000` runs a campaign, and `SEED=7` one
 //! seed with its whole trace.
+//!
+//! A host is excused if it does not start on a full or failing disk, because a start must write.
 
 use std::io::{self, Read};
 use std::pin::pin;

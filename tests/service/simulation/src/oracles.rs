@@ -1,4 +1,11 @@
 //! Quorums, honesty and agreement, judged by answers to requests and by exit codes.
+//!
+//! `status` may succeed while only large writes fail: where large packets are lost, each new leader
+//! commits small writes until it meets a large one.
+//!
+//! After the faults, `status` may need a second try, because a node takes a moment to find room on
+//! its disk. It may also need `boards reset-time`, which the manual prescribes. Procedures and the
+//! recovery get minutes, because no time is promised for them.
 
 use std::collections::BTreeMap;
 use std::pin::pin;

@@ -1,4 +1,19 @@
 //! Callers that keep writing while a fault lasts, and the bounds of their pauses.
+//!
+//! *d* is the time of the quickest majority for a sync, a round trip and one `apply`. The bounds
+//! have these excuses, in drills and amid random faults:
+//!
+//! | excuse | reason |
+//! |---|---|
+//! | the delay of the leader's links counts towards *d*. If they are throttled, or *d* exceeds 2 s, one write within 45 s is enough | a leader does not give way for slow links, and the clients can overload a throttled link |
+//! | a slow name server adds the time of one lookup | a process that has just started reaches nobody before the answer |
+//! | a voter has no bound while DNS fails for the leader and the leader does not hear that voter | it has no working link |
+//! | a balancer with an explicit `--try-timeout` has no bound if 3 *d* exceeds that time | it gives up each attempt before the answer can come |
+//! | with `--writes round-robin`, a balancer gets 10 s + 10 *d* in place of 1 s and 5 s | it waits for the faulty node in turn |
+//! | while all nodes are slow at `apply`, or are slow with lowered knobs or `--keys-max 3`, only two callers write | the promise needs at most half of the load that the nodes can carry |
+//! | a large write that is refused with `memory_full` is followed by a small one, which must succeed | an eighth above the limit, nodes refuse longer metadata |
+//! | a due handover to a higher priority is made before a drill, and excuses a late term under shared slowness | priority causes that term, not the fault |
+//! | a node with a lost or damaged disk is in no healed majority, and a change of the voters needs both majorities | Raft needs them |
 
 use std::cell::Cell;
 use std::convert::Infallible;
