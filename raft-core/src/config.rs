@@ -86,6 +86,15 @@ pub struct Config {
     pub trailing_bytes_max: u64,
     /// How many bytes of a snapshot one message carries at the most; 1 MiB unless set.
     pub snapshot_chunk_bytes_max: u64,
+    /// Pipelining window for snapshots: how many bytes may be sent and not stored yet. With 0, the
+    /// default, one chunk travels at a time; raft-grpc chooses eight chunks.
+    ///
+    /// The smaller window of both ends counts, so the transport must carry the receiver's
+    /// [report](crate::Node::note_report). The storage may then get a [chunk](crate::Incoming::Chunk)
+    /// before it has answered the last one. It must answer each once and in order, and skip one that
+    /// does not follow its bytes.
+    #[doc(alias = "pipelining")]
+    pub snapshot_window_bytes: u64,
     /// When a leader makes a learner a voter by itself; never unless set.
     pub promotion: Promotion,
     /// How far the clocks of two members may drift apart, in millionths, for lease reads (thesis
@@ -171,6 +180,7 @@ impl Config {
             stagger_snapshots: false,
             trailing_bytes_max: 16 << 20,
             snapshot_chunk_bytes_max: 1 << 20,
+            snapshot_window_bytes: 0,
             promotion: Promotion::Manual,
             lease_clock_drift_ppm: None,
             read_requests_confirm: false,

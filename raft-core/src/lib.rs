@@ -382,6 +382,8 @@
 //!    whole snapshot, the node *installs* it: [`Output::restore`] for the state machine,
 //!    [`Write::snapshot`] for the log on the disk.
 //!
+//! That costs a round trip for each chunk. For long links, set [`Config::snapshot_window_bytes`].
+//!
 //! A snapshot is named by its content ([`SnapshotId`]: position, length, digest), so a transfer
 //! resumes after a broken link, after a restart if the storage kept the chunks, and with another
 //! leader that has the same snapshot: any member that holds the content can serve it. The leader
@@ -503,6 +505,7 @@ mod message;
 mod node;
 mod origin;
 mod output;
+mod peer_report;
 mod progress;
 mod random;
 mod refusal;
@@ -529,6 +532,7 @@ pub use origin::Origin;
 pub use output::{
     ChangeOutcome, Consistency, Fate, Output, ProposalOutcome, Proposed, ReadId, ReadOutcome,
 };
+pub use peer_report::PeerReport;
 pub use refusal::{ChangeRefusal, ProposeRefusal, ProposeRefused, ReadRefused, TransferRefusal};
 pub use restored::{Restored, StartError};
 pub use snapshot::{ChunkOrder, Incoming, LogBase, Snapshot, SnapshotId};

@@ -299,6 +299,8 @@ impl<D: Storage, M: StateMachine> Cluster<D, M> {
                 if let Some(sender) = self.replicas.get(&envelope.from) {
                     let (from, index) = (envelope.from, sender.reported_applied_index());
                     self.node_mut(id).note_applied(from, index);
+                    let report = self.node(from).report();
+                    self.node_mut(id).note_report(from, report);
                     if let Some((position, timestamp)) = self.node(from).position_at(index) {
                         self.node_mut(id).note_committed(from, origin, position, timestamp);
                     }

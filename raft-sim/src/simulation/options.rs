@@ -252,6 +252,9 @@ impl Options {
             config.snapshot_after_bytes = options.snapshot_after_bytes;
             config.trailing_bytes_max = options.trailing_bytes_max;
             config.snapshot_chunk_bytes_max = options.snapshot_chunk_bytes_max;
+            // Each start chooses anew, so a transfer meets all pairs, and changes in its middle.
+            let chunks = [0, 2, 8, 8][(seed >> 8) as usize % 4];
+            config.snapshot_window_bytes = options.snapshot_chunk_bytes_max.saturating_mul(chunks);
             config.promotion = options.promotion;
             config.read_requests_confirm = !seed.is_multiple_of(4);
             config.lease_clock_drift_ppm = options.lease_clock_drift_ppm;

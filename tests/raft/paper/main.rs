@@ -18,6 +18,7 @@
 //! | not in the texts | which directory and which cluster count | `own_identity` |
 //! | not in the texts | disks that were rolled back | `own_rollback` |
 //! | not in the texts | how much a leader sends to a slow follower | `own_sending` |
+//! | not in the texts | the window for the chunks of a snapshot | `own_pipelining` |
 //! | not in the texts | disks and links that are slower than the timeout | `own_slowness` |
 //!
 //! Where the design departs from the text, the test says so and why that is safe.
@@ -28,6 +29,7 @@
 
 mod builders;
 mod own_identity;
+mod own_pipelining;
 mod own_rollback;
 mod own_rules;
 mod own_sending;

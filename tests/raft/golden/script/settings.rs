@@ -22,6 +22,7 @@ pub fn apply_settings(
             "snapshot_after_bytes_max" => config.snapshot_after_bytes_max = value.parse()?,
             "trailing_bytes_max" => config.trailing_bytes_max = value.parse()?,
             "snapshot_chunk_bytes_max" => config.snapshot_chunk_bytes_max = value.parse()?,
+            "snapshot_window_bytes" => config.snapshot_window_bytes = value.parse()?,
             "lease_clock_drift_ppm" => config.lease_clock_drift_ppm = Some(value.parse()?),
             "promotion" if value == "when_caught_up" => {
                 config.promotion = Promotion::WhenCaughtUp;

@@ -38,9 +38,12 @@ impl Scenario {
         config.lease_clock_drift_ppm = lease.then_some(1000);
         // Tight limits are for reads that wait for their round.
         config.read_requests_confirm = !tight;
+        config.snapshot_window_bytes = if lease { 4 } else { 0 }; // In half of all lives.
         config.promotion = if promotes { Promotion::WhenCaughtUp } else { Promotion::Manual };
         let leads = leads && restored.lost == LogPosition::ZERO;
         let mut driven = TestNode::new(config, &restored);
+        let report = driven.node.report();
+        driven.node.note_report(n(2), report);
         if leads {
             election_steps().into_iter().for_each(|step| driven.step(step));
             assert_eq!(driven.node.role().0, RoleKind::Leader);

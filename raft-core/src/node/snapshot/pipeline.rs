@@ -1,0 +1,101 @@
+//! The sliding window of a snapshot's sender. A request for a later offset acknowledges the bytes
+//! before it, and opens the window (slow start). Any other request means a loss, and the sender
+//! begins again at that offset (go-back-N).
+
+use core::time::Duration;
+
+use super::FIRST_CHUNK_BYTES;
+use crate::alarm::{Alarm, TimeNormalizer};
+use crate::config::Config;
+use crate::snapshot::{ChunkOrder, SnapshotId};
+use crate::types::{Instant, NodeId};
+
+/// The window settles at what the peer takes in so many election timeouts. More would only wait in
+/// the sender's memory, which adds up when many transfers share a link.
+const HORIZON: u32 = 10;
+
+/// A window has at least so many chunks, so that some travel while others are stored.
+const CHUNKS_MIN: u64 = 4;
+
+/// The chunks for one peer that has chosen pipelining.
+#[derive(Clone, Debug, Hash)]
+pub(super) struct Pipeline {
+    pub(super) to: NodeId,
+    /// The smaller of the windows that both ends have chosen.
+    pub(super) window_max: u64,
+    transfer: Option<Transfer>,
+}
+
+#[derive(Clone, Debug, Hash)]
+struct Transfer {
+    snapshot: SnapshotId,
+    acknowledged: u64,
+    acknowledged_at: Instant,
+    /// The offset of the next chunk.
+    next: u64,
+    /// It begins at zero, so the first two chunks travel alone, and the peer can time a round trip.
+    window: u64,
+}
+
+impl Pipeline {
+    pub(super) const fn new(to: NodeId, window_max: u64) -> Self {
+        Self { to, window_max, transfer: None }
+    }
+
+    /// `offset` lies within the snapshot.
+    pub(super) fn on_request(
+        &mut self,
+        now: Instant,
+        snapshot: SnapshotId,
+        offset: u64,
+        config: &Config,
+    ) {
+        let continued =
+            self.transfer.take().filter(|it| it.snapshot == snapshot && it.acknowledged < offset);
+        let (next, window) = continued.map_or((offset, 0), |it| {
+            let horizon = config.election_timeout.saturating_mul(HORIZON);
+            let decayed = decay(it.window, now.since(it.acknowledged_at), horizon);
+            // However slow the answers are, pipelining must not send less than one chunk at a time does.
+            let kept = decayed.max(it.window.min(config.snapshot_chunk_bytes_max));
+            (it.next.max(offset), kept.saturating_add(offset - it.acknowledged))
+        });
+        let window = window.min(self.window_max);
+        self.transfer =
+            Some(Transfer { snapshot, acknowledged: offset, acknowledged_at: now, next, window });
+    }
+
+    /// The next chunk, if the window has room for it. A single one always fits.
+    pub(super) fn next_order(&self, chunk_bytes_max: u64) -> Option<ChunkOrder> {
+        let &Transfer { snapshot, acknowledged, next, window, .. } = self.transfer.as_ref()?;
+        let bytes_max = (window / CHUNKS_MIN).max(FIRST_CHUNK_BYTES).min(chunk_bytes_max);
+        let bytes_max = bytes_max.min(snapshot.length.saturating_sub(next));
+        let in_flight = next - acknowledged;
+        let has_room = in_flight == 0 || in_flight + bytes_max <= window;
+        let order = ChunkOrder { to: self.to, snapshot, offset: next, bytes_max };
+        (bytes_max > 0 && has_room).then_some(order)
+    }
+
+    /// `length` is `None` if the snapshot is gone.
+    pub(super) fn on_sent(&mut self, order: &ChunkOrder, length: Option<u64>) {
+        // A request may have moved the window while the storage was reading.
+        let is_next = |it: &&mut Transfer| (it.snapshot, it.next) == (order.snapshot, order.offset);
+        let Some(transfer) = self.transfer.as_mut().filter(is_next) else { return };
+        match length {
+            Some(length) => transfer.next += length,
+            None => self.transfer = None,
+        }
+    }
+
+    pub(super) fn normalize_time(&mut self, forgetting: TimeNormalizer) {
+        if let Some(transfer) = &mut self.transfer {
+            forgetting.normalize_deadline(&mut transfer.acknowledged_at, Alarm::Rest);
+        }
+    }
+}
+
+/// In many short steps, this is an exponential decay with `horizon` as its time constant.
+fn decay(bytes: u64, elapsed: Duration, horizon: Duration) -> u64 {
+    let (elapsed, horizon) = (elapsed.as_nanos(), horizon.as_nanos());
+    let lost = u128::from(bytes) * elapsed / (horizon + elapsed);
+    bytes - u64::try_from(lost).unwrap_or(bytes)
+}

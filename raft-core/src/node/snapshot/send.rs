@@ -1,0 +1,91 @@
+//! Sending a snapshot: one chunk for each request, or a [window](super::pipeline) of them if both
+//! ends have chosen that.
+
+use bytes::Bytes;
+
+use super::{FIRST_CHUNK_BYTES, Pipeline};
+use crate::event::Ignored;
+use crate::message::Message;
+use crate::node::Node;
+use crate::node::role::{Leader, Role};
+use crate::peer_report::PeerReport;
+use crate::progress::ReplicationState;
+use crate::snapshot::{ChunkOrder, SnapshotId};
+use crate::types::NodeId;
+
+impl Node {
+    /// What a transport may send beside this node's messages, for [`note_report`](Self::note_report).
+    #[must_use]
+    pub const fn report(&self) -> PeerReport {
+        PeerReport { snapshot_window_bytes: self.config.snapshot_window_bytes }
+    }
+
+    /// Records the [report](Self::report) that came beside a member's messages; call this before
+    /// feeding them in. Without one, the member gets one chunk of a snapshot at a time.
+    pub fn note_report(&mut self, peer: NodeId, report: PeerReport) {
+        let window = report.snapshot_window_bytes.min(self.config.snapshot_window_bytes);
+        let (pipelines, members) = (&mut self.snapshots.pipelines, self.configurations.current());
+        if pipelines.iter().any(|it| (it.to, it.window_max) == (peer, window)) {
+            return;
+        }
+        pipelines.retain(|it| it.to != peer && members.contains(it.to));
+        if window > 0 && members.contains(peer) {
+            pipelines.push(Pipeline::new(peer, window));
+        }
+    }
+
+    /// Handles a peer's request for a chunk of a snapshot.
+    pub(in crate::node) fn on_snapshot_request(
+        &mut self,
+        from: NodeId,
+        id: SnapshotId,
+        offset: u64,
+    ) {
+        let mut bytes_max =
+            self.config.snapshot_chunk_bytes_max.min(id.length.saturating_sub(offset));
+        let known = match &mut self.role {
+            Role::Leader(Leader { peers, .. }) => {
+                let peer = peers.iter_mut().find(|peer| peer.id == from);
+                if let Some(ReplicationState::Snapshot { held, .. }) =
+                    peer.map(|peer| &mut peer.pace)
+                {
+                    // The bytes that have arrived show how much the link carries. A chunk that is
+                    // requested again may still be in flight.
+                    let arrived = held.map_or(0, |held| offset.saturating_sub(held));
+                    bytes_max = bytes_max.min(FIRST_CHUNK_BYTES.max(arrived.saturating_mul(2)));
+                    *held = Some(offset);
+                }
+                peers.iter().any(|peer| peer.id == from)
+            }
+            _ => self.membership().contains(from),
+        };
+        if !known {
+            return self.report_ignored_input(Some(from), Ignored::NotAMember);
+        }
+        if !self.snapshots.held.contains(id) || offset >= id.length {
+            self.send(from, Message::SnapshotChunk { snapshot: id, offset, bytes: None });
+            return self.report_ignored_input(Some(from), Ignored::StaleSnapshot);
+        }
+        self.snapshots.wanted.retain(|order| order.to != from);
+        if let Some(pipeline) = self.snapshots.pipelines.iter_mut().find(|it| it.to == from) {
+            pipeline.on_request(self.now, id, offset, &self.config);
+        } else {
+            self.snapshots.wanted.push(ChunkOrder { to: from, snapshot: id, offset, bytes_max });
+        }
+    }
+
+    /// Sends a chunk that the storage has read for a peer.
+    pub(in crate::node) fn on_chunk_read(&mut self, order: &ChunkOrder, bytes: Option<Bytes>) {
+        let reading = &mut self.snapshots.reading;
+        let Some(place) = reading.iter().position(|open| open == order) else {
+            return self.report_ignored_input(None, Ignored::StaleSnapshot);
+        };
+        reading.remove(place);
+        let bytes = bytes.filter(|bytes| !bytes.is_empty());
+        let ChunkOrder { to, snapshot, offset, bytes_max: _ } = *order;
+        if let Some(pipeline) = self.snapshots.pipelines.iter_mut().find(|it| it.to == to) {
+            pipeline.on_sent(order, bytes.as_ref().map(|bytes| bytes.len() as u64));
+        }
+        self.send(to, Message::SnapshotChunk { snapshot, offset, bytes });
+    }
+}

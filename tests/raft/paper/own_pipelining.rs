@@ -1,0 +1,238 @@
+//! Not in the texts: the chunks of a snapshot travel within a window, if both ends have chosen one.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use raft_core::{
+    Config, Envelope, GroupId, HardState, Incarnation, Incoming, Input, Instant, Message, Node,
+    Output, Restored, Snapshot, Term,
+};
+
+use crate::builders::{at, n, snapshot, voters};
+
+const CHUNK: u64 = 64 << 10;
+const WINDOW: u64 = 8 * CHUNK;
+const LENGTH: u64 = 16 * WINDOW;
+const SENDER: usize = 0;
+const RECEIVER: usize = 1;
+
+/// Times are in milliseconds.
+#[derive(Clone, Copy, Debug)]
+struct Setup {
+    windows: [u64; 2],
+    delay: u64,
+    bytes_per_milli: u64,
+    store_time: u64,
+    /// The chance of each fault: a lost, doubled or late message, and a short read.
+    faults_percent: u8,
+    /// The storage loses its bytes once, when it has so many.
+    fails_at: Option<u64>,
+}
+
+const LONG_LINK: Setup = Setup {
+    windows: [WINDOW; 2],
+    delay: 50,
+    bytes_per_milli: 1 << 20,
+    store_time: 1,
+    faults_percent: 0,
+    fails_at: None,
+};
+
+/// Two nodes, their link and the receiver's storage.
+struct Transfer {
+    setup: Setup,
+    random: fastrand::Rng,
+    nodes: [Node; 2],
+    snapshot: Snapshot,
+    content: Bytes,
+    now: u64,
+    inputs: BTreeMap<u64, Vec<(usize, Input)>>,
+    link_free_at: u64,
+    storage_free_at: u64,
+    stored: Vec<u8>,
+    downloads: u32,
+    sent: u64,
+    acknowledged: u64,
+    in_flight_max: u64,
+}
+
+impl Transfer {
+    fn run(setup: Setup, seed: u64) -> Self {
+        let mut this = Self::new(setup, seed);
+        while this.nodes[RECEIVER].status().snapshot.is_none() {
+            assert!(this.now < 600_000, "seed {seed}: no end with {setup:?}");
+            let next = this.inputs.keys().next().copied().unwrap_or(u64::MAX);
+            let heartbeat = (this.now + 1).next_multiple_of(50);
+            this.now = next.min(heartbeat);
+            for (node, input) in this.inputs.remove(&this.now).unwrap_or_default() {
+                this.step(node, input);
+            }
+            if this.now == heartbeat {
+                this.offer();
+            }
+        }
+        assert!(this.stored == this.content, "seed {seed}: other bytes with {setup:?}");
+        this
+    }
+
+    fn new(setup: Setup, seed: u64) -> Self {
+        let snapshot = snapshot(at(9, 1), LENGTH, voters(&[1, 2]));
+        let hard_state = HardState { term: Term(1), voted_for: None };
+        let empty = Restored { hard_state, ..Restored::empty(voters(&[1, 2])) };
+        let base = snapshot.base.clone();
+        let full = Restored { base, snapshot: Some(snapshot.clone()), ..empty.clone() };
+        let mut nodes = [(SENDER, full), (RECEIVER, empty)].map(|(node, restored)| {
+            let mut config = Config::new(n(node as u64 + 1), seed);
+            config.snapshot_chunk_bytes_max = CHUNK;
+            config.snapshot_window_bytes = setup.windows[node];
+            Node::new(config, restored, Instant::default()).unwrap()
+        });
+        let report = nodes[RECEIVER].report();
+        nodes[SENDER].note_report(n(2), report);
+        // With a prime period, a chunk in the wrong place shows.
+        let content = Bytes::from(Vec::from_iter(0..251).repeat(LENGTH as usize / 250));
+        Self {
+            setup,
+            random: fastrand::Rng::with_seed(seed),
+            nodes,
+            snapshot,
+            content: content.slice(..LENGTH as usize),
+            now: 0,
+            inputs: BTreeMap::new(),
+            link_free_at: 0,
+            storage_free_at: 0,
+            stored: Vec::new(),
+            downloads: 0,
+            sent: 0,
+            acknowledged: 0,
+            in_flight_max: 0,
+        }
+    }
+
+    fn offer(&mut self) {
+        let message = Message::InstallSnapshot { snapshot: self.snapshot.clone() };
+        let (group, term, incarnation) = (GroupId(0), Term(1), Incarnation(0));
+        let envelope = Envelope { group, from: n(1), to: n(2), term, incarnation, message };
+        self.step(RECEIVER, Input::Message(envelope));
+    }
+
+    fn schedule(&mut self, time: u64, node: usize, input: Input) {
+        self.inputs.entry(time).or_default().push((node, input));
+    }
+
+    fn has_fault(&mut self) -> bool {
+        self.random.u8(..100) < self.setup.faults_percent
+    }
+
+    fn step(&mut self, node: usize, input: Input) {
+        if let Input::Message(Envelope {
+            message: Message::SnapshotRequest { offset, .. }, ..
+        }) = input
+        {
+            self.acknowledged = offset;
+        }
+        let mut output = Output::default();
+        self.nodes[node].step(Instant::from_nanos(self.now * 1_000_000), input);
+        self.nodes[node].poll(&mut output);
+        for order in output.chunks {
+            let length = order.bytes_max.div_ceil(if self.has_fault() { 3 } else { 1 });
+            let bytes = self.content.slice(order.offset as usize..(order.offset + length) as usize);
+            self.schedule(self.now + 1, node, Input::ChunkRead { order, bytes: Some(bytes) });
+        }
+        for incoming in output.incoming {
+            self.store(incoming);
+        }
+        for envelope in output.messages {
+            self.send(1 - node, &envelope);
+        }
+    }
+
+    fn store(&mut self, incoming: Incoming) {
+        match incoming {
+            Incoming::Begin(_) => self.downloads += 1,
+            Incoming::Abandon(_) => return self.stored.clear(),
+            Incoming::Chunk { offset, bytes, .. } => {
+                if self.setup.fails_at.take_if(|at| offset >= *at).is_some() {
+                    self.stored.clear();
+                }
+                if offset == self.stored.len() as u64 {
+                    self.stored.extend_from_slice(&bytes);
+                }
+            }
+        }
+        self.storage_free_at = self.storage_free_at.max(self.now) + self.setup.store_time;
+        let (snapshot, bytes) = (self.snapshot.id(), self.stored.len() as u64);
+        self.schedule(self.storage_free_at, RECEIVER, Input::SnapshotHeld { snapshot, bytes });
+    }
+
+    fn send(&mut self, to: usize, envelope: &Envelope) {
+        let mut departure = self.now;
+        if let Message::SnapshotChunk { offset, bytes: Some(bytes), .. } = &envelope.message {
+            let length = bytes.len() as u64;
+            self.sent += length;
+            let in_flight = (offset + length).saturating_sub(self.acknowledged);
+            self.in_flight_max = self.in_flight_max.max(in_flight);
+            departure = self.link_free_at.max(self.now) + length / self.setup.bytes_per_milli;
+            self.link_free_at = departure;
+        }
+        for _ in 0..1 + u8::from(self.has_fault()) - u8::from(self.has_fault()) {
+            let lateness = if self.has_fault() { self.random.u64(..500) } else { 0 };
+            let arrival = departure + self.setup.delay + lateness;
+            self.schedule(arrival, to, Input::Message(envelope.clone()));
+        }
+    }
+}
+
+#[test]
+fn long_link_carries_window_in_each_round_trip_and_each_byte_once() {
+    for windows in [[WINDOW; 2], [WINDOW, u64::MAX], [u64::MAX, WINDOW]] {
+        let done = Transfer::run(Setup { windows, ..LONG_LINK }, 1);
+        assert_eq!((done.sent, done.in_flight_max), (LENGTH, WINDOW));
+        // Eight round trips open the window.
+        assert!(done.now <= (8 + LENGTH / WINDOW) * 2 * LONG_LINK.delay, "{} ms", done.now);
+    }
+}
+
+#[test]
+fn transfer_without_window_at_either_end_has_one_chunk_in_flight() {
+    for windows in [[0, WINDOW], [WINDOW, 0], [0, 0]] {
+        let done = Transfer::run(Setup { windows, ..LONG_LINK }, 1);
+        assert_eq!((done.sent, done.in_flight_max), (LENGTH, CHUNK));
+    }
+}
+
+#[test]
+fn round_trip_above_election_timeout_repeats_only_first_chunks() {
+    for delay in [160, 300, 500, 700, 1000] {
+        let done = Transfer::run(Setup { delay, ..LONG_LINK }, 1);
+        assert!(done.sent <= LENGTH + 2 * CHUNK, "{delay}: {} bytes", done.sent);
+        assert!(done.now <= 3 * LENGTH / WINDOW * 2 * delay, "{delay}: {} ms", done.now);
+    }
+}
+
+#[test]
+fn narrow_link_stays_busy_with_short_queue() {
+    let done = Transfer::run(Setup { bytes_per_milli: 40, ..LONG_LINK }, 1);
+    assert!(done.now <= LENGTH / 39, "{} ms", done.now);
+    assert!(done.in_flight_max <= 40 * 5000, "{} bytes", done.in_flight_max);
+}
+
+#[test]
+fn slow_storage_causes_no_retransmission() {
+    assert_eq!(Transfer::run(Setup { store_time: 400, ..LONG_LINK }, 1).sent, LENGTH);
+}
+
+#[test]
+fn storage_failure_with_chunks_queued_costs_one_more_download() {
+    let setup = Setup { delay: 1, store_time: 40, fails_at: Some(LENGTH / 2), ..LONG_LINK };
+    assert_eq!(Transfer::run(setup, 1).downloads, 2);
+}
+
+#[test]
+fn lost_doubled_and_reordered_chunks_reach_storage_once_and_in_order() {
+    for seed in 0..test_size::share(80) {
+        let setup =
+            Setup { faults_percent: [1, 10][seed as usize % 2], store_time: 5, ..LONG_LINK };
+        assert_eq!(Transfer::run(setup, seed).downloads, 1, "seed {seed}");
+    }
+}
