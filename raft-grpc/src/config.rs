@@ -19,6 +19,9 @@ pub(crate) const COMMAND_BYTES_MAX: u64 = 1 << 20;
 
 pub(crate) const LEADER_PRIORITY_DEFAULT: u8 = 1;
 
+/// As many bytes as the window for entries has.
+const SNAPSHOT_WINDOW_CHUNKS: u64 = 8;
+
 /// The configuration of one node. [`NodeConfig::new`] sets defaults that suit a local network;
 /// assign other values to the fields (`config.note = "…".into()`). [`start`](crate::start) checks
 /// all fields first.
@@ -120,6 +123,12 @@ pub struct NodeConfig {
     /// How many bytes of log entries a node keeps although its snapshot contains them, so that a
     /// node that was away for a while need not fetch the snapshot; 16 MiB unless set.
     pub trailing_bytes_max: u64,
+    /// How many bytes of entries a follower keeps in memory while it
+    /// [restores](crate::StateMachine::restore) a snapshot of its leader; 512 MiB unless set, and never
+    /// less than that snapshot has. If more is written during a restore, the follower refuses the
+    /// rest, logs a warning, and may need one snapshot after another.
+    #[doc(alias("catch up", "backpressure"))]
+    pub restore_backlog_bytes_max: u64,
     /// Log budget of a [`Host`](crate::Host): the bytes of the entries of all groups that run, each counted as
     /// its command and 48 bytes; 256 MiB unless set. Beyond it the groups with the largest logs take
     /// snapshots early, and keep fewer entries: see [the guide](crate::guide::groups#the-log-budget). It has no effect on
@@ -178,6 +187,7 @@ impl NodeConfig {
             snapshot_after_bytes: 64 << 20,
             snapshot_after_bytes_max: 128 << 20,
             trailing_bytes_max: 16 << 20,
+            restore_backlog_bytes_max: 512 << 20,
             log_bytes_max: 256 << 20,
             snapshot_bytes_per_second_max: 64 << 20,
             scrub_interval: Duration::from_secs(60),
@@ -241,6 +251,9 @@ impl NodeConfig {
             let value = self.command_bytes_max.to_string();
             return refuse("command_bytes_max", value, "must be between 1 byte and 1 MiB");
         }
+        if self.restore_backlog_bytes_max == 0 {
+            return refuse("restore_backlog_bytes_max", "0".into(), "must be at least one");
+        }
         if self.log_bytes_max == 0 {
             return refuse("log_bytes_max", "0".into(), "must be at least one");
         }
@@ -286,6 +299,7 @@ impl NodeConfig {
         raft.unapplied_bytes_max = bytes("unapplied bytes", raft.unapplied_bytes_max, 64);
         raft.snapshot_chunk_bytes_max =
             bytes("bytes of a snapshot's chunk", raft.snapshot_chunk_bytes_max, 2048);
+        raft.snapshot_window_bytes = SNAPSHOT_WINDOW_CHUNKS * raft.snapshot_chunk_bytes_max;
         raft.inflight_messages_max = sim::knob("appends in flight", raft.inflight_messages_max, 1);
         raft
     }
@@ -388,7 +402,8 @@ mod tests {
     #[test]
     fn invalid_config_error_names_its_field() {
         type Mutation = fn(&mut NodeConfig);
-        let cases: [(&str, Mutation); 21] = [
+        let cases: [(&str, Mutation); 22] = [
+            ("restore_backlog_bytes_max", |c| c.restore_backlog_bytes_max = 0),
             ("election_timeout", |c| c.heartbeat_interval = c.election_timeout),
             ("cluster", |c| c.cluster.clear()),
             ("cluster", |c| c.cluster = "x".repeat(65)),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use members::update_connections;
 use raft_core::{
-    Entry, Envelope, Event, GroupId, Input, Instant as Moment, LogIndex, LogPosition, Node, Output,
+    Envelope, Event, GroupId, Input, Instant as Moment, LogIndex, LogPosition, Node, Output,
     Timestamp,
 };
 use raft_env::sim;
@@ -23,8 +23,9 @@ use crate::driver::full_disk::DiskSpace;
 use crate::driver::snapshots::Snapshots;
 use crate::error::Fatal;
 use crate::inbox::admin::{PendingChanges, PendingTransfer};
+use crate::inbox::deferred::Deferred;
 use crate::inbox::pending::{PendingProposals, PendingReads};
-use crate::inbox::{Frame, InputBatch, InputGate, Notice, QueueDepths};
+use crate::inbox::{InputBatch, InputGate, Notice, QueueDepths};
 use crate::links::handshake::Identity;
 use crate::links::peer::Links;
 use crate::requests::Requests;
@@ -33,8 +34,8 @@ use crate::telemetry::{facts, trail};
 
 mod admin_requests;
 pub(crate) mod apply;
-mod apply_backlog;
 mod bootstrap;
+mod catch_up;
 mod cluster_history;
 mod compaction;
 mod event_log;
@@ -44,6 +45,7 @@ mod intake;
 mod leadership;
 mod members;
 mod quiescence;
+mod receive;
 mod requests;
 mod rollback;
 mod shutdown;
@@ -51,6 +53,7 @@ pub(crate) mod snapshots;
 mod stored_verdict;
 
 pub(crate) use bootstrap::Bootstrap;
+pub(crate) use catch_up::CatchUp;
 pub(crate) use cluster_history::Inheritance;
 pub(crate) use event_log::EventLogger;
 pub(crate) use founding::Founder;
@@ -109,6 +112,8 @@ pub(crate) struct Driver {
     pub(crate) publisher: Publisher,
     pub(crate) requests: Arc<Requests>,
     pub(crate) shutdown_grace: Duration,
+    pub(crate) catch_up: CatchUp,
+    pub(crate) deferred: Deferred,
     pub(crate) event_logger: EventLogger,
     pub(crate) bootstrap: Bootstrap,
     /// Only the groups of a host have these two.
@@ -323,8 +328,10 @@ impl Driver {
 
         for (peer, origin, progress) in peer_progress.drain(..) {
             self.note_peer_commit(peer, origin, &progress);
+            self.node.note_report(peer, progress.core);
             self.on_peer_progress(now, peer, progress);
         }
+        self.receive_deferred(now);
         for frame in frames.drain(..) {
             self.receive_frame(now, frame);
         }
@@ -352,6 +359,7 @@ impl Driver {
         self.node.step(now, Input::Applied(index));
         self.state.applied = index;
         self.report_applied(index);
+        self.catch_up.on_applied(&self.node, index);
         self.state.reads.on_applied(index);
         true
     }
@@ -388,33 +396,6 @@ impl Driver {
         self.links.set_members(self.group, self.node.membership());
         self.state.reads.remove_abandoned();
         self.log_leader_search();
-    }
-
-    fn receive_frame(&mut self, now: Moment, Frame { origin, envelopes }: Frame) {
-        for mut envelope in envelopes {
-            if self.bootstrap.admits_message(&envelope)
-                && self.founding_admits(origin, &envelope)
-                && apply_backlog::admit(
-                    &self.node,
-                    self.apply.queued_bytes(),
-                    &mut envelope.message,
-                )
-                && self.has_room_for(&envelope)
-            {
-                if self.quiescence.as_mut().is_some_and(|it| it.on_message(now, &envelope)) {
-                    self.links.request_heartbeat(self.group);
-                }
-                self.node.receive(now, origin, envelope);
-            }
-        }
-    }
-
-    fn has_room_for(&mut self, envelope: &Envelope) -> bool {
-        let is_member = || self.node.membership().contains(envelope.to);
-        let conflicts =
-            |new: &Entry| self.node.entry(new.index).is_some_and(|own| own.term != new.term);
-        let disk = &mut self.state.full_disk;
-        disk.try_admit_message(envelope) || disk.needs_to_shrink(envelope, is_member, conflicts)
     }
 
     fn on_notice(&mut self, now: Moment, notice: Notice) {
@@ -521,6 +502,8 @@ impl Driver {
                     self.leadership.on_role(now, leader, raft_env::random() as u8);
                     self.publisher.set_voters(self.leadership.voters());
                 }
+                Event::SnapshotFetched { .. } => self.catch_up.on_download_begun(),
+                Event::SnapshotInstalled { snapshot } => self.catch_up.on_installed(snapshot),
                 Event::TransferFailed { .. } => self.leadership.on_transfer_failed(),
                 _ => {}
             }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Wake, Waker};
 
-use raft_core::{Envelope, LogPosition, NodeId, Origin, Term, Timestamp};
+use raft_core::{Envelope, LogPosition, NodeId, Origin, PeerReport, Term, Timestamp};
 use raft_env::sim;
 use raft_env::sync::lock;
 use raft_wal::Completion;
@@ -20,6 +20,7 @@ use crate::unfit::Unfit;
 
 pub(crate) mod admin;
 pub(crate) mod committed;
+pub(crate) mod deferred;
 pub(crate) mod packing;
 pub(crate) mod pending;
 pub(crate) mod worker_result;
@@ -48,6 +49,8 @@ pub(crate) struct Progress {
     pub(crate) unfit: Option<Unfit>,
     /// `None` from an earlier release.
     pub(crate) priority: Option<u8>,
+    /// What its core tells the receiver's.
+    pub(crate) core: PeerReport,
 }
 
 /// Proposals that the driver has not taken yet. While this queue is full, new ones are refused as

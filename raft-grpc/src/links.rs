@@ -1,6 +1,7 @@
 //! The network between the nodes: outgoing and incoming connections, and the handshake on them.
 
 pub(crate) mod address_book;
+mod allowance;
 pub(crate) mod connect;
 pub(crate) mod convert;
 pub(crate) mod failure_detector;

@@ -22,13 +22,14 @@ use crate::config::NodeConfig;
 use crate::driver::apply::{Applier, ApplyQueue, Machine};
 use crate::driver::snapshots::Snapshots;
 use crate::driver::{
-    Bootstrap, BusyGroups, Driver, DriverState, EventLogger, Founder, Inheritance, Intake, Policy,
-    Quiescence, StoredVerdict,
+    Bootstrap, BusyGroups, CatchUp, Driver, DriverState, EventLogger, Founder, Inheritance, Intake,
+    Policy, Quiescence, StoredVerdict,
 };
 use crate::error::{Fatal, StartError, catch_panic};
 use crate::event_loop::{EventLoop, OnEnd};
 use crate::inbox::Inbox;
 use crate::inbox::admin::AdminSender;
+use crate::inbox::deferred::Deferred;
 use crate::inbox::pending::CommandLimits;
 use crate::links::groups::dispatch::GroupEndpoint;
 use crate::links::network::Network;
@@ -334,6 +335,7 @@ impl RecoveredGroup<'_> {
             applied: Arc::clone(&state.reported),
             unfit: policy.shared_verdict(),
             priority: self.start.config.leader_priority,
+            core_report: self.node.report(),
             orders: orders.clone(),
             accepts,
             status: Some(Box::new(status.clone())),
@@ -386,6 +388,8 @@ impl RecoveredGroup<'_> {
             publisher,
             requests: Arc::clone(&requests),
             shutdown_grace: config.shutdown_grace,
+            catch_up: CatchUp::new(config),
+            deferred: Deferred::new(Arc::clone(&network.deferred_room)),
             event_logger: EventLogger::new(),
             bootstrap,
             founder,

@@ -78,14 +78,14 @@ impl DiskSpace {
 
     /// Whether the node may receive this message now.
     pub(crate) fn try_admit_message(&mut self, envelope: &Envelope) -> bool {
-        // A leader's first entry and membership changes may use the space reserved for votes.
-        let is_command = |entry: &Entry| matches!(entry.payload, Payload::Command(_));
-        match &envelope.message {
-            Message::AppendEntries { entries, .. } if entries.iter().any(is_command) => {
-                self.try_reserve(BATCH_BYTES + Wal::bytes_of(entries))
-            }
-            _ => true,
-        }
+        needed_bytes(envelope).is_none_or(|bytes| self.try_reserve(bytes))
+    }
+
+    /// Whether this message lacks room only until the next segment is prepared.
+    pub(crate) fn awaits_segment_for(&self, envelope: &Envelope) -> bool {
+        self.is_low_on_space()
+            && !self.is_throttled
+            && needed_bytes(envelope).is_some_and(|bytes| self.room_after(bytes).is_none())
     }
 
     /// Whether a log that the budget holds back must take this message all the same, to be able to shrink.
@@ -108,23 +108,36 @@ impl DiskSpace {
     }
 
     fn try_reserve(&mut self, bytes: u64) -> bool {
+        let left = self.room_after(bytes);
+        self.room = left.unwrap_or(self.room);
+        left.is_some()
+    }
+
+    /// `None` if a batch of this size does not fit.
+    fn room_after(&self, bytes: u64) -> Option<u64> {
         if self.is_full() {
-            return false;
+            return None;
         }
         // A larger batch may never fit beside the headers and the reserve, so it gets its own
         // segment.
         if bytes > self.normal_batch_bytes_max() {
-            return self.room > 0;
+            return (self.room > 0).then_some(self.room);
         }
-        let left = self.room.checked_sub(bytes);
-        self.room = left.unwrap_or(self.room);
-        left.is_some()
+        self.room.checked_sub(bytes)
     }
 
     /// A batch of this size fits into a new segment, however small segments are.
     fn normal_batch_bytes_max(&self) -> u64 {
         self.segment_bytes / 4
     }
+}
+
+/// `None` for a message without commands: a leader's first entry and membership changes may use the
+/// space reserved for votes.
+fn needed_bytes(envelope: &Envelope) -> Option<u64> {
+    let Message::AppendEntries { entries, .. } = &envelope.message else { return None };
+    let is_command = |entry: &Entry| matches!(entry.payload, Payload::Command(_));
+    entries.iter().any(is_command).then(|| BATCH_BYTES + Wal::bytes_of(entries))
 }
 
 #[cfg(test)]

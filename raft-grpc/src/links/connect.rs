@@ -29,10 +29,10 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 4 << 20;
 /// A frame that has reached this size takes no more content.
 pub(crate) const FRAME_BYTES_TARGET: u64 = 1 << 20;
 
-/// The HTTP/2 flow control windows: how many unacknowledged bytes a stream, and all streams of a
-/// connection together, may send.
-pub(crate) const STREAM_WINDOW_BYTES: u32 = 2 << 20;
-pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
+/// The HTTP/2 flow control windows for replies: how many unacknowledged bytes a stream, and all
+/// streams of a connection together, may send.
+const STREAM_WINDOW_BYTES: u32 = 2 << 20;
+const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 
 /// After `KEEPALIVE_INTERVAL` without data a node sends a ping, and after `KEEPALIVE_TIMEOUT`
 /// without a reply it closes the connection. This detects half-open connections.

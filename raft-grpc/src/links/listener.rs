@@ -23,6 +23,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Connected;
 
 use crate::config::security::{CertificateNames, Security};
+use crate::links::allowance::Allowance;
+use crate::links::connect::MESSAGE_BYTES_MAX;
 use crate::links::throttle::Throttle;
 use crate::links::transport::{Remote, Transport, accept_tls, is_tls_first_byte};
 use crate::telemetry::meters::refused_peers_counter;
@@ -36,6 +38,9 @@ const TLS_HANDSHAKES_MAX: usize = 128;
 
 /// The maximum number of accepted connections that wait for tonic.
 pub(crate) const ACCEPTED_MAX: usize = 16;
+
+/// The longest greeting, with the headers of its frames.
+const ALLOWANCE_BYTES: usize = MESSAGE_BYTES_MAX + (64 << 10);
 
 /// The first bytes of every HTTP/2 connection (RFC 9113, §3.4).
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -126,6 +131,7 @@ impl PendingConnection {
 pub(crate) struct Connection {
     transport: Transport,
     remote: Remote,
+    arrival: PendingConnection,
     /// Present until the preface is complete.
     preface: Option<Preface>,
     _place: OwnedSemaphorePermit,
@@ -135,7 +141,6 @@ pub(crate) struct Connection {
 struct Preface {
     seen: usize,
     timeout: Pin<Box<Sleep>>,
-    arrival: PendingConnection,
 }
 
 impl Connection {
@@ -149,10 +154,11 @@ impl Connection {
             address: Some(arrival.address),
             names: names.map(Arc::new),
             has_read: Some(Arc::default()),
+            allowance: Some(Allowance::new(ALLOWANCE_BYTES)),
         };
         let timeout = Box::pin(sleep(PREFACE_TIMEOUT));
-        let preface = Some(Preface { seen: 0, timeout, arrival });
-        Self { transport, remote, preface, _place: place }
+        let preface = Some(Preface { seen: 0, timeout });
+        Self { transport, remote, arrival, preface, _place: place }
     }
 
     /// Compares the received bytes with the preface.
@@ -178,9 +184,7 @@ impl Connection {
     }
 
     fn refuse(&self, why: &'static str, kind: io::ErrorKind) -> io::Error {
-        if let Some(Preface { arrival, .. }) = &self.preface {
-            arrival.refuse(why);
-        }
+        self.arrival.refuse(why);
         io::Error::new(kind, why)
     }
 }
@@ -202,7 +206,12 @@ impl AsyncRead for Connection {
         }
         ready!(read)?;
         this.remote.has_read.iter().for_each(|it| it.store(true, Ordering::Relaxed));
-        Poll::Ready(this.check_preface(&buffer.filled()[before..]))
+        let arrived = &buffer.filled()[before..];
+        if this.remote.allowance.as_ref().is_some_and(|it| !it.try_spend(arrived.len())) {
+            let why = "it sends megabytes without a greeting";
+            return Poll::Ready(Err(this.refuse(why, io::ErrorKind::InvalidData)));
+        }
+        Poll::Ready(this.check_preface(arrived))
     }
 }
 

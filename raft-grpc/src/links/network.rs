@@ -7,16 +7,15 @@ use std::time::Duration;
 use raft_core::GroupId;
 use raft_env::net::Listener;
 use raft_wal::SharedLog;
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::transport::Server;
 
 use crate::config::security::Security;
-use crate::links::connect::{
-    CONNECTION_WINDOW_BYTES, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, STREAM_WINDOW_BYTES,
-};
+use crate::inbox::deferred;
+use crate::links::connect::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT};
 use crate::links::forward::Forwarders;
 use crate::links::groups::dispatch::Groups;
 use crate::links::handshake::Identity;
@@ -33,6 +32,10 @@ const STREAMS_GRACE: Duration = Duration::from_secs(1);
 
 /// The maximum number of streams on one connection. A peer uses one.
 const STREAMS_PER_CONNECTION_MAX: u32 = 16;
+
+/// The HTTP/2 flow control window of a stream and of a connection. It is well above Raft's own, because
+/// it opens in steps, and all groups share it. Strangers have an [allowance](super::allowance).
+const WINDOW_BYTES: u32 = 32 << 20;
 
 /// Where the other nodes reach this one.
 pub(crate) enum Ingress {
@@ -57,6 +60,8 @@ pub(crate) struct Network {
     pub(crate) forwarders: Arc<Forwarders>,
     pub(crate) groups: Arc<Groups>,
     pub(crate) inquiries: Arc<Inquiries>,
+    /// For the messages that wait for the next segment of the log.
+    pub(crate) deferred_room: Arc<Semaphore>,
     pub(crate) local_addr: SocketAddr,
     tasks: TaskTracker,
     stop: CancellationToken,
@@ -80,6 +85,7 @@ impl Network {
             links,
             inquiries: Inquiries::new(identity, &groups, log, &tasks, &stop),
             groups,
+            deferred_room: deferred::shared_room(),
             local_addr,
             tasks,
             stop,
@@ -123,8 +129,8 @@ impl Network {
         let (node, security) = (identity.id, identity.security.clone());
         tasks.spawn(listener::accept(node, listener, security, accepted, stop.clone()));
         let server = Server::builder()
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .initial_stream_window_size(WINDOW_BYTES)
+            .initial_connection_window_size(WINDOW_BYTES)
             .max_concurrent_streams(STREAMS_PER_CONNECTION_MAX)
             .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
             .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT));

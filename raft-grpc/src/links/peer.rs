@@ -56,10 +56,8 @@ use state::LinkState;
 const QUEUE_MESSAGES_MAX: usize = 1024;
 const QUEUE_BYTES_MAX: u64 = 16 << 20;
 
-/// The limits of one group's queue of snapshot chunks for one peer. The peer requests one chunk at
-/// a time; if it sends another request, it has given up the last one.
-const PIECES_MAX: usize = 4;
-const PIECES_BYTES_MAX: u64 = 8 << 20;
+/// The most snapshot chunks in one group's queue for one peer. A window that grows has short ones.
+const CHUNKS_MAX: usize = 32;
 
 /// The most messages in a frame: each may bring the members of its group with it.
 const FRAME_MESSAGES_MAX: usize = 1024;
@@ -256,7 +254,7 @@ impl Links {
         self.tasks.spawn(task(queue).run(stop.clone()));
         let (entries, queue) = fair_queue(messages_max, QUEUE_BYTES_MAX);
         self.tasks.spawn(task(queue).run_entry_lane(stop.clone()));
-        let (pieces, queue) = fair_queue(PIECES_MAX, PIECES_BYTES_MAX);
+        let (pieces, queue) = fair_queue(CHUNKS_MAX, QUEUE_BYTES_MAX);
         self.tasks.spawn(task(queue).run_chunk_lane(stop.clone()));
         let (identity, groups) = (Arc::clone(&self.identity), Arc::clone(&self.groups));
         let check = ConnectionCheck { identity, groups, peer, state: Arc::clone(&state) };

@@ -24,9 +24,11 @@ use tonic_reflection::pb::v1alpha::server_reflection_server::SERVICE_NAME as OLD
 use tonic_reflection::server::Builder;
 use tower_service::Service as Call;
 
+use crate::links::allowance::{Allowance, OpenRequest};
 use crate::links::connect::MESSAGE_BYTES_MAX;
 use crate::links::service::Service;
 use crate::links::simulated_date::with_simulated_date;
+use crate::links::transport::Remote;
 use crate::links::wire::raft_server::RaftServer;
 
 /// The largest request to the health or reflection service: names are short.
@@ -126,8 +128,13 @@ impl Call<http::Request<Body>> for PortServices {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let until_stopped =
-            |body| CancellableBody { body, stop: Box::pin(self.stop.clone().cancelled_owned()) };
+        let allowance = request.extensions().get::<Remote>().and_then(|it| it.allowance.clone());
+        let open = || allowance.clone().map(Allowance::open_request);
+        let until_stopped = |body| CancellableBody {
+            body,
+            stop: Box::pin(self.stop.clone().cancelled_owned()),
+            _open: open(),
+        };
         // "/package.Service/Method"
         let answer = match request.uri().path().split('/').nth(1) {
             Some(HealthServer::<HealthService>::NAME) => self.health.call(request),
@@ -136,7 +143,12 @@ impl Call<http::Request<Body>> for PortServices {
             // For an unknown path this service returns UNIMPLEMENTED.
             _ => self.raft.call(request),
         };
-        with_simulated_date(answer)
+        // Only reflection reads from a stranger after its answer has begun.
+        let open = open();
+        with_simulated_date(Box::pin(async move {
+            let _open = open;
+            answer.await
+        }))
     }
 }
 
@@ -145,6 +157,7 @@ impl Call<http::Request<Body>> for PortServices {
 struct CancellableBody {
     body: Body,
     stop: Pin<Box<WaitForCancellationFutureOwned>>,
+    _open: Option<OpenRequest>,
 }
 
 impl http_body::Body for CancellableBody {

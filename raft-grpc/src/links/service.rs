@@ -216,7 +216,11 @@ impl Service {
         if let Some(id) = NodeId::new(hello.from).filter(|_| is_alive) {
             self.links.connect_now(id);
         }
-        admitted.map_err(|why| self.refuse(remote, &why))
+        let session = admitted.map_err(|why| self.refuse(remote, &why))?;
+        if let Some(allowance) = remote.and_then(|it| it.allowance.as_ref()) {
+            allowance.lift();
+        }
+        Ok(session)
     }
 
     /// Counts and logs a refusal, and returns the answer for the caller.

@@ -22,6 +22,7 @@ use tonic::transport::Uri;
 use tower_service::Service;
 
 use crate::config::security::{CertificateNames, Credentials, Security};
+use crate::links::allowance::Allowance;
 
 /// The time limit for the TLS handshake of an accepted connection.
 pub(crate) const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -47,6 +48,8 @@ pub(crate) struct Remote {
     /// Set whenever bytes arrive, for [receipts](crate::links::receipts). `None` on a server of
     /// the program.
     pub(crate) has_read: Option<Arc<AtomicBool>>,
+    /// `None` on a server of the program.
+    pub(crate) allowance: Option<Arc<Allowance>>,
 }
 
 impl Remote {

@@ -154,6 +154,8 @@ impl MemoryBudget {
         raft.snapshot_after_bytes = raft.snapshot_after_bytes.min(after);
         raft.snapshot_after_bytes_max = raft.snapshot_after_bytes_max.min(after);
         raft.trailing_bytes_max = raft.trailing_bytes_max.min(before);
+        // An installed snapshot empties the log, so the entries behind it can have all of its room.
+        raft.restore_backlog_bytes_max = raft.restore_backlog_bytes_max.min(after + before);
         raft.note = member_metadata::with_memory_max(&raft.note, own_max);
         let after = raft.snapshot_after_bytes.max(raft.snapshot_after_bytes_max);
         let usage = Usage { max_bytes: own_max, limiting_node: raft.id.get(), ..Usage::default() };
@@ -481,6 +483,14 @@ mod tests {
             Some(max),
             &mut NodeConfig::new("c", id, "unused", listen, BTreeMap::new()),
         )
+    }
+
+    #[test]
+    fn restore_backlog_under_small_limit_fits_room_of_log() {
+        let (id, listen) = (NodeId::new(1).unwrap(), "127.0.0.1:0".parse().unwrap());
+        let mut raft = NodeConfig::new("c", id, "unused", listen, BTreeMap::new());
+        let memory = MemoryBudget::configure(Some(256 << 20), &mut raft);
+        assert_eq!(raft.restore_backlog_bytes_max, memory.log_bytes);
     }
 
     #[test]

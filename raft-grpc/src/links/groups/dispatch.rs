@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
-use raft_core::{Envelope, GroupId, LogPosition, NodeId, Origin, Status, Timestamp};
+use raft_core::{Envelope, GroupId, LogPosition, NodeId, Origin, PeerReport, Status, Timestamp};
 use raft_env::sync::lock;
 use tokio::time::{Instant, timeout_at};
 
@@ -45,6 +45,7 @@ pub(crate) struct GroupEndpoint {
     pub(crate) applied: Arc<Mutex<(LogPosition, Timestamp)>>,
     pub(crate) unfit: Arc<Mutex<Option<Unfit>>>,
     pub(crate) priority: u8,
+    pub(crate) core_report: PeerReport,
     pub(crate) orders: AdminSender,
     pub(crate) accepts: CommandLimits,
     pub(crate) status: Option<Box<dyn StatusSource>>,
@@ -96,6 +97,7 @@ impl Groups {
             timestamp,
             unfit: *lock(&endpoint.unfit),
             priority: Some(endpoint.priority),
+            core: endpoint.core_report,
         })
     }
 
@@ -201,6 +203,7 @@ mod tests {
         let inbox = Inbox::with_frames_max(2);
         let (orders, is_behind) = (AdminSender::new(Arc::clone(&inbox)), AtomicBool::new(false));
         let endpoint = GroupEndpoint {
+            core_report: PeerReport::default(),
             inbox: Arc::clone(&inbox),
             applied: Arc::default(),
             unfit: Arc::default(),

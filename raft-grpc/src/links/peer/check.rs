@@ -158,6 +158,7 @@ mod tests {
             state: Arc::new(LinkState::new(peer, Arc::default())),
         };
         let endpoint = GroupEndpoint {
+            core_report: raft_core::PeerReport::default(),
             inbox: Arc::clone(&inbox),
             applied: Arc::default(),
             unfit: Arc::default(),

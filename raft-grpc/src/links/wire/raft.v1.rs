@@ -308,6 +308,10 @@ pub mod frame {
         /// The timestamp of that entry. It tells apart two histories that have used the same term.
         #[prost(uint64, tag = "7")]
         pub timestamp: u64,
+        /// How many bytes of a snapshot the sender takes beyond the offset that it has requested. With 0, and before 0.1.6,
+        /// it takes one chunk for each request.
+        #[prost(uint64, tag = "8")]
+        pub snapshot_window_bytes: u64,
     }
 }
 /// A message with its addresses.
@@ -497,7 +501,8 @@ pub struct InstallSnapshot {
     #[prost(uint64, tag = "4")]
     pub membership_index: u64,
 }
-/// Asks for the chunk of a snapshot that begins at this offset.
+/// Asks for the chunk of a snapshot that begins at this offset. With `snapshot_window_bytes`, a later offset than the last
+/// acknowledges the bytes before it, and any other has the chunks from there on sent again.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SnapshotRequest {
     #[prost(message, optional, tag = "1")]
@@ -1612,4 +1617,4 @@ pub mod raft_server {
 }
 /// The CRC-32C of `proto/raft.proto`.
 #[cfg(test)]
-pub(crate) const CHECKSUM: u32 = 1724541038;
+pub(crate) const CHECKSUM: u32 = 2507173973;

@@ -43,6 +43,7 @@ impl Check {
             status.peers.push(peer);
         }
         let report = Progress {
+            core: raft_core::PeerReport::default(),
             applied: status.last,
             timestamp: Timestamp(0),
             unfit: None,

@@ -1,0 +1,216 @@
+//! A follower that is behind: the limits of its memory, and what it says when it cannot catch up.
+//!
+//! Committed entries stay in memory until they are applied, so a follower with too many takes no more
+//! commands. To its leader they seem lost. A restore has a limit of its own: what the follower
+//! refuses meanwhile, the leader may compact, and then one restore would follow the other.
+
+use std::fmt;
+use std::time::Duration;
+
+use raft_core::{Entry, LogIndex, Message, Node, NodeId, Payload, SnapshotId};
+use raft_env::sim;
+
+use crate::config::NodeConfig;
+use crate::links::throttle::Throttle;
+
+/// Four times what the state machine gets at once.
+const BACKLOG_BYTES_MAX: usize = 64 << 20;
+
+/// A follower that can catch up needs no more snapshots than these.
+const DOWNLOADS_MAX: u32 = 2;
+
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+#[derive(Debug)]
+pub(crate) struct CatchUp {
+    id: NodeId,
+    backlog_bytes_max: u64,
+    restore_backlog_bytes_max: u64,
+    /// The end of the last installed snapshot, until it is restored and the backlog has drained.
+    restoring: Option<LogIndex>,
+    /// How many snapshots the node has begun to fetch since it was last current.
+    downloads: u32,
+    /// Whether it has refused entries since then, because its state machine is behind.
+    has_refused: bool,
+    warnings: Throttle,
+}
+
+impl CatchUp {
+    pub(crate) fn new(config: &NodeConfig) -> Self {
+        let backlog =
+            sim::knob("bytes that a follower has not applied", BACKLOG_BYTES_MAX, 16 << 10);
+        Self {
+            id: config.id,
+            backlog_bytes_max: backlog as u64,
+            restore_backlog_bytes_max: config.restore_backlog_bytes_max,
+            restoring: None,
+            downloads: 0,
+            has_refused: false,
+            warnings: Throttle::new(WARNING_INTERVAL),
+        }
+    }
+
+    /// Returns whether the node may receive this message. At its limit, entries lose their commands. The rest
+    /// still passes: as a heartbeat, with the commit index, and with the empty and membership entries before.
+    ///
+    /// `queued_bytes` wait for the state machine. They include entries from before an installed snapshot.
+    pub(super) fn admit(&mut self, node: &Node, queued_bytes: u64, message: &mut Message) -> bool {
+        match message {
+            Message::AppendEntries { entries, commit, .. } => {
+                let is_command = |entry: &Entry| matches!(entry.payload, Payload::Command(_));
+                if let Some(first_command) = entries.iter().position(is_command)
+                    && self.is_full(node)
+                {
+                    *entries = entries[..first_command].to_vec().into();
+                    self.on_refusal(node);
+                } else if self.restoring.is_none() && *commit <= node.last().index {
+                    (self.downloads, self.has_refused) = (0, false);
+                }
+                true
+            }
+            // It would empty the log, but not the queue of the state machine, which would grow with each one.
+            Message::InstallSnapshot { .. } => {
+                !self.is_full(node) && queued_bytes < BACKLOG_BYTES_MAX as u64 / 2
+            }
+            _ => true,
+        }
+    }
+
+    fn is_full(&self, node: &Node) -> bool {
+        let limit = match self.restoring {
+            Some(_) => self.restore_backlog_bytes_max,
+            None => self.backlog_bytes_max,
+        };
+        let backlog = node.unapplied_bytes();
+        // Entries that are shorter than a snapshot are the cheaper way to catch up.
+        backlog >= limit && node.status().snapshot.is_none_or(|snapshot| backlog >= snapshot.length)
+    }
+
+    fn on_refusal(&mut self, node: &Node) {
+        self.has_refused = true;
+        if self.restoring.is_some() {
+            self.warn(format_args!(
+                "{} bytes of entries wait behind the restore of a snapshot, so it takes no more. Unless \
+                 the state machine hangs, raise `restore_backlog_bytes_max` above what is written \
+                 during one restore",
+                node.unapplied_bytes()
+            ));
+        }
+    }
+
+    pub(super) fn on_download_begun(&mut self) {
+        self.downloads = self.downloads.saturating_add(1);
+        if self.downloads <= DOWNLOADS_MAX {
+            return;
+        }
+        let advice = if self.has_refused {
+            "Its state machine is too slow for the writes, or `restore_backlog_bytes_max` too low"
+        } else {
+            "Check its link and its disk. At the leader, raise `snapshot_bytes_per_second_max` for a \
+             quicker transfer, or `trailing_bytes_max` for a longer log; on hosts, `log_bytes_max` too"
+        };
+        self.warn(format_args!("it fetches {} snapshots in a row. {advice}", self.downloads));
+    }
+
+    pub(super) const fn on_installed(&mut self, snapshot: SnapshotId) {
+        self.restoring = Some(snapshot.position.index);
+    }
+
+    pub(super) fn on_applied(&mut self, node: &Node, applied: LogIndex) {
+        // Well below the usual limit, so that the next entries do not meet it.
+        let has_drained = || node.unapplied_bytes() <= self.backlog_bytes_max / 2;
+        if self.restoring.is_some_and(|end| applied >= end) && has_drained() {
+            self.restoring = None;
+        }
+    }
+
+    fn warn(&self, reason: fmt::Arguments<'_>) {
+        if self.warnings.allow().is_some() {
+            tracing::warn!(node = %self.id, "cannot catch up: {reason}");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use raft_core::{
+        Config, Envelope, GroupId, Incarnation, Input, Instant, LogBase, LogIndex, Membership,
+        NodeId, Output, Restored, Round, Snapshot, Term, Timestamp,
+    };
+
+    use super::*;
+
+    /// Offers committed entries to the node, and returns how many it takes.
+    fn offer(limits: &mut CatchUp, node: &mut Node, payloads: &[&Payload]) -> u64 {
+        let (prev, term) = (node.last(), Term(1));
+        let entry = |(index, &payload): (u64, &&Payload)| Entry {
+            index: LogIndex(index),
+            term,
+            timestamp: Timestamp(0),
+            payload: payload.clone(),
+        };
+        let entries = Vec::from_iter((prev.index.0 + 1..).zip(payloads).map(entry)).into();
+        let mut message =
+            Message::AppendEntries { prev, entries, commit: LogIndex(1000), round: Round(1) };
+        assert!(limits.admit(node, 0, &mut message));
+        let [from, to] = [1, 2].map(|id| NodeId::new(id).unwrap());
+        let envelope =
+            Envelope { group: GroupId(0), from, to, term, incarnation: Incarnation(0), message };
+        node.step(Instant::default(), Input::Message(envelope));
+        node.poll(&mut Output::default());
+        node.last().index.0 - prev.index.0
+    }
+
+    fn follower() -> (CatchUp, Node) {
+        let ids = [1, 2].map(|id| NodeId::new(id).unwrap());
+        let empty = Restored::empty(Membership::new(ids).unwrap());
+        let node = Node::new(Config::new(ids[1], 1), empty, Instant::default()).unwrap();
+        let config = NodeConfig::new("test", ids[1], "unused", ([0; 4], 0).into(), [].into());
+        (CatchUp::new(&config), node)
+    }
+
+    #[test]
+    fn restoring_follower_has_higher_limit_until_its_backlog_has_drained() {
+        let (mut limits, mut node) = follower();
+        let command = &Payload::Command(Bytes::from(vec![0; 1 << 20]));
+        let fill = |limits: &mut CatchUp, node: &mut Node| {
+            (0..600).map(|_| offer(limits, node, &[command])).sum::<u64>()
+        };
+        let apply = |limits: &mut CatchUp, node: &mut Node, index| {
+            node.step(Instant::default(), Input::Applied(LogIndex(index)));
+            node.poll(&mut Output::default());
+            limits.on_applied(node, LogIndex(index));
+        };
+        limits.on_installed(SnapshotId { position: node.last(), length: 1, digest: 0 });
+        assert_eq!(fill(&mut limits, &mut node), 512);
+        apply(&mut limits, &mut node, 1);
+        assert_eq!(fill(&mut limits, &mut node), 1);
+        for index in 2..=513 {
+            apply(&mut limits, &mut node, index);
+        }
+        assert_eq!(fill(&mut limits, &mut node), 64);
+    }
+
+    #[test]
+    fn follower_at_limit_takes_no_commands_until_it_has_applied_some() {
+        let (mut limits, mut node) = follower();
+        let command = &Payload::Command(Bytes::from(vec![0; 1 << 20]));
+        assert_eq!((0..100).map(|_| offer(&mut limits, &mut node, &[command])).sum::<u64>(), 64);
+        let members = &Payload::Membership(node.membership().clone());
+        assert_eq!(offer(&mut limits, &mut node, &[&Payload::Noop, members, command]), 2);
+        let base = LogBase {
+            position: node.last(),
+            timestamp: Timestamp(0),
+            membership: node.membership().clone(),
+            membership_index: LogIndex(0),
+        };
+        let mut snapshot =
+            Message::InstallSnapshot { snapshot: Snapshot { base, length: 1, digest: 0 } };
+        assert!(!limits.admit(&node, 0, &mut snapshot));
+        node.step(Instant::default(), Input::Applied(LogIndex(1)));
+        assert!(limits.admit(&node, 0, &mut snapshot));
+        assert!(!limits.admit(&node, 32 << 20, &mut snapshot));
+        assert_eq!(offer(&mut limits, &mut node, &[command]), 1);
+    }
+}

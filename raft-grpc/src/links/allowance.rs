@@ -1,0 +1,88 @@
+//! The limit of what a caller can make this node buffer before it has passed the handshake.
+//!
+//! A server's HTTP/2 windows are the same for all callers, and a peer needs wide ones. So the bytes of
+//! any other connection are counted, and it is closed when it has sent too many.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use raft_env::sync::lock;
+use tokio::time::Instant;
+
+/// A health checker never greets, and may stay for months. So the count begins anew, but not more
+/// often than this: a request takes a moment from its first bytes to its handler.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What one accepted connection may still send.
+#[derive(Debug)]
+pub(crate) struct Allowance {
+    bytes_max: usize,
+    is_lifted: AtomicBool,
+    open_requests: AtomicUsize,
+    /// The bytes since the last renewal, and its time.
+    spent: Mutex<(usize, Instant)>,
+}
+
+/// A request whose body may have unread bytes.
+#[derive(Debug)]
+pub(crate) struct OpenRequest(Arc<Allowance>);
+
+impl Allowance {
+    pub(crate) fn new(bytes_max: usize) -> Arc<Self> {
+        Arc::new(Self {
+            bytes_max,
+            is_lifted: AtomicBool::new(false),
+            open_requests: AtomicUsize::new(0),
+            spent: Mutex::new((0, Instant::now())),
+        })
+    }
+
+    /// The caller has passed the handshake.
+    pub(crate) fn lift(&self) {
+        self.is_lifted.store(true, Relaxed);
+    }
+
+    pub(crate) fn open_request(self: Arc<Self>) -> OpenRequest {
+        self.open_requests.fetch_add(1, Relaxed);
+        OpenRequest(self)
+    }
+
+    /// Counts bytes that have arrived. Returns false if they are too many.
+    pub(crate) fn try_spend(&self, bytes: usize) -> bool {
+        if self.is_lifted.load(Relaxed) {
+            return true;
+        }
+        let (spent, since) = &mut *lock(&self.spent);
+        if self.open_requests.load(Relaxed) == 0 && since.elapsed() >= RENEWAL_INTERVAL {
+            (*spent, *since) = (0, Instant::now());
+        }
+        *spent += bytes;
+        *spent <= self.bytes_max
+    }
+}
+
+impl Drop for OpenRequest {
+    fn drop(&mut self) {
+        self.0.open_requests.fetch_sub(1, Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn allowance_is_renewed_only_without_open_requests_and_ends_with_handshake() {
+        let allowance = Allowance::new(100);
+        assert!(allowance.try_spend(100) && !allowance.try_spend(1));
+        let request = Arc::clone(&allowance).open_request();
+        tokio::time::advance(RENEWAL_INTERVAL).await;
+        assert!(!allowance.try_spend(1));
+        drop(request);
+        assert!(allowance.try_spend(100));
+        allowance.lift();
+        assert!(allowance.try_spend(100));
+    }
+}
