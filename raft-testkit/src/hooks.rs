@@ -38,6 +38,7 @@ pub(crate) struct WorldHooks {
     pub(crate) seed: u64,
     pub(crate) trace: Trace,
     pub(crate) lowers_knobs: Cell<bool>,
+    pub(crate) fixed_knobs: RefCell<BTreeMap<&'static str, u64>>,
     pub(crate) buggifies: Cell<bool>,
     pub(crate) probes: RefCell<BTreeMap<&'static str, u64>>,
     pub(crate) invariants: RefCell<Invariants>,
@@ -145,6 +146,9 @@ impl Hooks for ProcessHooks {
     }
 
     fn knob(&self, name: &'static str, default: u64, min: u64, is_shared: bool) -> u64 {
+        if let Some(&value) = self.world.fixed_knobs.borrow().get(name) {
+            return value;
+        }
         let mut rng = rng_for(name, self.world.seed);
         if !self.world.lowers_knobs.get() || rng.u8(..ACTIVE_ONE_IN) > 0 {
             return default;

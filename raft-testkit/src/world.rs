@@ -171,6 +171,12 @@ impl World {
         self.0.shared.hooks.lowers_knobs.set(true);
     }
 
+    /// Gives one knob this value. Their names are no part of the stable API.
+    #[doc(hidden)]
+    pub fn set_knob(&self, name: &'static str, value: u64) {
+        self.0.shared.hooks.fixed_knobs.borrow_mut().insert(name, value);
+    }
+
     /// Sets whether processes [take rare branches on purpose](raft_env::sim::buggify); off unless set.
     pub fn set_buggify(&self, is_on: bool) {
         self.0.shared.hooks.buggifies.set(is_on);

@@ -7,6 +7,7 @@ mod real;
 /// Tests of the simulator itself.
 mod testkit {
     mod availability;
+    mod catch_up;
     mod own_io;
     mod real_clock;
     mod sim_cluster;

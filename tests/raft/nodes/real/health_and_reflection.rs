@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use hyper_util::rt::TokioIo;
-use node_tests::real::Cluster;
+use node_tests::logs::count_lines_with;
+use node_tests::real::{Cluster, wait_for};
 use raft_grpc::{PeerSecurity, TlsFiles};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -82,6 +83,27 @@ fn shut_down_beside_watchers() -> Duration {
         assert!(answers.message().await.expect("a good end").is_none());
         took
     })
+}
+
+#[test]
+fn stranger_that_sends_megabytes_and_reads_nothing_is_disconnected() {
+    let cluster = Cluster::start_new(1);
+    let sent = cluster.block_on(async {
+        let question = reflection_request(MessageRequest::ListServices("x".repeat(4000)));
+        let (questions, asked) = tokio::sync::mpsc::channel(1);
+        let mut client = ServerReflectionClient::new(connect(&cluster).await);
+        let asked = tokio_stream::wrappers::ReceiverStream::new(asked);
+        let _unread = client.server_reflection_info(asked).await.expect("it is there");
+        let mut sent = 0;
+        while sent < 24 << 20 && questions.send(question.clone()).await.is_ok() {
+            sent += 4000;
+        }
+        sent
+    });
+    assert!(sent > 4_000_000, "the longest greeting must fit");
+    let line = ["refused a connection", "megabytes without a greeting"];
+    wait_for("the line", || (count_lines_with(&line) > 0).then_some(()));
+    cluster.propose(1, 1).expect("the node goes on");
 }
 
 fn reflection_request(about: MessageRequest) -> ServerReflectionRequest {

@@ -12,6 +12,7 @@
 //! | no lasting slowness at all nodes in the runs of hosts and of priorities, and only one write in two round trips of their leader | their segments, budgets and queues are far below the defaults |
 
 mod callers;
+mod catch_up;
 mod faults;
 
 use std::time::Duration;
@@ -21,6 +22,7 @@ use raft_testkit::{Promise, Work, World};
 
 use crate::fitness::{COMMAND, Group};
 use callers::Callers;
+pub use catch_up::CatchUp;
 use faults::{FOR_EVER, Fault, Slowness, pick};
 
 const SECOND: Duration = Duration::from_secs(1);

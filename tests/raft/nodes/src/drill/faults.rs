@@ -165,7 +165,12 @@ impl Fault {
     }
 }
 
-fn set_links<S: StateMachine>(world: &World, group: &Group<'_, S>, id: NodeId, link: Link) {
+pub(super) fn set_links<S: StateMachine>(
+    world: &World,
+    group: &Group<'_, S>,
+    id: NodeId,
+    link: Link,
+) {
     for other in group.voters().into_iter().filter(|&other| other != id) {
         world.set_link(&group.machine(id), &group.machine(other), link);
         world.set_link(&group.machine(other), &group.machine(id), link);

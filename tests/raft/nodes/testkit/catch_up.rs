@@ -1,0 +1,141 @@
+//! Drills of a follower that catches up under load. `DRILL_SEEDS=1000` runs a campaign, and `SEED=7`
+//! one seed with its whole trace.
+
+use std::time::Duration;
+
+use node_tests::drill::{CatchUp, Drill};
+use node_tests::fitness::Group;
+use node_tests::seeds::{PrintTrace, run_seeds, variable};
+use node_tests::simulated::Counter;
+use raft_grpc::{GroupId, NodeConfig};
+use raft_testkit::{SimCluster, SimHosts, Work, World};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn state(case: CatchUp) -> Counter {
+    Counter { padding: case.state_bytes as usize, ..Counter::default() }
+}
+
+async fn start(world: &World, case: CatchUp, change: fn(&mut NodeConfig)) -> SimCluster<Counter> {
+    CatchUp::lower_limits(world);
+    let configure = move |config: &mut NodeConfig| {
+        case.configure(config);
+        change(config);
+    };
+    let cluster = SimCluster::start_with(world, 3, move |_| state(case), configure);
+    cluster.leader().await;
+    world.sleep(SECOND).await;
+    cluster
+}
+
+async fn drill_one_group(world: &World, case: CatchUp) {
+    let _print = PrintTrace::of_single_seed(world);
+    let cluster = start(world, case, |_| {}).await;
+    Drill::new(world, &Group::Alone(&cluster), None).catch_up(case).await;
+    assert!(!world.trace().contains("cannot catch up"), "a false alarm");
+}
+
+fn seeds() -> u64 {
+    variable("DRILL_SEEDS").unwrap_or(test_size::share(12))
+}
+
+#[test]
+fn distant_follower_under_load_catches_up() {
+    let round_trip = Duration::from_millis(280);
+    let case = CatchUp { state_bytes: 300 << 10, round_trip, ..CatchUp::default() };
+    World::run(1, async |world| drill_one_group(&world, case).await);
+}
+
+#[test]
+fn follower_with_slow_restore_under_load_catches_up() {
+    let case = CatchUp { restore: 10 * SECOND, ..CatchUp::default() };
+    World::run(1, async |world| drill_one_group(&world, case).await);
+}
+
+/// How often a follower refuses entries while it fetches several segments of log.
+fn refusals_with_room_for_deferred(bytes: u64) -> usize {
+    World::run(1, async |world| {
+        world.set_knob("bytes that wait for a segment", bytes);
+        let keep_log = |it: &mut NodeConfig| it.snapshot_after_bytes = 64 << 20;
+        let cluster = start(&world, CatchUp::default(), keep_log).await;
+        let leader = cluster.leader().await;
+        let follower = cluster.members().into_iter().find(|&id| id != leader).unwrap();
+        cluster.machine(follower).slow_down(Work::Sync, SECOND / 20..=SECOND / 20);
+        world.trace_verbosely();
+        for _ in 0..50 {
+            cluster.propose(leader, vec![0; 8000]).await.unwrap();
+        }
+        let last = |id| cluster.status(id).unwrap().raft.last;
+        world.until(|| last(follower) == last(leader)).await;
+        world.trace().matches("AppendRefused").count()
+    })
+}
+
+#[test]
+fn entries_that_outrun_next_segment_are_sent_again_only_beyond_limit() {
+    assert_eq!(refusals_with_room_for_deferred(1 << 20), 0);
+    assert!(refusals_with_room_for_deferred(16 << 10) > 0);
+}
+
+fn count_warnings(world: &World, setting: &str) -> usize {
+    let is_warning = |line: &&str| line.contains("cannot catch up") && line.contains(setting);
+    world.trace().lines().filter(is_warning).count()
+}
+
+#[test]
+fn follower_with_hung_restore_stops_at_limit_names_it_and_recovers() {
+    World::run(1, async |world| {
+        let case = CatchUp { restore: 6 * SECOND, ..CatchUp::default() };
+        let cluster = start(&world, case, |it| it.restore_backlog_bytes_max = 16 << 10).await;
+        let group = Group::Alone(&cluster);
+        let follower = Drill::new(&world, &group, None).lag_for(case, 4 * SECOND).await;
+        let log = cluster.status(follower).unwrap().raft;
+        // The limit has eight commands, and a message four.
+        assert!((8..=12).contains(&(log.last.index.0 - log.base.index.0)), "{log:?}");
+        assert_eq!(count_warnings(&world, "restore_backlog_bytes_max"), 1);
+        cluster.heal();
+        cluster.assert_agreement(|it| it.digest).await;
+    });
+}
+
+#[test]
+#[ignore = "slow: left to the gate"]
+fn follower_under_too_low_cap_names_setting() {
+    World::run(1, async |world| {
+        let case = CatchUp { state_bytes: 100 << 10, ..CatchUp::default() };
+        let cluster = start(&world, case, |it| it.snapshot_bytes_per_second_max = 8 << 10).await;
+        Drill::new(&world, &Group::Alone(&cluster), None).lag_for(case, 40 * SECOND).await;
+        assert_eq!(count_warnings(&world, "snapshot_bytes_per_second_max"), 1);
+    });
+}
+
+#[test]
+#[ignore = "slow: left to the gate"]
+fn follower_of_one_group_with_any_limits_catches_up() {
+    run_seeds(seeds(), |seed| {
+        World::run(seed, async |world| drill_one_group(&world, CatchUp::draw(&world)).await);
+    });
+}
+
+#[test]
+#[ignore = "slow: left to the gate"]
+fn follower_on_hosts_with_any_limits_catches_up() {
+    run_seeds(seeds(), |seed| {
+        World::run(seed, async |world| {
+            let _print = PrintTrace::of_single_seed(&world);
+            CatchUp::lower_limits(&world);
+            let case = CatchUp::draw(&world);
+            let configure = move |config: &mut NodeConfig| {
+                case.configure(config);
+                if seed.is_multiple_of(2) {
+                    // Only the budget causes snapshots. It has room for the writes of the longest restore.
+                    (config.snapshot_after_bytes, config.log_bytes_max) = (64 << 20, 256 << 10);
+                }
+            };
+            let hosts = SimHosts::start_with(&world, 3, move |_, _| state(case), configure);
+            hosts.found(GroupId(1), &hosts.hosts()).await;
+            world.sleep(SECOND).await;
+            Drill::new(&world, &Group::OnHosts(&hosts, GroupId(1)), None).catch_up(case).await;
+        });
+    });
+}
