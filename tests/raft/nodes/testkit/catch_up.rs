@@ -56,9 +56,12 @@ fn follower_with_slow_restore_under_load_catches_up() {
 fn refusals_with_room_for_deferred(bytes: u64) -> usize {
     World::run(1, async |world| {
         world.set_knob("bytes that wait for a segment", bytes);
-        let keep_log = |it: &mut NodeConfig| it.snapshot_after_bytes = 64 << 20;
-        let cluster = start(&world, CatchUp::default(), keep_log).await;
+        let configure = |config: &mut NodeConfig| {
+            (config.segment_bytes, config.snapshot_after_bytes) = (128 << 10, 64 << 20);
+        };
+        let cluster = SimCluster::start_with(&world, 3, |_| Counter::default(), configure);
         let leader = cluster.leader().await;
+        world.sleep(SECOND).await;
         let follower = cluster.members().into_iter().find(|&id| id != leader).unwrap();
         cluster.machine(follower).slow_down(Work::Sync, SECOND / 20..=SECOND / 20);
         world.trace_verbosely();
