@@ -216,7 +216,8 @@ impl Forwarder {
                 // No sooner, because a write may be slow for a link that has no room for pings.
                 sleep(self.try_timeout / 2).await;
                 let overdue = async {
-                    sleep(self.try_timeout / 2).await;
+                    // Longer than the two seconds for which a node may stall and keep its writes.
+                    sleep(self.try_timeout / 4 * 3).await;
                     sleep(self.transit_time(node)).await;
                 };
                 tokio::select! {
