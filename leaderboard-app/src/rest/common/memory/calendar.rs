@@ -10,10 +10,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use leaderboard_app_state::leaderboard::Leaderboard;
 use leaderboard_app_state::model::Action;
 
-use super::{Problem, Reservation, limit, memory_full};
+use super::{Problem, Reservation, format_bytes, limit, memory_full};
 
 impl Reservation<'_> {
-    /// Adds the seasons that the action makes a board keep, or refuses it.
+    /// Adds the seasons that the action makes a board keep, or refuses it. Concurrent changes of one
+    /// board are each priced against its present rules, so together they can overshoot.
     pub(super) fn add_calendar_seasons(
         &mut self,
         action: &Action<'_>,
@@ -27,7 +28,11 @@ impl Reservation<'_> {
         if bytes == 0 || state.calendar_bytes() + pending + bytes <= room {
             return Ok(());
         }
-        let what = "the days, weeks and months that boards keep would";
-        Err(memory_full(usage, what, "Lower `seasons_kept`, delete a board"))
+        let what = format!(
+            "the days, weeks and months that boards keep would need {}. Beyond {}, they could",
+            format_bytes(state.calendar_bytes() + pending + bytes),
+            format_bytes(room)
+        );
+        Err(memory_full(usage, &what, "Lower `seasons_kept`, delete boards"))
     }
 }

@@ -145,7 +145,12 @@ async fn upload(
         Err(ended) => return cancel(site, id, Err(ended)).await,
     };
     let undo = record.as_deref().map(|it| UndoRecord::new(it).expect("it was just encoded"));
-    match site.step(RestoreStep::Finish { id, parts, undo }).await {
+    let mut finished = site.step(RestoreStep::Finish { id, parts, undo }).await;
+    if matches!(finished, Err(StepError::MemoryFull(..))) {
+        // The parts would keep their memory for minutes.
+        finished = cancel(site, id, finished).await;
+    }
+    match finished {
         Ok(index) => Ok(Ending::Restored(Restored { index, ..restored })),
         Err(StepError::Failed(mut why) | StepError::MemoryFull(mut why, _)) => {
             why.message += "\nThe board is restored whole or not at all: `leaderboard backup history` tells which.";
