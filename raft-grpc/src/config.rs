@@ -125,8 +125,8 @@ pub struct NodeConfig {
     pub trailing_bytes_max: u64,
     /// How many bytes of entries a follower keeps in memory while it
     /// [restores](crate::StateMachine::restore) a snapshot of its leader; 512 MiB unless set, and never
-    /// less than that snapshot has. If more is written during a restore, the follower refuses the
-    /// rest, logs a warning, and may need one snapshot after another.
+    /// less than that snapshot has. Beyond it the follower refuses entries, logs a warning, and may
+    /// need one snapshot after another: see [the guide](crate::guide::operations#catching-up).
     #[doc(alias("catch up", "backpressure"))]
     pub restore_backlog_bytes_max: u64,
     /// Log budget of a [`Host`](crate::Host): the bytes of the entries of all groups that run, each counted as

@@ -502,7 +502,9 @@ impl Driver {
                     self.leadership.on_role(now, leader, raft_env::random() as u8);
                     self.publisher.set_voters(self.leadership.voters());
                 }
-                Event::SnapshotFetched { .. } => self.catch_up.on_download_begun(),
+                Event::SnapshotFetched { snapshot, .. } => {
+                    self.catch_up.on_download_begun(snapshot)
+                }
                 Event::SnapshotInstalled { snapshot } => self.catch_up.on_installed(snapshot),
                 Event::TransferFailed { .. } => self.leadership.on_transfer_failed(),
                 _ => {}

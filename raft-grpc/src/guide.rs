@@ -9,6 +9,7 @@
 #![doc = include_str!("../docs/guide.md")]
 
 /// [fencing]: crate::guide#what-clocks-can-do-to-a-lease
+/// [own server]: crate::guide#your-own-server-network-or-disk
 /// [log budget]: crate::guide::groups#the-log-budget
 /// [restore a group]: crate::guide::groups#restore-a-group
 /// [library guide]: crate::guide

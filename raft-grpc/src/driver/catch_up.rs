@@ -10,6 +10,7 @@ use std::time::Duration;
 use raft_core::{Entry, LogIndex, Message, Node, NodeId, Payload, SnapshotId};
 use raft_env::sim;
 
+use crate::common::saved_state::is_placeholder_snapshot;
 use crate::config::NodeConfig;
 use crate::links::throttle::Throttle;
 
@@ -92,13 +93,16 @@ impl CatchUp {
             self.warn(format_args!(
                 "{} bytes of entries wait behind the restore of a snapshot, so it takes no more. Unless \
                  the state machine hangs, raise `restore_backlog_bytes_max` above what is written \
-                 during one restore",
+                 during two restores",
                 node.unapplied_bytes()
             ));
         }
     }
 
-    pub(super) fn on_download_begun(&mut self) {
+    pub(super) fn on_download_begun(&mut self, snapshot: SnapshotId) {
+        if is_placeholder_snapshot(snapshot) {
+            return; // Requesting it only makes the leader copy its state.
+        }
         self.downloads = self.downloads.saturating_add(1);
         if self.downloads <= DOWNLOADS_MAX {
             return;

@@ -21,6 +21,8 @@ const RECEIVER: usize = 1;
 struct Setup {
     windows: [u64; 2],
     delay: u64,
+    /// The delay once a quarter has arrived.
+    later_delay: Option<u64>,
     bytes_per_milli: u64,
     store_time: u64,
     /// The chance of each fault: a lost, doubled or late message, and a short read.
@@ -32,6 +34,7 @@ struct Setup {
 const LONG_LINK: Setup = Setup {
     windows: [WINDOW; 2],
     delay: 50,
+    later_delay: None,
     bytes_per_milli: 1 << 20,
     store_time: 1,
     faults_percent: 0,
@@ -166,6 +169,8 @@ impl Transfer {
     }
 
     fn send(&mut self, to: usize, envelope: &Envelope) {
+        let later_delay = self.setup.later_delay.filter(|_| self.acknowledged >= LENGTH / 4);
+        let delay = later_delay.unwrap_or(self.setup.delay);
         let mut departure = self.now;
         if let Message::SnapshotChunk { offset, bytes: Some(bytes), .. } = &envelope.message {
             let length = bytes.len() as u64;
@@ -177,7 +182,7 @@ impl Transfer {
         }
         for _ in 0..1 + u8::from(self.has_fault()) - u8::from(self.has_fault()) {
             let lateness = if self.has_fault() { self.random.u64(..500) } else { 0 };
-            let arrival = departure + self.setup.delay + lateness;
+            let arrival = departure + delay + lateness;
             self.schedule(arrival, to, Input::Message(envelope.clone()));
         }
     }
@@ -207,6 +212,14 @@ fn round_trip_above_election_timeout_repeats_only_first_chunks() {
         let done = Transfer::run(Setup { delay, ..LONG_LINK }, 1);
         assert!(done.sent <= LENGTH + 2 * CHUNK, "{delay}: {} bytes", done.sent);
         assert!(done.now <= 3 * LENGTH / WINDOW * 2 * delay, "{delay}: {} ms", done.now);
+    }
+}
+
+#[test]
+fn round_trip_that_rises_in_mid_transfer_repeats_at_most_two_windows() {
+    for delay in [200, 300, 500, 1000] {
+        let done = Transfer::run(Setup { delay: 15, later_delay: Some(delay), ..LONG_LINK }, 1);
+        assert!(done.sent <= LENGTH + 2 * WINDOW, "{delay}: {} bytes", done.sent);
     }
 }
 

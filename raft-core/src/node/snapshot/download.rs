@@ -169,7 +169,10 @@ impl Download {
         if bytes.is_empty() || bytes.len() as u64 > self.snapshot.length - offset {
             return Err(Ignored::Malformed);
         }
-        let (offset, bytes) = (self.received, bytes.slice(known..));
+        // A slice would keep the whole chunk in memory, beyond the window.
+        let bytes =
+            if known == 0 { bytes.clone() } else { Bytes::copy_from_slice(&bytes[known..]) };
+        let offset = self.received;
         self.received += bytes.len() as u64;
         self.storing += 1;
         // Without pipelining, an acknowledgement that is still due would fetch this chunk again.

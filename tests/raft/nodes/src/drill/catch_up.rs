@@ -56,6 +56,10 @@ impl CatchUp {
     pub fn configure(self, config: &mut NodeConfig) {
         (config.segment_bytes, config.trailing_bytes_max) = (128 << 10, 32 << 10);
         (config.snapshot_after_bytes, config.snapshot_after_bytes_max) = (64 << 10, 128 << 10);
+        // No more than the guide asks for.
+        let kept_by_leader = u64::from(self.state_bytes) + config.snapshot_after_bytes;
+        let per_restore = u64::from(CAPACITY / 4) * self.restore.as_secs();
+        config.restore_backlog_bytes_max = kept_by_leader + 2 * per_restore;
         if self.has_snapshot_cap {
             config.snapshot_bytes_per_second_max = CAPACITY.into();
         }
