@@ -68,13 +68,14 @@ pub struct Config {
     /// A new snapshot of the state machine is [due](crate::Output::snapshot_due) (§7) when the
     /// applied entries after the newest one are as long as that, but not before they have this many
     /// bytes; 64 MiB unless set. So the writing of snapshots costs at most as much as that of the
-    /// log, however large the state is. While a follower catches up from a snapshot, the leader
-    /// waits for this many bytes and the size of its newest snapshot. With `stagger_snapshots`, the
-    /// threshold is up to a quarter lower, and the cost up to a third higher.
+    /// log, until the state outgrows `snapshot_after_bytes_max`. While a follower catches up from a
+    /// snapshot, the leader waits for this many bytes and the size of its newest snapshot. With
+    /// `stagger_snapshots`, the threshold is up to a quarter lower, and the cost up to a third higher.
     pub snapshot_after_bytes: u64,
     /// With this many bytes of applied entries a snapshot is due although the newest one is longer;
     /// 128 MiB unless set. This limits the memory for the log, and the time in which a restarted
-    /// node applies it again. It has no effect below `snapshot_after_bytes`.
+    /// node applies it again. The disk pays for it: a state of ten times this size writes ten bytes
+    /// of snapshots for each byte of entries. It has no effect below `snapshot_after_bytes`.
     pub snapshot_after_bytes_max: u64,
     /// Whether each voter lowers the snapshot threshold by a different part, of less than a quarter.
     /// All logs grow alike, so otherwise all nodes are busy with a snapshot at the same time, and
