@@ -97,6 +97,20 @@ pub trait DiskFile: Send {
     /// The errors of the operating system.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize>;
 
+    /// Gives an empty file this length, and reserves its space without writing to it. Whatever is
+    /// not written later must read as zeros, also after a power cut. The length is durable after
+    /// the next [`sync`](Self::sync).
+    ///
+    /// # Errors
+    /// [`Unsupported`](io::ErrorKind::Unsupported), which is the default, if the disk cannot do
+    /// that: the log then writes zeros. Otherwise the errors of the operating system, after which
+    /// the file may have a part of the space.
+    #[doc(alias = "fallocate")]
+    fn allocate(&self, bytes: u64) -> io::Result<()> {
+        let _ = bytes;
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// File fsync: makes everything written so far durable, with the metadata that is needed to
     /// read it.
     ///

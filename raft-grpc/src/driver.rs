@@ -207,6 +207,7 @@ impl Driver {
         if self.applied.has_changed().unwrap_or(false) {
             self.inbox.poke();
         }
+        self.state.full_disk.wake_on_room(&self.wal, &self.inbox.waker);
         self.inbox.end_turn(self.backpressure(&self.state.full_disk), due.is_none());
         ControlFlow::Continue(due.map(|due| instant + due.since(now).min(SLEEP_MAX)))
     }

@@ -130,6 +130,7 @@ impl Disk for Timed<SimDisk> {
     }
 }
 
+#[warn(clippy::missing_trait_methods, reason = "a default would hide the file's own method")]
 impl DiskFile for Timed<Box<dyn DiskFile>> {
     fn bytes(&self) -> io::Result<u64> {
         self.inner.bytes()
@@ -142,6 +143,11 @@ impl DiskFile for Timed<Box<dyn DiskFile>> {
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
         self.maybe_lose_power()?;
         self.inner.write_at(bytes, offset)
+    }
+
+    fn allocate(&self, bytes: u64) -> io::Result<()> {
+        self.maybe_lose_power()?;
+        self.inner.allocate(bytes)
     }
 
     fn sync(&self) -> io::Result<()> {

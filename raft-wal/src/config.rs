@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use raft_core::{GroupId, Incarnation, Membership, NodeId};
+use raft_env::sim;
 
 use crate::error::OpenError;
 use crate::format::BLOCK_BYTES;
@@ -16,6 +17,9 @@ pub const SEGMENT_BYTES_MAX: u64 = 1 << 30;
 pub(crate) const SEGMENT_FILE_BYTES_MAX: u64 = 2 * SEGMENT_BYTES_MAX;
 /// The longest cluster name, in bytes.
 pub const CLUSTER_BYTES_MAX: usize = 64;
+
+/// A cloud volume writes this many zeros in a millisecond, which is about what its journal adds to a sync.
+const LONG_BATCH_BYTES: usize = 128 << 10;
 
 /// The directory, owner and sizes of a write-ahead log. [`WalConfig::new`] sets the sizes to safe
 /// defaults; assign the fields that should differ (`config.segment_bytes = 1 << 20`).
@@ -55,6 +59,10 @@ pub struct WalConfig {
     /// write; 4096 by default.
     #[doc(alias = "group commit")]
     pub batch_records: usize,
+    /// From this mean length of recent batches, segments are allocated instead of filled with zeros.
+    /// Tests lower it.
+    #[doc(hidden)]
+    pub long_batch_bytes: u64,
     /// The largest single write in bytes, at most [`SEGMENT_BYTES_MAX`]; 256 MiB by default. A
     /// larger write fails the log, so choose the limits of [`raft_core::Config`] below it.
     pub write_bytes_max: u64,
@@ -96,6 +104,8 @@ impl WalConfig {
             metrics_label: None,
             batch_bytes: 1 << 20,
             batch_records: 4096,
+            long_batch_bytes: sim::knob("bytes of a long batch of the log", LONG_BATCH_BYTES, 128)
+                as u64,
             write_bytes_max: 256 << 20,
             mark_after: Duration::from_millis(10),
             scrub_interval: Duration::from_secs(60),

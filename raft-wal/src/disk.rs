@@ -153,6 +153,19 @@ impl NamedFile {
             .map_err(DiskError::context("write", &self.name))
     }
 
+    /// Gives a new file this length without writing to it. Returns false if the disk cannot do that.
+    pub(crate) fn try_allocate(&self, bytes: u64) -> Result<bool, DiskError> {
+        loop {
+            match self.file.allocate(bytes) {
+                // Recovery would take a shorter segment for a damaged one.
+                Ok(()) => return Ok(self.byte_len()? == bytes),
+                Err(error) if error.kind() == io::ErrorKind::Unsupported => return Ok(false),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(DiskError::context("allocate", &self.name)(error)),
+            }
+        }
+    }
+
     pub(crate) fn sync(&self) -> Result<(), DiskError> {
         self.file.sync().map_err(DiskError::context("sync", &self.name))
     }

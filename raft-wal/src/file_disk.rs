@@ -349,6 +349,17 @@ impl DiskFile for RealFile {
         self.0.write_at(bytes, offset)
     }
 
+    #[cfg(target_os = "linux")]
+    fn allocate(&self, bytes: u64) -> io::Result<()> {
+        match rustix::fs::fallocate(&self.0, rustix::fs::FallocateFlags::empty(), 0, bytes) {
+            // File systems and sandboxes differ in how they refuse the call.
+            Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL | Errno::PERM) => {
+                Err(io::ErrorKind::Unsupported.into())
+            }
+            outcome => Ok(outcome?),
+        }
+    }
+
     fn sync(&self) -> io::Result<()> {
         // `fdatasync` where there is one: segments have their length before they are used.
         self.0.sync_data()

@@ -38,6 +38,8 @@
 //! | `format/walk.rs`, `format/shared.rs` | the decision between torn and corrupt |
 //! | `log.rs` | [`Log`]: append, sync, roll, compact, repair; synchronous, over a [`Disk`] |
 //! | `spare.rs` | [`SpareJob`]: preallocates the next segment |
+//! | `recent_batches.rs` | whether that segment is allocated, or filled with zeros |
+//! | `room.rs` | the preallocated room, and the groups that wait for more |
 //! | `recovery.rs`, `recovery/plan.rs`, `scan.rs` | crash recovery: corruption, quarantine |
 //! | `snapshots.rs` | [`SnapshotStore`]: snapshots taken here, and those received in pieces |
 //! | `scrub.rs` | scrubbing: checking old data for corruption |
@@ -99,8 +101,10 @@ pub mod inspect;
 mod log;
 mod marker;
 mod meters;
+mod recent_batches;
 mod recovery;
 mod report;
+mod room;
 mod scan;
 mod scrub;
 mod shared_disk;

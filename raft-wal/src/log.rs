@@ -15,6 +15,7 @@ use crate::format::batch::{Encoder, batch_encoded_len};
 use crate::format::header::{SegmentHeader, SegmentLink};
 use crate::format::record::{Record, entry_encoded_len, log_base_encoded_len, record_encoded_len};
 use crate::identity::IDENTITY_FILE;
+use crate::recent_batches::RecentBatches;
 use crate::snapshots::SnapshotStore;
 use crate::spare::{Spare, SpareJob};
 use crate::state::LogState;
@@ -53,6 +54,7 @@ pub struct Log {
     /// Segments with lower numbers are obsolete once everything appended is durable, because a
     /// snapshot replaced the log.
     needed_from: u64,
+    recent_batches: RecentBatches,
     spare: Option<Spare>,
     /// A preallocation was requested, and has neither finished nor failed.
     spare_ordered: bool,
@@ -96,6 +98,7 @@ impl Log {
             is_beginning: tail_is_beginning,
             segment,
             next: None,
+            recent_batches: RecentBatches::new(config.long_batch_bytes),
             spare: None,
             spare_ordered: false,
             spare_missed: false,
@@ -187,9 +190,9 @@ impl Log {
     }
 
     /// Preallocation request: a job to preallocate the next segment, as soon as the current one is
-    /// half full or the last attempt failed. There is no other request until [`Log::offer_spare`]
-    /// or [`Log::spare_failed`] answers this one. Run the job on another thread. If the caller runs
-    /// no jobs, the log preallocates segments itself, and each roll takes longer.
+    /// half full, recent batches are long, or the last attempt failed. There is no other request until
+    /// [`Log::offer_spare`] or [`Log::spare_failed`] answers this one. Run the job on another thread.
+    /// If the caller runs no jobs, the log preallocates segments itself, and each roll takes longer.
     #[doc(alias = "preallocate")]
     pub fn spare_wanted(&mut self) -> Option<SpareJob> {
         let bytes = self.next_segment_bytes();
@@ -197,10 +200,12 @@ impl Log {
         if let Some(outgrown) = self.spare.take_if(|spare| spare.bytes < bytes) {
             remove_best_effort(self.disk.as_ref(), &outgrown.file.name);
         }
+        // Half a segment lasts for only a few long batches.
+        let is_due = self.segment.end >= self.segment.bytes / 2 || self.recent_batches.are_long();
         let wanted = self.spare.is_none()
             && !self.spare_ordered
             && !self.poisoned
-            && (self.spare_missed || self.segment.end >= self.segment.bytes / 2);
+            && (self.spare_missed || is_due);
         wanted.then(|| {
             self.spare_ordered = true;
             self.preallocation_job(bytes)
@@ -390,6 +395,7 @@ impl Log {
         debug_assert_eq!(self.buffer.len() as u64, bytes, "the size was computed beforehand");
         self.segment.write_or_buffer(&self.buffer, chain)?;
         self.segment.marked = false;
+        self.recent_batches.record(bytes);
         // Free the memory that one huge write took.
         self.buffer.clear();
         self.buffer.shrink_to(BUFFER_BYTES_KEPT);
@@ -468,7 +474,11 @@ impl Log {
 
     fn preallocation_job(&mut self, bytes: u64) -> SpareJob {
         let number = self.next_temp_file_number();
-        SpareJob { disk: Arc::clone(&self.disk), number, bytes, is_retry: self.spare_missed }
+        SpareJob {
+            is_retry: self.spare_missed,
+            is_bulk: self.recent_batches.are_long(),
+            ..SpareJob::new(&self.disk, number, bytes)
+        }
     }
 
     fn next_temp_file_number(&mut self) -> u64 {

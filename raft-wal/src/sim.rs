@@ -222,6 +222,11 @@ impl SimDisk {
         self.lock_state().copies = true;
     }
 
+    /// Makes [`DiskFile::allocate`] unsupported for all boots, as on a file system without `fallocate`.
+    pub fn refuse_allocation(&self) {
+        self.lock_state().refuses_allocation = true;
+    }
+
     /// The used bytes: the lengths of all files that have a name or are open.
     #[must_use]
     pub fn used_bytes(&self) -> u64 {
@@ -389,6 +394,15 @@ impl DiskFile for SimFile {
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
         self.disk.run_with_faults(Operation::Write, Target::File(self.file), |state, fate| {
             state.write(self.file, bytes, offset, fate)
+        })
+    }
+
+    fn allocate(&self, bytes: u64) -> io::Result<()> {
+        if self.disk.lock_state().refuses_allocation {
+            return Err(io::ErrorKind::Unsupported.into());
+        }
+        self.disk.run_with_faults(Operation::Write, Target::File(self.file), |state, fate| {
+            state.allocate(self.file, bytes, fate)
         })
     }
 

@@ -1,10 +1,13 @@
-//! Preallocated segments (*spares*): files of zeros with a temporary name, written before the log
-//! needs them.
+//! Preallocated segments (*spares*): files that read as zeros, made before the log needs them, so that
+//! a full disk shows early. Until it is renamed such a file means nothing, and recovery removes it.
 //!
-//! A sync costs less after overwriting existing blocks than after appending, and the space is
-//! allocated early. Until it is renamed such a file means nothing, and recovery removes it.
+//! For short batches the zeros are written, because a sync costs least after overwriting existing
+//! blocks. Long batches would lose half of the disk's bandwidth to that, so their space is only
+//! allocated, and each sync also commits the journal of the file system.
 
 use std::sync::Arc;
+
+use raft_env::sim;
 
 use crate::disk::{Disk, NamedFile, remove_best_effort};
 use crate::error::{DiskError, WalError};
@@ -17,6 +20,9 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// the disk has to write, and must not wait for a whole segment.
 const SYNC_BYTES: u64 = 1 << 20;
 
+/// The same beside long batches, which would otherwise fill a segment sooner than the job does.
+const BULK_SYNC_BYTES: u64 = 4 << 20;
+
 /// Preallocation of a segment, as a job. [Run](SpareJob::run) it on any thread.
 #[doc(alias = "preallocate")]
 pub struct SpareJob {
@@ -25,6 +31,8 @@ pub struct SpareJob {
     pub(crate) bytes: u64,
     /// Whether the last attempt found the disk full.
     pub(crate) is_retry: bool,
+    /// Whether the log's recent batches are long.
+    pub(crate) is_bulk: bool,
 }
 
 /// A preallocated segment. Pass it to [`Log::offer_spare`](crate::Log::offer_spare).
@@ -35,7 +43,13 @@ pub struct Spare {
 }
 
 impl SpareJob {
-    /// Preallocates the segment: creates the file, fills it with zeros, and syncs it.
+    /// A first attempt, for short batches.
+    pub(crate) fn new(disk: &Arc<dyn Disk>, number: u64, bytes: u64) -> Self {
+        Self { disk: Arc::clone(disk), number, bytes, is_retry: false, is_bulk: false }
+    }
+
+    /// Preallocates the segment: creates the file, fills it with zeros, and syncs it. If the log's
+    /// recent batches are long, it [allocates](crate::DiskFile::allocate) the space instead.
     ///
     /// # Errors
     /// [`WalError::NoSpace`] if the disk is full, or [`WalError::Disk`]. The log does not depend on
@@ -58,24 +72,35 @@ impl SpareJob {
     }
 
     fn create(self, syncs_step: impl Fn() -> bool) -> Result<Spare, DiskError> {
-        let Self { disk, number, bytes, .. } = self;
-        let name = format!("spare-{number}.tmp");
-        let file = NamedFile::create(disk.as_ref(), name.clone())?;
-        match zero_fill_in_steps(&file, bytes, syncs_step) {
-            Ok(()) => Ok(Spare { file, bytes }),
+        let file = NamedFile::create(self.disk.as_ref(), format!("spare-{}.tmp", self.number))?;
+        match self.reserve_space(&file, syncs_step) {
+            Ok(()) => Ok(Spare { file, bytes: self.bytes }),
             Err(error) => {
-                remove_best_effort(disk.as_ref(), &name);
+                remove_best_effort(self.disk.as_ref(), &file.name);
                 Err(error)
             }
         }
     }
+
+    fn reserve_space(
+        &self,
+        file: &NamedFile,
+        syncs_step: impl Fn() -> bool,
+    ) -> Result<(), DiskError> {
+        if self.is_bulk && file.try_allocate(self.bytes)? {
+            sim::probe("a segment is allocated without zeros");
+            return file.sync();
+        }
+        let step = if self.is_bulk { BULK_SYNC_BYTES } else { SYNC_BYTES };
+        zero_fill_in_steps(file, self.bytes, |offset| offset.is_multiple_of(step) && syncs_step())
+    }
 }
 
-/// Fills a new file with this many zeros, and syncs it.
+/// Fills a new file with this many zeros. Syncs it at the chosen offsets, and at the end.
 pub(crate) fn zero_fill_in_steps(
     file: &NamedFile,
     bytes: u64,
-    syncs_step: impl Fn() -> bool,
+    syncs_at: impl Fn(u64) -> bool,
 ) -> Result<(), DiskError> {
     let zeros = vec![0; usize::try_from(bytes).map_or(CHUNK_BYTES, |all| all.min(CHUNK_BYTES))];
     let mut offset = 0;
@@ -83,7 +108,7 @@ pub(crate) fn zero_fill_in_steps(
         let left = usize::try_from(bytes - offset).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES);
         file.write(&zeros[..left], offset)?;
         offset += left as u64;
-        if offset < bytes && offset.is_multiple_of(SYNC_BYTES) && syncs_step() {
+        if offset < bytes && syncs_at(offset) {
             file.sync()?;
         }
     }
@@ -99,7 +124,13 @@ mod tests {
     fn preallocation_syncs_in_steps_unless_awaited_or_retried() {
         let syncs = |is_retry, run: fn(SpareJob) -> Spare| {
             let (disk, bytes) = (SimDisk::new(1), 4 * SYNC_BYTES);
-            let job = SpareJob { disk: Arc::new(disk.for_this_life()), number: 1, bytes, is_retry };
+            let job = SpareJob {
+                disk: Arc::new(disk.for_this_life()),
+                number: 1,
+                bytes,
+                is_retry,
+                is_bulk: false,
+            };
             assert_eq!(run(job).file.byte_len().unwrap(), bytes);
             let (creations, writes) = (1, bytes / CHUNK_BYTES as u64);
             disk.stats().operations - creations - writes

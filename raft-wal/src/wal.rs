@@ -2,11 +2,12 @@
 //! waiting, receipts come back in order.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock};
+use std::task;
 use std::time::Duration;
 
-use raft_core::{Entry, LogBase, LogPosition, Receipt, Restored, Write};
+use raft_core::{Entry, GroupId, LogBase, LogPosition, Receipt, Restored, Write};
 use raft_env::pool::{Waker, Worker};
 use raft_env::sync::{lock, wait_while};
 
@@ -20,6 +21,7 @@ use crate::identity::Identity;
 use crate::log::{Log, Repair};
 use crate::marker::{Marker, MarkerKind};
 use crate::recovery::{OpenedLog, RecoveryReport};
+use crate::room::Room;
 use crate::snapshots::SnapshotStore;
 
 mod timers;
@@ -115,11 +117,9 @@ pub struct Wal {
 /// The backend of a [`Wal`]: a writer of its own, or that of a shared log.
 pub(crate) trait Backend: Send + Sync {
     fn enqueue(&self, job: Job);
-    fn space(&self) -> Space;
+    fn room(&self) -> &Room;
+    fn wake_on_room(&self, waker: task::Waker);
     fn backlog_bytes(&self) -> u64;
-    /// The bytes that fit even if the disk is full by now, the backlog included.
-    fn room_bytes(&self) -> u64;
-    fn segment_bytes(&self) -> u64;
     fn stats(&self) -> WalStats;
     fn close(self: Box<Self>) -> Result<(), WalError>;
 
@@ -153,10 +153,7 @@ struct Shared {
     outcome: Mutex<Option<Result<(), WalError>>>,
     /// Upper bound on the size of unsynced writes.
     backlog: AtomicU64,
-    /// The bytes that fit even if the disk is full by now, the backlog included.
-    room: AtomicU64,
-    segment_bytes: AtomicU64,
-    space_low: AtomicBool,
+    room: Room,
     stats: Mutex<WalStats>,
 }
 
@@ -270,15 +267,14 @@ impl Wal {
             wake: Condvar::new(),
             outcome: Mutex::default(),
             backlog: AtomicU64::new(0),
-            room: AtomicU64::new(log.writable_bytes_on_full_disk()),
-            segment_bytes: AtomicU64::new(log.current_segment_bytes()),
-            space_low: AtomicBool::new(false),
+            room: Room::default(),
             stats: Mutex::new(WalStats { damages, repairs: damages, ..WalStats::default() }),
         });
         let snapshots = log.snapshots().clone();
         let to = Arc::clone(&shared);
         let helpers = Background::new(threads, move |finding| to.push_background_result(finding));
         let writer = Writer::new(&shared, log, helpers, timers, config, on_completion);
+        writer.publish_free_bytes();
         let writer = writer.spawn(&threads.writers);
         shared.waker.get_or_init(|| writer.waker().clone()).wake();
         Self { backend: Some(Box::new(SingleLog { shared, writer })), snapshots }
@@ -376,7 +372,7 @@ impl Wal {
     #[doc(alias("free space", "disk full"))]
     #[must_use]
     pub fn space(&self) -> Space {
-        self.backend().space()
+        if self.backend().room().is_disk_full() { Space::Low } else { Space::Ample }
     }
 
     /// Upper bound on the size of unsynced writes, in bytes on disk. Use it for backpressure: the
@@ -398,16 +394,28 @@ impl Wal {
     #[doc(alias("free space", "backpressure"))]
     #[must_use]
     pub fn room_bytes(&self) -> u64 {
+        if self.is_throttled() {
+            return 0;
+        }
         // The order matters: the writer first reduces the room, then the backlog.
         let backlog = self.backlog_bytes();
-        self.backend().room_bytes().saturating_sub(backlog)
+        self.backend().room().bytes().saturating_sub(backlog)
+    }
+
+    /// Wakes `waker` once, on the writer thread, when a preallocated segment adds to
+    /// [`Wal::room_bytes`], or when [`Wal::space`] or [`Wal::segment_bytes`] changes. It replaces the
+    /// waker of an earlier call. Read the room again after this call, because it may just have changed.
+    ///
+    /// Otherwise the room grows only with a [`Completion`], or when a [throttle](Wal::is_throttled) ends.
+    pub fn wake_on_room(&self, waker: task::Waker) {
+        self.backend().wake_on_room(waker);
     }
 
     /// The size that segments have reached, from [`WalConfig::first_segment_bytes`] up to
     /// [`WalConfig::segment_bytes`].
     #[must_use]
     pub fn segment_bytes(&self) -> u64 {
-        self.backend().segment_bytes()
+        self.backend().room().segment_bytes()
     }
 
     /// Upper bound on the encoded size of one write of these entries, with a vote and a truncation.
@@ -453,20 +461,16 @@ impl Backend for SingleLog {
         self.shared.wake_writer(queue);
     }
 
-    fn space(&self) -> Space {
-        if self.shared.space_low.load(Ordering::Relaxed) { Space::Low } else { Space::Ample }
+    fn room(&self) -> &Room {
+        &self.shared.room
+    }
+
+    fn wake_on_room(&self, waker: task::Waker) {
+        self.room().register(GroupId::default(), waker);
     }
 
     fn backlog_bytes(&self) -> u64 {
         self.shared.backlog.load(Ordering::Acquire)
-    }
-
-    fn room_bytes(&self) -> u64 {
-        self.shared.room.load(Ordering::Acquire)
-    }
-
-    fn segment_bytes(&self) -> u64 {
-        self.shared.segment_bytes.load(Ordering::Acquire)
     }
 
     fn stats(&self) -> WalStats {

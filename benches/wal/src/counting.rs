@@ -86,6 +86,10 @@ impl DiskFile for CountingFile {
         self.file.write_at(bytes, offset)
     }
 
+    fn allocate(&self, bytes: u64) -> io::Result<()> {
+        self.file.allocate(bytes)
+    }
+
     fn sync(&self) -> io::Result<()> {
         self.syncs.0.fetch_add(1, Ordering::Relaxed);
         self.file.sync()

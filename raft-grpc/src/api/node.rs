@@ -150,11 +150,16 @@ pub(crate) fn configured_members(config: &NodeConfig) -> Result<Membership, Star
     })?)
 }
 
+/// Half of a leader's window, so that a follower receives one batch while it syncs another.
+const GROUP_COMMIT_BYTES_MAX: u64 = 4 << 20;
+
 /// The settings of a group's log, which begins with these members if it is new.
 pub(crate) fn wal_config(config: &NodeConfig, group: GroupId, membership: Membership) -> WalConfig {
     let mut wal = WalConfig::new(&config.data_dir, &config.cluster, config.id, membership);
     wal.group = group;
     wal.segment_bytes = config.segment_bytes;
+    // A batch that does not fit leaves the rest of its segment unused, so only long segments get long ones.
+    wal.batch_bytes = (config.segment_bytes / 4).clamp(wal.batch_bytes, GROUP_COMMIT_BYTES_MAX);
     wal.scrub_interval = config.scrub_interval;
     wal.accept_data_loss = config.accept_data_loss;
     wal.first_incarnation = Incarnation(wall_clock().0 / 1000);

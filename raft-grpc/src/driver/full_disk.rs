@@ -7,6 +7,8 @@
 //! sends few of them, and heartbeats still arrive. Both serve reads. When there is space again,
 //! writes resume automatically.
 
+use std::task::Waker;
+
 use bytes::Bytes;
 use raft_core::{Entry, Envelope, Message, Payload};
 use raft_wal::{Space, Wal};
@@ -60,9 +62,19 @@ impl DiskSpace {
         !self.is_full() && self.room < self.normal_batch_bytes_max()
     }
 
-    /// Whether an idle group needs turns: the log does not tell when its next segment is prepared.
-    pub(crate) fn needs_timer(&self) -> bool {
-        self.is_low_on_space()
+    /// If a turn ends without room, asks for another one as soon as there is some, or the disk is full.
+    pub(crate) fn wake_on_room(&self, wal: &Wal, waker: &Waker) {
+        if !self.is_low_on_space() {
+            return;
+        }
+        wal.wake_on_room(waker.clone());
+        // The log does not tell of room that has come during the turn.
+        if wal.space() == Space::Low
+            || wal.room_bytes() >= self.normal_batch_bytes_max()
+            || wal.segment_bytes() != self.segment_bytes
+        {
+            waker.wake_by_ref();
+        }
     }
 
     /// Whether the disk is full.

@@ -12,6 +12,8 @@ use crate::inbox::{Inbox, InputBatch, InputGate};
 /// Closes the inbox when it is dropped, so that no caller waits for a driver that is gone.
 pub(crate) struct Intake {
     inbox: Arc<Inbox>,
+    /// Pokes the inbox.
+    pub(super) waker: Waker,
     /// Asks the node to stop.
     draining: CancellationToken,
     /// Pokes the inbox when that happens, as long as it exists.
@@ -24,7 +26,7 @@ impl Intake {
             (Box::pin(draining.clone().cancelled_owned()), Waker::from(Arc::clone(inbox)));
         // If it is cancelled already, the first turn sees that.
         let _ = alarm.as_mut().poll(&mut Context::from_waker(&waker));
-        Self { inbox: Arc::clone(inbox), draining, _alarm: alarm }
+        Self { inbox: Arc::clone(inbox), waker, draining, _alarm: alarm }
     }
 
     /// Takes the input of a turn, and returns whether the node was asked to stop.

@@ -240,7 +240,6 @@ impl Driver {
             applied,
             give_up_at,
             compaction,
-            full_disk,
             // An input, or the node's own timer, ends each wait of these.
             output: _,
             proposals: _,
@@ -252,13 +251,13 @@ impl Driver {
             repair: _,
             changes: _,
             transfer: _,
+            full_disk: _,
             naming_due: _,
             are_members_settled: _,
         } = &self.state;
         let can_be_named = |id| id == self.identity.id || !this.is_down(id);
         self.leadership.needs_timer()
             || compaction.needs_timer(&self.wal)
-            || full_disk.needs_timer()
             || self.apply.needs_timer()
             || self.node.is_disk_overtaken(now)
             || *applied < this.commit

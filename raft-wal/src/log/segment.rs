@@ -113,8 +113,7 @@ pub(super) fn rewrite_tail(
     let needed =
         header.encoded_len() + data + SMALL_BATCH_BYTES + vote_reserve_bytes(segment_bytes);
     let bytes = segment_file_bytes(segment_bytes, needed);
-    let spare =
-        SpareJob { disk: Arc::clone(disk), number, bytes, is_retry: false }.preallocate()?;
+    let spare = SpareJob::new(disk, number, bytes).preallocate()?;
     header.version = FORMAT_VERSION;
     header.salt = random_u64(disk.as_ref())?;
     header.file_bytes = bytes;

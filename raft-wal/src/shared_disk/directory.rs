@@ -78,6 +78,11 @@ impl Directory {
         Ok(written)
     }
 
+    /// A disk that cannot allocate has not failed.
+    pub(super) fn allocate(&self, allocate: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        self.guard(allocate, |it| it.kind() == io::ErrorKind::Unsupported || changes_nothing(it))
+    }
+
     /// Some systems allocate space only now. If there is none, only the writer of the file gets the error.
     pub(super) fn sync_file(&self, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         self.syncs.fetch_add(1, Ordering::Relaxed);

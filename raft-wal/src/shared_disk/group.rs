@@ -196,6 +196,7 @@ struct GroupFile {
     _claim: Arc<GroupClaim>,
 }
 
+#[warn(clippy::missing_trait_methods, reason = "a default would hide the file's own method")]
 impl DiskFile for GroupFile {
     fn bytes(&self) -> io::Result<u64> {
         self.file.bytes()
@@ -207,6 +208,10 @@ impl DiskFile for GroupFile {
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
         self.shared.write(|| self.file.write_at(bytes, offset))
+    }
+
+    fn allocate(&self, bytes: u64) -> io::Result<()> {
+        self.shared.allocate(|| self.file.allocate(bytes))
     }
 
     fn sync(&self) -> io::Result<()> {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::task;
 
 use raft_core::{Entry, GroupId, HardState, Incarnation, LogPosition, Restored, Term};
 use raft_env::sync::{lock, read, write};
@@ -21,11 +22,12 @@ use crate::marker::is_marker;
 use crate::recovery::group::{GroupPlan, LogHead, StoredLog};
 use crate::recovery::{OpenedLog, is_quarantined, log_recovery, remove_and_quarantine};
 use crate::report::RecoveryReport;
+use crate::room::Room;
 use crate::shared_disk::GroupFiles;
 use crate::shared_disk::group::{GroupDisk, GroupNames};
 use crate::shared_disk::tombstone::{Tombstone, deleted_file_name, is_of_log};
 use crate::snapshots::SnapshotStore;
-use crate::wal::{Backend, Completion, Job, Opened, Space, Wal, WalStats};
+use crate::wal::{Backend, Completion, Job, Opened, Wal, WalStats};
 
 /// The claim on one group of a [`SharedLog`]. Its methods wait for the disk, except
 /// [`files`](Self::files).
@@ -322,20 +324,16 @@ impl Backend for OpenLog {
         self.log.0.shared.push(Task::Job(Arc::clone(&self.open), job));
     }
 
-    fn space(&self) -> Space {
-        if self.log.0.shared.is_space_low.load(Ordering::Relaxed) {
-            Space::Low
-        } else {
-            Space::Ample
-        }
+    fn room(&self) -> &Room {
+        &self.log.0.shared.room
+    }
+
+    fn wake_on_room(&self, waker: task::Waker) {
+        self.room().register(self.open.id, waker);
     }
 
     fn backlog_bytes(&self) -> u64 {
         self.open.backlog.load(Ordering::Acquire)
-    }
-
-    fn room_bytes(&self) -> u64 {
-        if self.is_throttled() { 0 } else { self.log.0.shared.room.load(Ordering::Acquire) }
     }
 
     fn is_throttled(&self) -> bool {
@@ -346,10 +344,6 @@ impl Backend for OpenLog {
         self.open.exempt_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    fn segment_bytes(&self) -> u64 {
-        self.log.0.shared.segment_bytes.load(Ordering::Acquire)
-    }
-
     fn stats(&self) -> WalStats {
         *lock(&self.open.stats)
     }
@@ -358,6 +352,7 @@ impl Backend for OpenLog {
         let shared = &self.log.0.shared;
         let id = self.open.id;
         let closed = shared.request(|reply| Task::Close(id, reply));
+        shared.room.unregister(id);
         shared.queue().open.remove(&id);
         let was_running = self.open.end(None);
         // Queued work finds the group gone, and so cannot keep it from being opened again.

@@ -21,6 +21,9 @@ const GAIN_SHARE_MIN: u64 = 4;
 /// One batch moves about this fraction of a segment at most, so that it fits into a usual spare.
 const STEP_SHARE_MAX: u64 = 8;
 
+/// And about this many bytes, however long batches may be: small writes share its sync.
+const STEP_BYTES_MAX: u64 = 1 << 20;
+
 /// A caller that waits until no doomed segment is left below an id.
 struct Purge {
     below: u64,
@@ -68,7 +71,7 @@ impl Cleaner {
         bytes_max: u64,
     ) -> Result<bool, WalError> {
         let bytes_max = bytes_max.min(files.segments.current.header.bytes / STEP_SHARE_MAX);
-        let (count, bytes) = self.next_step(bytes_max);
+        let (count, bytes) = self.next_step(bytes_max.min(STEP_BYTES_MAX));
         let priority = if self.is_reclaiming { Priority::Reclaim } else { Priority::Command };
         if count > 0 && !files.admit(bytes, priority)? {
             self.moving.clear();

@@ -158,6 +158,7 @@ impl Files {
             let batch = self.shared.groups().checkpoint();
             segments.roll(&batch, usual, &mut wait)?;
         }
+        segments.recent_batches.record(space);
         segments.check_present()?;
         self.shared.groups().on_written(segments.current.next_batch());
         Ok(Some(space))
@@ -181,8 +182,8 @@ impl Files {
         let next = if segments.spares_of(0) == SPARES { segments.spare_room() } else { 0 };
         let room = self.room(Priority::Command).max(next.saturating_sub(checkpoint));
         shared.segment.store(segments.current.header.id, Ordering::Relaxed);
-        shared.segment_bytes.store(usual, Ordering::Release);
-        shared.room.store(room, Ordering::Release);
+        shared.room.set_segment_bytes(usual);
+        shared.room.set_bytes(room);
         let shortage = self.shortage.as_ref().filter(|_| is_awaited || room < usual / 3);
         shared.set_space(shortage.map(|it| it.0.as_str()));
     }

@@ -41,7 +41,7 @@ pub(super) fn check(
     }
     // Earlier releases remove a file of this name too, if a crash leaves it.
     let allocated = NamedFile::create(directory, TEMPORARY_JOURNAL_FILE.to_owned())
-        .and_then(|file| zero_fill_in_steps(&file, bytes, || false));
+        .and_then(|file| zero_fill_in_steps(&file, bytes, |_| false));
     let removed = remove(directory, TEMPORARY_JOURNAL_FILE);
     match allocated {
         Err(error) if error.is_disk_full() => {

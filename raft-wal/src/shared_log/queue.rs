@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, Weak, mpsc};
 use std::time::{Duration, Instant};
 
@@ -14,6 +14,7 @@ use crate::error::WalError;
 use crate::meters::Meters;
 use crate::recovery::group::StoredLog;
 use crate::report::Damage;
+use crate::room::Room;
 use crate::shared_disk::SharedDiskStats;
 use crate::shared_disk::directory::Directory;
 use crate::shared_disk::tombstone::Tombstone;
@@ -150,9 +151,7 @@ pub(super) struct Shared {
     pub(super) directory: Arc<Directory>,
     /// The id of the segment that takes batches.
     pub(super) segment: AtomicU64,
-    pub(super) segment_bytes: AtomicU64,
-    pub(super) room: AtomicU64,
-    pub(super) is_space_low: AtomicBool,
+    pub(super) room: Room,
     pub(super) stats: Mutex<SharedDiskStats>,
     pub(super) meters: Meters,
     pub(super) on_trim_request: OnceLock<Box<dyn Fn(GroupId) + Send + Sync>>,
@@ -162,7 +161,7 @@ pub(super) struct Shared {
 impl Shared {
     pub(super) fn new(groups: Groups, directory: Arc<Directory>, meters: Meters) -> Self {
         let (queue, wake, stats, on_trim_request) = Default::default();
-        let (segment, segment_bytes, room, is_space_low) = Default::default();
+        let (segment, room) = Default::default();
         let groups = Mutex::new(groups);
         Self {
             queue,
@@ -170,9 +169,7 @@ impl Shared {
             groups,
             directory,
             segment,
-            segment_bytes,
             room,
-            is_space_low,
             stats,
             meters,
             on_trim_request,
@@ -252,7 +249,7 @@ impl Shared {
 
     /// `shortage` is why commands must wait, if they must.
     pub(super) fn set_space(&self, shortage: Option<&str>) {
-        if self.is_space_low.swap(shortage.is_some(), Ordering::Relaxed) == shortage.is_some() {
+        if !self.room.set_disk_full(shortage.is_some()) {
             return;
         }
         self.meters.set_space_low(shortage.is_some());

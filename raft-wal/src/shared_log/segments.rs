@@ -12,6 +12,7 @@ use crate::disk::{
 use crate::error::WalError;
 use crate::format::shared::{Batch, Row, SegmentHeader, Tail};
 use crate::format::{BLOCK_BYTES, SECTOR_BYTES, round_up, splitmix64};
+use crate::recent_batches::RecentBatches;
 use crate::spare::{Spare, SpareJob};
 
 /// A smaller segment would be mostly its reserve.
@@ -186,6 +187,7 @@ pub(super) struct Segments {
     /// The lengths of the earlier segments, by their ids.
     pub(super) sealed: BTreeMap<u64, u64>,
     pub(super) damaged: DamagedSegments,
+    pub(super) recent_batches: RecentBatches,
     /// The longest last.
     spares: Vec<Spare>,
     /// The number of preallocations so far.
@@ -198,8 +200,17 @@ impl Segments {
         current: Segment,
         sealed: BTreeMap<u64, u64>,
         damaged: DamagedSegments,
+        recent_batches: RecentBatches,
     ) -> Self {
-        Self { disk, current, sealed, damaged, spares: Vec::new(), preallocations: 0 }
+        Self {
+            disk,
+            current,
+            sealed,
+            damaged,
+            recent_batches,
+            spares: Vec::new(),
+            preallocations: 0,
+        }
     }
 
     /// The space for batches with commands in the next segment.
@@ -214,7 +225,8 @@ impl Segments {
 
     pub(super) fn spare_job(&mut self, bytes: u64, is_retry: bool) -> SpareJob {
         self.preallocations += 1;
-        SpareJob { disk: Arc::clone(&self.disk), number: self.preallocations, bytes, is_retry }
+        let is_bulk = self.recent_batches.are_long();
+        SpareJob { is_retry, is_bulk, ..SpareJob::new(&self.disk, self.preallocations, bytes) }
     }
 
     /// Keeps the longest spares.

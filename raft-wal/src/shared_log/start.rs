@@ -21,6 +21,7 @@ use crate::error::{DiskError, OpenError, is_disk_full};
 use crate::format::journal::JournalHeader;
 use crate::format::shared::{SHARED_FORMAT_VERSION, SegmentHeader};
 use crate::identity::{JOURNAL_FILE, TEMPORARY_JOURNAL_FILE, check_owner, is_temp_file_name};
+use crate::recent_batches::RecentBatches;
 use crate::recovery::is_quarantined;
 use crate::shared_disk::SharedDisk;
 use crate::shared_disk::group::{GroupDisk, GroupNames, owner_of, without_prefix};
@@ -84,8 +85,14 @@ fn take_over(
     let current = begin_segment(&shared, id, &groups, config)?;
     // Only now, because a start takes a directory with this version and without a segment for damaged.
     write_empty_journal(&directory, SHARED_FORMAT_VERSION, shared.directory(), 0)?;
-    let segments =
-        Segments::new(segment_disk(&shared), current, BTreeMap::new(), DamagedSegments::default());
+    let recent = RecentBatches::new(config.long_batch_bytes);
+    let segments = Segments::new(
+        segment_disk(&shared),
+        current,
+        BTreeMap::new(),
+        DamagedSegments::default(),
+        recent,
+    );
     Ok(Started { disk: shared, groups, segments, damages: 0 })
 }
 
@@ -136,7 +143,8 @@ fn resume(
     }
     let damaged =
         DamagedSegments { names: kept.into_iter().map(segment_name).collect(), needed_by };
-    let segments = Segments::new(segment_disk(&shared), current, sound, damaged);
+    let recent = RecentBatches::new(config.long_batch_bytes);
+    let segments = Segments::new(segment_disk(&shared), current, sound, damaged, recent);
     Ok(Started { disk: shared, groups, segments, damages: damages.len() as u64 })
 }
 
@@ -221,9 +229,7 @@ fn begin_segment(
     let disk = &segment_disk(shared);
     let directory = shared.directory();
     let batch = groups.checkpoint();
-    let preallocate = |bytes| {
-        SpareJob { disk: Arc::clone(disk), number: 0, bytes, is_retry: false }.preallocate()
-    };
+    let preallocate = |bytes| SpareJob::new(disk, 0, bytes).preallocate();
     let least = segment_bytes_for(batch.space());
     let usual = usual_segment_bytes(config.segment_bytes, groups.checkpoint_bytes());
     let spare = match preallocate(if batch.space() < usual / 2 { usual } else { least }) {

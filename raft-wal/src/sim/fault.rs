@@ -15,7 +15,7 @@ pub enum Operation {
     Open,
     /// Reading from a file.
     Read,
-    /// Writing into a file.
+    /// Writing into a file, or allocating its space.
     Write,
     /// Making a file durable.
     Sync,

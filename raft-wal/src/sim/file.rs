@@ -42,6 +42,7 @@ pub(super) struct FileState {
     unreadable: BTreeSet<usize>,
     /// A sync failed, so a later successful one proves nothing.
     pub(super) sync_failed: bool,
+    pub(super) is_allocated: bool,
 }
 
 impl FileState {
@@ -113,6 +114,15 @@ impl FileState {
                 self.dirty.push(number);
             }
             rest = behind;
+        }
+    }
+
+    /// Extends the file to this length. Only its last sector is dirty, and stands for the metadata: a
+    /// sync costs little, and a power cut before it may keep or lose the length.
+    pub(super) fn allocate(&mut self, bytes: usize) {
+        if bytes > self.bytes {
+            self.write(&[0], bytes - 1);
+            self.is_allocated = true;
         }
     }
 

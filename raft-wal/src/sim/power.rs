@@ -228,7 +228,9 @@ impl State {
             });
             self.stats.sectors_kept += kept;
             self.stats.sectors_lost += lost;
-            self.stats.files_torn += u64::from(kept > 0 && lost > 0);
+            let is_torn = kept > 0 && lost > 0;
+            self.stats.files_torn += u64::from(is_torn);
+            self.stats.allocated_files_torn += u64::from(is_torn && state.is_allocated);
         }
         self.stats.power_cuts += 1;
         self.reboot();

@@ -24,6 +24,7 @@ pub(super) struct State {
     pub(super) short_reads: bool,
     /// Writes inside a file need new space too.
     pub(super) copies: bool,
+    pub(super) refuses_allocation: bool,
     pub(super) capacity: Option<u64>,
     pub(super) latency: Latency,
     /// The nanoseconds since the last [`SimDisk::take_cost`](super::SimDisk::take_cost).
@@ -71,6 +72,7 @@ impl State {
             random: splitmix64(seed ^ 0xF02C),
             capacity: self.capacity,
             copies: self.copies,
+            refuses_allocation: self.refuses_allocation,
             latency: self.latency,
             files: self.files.clone(),
             next_file: self.next_file,
@@ -332,6 +334,23 @@ impl State {
             self.inject_silent_write_fault(file, offset, count, fault)?;
         }
         Ok(count)
+    }
+
+    /// An allocation that fails keeps the space that it has found, as on ext4.
+    pub(super) fn allocate(&mut self, file: u64, bytes: u64, fate: OpOutcome) -> io::Result<()> {
+        let bytes = usize::try_from(bytes).ok().filter(|bytes| *bytes <= FILE_BYTES_MAX);
+        let mut bytes = bytes.ok_or(io::ErrorKind::FileTooLarge)?;
+        if fate == OpOutcome::Fails {
+            bytes = self.short_write_len(0, bytes);
+        }
+        let found = self.write_len_within_capacity(file, 0, bytes)?;
+        self.file_mut(file)?.allocate(found);
+        if found < bytes {
+            self.stats.space_refusals += 1;
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        self.stats.allocations += u64::from(fate != OpOutcome::Fails);
+        Ok(())
     }
 
     /// The length of a short write of `count` bytes, possibly all: it ends at a sector boundary of

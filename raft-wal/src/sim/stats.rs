@@ -8,6 +8,8 @@ pub struct SimStats {
     /// Operations that change something: create, write, sync, rename, remove, sync of the
     /// directory.
     pub operations: u64,
+    /// Successful [allocations](crate::DiskFile::allocate).
+    pub allocations: u64,
     /// Syncs of a file after one of its syncs had failed: a correct log does none.
     pub syncs_after_failure: u64,
     /// Writes that were cut short: [by request](super::SimDisk::shorten_writes), or for lack of
@@ -48,6 +50,8 @@ pub struct SimStats {
     pub sectors_lost: u64,
     /// Files that kept some unsynced sectors in a power cut, and lost others.
     pub files_torn: u64,
+    /// The torn files whose space was allocated.
+    pub allocated_files_torn: u64,
     /// Unsynced name changes that survived power cuts.
     pub names_kept: u64,
     /// Unsynced name changes that power cuts lost.

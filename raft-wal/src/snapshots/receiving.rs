@@ -8,6 +8,10 @@ use super::{Names, SnapshotStore};
 use crate::disk::remove_best_effort;
 use crate::error::WalError;
 
+/// The chunks of this many bytes share a sync, whose latency would otherwise limit the transfer. No chunk
+/// needs to be durable before the last one, because a start removes an incomplete snapshot.
+const SYNC_BYTES: usize = 4 << 20;
+
 /// A snapshot that is arriving from another node.
 pub(super) struct IncomingSnapshot {
     snapshot: Snapshot,
@@ -51,7 +55,8 @@ impl SnapshotStore {
         if let Some(held) = self.received_bytes(slot.as_ref(), |known| *known == snapshot) {
             return Ok((id, held));
         }
-        let growing = self.create_temp_file()?;
+        let mut growing = self.create_temp_file()?;
+        growing.sync_bytes = SYNC_BYTES;
         let arriving = IncomingSnapshot { snapshot, held: 0, growing };
         if let Some(before) = slot.replace(arriving) {
             remove_best_effort(self.disk(), &before.growing.file.name);

@@ -27,6 +27,8 @@ pub(super) struct TempSnapshotFile {
     digest: Xxh3,
     /// Bytes written since the last sync.
     unsynced: usize,
+    /// With this many, the next sync is due.
+    pub(super) sync_bytes: usize,
 }
 
 impl TempSnapshotFile {
@@ -38,7 +40,8 @@ impl TempSnapshotFile {
         let salt = random_u64(disk)?;
         let file = NamedFile::create(disk, name)?;
         let (rest, digest) = (Vec::new(), Xxh3::new());
-        let growing = Self { file, salt, rest, length: 0, digest, unsynced: 0 };
+        let growing =
+            Self { file, salt, rest, length: 0, digest, unsynced: 0, sync_bytes: SYNC_BYTES };
         match growing.file.write(&encode_header(salt, directory), 0) {
             Ok(()) => Ok(growing),
             Err(error) => {
@@ -70,7 +73,7 @@ impl TempSnapshotFile {
         self.file.write(&self.rest, chunk_offset(content))?;
         self.unsynced += self.rest.len();
         self.rest.clear();
-        if self.unsynced >= SYNC_BYTES {
+        if self.unsynced >= self.sync_bytes {
             self.file.sync()?;
             self.unsynced = 0;
         }

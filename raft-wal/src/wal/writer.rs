@@ -280,9 +280,9 @@ impl Writer {
         Ok(())
     }
 
-    fn publish_free_bytes(&self) {
-        self.shared.segment_bytes.store(self.log.current_segment_bytes(), Ordering::Release);
-        self.shared.room.store(self.log.writable_bytes_on_full_disk(), Ordering::Release);
+    pub(super) fn publish_free_bytes(&self) {
+        self.shared.room.set_segment_bytes(self.log.current_segment_bytes());
+        self.shared.room.set_bytes(self.log.writable_bytes_on_full_disk());
     }
 
     /// Writes these entries again. The outer error ends the log; after the inner one, it goes on as
@@ -321,7 +321,7 @@ impl Writer {
         let is_idle = self.shared.lock_queue().jobs.is_empty();
         if is_idle
             && clear_if_expired(&mut self.timers.mark, now)
-            && !self.shared.space_low.load(Ordering::Relaxed)
+            && !self.shared.room.is_disk_full()
         {
             ignore_no_space(self.log.mark())?;
         }
@@ -378,7 +378,7 @@ impl Writer {
     }
 
     fn set_disk_full(&self, error: &WalError) {
-        if !self.shared.space_low.swap(true, Ordering::Relaxed) {
+        if self.shared.room.set_disk_full(true) {
             self.meters.set_space_low(true);
             tracing::error!(%error, "the disk is full: entries wait for room");
         }
@@ -386,7 +386,7 @@ impl Writer {
 
     fn clear_disk_full(&mut self) {
         self.timers.space = None;
-        if self.shared.space_low.swap(false, Ordering::Relaxed) {
+        if self.shared.room.set_disk_full(false) {
             self.meters.set_space_low(false);
             tracing::info!("there is room on the disk again");
         }

@@ -25,6 +25,7 @@ mod slow_disks;
 mod slow_links;
 mod slow_nodes;
 mod snapshots;
+mod spares;
 mod stalls;
 mod turns;
 mod warnings;

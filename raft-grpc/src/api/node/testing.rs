@@ -137,6 +137,10 @@ impl DiskFile for HangingFile {
         self.file.write_at(bytes, offset)
     }
 
+    fn allocate(&self, bytes: u64) -> io::Result<()> {
+        self.file.allocate(bytes)
+    }
+
     fn sync(&self) -> io::Result<()> {
         while self.hangs.load(Ordering::SeqCst) {
             std::thread::park();

@@ -1,13 +1,26 @@
 //! Power cuts and failing disks at every single operation: the log has every acknowledged write,
 //! only submitted writes, and keeps them.
 
+use std::sync::Arc;
+
 use raft_core::Write;
-use raft_wal::SpareJob;
 use raft_wal::sim::{Fault, SimDisk};
-use wal_tests::{LogModel, Random, model_from_restored, open};
+use raft_wal::{Log, SpareJob, WalConfig};
+use wal_tests::{LogModel, Random, config, configure, model_from_restored, open};
+
+/// How a log makes its segments.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Spares {
+    Zeros,
+    Allocated,
+    AllocationRefused,
+}
+
+const SPARES: [Spares; 3] = [Spares::Zeros, Spares::Allocated, Spares::AllocationRefused];
 
 /// The writes of a node, and how many were acknowledged.
 struct Run {
+    config: WalConfig,
     /// The log after each number of writes, from zero.
     twins: Vec<LogModel>,
     /// The number of acknowledged writes, over all lives.
@@ -15,8 +28,10 @@ struct Run {
 }
 
 impl Run {
-    fn new() -> Self {
-        Self { twins: vec![LogModel::default()], acknowledged: 0 }
+    fn new(spares: Spares) -> Self {
+        let long_batch_bytes = if spares == Spares::Zeros { u64::MAX } else { 0 };
+        let config = configure(config(), |it| it.long_batch_bytes = long_batch_bytes);
+        Self { config, twins: vec![LogModel::default()], acknowledged: 0 }
     }
 
     /// One life: opens the log, checks what it remembers, and writes until it is done or fails.
@@ -28,7 +43,7 @@ impl Run {
         batches: usize,
         context: &str,
     ) -> bool {
-        let mut log = match open(disk) {
+        let mut log = match Log::open(Arc::new(disk.for_this_life()), &self.config) {
             Ok(opened) => {
                 self.check_recovered(&model_from_restored(&opened.restored), context);
                 opened.log
@@ -90,11 +105,16 @@ impl Run {
 /// Tests `fault` at every operation of a script of two lives, and checks the lives after it each
 /// time. Returns the number of operations.
 fn inject_at_every_operation(seed: u64, fault: Fault) -> u64 {
+    let spares = SPARES[seed as usize % SPARES.len()];
+    let mut allocated_files_torn = 0;
     for place in 0.. {
-        let context = format!("seed {seed}, {fault:?} at operation {place}");
+        let context = format!("seed {seed}, {spares:?}, {fault:?} at operation {place}");
         let disk = SimDisk::new(seed ^ place << 32);
         let mut random = Random(seed);
-        let mut run = Run::new();
+        let mut run = Run::new(spares);
+        if spares == Spares::AllocationRefused {
+            disk.refuse_allocation();
+        }
         disk.inject(fault, place);
         let done = run.run_until_failure(&disk, &mut random, 9, &context) && {
             disk.restart();
@@ -102,6 +122,8 @@ fn inject_at_every_operation(seed: u64, fault: Fault) -> u64 {
             run.run_until_failure(&disk, &mut random, 4, &context)
         };
         if done && disk.stats().operations <= place {
+            assert_eq!(disk.stats().allocations > 0, spares == Spares::Allocated, "{context}");
+            assert_eq!(allocated_files_torn > 0, spares == Spares::Allocated, "{context}");
             return place;
         }
         assert_eq!(disk.stats().syncs_after_failure, 0, "{context}");
@@ -117,13 +139,14 @@ fn inject_at_every_operation(seed: u64, fault: Fault) -> u64 {
         assert!(run.run_until_failure(&disk, &mut random, 2, &context), "{context}");
         disk.crash();
         assert!(run.run_until_failure(&disk, &mut random, 0, &context), "{context}");
+        allocated_files_torn += disk.stats().allocated_files_torn;
     }
     unreachable!("a script ends")
 }
 
 #[test]
 fn power_cuts_after_every_operation_lose_nothing_acknowledged() {
-    for seed in 0..test_size::quick_or_full(1, 60) {
+    for seed in 0..test_size::quick_or_full(3, 60) {
         let places = inject_at_every_operation(seed, Fault::PowerCut);
         assert!(places > 30, "seed {seed}: {places}");
     }
@@ -131,7 +154,7 @@ fn power_cuts_after_every_operation_lose_nothing_acknowledged() {
 
 #[test]
 fn errors_at_every_operation_lose_nothing_acknowledged() {
-    for seed in 100..test_size::quick_or_full(101, 140) {
+    for seed in 100..test_size::quick_or_full(103, 140) {
         inject_at_every_operation(seed, Fault::Error);
     }
 }

@@ -1,5 +1,6 @@
 //! A log keeps its content over restarts, rolls, power cuts, full disks and threads.
 
+mod allocation;
 mod copy_on_write;
 mod crash;
 mod groups;

@@ -16,7 +16,14 @@ pub(crate) fn run() {
     for (burst_max, writes) in [(1, 150), (24, test_size::quick_or_full(150, 600))] {
         let dir = scratch_dir("acknowledgements");
         let log = dir.join("log");
-        let plan = Plan { dir: log, seed: SEED, segment_bytes: 64 << 10, burst_max, writes };
+        let plan = Plan {
+            dir: log,
+            is_shared: false,
+            seed: SEED,
+            segment_bytes: 64 << 10,
+            burst_max,
+            writes,
+        };
         let trace = dir.join("trace");
         // Trace all `write` calls; only those to the pipe matter.
         let strace = strace::strace_command_line(&trace, &format!("write,{CALLS}"), &[]);

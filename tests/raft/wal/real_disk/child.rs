@@ -16,8 +16,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, ExitCode, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 
-use raft_core::{Payload, Write};
-use raft_wal::{Completion, Opened, Wal, WalConfig};
+use raft_core::{GroupId, Payload, Write};
+use raft_wal::{Completion, OpenError, Opened, SharedLog, Wal, WalConfig};
 use wal_tests::{LogModel, Random, command_entry, config, configure, model_from_restored};
 
 /// The first argument that makes this program the child.
@@ -28,6 +28,7 @@ pub(crate) const RUN_CHILD: &str = "run-child";
 pub(crate) struct Plan {
     /// The directory of the log.
     pub(crate) dir: PathBuf,
+    pub(crate) is_shared: bool,
     /// Determines the writes.
     pub(crate) seed: u64,
     pub(crate) segment_bytes: u64,
@@ -39,28 +40,58 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) fn wal_config(&self) -> WalConfig {
-        configure(config_for_directory(&self.dir), |it| it.segment_bytes = self.segment_bytes)
+        configure(config_for_directory(&self.dir, self.allocates()), |it| {
+            it.segment_bytes = self.segment_bytes
+        })
+    }
+
+    /// Whether the segments after the first are allocated, and not filled with zeros.
+    fn allocates(&self) -> bool {
+        self.seed % 2 == 1
     }
 
     pub(crate) fn to_cli_args(&self) -> Vec<String> {
-        let Self { dir, seed, segment_bytes, burst_max, writes } = self;
+        let Self { dir, is_shared, seed, segment_bytes, burst_max, writes } = self;
         let dir = dir.to_str().unwrap().to_owned();
         let numbers = [seed, segment_bytes, burst_max, writes].map(ToString::to_string);
-        [RUN_CHILD.to_owned(), dir].into_iter().chain(numbers).collect()
+        [RUN_CHILD.to_owned(), dir, is_shared.to_string()].into_iter().chain(numbers).collect()
     }
 
     fn parse(arguments: &[String]) -> Self {
-        let [dir, numbers @ ..] = arguments else { panic!("no directory") };
+        let [dir, is_shared, numbers @ ..] = arguments else { panic!("no directory") };
         let numbers: Vec<u64> = numbers.iter().map(|number| number.parse().unwrap()).collect();
         let &[seed, segment_bytes, burst_max, writes] = numbers.as_slice() else {
             panic!("{arguments:?}")
         };
-        Self { dir: dir.into(), seed, segment_bytes, burst_max, writes }
+        Self {
+            dir: dir.into(),
+            is_shared: is_shared.parse().unwrap(),
+            seed,
+            segment_bytes,
+            burst_max,
+            writes,
+        }
     }
 }
 
-pub(crate) fn config_for_directory(dir: &Path) -> WalConfig {
-    configure(config(), |it| it.dir = dir.to_owned())
+pub(crate) fn config_for_directory(dir: &Path, allocates: bool) -> WalConfig {
+    configure(config(), |it| {
+        it.dir = dir.to_owned();
+        it.long_batch_bytes = if allocates { 0 } else { u64::MAX };
+    })
+}
+
+/// Opens a log of its own, or the only group of a shared one.
+pub(crate) fn open_wal(
+    config: &WalConfig,
+    is_shared: bool,
+    on_completion: impl FnMut(Completion) + Send + 'static,
+) -> Result<Opened, OpenError> {
+    if is_shared {
+        SharedLog::open(config, u64::MAX)?.claim(GroupId(0))?.open(config, on_completion)
+    } else {
+        Wal::open(config.clone(), on_completion)
+    }
 }
 
 /// The writes of one life, the same for parent and child.
@@ -117,13 +148,14 @@ pub(crate) fn run(arguments: &[String]) -> ExitCode {
         Completion::Failed(error) => print_line(format_args!("failed {error}")),
         Completion::Damaged(repair) => print_line(format_args!("damaged {repair:?}")),
     };
-    let Opened { wal, restored, .. } = match Wal::open(plan.wal_config(), on_completion) {
-        Ok(opened) => opened,
-        Err(error) => {
-            print_line(format_args!("refused {error}"));
-            return ExitCode::FAILURE;
-        }
-    };
+    let Opened { wal, restored, .. } =
+        match open_wal(&plan.wal_config(), plan.is_shared, on_completion) {
+            Ok(opened) => opened,
+            Err(error) => {
+                print_line(format_args!("refused {error}"));
+                return ExitCode::FAILURE;
+            }
+        };
     print_line("opened");
     let script = Script::new(plan.seed, model_from_restored(&restored));
     submit_all(&plan, script, &wal, &told);

@@ -4,15 +4,14 @@
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
 use raft_core::{HardState, Term, Write};
-use raft_wal::{Completion, FileDisk, Log, OpenError, Opened, Space, Wal, WalConfig};
-use wal_tests::{LogModel, command_entry, configure, model_from_restored, node};
+use raft_wal::{Completion, OpenError, Opened, Space, Wal, WalConfig};
+use wal_tests::{LogModel, command_entry, configure, model_from_restored, node, wait_until};
 
-use super::child::config_for_directory;
+use super::child::{config_for_directory, open_wal};
 use super::loop_device::FileSystem;
 use crate::scratch_dir;
 
@@ -26,19 +25,29 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(5);
 
 pub(crate) fn run() {
+    for allocates in [false, true] {
+        for is_shared in [false, true] {
+            run_on_new_fs(allocates, is_shared);
+        }
+    }
+}
+
+fn run_on_new_fs(allocates: bool, is_shared: bool) {
     let dir = scratch_dir("full_disk");
     let mut file_system = FileSystem::create(&dir, FILE_SYSTEM_BYTES);
     let mounted = file_system.mount().to_owned();
-    let config = configure(config_for_directory(&mounted.join("log")), |it| {
+    let config = configure(config_for_directory(&mounted.join("log"), allocates), |it| {
         it.segment_bytes = SEGMENT_BYTES;
     });
     let filler = mounted.join("filler");
 
-    let mut node = Node::start(&config);
+    let mut node = Node::start(&config, is_shared);
     for _ in 0..2 {
         fill_disk(&filler);
         let waiting = node.write_until_blocked();
-        assert_eq!(node.wal.space(), Space::Low);
+        // A shared log counts the wait before it shows the shortage.
+        assert!(is_shared || node.wal.space() == Space::Low);
+        wait_until("the shortage", || node.wal.space() == Space::Low);
         fs::remove_file(&filler).unwrap();
         // The log continues by itself.
         node.wait_for_ack(waiting);
@@ -50,13 +59,13 @@ pub(crate) fn run() {
     fill_disk(&filler);
     node.write_until_blocked();
     let acknowledged = node.stop_and_return_model();
-    match Log::open(Arc::new(FileDisk::open(&config.dir).unwrap()), &config) {
+    match open_wal(&config, is_shared, drop) {
         Ok(opened) => assert!(model_from_restored(&opened.restored) == acknowledged),
         Err(OpenError::Io { source, .. }) => assert_eq!(source.kind(), ErrorKind::StorageFull),
         Err(error) => panic!("{error}"),
     }
     fs::remove_file(&filler).unwrap();
-    let mut node = Node::start(&config);
+    let mut node = Node::start(&config, is_shared);
     assert!(node.twin == acknowledged, "what was acknowledged before the disk was full is there");
 
     // The power goes while the disk is full and a write waits.
@@ -68,7 +77,7 @@ pub(crate) fn run() {
     file_system.mount();
     // The file was never synced, so the cut may have removed it.
     let _ = fs::remove_file(&filler);
-    let node = Node::start(&config);
+    let node = Node::start(&config, is_shared);
     assert!(node.twin == acknowledged, "a write that waits for room is not there, all else is");
     drop(node);
     file_system.unmount();
@@ -101,10 +110,10 @@ struct Node {
 }
 
 impl Node {
-    fn start(config: &WalConfig) -> Self {
+    fn start(config: &WalConfig, is_shared: bool) -> Self {
         let (tell, completions) = channel();
         let on_completion = move |completion| drop::<Result<_, _>>(tell.send(completion));
-        let opened = Wal::open(config.clone(), on_completion).unwrap();
+        let opened = open_wal(config, is_shared, on_completion).unwrap();
         let Opened { wal, restored, report, .. } = opened;
         assert!(report.damage.is_none(), "{report:?}");
         Self {

@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
-use raft_wal::{FileDisk, Log, RecoveryReport};
-use wal_tests::{LogModel, Random, model_from_restored};
+use raft_wal::RecoveryReport;
+use wal_tests::{LogModel, Random, configure, model_from_restored};
 
-use super::child::{ChildProcess, Plan, matching_write_count};
+use super::child::{ChildProcess, Plan, matching_write_count, open_wal};
 use super::loop_device::FileSystem;
 use crate::scratch_dir;
 
@@ -24,11 +24,14 @@ const SEGMENT_BYTES: [u64; 4] = [16 << 10, 64 << 10, 256 << 10, 1 << 20];
 /// The effects of the cuts: a run without any proves nothing.
 #[derive(Debug, Default)]
 struct CutEffects {
+    logs: u64,
     cuts: u64,
     /// The child had not opened its log yet.
     while_opening: u64,
     /// Recovery found a write that had reached the disk only in part.
     torn: u64,
+    /// The newest segment had space that was allocated, but never written.
+    in_allocated_space: u64,
     /// Submitted writes that were not acknowledged, and were lost.
     lost: u64,
     /// Writes that were recovered although they had not been acknowledged.
@@ -51,6 +54,7 @@ pub(crate) fn run() {
     eprintln!("{seen:?} in {:.1} s", started.elapsed().as_secs_f64());
     // A few cuts can all fall between two writes.
     assert!(cuts < 10 || seen.lost > 0, "no cut ever lost anything, so none was one: {seen:?}");
+    assert!(cuts < 50 || seen.in_allocated_space > 0, "no cut hit an allocated segment: {seen:?}");
     assert!(cuts < 1000 || seen.torn > 0, "no cut ever tore anything: {seen:?}");
     fs::remove_dir_all(&dir).unwrap();
 }
@@ -59,11 +63,14 @@ pub(crate) fn run() {
 fn run_power_cuts_on_new_fs(dir: &Path, random: &mut Random, seen: &mut CutEffects, cuts: u64) {
     let mut file_system = FileSystem::create(dir, FILE_SYSTEM_BYTES);
     let segment_bytes = SEGMENT_BYTES[random.below(4) as usize];
+    let is_shared = seen.logs % 3 == 1;
+    seen.logs += 1;
     let mut log = LogModel::default();
     let mut mounted = file_system.mount().to_owned();
     for _ in 0..LIVES_MAX {
         let plan = Plan {
             dir: mounted.join("log"),
+            is_shared,
             seed: random.next(),
             segment_bytes,
             burst_max: [1, 8, 64, 64][random.below(4) as usize],
@@ -84,6 +91,8 @@ fn run_power_cuts_on_new_fs(dir: &Path, random: &mut Random, seen: &mut CutEffec
         file_system.unmount();
         mounted = file_system.mount().to_owned();
 
+        let is_allocated = newest_segment(&plan.dir).is_some_and(|it| has_unwritten_space(&it));
+        seen.in_allocated_space += u64::from(is_allocated);
         let context = || format!("cut {}: {plan:?} {moment:?} {said:?}", seen.cuts + 1);
         let (restored, report) = recover_copy(&plan, &dir.join("copy"), &context);
         let Some(number) = matching_write_count(plan.seed, &log, &said, &restored) else {
@@ -98,11 +107,19 @@ fn run_power_cuts_on_new_fs(dir: &Path, random: &mut Random, seen: &mut CutEffec
         seen.acknowledged += said.acknowledged;
         seen.submitted += said.submitted;
         log = restored;
-        if report.bytes > LOG_BYTES_MAX || seen.cuts == cuts {
+        if used_bytes(&plan.dir) > LOG_BYTES_MAX || seen.cuts == cuts {
             break;
         }
     }
     file_system.unmount();
+}
+
+fn used_bytes(log: &Path) -> u64 {
+    fs::read_dir(log)
+        .into_iter()
+        .flatten()
+        .map(|file| file.unwrap().metadata().unwrap().len())
+        .sum()
 }
 
 /// The moment of a power cut.
@@ -160,14 +177,21 @@ impl Drop for Flusher {
 /// Starts writing out the dirty pages of the newest segment, without waiting for it.
 fn flush_newest_segment(log: &Path) {
     const TIMES: u32 = 50;
-    let newest = fs::read_dir(log).ok().and_then(|files| {
-        let names = files.filter_map(|file| file.ok()?.file_name().into_string().ok());
-        names.filter(|name| name.starts_with("segment-")).max()
-    });
-    match newest.and_then(|name| File::open(log.join(name)).ok()) {
+    match newest_segment(log) {
         Some(file) => (0..TIMES).for_each(|_| start_writeback(&file)),
         None => sleep(Duration::from_micros(100)),
     }
+}
+
+fn newest_segment(log: &Path) -> Option<File> {
+    let names =
+        fs::read_dir(log).ok()?.filter_map(|file| file.ok()?.file_name().into_string().ok());
+    File::open(log.join(names.filter(|name| name.contains("segment-")).max()?)).ok()
+}
+
+/// ext4 reports such space as a hole, until it is read.
+fn has_unwritten_space(file: &File) -> bool {
+    rustix::fs::seek(file, rustix::fs::SeekFrom::Hole(0)).unwrap() < file.metadata().unwrap().len()
 }
 
 #[cfg(target_os = "linux")]
@@ -195,8 +219,8 @@ fn recover_copy(
             fs::copy(file.path(), copy.join(file.file_name())).unwrap();
         }
     }
-    let disk = Arc::new(FileDisk::open(copy).unwrap());
-    let opened = Log::open(disk, &plan.wal_config());
+    let config = configure(plan.wal_config(), |it| it.dir = copy.to_owned());
+    let opened = open_wal(&config, plan.is_shared, drop);
     let opened = opened.unwrap_or_else(|error| panic!("{}: {error}", context()));
     let RecoveryReport { damage, limping, snapshots_damaged, .. } = &opened.report;
     // A power cut damages nothing that was durable.

@@ -24,8 +24,14 @@ pub(crate) fn run() {
     for (call, number) in cases.step_by(test_size::quick_or_full(5, 1)) {
         let dir = scratch_dir("sync_errors");
         let log = dir.join("log");
-        let plan =
-            Plan { dir: log, seed: number, segment_bytes: 16 << 10, burst_max: 4, writes: 200 };
+        let plan = Plan {
+            dir: log,
+            is_shared: false,
+            seed: number,
+            segment_bytes: 16 << 10,
+            burst_max: 4,
+            writes: 200,
+        };
         let inject = format!("inject={call}:error=EIO:when={number}");
         let trace = dir.join("trace");
         let strace =

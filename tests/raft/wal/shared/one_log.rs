@@ -273,8 +273,12 @@ fn for_seeds(count: u64, run: impl Fn(u64)) {
 
 #[test]
 fn power_cut_or_failure_loses_no_acknowledged_write() {
+    let allocated_files_torn = Mutex::new(0);
     for_seeds(120, |seed| {
         let (disk, mut history) = (SimDisk::new(seed), History::new(seed));
+        if seed % 4 == 3 {
+            disk.refuse_allocation();
+        }
         for _ in 0..8 {
             let fault = if history.random.one_in(2) { Fault::Error } else { Fault::PowerCut };
             let operations = if history.random.one_in(3) { 30 } else { 400 };
@@ -295,7 +299,9 @@ fn power_cut_or_failure_loses_no_acknowledged_write() {
             disk.clear_faults();
         }
         history.check_all(&disk);
+        *allocated_files_torn.lock().unwrap() += disk.stats().allocated_files_torn;
     });
+    assert!(seed_count(120) < 120 || allocated_files_torn.into_inner().unwrap() > 0);
 }
 
 #[test]

@@ -7,9 +7,10 @@ use raft_core::{
     Entry, HardState, Incoming, LogBase, LogIndex, LogPosition, Snapshot, Term, Write,
 };
 use raft_wal::sim::{Damage, Fault, FaultRule, Operation, SimDisk};
-use raft_wal::{Log, OpenedLog, SnapshotStore, WalError};
+use raft_wal::{Log, OpenedLog, SnapshotStore, WalError, snapshot_digest};
+use wal_tests::recording::RecordingDisk;
 use wal_tests::snapshots::{CLUSTER, VOTE, log_base, snapshot, snapshot_content};
-use wal_tests::{command_entry, open};
+use wal_tests::{command_entry, config, open};
 use xxhash_rust::xxh3::xxh3_128;
 
 fn open_store(disk: &SimDisk) -> (Log, SnapshotStore) {
@@ -326,4 +327,24 @@ fn older_snapshot_stays_usable_after_log_truncation() {
     let OpenedLog { restored, report, .. } = open(&disk).unwrap();
     assert!(!report.limping && report.snapshots_damaged == 1, "{report:?}");
     assert_eq!(restored.entries.last().map(|entry| entry.index), Some(LogIndex(last)));
+}
+
+#[test]
+fn incoming_chunks_share_their_syncs() {
+    const CHUNK_BYTES: usize = 1 << 20;
+    let disk = RecordingDisk::wrap(&SimDisk::new(1));
+    let log = Log::open(disk.clone(), &config()).unwrap().log;
+    let content = Bytes::from(vec![0; 7 * CHUNK_BYTES]);
+    let (length, digest) = (content.len() as u64, snapshot_digest(&content));
+    let snapshot = Snapshot { base: log_base(CLUSTER, 5), length, digest };
+    log.snapshots().store(Incoming::Begin(snapshot.clone())).unwrap();
+    disk.take_operations();
+    for at in (0..content.len()).step_by(CHUNK_BYTES) {
+        let bytes = content.slice(at..at + CHUNK_BYTES);
+        let chunk = Incoming::Chunk { snapshot: snapshot.id(), offset: at as u64, bytes };
+        log.snapshots().store(chunk).unwrap();
+    }
+    let operations = disk.take_operations();
+    assert_eq!(operations.iter().filter(|it| it.starts_with("sync")).count(), 2);
+    assert!(operations.last().unwrap().starts_with("sync"));
 }

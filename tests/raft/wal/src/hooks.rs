@@ -109,6 +109,10 @@ impl<M: DiskHooks> DiskFile for HookedFile<M> {
         self.hooks.write().map_or_else(|| self.file.write_at(bytes, offset), Ok)
     }
 
+    fn allocate(&self, bytes: u64) -> io::Result<()> {
+        self.file.allocate(bytes)
+    }
+
     fn sync(&self) -> io::Result<()> {
         self.hooks.before_sync_or_removal(&self.name);
         self.hooks.sync()?;

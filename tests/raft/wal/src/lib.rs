@@ -52,10 +52,14 @@ pub fn members(ids: &[u64]) -> Membership {
     Membership::new(ids.iter().map(|&id| node(id))).unwrap()
 }
 
-/// A node with the smallest segments, so that logs roll often.
+/// A node with the smallest segments, so that logs roll often. Batches of a few sectors count as long,
+/// so that random histories have allocated segments beside those of zeros.
 pub fn config() -> WalConfig {
     let config = WalConfig::new("simulated", "tests", node(1), members(&[1, 2, 3]));
-    configure(config, |it| it.segment_bytes = SEGMENT_BYTES_MIN)
+    configure(config, |it| {
+        it.segment_bytes = SEGMENT_BYTES_MIN;
+        it.long_batch_bytes = 1536;
+    })
 }
 
 /// The same configuration with a change.

@@ -120,6 +120,11 @@ impl DiskFile for RecordingFile {
         self.file.write_at(bytes, offset)
     }
 
+    fn allocate(&self, bytes: u64) -> io::Result<()> {
+        self.record(&format!("allocate {bytes} for"));
+        self.file.allocate(bytes)
+    }
+
     fn sync(&self) -> io::Result<()> {
         self.record("sync");
         self.file.sync()
