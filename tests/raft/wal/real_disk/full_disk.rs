@@ -25,10 +25,9 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(5);
 
 pub(crate) fn run() {
-    for allocates in [false, true] {
-        for is_shared in [false, true] {
-            run_on_new_fs(allocates, is_shared);
-        }
+    let cases = [(true, false), (false, false), (true, true), (false, true)];
+    for (allocates, is_shared) in cases.into_iter().take(test_size::share(cases.len())) {
+        run_on_new_fs(allocates, is_shared);
     }
 }
 
