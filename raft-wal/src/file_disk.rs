@@ -1,5 +1,6 @@
 //! The real disk: a directory of this machine, locked against other processes.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File, Metadata};
 use std::io::{self, Read};
@@ -129,7 +130,7 @@ impl FileDisk {
     fn track_inode_for_writing(&self, name: &str, file: File) -> io::Result<Box<dyn DiskFile>> {
         let inode = inode_of(&file.metadata()?);
         self.written_inodes().insert(name.to_owned(), inode);
-        Ok(Box::new(RealFile(file)))
+        Ok(Box::new(RealFile::new(file)))
     }
 }
 
@@ -288,7 +289,11 @@ impl Disk for FileDisk {
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
-        Ok(Box::new(RealFile(open_regular_at(&self.directory, Path::new(name), OFlags::RDONLY)?)))
+        Ok(Box::new(RealFile::new(open_regular_at(
+            &self.directory,
+            Path::new(name),
+            OFlags::RDONLY,
+        )?)))
     }
 
     fn open_to_write(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
@@ -334,35 +339,54 @@ impl Disk for FileDisk {
     }
 }
 
-pub(crate) struct RealFile(pub(crate) File);
+pub(crate) struct RealFile {
+    file: File,
+    is_allocated: Cell<bool>,
+}
+
+impl RealFile {
+    pub(crate) const fn new(file: File) -> Self {
+        Self { file, is_allocated: Cell::new(false) }
+    }
+}
 
 impl DiskFile for RealFile {
     fn bytes(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        Ok(self.file.metadata()?.len())
     }
 
     fn read_at(&self, into: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.0.read_at(into, offset)
+        self.file.read_at(into, offset)
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
-        self.0.write_at(bytes, offset)
+        self.file.write_at(bytes, offset)
     }
 
     #[cfg(target_os = "linux")]
     fn allocate(&self, bytes: u64) -> io::Result<()> {
-        match rustix::fs::fallocate(&self.0, rustix::fs::FallocateFlags::empty(), 0, bytes) {
+        match rustix::fs::fallocate(&self.file, rustix::fs::FallocateFlags::empty(), 0, bytes) {
             // File systems and sandboxes differ in how they refuse the call.
             Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL | Errno::PERM) => {
                 Err(io::ErrorKind::Unsupported.into())
             }
-            outcome => Ok(outcome?),
+            Err(error) => Err(error.into()),
+            Ok(()) => {
+                self.is_allocated.set(true);
+                Ok(())
+            }
         }
     }
 
     fn sync(&self) -> io::Result<()> {
         // `fdatasync` where there is one: segments have their length before they are used.
-        self.0.sync_data()
+        self.file.sync_data()?;
+        if self.is_allocated.get() {
+            // If ext4 shuts down during a sync, it may leave the new blocks marked as unwritten, and
+            // still report success. It refuses every write from then on, even an empty one.
+            rustix::io::retry_on_intr(|| rustix::io::write(&self.file, &[]))?;
+        }
+        Ok(())
     }
 }
 

@@ -57,6 +57,6 @@ impl OpenedFiles {
             Some(file) => file.try_clone()?,
             None => open_regular(&self.dir.join(name))?,
         };
-        Ok(Box::new(RealFile(file)))
+        Ok(Box::new(RealFile::new(file)))
     }
 }
