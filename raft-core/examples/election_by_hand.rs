@@ -4,23 +4,27 @@
 //! `cargo run -p raft-core --example election_by_hand` prints what they say in the notation of the
 //! logs and the golden scripts: `n1@2 → n3` is node 1 in term 2, speaking to node 3; `4@2` is the entry
 //! at index 4 of term 2.
+//!
+//! No node here restarts, and no byte is damaged. For a driver to copy, see `driver.rs`.
 
 use std::error::Error;
 
 use bytes::Bytes;
 use raft_core::{
-    Config, Consistency, Envelope, Event, Fate, Incoming, Input, Instant, LogIndex, Membership,
-    Node, NodeId, Output, Payload, Restored, RoleKind, Snapshot, Timestamp,
+    Config, Consistency, DirectoryId, Envelope, Event, Fate, Incoming, Input, Instant, LogIndex,
+    Membership, Node, NodeId, Origin, Output, Payload, Restored, RoleKind, Snapshot, SnapshotId,
+    Timestamp,
 };
 
 type Outcome<T> = Result<T, Box<dyn Error>>;
 
 /// A node and what it needs around it: a state machine (here a line of words), and a disk on which
-/// all is durable at once, of which only the snapshot matters here, whole or as much as has come.
+/// all is durable at once, of which only the snapshots matter here.
 struct Replica {
     node: Node,
     words: String,
-    snapshot: Vec<u8>,
+    /// Its own and those of peers, whole or as much as has come.
+    snapshots: Vec<(SnapshotId, Vec<u8>)>,
     /// How its reads, proposals and membership changes ended.
     reads: Vec<LogIndex>,
     fates: Vec<Fate>,
@@ -29,23 +33,26 @@ struct Replica {
 
 impl Replica {
     fn new(id: NodeId, members: &Membership, now: Instant) -> Outcome<Self> {
+        // A fixed seed prints the same run each time. A node that can restart needs a fresh one.
         let mut config = Config::new(id, id.get());
+        (config.directory, config.joined) = (Some(directory(id)), !members.contains(id));
         config.trailing_bytes_max = 53; // One short entry stays in the log after a snapshot.
         config.snapshot_chunk_bytes_max = 10;
         let node = Node::new(config, Restored::empty(members.clone()), now)?;
-        let (words, snapshot, reads, fates) = (String::new(), vec![], vec![], vec![]);
-        Ok(Self { node, words, snapshot, reads, fates, alive: true })
+        let (words, snapshots, reads, fates) = (String::new(), vec![], vec![], vec![]);
+        Ok(Self { node, words, snapshots, reads, fates, alive: true })
     }
 
     /// Does what the node wants done, until all that is left is to send these messages.
-    fn drain_output(&mut self, now: Instant, output: &mut Output) -> Vec<Envelope> {
+    fn drain_output(&mut self, now: Instant, output: &mut Output) -> Vec<(Origin, Envelope)> {
         let mut mail = Vec::new();
         loop {
             self.node.poll(output);
             if output.is_empty() {
                 return mail;
             }
-            mail.append(&mut output.messages); // Messages need not wait for the disk.
+            // Messages need not wait for the disk.
+            mail.extend(output.messages.drain(..).map(|it| (self.node.origin(), it)));
             output.events.drain(..).for_each(|event| print_event(&self.node, &event));
             self.reads.extend(output.reads.drain(..).filter_map(|read| read.index.ok()));
             self.fates.extend(output.proposals.drain(..).map(|proposal| proposal.fate));
@@ -54,11 +61,9 @@ impl Replica {
             (output.compacted, output.snapshot_due) = (None, false);
             let mut done = Vec::new();
             done.extend(output.write.take().map(|write| Input::Written(write.into_receipt())));
-            done.extend(
-                output.incoming.drain(..).filter_map(|it| store_chunk(&mut self.snapshot, it)),
-            );
+            done.extend(output.incoming.drain(..).filter_map(|it| self.store_chunk(it)));
             if let Some(snapshot) = output.restore.take() {
-                self.words = String::from_utf8_lossy(&self.snapshot).into_owned();
+                self.words = String::from_utf8_lossy(self.file(snapshot.id())).into_owned();
                 done.push(Input::Applied(snapshot.index()));
             }
             for entry in output.committed.drain_entries() {
@@ -69,23 +74,47 @@ impl Replica {
             }
             for order in output.chunks.drain(..) {
                 let (from, to) = (order.offset, order.offset + order.bytes_max);
-                let bytes = self.snapshot.get(from as usize..to as usize);
+                let bytes = self.file(order.snapshot).get(from as usize..to as usize);
                 done.push(Input::ChunkRead { order, bytes: bytes.map(Bytes::copy_from_slice) });
             }
             done.into_iter().for_each(|input| self.node.step(now, input));
         }
     }
+
+    /// A snapshot comes in pieces; the disk says how much of it is there.
+    fn store_chunk(&mut self, incoming: Incoming) -> Option<Input> {
+        let (snapshot, more) = match incoming {
+            Incoming::Begin(snapshot) => (snapshot.id(), Bytes::new()),
+            Incoming::Chunk { snapshot, bytes, .. } => (snapshot, bytes),
+            Incoming::Abandon(snapshot) => {
+                self.snapshots.retain(|(id, _)| *id != snapshot);
+                return None;
+            }
+        };
+        let file = self.file(snapshot);
+        file.extend(more);
+        Some(Input::SnapshotHeld { snapshot, bytes: file.len() as u64 })
+    }
+
+    /// The bytes of this snapshot, which are none at first.
+    fn file(&mut self, snapshot: SnapshotId) -> &mut Vec<u8> {
+        let known = self.snapshots.iter().position(|(id, _)| *id == snapshot);
+        let place = known.unwrap_or_else(|| {
+            self.snapshots.push((snapshot, Vec::new()));
+            self.snapshots.len() - 1
+        });
+        &mut self.snapshots[place].1
+    }
 }
 
-/// A snapshot comes in pieces; the disk says how much of it is there.
-fn store_chunk(disk: &mut Vec<u8>, incoming: Incoming) -> Option<Input> {
-    let (snapshot, more) = match incoming {
-        Incoming::Begin(snapshot) => (snapshot.id(), Bytes::new()),
-        Incoming::Chunk { snapshot, bytes, .. } => (snapshot, bytes),
-        Incoming::Abandon(_) => return None,
-    };
-    disk.extend(more);
-    Some(Input::SnapshotHeld { snapshot, bytes: disk.len() as u64 }) // When complete: check it.
+/// A real node draws this at random when it creates its log.
+fn directory(id: NodeId) -> DirectoryId {
+    DirectoryId::new(id.get().into()).expect("no node has the number zero")
+}
+
+/// `Node::receive` checks only the directories that the members name.
+fn with_directories(members: &Membership) -> Membership {
+    members.named(DirectoryId::new(1), members.nodes().map(|id| (id, directory(id))))
 }
 
 fn print_event(node: &Node, event: &Event) {
@@ -124,11 +153,11 @@ impl Cluster {
             if mail.is_empty() {
                 return;
             }
-            for envelope in mail {
+            for (origin, envelope) in mail {
                 let to = &mut self.replicas[envelope.to.get() as usize - 1];
                 println!("  {envelope}{}", if to.alive { "" } else { "   (lost)" });
                 if to.alive {
-                    to.node.step(now, Input::Message(envelope));
+                    to.node.receive(now, origin, envelope);
                 }
             }
         }
@@ -159,7 +188,7 @@ impl Cluster {
 
     fn change_membership(&mut self, at: usize, target: &Membership) {
         let node = &mut self.replicas[at].node;
-        let taken = node.change_membership(self.now, Timestamp(0), target, None);
+        let taken = node.change_membership(self.now, Timestamp(0), &with_directories(target), None);
         self.deliver_all();
         assert!(taken.is_ok() && self.replicas[at].fates.pop() == Some(Fate::Committed));
     }
@@ -175,18 +204,24 @@ impl Cluster {
     }
 
     fn take_snapshot(&mut self, at: usize) {
-        let Replica { node, words, snapshot, .. } = &mut self.replicas[at];
-        *snapshot = words.clone().into_bytes();
-        let base = node.snapshot_base(node.status().applied).expect("applied is in the log");
-        let length = snapshot.len() as u64;
-        node.step(self.now, Input::SnapshotCut(Snapshot { base, length, digest: 0 }));
+        let base = loop {
+            let node = &self.replicas[at].node;
+            match node.snapshot_base(node.status().applied) {
+                Some(base) => break base,
+                None => self.deliver_all(), // A write is not durable yet: finish it, and ask again.
+            }
+        };
+        let replica = &mut self.replicas[at];
+        let snapshot = Snapshot { base, length: replica.words.len() as u64, digest: 0 };
+        *replica.file(snapshot.id()) = replica.words.clone().into_bytes();
+        replica.node.step(self.now, Input::SnapshotCut(snapshot));
         self.deliver_all();
     }
 }
 
 fn main() -> Outcome<()> {
     let id = |number| NodeId::new(number).expect("not zero");
-    let (now, three) = (Instant::default(), Membership::new([1, 2, 3].map(id))?);
+    let (now, three) = (Instant::default(), with_directories(&Membership::new([1, 2, 3].map(id))?));
     let replica = |number, now| Replica::new(id(number), &three, now);
     let mut world =
         Cluster { now, replicas: vec![replica(1, now)?, replica(2, now)?, replica(3, now)?] };

@@ -6,6 +6,7 @@
 
 mod allocations;
 mod determinism;
+mod example_driver;
 mod linearizability;
 mod log;
 mod promises;
