@@ -26,8 +26,9 @@ pub struct Config {
     /// names it. False unless set.
     pub joined: bool,
     /// The seed of the election timeout jitter, which is also the boot id of the node: use a fresh
-    /// random number at every start. Two runs with the same seed and the same inputs give the same
-    /// outputs, byte for byte.
+    /// random number at every start. With an earlier start's seed, the node takes a late answer to
+    /// that start for a fresh one, and may serve a stale read. Two runs with the same seed and the
+    /// same inputs give the same outputs, byte for byte.
     pub seed: u64,
     /// Election timeout, before jitter: a follower that hears nothing campaigns after a random time
     /// between this and twice this (§5.2), and a leader that hears from no quorum for this long

@@ -93,6 +93,20 @@ impl Hash for Entries {
     }
 }
 
+#[cfg(feature = "serde")]
+impl serde::Serialize for Entries {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self)
+    }
+}
+
+#[cfg(feature = "serde")]
+impl<'de> serde::Deserialize<'de> for Entries {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Vec::<Entry>::deserialize(deserializer).map(Self::from)
+    }
+}
+
 /// Committed entries, in order: shared runs, one after the other.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Committed {

@@ -8,6 +8,7 @@ use crate::types::{LogIndex, LogPosition, Term, Timestamp};
 
 /// One entry of the replicated log (§5.3).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Entry {
     /// Its place in the log, from 1.
     pub index: LogIndex,
@@ -22,14 +23,20 @@ pub struct Entry {
 
 /// The content of an entry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "kebab-case"))]
 pub enum Payload {
     /// An empty entry, which a new leader appends so that it can commit its predecessors' entries
     /// (§5.4.2, §8).
     Noop,
     /// A command for the state machine; shared, never copied.
-    Command(Bytes),
+    Command(
+        #[cfg_attr(feature = "serde", serde(with = "crate::serialization::byte_string"))] Bytes,
+    ),
     /// The cluster's members from here on (§6), effective as soon as it is in the log.
-    Membership(Membership),
+    Membership(
+        #[cfg_attr(feature = "serde", serde(with = "crate::membership::lossless"))] Membership,
+    ),
 }
 
 /// The assumed size of an entry besides its command, in memory and on the wire, in bytes.

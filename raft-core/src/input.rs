@@ -12,7 +12,8 @@ use crate::write::Receipt;
 pub enum Input {
     /// [`Node::deadline`](crate::Node::deadline) has passed. Early, late or needless calls are harmless.
     Timer,
-    /// A message arrived. It may be late, repeated, out of order or nonsense.
+    /// A message arrived. It may be late, repeated, out of order or nonsense. Prefer
+    /// [`Node::receive`](crate::Node::receive), which also checks the sender's directory.
     Message(Envelope),
     /// The process of a peer has probably ended: its machine refuses connections. If the peer
     /// leads, its followers need not wait for an election timeout. This is a hint that may be late,

@@ -3,7 +3,8 @@
 //!
 //! A [`Node`] is one member of a Raft group. It has no clock, thread, socket or file: the caller
 //! feeds it inputs and carries out its outputs, and so decides how messages travel and where the
-//! log is kept. The caller cannot break what keeps the protocol safe:
+//! log is kept. The caller has [some duties](#what-the-caller-must-get-right), and the node sees
+//! to the rest:
 //!
 //! - the caller may send every message at once, because the node holds back each promise until the
 //!   disk has confirmed what it promises;
@@ -18,11 +19,13 @@
 //! # A node in ten lines
 //!
 //! ```
+//! use std::hash::{BuildHasher, RandomState};
 //! use raft_core::{Config, Input, Instant, Membership, Node, NodeId, Output, Restored, Timestamp};
 //!
 //! let n1 = NodeId::new(1).expect("not zero");
 //! let alone = Membership::new([n1])?;
-//! let mut node = Node::new(Config::new(n1, 42), Restored::empty(alone), Instant::default())?;
+//! let seed = RandomState::new().hash_one(0); // A fresh random number at every start.
+//! let mut node = Node::new(Config::new(n1, seed), Restored::empty(alone), Instant::default())?;
 //! let mut output = Output::default();
 //! let mut applied = Vec::new();
 //! while applied.is_empty() {
@@ -43,17 +46,49 @@
 //! ```
 //!
 //! A driver for a real cluster is the same loop: wait for an input or the
-//! [deadline](Node::deadline), feed in everything that has queued up ([`Node::step`],
+//! [deadline](Node::deadline), feed in everything that has queued up ([`Node::receive`],
 //! [`Node::propose`], [`Node::read`]), [poll](Node::poll) once, and carry out each field of the
 //! [`Output`]. Feeding in all inputs before one poll makes batches: ten proposals become one write
-//! and one message to each peer.
+//! and one message to each peer. **Copy `examples/driver.rs`** of this crate: it is a complete
+//! driver, and is tested under partitions and crashes.
+//!
+//! # What the caller must get right
+//!
+//! The node cannot check these duties.
+//!
+//! 1. **Sync before the receipt.** Store the writes in order, and restart from exactly what was
+//!    stored. After a failed write, stop. [Storage](#storage) has the details.
+//! 2. **Draw a fresh [seed](Config::seed) at every start**, never a constant or the node's id. It
+//!    tells the answers to this start from those to an earlier one. With a reused seed, a late
+//!    answer can make a linearizable read stale.
+//! 3. **Record the directories.** Store a random [`DirectoryId`] with each new log, and set it as
+//!    [`Config::directory`]. Send [`Node::origin`] with each message, and pass both to
+//!    [`Node::receive`]. That checks only the directories that the log names, and no node records
+//!    them by itself: at the leader, pass [`Membership::named`] to [`Node::change_membership`].
+//!    Until then, a member that returns with an empty disk can elect a leader that lacks committed
+//!    entries. Name the cluster in the first change, by [`Node::cluster_id`] or else the leader's
+//!    directory: in a cluster without a name, each node that is ever the only voter makes up its own.
+//! 4. **Report lost data.** A node that has lost its whole disk is a new member: remove the old one,
+//!    and add the node with [`Config::joined`]. After repairing a log, set [`Restored::lost`] and a
+//!    higher [`Incarnation`]. See [Boots and disk epochs](#boots-and-disk-epochs).
+//! 5. **Keep the two newest snapshots.** A restart needs the newest, and a peer may still be
+//!    fetching the one before. Store an incoming snapshot apart from both, and verify its digest. It
+//!    becomes the newest only with its [`Write::snapshot`], and must stay until it is
+//!    [restored](Output::restore). Delete the log only up to [`Output::compacted`].
+//! 6. **Answer clients by [`LogPosition`]**, because another leader's entry can take the same index.
+//!    One [`ProposalOutcome`] can cover many proposals. [`Fate::Unknown`] is no refusal: a retry may
+//!    count twice. Serve a read only once its index is applied.
+//! 7. **Fire the timer under load, too.** Limit each batch of inputs, and check [`Node::deadline`]
+//!    after it. Otherwise a busy leader sends no heartbeats.
+//! 8. **Stop a node once [`Node::contradicted_by`] is set**, and keep it stopped: it may have the
+//!    only copy of committed entries.
 //!
 //! # What to do with an output
 //!
 //! | field of [`Output`] | what the caller does | what the caller reports |
 //! |---|---|---|
 //! | [`write`](Output::write) | writes it to the disk, in the order of the writes | [`Input::Written`] with its [`Receipt`] |
-//! | [`messages`](Output::messages) | sends them to the peers at once; any of them may be lost | [`Input::Message`], when a peer answers |
+//! | [`messages`](Output::messages) | sends them to the peers at once; any of them may be lost | [`Node::receive`], when a peer answers |
 //! | [`restore`](Output::restore) | replaces the state machine's state by this snapshot, before `committed` | [`Input::Applied`] |
 //! | [`committed`](Output::committed) | applies the entries to the state machine, in order | [`Input::Applied`] |
 //! | [`reads`](Output::reads) | waits until that index is applied, then serves the read | – |
@@ -67,12 +102,48 @@
 //! The fields are independent, except that `restore` comes before `committed`. If a driver
 //! destructures the output without `..`, the compiler reports each new field.
 //!
+//! # The methods of a node
+//!
+//! A node is safe and live without the optional methods.
+//!
+//! | kind | purpose | methods |
+//! |---|---|---|
+//! | **required** | the loop | [`new`](Node::new), [`step`](Node::step), [`deadline`](Node::deadline), [`poll`](Node::poll) |
+//! | **required** | messages | [`origin`](Node::origin), [`receive`](Node::receive) |
+//! | **required** | snapshots | [`snapshot_base`](Node::snapshot_base) |
+//! | **required** | when to stop | [`contradicted_by`](Node::contradicted_by) |
+//! | **requests** | of clients | [`propose`](Node::propose), [`read`](Node::read) |
+//! | **requests** | of operators; the first also records directories | [`change_membership`](Node::change_membership), [`transfer_leadership`](Node::transfer_leadership), [`step_down`](Node::step_down) |
+//! | optional | looking at the node | [`status`](Node::status), [`role`](Node::role), [`leader`](Node::leader), [`membership`](Node::membership), [`cluster_id`](Node::cluster_id), [`last`](Node::last), [`entry`](Node::entry), [`position_at`](Node::position_at), [`lost`](Node::lost) |
+//! | optional | its measurements | [`led_until`](Node::led_until), [`election_latency`](Node::election_latency), [`commit_latency`](Node::commit_latency), [`is_disk_overtaken`](Node::is_disk_overtaken) |
+//! | optional | guards against lost and rolled-back disks | [`note_committed`](Node::note_committed), [`mark_joined`](Node::mark_joined) |
+//! | optional | steering elections | [`campaign_from`](Node::campaign_from), [`postpone_campaign`](Node::postpone_campaign), [`note_applied`](Node::note_applied), [`note_preference`](Node::note_preference) |
+//! | optional | limiting memory and the log | [`compact_log`](Node::compact_log), [`peer_lag_bytes`](Node::peer_lag_bytes), [`unapplied_bytes`](Node::unapplied_bytes), [`assume_snapshot_length`](Node::assume_snapshot_length) |
+//! | optional | pipelined snapshots | [`report`](Node::report), [`note_report`](Node::note_report) |
+//! | optional | hosts of many groups | [`is_idle`](Node::is_idle), [`resume`](Node::resume), [`postpone_quorum_check`](Node::postpone_quorum_check), [`stretch_timeouts`](Node::stretch_timeouts), [`with_losses`](Node::with_losses), [`revise_lost`](Node::revise_lost) |
+//! | optional | tests and model checkers | [`check_invariants`](Node::check_invariants), [`fingerprint`](Node::fingerprint), [`forget_time`](Node::forget_time) |
+//!
+//! # Serialization
+//!
+//! The feature `serde`, which needs no `std`, covers what a driver sends ([`Envelope`], [`Origin`],
+//! [`PeerReport`]) and stores ([`Restored`] and its parts, [`DirectoryId`]).
+//! Each value reads back equal, also in a binary format, and later releases read these forms.
+//! Numbers of 128 bits are 32 hexadecimal digits; seeds need all 64 bits of a JSON number.
+//!
+//! Reading refuses what a constructor refuses, such as the id 0 or a membership without voters.
+//! Whether a log or a message makes sense is for [`Node::new`] and [`Node::receive`] to check.
+//!
+//! A [`Status`], and a [`Membership`] by itself, can only be written: they omit the directories and
+//! the cluster. [`Write`] and [`Receipt`] have no serialized form, so that no receipt can be forged.
+//! Store the parts of a write.
+//!
 //! # Three nodes and no network
 //!
 //! Nodes are values, so a cluster is an array and a network is a loop. The other examples on this
 //! page use the same `settle`.
 //!
 //! ```
+//! use std::hash::{BuildHasher, RandomState};
 //! use raft_core::{Config, Input, Instant, Membership, Node, NodeId, Output, Restored, RoleKind};
 //! use raft_core::{LogIndex, Timestamp};
 //!
@@ -88,15 +159,15 @@
 //!                 node.step(now, Input::Written(write.into_receipt())); // A very fast disk.
 //!                 node.poll(&mut output);
 //!             }
-//!             mail.extend(output.messages);
+//!             mail.extend(output.messages.into_iter().map(|it| (node.origin(), it)));
 //!         }
 //!         if mail.is_empty() {
 //!             return said;
 //!         }
-//!         for envelope in mail {
+//!         for (origin, envelope) in mail {
 //!             said.push(envelope.to_string());
 //!             let to = envelope.to.get() as usize - 1;
-//!             nodes[to].step(now, Input::Message(envelope));
+//!             nodes[to].receive(now, origin, envelope);
 //!         }
 //!     }
 //! }
@@ -104,7 +175,8 @@
 //! let ids = [1, 2, 3].map(|number| NodeId::new(number).expect("not zero"));
 //! let members = Membership::new(ids)?;
 //! let start = Instant::default();
-//! let node = |id| Node::new(Config::new(id, id.get()), Restored::empty(members.clone()), start);
+//! let seed = || RandomState::new().hash_one(0);
+//! let node = |id| Node::new(Config::new(id, seed()), Restored::empty(members.clone()), start);
 //! let mut nodes = [node(ids[0])?, node(ids[1])?, node(ids[2])?];
 //!
 //! // The first node's election timeout expires: it wins a pre-vote and the election.
@@ -232,6 +304,7 @@
 //! already listed as one in the joint phase, and still votes until that phase ends.
 //!
 //! ```
+//! # use std::hash::{BuildHasher, RandomState};
 //! # use raft_core::{Config, Input, Instant, Node, Output, Restored};
 //! # fn settle(nodes: &mut [Node], now: Instant) {
 //! #     loop {
@@ -243,14 +316,14 @@
 //! #                 node.step(now, Input::Written(write.into_receipt()));
 //! #                 node.poll(&mut output);
 //! #             }
-//! #             mail.extend(output.messages);
+//! #             mail.extend(output.messages.into_iter().map(|it| (node.origin(), it)));
 //! #         }
 //! #         if mail.is_empty() {
 //! #             return;
 //! #         }
-//! #         for envelope in mail {
+//! #         for (origin, envelope) in mail {
 //! #             let to = envelope.to.get() as usize - 1;
-//! #             nodes[to].step(now, Input::Message(envelope));
+//! #             nodes[to].receive(now, origin, envelope);
 //! #         }
 //! #     }
 //! # }
@@ -260,7 +333,8 @@
 //! let alone = Membership::new([ids[0]])?;
 //! // The second node knows who is there, and that it is none of them yet: it waits to be told.
 //! let start = Instant::default();
-//! let node = |id| Node::new(Config::new(id, id.get()), Restored::empty(alone.clone()), start);
+//! let seed = || RandomState::new().hash_one(0);
+//! let node = |id| Node::new(Config::new(id, seed()), Restored::empty(alone.clone()), start);
 //! let mut nodes = [node(ids[0])?, node(ids[1])?];
 //! let now = nodes[0].deadline();
 //! nodes[0].step(now, Input::Timer);
@@ -332,10 +406,11 @@
 //! for a moment finds the entries that it needs in the log.
 //!
 //! ```
+//! # use std::hash::{BuildHasher, RandomState};
 //! # use raft_core::{Config, Input, Instant, Membership, Node, NodeId, Output, Restored};
 //! # use raft_core::{LogIndex, Snapshot, Timestamp};
 //! # let n1 = NodeId::new(1).expect("not zero");
-//! let mut config = Config::new(n1, 1);
+//! let mut config = Config::new(n1, RandomState::new().hash_one(0));
 //! config.trailing_bytes_max = 2 * 49; // Two entries of one byte, for this example.
 //! let mut node = Node::new(config, Restored::empty(Membership::new([n1])?), Instant::default())?;
 //! # let mut output = Output::default();
@@ -359,10 +434,12 @@
 //! // … they are committed and applied:
 //! node.step(now, Input::Applied(LogIndex(4)));
 //!
-//! let base = node.snapshot_base(LogIndex(4)).expect("applied, and in the log");
-//! assert_eq!(base.position.to_string(), "4@1");
-//! // A real caller makes the state machine's bytes durable here, with `base` and a digest.
-//! node.step(now, Input::SnapshotCut(Snapshot { base, length: 3, digest: 0xabc }));
+//! // There is no base until the entry and the vote are durable. Then ask again after the next receipt.
+//! if let Some(base) = node.snapshot_base(LogIndex(4)) {
+//!     assert_eq!(base.position.to_string(), "4@1");
+//!     // A real caller makes the state machine's bytes durable here, with `base` and a digest.
+//!     node.step(now, Input::SnapshotCut(Snapshot { base, length: 3, digest: 0xabc }));
+//! }
 //! assert_eq!(node.status().base.to_string(), "2@1"); // The log begins behind it now.
 //! assert_eq!(node.entry(LogIndex(2)), None);
 //! # Ok::<_, Box<dyn std::error::Error>>(())
@@ -480,8 +557,8 @@
 //! # What is not here
 //!
 //! This crate will never have ticks (time is an argument, so that a process that was paused does
-//! not rely on an expired lease), type parameters over storage and network, features, callbacks, or
-//! retries.
+//! not rely on an expired lease), type parameters over storage and network, features that change
+//! the protocol, callbacks, or retries.
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -510,6 +587,8 @@ mod progress;
 mod random;
 mod refusal;
 mod restored;
+#[cfg(feature = "serde")]
+mod serialization;
 mod snapshot;
 mod status;
 mod types;

@@ -3,6 +3,9 @@
 //! These are pure functions. During a joint phase every decision needs a majority of the old voters
 //! *and* of the new ones; learners never count.
 
+#[cfg(feature = "serde")]
+pub(crate) mod lossless;
+
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
@@ -26,6 +29,7 @@ pub struct Membership {
 }
 
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 struct Lists {
     voters: Vec<NodeId>,
     outgoing: Vec<NodeId>,
@@ -66,7 +70,8 @@ impl Membership {
     }
 
     /// A cluster from its three lists: the voters, the voters of the configuration that a joint
-    /// phase is leaving (empty outside of one, §6), and the learners (thesis §4.2.1).
+    /// phase is leaving (empty outside of one, §6), and the learners (thesis §4.2.1). A decoder
+    /// must also restore the directories and the cluster, with [`named`](Self::named).
     ///
     /// # Errors
     /// If there are no voters, or a voter is also a learner.
@@ -315,6 +320,10 @@ fn sorted_unique(ids: impl IntoIterator<Item = NodeId>) -> Vec<NodeId> {
 #[cfg(feature = "serde")]
 impl serde::Serialize for Membership {
     /// Three lists: the voters, those of before a change that is in progress, and the learners.
+    ///
+    /// This form is for a status. It lacks the directories and the cluster, so it cannot be read
+    /// back. To store or send a membership, put it in a [`LogBase`](crate::LogBase) or a
+    /// [`Payload`](crate::Payload).
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         use serde::ser::SerializeStruct as _;
         let mut lists = serializer.serialize_struct("Membership", 3)?;

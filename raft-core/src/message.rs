@@ -14,6 +14,7 @@ use crate::types::{GroupId, Incarnation, LogIndex, LogPosition, NodeId, Term};
 
 /// A message with its addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Envelope {
     /// The Raft group of the message.
     pub group: GroupId,
@@ -31,6 +32,8 @@ pub struct Envelope {
 
 /// A message between two nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "kebab-case"))]
 pub enum Message {
     /// A candidate requests a vote (§5.2), or asks whether it would get one in the next term
     /// (thesis §9.6).
@@ -103,6 +106,7 @@ pub enum Message {
         /// The offset of the request.
         offset: u64,
         /// The bytes from that offset on, never empty; `None` if the snapshot is gone.
+        #[cfg_attr(feature = "serde", serde(with = "crate::serialization::optional_byte_string"))]
         bytes: Option<Bytes>,
     },
     /// The leader tells the target of a leadership transfer to campaign at once (thesis §3.10).
@@ -113,6 +117,7 @@ pub enum Message {
 /// an earlier request, or to one from before a restart, for the reply to this one.
 #[doc(alias = "RequestId")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct QuestionId {
     /// Boot id of the node: its seed, new at every start.
     #[doc(alias = "boot_id")]
@@ -123,6 +128,7 @@ pub struct QuestionId {
 
 /// A campaign for votes. The number distinguishes the campaigns of one node, also within one term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Ballot {
     /// A binding vote or a pre-vote.
     pub kind: BallotKind,
@@ -132,6 +138,8 @@ pub struct Ballot {
 
 /// The kinds of requests for a vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "kebab-case"))]
 pub enum BallotKind {
     /// A pre-vote for the term after the envelope's; it changes nothing at the voter (thesis §9.6).
     PreVote,
@@ -153,6 +161,7 @@ impl BallotKind {
 /// The number of a leadership confirmation (thesis §6.4), counted by each leader from 1 within its
 /// term.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Round(pub u64);
 
 impl Round {
@@ -165,6 +174,8 @@ impl Round {
 
 /// A follower's result of an [`Message::AppendEntries`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "kebab-case"))]
 pub enum AppendOutcome {
     /// The logs agree.
     Accepted {

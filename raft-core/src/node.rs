@@ -71,6 +71,8 @@ use crate::write::HardState;
 /// [`read`](Self::read)), then [`poll`](Self::poll) once and carry out the output; call
 /// [`step`](Self::step) with [`Input::Timer`] at [`deadline`](Self::deadline). No input from a
 /// peer, a client or a clock makes it fail or panic.
+///
+/// [One table](crate#the-methods-of-a-node) says which methods a driver needs.
 #[derive(Clone, Debug)]
 pub struct Node {
     /// Its timeouts are [stretched](Self::stretch_timeouts).
@@ -337,8 +339,8 @@ impl Node {
 
     /// Returns the [`LogBase`] to store with a snapshot of the state machine as of `index`, which
     /// must have been reported as applied. `None` if this node no longer has that entry, or if its
-    /// own disk does not have the entry or the current term yet: then ask again later. Pass the base
-    /// back in [`Input::SnapshotCut`] when the snapshot is durable.
+    /// own disk does not have the entry, or the current term and vote, yet: then ask again after the
+    /// next [`Input::Written`]. Pass the base back in [`Input::SnapshotCut`] when the snapshot is durable.
     #[must_use]
     pub fn snapshot_base(&self, index: LogIndex) -> Option<LogBase> {
         // Back in an earlier term after a crash, the node could follow a deposed leader, and take that
@@ -375,8 +377,8 @@ impl Node {
         self.debug_check_invariants();
     }
 
-    /// The time at which to call [`step`](Self::step) with [`Input::Timer`], unless another input
-    /// comes first.
+    /// The time at which to call [`step`](Self::step) with [`Input::Timer`]. Any input may move
+    /// it, but none replaces the timer: compare it with the clock after each batch of inputs.
     #[must_use]
     pub fn deadline(&self) -> Instant {
         let of_role = match &self.role {

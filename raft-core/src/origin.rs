@@ -8,6 +8,7 @@ use crate::types::{DirectoryId, NodeId};
 /// [`Envelope`](crate::Envelope) ([`Node::receive`](crate::Node::receive)).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Origin {
     /// The sender's [directory](crate::Config::directory). Without one, it counts as the member
     /// with its number.

@@ -13,6 +13,7 @@ use crate::write::HardState;
 /// Recovered state: what a node's storage has at boot, checked by [`Node::new`](crate::Node::new).
 #[doc(alias = "RecoveredState")]
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Restored {
     /// The last vote record; the default before the first one.
     pub hard_state: HardState,

@@ -18,12 +18,14 @@ use crate::types::{INDEX_MAX, LogIndex, LogPosition, NodeId, Term, Timestamp};
 ///
 /// The base of a complete log is the position `0@0` and the members that the cluster started with.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct LogBase {
     /// The position of that entry.
     pub position: LogPosition,
     /// Its timestamp.
     pub timestamp: Timestamp,
     /// The members as of that entry; in a joint phase both sets.
+    #[cfg_attr(feature = "serde", serde(with = "crate::membership::lossless"))]
     pub membership: Membership,
     /// The index of the entry that brought these members.
     pub membership_index: LogIndex,
@@ -51,6 +53,7 @@ impl LogBase {
 
 /// A stored snapshot of the state machine as of one index.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct Snapshot {
     /// The last entry that it contains, and the other state that a log needs to continue from
     /// there.
@@ -58,19 +61,20 @@ pub struct Snapshot {
     /// Its length in bytes.
     pub length: u64,
     /// A digest of its bytes. The storage chooses the algorithm, and checks the digest.
+    #[cfg_attr(feature = "serde", serde(with = "crate::serialization::hex"))]
     pub digest: u128,
 }
 
 /// The identity of a snapshot's content: two snapshots with the same id have the same bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct SnapshotId {
     /// The last entry that it contains.
     pub position: LogPosition,
     /// Its length in bytes.
     pub length: u64,
     /// The digest of its bytes.
-    #[cfg_attr(feature = "serde", serde(serialize_with = "crate::serialize_hex"))]
+    #[cfg_attr(feature = "serde", serde(with = "crate::serialization::hex"))]
     pub digest: u128,
 }
 

@@ -137,6 +137,21 @@ impl fmt::Display for DirectoryId {
     }
 }
 
+#[cfg(feature = "serde")]
+impl serde::Serialize for DirectoryId {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        crate::serialization::hex::serialize(&self.get(), serializer)
+    }
+}
+
+#[cfg(feature = "serde")]
+impl<'de> serde::Deserialize<'de> for DirectoryId {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::new(crate::serialization::hex::deserialize(deserializer)?)
+            .ok_or_else(|| serde::de::Error::custom("a directory id is never zero"))
+    }
+}
+
 /// A term, Raft's logical clock (§5.1). Term 0 is before the first election.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]

@@ -15,6 +15,7 @@ use crate::types::{GroupId, LogIndex, NodeId, Term};
 /// The vote record of a node, which must survive a crash (Figure 2, persistent state). Term and
 /// vote are one record, because one of two records could be lost without the other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct HardState {
     /// The latest term that the node has seen.
     pub term: Term,

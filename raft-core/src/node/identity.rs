@@ -36,7 +36,7 @@ impl Node {
     }
 
     /// The id of the cluster: its committed [name](crate::Membership::cluster), or the directory of
-    /// a voter that has always been alone. `None` until this node knows it; then it never changes.
+    /// the only voter of an unnamed cluster. `None` until this node knows it; then it never changes.
     #[must_use]
     pub const fn cluster_id(&self) -> Option<DirectoryId> {
         self.cluster

@@ -7,10 +7,12 @@
 mod allocations;
 mod determinism;
 mod example_driver;
+mod front_page;
 mod linearizability;
 mod log;
 mod promises;
 mod quorum;
 mod random_cluster;
 mod replay;
+mod serialization;
 mod timeless;
