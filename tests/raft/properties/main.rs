@@ -13,6 +13,7 @@ mod log;
 mod promises;
 mod quorum;
 mod random_cluster;
+mod regressions;
 mod replay;
 mod serialization;
 mod timeless;
