@@ -55,6 +55,8 @@ pub enum Command {
     /// `timeout ID`: time passes until the node campaigns, or steps down as leader. Only its own
     /// timers run.
     Timeout(Id),
+    /// `timer ID`: time passes until the next timer of the node fires, whatever it is for.
+    Timer(Id),
     /// `ended ID ID...`: the other nodes learn that the first one has ended.
     Ended(Id, Vec<Id>),
     /// `deliver [from=ID] [to=ID] [skip=N] [n=N]`: messages in the network arrive, oldest first.
@@ -140,12 +142,15 @@ pub enum Command {
     Restart(Id),
     /// `propose ID COMMAND...`: proposes these commands together.
     Propose(Id, Vec<String>),
-    /// `change ID "n1 n2 learning n3" [expected=N]`: a membership change.
+    /// `change ID "n1 n2 learning n3" [expected=N] [named=true]`: a membership change. If it is
+    /// `named`, it records the ids of the cluster and of all directories, as a driver must.
     Change {
         id: Id,
         target: Members,
         #[arg(key)]
         expected: Option<u64>,
+        #[arg(key, optional)]
+        named: bool,
     },
     /// `transfer ID [to=ID]`: the node transfers its leadership.
     Transfer {
@@ -241,7 +246,7 @@ type MessageFilter = BTreeMap<String, u64>;
 
 /// Runs one script.
 #[derive(Default)]
-pub struct Script(Stage);
+pub struct Script(pub Stage);
 
 impl goldenscript::Runner for Script {
     type Command = Command;
@@ -273,6 +278,7 @@ fn dispatch(stage: &mut Stage, command: &Command) -> Result<(), Box<dyn Error>> 
         Command::Run(Milliseconds(time)) => stage.tick(*time, true)?,
         Command::Heartbeat(Id(id)) => stage.heartbeat(*id)?,
         Command::Timeout(Id(id)) => stage.fire_timer_until_role_change(*id)?,
+        Command::Timer(Id(id)) => stage.fire_next_timer(*id)?,
         Command::Busy(Id(id)) => stage.suspend_polling(*id),
         Command::Poll(Id(id)) => stage.poll(*id)?,
         Command::Status(ids) => {
@@ -326,8 +332,8 @@ fn dispatch_to_node(stage: &mut Stage, command: &Command) -> Result<(), Box<dyn 
         }
         Command::Restart(Id(id)) => stage.cluster()?.restart(*id)?,
         Command::Propose(Id(id), commands) => stage.propose(*id, commands)?,
-        Command::Change { id: Id(id), target: Members(target), expected } => {
-            stage.change_membership(*id, target, expected.map(LogIndex))?;
+        Command::Change { id: Id(id), target: Members(target), expected, named } => {
+            stage.change_membership(*id, target, expected.map(LogIndex), *named)?;
         }
         Command::Transfer { id: Id(id), to } => stage.transfer(*id, to.map(|Id(to)| to))?,
         Command::Prefer(Id(id), Id(peer), preference) => stage.prefer(*id, *peer, *preference)?,

@@ -27,9 +27,9 @@ type Outcome = Result<(), Box<dyn Error>>;
 pub struct Stage {
     /// The output since the runner last took it.
     pub transcript: String,
-    cluster: Option<Cluster>,
+    pub cluster: Option<Cluster>,
     /// The messages in the network, oldest first.
-    network: Vec<Envelope>,
+    pub network: Vec<Envelope>,
     delayed: Vec<Envelope>,
     /// One side of the partition. Empty if there is none.
     partition: BTreeSet<NodeId>,
@@ -121,7 +121,14 @@ impl Stage {
         if cluster.node(id).role().0 != RoleKind::Leader {
             return Err(format!("{id} does not lead").into());
         }
-        let deadline = deadline(cluster, id);
+        self.fire_next_timer(id)
+    }
+
+    pub fn fire_next_timer(&mut self, id: NodeId) -> Outcome {
+        let deadline = deadline(self.cluster()?, id);
+        if deadline == Instant::FAR_FUTURE {
+            return Err(format!("{id} has no timer").into());
+        }
         self.fire_timer(id, deadline)?;
         Ok(())
     }

@@ -32,9 +32,17 @@ impl Stage {
         id: NodeId,
         target: &Membership,
         expected: Option<LogIndex>,
+        is_named: bool,
     ) -> Outcome {
         let cluster = self.cluster()?;
-        let target = &cluster.name(target);
+        let target = &if is_named {
+            let own = cluster.node(id).origin();
+            let directories =
+                cluster.members.iter().filter_map(|(&id, it)| Some((id, it.directory?)));
+            target.named(own.cluster.or(own.directory), directories)
+        } else {
+            cluster.name(target)
+        };
         if let Err(refused) = cluster.change(id, target, expected) {
             self.print(format_args!("{id} refuses: {refused}"));
         }
