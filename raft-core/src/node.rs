@@ -125,7 +125,8 @@ pub struct Node {
     contradicted_by: Option<NodeId>,
     /// Counts the request ids of this boot: campaigns, and requests for a read index.
     questions: u64,
-    /// Runs of entries that were proposed here and whose fate is not known yet, in log order.
+    /// Runs of entries that were proposed here and whose fate is not known yet, oldest first.
+    /// After a truncation, a run of a later term may have lower indexes.
     proposals: VecDeque<(LogPosition, LogPosition)>,
     /// The membership change that was accepted here and whose fate is not known yet.
     change: Option<PendingChange>,

@@ -106,10 +106,17 @@ impl Node {
     /// snapshot's position shows them.
     pub(super) fn resolve_proposals_by_snapshot(&mut self, snapshot: LogPosition) {
         while let Some((first, last)) = self.proposals.front().copied() {
-            if first.index > snapshot.index {
+            let is_after = first.index > snapshot.index;
+            if is_after && first.term >= snapshot.term {
                 return;
             }
             self.proposals.pop_front();
+            if is_after {
+                // It can never commit. The next run, of a later term, may lie within the snapshot.
+                let fate = Fate::Superseded;
+                self.proposal_outcomes.push(ProposalOutcome { first, last, fate });
+                continue;
+            }
             // Terms never fall along a log, so an entry of a later term cannot be before the
             // snapshot's last one.
             let fate = if first.term > snapshot.term { Fate::Superseded } else { Fate::Unknown };
