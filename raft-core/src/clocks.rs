@@ -31,7 +31,8 @@ struct ClockOffset {
     /// The greatest distance in the window that began at `since`, and in the one before it.
     greatest: i64,
     before: Option<i64>,
-    since: Instant,
+    /// `None` after a reset: the next sample replaces both distances.
+    since: Option<Instant>,
     heard: Instant,
 }
 
@@ -58,7 +59,7 @@ impl Clocks {
     #[doc(alias = "reset")]
     pub fn look_again(&mut self, peer: NodeId) {
         if let Some(sight) = self.peers.get_mut(&peer) {
-            sight.since = Instant::default();
+            sight.since = None;
         }
     }
 
@@ -98,18 +99,18 @@ impl Clocks {
 
 impl ClockOffset {
     const fn new(distance: i64, now: Instant) -> Self {
-        Self { greatest: distance, before: None, since: now, heard: now }
+        Self { greatest: distance, before: None, since: Some(now), heard: now }
     }
 
     fn add_sample(&mut self, distance: i64, now: Instant) {
         self.heard = now;
-        if now < self.since.after(WINDOW) {
+        if self.since.is_some_and(|since| now < since.after(WINDOW)) {
             self.greatest = self.greatest.max(distance);
             return;
         }
-        let follows = now < self.since.after(2 * WINDOW);
+        let follows = self.since.is_some_and(|since| now < since.after(2 * WINDOW));
         self.before = follows.then_some(self.greatest);
-        (self.greatest, self.since) = (distance, now);
+        (self.greatest, self.since) = (distance, Some(now));
     }
 
     fn estimate(self) -> i64 {
@@ -198,5 +199,34 @@ mod tests {
         assert_eq!(ahead.len(), 2, "an older version says nothing");
         assert!(ahead[&id(2)] > 0 && ahead[&id(3)] < 0);
         assert_eq!(clocks.agreed(now, own), own);
+    }
+
+    #[test]
+    fn own_clock_counts_up_to_maximum_skew() {
+        let own = NOW + Clocks::APART_MS;
+        assert_eq!(replace_outlier_with_median(own, vec![NOW]), own);
+        assert_eq!(replace_outlier_with_median(own + 1, vec![NOW]), NOW);
+    }
+
+    #[test]
+    fn peer_clock_expires_after_its_last_message() {
+        let (mut clocks, peer) = (Clocks::default(), NodeId::new(2).unwrap());
+        let last = Instant::default().after(KEPT);
+        clocks.hear(Instant::default(), peer, Timestamp(NOW));
+        clocks.hear(last, peer, Timestamp(NOW));
+        assert!(clocks.hears(last, peer) && !clocks.hears(last.after(WINDOW), peer));
+        assert_eq!(clocks.ahead(last.after(WINDOW), Timestamp(NOW)).len(), 1);
+        assert!(clocks.ahead(last.after(KEPT), Timestamp(NOW)).is_empty());
+    }
+
+    #[test]
+    fn clock_of_restarted_peer_is_measured_anew() {
+        for now in [Instant::default().after(KEPT), Instant::default()] {
+            let (mut clocks, peer) = (Clocks::default(), NodeId::new(2).unwrap());
+            clocks.hear(now, peer, Timestamp(NOW + DAY));
+            clocks.look_again(peer);
+            clocks.hear(now, peer, Timestamp(NOW));
+            assert_eq!(clocks.ahead(now, Timestamp(NOW))[&peer], 0, "{now:?}");
+        }
     }
 }
