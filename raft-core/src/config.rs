@@ -342,4 +342,14 @@ mod tests {
             assert_eq!(broken.validate().map_err(|error| error.field), Err(field));
         }
     }
+
+    #[test]
+    fn values_at_their_limits_are_valid() {
+        let mut config = config();
+        config.election_timeout = Duration::from_secs(3600);
+        config.heartbeat_interval = config.election_timeout / 4;
+        config.lease_clock_drift_ppm = Some(500_000);
+        config.frame_bytes_max = config.append_bytes_max + 1024;
+        assert_eq!(config.validate(), Ok(()));
+    }
 }

@@ -102,6 +102,12 @@ impl Configurations {
         let replaced = self.stack.partition_point(|(from, _)| *from <= index).saturating_sub(1);
         self.stack.drain(..replaced);
     }
+
+    /// Panics if it keeps a configuration that was replaced up to the log's base.
+    pub(crate) fn check_invariants(&self, base: LogIndex) {
+        let second = self.stack.get(1);
+        assert!(second.is_none_or(|(from, _)| *from > base), "compacted configurations pile up");
+    }
 }
 
 #[cfg(test)]

@@ -633,4 +633,32 @@ mod tests {
             );
         }
     }
+
+    #[test]
+    fn batch_follows_unsealed_entries() {
+        let mut log = log_of_terms(&[]);
+        log.append(entry(1, 1));
+        log.append_batch(vec![entry(2, 1)].into());
+        assert_eq!(log.take_unwritten().1[..], [entry(1, 1), entry(2, 1)]);
+    }
+
+    #[test]
+    fn emptied_log_keeps_timestamp_of_its_base() {
+        let entries = vec![Entry { timestamp: Timestamp(7), ..entry(1, 1) }];
+        let mut log = Log::from_storage(LogPosition::ZERO, Timestamp(0), entries);
+        log.compact(LogIndex(1));
+        assert_eq!(log.last_timestamp(), Timestamp(7));
+        log.reset(entry(5, 1).position(), Timestamp(9), LogIndex(1));
+        assert_eq!(log.last_timestamp(), Timestamp(9));
+    }
+
+    #[test]
+    fn reset_discards_unwritten_truncation_and_entries() {
+        let mut log = log_of_terms(&[1, 1]);
+        log.truncate_from(LogIndex(2));
+        assert!(log.has_unwritten());
+        log.append(entry(2, 2));
+        log.reset(entry(5, 3).position(), Timestamp(0), LogIndex(1));
+        assert_eq!((log.has_unwritten(), log.bytes()), (false, 0));
+    }
 }

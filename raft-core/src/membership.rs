@@ -401,4 +401,12 @@ mod tests {
         assert_eq!(names(&joint), [a, b, c]);
         assert_eq!(names(&joint.target()), [None, None, c]);
     }
+
+    #[test]
+    fn repeated_members_and_directories_count_once() {
+        let named = (NodeId::new(1).unwrap(), DirectoryId::new(10).unwrap());
+        let once = Membership::new([named.0]).unwrap();
+        assert_eq!(Membership::new([named.0; 2]).unwrap(), once);
+        assert_eq!(once.named(None, [named; 2]), once.named(None, [named]));
+    }
 }

@@ -1,5 +1,8 @@
 //! Tests with nodes that greet each other, each with its own log.
 
+mod bookkeeping;
+mod row_conditions;
+
 use super::*;
 
 const GROUP: GroupId = GroupId(0);
@@ -44,8 +47,17 @@ impl Peer {
         Self { directory: directory(number), ..self }
     }
 
+    fn knowing_own_directory(mut self) -> Self {
+        self.admission.directory = Some(self.directory);
+        self
+    }
+
+    fn greeting(&self) -> Greeting {
+        self.admission.greeting(Some(self.directory))
+    }
+
     fn admits(&self, other: &Self) -> Result<(), NotAdmitted> {
-        self.admission.admit(&other.admission.greeting(Some(other.directory)), None)
+        self.admission.admit(&other.greeting(), None)
     }
 }
 

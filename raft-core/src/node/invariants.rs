@@ -9,6 +9,7 @@ impl Node {
     /// Panics if an invariant of the node is broken. Costs time in proportion to what is in flight.
     pub fn check_invariants(&self) {
         self.log.check_invariants();
+        self.configurations.check_invariants(self.log.base().index);
         let last = self.log.last();
         assert!(last.term <= self.hard_state.term, "an entry from the future");
         assert!(self.commit_index <= last.index, "committed beyond the log");
@@ -26,6 +27,7 @@ impl Node {
                 let opening = self.log.term_at(leader.opening);
                 let compacted = leader.opening < self.log.base().index;
                 assert!(compacted || opening == Some(self.hard_state.term), "opened another term");
+                leader.lease.check_invariants();
                 for peer in &leader.peers {
                     peer.check_invariants();
                     assert!(peer.match_index <= last.index, "{} matches beyond the log", peer.id);

@@ -70,6 +70,10 @@ impl Lease {
         self.revoked = true;
     }
 
+    pub(super) fn check_invariants(&self) {
+        assert!(self.sent.len() <= Self::ROUNDS_MAX, "unconfirmed rounds pile up");
+    }
+
     pub(super) fn is_valid(&self, now: Instant, duration: Option<Duration>) -> bool {
         let (Some(from), Some(duration)) = (self.from, duration) else {
             return false;

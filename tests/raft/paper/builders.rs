@@ -86,6 +86,11 @@ pub(crate) fn append_rejected(prev: u64, hint: LogPosition, round: Round) -> Mes
     Message::AppendEntriesReply { round, outcome }
 }
 
+/// The id of a node's request with this number, if its seed is 1.
+pub(crate) fn ticket(number: u64) -> QuestionId {
+    QuestionId { life: 1, number }
+}
+
 /// A snapshot of another node, with `length` bytes, that ends at `position`.
 pub(crate) fn snapshot(position: LogPosition, length: u64, members: Membership) -> Snapshot {
     let base = LogBase { position, ..LogBase::initial(members) };

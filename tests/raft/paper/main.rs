@@ -20,6 +20,16 @@
 //! | not in the texts | how much a leader sends to a slow follower | `own_sending` |
 //! | not in the texts | the window for the chunks of a snapshot | `own_pipelining` |
 //! | not in the texts | disks and links that are slower than the timeout | `own_slowness` |
+//! | not in the texts | the outcomes of proposals and changes, and events | `own_outcomes` |
+//! | not in the texts | state machines that lag behind the log | `own_apply_lag` |
+//! | not in the texts | idle groups without heartbeats | `own_quiescence` |
+//! | not in the texts | what counts as latency, and which waits it lengthens | `own_backoff` |
+//! | not in the texts | which disk of a peer is current | `own_incarnations` |
+//! | not in the texts | new clusters, their ids, and nodes that join | `own_bootstrap` |
+//! | not in the texts | backpressure, at the very limit | `own_limits` |
+//! | not in the texts | late and malformed messages and receipts | `own_stray_input` |
+//! | not in the texts | when a membership change may begin, and what its commit ends | `own_changes` |
+//! | not in the texts | the address book | `own_contacts` |
 //!
 //! Where the design departs from the text, the test says so and why that is safe.
 //!
@@ -28,12 +38,22 @@
 //! the simulation has chance and faults.
 
 mod builders;
+mod own_apply_lag;
+mod own_backoff;
+mod own_bootstrap;
+mod own_changes;
+mod own_contacts;
 mod own_identity;
+mod own_incarnations;
+mod own_limits;
+mod own_outcomes;
 mod own_pipelining;
+mod own_quiescence;
 mod own_rollback;
 mod own_rules;
 mod own_sending;
 mod own_slowness;
+mod own_stray_input;
 mod s5_elections;
 mod s5_replication;
 mod s5_safety;

@@ -2,11 +2,14 @@
 //! golden scripts `old_cop…` have whole elections.
 
 use raft_core::{
-    Config, Consistency, DirectoryId, Envelope, Input, LogIndex, LogPosition, Membership, Message,
-    Origin, QuestionId, Restored, RoleKind, Timestamp,
+    Config, Consistency, DirectoryId, Entry, Envelope, Input, LogIndex, LogPosition, Membership,
+    Message, Origin, QuestionId, Restored, RoleKind, Timestamp,
 };
 
-use crate::builders::{append, at, entries, heartbeat, n, snapshot, voters, with_learners};
+use crate::builders::{
+    append, at, config_entry, entries, entry, heartbeat, n, snapshot, voters, with_learners,
+};
+use crate::s7_install::fetch_snapshot;
 use crate::test_node::TestNode;
 
 const CLUSTER: Option<DirectoryId> = DirectoryId::new(10);
@@ -160,4 +163,61 @@ fn read_index_below_commit_at_request_is_contradiction() {
         assert_eq!(stand.node.contradicted_by().is_some(), index == 2);
         assert_eq!(stand.reads[0].index.is_err(), index == 2);
     }
+}
+
+#[test]
+fn report_without_any_id_blocks_no_named_cluster() {
+    let mut stand = empty_node(voters(&[1, 2, 3]).named(CLUSTER, []));
+    stand.node.note_committed(n(3), Origin::default(), at(9, 1), Timestamp(0));
+    stand.win_election();
+}
+
+#[test]
+fn deposed_leader_does_not_confront_peer_with_uncommitted_entry() {
+    let mut stand = TestNode::newly_elected(&[1, 2, 3]);
+    stand.clear_output();
+    stand.node.note_committed(n(3), Origin::default(), at(1, 2), Timestamp(7));
+    stand.poll_until_idle();
+    assert_eq!(stand.messages, []);
+}
+
+#[test]
+fn other_timestamp_or_command_at_same_position_is_contradiction() {
+    let command = |text| entry(1, 1, text);
+    let members = |cluster| config_entry(1, 1, voters(&[1, 2, 3]).named(cluster, []));
+    for (own, theirs, contradicts) in [
+        (command(""), Entry { timestamp: Timestamp(7), ..command("") }, true),
+        (command("a"), command("b"), true),
+        (command("a"), command(""), true),
+        (command(""), command("a"), true),
+        (members(None), members(CLUSTER), false), // An earlier release has stored less.
+    ] {
+        let mut stand = TestNode::new(&[1, 2, 3]);
+        stand.receive(2, 1, append(at(0, 0), vec![own], 0));
+        stand.receive(3, 2, append(at(0, 0), vec![theirs.clone()], 0));
+        assert_eq!(stand.node.contradicted_by().is_some(), contradicts, "{theirs:?}");
+    }
+}
+
+#[test]
+fn compacted_entry_is_compared_for_64_terms_and_then_only_with_base() {
+    let terms: Vec<u64> = (1..=70).collect();
+    for (position, contradicts) in [(at(6, 5), true), (at(5, 70), false), (at(5, 71), true)] {
+        let mut stand = TestNode::with_log(&[1, 2, 3], 71, &terms);
+        stand.receive(2, 71, heartbeat(at(70, 70), 70));
+        stand.take_snapshot(70, b"state");
+        stand.node.compact_log(0);
+        stand.receive(2, 71, heartbeat(position, 70));
+        assert_eq!(stand.node.contradicted_by().is_some(), contradicts, "{position}");
+    }
+}
+
+#[test]
+fn entry_that_installed_snapshot_has_skipped_is_no_contradiction() {
+    let mut stand = follower();
+    stand.take_snapshot(3, b"state");
+    stand.node.compact_log(0);
+    fetch_snapshot(&mut stand, 2, 5, &snapshot(at(9, 5), 10, voters(&[1, 2, 3])));
+    stand.receive(2, 5, heartbeat(at(7, 4), 7));
+    assert_eq!((stand.commit_index(), stand.node.contradicted_by()), (9, None));
 }

@@ -14,11 +14,11 @@ use crate::builders::{append, at, entries, entry, joint_membership, snapshot, vo
 use crate::s7_snapshots::{config, follower};
 use crate::test_node::{ELECTION_TIMEOUT, TestNode};
 
-fn install_message(snapshot: &Snapshot) -> Message {
+pub(crate) fn install_message(snapshot: &Snapshot) -> Message {
     Message::InstallSnapshot { snapshot: snapshot.clone() }
 }
 
-fn chunk_message(snapshot: SnapshotId, offset: u64, bytes: &'static str) -> Message {
+pub(crate) fn chunk_message(snapshot: SnapshotId, offset: u64, bytes: &'static str) -> Message {
     Message::SnapshotChunk { snapshot, offset, bytes: Some(bytes.into()) }
 }
 
@@ -30,7 +30,7 @@ pub(crate) fn fetch_snapshot(stand: &mut TestNode, from: u64, term: u64, snapsho
     stand.receive(from, term, chunk_message(snapshot.id(), 8, "89"));
 }
 
-fn take_chunk_requests(stand: &mut TestNode) -> Vec<String> {
+pub(crate) fn take_chunk_requests(stand: &mut TestNode) -> Vec<String> {
     stand.take_sent().into_iter().filter(|words| words.contains("SnapshotRequest")).collect()
 }
 

@@ -20,7 +20,7 @@ pub(crate) const HEARTBEAT: u64 = 50;
 pub(crate) struct TestNode {
     pub(crate) node: Node,
     pub(crate) config: Config,
-    now: Instant,
+    pub(crate) now: Instant,
     output: Output,
     /// The state that a crash would leave now.
     pub(crate) disk: Restored,
@@ -136,14 +136,23 @@ impl TestNode {
 
     /// Delivers a message from node `from` with this term.
     pub(crate) fn receive(&mut self, from: u64, term: u64, message: Message) {
-        self.deliver(Envelope {
+        self.deliver(self.envelope(from, term, message));
+    }
+
+    /// The same for a driver that has more inputs queued.
+    pub(crate) fn receive_without_poll(&mut self, from: u64, term: u64, message: Message) {
+        self.node.step(self.now, Input::Message(self.envelope(from, term, message)));
+    }
+
+    pub(crate) fn envelope(&self, from: u64, term: u64, message: Message) -> Envelope {
+        Envelope {
             group: GroupId(0),
             from: n(from),
             to: self.config.id,
             term: raft_core::Term(term),
             incarnation: Incarnation(0),
             message,
-        });
+        }
     }
 
     pub(crate) fn deliver(&mut self, envelope: Envelope) {
@@ -164,9 +173,24 @@ impl TestNode {
         self.now = end;
     }
 
+    /// Lets time pass without any input, not even the timer.
+    pub(crate) fn pause(&mut self, millis: u64) {
+        self.now = self.now.after(Duration::from_millis(millis));
+    }
+
+    /// Lets time pass while these followers answer each heartbeat, and have the whole log.
+    pub(crate) fn lead_for(&mut self, millis: u64, followers: &[u64]) {
+        for _ in 0..millis / HEARTBEAT {
+            self.advance(HEARTBEAT);
+            for &id in followers {
+                self.receive_ack(id, self.node.last().index.0);
+            }
+        }
+    }
+
     /// Lets time pass until the timer has fired once.
     pub(crate) fn fire_timer(&mut self) {
-        self.now = self.node.deadline();
+        self.now = self.now.max(self.node.deadline());
         assert_ne!(self.now, Instant::FAR_FUTURE, "no timer runs");
         self.step(Input::Timer);
     }
@@ -285,7 +309,7 @@ impl TestNode {
 
     // Outputs.
 
-    fn poll_until_idle(&mut self) {
+    pub(crate) fn poll_until_idle(&mut self) {
         for _ in 0..10_000 {
             self.node.poll(&mut self.output);
             let again = self.process_output();

@@ -226,3 +226,35 @@ fn transfer_completes_without_election_timeout() {
     room.deliver_all();
     assert_eq!(room.node(1).take_applied(), "1@1 2@1=a 3@2 4@2=b");
 }
+
+#[test]
+fn preferred_successor_is_chosen_unless_it_lacks_commits() {
+    for (acknowledging, successor) in [(&[2][..], 3), (&[2, 4], 2)] {
+        let mut stand = TestNode::leader(&[1, 2, 3, 4, 5]);
+        stand.propose(&["a"]).unwrap();
+        stand.lead_for(HEARTBEAT, acknowledging);
+        for (peer, preference) in [(2, 0), (3, 1), (4, 0)] {
+            stand.node.note_preference(n(peer), preference);
+        }
+        assert_eq!(stand.transfer(None), Ok(successor));
+    }
+}
+
+#[test]
+fn target_that_is_silent_at_time_of_request_is_refused() {
+    let mut stand = leader();
+    stand.pause(10 * ELECTION_TIMEOUT);
+    assert_eq!(stand.transfer(Some(2)), Err(TransferRefusal::NotAlive));
+}
+
+#[test]
+fn step_down_ends_transfer_and_leaves_others_an_election_timeout() {
+    let mut stand = leader();
+    stand.transfer(Some(2)).unwrap();
+    stand.pause(ELECTION_TIMEOUT);
+    stand.node.step_down(stand.now);
+    stand.poll_until_idle();
+    assert_eq!(stand.role_and_term(), (RoleKind::Follower, 1));
+    assert!(stand.events.contains(&Event::TransferFailed { to: n(2) }));
+    assert!(stand.millis_until_timer() >= ELECTION_TIMEOUT);
+}

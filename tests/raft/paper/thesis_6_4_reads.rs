@@ -7,8 +7,8 @@ use raft_core::{
 };
 
 use crate::builders::{
-    append, append_accepted, at, entries, heartbeat, joint_membership, n, vote_request, voters,
-    with_learners,
+    append, append_accepted, at, entries, heartbeat, joint_membership, n, ticket, vote_request,
+    voters, with_learners,
 };
 use crate::test_cluster::TestCluster;
 use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
@@ -497,4 +497,33 @@ fn misaddressed_acks_do_not_confirm_read_round() {
     assert_eq!(stand.reads, []);
     stand.deliver(right);
     assert_eq!(stand.reads.len(), 1);
+}
+
+#[test]
+fn lease_request_of_follower_waits_for_round_once_lease_has_expired() {
+    let mut stand = TestNode::leader_with_config(lease_config(0), voters(&[1, 2, 3]));
+    stand.pause(ELECTION_TIMEOUT);
+    stand.receive(2, 1, Message::ReadIndex { ticket: ticket(1), lease: true });
+    assert!(stand.take_sent_to(2).iter().all(|it| it.starts_with("AppendEntries")));
+    stand.receive_ack(3, 1);
+    assert_eq!(stand.take_sent_to(2), ["ReadIndexReply #1 index=1"]);
+}
+
+#[test]
+fn lease_answer_ends_earlier_request_of_follower() {
+    let mut stand = TestNode::leader_with_config(lease_config(0), voters(&[1, 2, 3]));
+    stand.receive(2, 1, Message::ReadIndex { ticket: ticket(1), lease: false });
+    stand.clear_output();
+    stand.receive(2, 1, Message::ReadIndex { ticket: ticket(2), lease: true });
+    stand.receive_all_acks();
+    assert_eq!(stand.take_sent_to(2), ["ReadIndexReply #2 index=1"]);
+}
+
+#[test]
+fn lease_is_not_used_while_transfer_target_catches_up() {
+    let mut stand = TestNode::leader_with_config(lease_config(0), voters(&[1, 2, 3]));
+    stand.propose(&["a"]).unwrap();
+    stand.transfer(Some(2)).unwrap();
+    stand.read(Lease).unwrap();
+    assert_eq!(stand.reads, []);
 }

@@ -1,0 +1,75 @@
+//! How a cluster begins: who waits for whom, when its id is certain, and what a joining node may do.
+
+use std::time::Duration;
+
+use raft_core::{Config, DirectoryId, Founding, Instant, LogBase, Origin, Restored, RoleKind};
+
+use crate::builders::{at, entries, joint_membership, n, snapshot, vote_request, voters};
+use crate::test_node::TestNode;
+
+const DIRECTORY: Option<DirectoryId> = DirectoryId::new(10);
+
+fn start(disk: Restored, joined: bool) -> TestNode {
+    let mut config = Config::new(n(1), 1);
+    (config.directory, config.joined) = (DIRECTORY, joined);
+    TestNode::start(config, disk)
+}
+
+#[test]
+fn founder_waits_until_it_has_met_each_other_founder() {
+    let (now, patience) = (Instant::default(), Duration::from_secs(5));
+    let mut barrier = Founding::new(patience);
+    let mut meet = |peer| barrier.look(now, n(1), &voters(&[1, 2, 3]), |id| id == n(peer));
+    assert_eq!(meet(2), now.after(patience));
+    assert_eq!(meet(3), now);
+}
+
+#[test]
+fn log_with_entries_snapshot_or_loss_is_not_new() {
+    let empty = || Restored::empty(voters(&[1]));
+    assert!(empty().is_new());
+    assert!(!Restored { entries: entries(1, &[1]), ..empty() }.is_new());
+    assert!(!Restored { snapshot: Some(snapshot(at(1, 1), 1, voters(&[1]))), ..empty() }.is_new());
+    assert!(!Restored { lost: at(1, 1), ..empty() }.is_new());
+}
+
+#[test]
+fn cluster_id_is_known_from_its_commit() {
+    let mut stand = TestNode::leader(&[1, 2, 3]);
+    stand.propose(&["a"]).unwrap();
+    stand.change_members(&voters(&[1, 2, 3]).named(DIRECTORY, [])).unwrap();
+    for (commit, id) in [(2, None), (3, DIRECTORY)] {
+        stand.receive_ack(2, commit);
+        assert_eq!(stand.node.cluster_id(), id);
+    }
+}
+
+#[test]
+fn only_voter_names_cluster_unless_another_node_may_have() {
+    let alone = || TestNode::with_log(&[1], 1, &[1]).disk;
+    let id = |disk| start(disk, false).node.cluster_id();
+    assert_eq!(id(alone()), DIRECTORY);
+    assert_eq!(id(Restored { lost: at(1, 1), ..alone() }), DIRECTORY);
+    assert_eq!(id(Restored { lost: at(2, 1), ..alone() }), None);
+    assert_eq!(id(Restored { entries: Vec::new(), ..alone() }), None);
+    let base = LogBase::initial(joint_membership(&[1], &[1, 2, 3]));
+    assert_eq!(id(Restored { base, ..alone() }), None);
+    assert_eq!(start(alone(), true).node.cluster_id(), None);
+}
+
+#[test]
+fn empty_joining_node_does_not_vote() {
+    let mut stand = start(Restored::empty(voters(&[2, 3])), true);
+    let candidate = Origin::new(DirectoryId::new(20), DirectoryId::new(20));
+    stand.node.receive(stand.now, candidate, stand.envelope(2, 5, vote_request(at(9, 4))));
+    assert_eq!(stand.voted_for(), None);
+}
+
+#[test]
+fn candidate_that_turns_out_to_join_cannot_win() {
+    let mut stand = TestNode::new(&[1, 2, 3]);
+    stand.become_candidate();
+    stand.node.mark_joined();
+    stand.receive_vote(2, true);
+    assert_eq!(stand.role_and_term().0, RoleKind::Follower);
+}

@@ -1,0 +1,73 @@
+//! A node ignores messages from a disk that a peer has lost. The number of a disk, its incarnation,
+//! means nothing for another directory, or for another member with the same id.
+
+use raft_core::{Config, DirectoryId, Ignored, Incarnation, Message, Origin, Restored};
+
+use crate::builders::{append, at, config_entry, n, snapshot, ticket, voters, with_learners};
+use crate::s7_install::fetch_snapshot;
+use crate::s7_snapshots::follower;
+use crate::test_node::{ELECTION_TIMEOUT, TestNode};
+
+const UNNAMED: Origin = Origin::new(None, None);
+const FIRST: Origin = Origin::new(DirectoryId::new(30), None);
+const SECOND: Origin = Origin::new(DirectoryId::new(33), None);
+
+/// Delivers a message without other effects, and returns whether its disk counts as current.
+fn accepts(stand: &mut TestNode, from: u64, origin: Origin, incarnation: u64) -> bool {
+    let message = Message::ReadIndexReply { ticket: ticket(1), index: None };
+    let mut envelope = stand.envelope(from, stand.term(), message);
+    envelope.incarnation = Incarnation(incarnation);
+    stand.node.receive(stand.now, origin, envelope);
+    stand.poll_until_idle();
+    !stand.has_ignored_input(Ignored::StaleIncarnation)
+}
+
+#[test]
+fn incarnation_binds_only_its_peer_and_directory() {
+    let mut stand = TestNode::new(&[1, 2, 3]);
+    assert!(accepts(&mut stand, 3, UNNAMED, 5));
+    assert!(accepts(&mut stand, 3, FIRST, 5));
+    assert!(!accepts(&mut stand, 3, FIRST, 4));
+    assert!(accepts(&mut stand, 2, UNNAMED, 0));
+    assert!(accepts(&mut stand, 3, SECOND, 0));
+}
+
+#[test]
+fn other_directory_does_not_erase_incarnation_of_named_member() {
+    let members = voters(&[1, 2, 3]).named(None, FIRST.directory.map(|it| (n(3), it)));
+    let mut stand = TestNode::start(Config::new(n(1), 1), Restored::empty(members));
+    assert!(accepts(&mut stand, 3, FIRST, 5));
+    assert!(accepts(&mut stand, 3, SECOND, 0));
+    assert!(!accepts(&mut stand, 3, FIRST, 4));
+}
+
+#[test]
+fn leader_tracks_incarnation_of_departing_peer_until_it_is_added_again() {
+    let mut stand = TestNode::newly_elected(&[1, 2, 3]);
+    stand.receive_ack(2, 1);
+    stand.change_members(&voters(&[1, 2])).unwrap();
+    assert!(accepts(&mut stand, 3, UNNAMED, 5));
+    assert!(!accepts(&mut stand, 3, UNNAMED, 4));
+    stand.lead_for(2 * ELECTION_TIMEOUT, &[2]);
+    stand.change_members(&with_learners(&[1, 2], &[3])).unwrap();
+    assert!(accepts(&mut stand, 3, UNNAMED, 0));
+}
+
+#[test]
+fn follower_forgets_incarnation_of_removed_member() {
+    let mut stand = follower(&[]);
+    assert!(accepts(&mut stand, 3, UNNAMED, 5));
+    let removal = config_entry(1, 3, voters(&[1, 2]));
+    let addition = config_entry(2, 3, with_learners(&[1, 2], &[3]));
+    stand.receive(2, 3, append(at(0, 0), vec![removal, addition], 2));
+    assert!(accepts(&mut stand, 3, UNNAMED, 0));
+}
+
+/// A snapshot does not show which members were replaced.
+#[test]
+fn follower_forgets_incarnations_at_install() {
+    let mut stand = follower(&[]);
+    assert!(accepts(&mut stand, 3, UNNAMED, 5));
+    fetch_snapshot(&mut stand, 2, 3, &snapshot(at(9, 2), 10, voters(&[1, 2, 3])));
+    assert!(accepts(&mut stand, 3, UNNAMED, 0));
+}
