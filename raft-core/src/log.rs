@@ -661,4 +661,10 @@ mod tests {
         log.reset(entry(5, 3).position(), Timestamp(0), LogIndex(1));
         assert_eq!((log.has_unwritten(), log.bytes()), (false, 0));
     }
+
+    #[test]
+    fn bytes_beyond_end_count_as_none() {
+        let log = log_of_terms(&[1, 1]);
+        assert_eq!(log.bytes_between(LogIndex(0), LogIndex(9)), log.bytes());
+    }
 }

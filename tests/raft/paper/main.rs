@@ -30,6 +30,9 @@
 //! | not in the texts | late and malformed messages and receipts | `own_stray_input` |
 //! | not in the texts | when a membership change may begin, and what its commit ends | `own_changes` |
 //! | not in the texts | the address book | `own_contacts` |
+//! | not in the texts | leaders without a quorum, or with a hung disk | `own_stepping_down` |
+//! | not in the texts | when snapshots are due, and which are kept and sent | `own_compaction` |
+//! | not in the texts | downloads with a slow storage, or overtaken by the log | `own_downloads` |
 //!
 //! Where the design departs from the text, the test says so and why that is safe.
 //!
@@ -42,7 +45,9 @@ mod own_apply_lag;
 mod own_backoff;
 mod own_bootstrap;
 mod own_changes;
+mod own_compaction;
 mod own_contacts;
+mod own_downloads;
 mod own_identity;
 mod own_incarnations;
 mod own_limits;
@@ -53,6 +58,7 @@ mod own_rollback;
 mod own_rules;
 mod own_sending;
 mod own_slowness;
+mod own_stepping_down;
 mod own_stray_input;
 mod s5_elections;
 mod s5_replication;

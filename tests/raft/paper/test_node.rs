@@ -29,6 +29,8 @@ pub(crate) struct TestNode {
     stalled: bool,
     /// The state machine does not report what it applies.
     pub(crate) lazy: bool,
+    /// The storage leaves it to the test to answer about incoming snapshots.
+    pub(crate) slow_storage: bool,
     /// The snapshots in the storage, complete or not.
     pub(crate) stored: Vec<(SnapshotId, Vec<u8>)>,
     /// The last campaign of this node, and its last round as a leader.
@@ -94,6 +96,7 @@ impl TestNode {
             writes: VecDeque::new(),
             stalled: false,
             lazy: false,
+            slow_storage: false,
             stored: Vec::new(),
             ballot: None,
             round: Round(0),
@@ -411,6 +414,9 @@ impl TestNode {
 
     fn store_incoming_snapshot(&mut self, order: Incoming) {
         self.incoming.push(order.clone());
+        if self.slow_storage {
+            return;
+        }
         let (id, more) = match order {
             Incoming::Begin(snapshot) => (snapshot.id(), Vec::new()),
             Incoming::Chunk { snapshot, offset: _, bytes } => (snapshot, bytes.to_vec()),

@@ -5,6 +5,7 @@
 
 use allocation_counter::measure;
 use bytes::Bytes;
+use raft_core::{Membership, NodeId, SMALL_CLUSTER};
 use raft_tests::cluster::Cluster;
 
 /// The allocations of one round on all three nodes together, from the proposal to the application,
@@ -63,4 +64,11 @@ fn commands(count: usize) -> Vec<Bytes> {
     let command = Bytes::from(vec![0x5a; 16]);
     // Cloned, because the first clone of `Bytes` allocates its reference count.
     (0..count).map(|_| command.clone()).collect()
+}
+
+#[test]
+fn quorum_value_of_small_cluster_allocates_nothing() {
+    let voters = Membership::new((1..).filter_map(NodeId::new).take(SMALL_CLUSTER)).unwrap();
+    let counted = measure(|| assert_eq!(voters.quorum_value(|_| 1), 1));
+    assert_eq!(counted.count_total, 0);
 }

@@ -1,0 +1,89 @@
+//! When a snapshot is due, which ones a node keeps, and when a leader sends one.
+
+use raft_core::{ENTRY_OVERHEAD_BYTES, Input, Message, Snapshot};
+
+use crate::builders::{append_accepted, append_rejected, at, snapshot, voters};
+use crate::s7_install::install_message;
+use crate::s7_snapshots::config;
+use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
+
+/// A snapshot is due after two empty entries. The log has the first.
+fn leader() -> TestNode {
+    let mut config = config();
+    config.snapshot_after_bytes = 2 * ENTRY_OVERHEAD_BYTES;
+    TestNode::leader_with_config(config, voters(&[1, 2, 3]))
+}
+
+/// Commits an empty entry with these followers, and returns whether a snapshot has become due.
+fn commit(stand: &mut TestNode, followers: &[u64]) -> bool {
+    stand.clear_output();
+    stand.propose(&[""]).unwrap();
+    stand.lead_for(HEARTBEAT, followers);
+    stand.snapshot_due
+}
+
+#[test]
+fn ignored_snapshot_is_due_again_after_as_many_bytes() {
+    let mut stand = leader();
+    assert_eq!([(); 3].map(|()| commit(&mut stand, &[2, 3])), [true, false, true]);
+}
+
+#[test]
+fn assumed_length_keeps_log_for_lagging_peer_until_that_is_silent() {
+    let mut stand = leader();
+    stand.node.assume_snapshot_length(1 << 20);
+    assert!(!commit(&mut stand, &[2]));
+    stand.lead_for(10 * ELECTION_TIMEOUT, &[2]);
+    assert!(stand.snapshot_due);
+}
+
+#[test]
+fn own_snapshot_that_is_older_or_off_log_is_ignored() {
+    let mut stand = TestNode::leader(&[1]);
+    stand.propose(&["a", "b"]).unwrap();
+    let newest = stand.take_snapshot(2, b"state");
+    for position in [at(1, 1), at(3, 2), at(4, 1)] {
+        stand.step(Input::SnapshotCut(snapshot(position, 10, voters(&[1]))));
+        assert_eq!(stand.node.status().snapshot, Some(newest.id()), "{position}");
+    }
+}
+
+#[test]
+fn rewritten_snapshot_does_not_evict_previous_one() {
+    let mut stand = leader();
+    let previous = stand.take_snapshot(1, b"first").id();
+    commit(&mut stand, &[2, 3]);
+    stand.take_snapshot(2, b"second");
+    stand.take_snapshot(2, b"second, rewritten");
+    stand.receive(3, 1, Message::SnapshotRequest { snapshot: previous, offset: 0 });
+    assert_eq!(stand.chunks.len(), 1);
+}
+
+/// Node 3 has another entry at the base of the leader's log, and has refused the first probe.
+fn leader_with_conflict_at_base() -> (TestNode, Snapshot) {
+    let mut stand = TestNode::with_log(&[1, 2, 3], 2, &[1, 2, 2]);
+    stand.win_election();
+    stand.receive_ack(2, 4);
+    let snapshot = stand.take_snapshot(3, &vec![0; 64 << 10]);
+    stand.node.compact_log(0);
+    stand.clear_output();
+    stand.receive(3, 3, append_rejected(3, at(3, 1), stand.round));
+    (stand, snapshot)
+}
+
+#[test]
+fn peer_that_differs_at_base_gets_snapshot_and_then_entries_before_its_sync() {
+    let (mut stand, snapshot) = leader_with_conflict_at_base();
+    assert_eq!(stand.take_sent_to(3), [install_message(&snapshot).to_string()]);
+    stand.receive(3, 3, append_accepted(0, 3, stand.round));
+    assert!(stand.last_sent().ends_with("[4@3]"));
+}
+
+#[test]
+fn chunks_start_small_and_double() {
+    let (mut stand, snapshot) = leader_with_conflict_at_base();
+    for offset in [0, 16 << 10] {
+        stand.receive(3, 3, Message::SnapshotRequest { snapshot: snapshot.id(), offset });
+    }
+    assert_eq!([0, 1].map(|it| stand.chunks[it].bytes_max), [16 << 10, 32 << 10]);
+}

@@ -1,0 +1,126 @@
+//! Downloads of a snapshot whose storage is slow or fails, or that the log overtakes.
+
+use raft_core::{Incoming, Input, LogIndex, Output, Restored, Snapshot, Write};
+
+use crate::builders::{append, at, entries, heartbeat, snapshot, voters};
+use crate::s7_install::{chunk_message, fetch_snapshot, install_message};
+use crate::s7_snapshots::{config, follower};
+use crate::test_node::{ELECTION_TIMEOUT, TestNode};
+
+fn offer(index: u64) -> Snapshot {
+    snapshot(at(index, 3), 10, voters(&[1, 2, 3]))
+}
+
+/// Node 1 has requested the first chunk of `offer(2)`. From now on the test answers for its storage.
+fn downloading(window: u64) -> TestNode {
+    let mut config = config();
+    config.snapshot_window_bytes = window;
+    let mut stand = TestNode::start(config, Restored::empty(voters(&[1, 2, 3])));
+    stand.receive(2, 3, install_message(&offer(2)));
+    stand.slow_storage = true;
+    stand.clear_output();
+    stand
+}
+
+/// Returns whether the storage has got the chunk.
+fn receive_chunk(stand: &mut TestNode, offset: u64, bytes: &'static str) -> bool {
+    stand.receive(2, 3, chunk_message(offer(2).id(), offset, bytes));
+    stand.incoming.pop().is_some()
+}
+
+fn held(bytes: u64) -> Input {
+    Input::SnapshotHeld { snapshot: offer(2).id(), bytes }
+}
+
+#[test]
+fn storage_gets_no_empty_chunk_and_none_beyond_window() {
+    for window in [0, 4, 5] {
+        let mut stand = downloading(window);
+        assert!(!receive_chunk(&mut stand, 0, ""));
+        assert!(receive_chunk(&mut stand, 0, "0123"));
+        assert_eq!(receive_chunk(&mut stand, 4, "4"), window > 4);
+    }
+}
+
+#[test]
+fn slow_storage_does_not_count_as_stalled_source() {
+    let mut stand = downloading(0);
+    receive_chunk(&mut stand, 0, "0123");
+    stand.pause(10 * ELECTION_TIMEOUT);
+    stand.receive(2, 3, install_message(&offer(9)));
+    stand.step(held(4));
+    stand.receive(2, 3, install_message(&offer(9)));
+    assert_eq!(stand.incoming, []);
+}
+
+#[test]
+fn download_ends_when_log_commits_its_last_entry() {
+    let mut stand = downloading(0);
+    stand.receive(2, 3, append(at(0, 0), entries(1, &[3, 3]), 2));
+    assert_eq!(stand.incoming, [Incoming::Abandon(offer(2).id())]);
+}
+
+#[test]
+fn offer_from_before_log_base_is_acknowledged() {
+    let mut stand = follower(&[]);
+    fetch_snapshot(&mut stand, 2, 3, &offer(9));
+    stand.clear_output();
+    stand.receive(3, 4, install_message(&offer(2)));
+    assert_eq!(stand.incoming, []);
+    assert!(stand.last_sent().contains("durable=9"));
+}
+
+#[test]
+fn complete_snapshot_replaces_no_committed_or_verified_entry() {
+    for is_committed in [false, true] {
+        let mut stand = downloading(0);
+        receive_chunk(&mut stand, 0, "0123456789");
+        stand.receive(2, 3, append(at(0, 0), entries(1, &[2, 2]), 0));
+        if is_committed {
+            stand.receive_without_poll(2, 3, heartbeat(at(2, 2), 2));
+            stand.receive_without_poll(3, 4, heartbeat(at(0, 0), 0));
+        }
+        stand.step(held(10));
+        assert_eq!(stand.log(), "1@2 2@2");
+    }
+}
+
+#[test]
+fn node_elected_during_download_abandons_complete_snapshot() {
+    let mut stand = downloading(0);
+    receive_chunk(&mut stand, 0, "0123456789");
+    stand.win_election();
+    stand.step(held(10));
+    assert_eq!(stand.incoming, [Incoming::Abandon(offer(2).id())]);
+}
+
+#[test]
+fn install_drops_compaction_that_was_not_handed_out() {
+    let mut stand = TestNode::new(&[1, 2, 3]);
+    stand.receive(2, 3, append(at(0, 0), entries(1, &[3]), 1));
+    stand.take_snapshot(1, b"state");
+    stand.receive(2, 3, install_message(&offer(2)));
+    stand.node.compact_log(0);
+    stand.node.step(stand.now, held(10));
+    let mut output = Output::default();
+    stand.node.poll(&mut output);
+    assert_eq!((stand.commit_index(), output.compacted), (2, None));
+}
+
+#[test]
+fn install_resets_backoff_after_storage_failures() {
+    let mut stand = follower(&[]);
+    for offer in [offer(2), offer(9)] {
+        stand.receive(2, 3, install_message(&offer));
+        stand.receive(2, 3, chunk_message(offer.id(), 0, "0123"));
+        stand.step(Input::SnapshotHeld { snapshot: offer.id(), bytes: 0 });
+        fetch_snapshot(&mut stand, 2, 3, &offer);
+        assert_eq!(stand.restored.last(), Some(&offer));
+    }
+}
+
+#[test]
+fn detached_write_has_snapshot_and_ends_there() {
+    let write = Write::detached_snapshot(None, offer(9), Vec::new());
+    assert_eq!((write.snapshot(), write.mark().index), (Some(&offer(9)), LogIndex(9)));
+}
