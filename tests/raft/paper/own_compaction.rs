@@ -1,8 +1,8 @@
-//! When a snapshot is due, which ones a node keeps, and when a leader sends one.
+//! When a snapshot is due, which ones a node keeps, and how a leader sends one.
 
-use raft_core::{ENTRY_OVERHEAD_BYTES, Input, Message, Snapshot};
+use raft_core::{ENTRY_OVERHEAD_BYTES, Input, Message, PeerReport, Snapshot};
 
-use crate::builders::{append_accepted, append_rejected, at, snapshot, voters};
+use crate::builders::{append_accepted, append_rejected, at, n, snapshot, voters, with_learners};
 use crate::s7_install::install_message;
 use crate::s7_snapshots::config;
 use crate::test_node::{ELECTION_TIMEOUT, HEARTBEAT, TestNode};
@@ -86,4 +86,53 @@ fn chunks_start_small_and_double() {
         stand.receive(3, 3, Message::SnapshotRequest { snapshot: snapshot.id(), offset });
     }
     assert_eq!([0, 1].map(|it| stand.chunks[it].bytes_max), [16 << 10, 32 << 10]);
+}
+
+fn pipelining_leader() -> (TestNode, Snapshot) {
+    let mut config = config();
+    config.snapshot_window_bytes = 16;
+    let mut stand = TestNode::leader_with_config(config, with_learners(&[1], &[2, 3]));
+    let snapshot = stand.take_snapshot(1, &[0; 32]);
+    stand.node.note_report(n(3), stand.node.report());
+    (stand, snapshot)
+}
+
+/// How many chunks node 3 gets for its request at this offset.
+fn request(stand: &mut TestNode, snapshot: &Snapshot, offset: u64) -> usize {
+    stand.clear_output();
+    stand.receive(3, 1, Message::SnapshotRequest { snapshot: snapshot.id(), offset });
+    stand.chunks.len()
+}
+
+fn is_pipelined(stand: &mut TestNode, snapshot: &Snapshot) -> bool {
+    [0, 4, 8].map(|offset| request(stand, snapshot, offset)) != [1; 3]
+}
+
+#[test]
+fn peer_that_withdraws_its_window_gets_single_chunks() {
+    let (mut stand, snapshot) = pipelining_leader();
+    assert!(is_pipelined(&mut stand, &snapshot));
+    stand.node.note_report(n(3), PeerReport::default());
+    assert!(!is_pipelined(&mut stand, &snapshot));
+}
+
+#[test]
+fn window_of_non_member_is_neither_kept_nor_recorded() {
+    let (mut stand, snapshot) = pipelining_leader();
+    stand.change_members(&with_learners(&[1], &[2])).unwrap();
+    for peer in [2, 3] {
+        stand.node.note_report(n(peer), stand.node.report());
+    }
+    stand.change_members(&with_learners(&[1], &[2, 3])).unwrap();
+    assert!(!is_pipelined(&mut stand, &snapshot));
+}
+
+#[test]
+fn request_for_other_snapshot_starts_at_its_own_offset() {
+    let (mut stand, first) = pipelining_leader();
+    stand.propose(&["a"]).unwrap();
+    let second = stand.take_snapshot(2, &[0; 32]);
+    request(&mut stand, &first, 0);
+    assert_eq!(request(&mut stand, &second, 2), 1);
+    assert_eq!(stand.chunks[0].offset, 2);
 }

@@ -1,9 +1,9 @@
 //! Downloads of a snapshot whose storage is slow or fails, or that the log overtakes.
 
-use raft_core::{Incoming, Input, LogIndex, Output, Restored, Snapshot, Write};
+use raft_core::{Incoming, Input, Instant, LogIndex, Message, Output, Restored, Snapshot, Write};
 
 use crate::builders::{append, at, entries, heartbeat, snapshot, voters};
-use crate::s7_install::{chunk_message, fetch_snapshot, install_message};
+use crate::s7_install::{chunk_message, fetch_snapshot, install_message, take_chunk_requests};
 use crate::s7_snapshots::{config, follower};
 use crate::test_node::{ELECTION_TIMEOUT, TestNode};
 
@@ -123,4 +123,50 @@ fn install_resets_backoff_after_storage_failures() {
 fn detached_write_has_snapshot_and_ends_there() {
     let write = Write::detached_snapshot(None, offer(9), Vec::new());
     assert_eq!((write.snapshot(), write.mark().index), (Some(&offer(9)), LogIndex(9)));
+}
+
+#[test]
+fn download_sets_no_timer_until_storage_is_prepared() {
+    let mut stand = follower(&[]);
+    stand.slow_storage = true;
+    stand.receive(2, 3, install_message(&offer(2)));
+    assert!(stand.millis_until_timer() >= ELECTION_TIMEOUT);
+}
+
+#[test]
+fn poll_of_download_returns_at_end_of_time() {
+    let mut stand = downloading(0);
+    stand.now = Instant::FAR_FUTURE;
+    stand.receive(2, 3, install_message(&offer(2)));
+    assert!(take_chunk_requests(&mut stand).len() <= 1);
+}
+
+#[test]
+fn chunk_that_comes_before_its_request_is_not_requested() {
+    let mut stand = downloading(0);
+    receive_chunk(&mut stand, 0, "0123");
+    stand.node.step(stand.now, held(4));
+    assert!(receive_chunk(&mut stand, 4, "4567"));
+    assert_eq!(take_chunk_requests(&mut stand), [""; 0]);
+}
+
+#[test]
+fn failed_storage_gets_no_more_chunks() {
+    let mut stand = downloading(10);
+    assert!(receive_chunk(&mut stand, 0, "0123") && receive_chunk(&mut stand, 4, "4567"));
+    stand.step(held(0));
+    assert!(!receive_chunk(&mut stand, 8, "89"));
+}
+
+#[test]
+fn answer_that_snapshot_is_gone_counts_only_at_awaited_offset() {
+    let mut stand = downloading(10);
+    for (offset, abandoned) in [(4, 0), (0, 1)] {
+        stand.receive(
+            2,
+            3,
+            Message::SnapshotChunk { snapshot: offer(2).id(), offset, bytes: None },
+        );
+        assert_eq!(stand.incoming.len(), abandoned);
+    }
 }

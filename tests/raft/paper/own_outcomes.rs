@@ -88,3 +88,12 @@ fn votes_refusals_and_commits_are_events() {
     ];
     assert_eq!(stand.events, expected);
 }
+
+/// A cluster without writes would never reach its index.
+#[test]
+fn proposal_behind_commit_of_later_term_is_superseded_at_once() {
+    let mut stand = TestNode::newly_elected(&[1, 2, 3]);
+    stand.propose(&["a"]).unwrap();
+    stand.receive(2, 2, append(at(0, 0), entries(1, &[2]), 1));
+    assert_eq!(outcomes(&stand), ["2@1 to 2@1 Superseded"]);
+}
