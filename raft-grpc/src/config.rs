@@ -105,6 +105,12 @@ pub struct NodeConfig {
     pub command_bytes_max: u64,
     /// The size of one segment file of the log; 16 MiB unless set.
     pub segment_bytes: u64,
+    /// Whether segments for long batches are allocated instead of filled with zeros, so that the disk
+    /// writes each byte once; on unless set. Turn it off for thinly provisioned volumes, or if you
+    /// write little: "Preallocation" in the README of `raft-wal` has the risks. The groups of a
+    /// [`Host`](crate::Host) share its log, and so its choice.
+    #[doc(alias = "fallocate")]
+    pub allocate_segments: bool,
     /// Snapshot threshold: a node takes a [snapshot](crate::StateMachine::snapshot) and compacts
     /// the log when the commands applied since the last snapshot have as many bytes as that
     /// snapshot, and at least this many; 64 MiB unless set. A start reads a snapshot and applies
@@ -184,6 +190,7 @@ impl NodeConfig {
             shutdown_grace: Duration::from_secs(2),
             command_bytes_max: COMMAND_BYTES_MAX,
             segment_bytes: 16 << 20,
+            allocate_segments: true,
             snapshot_after_bytes: 64 << 20,
             snapshot_after_bytes_max: 128 << 20,
             trailing_bytes_max: 16 << 20,

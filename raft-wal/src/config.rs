@@ -59,9 +59,9 @@ pub struct WalConfig {
     /// write; 4096 by default.
     #[doc(alias = "group commit")]
     pub batch_records: usize,
-    /// From this mean length of recent batches, segments are allocated instead of filled with zeros.
-    /// Tests lower it.
-    #[doc(hidden)]
+    /// From this mean length of recent batches, segments are allocated instead of filled with zeros;
+    /// 128 KiB by default. With `u64::MAX`, all get zeros.
+    #[doc(alias = "fallocate")]
     pub long_batch_bytes: u64,
     /// The largest single write in bytes, at most [`SEGMENT_BYTES_MAX`]; 256 MiB by default. A
     /// larger write fails the log, so choose the limits of [`raft_core::Config`] below it.

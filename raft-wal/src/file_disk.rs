@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use rustix::fd::AsFd;
 use rustix::fs::{
-    AtFlags, CWD, Dir, FileType, FlockOperation, Mode, OFlags, flock, openat, renameat, statat,
-    unlinkat,
+    AtFlags, CWD, Dir, FileType, FlockOperation, Mode, OFlags, StatVfsMountFlags, flock, openat,
+    renameat, statat, unlinkat,
 };
 use rustix::io::Errno;
 
@@ -371,6 +371,10 @@ impl DiskFile for RealFile {
                 Err(io::ErrorKind::Unsupported.into())
             }
             Err(error) => Err(error.into()),
+            // ZFS reports success, and reserves nothing.
+            Ok(()) if self.file.metadata()?.blocks() < bytes / 512 => {
+                Err(io::ErrorKind::Unsupported.into())
+            }
             Ok(()) => {
                 self.is_allocated.set(true);
                 Ok(())
@@ -385,6 +389,10 @@ impl DiskFile for RealFile {
             // If ext4 shuts down during a sync, it may leave the new blocks marked as unwritten, and
             // still report success. It refuses every write from then on, even an empty one.
             rustix::io::retry_on_intr(|| rustix::io::write(&self.file, &[]))?;
+            // An aborted journal may only make it read-only.
+            if rustix::fs::fstatvfs(&self.file)?.f_flag.contains(StatVfsMountFlags::RDONLY) {
+                return Err(io::ErrorKind::ReadOnlyFilesystem.into());
+            }
         }
         Ok(())
     }

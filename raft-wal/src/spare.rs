@@ -7,8 +7,6 @@
 
 use std::sync::Arc;
 
-use raft_env::sim;
-
 use crate::disk::{Disk, NamedFile, remove_best_effort};
 use crate::error::{DiskError, WalError};
 
@@ -88,7 +86,6 @@ impl SpareJob {
         syncs_step: impl Fn() -> bool,
     ) -> Result<(), DiskError> {
         if self.is_bulk && file.try_allocate(self.bytes)? {
-            sim::probe("a segment is allocated without zeros");
             return file.sync();
         }
         let step = if self.is_bulk { BULK_SYNC_BYTES } else { SYNC_BYTES };

@@ -343,6 +343,8 @@ impl NodeOptions {
             self.snapshot_after_bytes_max.unwrap_or(raft.snapshot_after_bytes_max);
         raft.segment_bytes = self.segment_bytes.unwrap_or(raft.segment_bytes);
         raft.trailing_bytes_max = self.trailing_bytes_max;
+        // Scores need little of a disk's bandwidth, and zeros rely less on its file system.
+        raft.allocate_segments = false;
         raft.snapshot_bytes_per_second_max = self.snapshot_bytes_per_second_max;
         raft.security = security;
         raft.leader_priority = self.leader_priority;

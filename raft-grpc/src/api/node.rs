@@ -160,6 +160,9 @@ pub(crate) fn wal_config(config: &NodeConfig, group: GroupId, membership: Member
     wal.segment_bytes = config.segment_bytes;
     // A batch that does not fit leaves the rest of its segment unused, so only long segments get long ones.
     wal.batch_bytes = (config.segment_bytes / 4).clamp(wal.batch_bytes, GROUP_COMMIT_BYTES_MAX);
+    if !config.allocate_segments {
+        wal.long_batch_bytes = u64::MAX;
+    }
     wal.scrub_interval = config.scrub_interval;
     wal.accept_data_loss = config.accept_data_loss;
     wal.first_incarnation = Incarnation(wall_clock().0 / 1000);

@@ -80,6 +80,22 @@ fn entries_that_outrun_next_segment_are_sent_again_only_beyond_limit() {
     assert!(refusals_with_room_for_deferred(16 << 10) > 0);
 }
 
+#[test]
+fn long_batches_get_allocated_segments_unless_turned_off() {
+    for is_on in [true, false] {
+        World::run(1, async |world| {
+            world.set_knob("bytes of a long batch of the log", 1000);
+            let configure = move |it: &mut NodeConfig| it.allocate_segments = is_on;
+            let cluster = SimCluster::start_with(&world, 1, |_| Counter::default(), configure);
+            let node = cluster.leader().await;
+            for _ in 0..20 {
+                cluster.propose(node, vec![0; 4000]).await.unwrap();
+            }
+            assert_eq!(cluster.machine(node).disk().stats().allocations > 0, is_on);
+        });
+    }
+}
+
 fn count_warnings(world: &World, setting: &str) -> usize {
     let is_warning = |line: &&str| line.contains("cannot catch up") && line.contains(setting);
     world.trace().lines().filter(is_warning).count()
