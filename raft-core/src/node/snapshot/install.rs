@@ -102,7 +102,7 @@ impl Node {
             // There was no room, or the digest was wrong. The next offer starts again, with a newer
             // snapshot if there is one.
             Stored::Discarded => {
-                self.snapshots.abort_and_back_off(now, self.config.election_timeout)
+                self.snapshots.abort_and_back_off(now, self.config.election_timeout);
             }
         }
     }
