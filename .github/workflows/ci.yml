@@ -49,6 +49,23 @@ jobs:
           cargo run --example cluster </dev/null &
           curl --fail --retry 60 --retry-delay 1 --retry-all-errors -d player=alice -d score=10 localhost:8080/add_vote
 
+  # Both commands of the README, with the limit of open files that a terminal has there.
+  macos:
+    runs-on: macos-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+      - uses: dtolnay/rust-toolchain@stable
+      - run: |
+          ulimit -Sn 256
+          cargo build --locked --example cluster
+          cargo run --example cluster </dev/null &
+          curl --fail --retry 60 --retry-delay 1 --retry-all-errors -d player=alice -d score=10 localhost:8080/add_vote
+          kill $!
+      - run: |
+          ulimit -Sn 256
+          cargo test --locked --no-fail-fast
+
   oldest-rust:
     runs-on: ubuntu-latest
     timeout-minutes: 30

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -23,10 +23,12 @@ impl Drop for Node {
     }
 }
 
-/// An address of the loopback network for this test alone, so that its ports are free.
+/// An address of the loopback network for this test alone, so that its ports are free. macOS has
+/// only 127.0.0.1.
 fn private_loopback_ip() -> String {
     let id = std::process::id();
-    format!("127.{}.{}.{}", 100 + (id >> 16) % 100, (id >> 8) % 256, 1 + id % 254)
+    let private = format!("127.{}.{}.{}", 100 + (id >> 16) % 100, (id >> 8) % 256, 1 + id % 254);
+    if TcpListener::bind((&*private, 0)).is_ok() { private } else { "127.0.0.1".to_owned() }
 }
 
 /// The tests share the ports, so they take turns.

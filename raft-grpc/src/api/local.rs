@@ -202,17 +202,14 @@ impl<S: StateMachine> std::fmt::Debug for LocalCluster<S> {
 }
 
 /// An address that no other program takes while its node is stopped: on Linux all of 127/8 is this
-/// machine. On other systems all nodes share one address, and another program may take the port.
+/// machine. Where only 127.0.0.1 is, all nodes share it, and another program may take the port.
 fn free_address() -> Result<SocketAddr, StartError> {
     static COUNT: AtomicU32 = AtomicU32::new(0);
-    let ip = if cfg!(target_os = "linux") {
-        let count = COUNT.fetch_add(1, Ordering::Relaxed);
-        let [_, a, b, c] = std::process::id().wrapping_mul(251).wrapping_add(count).to_be_bytes();
-        Ipv4Addr::new(127, a.max(1), b, c.clamp(1, 254))
-    } else {
-        Ipv4Addr::LOCALHOST
-    };
-    let address = SocketAddr::from((ip, 0));
-    let bound = TcpListener::bind(address).and_then(|listener| listener.local_addr());
+    let count = COUNT.fetch_add(1, Ordering::Relaxed);
+    let [_, a, b, c] = std::process::id().wrapping_mul(251).wrapping_add(count).to_be_bytes();
+    let private = Ipv4Addr::new(127, a.max(1), b, c.clamp(1, 254));
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+    let listener = TcpListener::bind((private, 0)).or_else(|_| TcpListener::bind(address));
+    let bound = listener.and_then(|listener| listener.local_addr());
     bound.map_err(|source| StartError::Listen { address, source })
 }

@@ -382,18 +382,20 @@ mod tests {
         assert!(report.is_new_reason("it is down"));
     }
 
-    /// Connects to an address without a server, and returns the error.
-    async fn connect_error(address: std::net::SocketAddr) -> LinkError {
+    /// Connects to a port without a server, and returns the error.
+    async fn connect_error() -> LinkError {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let address = socket.local_addr().unwrap();
+        // macOS does not answer at a port that is only bound.
+        drop(socket);
         let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
         endpoint.connect().await.expect_err("no server is there").into()
     }
 
     #[tokio::test]
     async fn refused_reconnect_is_reported_as_peer_exit() {
-        // Bound without listening: it refuses connections, and no other test gets the port.
-        let socket = tokio::net::TcpSocket::new_v4().unwrap();
-        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-        let nobody = connect_error(socket.local_addr().unwrap()).await;
+        let nobody = connect_error().await;
         let mut exit = PeerExitDetector::default();
         assert!(!exit.should_report(false, &nobody), "it was never reached there");
         assert!(!exit.should_report(true, &LinkError::Closed), "it may be back at once");
@@ -417,11 +419,6 @@ mod tests {
 
     #[tokio::test]
     async fn link_error_of_closed_port_is_two_words() {
-        // Bound without listening: it refuses connections, and no other test gets the port.
-        let closed = tokio::net::TcpSocket::new_v4().unwrap();
-        closed.bind(([127, 0, 0, 1], 0).into()).unwrap();
-        let endpoint = Endpoint::from_shared(format!("http://{}", closed.local_addr().unwrap()));
-        let error = endpoint.unwrap().connect().await.unwrap_err();
-        assert_eq!(LinkError::Connect(error).to_string(), "connection refused");
+        assert_eq!(connect_error().await.to_string(), "connection refused");
     }
 }

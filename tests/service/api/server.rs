@@ -45,6 +45,7 @@ impl Server {
 
 /// Settings with which a node starts quickly, and a busy machine causes no election and no timeout.
 pub(crate) fn patient_settings(mut raft: NodeConfig, http: SocketAddr) -> NodeSettings {
+    service_tests::raise_open_files_limit();
     raft.segment_bytes = service_tests::program::SEGMENT_BYTES;
     raft.election_timeout = Duration::from_secs(1);
     raft.request_timeout = TEST_TIMEOUT / 2;
@@ -53,6 +54,7 @@ pub(crate) fn patient_settings(mut raft: NodeConfig, http: SocketAddr) -> NodeSe
 
 /// The settings of node 1 in a cluster of `members` nodes, of which no other runs.
 pub(crate) fn settings(directory: &Path, members: u64) -> NodeSettings {
+    service_tests::raise_open_files_limit();
     let id = |id| NodeId::new(id).unwrap();
     // Port 0 asks the system for a free port. No program listens at port 1.
     let local = SocketAddr::from(([127, 0, 0, 1], 0));

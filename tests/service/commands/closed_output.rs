@@ -1,6 +1,5 @@
 //! The service continues when its log or terminal is closed, and commands end when their output is.
 
-use std::fs::OpenOptions;
 use std::io::{Write as _, pipe};
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Command, Stdio};
@@ -66,7 +65,9 @@ fn full_log_pipe_does_not_block_service() {
 #[cfg(target_os = "linux")]
 #[test]
 fn logging_to_full_disk_does_not_stop_service() {
-    assert_serves_with_log(|| OpenOptions::new().write(true).open("/dev/full").unwrap().into());
+    assert_serves_with_log(|| {
+        std::fs::File::options().write(true).open("/dev/full").unwrap().into()
+    });
 }
 
 #[test]

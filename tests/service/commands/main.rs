@@ -19,6 +19,7 @@ mod shown_scores;
 mod single_node;
 mod starting;
 mod strangers;
+mod terminal;
 mod tls;
 mod undo;
 

@@ -1,12 +1,13 @@
 //! The commands of a support desk: find, show, name, correct, hide, ban and review.
 
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 use service_tests::program::{
-    ChildProcess, leaderboard_command, node_command, run_cli, wait_until_ready,
+    ChildProcess, PROGRAM, leaderboard_command, node_command, run_cli, wait_until_ready,
 };
+
+use crate::terminal;
 
 /// A node with keys. In the season `spring` of `laps`, u1 (Kenji) leads, and u2 and u3 are tied.
 struct Desk {
@@ -69,13 +70,12 @@ impl Desk {
 
     /// Runs the words through a shell on a pseudo-terminal, and types a line.
     fn on_terminal(&self, words: &str, typed: &str, code: i32) -> String {
-        let mut script = Command::new("script");
-        script.args(["-qec", &format!("\"$PROGRAM\" {words}"), "/dev/null"]);
-        script.env("SHELL", "/bin/sh").env("PROGRAM", leaderboard_command(&[]).get_program());
-        script.env("LEADERBOARD_ENDPOINTS", &self.at).env("LEADERBOARD_API_KEY", &self.admin_key);
-        let mut child = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        child.stdin.as_mut().unwrap().write_all(typed.as_bytes()).unwrap();
-        let done = child.wait_with_output().unwrap();
+        let variables = [
+            ("PROGRAM", PROGRAM.to_str().unwrap()),
+            ("LEADERBOARD_ENDPOINTS", &self.at),
+            ("LEADERBOARD_API_KEY", &self.admin_key),
+        ];
+        let done = terminal::run(&format!("\"$PROGRAM\" {words}"), &variables, typed);
         let screen = String::from_utf8(done.stdout).unwrap();
         assert_eq!(done.status.code(), Some(code), "{words}: {screen}");
         screen
@@ -184,6 +184,9 @@ fn conditional_correction_keeps_newer_score() {
 
 #[test]
 fn ban_on_terminal_lists_losses_and_asks() {
+    if terminal::is_missing() {
+        return;
+    }
     let desk = Desk::start();
     let screen = desk.on_terminal("players ban u1", "y\n", 1);
     assert_in_order(&screen, &["u1 (Kenji)", "Only a backup", "0:09.000", "players hide", "stays"]);
@@ -210,6 +213,9 @@ fn ban_in_grace_period_reports_hidden_rows() {
 
 #[test]
 fn ban_that_leaves_rank_suggests_working_command() {
+    if terminal::is_missing() {
+        return;
+    }
     let desk = Desk::start();
     let quoted = r#"-- "-o'b \$HOME\\""#;
     desk.on_terminal(&format!("submit laps {quoted} 1.0"), "", 0);
@@ -222,6 +228,9 @@ fn ban_that_leaves_rank_suggests_working_command() {
 
 #[test]
 fn seal_with_banned_winner_warns_with_and_without_terminal() {
+    if terminal::is_missing() {
+        return;
+    }
     let desk = Desk::start();
     desk.admin("seasons end laps spring");
     desk.moderator("players ban u1");
@@ -236,6 +245,9 @@ fn seal_with_banned_winner_warns_with_and_without_terminal() {
 
 #[test]
 fn board_deletion_with_only_hidden_rows_asks() {
+    if terminal::is_missing() {
+        return;
+    }
     let desk = Desk::start();
     for player in ["u1", "u2", "u3"] {
         desk.moderator(&format!("players hide {player} --reason x"));
@@ -380,6 +392,9 @@ fn hiding_and_unhiding_after_seals_list_newest_rows_that_stay() {
 #[test]
 #[ignore = "slow: left to the gate"]
 fn display_name_with_odd_spaces_or_turkish_i_is_found() {
+    if terminal::is_missing() {
+        return;
+    }
     let desk = Desk::start();
     for (name, typed) in
         [("Big  Bob", "big bob"), ("Big\u{a0}Bob", "big  bob"), ("İpek", "ipek"), ("Işık", "İşik")]

@@ -1,7 +1,7 @@
 //! Three nodes and a balancer as real processes.
 
 use std::fs::{File, OpenOptions};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -508,15 +508,14 @@ pub fn unique_loopback() -> SocketAddr {
 }
 
 /// An address on which no other program takes ports, even while a node is down. On Linux all of
-/// 127.0.0.0/8 is this machine; elsewhere only one address is.
+/// 127.0.0.0/8 is this machine; on macOS only 127.0.0.1 is, which all tests then share.
 fn private_loopback_ip() -> Ipv4Addr {
-    if !cfg!(target_os = "linux") {
-        return Ipv4Addr::LOCALHOST;
-    }
+    crate::raise_open_files_limit();
     // Other programs use 127.0. Test programs that run at once have different process ids, and so
     // begin far from each other.
     static COUNT: AtomicU32 = AtomicU32::new(0);
     let first = std::process::id().wrapping_mul(0x9E37_79B9) >> 8;
     let [_, a, b, c] = (first + COUNT.fetch_add(1, Relaxed)).to_be_bytes();
-    Ipv4Addr::new(127, 1 + a % 250, b, c)
+    let private = Ipv4Addr::new(127, 1 + a % 250, b, c);
+    if UdpSocket::bind((private, 0)).is_ok() { private } else { Ipv4Addr::LOCALHOST }
 }

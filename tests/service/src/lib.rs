@@ -19,3 +19,10 @@ pub mod worlds;
 
 /// A step that fails returns a message. Callers do not need the kind of the error.
 pub type Result<T, E = Box<dyn std::error::Error + Send + Sync>> = std::result::Result<T, E>;
+
+/// The tests that run at once need more than the 256 files of a terminal of macOS. Whatever sets up
+/// a server or a process calls this, because a test program has no common start.
+pub fn raise_open_files_limit() {
+    static ONCE: std::sync::Once = std::sync::Once::new();
+    ONCE.call_once(leaderboard_app_process::open_files::raise_limit);
+}

@@ -27,6 +27,7 @@ pub const SEGMENT_BYTES: u64 = 1 << 20;
 
 /// The program behind a prefix, such as `strace` with its options.
 pub fn command_under(prefix: &[String]) -> Command {
+    crate::raise_open_files_limit();
     let mut command = Command::new(prefix.first().map_or(&**PROGRAM, Path::new));
     if let [_, options @ ..] = prefix {
         command.args(options).arg(&*PROGRAM);

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use mini_leaderboard::http;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 
 use crate::{assert_counted_once, vote_for};
 
@@ -26,15 +26,29 @@ fn kill(signal: &str, process: &str) -> bool {
     Command::new("sh").args(["-c", &command]).status().is_ok_and(|it| it.success())
 }
 
-/// An address of the loopback network for one test of this process alone, so that its ports are free.
-fn balancer_address(test: u8) -> SocketAddr {
+/// The tests share the ports, so they take turns.
+static PORTS: Mutex<()> = Mutex::const_new(());
+
+/// The balancer's address, as soon as the nodes of the previous test have left their ports.
+async fn free_balancer_address() -> SocketAddr {
+    // An address of the loopback network for this process alone. macOS has only 127.0.0.1.
     let [_, a, b, c] = std::process::id().to_be_bytes();
-    SocketAddr::from(([127, 100 + 64 * test + a, b, c], 8000))
+    let private = Ipv4Addr::new(127, 100 + a, b, c);
+    let ip = if TcpListener::bind((private, 0)).is_ok() { private } else { Ipv4Addr::LOCALHOST };
+    let deadline = Instant::now() + Duration::from_secs(10);
+    for port in (8000..=8003).chain(7101..=7103) {
+        while let Err(error) = TcpListener::bind((ip, port)) {
+            assert!(Instant::now() < deadline, "stop the program at {ip}:{port}: {error}");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+    (ip, 8000).into()
 }
 
 #[tokio::test]
 async fn first_start_with_early_vote_logs_no_warning() {
-    let (balancer, data) = (balancer_address(1), tempfile::tempdir().unwrap());
+    let _turn = PORTS.lock().await;
+    let (balancer, data) = (free_balancer_address().await, tempfile::tempdir().unwrap());
     let log = tempfile::NamedTempFile::new().unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_mini-leaderboard"));
     command.args(["--address", &balancer.ip().to_string(), "--data"]).arg(data.path());
@@ -53,7 +67,8 @@ async fn first_start_with_early_vote_logs_no_warning() {
 
 #[tokio::test]
 async fn votes_while_each_node_is_killed_count_once() {
-    let balancer = balancer_address(0);
+    let _turn = PORTS.lock().await;
+    let balancer = free_balancer_address().await;
     let data = tempfile::tempdir().unwrap();
     let start = |arguments: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_mini-leaderboard"));

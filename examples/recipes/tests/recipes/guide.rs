@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::net::TcpListener;
 use std::process::Command;
 
 use raft_grpc::{LocalCluster, NodeConfig, PeerSecurity, TlsFiles};
@@ -103,7 +104,10 @@ async fn guide_openssl_commands_make_certificates_that_nodes_accept() {
 async fn hosts_on_own_servers_elect_leader() {
     // An address of the loopback network for this process alone, so that its ports are free.
     let [_, a, b, c] = std::process::id().to_be_bytes();
-    let address = |id| format!("127.{}.{b}.{c}:720{id}", 100 + a);
+    let private = format!("127.{}.{b}.{c}", 100 + a);
+    // macOS has only one such address.
+    let ip = if TcpListener::bind((&*private, 0)).is_ok() { &private } else { "127.0.0.1" };
+    let address = |id| format!("{ip}:720{id}");
     let peers = BTreeMap::from([1, 2, 3].map(|id| (n(id), address(id))));
     let dir = tempfile::tempdir().unwrap();
     let mut running = Vec::new();

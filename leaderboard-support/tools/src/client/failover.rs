@@ -348,7 +348,7 @@ fn unknown_outcome_failure(key: &str, why: &str) -> Failure {
 
 #[cfg(test)]
 mod tests {
-    use tokio::net::{TcpListener, TcpSocket};
+    use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
 
@@ -388,9 +388,9 @@ mod tests {
     #[tokio::test]
     async fn lost_write_response_advises_retry_with_same_key() {
         let loses = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        // Bound without listening: it refuses connections, and no other test gets the port.
-        let is_down = TcpSocket::new_v4().unwrap();
-        is_down.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        // The client's end of a connection refuses others, and no other test gets its port.
+        let spare = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let is_down = TcpStream::connect(spare.local_addr().unwrap()).await.unwrap();
         let endpoints = [loses.local_addr(), is_down.local_addr()].map(|it| it.unwrap().into());
         let client = Client::new(endpoints.into(), Duration::from_secs(20), false, None, None);
         client.cluster_id.set("a".parse().unwrap()).unwrap();

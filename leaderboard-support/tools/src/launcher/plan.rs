@@ -39,10 +39,6 @@ const NODES_FILE: &str = "nodes";
 /// The socket on which the launcher receives requests from the balancer.
 const SOCKET_FILE: &str = "launcher.socket";
 
-/// Only on Linux does each loopback address have its own ports, and does the kernel show who has
-/// connected.
-const CAN_RELAY: bool = cfg!(target_os = "linux");
-
 /// The loopback address at which nodes listen behind their relays.
 const BEHIND_RELAYS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
@@ -94,7 +90,8 @@ pub struct ClusterArgs {
     /// Let everyone read rankings, although there are --api-keys
     #[arg(long)]
     public_rankings: bool,
-    /// Sites whose pages may call the API from a browser (CORS), such as `http://localhost:3000`, or * for all
+    /// Sites whose pages may call the API from a browser (CORS) and show the ranking in a frame, such
+    /// as `http://localhost:3000`, or * for all
     #[arg(long = "cors-origin", value_name = "ORIGIN,…", value_delimiter = ',')]
     cors_origins: Vec<Origin>,
 }
@@ -167,6 +164,11 @@ pub(crate) struct Plan {
     player_arguments: Vec<OsString>,
 }
 
+/// Relays need a second loopback address, and Linux, whose kernel shows who has connected.
+fn can_relay() -> bool {
+    cfg!(target_os = "linux") && TcpListener::bind((BEHIND_RELAYS, 0)).is_ok()
+}
+
 impl Plan {
     /// Creates the plan, with defaults for missing options.
     pub(crate) fn new(options: &ClusterArgs, listen: SocketAddr) -> Result<Self, String> {
@@ -179,7 +181,7 @@ impl Plan {
                 .ok_or("you have no home directory for the data: give --data-dir DIR")?,
         };
         let ClusterArgs { nodes, base_port, tls, no_api_keys, .. } = *options;
-        let direct = options.direct || !CAN_RELAY;
+        let direct = options.direct || !can_relay();
         let (api_keys, api_key) = (options.api_keys.clone(), options.api_key.clone());
         if !listen.ip().is_loopback() && api_keys.is_none() && !no_api_keys {
             return Err(format!(
@@ -247,6 +249,10 @@ impl Plan {
                     "port {} ({purpose}) is in use: stop what uses it (another cluster, perhaps), \
                      or {advice}",
                     address.port()
+                ),
+                ErrorKind::PermissionDenied if address.port() < 1024 => format!(
+                    "cannot listen on {address} ({purpose}): a port below 1024 needs the privilege \
+                     CAP_NET_BIND_SERVICE; {advice}"
                 ),
                 _ => format!("cannot listen on {address} ({purpose}): {error}; {advice}"),
             })?;
@@ -524,7 +530,7 @@ mod tests {
         let direct = parse_plan(&["--direct"]).expect("it can run");
         assert_eq!(flag_value(&direct, Member::Node(2), "--raft"), "127.0.0.1:7082");
         assert!(direct.relay_routes().is_none());
-        if CAN_RELAY {
+        if can_relay() {
             let relayed = parse_plan(&[]).expect("it can run");
             assert_eq!(flag_value(&relayed, Member::Node(2), "--raft"), "127.0.0.2:7082");
             let relays = relayed.relay_routes().expect("there are relays");

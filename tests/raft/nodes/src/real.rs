@@ -11,6 +11,7 @@ use raft_grpc::{
     Consistency, Fatal, NodeConfig, NodeId, NodeTask, ProposeError, RaftHandle, RoleKind,
     StartError, StateMachine,
 };
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
@@ -21,23 +22,32 @@ use crate::logs;
 /// The time limit for anything in a test.
 pub const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// An address that no other program uses: on Linux the whole of 127/8 is this machine. On other
-/// systems all nodes share one address, and another program may take the port.
+/// An address that no other program uses: on Linux the whole of 127/8 is this machine. Where only
+/// 127.0.0.1 is, all nodes share it, and another program may take the port.
 pub fn free_address() -> SocketAddr {
     static COUNT: AtomicU32 = AtomicU32::new(0);
-    let ip = if cfg!(target_os = "linux") {
-        let number = std::process::id().wrapping_mul(251) + COUNT.fetch_add(1, Ordering::Relaxed);
-        let [_, a, b, c] = number.to_be_bytes();
-        Ipv4Addr::new(127, a.max(1), b, c.max(1))
-    } else {
-        Ipv4Addr::LOCALHOST
-    };
-    let listener = TcpListener::bind((ip, 0)).expect("an address of this machine");
-    listener.local_addr().expect("it is bound")
+    raise_open_files_limit();
+    let number = std::process::id().wrapping_mul(251) + COUNT.fetch_add(1, Ordering::Relaxed);
+    let [_, a, b, c] = number.to_be_bytes();
+    let listener = TcpListener::bind((Ipv4Addr::new(127, a.max(1), b, c.max(1)), 0))
+        .or_else(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)));
+    listener.and_then(|it| it.local_addr()).expect("an address of this machine")
+}
+
+/// The nodes of all tests that run at once need more than the 256 files of a terminal of macOS.
+fn raise_open_files_limit() {
+    const MACOS_MAX: u64 = 10_240;
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let wanted = maximum.unwrap_or(MACOS_MAX).min(MACOS_MAX);
+    if current.is_some_and(|it| it < wanted) {
+        // The old limit may do for these tests.
+        let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum });
+    }
 }
 
 /// Settings with which a node starts quickly, and a busy machine causes no election and no timeout.
 pub fn configure_for_test(config: &mut NodeConfig) {
+    raise_open_files_limit();
     // Each node fills its first segments with zeros, which takes longer than most tests.
     config.segment_bytes = 2 << 20;
     config.election_timeout = Duration::from_secs(1);

@@ -47,6 +47,7 @@ impl TestBalancer {
     }
 
     pub(crate) async fn with_config(config: BalancerConfig) -> Self {
+        service_tests::raise_open_files_limit();
         let (stop, stopped) = oneshot::channel();
         let balancer = Balancer::bind(config).await.unwrap();
         let (address, serving) = balancer.serve(async {

@@ -147,7 +147,8 @@ impl Launcher<'_> {
 
     fn set_partitioned(&mut self, id: u16, turn: Switch) -> Result<(), String> {
         let Some(relays) = &self.relays else {
-            return Err("no node can be cut off: that needs Linux, and no --direct".to_owned());
+            return Err("no node can be cut off: that needs Linux with 127.0.0.2, and no --direct"
+                .to_owned());
         };
         if !self.plan.node_ids().any(|known| known == id) {
             return Err(self.not_running_error(Member::Node(id)));
