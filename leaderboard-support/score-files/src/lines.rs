@@ -11,6 +11,13 @@ use super::{BadRow, Cells, RowError, Separator, fatal_error, quoted};
 /// How many lines are looked at to find the separator.
 const LOOK_AT: usize = 50;
 
+/// The separators of such lines. Names and times contain them too, so they make no table.
+pub(crate) const SEPARATORS: [Separator; 4] =
+    [Separator::Colon, Separator::Equals, Separator::Dash, Separator::Space];
+
+pub(crate) const ONLY_TWO_CELLS: &str = "the separators colon, equals, dash and space cut a line \
+    only in two, a player and a score: for more columns, put commas or tabs between them";
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Lines {
     separator: Separator,
@@ -34,16 +41,15 @@ impl Lines {
         let are_columns_its_own = [(&options.player_column, "1"), (&options.score_column, "2")]
             .iter()
             .all(|(chosen, own)| chosen.as_deref().is_none_or(|it| it == *own || is_score_first));
-        let mut all: Vec<_> =
-            [Separator::Colon, Separator::Equals, Separator::Dash, Separator::Space]
-                .into_iter()
-                .map(|separator| Self { separator, is_score_first })
-                .filter(|it| match options.separator {
-                    Some(given) => given == it.separator,
-                    None => options.format.is_none() && fits(it),
-                })
-                .filter(|_| are_columns_its_own)
-                .collect();
+        let mut all: Vec<_> = SEPARATORS
+            .into_iter()
+            .map(|separator| Self { separator, is_score_first })
+            .filter(|it| match options.separator {
+                Some(given) => given == it.separator,
+                None => options.format.is_none() && fits(it),
+            })
+            .filter(|_| are_columns_its_own)
+            .collect();
         // The colons of `ada 0:01:08` belong to its time.
         let has_time =
             |it: &Self| lines.iter().filter_map(|line| it.split(line)).any(|it| it.1.contains(':'));
@@ -72,6 +78,12 @@ impl Lines {
                 || name.ends_with(" -")
                 || score.starts_with(','));
         (is_number(score) && !name.is_empty() && !is_other_separator).then_some((name, score))
+    }
+
+    /// Whether a name looks like several cells, of which one is a number: `ada:58`.
+    pub(crate) fn hides_column(self, name: &str) -> bool {
+        let separator = self.separator.text();
+        name.contains(separator) && name.split(separator).map(str::trim).any(is_number)
     }
 
     /// The option that chooses this reading, and the first player that it gives.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::columns::Columns;
 use super::header::{Header, heading, join_header_rows};
 use super::json::{self, Json};
-use super::lines::Lines;
+use super::lines::{Lines, ONLY_TWO_CELLS, SEPARATORS};
 use super::options::{Inclusion, Options};
 use super::record::Record;
 use super::redis::RedisLayout;
@@ -115,6 +115,11 @@ impl<R> Rows<R> {
         Some(format!("In line {line}, {} counts as a player; {remedy}", quoted(player)))
     }
 
+    /// Whether this name may have swallowed a column, because its line was cut only in two.
+    pub(crate) fn hides_column(&self, name: &str) -> bool {
+        matches!(self, Self::Text(_, Layout::Lines(lines)) if lines.hides_column(name))
+    }
+
     pub(crate) const fn is_comma_separated(&self) -> bool {
         matches!(self, Self::Text(_, Layout::Table(b',', _)))
     }
@@ -213,7 +218,7 @@ fn detect_in_text(head: &[u8], options: &Options) -> Result<Layout, RowError> {
             fatal_error(1, "--header-lines is only for tables: delete these lines")
         }
         (None, [lines]) => Ok(Layout::Lines(*lines)),
-        (None, []) => fatal_error(1, format!("{NO_COLUMNS}, or the format, as in --format csv")),
+        (None, []) => fatal_error(1, why_no_layout(options)),
         (found, lines) => {
             let mut options: Vec<_> = lines.iter().rev().map(|it| it.option(head)).collect();
             options.extend(found.map(|_| "--separator comma".into()));
@@ -224,5 +229,15 @@ fn detect_in_text(head: &[u8], options: &Options) -> Result<Layout, RowError> {
             );
             fatal_error(1, why)
         }
+    }
+}
+
+fn why_no_layout(options: &Options) -> String {
+    let usual = format!("{NO_COLUMNS}, or the format, as in --format csv");
+    let has_chosen = options.player_column.is_some() || options.score_column.is_some();
+    match options.separator {
+        Some(separator) if SEPARATORS.contains(&separator) => ONLY_TWO_CELLS.to_owned(),
+        None if has_chosen => format!("{usual}\nNote that {ONLY_TWO_CELLS}"),
+        _ => usual,
     }
 }

@@ -436,7 +436,8 @@ fn reading_parameters() -> [(&'static str, &'static str, serde_json::Value); 13]
         ),
         (
             "separator",
-            "What is between the cells of a line.",
+            "What is between the cells of a line. Colon, equals, dash and space cut a line only in \
+             two: a player and a score.",
             one_of("comma semicolon tab bar colon equals dash space"),
         ),
         ("list", "The list or object with the rows of a JSON file, such as `levels.easy`.", text()),

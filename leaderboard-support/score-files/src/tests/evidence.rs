@@ -530,3 +530,26 @@ fn player_who_resembles_structure_stays_a_player() {
     ];
     check(&cases, outcome);
 }
+
+#[test]
+fn line_with_three_cells_is_cut_in_two_with_warning_or_refused() {
+    for (name, text) in [("colon", ":"), ("equals", "="), ("dash", " - "), ("space", " ")] {
+        let read = |file: &str, columns: &str| {
+            let file = Input::Text(Cursor::new(file.replace('/', text)));
+            Survey::with_options(file, options(&format!("separator={name} {columns}")), drop)
+        };
+        for (file, columns, warns) in [
+            ("p-a/58/3\np-b/54/7", "player=1 score=2", true),
+            ("name/points/level\np-a/58/3\np-b/54/7", "", true),
+            ("1/p-a/58\n2/p-b/54", "", true),
+            ("58/p-a/3\n54/p-b/7", "player=2 score=1", true),
+            ("team/1/500\nada/7", "", false),
+            ("17/500\n18/700", "", false),
+        ] {
+            let Survey { rows, reading, .. } = read(file, columns).unwrap();
+            assert_eq!((rows, reading.contains("only in two")), (2, warns), "{file}: {reading}");
+        }
+        let refusal = read("1/p-a/58/3", "player=2 score=3").err().unwrap().to_string();
+        assert!(refusal.contains("only in two"), "{refusal}");
+    }
+}

@@ -54,7 +54,8 @@ pub(super) struct ReadingArgs {
     /// The column with the score: its name, or its number from 1
     #[arg(long, value_name = "COLUMN")]
     score_column: Option<String>,
-    /// Separator between the cells of a line [default: detected from the content]
+    /// Separator between the cells of a line. Colon, equals, dash and space cut a line only in two:
+    /// a player and a score [default: detected from the content]
     #[arg(long, value_name = "NAME")]
     separator: Option<Separator>,
     /// In a JSON file with several lists, the path of the list or object that has the rows, such as
